@@ -598,7 +598,10 @@ impl Node {
         self.dir.submit(move |d| d.checkpoint_logs(&[target]), done);
     }
 
-    fn group_request(&self, w: &World, from: From, r: coordinator::Request) {
+    fn group_request(&self, w: &World, from: From, mut r: coordinator::Request) {
+        if let coordinator::Request::Consumer { request, .. } = &mut r {
+            request.connection = from.conn;
+        }
         let token = w.fresh();
         let info = CallInfo::of(from, &r);
         w.model.borrow_mut().owners.says(from.number, &r);

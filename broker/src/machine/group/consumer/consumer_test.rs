@@ -128,6 +128,20 @@ fn join(member: &str, names: &[&str]) -> HeartbeatRequest {
 }
 
 #[test]
+fn an_assignment_that_went_to_an_abandoned_connection_is_sent_again() {
+    let mut r = Rig::new(4);
+    r.join("a", &["t"]).unwrap();
+    let member_epoch = r.join("b", &["t"]).unwrap().member_epoch;
+    r.beat("a").unwrap();
+    r.beat("a").unwrap();
+    let late = HeartbeatRequest { member_id: "b".into(), member_epoch, connection: 7, ..Default::default() };
+    assert_eq!(r.ask(late).unwrap().assignment.map(|p| p.len()), Some(2), "nobody reads this answer");
+    r.beat("b").unwrap();
+    assert_eq!(r.has("b"), vec![2, 3]);
+    assert!(r.beat("b").unwrap().assignment.is_none(), "once is enough");
+}
+
+#[test]
 fn partitions_move_one_step_at_a_time() {
     let mut r = Rig::new(4);
     let a = r.join("a", &["t"]).unwrap();

@@ -22,6 +22,8 @@ pub struct HeartbeatRequest {
     pub rack_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
+    /// Tells the connections of one client apart.
+    pub connection: u64,
     /// Fields that a steady member leaves out.
     pub rebalance_timeout_ms: Option<i32>,
     pub topics: Option<Vec<String>>,
@@ -102,11 +104,14 @@ impl ConsumerGroup {
         let is_full = r.rebalance_timeout_ms.is_some()
             && (r.topics.is_some() || r.regex.is_some())
             && r.owned.is_some();
+        // The last answer may have gone to a late heartbeat on a connection that the member had given up.
+        let last = self.timers.get_mut(&r.member_id).and_then(|t| t.connection.replace(r.connection));
+        let has_moved = last.is_some_and(|c| c != r.connection);
         HeartbeatAnswer {
             member_id: r.member_id.clone(),
             member_epoch: current.epoch,
             heartbeat_interval_ms: config.heartbeat_interval_ms,
-            assignment: (r.member_epoch == 0 || is_full || is_other).then_some(current.assigned),
+            assignment: (r.member_epoch == 0 || is_full || is_other || has_moved).then_some(current.assigned),
         }
     }
 

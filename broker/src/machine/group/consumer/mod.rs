@@ -151,7 +151,7 @@ pub enum Change {
     Current(String, Option<Current>),
 }
 
-/// When a member is given up. Not stored: a start begins anew.
+/// When a member is given up, and where it was heard last. Not stored: a start begins anew.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Timers {
     session: i64,
@@ -162,6 +162,8 @@ struct Timers {
     /// Of the classic protocol: to join again, and to ask for its assignment.
     join: Option<i64>,
     sync: Option<i64>,
+    /// The connection that its last heartbeat was answered on.
+    connection: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
