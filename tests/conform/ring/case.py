@@ -99,6 +99,11 @@ class Context:
         assert reason
         self.allowed.append(re.compile(pattern))
 
+    def allow_lost_connections(self):
+        """Allows what librdkafka says of a connection, or a request on it, when the case kills the broker."""
+        lost = "FAIL|Disconnected|reset by peer|refused|brokers are down|Broker transport failure"
+        self.allow_warning(lost, "the broker is killed on purpose")
+
     def unexpected_warnings(self):
         return [w for w in WARNINGS.lines if not of_the_machine(w) and not any(a.search(w) for a in self.allowed)]
 

@@ -104,7 +104,7 @@ def check(broker, acked):
 @contextlib.contextmanager
 def world(context, on, seed=1, faults=False) -> Iterator[tuple[Broker, s3.Proxy]]:
     """A broker whose lake is a folder or S3 behind the proxy."""
-    context.allow_warning("FAIL|Disconnected|reset by peer|refused|brokers are down", "the broker is killed on purpose")
+    context.allow_lost_connections()
     moto = proxy = None
     settings = [
         "lake.commit.interval.ms=100",

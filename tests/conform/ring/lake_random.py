@@ -381,7 +381,7 @@ def fewest(run, topic, commits, on):
 
 def seeds(context, on, kill=False):
     if kill:
-        context.allow_warning("FAIL|Disconnected|reset by peer|refused|brokers are down", "the broker is killed on purpose")
+        context.allow_lost_connections()
     rows = reads = died = 0
     for seed in range(1, 11 if context.full else 2):
         with world(context.binary, on) as broker:
