@@ -90,6 +90,11 @@ pub fn identify(config: &BrokerConfig) -> Result<Identity, StartError> {
         }
         meta.write(&disk, &config.metadata_log_dir)?;
     }
+    // Also if the meta file was found: a start that was killed may not have synced its name.
+    let sync = |dir: &Path| {
+        raft::sync_names(&disk, dir).map_err(|e| StartError::Other(format!("{}: {e}", dir.display())))
+    };
+    sync(&config.metadata_log_dir)?;
     let mut log_dirs = Vec::new();
     for (dir, m) in config.log_dirs.iter().zip(logs) {
         let m = match m {
@@ -103,6 +108,7 @@ pub fn identify(config: &BrokerConfig) -> Result<Identity, StartError> {
                 m
             }
         };
+        sync(dir)?;
         log_dirs.push(m.directory_id);
     }
     let raft_node = u64::from_be_bytes(*meta.directory_id.0.first_chunk().unwrap_or(&[0; 8]));

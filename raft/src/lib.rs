@@ -5,6 +5,7 @@
 //! adapters, `metadata` the handle that the broker holds.
 
 pub mod command;
+mod folder;
 pub mod image;
 mod log_store;
 pub mod machine;
@@ -16,6 +17,7 @@ mod sums;
 mod types;
 
 pub use command::{Command, LakeMove, NewLakeColumn, Outcome, RebuildStep, Refusal};
+pub use folder::sync_names;
 pub use image::{
     Broker, DeadLetters, Image, LakeColumn, LakeRebuild, LakeRole, LakeTable, Listener, Partition, Resource,
     Topic,

@@ -8,6 +8,7 @@
 //! reported; the first failed write or sync poisons the store and the process must stop; a torn tail is cut, but
 //! never what was committed: if a whole record behind the damage speaks of a commit, the store refuses to open.
 
+use crate::folder::sync_names;
 use crate::types::{Entry, LogId, NodeId, StorageError, TypeConfig, Vote};
 use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader, StorageIOError};
@@ -175,6 +176,11 @@ impl<D: Disk> Io<D> {
     fn compact(&mut self) -> io::Result<()> {
         // Entries whose write is still queued here are in the state already; writing them twice is harmless.
         let records = self.state.lock().records()?;
+        // The new file must be shorter: after an error, only the length tells which of the two has the name.
+        if records.len() as u64 >= self.len {
+            self.live = self.len;
+            return Ok(());
+        }
         let path = self.dir.join(FILE);
         self.file = match replace_file(&*self.disk, &self.dir, FILE, &records) {
             Ok(file) => file,
@@ -212,17 +218,14 @@ impl LogStore {
                 let file = disk.open(&path)?;
                 if len < content.len() as u64 {
                     file.set_len(len)?;
-                    file.sync_data()?;
                 }
                 file
             }
-            None => {
-                let file = disk.create(&path)?;
-                file.sync_data()?;
-                disk.sync_dir(dir)?;
-                file
-            }
+            None => disk.create(&path)?,
         };
+        // Raft takes all that it finds for durable, but a killed run leaves entries and names unsynced, the snapshot's too.
+        file.sync_data()?;
+        sync_names(&*disk, dir)?;
         reserve(&file, len, dir);
         let state = Arc::new(Mutex::new(state));
         let (jobs, receiver) = mpsc::channel();

@@ -1,4 +1,4 @@
-//! Cluster metadata on a disk that is full: what was reserved takes commands, a snapshot waits for room.
+//! Cluster metadata on a disk that is full or loses its power: what was reserved takes commands, a snapshot waits for room.
 
 use lipno_tests::disk::{Op, SimDisk, Verdict};
 use raft::{Command, Metadata, Outcome, Start};
@@ -101,4 +101,37 @@ async fn what_was_committed_outlives_the_power() {
         assert_eq!(got, Outcome::ProducerIds { first: 2_600, count: 1 }, "seed {seed}");
         m.stop().await;
     }
+}
+
+/// Starts on what a killed start has left, commits, and cuts the power.
+async fn assert_commits_last(left: impl Fn(&SimDisk)) {
+    for seed in 0..20 {
+        let disk = SimDisk::new(seed);
+        left(&disk);
+        let disk = Arc::new(disk.kill());
+        let m = start(&disk).await;
+        allocate(&m, 3).await;
+        let disk = Arc::new(disk.crash(seed));
+        drop(m);
+        assert!(disk.exists(&Path::new(DIR).join("log")).unwrap(), "seed {seed}: the log is gone");
+        let m = start(&disk).await;
+        let got = m.propose(Command::AllocateProducerIds { count: 1 }).await.unwrap();
+        assert_eq!(got, Outcome::ProducerIds { first: 3, count: 1 }, "seed {seed}");
+        m.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_log_made_just_before_a_kill_outlives_the_power() {
+    assert_commits_last(|disk| {
+        disk.create_dir(Path::new(DIR)).unwrap();
+        disk.sync_dir(Path::new("/")).unwrap();
+        disk.create(&Path::new(DIR).join("log")).unwrap();
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_folder_made_just_before_a_kill_outlives_the_power() {
+    assert_commits_last(|disk| disk.create_dir(Path::new(DIR)).unwrap()).await;
 }
