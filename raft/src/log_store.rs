@@ -25,8 +25,11 @@ use std::sync::mpsc;
 use storage::disk::{Disk, DiskFile, is_scarcity, read_file, replace_file, write_all_at};
 
 pub const FILE: &str = "log";
-const FILE_MAX: u64 = 4 << 30;
-/// Rewrite the file when this much of it is purged or replaced.
+/// Released versions let the file grow past 4 GiB, and only a broker that starts can make it shorter.
+const FILE_MAX: u64 = 16 << 30;
+/// Entries of this many bytes ask for a snapshot, however few they are.
+const SNAPSHOT_BYTES: u64 = 8 << 20;
+/// A longer file is rewritten after a start, after a purge, and when it has doubled.
 const COMPACT_BYTES: u64 = 8 << 20;
 /// Space kept for the log, so that a full disk stops produce requests before it stops the cluster's metadata.
 pub const RESERVE_BYTES: u64 = 16 << 20;
@@ -46,6 +49,8 @@ struct State {
     committed: Option<LogId>,
     purged: Option<LogId>,
     entries: BTreeMap<u64, Entry>,
+    /// Bytes of entries since `wants_snapshot` said yes; at a start, the whole file.
+    grown: u64,
 }
 
 enum Done {
@@ -130,7 +135,10 @@ struct Io<D: Disk> {
     dir: PathBuf,
     file: D::File,
     len: u64,
+    /// The length after the last try to compact; 0 if there was none since the start or the last purge.
     live: u64,
+    /// The last purge that `live` knows of.
+    purged: Option<LogId>,
     state: Arc<Mutex<State>>,
     poisoned: bool,
 }
@@ -167,6 +175,10 @@ impl<D: Disk> Io<D> {
         if batch.iter().any(|j| j.sync) {
             self.file.sync_data()?;
         }
+        let purged = self.state.lock().purged;
+        if purged != self.purged {
+            (self.purged, self.live) = (purged, 0);
+        }
         if self.len > COMPACT_BYTES && self.len > self.live * 2 {
             self.compact()?;
         }
@@ -184,7 +196,7 @@ impl<D: Disk> Io<D> {
         let path = self.dir.join(FILE);
         self.file = match replace_file(&*self.disk, &self.dir, FILE, &records) {
             Ok(file) => file,
-            // A full disk leaves the old file; it is tried again when that has grown as much once more.
+            // A full disk leaves the old file; it is tried again after a purge, or when that has doubled.
             Err(e) if is_scarcity(&e) && self.disk.file_len(&path)? >= self.len => {
                 tracing::warn!("{}: not compacted: {e}", path.display());
                 self.live = self.len;
@@ -227,10 +239,19 @@ impl LogStore {
         file.sync_data()?;
         sync_names(&*disk, dir)?;
         reserve(&file, len, dir);
+        state.grown = len;
         let state = Arc::new(Mutex::new(state));
         let (jobs, receiver) = mpsc::channel();
-        let io =
-            Io { disk, dir: dir.to_path_buf(), file, len, live: len, state: state.clone(), poisoned: false };
+        let io = Io {
+            disk,
+            dir: dir.to_path_buf(),
+            file,
+            len,
+            live: 0,
+            purged: None,
+            state: state.clone(),
+            poisoned: false,
+        };
         std::thread::Builder::new().name("raft-log".into()).spawn(move || io.run(receiver))?;
         Ok(LogStore { state, jobs })
     }
@@ -255,6 +276,16 @@ impl LogStore {
     /// Up to where entries were replaced by a snapshot.
     pub fn purged(&self) -> Option<LogId> {
         self.state.lock().purged
+    }
+
+    /// True once for every `SNAPSHOT_BYTES` of entries.
+    pub fn wants_snapshot(&self) -> bool {
+        let mut s = self.state.lock();
+        let is_due = s.grown >= SNAPSHOT_BYTES;
+        if is_due {
+            s.grown = 0;
+        }
+        is_due
     }
 
     /// True if nothing was ever written: the node was never part of a cluster.
@@ -376,6 +407,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 record(&mut records, ENTRY, &e).map_err(write_error)?;
                 s.entries.insert(e.log_id.index, e);
             }
+            s.grown += records.len() as u64;
         }
         self.submit(records, true, Done::Log(callback)).map_err(write_error)
     }

@@ -99,7 +99,7 @@ pub struct Metadata {
 }
 
 /// Takes waiting commands to Raft, as many in one entry as there are and fit.
-async fn propose_all(raft: Raft<TypeConfig>, mut waiting: mpsc::Receiver<Asked>) {
+async fn propose_all(raft: Raft<TypeConfig>, log: LogStore, mut waiting: mpsc::Receiver<Asked>) {
     let mut next = None;
     loop {
         let asked = match next.take() {
@@ -131,6 +131,12 @@ async fn propose_all(raft: Raft<TypeConfig>, mut waiting: mpsc::Receiver<Asked>)
             Ok(outcomes) => answers.into_iter().zip(outcomes).for_each(|(a, o)| drop(a.send(Ok(o)))),
             Err(e) => answers.into_iter().for_each(|a| drop(a.send(Err(e.clone())))),
         }
+        // Raft's own policy counts entries, whatever their size.
+        if log.wants_snapshot()
+            && let Err(e) = raft.trigger().snapshot().await
+        {
+            tracing::debug!("no snapshot, as Raft has ended: {e}");
+        }
     }
 }
 
@@ -160,7 +166,8 @@ fn config() -> Config {
         enable_heartbeat: false,
         enable_elect: false,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(2_000),
-        max_in_snapshot_log_to_keep: 500,
+        // Entries may be large, and no follower could catch up from them.
+        max_in_snapshot_log_to_keep: 1,
         ..Config::default()
     }
 }
@@ -199,7 +206,7 @@ impl Metadata {
             .await
             .map_err(|e| fatal(&e))?;
         let (asked, waiting) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(propose_all(raft.clone(), waiting));
+        tokio::spawn(propose_all(raft.clone(), log.clone(), waiting));
         Ok(Metadata { raft, log, image, asked })
     }
 

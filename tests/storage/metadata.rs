@@ -1,7 +1,7 @@
 //! Cluster metadata on a disk that is full or loses its power: what was reserved takes commands, a snapshot waits for room.
 
 use lipno_tests::disk::{Op, SimDisk, Verdict};
-use raft::{Command, Metadata, Outcome, Start};
+use raft::{Command, Metadata, Outcome, Resource, Start};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -134,4 +134,39 @@ async fn a_log_made_just_before_a_kill_outlives_the_power() {
 #[tokio::test]
 async fn a_folder_made_just_before_a_kill_outlives_the_power() {
     assert_commits_last(|disk| disk.create_dir(Path::new(DIR)).unwrap()).await;
+}
+
+/// Writes `mib` entries of 1 MiB that leave nothing in the image, then `small` ones, and stops; the log's length in MiB.
+async fn log_after_a_run(disk: &Arc<SimDisk>, mib: usize, small: i64) -> u64 {
+    let m = start(disk).await;
+    for _ in 0..mib {
+        let (resource, changes) = (Resource::Group("g".into()), vec![("x".repeat(1 << 20), None)]);
+        m.propose(Command::AlterConfigs { resource, topic: None, changes }).await.unwrap();
+    }
+    allocate(&m, small).await;
+    m.stop().await;
+    disk.file_len(&Path::new(DIR).join("log")).unwrap() >> 20
+}
+
+#[tokio::test]
+async fn the_log_stays_small_across_restarts() {
+    let disk = Arc::new(SimDisk::new(1));
+    disk.create_dir(Path::new(DIR)).unwrap();
+    // No run doubles the file, and each has entries enough for a snapshot.
+    for mib in [6, 4, 4] {
+        let len = log_after_a_run(&disk, mib, 2_600).await;
+        assert!(len < 12, "{len} MiB");
+    }
+}
+
+#[tokio::test]
+async fn the_log_stays_small_with_few_large_entries() {
+    let disk = Arc::new(SimDisk::new(1));
+    disk.create_dir(Path::new(DIR)).unwrap();
+    let len = log_after_a_run(&disk, 20, 10).await;
+    assert!(len < 12, "{len} MiB");
+    let m = start(&disk).await;
+    let got = m.propose(Command::AllocateProducerIds { count: 1 }).await.unwrap();
+    assert_eq!(got, Outcome::ProducerIds { first: 10, count: 1 });
+    m.stop().await;
 }
