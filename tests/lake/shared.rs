@@ -175,3 +175,33 @@ fn many_topics_that_are_deleted_at_once_take_their_last_rows_along() {
     assert_eq!(rows(&home.lake()).len(), 360, "nothing that was acknowledged is gone with the logs");
     home.stop(broker);
 }
+
+#[test]
+fn a_deletion_that_waits_spares_a_newer_topic_of_the_name() {
+    let home = Home::new();
+    // While this file is in the lake's way, the deletion waits for the rows of "slow".
+    std::fs::create_dir_all(home.lake()).unwrap();
+    std::fs::write(home.lake().join("lipno"), b"in the way").unwrap();
+    let broker = home.start(&[]);
+    let id = |name: &str| broker.broker.metadata.image().topic(name).map(|t| t.id);
+    let mut c = Client::connect(broker.addresses[0]);
+    c.create_topic("slow", 1, &[]).unwrap();
+    c.create_topic("t", 1, &[]).unwrap();
+    c.produce("slow", 0, batch(0, 3, Codec::None)).unwrap();
+    let slow = id("slow").unwrap();
+    let q = DeleteTopicsRequest {
+        topic_names: vec!["slow".into(), "t".into()],
+        timeout_ms: 30_000,
+        ..Default::default()
+    };
+    let mut waiting = Client::connect(broker.addresses[0]);
+    waiting.send_request(20, 4, &q);
+    until("the deletion waits", || broker.broker.hurry.has(slow));
+    c.delete_topic("t").unwrap();
+    let newer = c.create_topic("t", 1, &[]).unwrap();
+    std::fs::remove_file(home.lake().join("lipno")).unwrap();
+    let a: DeleteTopicsResponse = waiting.read_answer(20, 4).unwrap();
+    assert_eq!(id("t").map(|t| t.0), Some(newer));
+    assert_eq!(a.responses.iter().map(|r| r.error_code).collect::<Vec<_>>(), [0, 3]);
+    home.stop(broker);
+}

@@ -11,17 +11,17 @@ use protocol::ids::TopicId;
 use protocol::message::k20_delete_topics::response::DeletableTopicResult;
 use protocol::message::k20_delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::{ErrorCode, Str, Uuid};
-use raft::Command;
+use raft::{Command, Image};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-async fn delete(broker: &Broker, name: Option<&Str>, id: Uuid) -> DeletableTopicResult {
+async fn delete(broker: &Broker, at_first: &Image, name: Option<&Str>, id: Uuid) -> DeletableTopicResult {
     let image = broker.metadata.image();
     let mut a = DeletableTopicResult { name: name.cloned(), topic_id: id, ..Default::default() };
     let found = match name {
         Some(_) if !id.is_zero() => Err(ErrorCode::INVALID_REQUEST),
-        Some(n) => image.topic(n).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+        Some(n) => topic_admin::meant(at_first, &image, n).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         None if id.is_zero() => Err(ErrorCode::INVALID_REQUEST),
         None => image.topics.get(&TopicId(id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID),
     };
@@ -45,10 +45,14 @@ async fn delete(broker: &Broker, name: Option<&Str>, id: Uuid) -> DeletableTopic
 }
 
 /// Brings the last rows of all these topics into their tables, if they stay.
-async fn last_rows(broker: &Broker, asked: impl Iterator<Item = (Option<&Str>, Uuid)>, patience: Duration) {
-    let image = broker.metadata.image();
+async fn last_rows(
+    broker: &Broker,
+    at_first: &Image,
+    asked: impl Iterator<Item = (Option<&Str>, Uuid)>,
+    patience: Duration,
+) {
     let id = |(name, id): (Option<&Str>, Uuid)| match name {
-        Some(name) => image.topic(name).map(|t| t.id),
+        Some(name) => at_first.topic(name).map(|t| t.id),
         None => Some(TopicId(id)),
     };
     let stays = |t: &Arc<TopicEntry>| !is_internal(&t.name) && !t.config.load().lake_drop_on_delete;
@@ -69,12 +73,14 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteTopicsRequest) -> 
     // Half of what the client waits is for the deletions themselves.
     let ms = u64::try_from(q.timeout_ms).unwrap_or(0) / 2;
     let patience = Duration::from_millis(ms.min(limits::LAST_ROWS_MS_MAX));
-    last_rows(&broker, times.iter().filter(|(_, n)| **n == 1).map(|(one, _)| *one), patience).await;
+    let at_first = broker.metadata.image();
+    last_rows(&broker, &at_first, times.iter().filter(|(_, n)| **n == 1).map(|(one, _)| *one), patience)
+        .await;
     let mut responses = Vec::new();
     // What stands twice is refused once, like in Kafka.
     for ((name, id), n) in times {
         responses.push(match n {
-            1 => delete(&broker, name, id).await,
+            1 => delete(&broker, &at_first, name, id).await,
             _ => DeletableTopicResult {
                 name: name.cloned(),
                 topic_id: id,

@@ -10,18 +10,19 @@ use protocol::message::k37_create_partitions::request::CreatePartitionsTopic;
 use protocol::message::k37_create_partitions::response::CreatePartitionsTopicResult;
 use protocol::message::k37_create_partitions::{CreatePartitionsRequest, CreatePartitionsResponse};
 use protocol::{ErrorCode, Str};
-use raft::Command;
+use raft::{Command, Image};
 use std::sync::Arc;
 
 async fn grow(
     broker: &Broker,
+    at_first: &Image,
     t: &CreatePartitionsTopic,
     validate_only: bool,
     partitions_left: &mut usize,
 ) -> Result<(), Failed> {
     let image = broker.metadata.image();
     let unknown = (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "this topic does not exist".to_string());
-    let topic = image.topic(&t.name).ok_or(unknown)?;
+    let topic = topic_admin::meant(at_first, &image, &t.name).ok_or(unknown)?;
     if is_internal(&t.name) {
         return Err((ErrorCode::INVALID_TOPIC_EXCEPTION, "internal topics cannot grow".into()));
     }
@@ -57,11 +58,12 @@ pub async fn handle(
     let mut results = Vec::new();
     let twice = topic_admin::repeated(q.topics.iter().map(|t| &t.name));
     let mut partitions_left = limits::CREATED_PARTITIONS_MAX;
+    let at_first = broker.metadata.image();
     for t in &q.topics {
         let result = if twice.contains(&t.name) {
             Err((ErrorCode::INVALID_REQUEST, "the topic stands twice in the request".to_string()))
         } else {
-            grow(&broker, t, q.validate_only, &mut partitions_left).await
+            grow(&broker, &at_first, t, q.validate_only, &mut partitions_left).await
         };
         let (code, why) = result.err().unzip();
         results.push(CreatePartitionsTopicResult {

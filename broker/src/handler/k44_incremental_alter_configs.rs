@@ -18,7 +18,7 @@ use protocol::message::k44_incremental_alter_configs::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use protocol::{ErrorCode, Str};
-use raft::{Command, Resource};
+use raft::{Command, Image, Resource};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -51,7 +51,12 @@ pub fn changed_list(now: &str, words: &str, is_added: bool) -> Option<String> {
     (all.len() != before).then(|| all.join(","))
 }
 
-async fn alter(broker: &Broker, r: &AlterConfigsResource, validate_only: bool) -> Result<(), Failed> {
+async fn alter(
+    broker: &Broker,
+    at_first: &Image,
+    r: &AlterConfigsResource,
+    validate_only: bool,
+) -> Result<(), Failed> {
     match r.resource_type {
         TOPIC => {}
         GROUP => return alter_group(broker, r, validate_only).await,
@@ -63,7 +68,7 @@ async fn alter(broker: &Broker, r: &AlterConfigsResource, validate_only: bool) -
     }
     let image = broker.metadata.image();
     let unknown = (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "this topic does not exist".to_string());
-    let topic = Some(image.topic(&r.resource_name).ok_or(unknown)?.id);
+    let topic = Some(topic_admin::meant(at_first, &image, &r.resource_name).ok_or(unknown)?.id);
     if is_internal(&r.resource_name) {
         return Err((ErrorCode::INVALID_REQUEST, "configs of internal topics cannot be altered".into()));
     }
@@ -139,11 +144,12 @@ pub async fn alter_all(
     for r in resources {
         *seen.entry((r.resource_type, &r.resource_name)).or_insert(0) += 1;
     }
+    let at_first = broker.metadata.image();
     let mut out = Vec::with_capacity(resources.len());
     for r in resources {
         let is_once = seen.get(&(r.resource_type, &r.resource_name)) == Some(&1);
         let result = match is_once {
-            true => alter(broker, r, validate_only).await,
+            true => alter(broker, &at_first, r, validate_only).await,
             false => Err((ErrorCode::INVALID_REQUEST, "the resource stands twice in the request".into())),
         };
         let (code, why) = result.err().unzip();

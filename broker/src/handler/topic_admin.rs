@@ -5,8 +5,9 @@ use crate::broker::Broker;
 use crate::limits;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str};
-use raft::{Command, Image, Outcome};
+use raft::{Command, Image, Outcome, Topic};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// An error for one topic: code and text.
 pub type Failed = (ErrorCode, String);
@@ -62,6 +63,12 @@ pub fn take_partitions(broker: &Broker, n: usize, left: &mut usize) -> Result<()
 pub fn repeated<'a>(names: impl Iterator<Item = &'a Str>) -> BTreeSet<&'a Str> {
     let mut seen = BTreeSet::new();
     names.filter(|n| !seen.insert(*n)).collect()
+}
+
+/// The topic that had this name when the request came, as it is `now`. A request waits between its topics, and one that took
+/// the name meanwhile was not meant.
+pub fn meant<'a>(at_first: &Image, now: &'a Image, name: &str) -> Option<&'a Arc<Topic>> {
+    now.topics.get(&at_first.topic(name)?.id)
 }
 
 /// Runs a command; a refusal becomes an error with its text.
