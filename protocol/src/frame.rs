@@ -41,6 +41,20 @@ pub fn cut(buf: &mut BytesMut, max: usize) -> Result<Cut, FrameError> {
     Ok(Cut::Frame(buf.split_to(len).freeze()))
 }
 
+/// Where the last whole Produce request among the frames in `buf` ends; 0 if there is none.
+pub fn end_of_last_produce(buf: &[u8]) -> usize {
+    let (mut rest, mut end) = (buf, 0);
+    while let Some((head, body)) = rest.split_first_chunk::<4>()
+        && let Some((frame, behind)) = body.split_at_checked(u32::from_be_bytes(*head) as usize)
+    {
+        rest = behind;
+        if frame.starts_with(&[0, 0]) {
+            end = buf.len() - rest.len();
+        }
+    }
+    end
+}
+
 fn foreign(head: &[u8; 4]) -> Option<FrameError> {
     match head {
         [0x16, 0x03, ..] => Some(FrameError::Foreign("TLS")),

@@ -16,6 +16,7 @@ mod disk;
 mod fetch;
 mod frames;
 mod groups;
+mod leaving;
 mod limits;
 mod memory;
 mod metrics;

@@ -4,7 +4,7 @@
 //! decided, everything else holds back what follows until it is answered; bytes and requests in flight are
 //! bounded, above the bound nothing is read; a connection that waits for its client holds no buffer. One task, no
 //! hop: acks and wake-ups come through the mailbox. It is a hand-written future, so that an idle one is small.
-//! Its times are in `deadline`.
+//! Its times are in `deadline`. A produce request that arrived whole is handled even if its client is gone.
 
 use super::admission::{Net, Ticket};
 use super::buffers;
@@ -57,6 +57,8 @@ enum Event {
     Mail,
     Read(usize),
     Wrote,
+    /// The client is gone, but what it sent can still be read.
+    Reset,
     Answered(Answer),
     Timer,
 }
@@ -118,6 +120,10 @@ pub struct Connection {
     charged: usize,
     has_turn: bool,
     waits_for_memory: bool,
+    /// The client has closed: nobody waits for answers.
+    client_left: bool,
+    /// The end of the stream was read.
+    read_all: bool,
     times: Deadlines,
     closing: Option<Box<Closing>>,
 }
@@ -149,6 +155,8 @@ impl Connection {
             charged: 0,
             has_turn: false,
             waits_for_memory: false,
+            client_left: false,
+            read_all: false,
             times,
             closing: None,
         }
@@ -170,6 +178,12 @@ impl Connection {
             if let Err(e) = self.process() {
                 self.end(e);
             }
+            if self.client_left && self.drop_answers() {
+                continue;
+            }
+            if self.read_all && self.input.is_empty() && !matches!(self.current, Current::Retry(_)) {
+                return Poll::Ready(self.closing.take().map_or(Closed::ByClient, |c| c.why));
+            }
             if let Some(why) = self.ended(cx) {
                 return Poll::Ready(why);
             }
@@ -183,9 +197,35 @@ impl Connection {
         }
     }
 
+    /// Gives up what only the client that left was waiting for; true if there was any, so that more can be handled.
+    fn drop_answers(&mut self) -> bool {
+        if let Current::Fetch(f) = &mut self.current {
+            f.leave();
+        }
+        let parked = matches!(self.current, Current::Fetch(_) | Current::Slow(..));
+        if parked {
+            // Taken first, so that it is not counted as answered.
+            self.current = Current::None;
+            self.answer_current(Answer::default());
+        }
+        let unsent = !self.out.is_empty();
+        if unsent {
+            self.out = Out::default();
+            self.times.left();
+        }
+        parked || unsent
+    }
+
     fn on_event(&mut self, event: Event) -> Result<(), Closed> {
         match event {
-            Event::Read(0) => return Err(Closed::ByClient),
+            Event::Read(0) => {
+                self.client_left = true;
+                self.read_all = true;
+                // With acks=0 the client takes its batches for delivered; nothing else is worth staying for.
+                let end = frame::end_of_last_produce(&self.input);
+                self.input.truncate(end);
+            }
+            Event::Reset => self.client_left = true,
             Event::Read(n) => self.times.arrived(n),
             Event::Wrote => self.times.left(),
             Event::Mail => self.take_mail(),
@@ -450,6 +490,9 @@ impl Connection {
         if !self.out.is_empty() {
             match self.poll_write(cx) {
                 Poll::Ready(Ok(_)) => return Poll::Ready(Ok(Event::Wrote)),
+                Poll::Ready(Err(e)) if is_reset(&e) && self.closing.is_none() => {
+                    return Poll::Ready(Ok(Event::Reset));
+                }
                 Poll::Ready(Err(e)) => return Poll::Ready(Err(e.into())),
                 Poll::Pending if self.out.heap_len() > limits::UNSENT_BYTES_IDLE => {
                     self.times.stalled(&self.broker.clock, &self.ticket.net().config);
@@ -464,6 +507,7 @@ impl Connection {
         } else if self.wants_read()
             && let Poll::Ready(r) = self.poll_read(cx)
         {
+            let r = r.or_else(|e| if is_reset(&e) { Ok(0) } else { Err(e) });
             return Poll::Ready(r.map(Event::Read).map_err(Closed::from));
         }
         if let Current::Slow(f, _) = &mut self.current
@@ -494,7 +538,7 @@ impl Connection {
     /// While a request is held back one chunk is read ahead: so the end of a client is noticed.
     fn wants_read(&mut self) -> bool {
         let ahead = !matches!(self.current, Current::None) && self.input.len() < limits::READ_CHUNK;
-        if !ahead && !self.may_take_more() {
+        if self.read_all || (!ahead && !self.may_take_more()) {
             return false;
         }
         if !self.net().memory.is_over() {
@@ -622,6 +666,11 @@ impl Connection {
             },
         }
     }
+}
+
+/// How a socket says that its client closed without reading all answers.
+fn is_reset(e: &io::Error) -> bool {
+    matches!(e.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
 }
 
 impl Future for Connection {
