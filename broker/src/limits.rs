@@ -12,6 +12,9 @@ pub const SMALL_REQUEST_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const HEADER_BYTES_MAX: usize = protocol::api::REQUEST_HEADER_BYTES_MAX;
 /// A quarter of the memory is for requests that are being read or handled (`queued.max.request.bytes`).
 pub const REQUEST_MEMORY_SHARE: usize = 4;
+/// Above that bound requests are still begun until a quarter more is held, and at least this much more.
+pub const REQUEST_RESERVE_SHARE: usize = 4;
+pub const REQUEST_RESERVE_BYTES_MIN: usize = 32 * 1024 * 1024;
 /// What a request's decoded form may take beside its frame.
 pub const DECODED_BYTES_PER_BYTE: usize = 8;
 /// Answers waiting for a connection's client; above it no further request is read.

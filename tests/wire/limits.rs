@@ -6,7 +6,7 @@ use crate::server::{Case, Server, alone, assert_no_panics};
 use lipno_tests::client::{Client, encode, framed};
 use lipno_tests::wait::until;
 use protocol::message::k00_produce::ProduceResponse;
-use protocol::message::k01_fetch::FetchResponse;
+use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
 use protocol::message::k18_api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use std::io::Write;
 
@@ -73,7 +73,7 @@ fn idle_connections_end_and_busy_ones_do_not() {
     let mut waiting = Client::connect(case.address());
     requests::make_topic(&mut waiting, "t", 1);
     // It waits for us far beyond the idle time.
-    let q = protocol::message::k01_fetch::FetchRequest { max_wait_ms: 2000, ..requests::fetch("t", 0) };
+    let q = FetchRequest { max_wait_ms: 2000, ..requests::fetch("t", 0) };
     waiting.send_request(1, 12, &q);
     idle.assert_closed("a client that has nothing to say");
     mute.assert_closed("a client that never said anything");
@@ -176,6 +176,82 @@ fn who_holds_memory_and_does_not_go_on_is_cut_off() {
     assert_eq!(p.responses[0].partition_responses[0].error_code, 0);
     drop(c);
     case.finish();
+}
+
+/// A broker without bystanders, which one waiting request takes above its memory bound; it has the topic "t".
+fn with_little_memory(set: &[(&str, &str)], case: impl FnOnce(&Server)) {
+    let _alone = alone();
+    let dir = tempfile::tempdir().unwrap();
+    let mut set = set.to_vec();
+    set.push(("queued.max.request.bytes", "1024"));
+    let server = Server::start(dir.path(), &set).unwrap();
+    requests::make_topic(&mut Client::connect(server.address), "t", 1);
+    until("nobody is connected", || server.net.connections() == 0);
+    case(&server);
+    until("all connections are closed", || server.net.connections() == 0);
+    assert_eq!(server.net.memory.used(), 0);
+    server.stop();
+    assert_no_panics();
+}
+
+/// A consumer whose fetch holds all memory until a record comes; `behind` is sent with it.
+fn parked_above_the_bound(server: &Server, behind: &[u8]) -> Client {
+    let mut c = Client::connect(server.address);
+    let q = FetchRequest { max_wait_ms: 600_000, ..requests::fetch("t", 0) };
+    let mut bytes = framed(&encode(1, 12, 7, Some("c".repeat(500).as_str()), &q));
+    bytes.extend_from_slice(behind);
+    c.send(&bytes);
+    until("the bound is reached", || server.net.memory.is_over());
+    c
+}
+
+fn large_produce() -> Vec<u8> {
+    framed(&encode(0, 9, 7, None, &requests::produce("t", 0, requests::batch(&[&[7; 100_000]]), -1)))
+}
+
+fn assert_stored(c: &mut Client) {
+    let a: ProduceResponse = c.read_answer(0, 9).expect("the producer is not cut off");
+    assert_eq!(a.responses[0].partition_responses[0].error_code, 0);
+}
+
+#[test]
+fn above_the_bound_the_request_that_others_wait_for_is_read() {
+    with_little_memory(&[], |server| {
+        // What is begun behind a parked request must not take the turn.
+        let mut consumer = parked_above_the_bound(server, &large_produce()[..10]);
+        consumer.send(&large_produce()[10..20]);
+        let mut c = Client::connect(server.address);
+        assert!(hello(&mut c).is_some());
+        c.send(&large_produce());
+        assert_stored(&mut c);
+        assert!(consumer.read_answer::<FetchResponse>(1, 12).is_some());
+    });
+}
+
+#[test]
+fn above_the_bound_a_client_that_leaves_frees_its_memory() {
+    with_little_memory(&[], |server| {
+        assert!(parked_above_the_bound(server, &[]).drain_after_end().is_empty());
+    });
+}
+
+#[test]
+fn above_the_bound_only_the_silent_are_cut_off() {
+    with_little_memory(&[("socket.request.timeout.ms", "1000")], |server| {
+        // As if another client took long over its frame.
+        assert!(server.net.memory.take_turn());
+        let frame = large_produce();
+        let mut waiting = Client::connect(server.address);
+        waiting.send(&frame[..10]);
+        until("the bound is reached", || server.net.memory.is_over());
+        waiting.send(&frame[10..]);
+        assert!(hello(&mut Client::connect(server.address)).is_some(), "a small request needs no turn");
+        let mut silent = Client::connect(server.address);
+        silent.send(&frame[..4]);
+        silent.assert_closed("a frame that does not get further");
+        server.net.memory.end_turn();
+        assert_stored(&mut waiting);
+    });
 }
 
 #[test]

@@ -334,8 +334,8 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
         "queued.max.request.bytes",
         "-1",
         MinusOneOr(1024, MAX),
-        "Memory for requests that are being read or handled. When it is full, no more are read. -1: a quarter \
-         of the memory.",
+        "Memory for requests that are being read or handled. When it is full, large ones are read one \
+         at a time; at a quarter more (32 MiB at least), no new ones. -1: a quarter of the memory.",
     ),
     int(
         "socket.receive.buffer.bytes",

@@ -2,13 +2,14 @@
 //!
 //! Invariants: requests are decided in arrival order; produce requests may wait for acks while later ones are
 //! decided, everything else holds back what follows until it is answered; bytes and requests in flight are
-//! bounded, above the bound nothing is read; a connection that waits for its client holds no buffer. One task, no
+//! bounded (of all connections: in `memory`); a connection that waits for its client holds no buffer. One task, no
 //! hop: acks and wake-ups come through the mailbox. It is a hand-written future, so that an idle one is small.
 //! Its times are in `deadline`. A produce request that arrived whole is handled even if its client is gone.
 
 use super::admission::{Net, Ticket};
 use super::buffers;
 use super::deadline::Deadlines;
+use super::memory::Place;
 use super::out::{Answer, Out};
 use crate::broker::Broker;
 use crate::dispatch::{self, Step};
@@ -25,7 +26,7 @@ use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::io::{AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 /// What handlers know of the connection that a request came on.
@@ -118,8 +119,7 @@ pub struct Connection {
     mail: Vec<AckMail>,
     /// What `Net::memory` was told that this connection holds.
     charged: usize,
-    has_turn: bool,
-    waits_for_memory: bool,
+    place: Place,
     /// The client has closed: nobody waits for answers.
     client_left: bool,
     /// The end of the stream was read.
@@ -153,8 +153,7 @@ impl Connection {
             current_bytes: 0,
             mail: Vec::new(),
             charged: 0,
-            has_turn: false,
-            waits_for_memory: false,
+            place: Place::default(),
             client_left: false,
             read_all: false,
             times,
@@ -360,7 +359,7 @@ impl Connection {
     }
 
     fn take_mail(&mut self) {
-        self.waits_for_memory = false;
+        self.place.waits = false;
         let mut mail = std::mem::take(&mut self.mail);
         self.peer.mailbox.take(&mut mail);
         for m in mail.drain(..) {
@@ -397,7 +396,7 @@ impl Connection {
 
     fn on_timer(&mut self) -> Result<(), Closed> {
         let now = self.now_ms();
-        let busy = !self.slots.is_empty() || !matches!(self.current, Current::None);
+        let busy = self.place.waits || !self.slots.is_empty() || !matches!(self.current, Current::None);
         let paused = !self.may_take_more();
         self.times.rang();
         let config = &self.ticket.net().config;
@@ -504,9 +503,7 @@ impl Connection {
             if let Poll::Ready(why) = self.poll_discard(cx) {
                 return Poll::Ready(Err(why));
             }
-        } else if self.wants_read()
-            && let Poll::Ready(r) = self.poll_read(cx)
-        {
+        } else if let Poll::Ready(r) = self.poll_input(cx) {
             let r = r.or_else(|e| if is_reset(&e) { Ok(0) } else { Err(e) });
             return Poll::Ready(r.map(Event::Read).map_err(Closed::from));
         }
@@ -536,36 +533,45 @@ impl Connection {
     }
 
     /// While a request is held back one chunk is read ahead: so the end of a client is noticed.
-    fn wants_read(&mut self) -> bool {
+    fn poll_input(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let ahead = !matches!(self.current, Current::None) && self.input.len() < limits::READ_CHUNK;
-        if self.read_all || (!ahead && !self.may_take_more()) {
-            return false;
+        let wanted = !self.read_all && (ahead || self.may_take_more());
+        if wanted && self.net().memory.is_over() {
+            return self.poll_read_above_bound(cx);
         }
-        if !self.net().memory.is_over() {
-            self.end_turn();
-            return true;
-        }
-        self.may_read_above_bound()
+        self.end_turn();
+        if wanted { self.poll_read(cx) } else { Poll::Pending }
     }
 
-    fn may_read_above_bound(&mut self) -> bool {
-        let begun = !self.input.is_empty();
-        if self.has_turn || (begun && self.net().memory.take_turn()) {
-            self.has_turn = true;
-            return true;
+    /// First a frame's length, then the frame if `memory` allows it: who must wait holds next to nothing.
+    fn poll_read_above_bound(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        // A silent client gets no turn, and one that has closed needs none.
+        if ready!(self.stream.poll_peek(cx, &mut ReadBuf::new(&mut [0])))? == 0 {
+            return Poll::Ready(Ok(0));
         }
-        if !self.waits_for_memory {
-            self.waits_for_memory = true;
-            self.net().memory.wait(&self.peer.mailbox);
+        // Nothing is read ahead: it would hold the turn for as long as the request before it is parked.
+        if !self.may_take_more() {
+            return Poll::Pending;
         }
-        // Room that was made before it waited wakes nobody.
-        !self.net().memory.is_over()
+        let have = self.input.len();
+        let large = have + self.need > limits::READ_CHUNK;
+        let memory = &self.ticket.net().memory;
+        if have >= 4 && !self.place.may_read(memory, &self.peer.mailbox, cx.waker(), have > 4, large) {
+            // The wait is not the client's fault: its frame's time starts anew after it.
+            self.times.frame_done();
+            return Poll::Pending;
+        }
+        if large {
+            self.make_room();
+        } else {
+            self.input.reserve(self.need);
+        }
+        let mut rest = (&mut self.input).limit(self.need);
+        pin!(self.stream.read_buf(&mut rest)).poll(cx)
     }
 
     fn end_turn(&mut self) {
-        if std::mem::take(&mut self.has_turn) {
-            self.net().memory.end_turn();
-        }
+        self.place.end_turn(&self.ticket.net().memory);
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
