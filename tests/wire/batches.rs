@@ -10,7 +10,7 @@ use protocol::message::k02_list_offsets::ListOffsetsResponse;
 use protocol::message::k19_create_topics::CreateTopicsResponse;
 use protocol::message::k21_delete_records::request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use protocol::message::k21_delete_records::{DeleteRecordsRequest, DeleteRecordsResponse};
-use protocol::records::{BatchBuilder, Codec, NewRecord};
+use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 
 fn fix_crc(b: &mut [u8]) {
     let crc = crc_of(&b[21..]);
@@ -144,7 +144,7 @@ fn timestamps_at_the_ends_of_time() {
     make(&mut c, "t", &[("message.timestamp.after.max.ms", "9223372036854775807")]);
     make(&mut c, "u", &[]);
     let good = batch(&[b"x"]);
-    let at = |max: i64| bent(&good, 35, &max.to_be_bytes());
+    let at = |t: i64| bent(&bent(&good, 27, &t.to_be_bytes()), 35, &t.to_be_bytes());
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_millis() as i64;
     // By default as Kafka does: an hour ahead and no more.
     assert_eq!(send(&mut c, "u", at(now + 4_000_000), -1), (32, -1));
@@ -364,6 +364,37 @@ fn the_newest_record_is_one_that_is_left() {
     let mut c = Client::connect(case.address());
     with_a_start_inside_a_batch(&mut c);
     assert_eq!(look_up(&mut c, "t", -3), (0, 2), "of the times 100 and 170");
+    drop(c);
+    case.finish();
+}
+
+/// Records of these times under a header that calls `claim` the newest. Old Sarama clients say -1.
+fn claiming(codec: Codec, times: &[i64], claim: i64) -> Bytes {
+    let mut b = BatchBuilder::new(codec);
+    for timestamp in times {
+        b.push(NewRecord { timestamp: *timestamp, value: Some(b"x"), ..NewRecord::default() });
+    }
+    bent(&b.finish().unwrap(), 35, &claim.to_be_bytes())
+}
+
+#[test]
+fn the_newest_time_of_a_batch_is_that_of_its_records() {
+    let case = Case::new(&[]);
+    let mut c = Client::connect(case.address());
+    let plain = [-1, 100, 900].map(|claim| (Codec::None, claim, "producer"));
+    let others = [(Codec::Gzip, -1, "producer"), (Codec::Snappy, 0, "producer"), (Codec::Lz4, -1, "zstd")];
+    for (i, (codec, claim, stored_as)) in plain.into_iter().chain(others).enumerate() {
+        let topic = format!("t{i}");
+        make(&mut c, &topic, &[("compression.type", stored_as), ("retention.ms", "-1")]);
+        assert_eq!(send(&mut c, &topic, claiming(codec, &[100, 300, 200], claim), -1), (0, 0));
+        let found = [100, 250, 301, -3].map(|t| look_up(&mut c, &topic, t));
+        assert_eq!(found, [(0, 0), (0, 1), (0, -1), (0, 1)], "{codec:?} that claims {claim}");
+        let f: protocol::message::k01_fetch::FetchResponse = c.call(1, 12, &requests::fetch(&topic, 0));
+        let stored = f.responses[0].partitions[0].records.as_ref().unwrap().bytes();
+        let h = BatchHeader::read(&stored).unwrap();
+        assert!(h.max_timestamp == 300 && h.crc_matches(&stored), "{h:?}");
+        assert_eq!(send(&mut c, &topic, claiming(codec, &[100, 1 << 60], claim), -1).0, 32, "too new");
+    }
     drop(c);
     case.finish();
 }

@@ -15,7 +15,9 @@ pub fn form(
 ) -> Result<Option<(BatchHeader, Bytes)>, Invalid> {
     let own = Codec::from_bits(h.codec_bits()).map_err(|_| Invalid::Codec)?;
     let other = config.compression.filter(|(codec, _)| *codec != own);
-    if other.is_none() && !config.log_append_time {
+    // `h` has the newest timestamp of the records; the log's readers and its recovery go by the bytes.
+    let is_right = BatchHeader::read(batch).is_some_and(|sent| sent.max_timestamp == h.max_timestamp);
+    if other.is_none() && !config.log_append_time && is_right {
         return Ok(None);
     }
     let failed = |e: protocol::records::codec::CodecError| Invalid::Decompress(e.to_string());

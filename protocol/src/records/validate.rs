@@ -1,8 +1,8 @@
 //! What a batch from a client must be before any state moves: size, magic, CRC, counts, producer fields.
 //!
 //! Uncompressed batches are walked record by record; compressed ones are checked by header and CRC unless the
-//! depth is `Full` (`produce.validate=full`), which also bounds what they decompress to. Called by the produce
-//! handler before the partition's lock is taken.
+//! depth is `Full` (`produce.validate=full`) or the header's newest timestamp cannot be right; what they decompress to
+//! is bounded then. Called by the produce handler before the partition's lock is taken.
 
 use super::batch::{BatchHeader, HEADER_LEN};
 use super::codec::{Codec, DECOMPRESSED_MAX};
@@ -97,7 +97,8 @@ pub enum Invalid {
     Decompress(String),
 }
 
-/// Checks the one batch in `bytes`, as a client sent it for one partition.
+/// Checks the one batch in `bytes`, as a client sent it for one partition. If it is walked, `max_timestamp` of the
+/// result is that of its records, as in Kafka; where `bytes` claim another, the caller stores them with this one.
 pub fn validate(bytes: &[u8], limits: &Limits) -> Result<BatchHeader, Invalid> {
     if bytes.is_empty() {
         return Err(Invalid::Missing);
@@ -124,17 +125,19 @@ pub fn validate(bytes: &[u8], limits: &Limits) -> Result<BatchHeader, Invalid> {
         return Err(Invalid::Crc);
     }
     let records = bytes.get(HEADER_LEN..).unwrap_or_default();
-    match (Codec::from_bits(h.codec_bits()).map_err(|_| Invalid::Codec)?, limits.depth) {
-        (Codec::None, _) => walk(&h, records, limits)?,
-        (codec, Depth::Full) => {
+    // Old Sarama clients leave it unset, and searches by time and retention go by it.
+    let lacks_newest = h.max_timestamp < h.base_timestamp.max(0);
+    let max_timestamp = match Codec::from_bits(h.codec_bits()).map_err(|_| Invalid::Codec)? {
+        Codec::None => walk(&h, records, limits)?,
+        codec if limits.depth == Depth::Full || lacks_newest => {
             let plain = codec
                 .decompress(records, DECOMPRESSED_MAX)
                 .map_err(|e| Invalid::Decompress(e.to_string()))?;
-            walk(&h, &plain, limits)?;
+            walk(&h, &plain, limits)?
         }
-        (_, Depth::Header) => {}
-    }
-    Ok(h)
+        _ => h.max_timestamp,
+    };
+    Ok(BatchHeader { max_timestamp, ..h })
 }
 
 fn check_header(h: &BatchHeader, limits: &Limits) -> Result<(), Invalid> {
@@ -177,7 +180,9 @@ pub fn too_new(bytes: &[u8], h: &BatchHeader, newest_ms: i64) -> Vec<Fault> {
     late.map(|r| Fault { index: r.offset_delta, what: What::TooNew }).take(FAULTS_MAX).collect()
 }
 
-fn walk(h: &BatchHeader, records: &[u8], limits: &Limits) -> Result<(), Invalid> {
+/// Checks each record; returns the newest timestamp, -1 if none has one.
+fn walk(h: &BatchHeader, records: &[u8], limits: &Limits) -> Result<i64, Invalid> {
+    let mut newest = -1;
     let mut faults = Vec::new();
     let mut iter = RecordIter::new(records, h.records_count);
     for index in 0..h.records_count {
@@ -188,6 +193,7 @@ fn walk(h: &BatchHeader, records: &[u8], limits: &Limits) -> Result<(), Invalid>
         }
         let timestamp = h.base_timestamp.checked_add(record.timestamp_delta);
         let timestamp = timestamp.ok_or_else(|| at("timestamp is out of range"))?;
+        newest = timestamp.max(newest);
         let what = match record.key {
             None if limits.needs_keys => Some(What::NoKey),
             _ if timestamp < limits.oldest_ms => Some(What::TooOld),
@@ -204,7 +210,7 @@ fn walk(h: &BatchHeader, records: &[u8], limits: &Limits) -> Result<(), Invalid>
     if iter.remaining() != 0 {
         return Err(Invalid::Record { index: h.records_count, what: "bytes after the last record" });
     }
-    if faults.is_empty() { Ok(()) } else { Err(Invalid::Records(faults)) }
+    if faults.is_empty() { Ok(newest) } else { Err(Invalid::Records(faults)) }
 }
 
 #[cfg(test)]
