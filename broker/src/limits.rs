@@ -131,8 +131,9 @@ const _: () = assert!(PARTITIONS_MAX as usize <= CLUSTER_PARTITIONS_MAX);
 const _: () =
     assert!(MEMBER_METADATA_MAX < GROUP_RECORD_BYTES_MAX && ASSIGNMENT_BYTES_MAX < GROUP_RECORD_BYTES_MAX);
 const _: () = assert!(MEMBER_METADATA_MAX < SMALL_REQUEST_BYTES_MAX);
-// Member ids are made of a client's name and a uuid, and must still fit a string of the protocol.
-const _: () = assert!(HEADER_BYTES_MAX + 64 < i16::MAX as usize);
+// Member ids are made of a client's name and a uuid, and must still fit a string of the protocol. A byte that is
+// not UTF-8 becomes three.
+const _: () = assert!(3 * HEADER_BYTES_MAX + 64 < i16::MAX as usize);
 const _: () = assert!(GROUP_ID_MAX + 64 < i16::MAX as usize);
 const _: () = assert!(FRAME_MS_MAX < IDLE_MS_MAX && FETCH_WAIT_MS_MAX <= IDLE_MS_MAX);
 const _: () = assert!(HTTP_ANSWER_MS_MAX < HTTP_SILENCE_MS_MAX);

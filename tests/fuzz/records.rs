@@ -165,7 +165,7 @@ fn run_records(input: &Input) -> Result<(), String> {
             for header in r.headers() {
                 let Ok((k, v)) = header else { break };
                 headers += 1;
-                bytes += k.len() + v.map_or(0, <[u8]>::len);
+                bytes += k.chars().count() + v.map_or(0, <[u8]>::len);
             }
             if r.check_headers().is_ok() && headers != r.header_count as usize {
                 return Err(format!("{headers} of {} headers", r.header_count));
@@ -175,5 +175,6 @@ fn run_records(input: &Input) -> Result<(), String> {
         // Nothing is counted twice: all of it lies in the input.
         if n > input.bytes.len() || bytes > input.bytes.len() { Err(format!("{n} {bytes}")) } else { Ok(()) }
     };
-    capped(64, walk)?
+    // A key that is not UTF-8 is copied: three bytes for one, in a buffer that doubles.
+    capped(64 + 9 * input.bytes.len(), walk)?
 }

@@ -199,7 +199,9 @@ fn run_header(input: &Input) -> Result<(), String> {
     let src = Bytes::copy_from_slice(&input.bytes);
     for version in api.min..=api.max {
         let mut r = Reader::new(&src);
-        let header = capped(256, || api.read_header(&mut r, version))?;
+        // A client id that is not UTF-8 is copied, with up to three bytes for one.
+        let header =
+            capped(256 + 3 * src.len().min(REQUEST_HEADER_BYTES_MAX), || api.read_header(&mut r, version))?;
         if header.is_ok() && r.position() > REQUEST_HEADER_BYTES_MAX {
             return Err(format!("a header of {} bytes", r.position()));
         }

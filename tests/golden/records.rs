@@ -52,7 +52,8 @@ fn assert_three(h: &BatchHeader, bytes: &[u8], what: &str) {
         let r = iter.next().unwrap().unwrap();
         assert_eq!((r.offset_delta, h.base_timestamp + r.timestamp_delta), (i as i32, *timestamp), "{what}");
         assert_eq!((r.key, r.value), (*key, *value), "{what}");
-        assert_eq!(r.headers().map(Result::unwrap).collect::<Vec<_>>(), *headers, "{what}");
+        let want: Vec<_> = headers.iter().map(|(k, v)| (std::borrow::Cow::Borrowed(*k), *v)).collect();
+        assert_eq!(r.headers().map(Result::unwrap).collect::<Vec<_>>(), want, "{what}");
         assert_eq!(r.check_headers(), Ok(()));
     }
     assert!(iter.next().is_none());
@@ -168,7 +169,7 @@ fn a_batch_written_out_by_hand() {
     assert_eq!((h.base_timestamp, h.crc), (1_700_000_000_000, 0xcb87_b963));
     let r = RecordIter::new(&bytes[HEADER_LEN..], 1).next().unwrap().unwrap();
     assert_eq!((r.key, r.value), (None, Some(&b"hi"[..])));
-    assert_eq!(r.headers().collect::<Vec<_>>(), [Ok(("", None))]);
+    assert_eq!(r.headers().collect::<Vec<_>>(), [Ok((std::borrow::Cow::Borrowed(""), None))]);
 }
 
 /// The batches inside recorded produce requests pass the full validation, with the codec that the client was told

@@ -274,12 +274,25 @@ fn names_of_any_bytes() {
     c.send_frame(&create_named(&long[..249]));
     let a: CreateTopicsResponse = c.read_answer(19, 5).unwrap();
     assert_eq!(a.topics[0].error_code, 0, "249 bytes are allowed");
-    for broken in [&b"\xff\xfe"[..], b"\xc0\x80", b"\xed\xa0\x80", &[b'x'; 65536]] {
-        assert_refused(&case, &create_named(broken), "a name that is not UTF-8, or of 64 KiB");
+    assert_refused(&case, &create_named(&[b'x'; 65536]), "a name of 64 KiB");
+    drop(c);
+    case.finish();
+}
+
+#[test]
+fn text_that_is_not_utf8_cuts_nobody_off() {
+    let case = Case::new(&[]);
+    let mut c = Client::connect(case.address());
+    let mut hello = Raw::new(18, 0).0;
+    hello.splice(8..10, [0, 2, 0xff, 0xfe]);
+    c.send_frame(&hello);
+    let a: ApiVersionsResponse = c.read_answer(18, 0).expect("any client id will do");
+    assert_eq!(a.error_code, 0);
+    for broken in [&b"\xff\xfe"[..], b"\xc0\x80", b"\xed\xa0\x80", &[0xff; 0x7fff]] {
+        c.send_frame(&create_named(broken));
+        let a: CreateTopicsResponse = c.read_answer(19, 5).unwrap();
+        assert_eq!(a.topics[0].error_code, 17);
     }
-    let mut bad_client = Raw::new(18, 0).0;
-    bad_client.splice(8..10, [0, 2, 0xff, 0xfe]);
-    assert_refused(&case, &bad_client, "a client id that is not UTF-8");
     drop(c);
     case.finish();
 }

@@ -1,8 +1,8 @@
 //! The only code that indexes raw bytes: readers, writers and the small value types of the wire.
 //!
 //! Invariants: a length from the wire is checked against the bytes that remain before anything is allocated;
-//! decoded memory is bounded by a budget; strings and byte fields are slices of the frame, never copies.
-//! Called by the generated messages and by `records`.
+//! decoded memory is bounded by a budget; strings and byte fields are slices of the frame, and only text that is
+//! not UTF-8 is copied. Called by the generated messages and by `records`.
 
 mod reader;
 #[cfg(test)]
@@ -29,8 +29,6 @@ pub enum DecodeError {
     BadLength,
     #[error("a null stands where the version allows none")]
     NullNotAllowed,
-    #[error("a string is not UTF-8")]
-    NotUtf8,
     #[error("a variable-length integer is too long")]
     BadVarint,
     #[error("tags are not in ascending order or too many")]

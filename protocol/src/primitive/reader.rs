@@ -132,8 +132,25 @@ impl<'a> Reader<'a> {
         if len > STRING_BYTES_MAX {
             return Err(DecodeError::BadLength);
         }
-        let bytes = self.slice(len)?;
-        Str::from_utf8(bytes).map(Some).ok_or(DecodeError::NotUtf8)
+        let raw = self.rest().get(..len).unwrap_or_default();
+        match Str::from_utf8(self.slice(len)?) {
+            Some(text) => Ok(Some(text)),
+            None => self.replaced(raw).map(Some),
+        }
+    }
+
+    /// Text with U+FFFD for what is not UTF-8, as Kafka reads it. It grows by that, so it is counted before it is made,
+    /// and cut to what can be written again.
+    #[cold]
+    fn replaced(&mut self, raw: &[u8]) -> Result<Str, DecodeError> {
+        let parts =
+            raw.utf8_chunks().flat_map(|c| [c.valid(), if c.invalid().is_empty() { "" } else { "\u{fffd}" }]);
+        let len: usize = parts.clone().map(str::len).sum();
+        self.budget = self.budget.checked_sub(len).ok_or(DecodeError::TooBig)?;
+        let mut text = String::with_capacity(len);
+        text.extend(parts);
+        text.truncate(text.floor_char_boundary(STRING_BYTES_MAX));
+        Ok(Str::from(text))
     }
 
     pub fn bytes(&mut self, flexible: bool) -> Result<Option<Bytes>, DecodeError> {

@@ -37,7 +37,6 @@ fn lengths_are_held_against_what_is_left() {
     let array = |r: &mut Reader<'_>| r.array(false, 4, |r| r.i32()).map(drop);
     assert_eq!(refused(&[0, 2, b'a'], &string), DecodeError::BadLength);
     assert_eq!(refused(&[0xff, 0xfe, b'a'], &string), DecodeError::BadLength, "-2");
-    assert_eq!(refused(&[0, 1, 0xc3], &string), DecodeError::NotUtf8);
     assert_eq!(refused(&[0xff, 0xff, 0xff, 0xff, 0x0f], &compact), DecodeError::BadLength);
     assert_eq!(refused(&[0x7f, 0xff, 0xff, 0xff], &bytes), DecodeError::BadLength);
     assert_eq!(refused(&[0x80, 0, 0, 0], &bytes), DecodeError::BadLength);
@@ -194,4 +193,17 @@ fn any_nonzero_byte_is_true() {
     let mut r = Reader::new(&src);
     assert_eq!([r.bool(), r.bool(), r.bool(), r.bool()], [Ok(false), Ok(true), Ok(true), Ok(true)]);
     assert_eq!(r.bool(), Err(DecodeError::Truncated));
+}
+
+#[test]
+fn text_that_is_not_utf8_is_read_with_replacements() {
+    let read = |text: &[u8]| {
+        let mut b = BytesMut::new();
+        b.put_i16(text.len() as i16);
+        b.put_slice(text);
+        b.put_u8(b'!');
+        Reader::new(&b.freeze()).string(false).unwrap().unwrap()
+    };
+    assert_eq!(read(b"k\xe4se\xc3"), "k\u{fffd}se\u{fffd}");
+    assert_eq!(read(&[0xff; 32_767]).len(), 32_766, "it still fits a string of the protocol");
 }

@@ -3,6 +3,7 @@
 //! Invariants: every length is checked against the record's own end; the walk stops at the first error.
 
 use crate::primitive::{DecodeError, varint_decode, varlong_decode};
+use std::borrow::Cow;
 
 /// Most headers of one record.
 pub const HEADERS_MAX: i32 = 1_000_000;
@@ -29,10 +30,10 @@ impl<'a> Record<'a> {
         if c.0.is_empty() { Ok(()) } else { Err(DecodeError::BadLength) }
     }
 
-    /// Header keys and values, in order.
+    /// Header keys and values, in order. A key has U+FFFD for what is not UTF-8, as Kafka reads it.
     pub fn headers(
         &self,
-    ) -> impl Iterator<Item = Result<(&'a str, Option<&'a [u8]>), DecodeError>> + use<'a> {
+    ) -> impl Iterator<Item = Result<(Cow<'a, str>, Option<&'a [u8]>), DecodeError>> + use<'a> {
         let mut c = Cursor(self.headers);
         let mut left = self.header_count;
         std::iter::from_fn(move || {
@@ -40,7 +41,7 @@ impl<'a> Record<'a> {
                 return None;
             }
             left -= 1;
-            let item = c.header();
+            let item = c.header().map(|(key, value)| (String::from_utf8_lossy(key), value));
             if item.is_err() {
                 left = 0;
             }
@@ -78,9 +79,8 @@ impl<'a> Cursor<'a> {
             n => self.take(usize::try_from(n).map_err(|_| DecodeError::BadLength)?).map(Some),
         }
     }
-    fn header(&mut self) -> Result<(&'a str, Option<&'a [u8]>), DecodeError> {
+    fn header(&mut self) -> Result<(&'a [u8], Option<&'a [u8]>), DecodeError> {
         let key = self.nullable()?.ok_or(DecodeError::NullNotAllowed)?;
-        let key = std::str::from_utf8(key).map_err(|_| DecodeError::NotUtf8)?;
         Ok((key, self.nullable()?))
     }
 }

@@ -232,8 +232,6 @@ fn records_are_walked() {
         assert_eq!(refused(codec, 1, &record(0, 0, -1, &[])), (0, "does not parse"), "header count -1");
         assert_eq!(refused(codec, 1, &record(0, 0, 5, &[2])), (0, "does not parse"), "headers past the end");
         assert_eq!(refused(codec, 1, &record(0, 0, 1, &[1, 1])), (0, "a header does not parse"), "key null");
-        let not_utf8 = record(0, 0, 1, &[2, 0xff, 1]);
-        assert_eq!(refused(codec, 1, &not_utf8), (0, "a header does not parse"));
         let many = record(0, 0, 1_001, &[2, b'h', 1].repeat(1_001));
         assert_eq!(refused(codec, 1, &many), (0, "too many headers"));
         let most = record(0, 0, 1_000, &[2, b'h', 1].repeat(1_000));
@@ -303,4 +301,14 @@ fn every_record_that_is_refused_is_named() {
     assert_eq!(faults(&Limits { needs_keys: true, ..LIMITS }), without_key);
     let old = [0, 1].map(|i| (i, What::TooOld));
     assert_eq!(faults(&Limits { oldest_ms: 1002, ..LIMITS }), old);
+}
+
+#[test]
+fn a_header_key_that_is_not_utf8_is_read_with_replacements() {
+    let bytes = record(0, 0, 1, &[2, 0xff, 1]);
+    for codec in CODECS {
+        validate(&around(codec, 1, &bytes), &LIMITS).unwrap();
+    }
+    let r = RecordIter::new(&bytes, 1).next().unwrap().unwrap();
+    assert_eq!(r.headers().next().unwrap().unwrap().0, "\u{fffd}");
 }
