@@ -59,8 +59,6 @@ pub struct Wanted<'a> {
     pub lacking: Vec<Column>,
     /// How values are read, should the file not say so.
     pub format: &'a ValueFormat,
-    /// The file is not in the table yet: what its values ask for may be missing in it.
-    pub is_early: bool,
 }
 
 /// Stores `file` again at `path`, with the columns that it lacks; also tells which of its values these do not hold. The result
@@ -196,7 +194,7 @@ impl<'a> Values<'a> {
         let (has, table): (BTreeSet<i32>, _) = (splice::ids(file).collect(), wanted.table);
         let rest =
             table.rest().and_then(|at| table.list().get(at)).map(|c| c.id).filter(|id| has.contains(id));
-        let others = rest.map(|id| (id, Written::new(all, table, &has, wanted.is_early || made.is_old)));
+        let others = rest.map(|id| (id, Written::new(all, table, &has, made.is_old)));
         let decoder = match others {
             // Both are JSON, whatever the values were.
             Some(_) => Some(Decoder::json(all, false)),

@@ -205,8 +205,7 @@ async fn filled(
 ) -> Result<(DataFile, Observed), FillError> {
     let random = u32::from_be_bytes(*t.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
     let path = FileName { random, ..*name }.path(location);
-    let wanted =
-        Wanted { table: all, lacking: to_fill(format, all, file), format: &format.value, is_early: false };
+    let wanted = Wanted { table: all, lacking: to_fill(format, all, file), format: &format.value };
     fill(file, &path, &wanted, &t.store, &t.attempts, t.stop).await
 }
 
@@ -232,7 +231,7 @@ pub async fn complete(
             Some(name) => {
                 let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
                 let path = FileName { random, ..name }.path(&table.location);
-                let wanted = Wanted { table: &all, lacking: lacks, format: &format.value, is_early: true };
+                let wanted = Wanted { table: &all, lacking: lacks, format: &format.value };
                 let done = fill(&file, &path, &wanted, store, attempts, &StopFlag::default()).await;
                 let (done, more) = done.map_err(|e| e.to_string())?;
                 unfit.add(more);

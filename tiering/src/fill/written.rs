@@ -33,8 +33,8 @@ type Texts = Vec<(Source, StringArray)>;
 
 pub struct Written {
     keys: Vec<Key>,
-    /// Numbers may be in a column of text alone although there is one of numbers.
-    is_early: bool,
+    /// The file is of format version 1, where a value went only into the first column that could take it.
+    is_old: bool,
 }
 
 /// The keys that lead to a column's values.
@@ -44,8 +44,8 @@ fn path_of(c: &Column) -> &[String] {
 
 impl Written {
     /// For these wanted columns, of the table's columns that the file has.
-    pub fn new(wanted: &Columns, table: &Columns, has: &BTreeSet<i32>, is_early: bool) -> Written {
-        let mut out = Written { keys: vec![Key::default()], is_early };
+    pub fn new(wanted: &Columns, table: &Columns, has: &BTreeSet<i32>, is_old: bool) -> Written {
+        let mut out = Written { keys: vec![Key::default()], is_old };
         let is_near = |o: &Column| {
             let at = path_of(o);
             wanted
@@ -124,7 +124,7 @@ impl Written {
             // A column of text has a whole object as well as anything.
             Kind::String => {
                 (text.starts_with('{') && (source.is_map || !key.below.is_empty()))
-                    || self.is_number(text, row, all)
+                    || self.is_number(source.id, text, row, all)
             }
         };
         match is_bare {
@@ -156,20 +156,52 @@ impl Written {
         true
     }
 
-    /// Whether a text was written as a number.
-    fn is_number(&self, text: &str, row: usize, all: &Texts) -> bool {
+    /// Whether a text in the column with this id was written as a number.
+    fn is_number(&self, id: i32, text: &str, row: usize, all: &Texts) -> bool {
         let Some(n) = strict_number(text) else { return false };
         let is_numeric = |kind: Kind| matches!(kind, Kind::Long | Kind::Double);
-        if self.is_early || all.iter().any(|(s, array)| is_numeric(s.kind) && array.is_valid(row)) {
+        if all.iter().any(|(s, array)| is_numeric(s.kind) && array.is_valid(row)) {
             return true;
         }
-        let has = |kind: Kind| all.iter().any(|(s, _)| s.kind == kind);
+        let has = |kind: Kind| all.iter().any(|(s, _)| s.kind == kind && (!self.is_old || s.id < id));
         let would_be_held = match n {
             Number::Int(v) => has(Kind::Long) || (has(Kind::Double) && v.unsigned_abs() <= EXACT_MAX),
-            // A fraction beside whole numbers alone makes a column of all numbers before its rows are in the table.
+            Number::Float(_) if self.is_old => has(Kind::Double),
+            // A fraction beside whole numbers alone makes a column of all numbers before its rows are written.
             Number::Float(_) => has(Kind::Long) || has(Kind::Double),
             Number::Huge => false,
         };
         !would_be_held
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    #[test]
+    fn text_of_format_version_1_is_no_number_if_an_earlier_column_would_have_taken_it() {
+        let again = |kinds: &[Kind], text: &str| {
+            let column = |(id, kind): (i32, &Kind)| Column {
+                id,
+                path: vec!["n".into()],
+                kind: *kind,
+                ..Column::default()
+            };
+            let all = Columns::new((100..).zip(kinds).map(column).collect());
+            let has: BTreeSet<i32> = all.list().iter().map(|c| c.id).collect();
+            let by_id = |id: i32| -> Option<ArrayRef> {
+                match all.by_id(id)?.kind {
+                    Kind::String => Some(Arc::new(StringArray::from(vec![text]))),
+                    kind => Some(arrow_array::new_null_array(&kind.data_type(), 1)),
+                }
+            };
+            let rows = Written::new(&all, &all, &has, true).rows(1, by_id).unwrap();
+            String::from_utf8(rows.value(0).to_vec()).unwrap()
+        };
+        assert_eq!(again(&[Kind::Long, Kind::Double, Kind::String], "12.50"), r#"{"n":"12.50"}"#);
+        assert_eq!(again(&[Kind::Long, Kind::String], "7"), r#"{"n":"7"}"#);
+        assert_eq!(again(&[Kind::Long, Kind::String, Kind::Double], "12.50"), r#"{"n":12.50}"#);
     }
 }

@@ -231,7 +231,7 @@ fn filled(place: &Place, done: &Converted, format: &Format) -> RecordBatch {
     let lacking =
         all.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect::<Vec<_>>();
     assert!(!lacking.is_empty());
-    let wanted = crate::fill::Wanted { table: &all, lacking, format: &format.value, is_early: false };
+    let wanted = crate::fill::Wanted { table: &all, lacking, format: &format.value };
     let (attempts, stop) = (Attempts::default(), StopFlag::default());
     let path = format!("ns/t/data/filled-{}.parquet", NEXT.fetch_add(1, Relaxed));
     let filled = crate::fill::fill(file, &path, &wanted, &place.store, &attempts, &stop);
@@ -292,7 +292,7 @@ fn a_type_that_is_asked_for_later_has_its_reasons_in_older_rows() {
     let file = &first.data[0];
     let lacking =
         all.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect::<Vec<_>>();
-    let wanted = crate::fill::Wanted { table: &all, lacking, format: &asked.value, is_early: false };
+    let wanted = crate::fill::Wanted { table: &all, lacking, format: &asked.value };
     let (attempts, stop) = (Attempts::default(), StopFlag::default());
     place
         .rt
@@ -314,7 +314,7 @@ fn a_second_name_that_is_given_up_again_asks_for_no_other_column() {
     assert_eq!(place.names(), ["y", "x"]);
     let all = (&place.columns).columns().0;
     let lacking = vec![all.list()[1].clone()];
-    let wanted = crate::fill::Wanted { table: &all, lacking, format: &ValueFormat::Auto, is_early: false };
+    let wanted = crate::fill::Wanted { table: &all, lacking, format: &ValueFormat::Auto };
     let (attempts, stop) = (Attempts::default(), StopFlag::default());
     let filled =
         crate::fill::fill(&first.data[0], "ns/t/data/f.parquet", &wanted, &place.store, &attempts, &stop);
@@ -427,7 +427,7 @@ fn what_is_known_of_a_file_stays_known_when_it_gets_columns() {
     let all = format.marked(&(&place.columns).columns().0);
     let had = &first.data[0];
     let lacking = all.lacking(|id| had.value_counts.contains_key(&id)).into_iter().cloned().collect();
-    let wanted = crate::fill::Wanted { table: &all, lacking, format: &format.value, is_early: false };
+    let wanted = crate::fill::Wanted { table: &all, lacking, format: &format.value };
     let (attempts, stop) = (Attempts::default(), StopFlag::default());
     let filled = crate::fill::fill(had, "ns/t/data/f.parquet", &wanted, &place.store, &attempts, &stop);
     let (has, _) = place.rt.block_on(filled).unwrap();
@@ -510,4 +510,34 @@ fn a_merged_file_says_what_was_dropped_and_files_of_two_sorts_stay_apart() {
         matches!(merge(&[x, asked]), Err(CompactError::Mixed(_))),
         "its footer would be wrong for some rows"
     );
+}
+
+/// A merged file, like a new one, gets the columns that came meanwhile just before it is committed.
+#[test]
+fn text_that_looks_like_a_number_stays_text_in_a_merged_file() {
+    let (place, format) = (Place::new(), Format { raw: false, ..Format::default() });
+    let values = [r#"{"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#, r#"{"n":"12.50"}"#, r#"{"n":"7"}"#];
+    let some = [log(&values.map(Some))];
+    let one = || {
+        let done = place.convert(format.clone(), &some).unwrap();
+        (crate::layout::FileName::parse(&done.files[0]).unwrap(), done.data[0].clone())
+    };
+    let inputs = [one(), one()];
+    place.convert(format.clone(), &[log(&[Some(r#"{"n":0.5}"#)])]).unwrap();
+    let (attempts, stop, all) = (Attempts::default(), StopFlag::default(), (&place.columns).columns().0);
+    let (topic, random) = (TopicId(Uuid([7; 16])), NEXT.fetch_add(1, Relaxed));
+    let merged = crate::compact::merge(&place.store, topic, "ns/t", &inputs, &all, random, &attempts, &stop);
+    let merged = place.rt.block_on(merged).unwrap();
+    let lacking = all.lacking(|id| merged.value_counts.contains_key(&id)).into_iter().cloned().collect();
+    let wanted = crate::fill::Wanted { table: &all, lacking, format: &format.value };
+    let filled = crate::fill::fill(&merged, "ns/t/data/f.parquet", &wanted, &place.store, &attempts, &stop);
+    place.rt.block_on(filled).unwrap();
+    let wide = all.list().iter().find(|c| c.kind == Kind::Double).unwrap();
+    let numbers = |path: &str| -> Vec<Option<f64>> {
+        let b = place.read(path);
+        b.column_by_name(&wide.name).unwrap().as_primitive::<Float64Type>().iter().collect()
+    };
+    let fresh = numbers(&place.convert(format.clone(), &some).unwrap().files[0]);
+    assert_eq!(fresh, [Some(1.0), Some(2.0), Some(3.0), None, None]);
+    assert_eq!(numbers("ns/t/data/f.parquet"), fresh.repeat(2));
 }
