@@ -505,3 +505,19 @@ fn the_table_of_a_deleted_topic_keeps_its_columns_as_they_are() {
     assert_eq!(amount.kind, "string", "nobody knows any more that it was to be converted");
     home.stop(broker);
 }
+
+/// One look makes 16 attempts, and a large table has more files than that which cannot be merged.
+#[test]
+fn files_behind_many_that_cannot_be_merged_are_merged() {
+    let home = Home::new();
+    let folder = with_small_files(&home);
+    let files = glob(&folder.canonicalize().unwrap());
+    for path in &files[..16] {
+        let bytes = std::fs::metadata(path).unwrap().len();
+        std::fs::write(path, vec![0u8; bytes as usize]).unwrap();
+    }
+    let broker = home.start(&[("lake.upkeep.interval.ms", "50")]);
+    until("the last eight are one", || live(&folder).len() == 17);
+    assert_eq!(live(&folder)[..16], files[..16], "the others stay");
+    home.stop(broker);
+}

@@ -30,12 +30,14 @@ const TRIES: usize = 5;
 const CHANGES_MAX: usize = 16;
 
 /// What was done to a table.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Tidied {
     pub merged: u64,
     pub expired: u64,
     /// There is more to do.
     pub is_unfinished: bool,
+    /// URIs of files that cannot be merged with their neighbours: the next look goes on behind them.
+    pub apart: BTreeSet<String>,
 }
 
 /// Bytes that are merged before they are committed: each commit is a snapshot, which the table's metadata keeps for a day.
@@ -112,15 +114,16 @@ pub(super) struct Tidying<'a> {
     pub(super) stop: &'a StopFlag,
 }
 
-/// Merges and expires until nothing is left to do. `None`: the broker stops.
+/// Merges and expires until nothing is left to do. `apart` is that of the last look. `None`: the broker stops.
 pub async fn tidy(
     broker: &Arc<Broker>,
     lake: &Lake,
     topic: TopicId,
+    apart: BTreeSet<String>,
     stop: &StopFlag,
 ) -> Result<Tidied, Option<String>> {
     let (store, held) = (lake.store().map_err(Some)?, lake.held.job(topic));
-    Tidying { broker, lake, store, topic, attempts: held.names.clone(), stop }.run().await
+    Tidying { broker, lake, store, topic, attempts: held.names.clone(), stop }.run(apart).await
 }
 
 /// Commits nothing, so that the history begins with the files as they are now: readers of changes who start anew would get
@@ -212,10 +215,9 @@ fn too_old(files: &Files, before_us: i64, spans: &BTreeMap<String, Vec<Span>>) -
 }
 
 impl Tidying<'_> {
-    async fn run(&self) -> Result<Tidied, Option<String>> {
-        let (mut done, mut merges) = (Tidied::default(), Change::default());
-        // Files that cannot be merged with their neighbours.
-        let mut apart = BTreeSet::new();
+    async fn run(&self, apart: BTreeSet<String>) -> Result<Tidied, Option<String>> {
+        let known = apart.len();
+        let (mut done, mut merges) = (Tidied { apart, ..Tidied::default() }, Change::default());
         for _ in 0..CHANGES_MAX {
             let image = self.broker.metadata.image();
             let Some(table) = image.lake.get(&self.topic).filter(|t| !t.metadata.is_empty()) else {
@@ -240,7 +242,7 @@ impl Tidying<'_> {
                 continue;
             }
             let files = files.after(&merges, &self.store);
-            let Some((inputs, is_dead)) = self.next(table, &files, Day::of_ms(now_ms), &apart) else {
+            let Some((inputs, is_dead)) = self.next(table, &files, Day::of_ms(now_ms), &done.apart) else {
                 return self.commit_merges(merges).await.map(|_| done);
             };
             match self.merge(table, &inputs, is_dead).await {
@@ -258,14 +260,14 @@ impl Tidying<'_> {
                     // It stays as it is; the others are merged around it.
                     Some(uri) if inputs.iter().any(|(_, f)| f.path == uri) => {
                         self.said_of_input(&table.table, &e);
-                        apart.insert(uri);
+                        done.apart.insert(uri);
                     }
                     _ => return Err(Some(e.to_string())),
                 },
             }
         }
-        // What cannot be merged now cannot be in a moment either.
-        done.is_unfinished = self.commit_merges(merges).await? && done.merged + done.expired > 0;
+        let has_moved = done.merged + done.expired > 0 || done.apart.len() > known;
+        done.is_unfinished = self.commit_merges(merges).await? && has_moved;
         Ok(done)
     }
 

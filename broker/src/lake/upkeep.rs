@@ -22,6 +22,9 @@ use tokio::task::JoinHandle;
 /// Metadata files of former versions stay for this long, or for `lake.orphan.age.ms` if that is less.
 const FORMER_MS: i64 = 3_600_000;
 
+/// Files that could not be merged are tried again after this long: somebody may have restored them.
+const APART_MS: i64 = 86_400_000;
+
 /// When a table is due again: at another version, or when what is young now will be old.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Looked {
@@ -36,6 +39,8 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
     let mut removals: BTreeMap<TopicId, JoinHandle<()>> = BTreeMap::new();
     // So does giving the older files of a large table a column that they lack.
     let mut fillings: BTreeMap<TopicId, JoinHandle<()>> = BTreeMap::new();
+    // Files that cannot be merged, and since when some are known: they would use up the attempts of every look.
+    let mut apart: BTreeMap<TopicId, (i64, BTreeSet<String>)> = BTreeMap::new();
     let mut is_unfinished = false;
     loop {
         if !std::mem::take(&mut is_unfinished) {
@@ -43,6 +48,8 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
         }
         let image = broker.metadata.image();
         looked.retain(|id, _| image.lake.contains_key(id));
+        let oldest_ms = broker.clock.now().mono_ms.saturating_sub(APART_MS);
+        apart.retain(|_, (since_ms, files)| *since_ms > oldest_ms && !files.is_empty());
         let places =
             |t: &LakeTable| [Some(t.location.clone()), t.dead_letters.as_ref().map(|d| d.location.clone())];
         let there: BTreeSet<String> = image.lake.values().flat_map(|t| places(t)).flatten().collect();
@@ -71,7 +78,8 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
             if !is_due {
                 continue;
             }
-            match look_after(&broker, &lake, *id, &table.location).await {
+            let (_, known) = apart.entry(*id).or_insert_with(|| (now_ms, BTreeSet::new()));
+            match look_after(&broker, &lake, *id, &table.location, known.clone()).await {
                 Ok((swept, tidied)) => {
                     broker.metrics.lake.tidied(tidied.merged, tidied.expired);
                     if swept.objects > 0 {
@@ -86,6 +94,7 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
                     let orphan_ms = if tidied.is_unfinished { 0 } else { broker.config.lake.orphan_age_ms };
                     let again_ms = now_ms.saturating_add(orphan_ms);
                     looked.insert(*id, Looked { version: table.version, again_ms });
+                    *known = tidied.apart;
                 }
                 Err(Some(why)) => {
                     broker.metrics.lake.failed(&format!("maintenance of table {}: {why}", table.table))
@@ -191,10 +200,11 @@ async fn look_after(
     lake: &Arc<Lake>,
     topic: TopicId,
     location: &str,
+    apart: BTreeSet<String>,
 ) -> Result<(Swept, Tidied), Option<String>> {
     let stop = lake.pool.stop_flag();
     let (broker, of, location) = (broker.clone(), lake.clone(), location.to_string());
-    on_the_pool(lake, async move || sweep_and_tidy(&broker, &of, topic, &location, &stop).await).await
+    on_the_pool(lake, async move || sweep_and_tidy(&broker, &of, topic, &location, apart, &stop).await).await
 }
 
 /// What sweeps may remember of all tables together.
@@ -215,6 +225,7 @@ async fn sweep_and_tidy(
     lake: &Lake,
     topic: TopicId,
     location: &str,
+    apart: BTreeSet<String>,
     stop: &StopFlag,
 ) -> Result<(Swept, Tidied), Option<String>> {
     let orphan_ms = broker.config.lake.orphan_age_ms;
@@ -250,6 +261,6 @@ async fn sweep_and_tidy(
         let bytes = async || read::fetch(&store, &store.uri(&table.metadata)).await;
         lake.copies.catch_up(&store, &table.location, table.version, bytes).await.map_err(Some)?;
     }
-    let tidied = tidy(broker, lake, topic, stop).await?;
+    let tidied = tidy(broker, lake, topic, apart, stop).await?;
     Ok((swept, tidied))
 }
