@@ -521,3 +521,16 @@ fn files_behind_many_that_cannot_be_merged_are_merged() {
     assert_eq!(live(&folder)[..16], files[..16], "the others stay");
     home.stop(broker);
 }
+
+/// A sweep has to list every object and to read every snapshot; merges and retention need only the newest one.
+#[test]
+fn a_table_that_cannot_be_swept_is_merged() {
+    let home = Home::new();
+    let folder = with_small_files(&home);
+    let list = table(&folder).0.snapshots[5].manifest_list.clone();
+    std::fs::remove_file(list.strip_prefix("file://").unwrap()).unwrap();
+    let broker = home.start(&[("lake.upkeep.interval.ms", "50"), ("lake.orphan.age.ms", "1")]);
+    until("small files are merged", || live(&folder).len() <= 8);
+    assert_eq!(live_rows(&folder), expected(&[120]));
+    home.stop(broker);
+}

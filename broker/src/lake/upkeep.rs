@@ -81,6 +81,8 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
             let (_, known) = apart.entry(*id).or_insert_with(|| (now_ms, BTreeSet::new()));
             match look_after(&broker, &lake, *id, &table.location, known.clone()).await {
                 Ok((swept, tidied)) => {
+                    let is_done = swept.is_some() && !tidied.is_unfinished;
+                    let swept = swept.unwrap_or_default();
                     broker.metrics.lake.tidied(tidied.merged, tidied.expired);
                     if swept.objects > 0 {
                         tracing::info!(
@@ -91,7 +93,7 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
                     }
                     broker.metrics.lake.swept(swept.objects, swept.bytes);
                     is_unfinished |= tidied.is_unfinished;
-                    let orphan_ms = if tidied.is_unfinished { 0 } else { broker.config.lake.orphan_age_ms };
+                    let orphan_ms = if is_done { broker.config.lake.orphan_age_ms } else { 0 };
                     let again_ms = now_ms.saturating_add(orphan_ms);
                     looked.insert(*id, Looked { version: table.version, again_ms });
                     *known = tidied.apart;
@@ -201,7 +203,7 @@ async fn look_after(
     topic: TopicId,
     location: &str,
     apart: BTreeSet<String>,
-) -> Result<(Swept, Tidied), Option<String>> {
+) -> Result<(Option<Swept>, Tidied), Option<String>> {
     let stop = lake.pool.stop_flag();
     let (broker, of, location) = (broker.clone(), lake.clone(), location.to_string());
     on_the_pool(lake, async move || sweep_and_tidy(&broker, &of, topic, &location, apart, &stop).await).await
@@ -219,7 +221,8 @@ fn take_seen(lake: &Lake, location: &str) -> Seen {
     all.remove(location).unwrap_or_default()
 }
 
-/// Sweeps a table and its dead letters, then merges and expires.
+/// Sweeps a table, then merges and expires. A sweep needs every object and snapshot, so it may fail where the rest does not:
+/// that is counted, and there is no `Swept`.
 async fn sweep_and_tidy(
     broker: &Arc<Broker>,
     lake: &Lake,
@@ -227,7 +230,34 @@ async fn sweep_and_tidy(
     location: &str,
     apart: BTreeSet<String>,
     stop: &StopFlag,
-) -> Result<(Swept, Tidied), Option<String>> {
+) -> Result<(Option<Swept>, Tidied), Option<String>> {
+    let store = lake.store().map_err(Some)?;
+    let swept = match sweep_both(broker, lake, topic, location, stop).await {
+        Ok(swept) => Some(swept),
+        Err(Some(why)) => {
+            broker.metrics.lake.failed(&format!("deleting unused files of the table at {location}: {why}"));
+            None
+        }
+        Err(None) => return Err(None),
+    };
+    let record = broker.metadata.image().lake.get(&topic).cloned();
+    if let Some(table) = record.filter(|t| !t.metadata.is_empty()) {
+        // A kill between a commit and its copy leaves readers without a catalog behind until the next commit.
+        let bytes = async || read::fetch(&store, &store.uri(&table.metadata)).await;
+        lake.copies.catch_up(&store, &table.location, table.version, bytes).await.map_err(Some)?;
+    }
+    let tidied = tidy(broker, lake, topic, apart, stop).await?;
+    Ok((swept, tidied))
+}
+
+/// Sweeps a table and its dead letters.
+async fn sweep_both(
+    broker: &Broker,
+    lake: &Lake,
+    topic: TopicId,
+    location: &str,
+    stop: &StopFlag,
+) -> Result<Swept, Option<String>> {
     let orphan_ms = broker.config.lake.orphan_age_ms;
     let ages = Ages { orphan_ms, former_ms: orphan_ms.min(FORMER_MS) };
     let record = || broker.metadata.image().lake.get(&topic).cloned();
@@ -256,11 +286,5 @@ async fn sweep_and_tidy(
         let more = more.map_err(failed)?;
         swept = Swept { objects: swept.objects + more.objects, bytes: swept.bytes + more.bytes };
     }
-    if let Some(table) = record().filter(|t| !t.metadata.is_empty()) {
-        // A kill between a commit and its copy leaves readers without a catalog behind until the next commit.
-        let bytes = async || read::fetch(&store, &store.uri(&table.metadata)).await;
-        lake.copies.catch_up(&store, &table.location, table.version, bytes).await.map_err(Some)?;
-    }
-    let tidied = tidy(broker, lake, topic, apart, stop).await?;
-    Ok((swept, tidied))
+    Ok(swept)
 }
