@@ -203,7 +203,7 @@ pub fn append(base: &Base, a: &Addition) -> Result<Prepared, serde_json::Error> 
         columns: a.columns.clone(),
         is_overwrite: a.is_overwrite,
         completes: a.completes,
-        cut: a.root.as_ref().map(|root| (root.cut, b.root(root, &base.table))),
+        cut: a.root.as_ref().map(|root| (root.cut, b.root(root, base))),
     };
     let mut table = evolved.append(&append, base.at.as_deref(), &a.keep);
     let path = layout::metadata_file(&a.location, a.version, &a.uuid);

@@ -169,6 +169,7 @@ impl TableMetadata {
     fn begin_complete(&mut self, at: i64, mut root: Snapshot, last: Option<Snapshot>) {
         let before = last.as_ref().map_or(Some(at), |last| last.parent_snapshot_id);
         root.summary.extend(before.map(|id| (BEFORE.to_string(), id.to_string())));
+        let until = self.snapshots.iter().find(|s| s.snapshot_id == at).map_or(0, |s| s.sequence_number);
         for s in &mut self.snapshots {
             if Some(s.snapshot_id) != self.current_snapshot_id {
                 s.summary.remove(COMPLETED);
@@ -177,6 +178,10 @@ impl TableMetadata {
                 Some(last) if last.snapshot_id == s.snapshot_id => {
                     s.manifest_list.clone_from(&last.manifest_list);
                     s.parent_snapshot_id = Some(root.snapshot_id);
+                }
+                // These add no rows, but their lists may name the former manifest of `last`: readers must skip them.
+                Some(last) if (last.sequence_number + 1..=until).contains(&s.sequence_number) => {
+                    s.summary.insert("operation".into(), "replace".into());
                 }
                 None if s.parent_snapshot_id == Some(at) => s.parent_snapshot_id = Some(root.snapshot_id),
                 _ => {}
@@ -272,12 +277,11 @@ fn completed(chain: &[&Snapshot]) -> Option<Cut> {
     let (_, stored) = chain.split_last()?;
     let by = stored.iter().rposition(|s| s.summary.contains_key(COMPLETED))?;
     let says = |s: &Snapshot, key: &str, value: &str| s.summary.get(key).is_some_and(|v| v == value);
-    let is_append = |s: &Snapshot| says(s, "operation", "append");
     // One that adds rows found the others complete.
-    let at = if stored.get(by).is_some_and(|s| is_append(s)) { by.checked_sub(1)? } else { by };
+    let at = if stored.get(by).is_some_and(|s| s.is_append()) { by.checked_sub(1)? } else { by };
     let until = stored.get(..=at)?;
-    let same_rows = until.iter().rev().take_while(|s| is_append(s) || says(s, "operation", "replace"));
-    let adds = |s: &&&Snapshot| is_append(s) && !s.is_root() && !says(s, "added-data-files", "0");
+    let same_rows = until.iter().rev().take_while(|s| s.is_append() || says(s, "operation", "replace"));
+    let adds = |s: &&&Snapshot| s.is_append() && !s.is_root() && !says(s, "added-data-files", "0");
     let last = same_rows.into_iter().find(adds).map(|s| s.snapshot_id);
     Some(Cut { is_complete: true, last, ..Cut::new(until.last()?.snapshot_id, i64::MIN) })
 }

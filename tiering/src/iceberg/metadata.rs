@@ -92,6 +92,11 @@ impl Snapshot {
         self.summary.contains_key(ROOT)
     }
 
+    /// True if readers of changes look at it.
+    pub(super) fn is_append(&self) -> bool {
+        self.summary.get("operation").is_some_and(|o| o == "append")
+    }
+
     /// Shortens the summary: there may be thousands of older snapshots. `listed`: the first sequence number whose manifest
     /// list has the offsets.
     fn grow_old(&mut self, listed: i64) {

@@ -2,12 +2,13 @@
 //!
 //! Whoever reads changes and starts anew begins with the oldest snapshot and takes what that one added: with a root these
 //! are all rows. Invariants: a root has an id of its own, so that nobody who has read the old snapshot takes its files for new
-//! ones; it holds the same files. Pure; called by `commit` with what the committer has read.
+//! ones; it holds the same files; the lists of the chain's appends never name two manifests in which one of them adds the same
+//! rows, because an incremental scan reads both. Pure; called by `commit` with what the committer has read.
 
-use super::commit::Building;
+use super::commit::{Base, Building};
 use super::expire::{Begin, Cut};
 use super::manifest::{self, DataFile, Entry, ManifestFile, Status};
-use super::metadata::{OFFSETS, ROOT, STARTS, Snapshot, TableMetadata};
+use super::metadata::{OFFSETS, ROOT, STARTS, Snapshot};
 use crate::layout;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,6 +52,18 @@ fn id_of(uuid: &str) -> i64 {
     i64::try_from(id >> 1).unwrap_or(i64::MAX).max(1)
 }
 
+/// True if the table still has the manifest in which a snapshot added its files: none of them was replaced.
+fn is_untouched(base: &Base, s: &Snapshot) -> bool {
+    base.manifests.iter().any(|m| m.added_snapshot_id == s.snapshot_id && m.added_files > 0)
+}
+
+/// False if `last` would get a new manifest while the list of an append after the cut may name its former one.
+fn may_stay(base: &Base, at: &Snapshot, last: &Snapshot) -> bool {
+    let between = at.sequence_number + 1..base.table.last_sequence_number;
+    let may_name_it = |s: &Snapshot| s.is_append() && between.contains(&s.sequence_number);
+    is_untouched(base, last) || !base.table.snapshots.iter().any(may_name_it)
+}
+
 impl Building<'_> {
     /// Adds manifests of files that a snapshot adds.
     fn added(&mut self, files: &[&DataFile], id: i64, sequence: i64) -> Vec<ManifestFile> {
@@ -77,11 +90,11 @@ impl Building<'_> {
     }
 
     /// Adds a root's manifests and list to the objects, and those of the snapshot behind it if it gets other files.
-    pub(super) fn root(&mut self, root: &Root, table: &TableMetadata) -> Option<Begin> {
+    pub(super) fn root(&mut self, root: &Root, base: &Base) -> Option<Begin> {
         let then = root.then.as_ref()?;
-        let find = |id: i64| table.snapshots.iter().find(|s| s.snapshot_id == id).cloned();
+        let find = |id: i64| base.table.snapshots.iter().find(|s| s.snapshot_id == id).cloned();
         let (old, id) = (find(root.cut.at)?, id_of(&self.a.uuid));
-        let last = then.last.as_ref().zip(root.cut.last.and_then(find));
+        let last = then.last.as_ref().zip(root.cut.last.and_then(find).filter(|s| may_stay(base, &old, s)));
         let own: BTreeSet<&str> = last.iter().flat_map(|(l, _)| &l.files).map(|f| f.path.as_str()).collect();
         let files: Vec<&DataFile> = then.files.iter().filter(|f| !own.contains(f.path.as_str())).collect();
         let rows: i64 = files.iter().map(|f| f.rows).sum();
@@ -104,6 +117,9 @@ impl Building<'_> {
         let says = last.as_ref().map_or(&then.offsets, |(l, _)| &l.before);
         new.manifest_list = self.list(&manifests, &new, says);
         let last = last.map(|(l, mut last)| {
+            if is_untouched(base, &last) {
+                return last;
+            }
             let files: Vec<&DataFile> = l.files.iter().collect();
             let own = self.added(&files, last.snapshot_id, last.sequence_number);
             let behind = Snapshot { parent_snapshot_id: Some(id), ..last.clone() };

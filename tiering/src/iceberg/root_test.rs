@@ -2,6 +2,7 @@
 
 use super::super::commit::{Addition, Base, Prepared, append, to_merge};
 use super::super::expire::Retention;
+use super::super::metadata::{COMPLETED, TableMetadata};
 use super::*;
 use bytes::Bytes;
 
@@ -100,6 +101,27 @@ impl Table {
         let objects = built.objects.into_iter().map(|o| (format!("file:///{}", o.path), o.bytes));
         self.stored.extend(objects);
         self.base = built.next;
+    }
+
+    /// The rows of an incremental scan from the start. Unlike a stream, it looks for an append's manifests in the lists of
+    /// all appends.
+    fn scanned(&self) -> i64 {
+        let mut appends = self.base.table.chain();
+        appends.retain(|s| s.summary["operation"] == "append");
+        let ids: BTreeSet<i64> = appends.iter().map(|s| s.snapshot_id).collect();
+        let listed =
+            appends.iter().flat_map(|s| manifest::read_list(&self.stored[&s.manifest_list]).unwrap());
+        let paths: BTreeSet<String> =
+            listed.filter(|m| ids.contains(&m.added_snapshot_id)).map(|m| m.path).collect();
+        let entries = paths.iter().flat_map(|path| self.entries(path));
+        entries.filter(|e| e.status == Status::Added).map(|e| e.file.rows).sum()
+    }
+
+    /// A commit that gives the files of these commits the values that they lack.
+    fn fill(&mut self, n: i64, commits: &[i64]) {
+        let old: Vec<DataFile> = commits.iter().map(|c| file(&[*c])).collect();
+        let full = |f: &DataFile| DataFile { path: format!("{}+full", f.path), ..f.clone() };
+        self.commit_as(n, old.iter().map(full).collect(), &old, true);
     }
 
     /// What Iceberg's readers of changes take after `from`, or from the start: what each append of the chain added.
@@ -223,4 +245,45 @@ fn a_root_says_no_offsets_of_rows_that_the_snapshot_behind_it_adds() {
     let says = |s: &Snapshot| offsets_of(&t.stored[&s.manifest_list], s).unwrap()[OFFSETS].clone();
     // `lake snapshot --offset 9` is to name snapshot 10, and a group that is set to the root's end is to get that row.
     assert_eq!((says(root).as_str(), says(behind).as_str()), ("0:9", "0:10"));
+}
+
+/// A table with one row from each of the commits 10, 20 and 30.
+fn three_rows() -> Table {
+    let mut t = Table::new(TableMetadata::new("u", "file:///t", 0, "t", "id"));
+    for n in [10, 20, 30] {
+        t.commit(n, vec![file(&[n])], &[]);
+    }
+    t
+}
+
+#[test]
+fn a_scan_gets_rows_once_if_the_last_files_were_complete() {
+    let mut t = three_rows();
+    t.commit_as(31, vec![file(&[31])], &[], true);
+    t.commit(32, vec![file(&[32])], &[]);
+    assert_eq!((t.roots, t.scanned()), (1, 5));
+    assert_eq!(t.changes(Some(30)).map(|rows| rows.len()), Some(2));
+}
+
+#[test]
+fn a_scan_gets_rows_once_after_a_commit_without_rows() {
+    let mut t = three_rows();
+    t.commit(31, vec![], &[]);
+    t.fill(32, &[10, 20, 30]);
+    t.commit(33, vec![file(&[33])], &[]);
+    assert_eq!((t.roots, t.scanned()), (1, 4));
+    for caught_up in [30, 31, 32] {
+        assert_eq!(t.changes(Some(caught_up)), Some(vec!["33".to_string()]));
+    }
+}
+
+#[test]
+fn a_scan_gets_rows_once_if_the_root_comes_late() {
+    let mut t = three_rows();
+    t.commit(31, vec![file(&[31])], &[]);
+    t.commit(32, vec![file(&[10, 20])], &[file(&[10]), file(&[20])]);
+    // As if commit 32 had to cut the chain for its size first.
+    t.base.table.snapshots[3].summary.insert(COMPLETED.into(), "true".into());
+    t.commit(33, vec![file(&[33])], &[]);
+    assert_eq!((t.roots, t.scanned()), (1, 5));
 }
