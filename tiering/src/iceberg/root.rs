@@ -105,12 +105,16 @@ impl Building<'_> {
             ("total-records", rows.to_string()),
             (ROOT, root.cut.at.to_string()),
         ];
+        // With a later time than that of its rows, a stream that begins in between would take them all for new ones.
+        let rows_of = last.as_ref().map_or(root.cut.last, |(_, last)| last.parent_snapshot_id);
+        // Times and numbers never go back along the chain.
+        let like = last.as_ref().map_or(old, |(_, last)| last.clone());
         let mut new = Snapshot {
+            timestamp_ms: rows_of.and_then(find).map_or(like.timestamp_ms, |s| s.timestamp_ms),
             snapshot_id: id,
             parent_snapshot_id: None,
             summary: counts.map(|(k, v)| (k.to_string(), v)).into(),
-            // Times and numbers never go back along the chain.
-            ..last.as_ref().map_or(old, |(_, last)| last.clone())
+            ..like
         };
         let manifests = self.added(&files, id, new.sequence_number);
         // Rows of the snapshot behind it are not in it.

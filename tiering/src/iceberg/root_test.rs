@@ -287,3 +287,26 @@ fn a_scan_gets_rows_once_if_the_root_comes_late() {
     t.commit(33, vec![file(&[33])], &[]);
     assert_eq!((t.roots, t.scanned()), (1, 5));
 }
+
+#[test]
+fn a_stream_from_a_time_gets_no_older_rows_from_a_root() {
+    // Spark begins with the oldest snapshot of the chain that is not before the time.
+    let rows_from = |t: &Table, ms: i64| -> i64 {
+        let read = t
+            .base
+            .table
+            .chain()
+            .into_iter()
+            .filter(|s| s.timestamp_ms >= ms && s.summary["operation"] == "append");
+        read.map(|s| s.summary["added-records"].parse::<i64>().unwrap()).sum()
+    };
+    let mut t = three_rows();
+    t.fill(35, &[10, 20, 30]);
+    t.commit(36, vec![file(&[36])], &[]);
+    assert_eq!((rows_from(&t, 0), rows_from(&t, 25)), (4, 2));
+    // The last rows were merged, so the root has them, too.
+    let mut t = three_rows();
+    t.commit_as(35, vec![file(&[20, 30])], &[file(&[20]), file(&[30])], true);
+    t.commit(36, vec![file(&[36])], &[]);
+    assert_eq!((rows_from(&t, 0), rows_from(&t, 33)), (4, 1));
+}
