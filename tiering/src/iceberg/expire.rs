@@ -112,6 +112,7 @@ impl TableMetadata {
         if let Some((cut, begin)) = cut {
             self.begin_chain(cut, begin);
         }
+        self.separate_times();
         let before_ms = cut.map_or(i64::MIN, |(cut, _)| cut.before_ms);
         let mut stay: BTreeSet<i64> = match keep.all_ms {
             0 => self.chain().iter().rev().take(keep.min).map(|s| s.snapshot_id).collect(),
@@ -146,6 +147,18 @@ impl TableMetadata {
         self.schemas.retain(|s| s["schema-id"].as_i64().is_some_and(|id| used.contains(&id)));
         let entry = |s: &Snapshot| SnapshotLog { snapshot_id: s.snapshot_id, timestamp_ms: s.timestamp_ms };
         self.snapshot_log = self.snapshots.iter().filter(|s| !s.is_root()).map(entry).collect();
+    }
+
+    /// Makes each snapshot older than the next. DuckDB finds the current one by time, and takes any of those that share it.
+    fn separate_times(&mut self) {
+        let mut next_ms = i64::MAX;
+        for s in self.snapshots.iter_mut().rev() {
+            s.timestamp_ms = s.timestamp_ms.min(next_ms.saturating_sub(1));
+            // A root is not in the log, and shares the time of the snapshot whose rows it has.
+            if !s.is_root() {
+                next_ms = s.timestamp_ms;
+            }
+        }
     }
 
     /// Puts a root in the place of the snapshot that it stands in for.

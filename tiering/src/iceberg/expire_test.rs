@@ -205,3 +205,25 @@ fn a_time_that_may_be_asked_for_has_what_was_there_then() {
         }
     }
 }
+
+#[test]
+fn no_two_snapshots_share_a_time_whatever_the_clock_does() {
+    let (keep, begin) = (Retention::default(), 1_800_000_000_000);
+    // DuckDB sorts the log by time, and leaves equal ones in any order.
+    let is_ordered = |t: &TableMetadata| t.snapshot_log.is_sorted_by(|a, b| a.timestamp_ms < b.timestamp_ms);
+    let mut t = table();
+    for n in 1..=20 {
+        t = t.append(&append(n, begin), AT, &keep);
+        assert!(is_ordered(&t), "a clock that stands still");
+    }
+    for back in [30 * SECOND_MS, HOUR_MS] {
+        let t = t.clone().append(&append(21, begin - back), AT, &keep);
+        assert!(is_ordered(&t), "{back}");
+        assert_eq!(as_of(&t, begin - back), t.current(), "{back}");
+    }
+    t.snapshots.iter_mut().for_each(|s| s.timestamp_ms = begin);
+    assert!(
+        is_ordered(&t.append(&append(21, begin + MINUTE_MS), AT, &keep)),
+        "a table of an earlier release"
+    );
+}

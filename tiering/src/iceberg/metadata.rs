@@ -81,8 +81,8 @@ const OFFSETS_BYTES_MAX: usize = 48;
 /// What else the summary of an older snapshot says: readers of changes count files by it, planners rows.
 const SAID_OF_OLD: [&str; 7] =
     ["operation", "added-data-files", "added-records", "total-records", ROOT, COMPLETED, BEFORE];
-/// A clock may be wrong by this much without anybody noticing.
-const AHEAD_MS: i64 = 60_000;
+/// A table's time may be ahead of the clock by this much: for so long DuckDB does not show a commit.
+const AHEAD_MS: i64 = 1_000;
 /// 2026-01-01: a clock that says less was not set yet, and what it says of other times is worth nothing.
 const CLOCK_MIN_MS: i64 = 1_767_225_600_000;
 
@@ -277,14 +277,15 @@ impl TableMetadata {
         let logged = self.snapshot_log.iter_mut().map(|l| &mut l.timestamp_ms);
         let files = self.metadata_log.iter_mut().map(|l| &mut l.timestamp_ms);
         let all = snapshots.chain(logged).chain(files).chain([&mut self.last_updated_ms]);
-        all.for_each(|ms| *ms = now_ms.min(*ms));
+        // The present is for the commit that follows.
+        all.for_each(|ms| *ms = (now_ms - 1).min(*ms));
     }
 
     /// The table after an append. `at` is where this metadata was read from.
     pub fn append(mut self, a: &Append, at: Option<&str>, keep: &Retention) -> TableMetadata {
         self.come_back(a.now_ms);
-        // Clocks of brokers differ, the table's does not go back.
-        let now_ms = a.now_ms.max(self.last_updated_ms);
+        // Clocks of brokers differ, the table's goes on with each snapshot.
+        let now_ms = a.now_ms.max(self.last_updated_ms.saturating_add(i64::from(self.current().is_some())));
         let sequence_number = self.next_sequence();
         let gone = a.removed;
         let operation = match (a.files > 0, gone.files > 0) {
@@ -386,7 +387,7 @@ mod tests {
         let one = table().append(&append(1, 2_000), None, &keep);
         let two = one.append(&append(2, 1_500), Some("m1"), &keep);
         assert_eq!(two.current().unwrap().parent_snapshot_id, Some(1));
-        assert_eq!((two.last_sequence_number, two.last_updated_ms), (2, 2_000), "time does not go back");
+        assert_eq!((two.last_sequence_number, two.last_updated_ms), (2, 2_001), "time does not go back");
         assert_eq!(two.current().unwrap().summary["total-records"], "20");
         assert_eq!(two.offsets(), Some(BTreeMap::from([(0, 20), (7, 3)])));
         assert_eq!(two.metadata_log[0].metadata_file, "m1");
@@ -405,9 +406,9 @@ mod tests {
         let times = |t: &TableMetadata| t.snapshot_log.iter().map(|l| l.timestamp_ms).collect::<Vec<_>>();
         // One that was not set yet would make the whole history old.
         let unset = t.clone().append(&append(3, 1_000), Some("m3"), &keep);
-        assert_eq!(times(&unset), [at(5_000_000), at(9_000_000), at(9_000_000)]);
+        assert_eq!(times(&unset), [at(5_000_000), at(9_000_000), at(9_000_001)]);
         t = t.append(&append(3, at(6_000_000)), Some("m3"), &keep);
-        assert_eq!(times(&t), [at(5_000_000), at(6_000_000), at(6_000_000)]);
+        assert_eq!(times(&t), [at(5_000_000), at(5_999_999), at(6_000_000)]);
         assert!(t.metadata_log.iter().all(|l| l.timestamp_ms <= at(6_000_000)));
     }
 
