@@ -21,7 +21,7 @@ const REMOVED: u64 = 16;
 pub struct Copies(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<u64>>>>);
 
 impl Copies {
-    /// Copies a version, unless a later one has been. If it fails, the next commit does it again.
+    /// Copies a version, unless a later one has been. If it fails, the next commit or `catch_up` does it again.
     pub async fn copy(
         &self,
         store: &Store,
@@ -51,7 +51,7 @@ impl Copies {
         if copies.is_empty() { Ok(()) } else { store.delete_all(copies).await.map_err(text) }
     }
 
-    /// Copies a table's current version at the first look after a start, if the hint names another one.
+    /// Copies a table's current version if the hint is behind: a copy may have failed, or been cut short by a kill.
     pub async fn catch_up(
         &self,
         store: &Store,
@@ -59,19 +59,19 @@ impl Copies {
         version: u64,
         bytes: impl AsyncFnOnce() -> Result<bytes::Bytes, String>,
     ) -> Result<(), String> {
-        if self.0.lock().contains_key(location) {
-            return Ok(());
-        }
+        let of_table = self.0.lock().entry(location.to_string()).or_default().clone();
+        let mut last = of_table.lock().await;
         let hint = store.get(&layout::version_hint(location), HINT_BYTES_MAX).await;
         let hint = hint.map_err(|e| e.to_string())?;
         let copied = hint.and_then(|h| std::str::from_utf8(&h).ok()?.trim().parse::<u64>().ok());
-        if copied == Some(version) {
-            self.0.lock().entry(location.to_string()).or_insert_with(|| Arc::new(Mutex::new(version)));
+        // Without a hint, what is remembered is of a dropped table at the same place.
+        if copied.is_some_and(|v| v == version || (v > version && *last >= version)) {
+            *last = version.max(*last);
             return Ok(());
         }
         // What an earlier life copied goes with the next ones.
-        let copied = copied.filter(|v| *v < version).unwrap_or_default();
-        self.0.lock().entry(location.to_string()).or_insert_with(|| Arc::new(Mutex::new(copied)));
+        *last = copied.filter(|v| *v < version).unwrap_or_default();
+        drop(last);
         self.copy(store, location, version, bytes().await?).await
     }
 
@@ -114,6 +114,24 @@ mod tests {
         assert_eq!(hint(), "102");
         copies.copy(&store, "ns/t", 2, "{}".into()).await.unwrap();
         assert_eq!(hint(), "2", "a table made anew begins anew");
+    }
+
+    #[tokio::test]
+    async fn a_hint_that_is_behind_or_gone_is_mended_at_any_look() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, copies) = (Store::open(dir.path()).unwrap(), Copies::default());
+        let path = dir.path().join(layout::version_hint("ns/t"));
+        let hint = || std::fs::read_to_string(&path).unwrap();
+        let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
+        copies.copy(&store, "ns/t", 4, "{}".into()).await.unwrap();
+        // The copy of version 5 failed, and no commit follows.
+        copies.catch_up(&store, "ns/t", 5, bytes).await.unwrap();
+        assert_eq!(hint(), "5");
+        copies.catch_up(&store, "ns/t", 4, bytes).await.unwrap();
+        assert_eq!(hint(), "5", "a commit has overtaken the look");
+        std::fs::remove_file(&path).unwrap();
+        copies.catch_up(&store, "ns/t", 2, bytes).await.unwrap();
+        assert_eq!(hint(), "2", "the table was dropped and made anew between two looks");
     }
 
     #[tokio::test]
