@@ -142,6 +142,7 @@ pub fn is_manifest(path: &str) -> bool {
     if let Some((snapshot, uuid)) = name.strip_prefix("snap-").and_then(|n| n.split_once('-')) {
         return snapshot.parse::<i64>().is_ok() && is_uuid(uuid);
     }
+    let name = name.strip_suffix(FULL).unwrap_or(name);
     name.rsplit_once("-m").is_some_and(|(uuid, n)| is_uuid(uuid) && n.parse::<u32>().is_ok())
 }
 
@@ -162,9 +163,22 @@ pub fn manifest_list(location: &str, snapshot_id: i64, uuid: &str) -> String {
     format!("{}/snap-{snapshot_id}-{uuid}.avro", metadata_prefix(location))
 }
 
-/// A commit's manifest: `m0` lists its own files, `m1` what it merged.
+/// A commit's manifest: the first ones list its own files, the next what it merged.
 pub fn manifest(location: &str, number: usize, uuid: &str) -> String {
     format!("{}/{uuid}-m{number}.avro", metadata_prefix(location))
+}
+
+/// Marks a manifest that had no room for the next entry. Its length does not tell: entries are packed.
+const FULL: &str = "-full";
+
+/// A commit's manifest that no merge would make fuller.
+pub fn full_manifest(location: &str, number: usize, uuid: &str) -> String {
+    format!("{}/{uuid}-m{number}{FULL}.avro", metadata_prefix(location))
+}
+
+/// True for what `full_manifest` named.
+pub fn is_full_manifest(path: &str) -> bool {
+    path.strip_suffix(".avro").is_some_and(|name| name.ends_with(FULL))
 }
 
 /// Characters of a table's name in its folder's: file systems take 255, and what tells folders apart comes behind it.

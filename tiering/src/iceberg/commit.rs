@@ -1,7 +1,7 @@
 //! What a commit makes of a table, an append or one that takes whole files out: the objects to store and the state after them.
 //!
 //! Invariants: a pure function of the base and of what is added; every object has a name that no other attempt uses; a
-//! commit's files are in one manifest of their own; when `MERGE_AT` small manifests have gathered they become one, so
+//! commit's files are in manifests of their own; when `MERGE_AT` small manifests have gathered they are merged, so
 //! that a planner opens few. Called by the broker's committer, which stores the objects and proposes the result.
 
 use super::expire::{Cut, Retention};
@@ -17,6 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const MERGE_AT: usize = 32;
 /// A manifest of this size is left as it is.
 const MANIFEST_BYTES_FULL: i64 = 8 << 20;
+/// Unpacked bytes of one manifest's entries: far below what readers refuse.
+const ENTRIES_BYTES_MAX: usize = 8 << 20;
 
 /// A table as it stands.
 #[derive(Clone, Debug, PartialEq)]
@@ -82,7 +84,9 @@ pub struct Prepared {
 
 /// The manifests that the next append merges: all small ones, once there are many.
 pub fn to_merge(manifests: &[ManifestFile]) -> Vec<String> {
-    let small = manifests.iter().filter(|m| m.bytes < MANIFEST_BYTES_FULL);
+    // A merge drops the entries of deleted files, which makes room.
+    let is_full = |m: &ManifestFile| layout::is_full_manifest(&m.path) && m.deleted_files == 0;
+    let small = manifests.iter().filter(|m| m.bytes < MANIFEST_BYTES_FULL && !is_full(m));
     if small.clone().count() < MERGE_AT { Vec::new() } else { small.map(|m| m.path.clone()).collect() }
 }
 
@@ -138,12 +142,19 @@ impl Building<'_> {
         uri
     }
 
-    /// Adds a manifest of a snapshot.
-    pub(super) fn manifest(&mut self, entries: &[Entry], snapshot_id: i64, sequence: i64) -> ManifestFile {
-        let path = layout::manifest(&self.a.location, self.objects.len(), &self.a.uuid);
-        let bytes = manifest::write(entries, &self.schema, self.sync());
-        let length = bytes.len();
-        ManifestFile::of(self.store(path, bytes), length, entries, snapshot_id, sequence)
+    /// Adds as many manifests of a snapshot as the entries need, in their order.
+    pub(super) fn manifests(&mut self, mut entries: &[Entry], id: i64, sequence: i64) -> Vec<ManifestFile> {
+        let mut out = Vec::new();
+        while !entries.is_empty() {
+            let (some, rest) = manifest::split(entries, ENTRIES_BYTES_MAX);
+            let name = if rest.is_empty() { layout::manifest } else { layout::full_manifest };
+            let path = name(&self.a.location, self.objects.len(), &self.a.uuid);
+            let bytes = manifest::write(some, &self.schema, self.sync());
+            let length = bytes.len();
+            out.push(ManifestFile::of(self.store(path, bytes), length, some, id, sequence));
+            entries = rest;
+        }
+        out
     }
 }
 
@@ -175,16 +186,14 @@ pub fn append(base: &Base, a: &Addition) -> Result<Prepared, serde_json::Error> 
             file: file.clone(),
         };
         let entries: Vec<Entry> = a.files.iter().map(added).collect();
-        manifests.push(b.manifest(&entries, a.snapshot_id, sequence));
+        manifests.extend(b.manifests(&entries, a.snapshot_id, sequence));
     }
     let merged: Vec<Entry> = base
         .manifests
         .iter()
         .flat_map(|m| a.merged.get(&m.path).into_iter().flatten().filter_map(|e| carried(e.clone(), m, a)))
         .collect();
-    if !merged.is_empty() {
-        manifests.push(b.manifest(&merged, a.snapshot_id, sequence));
-    }
+    manifests.extend(b.manifests(&merged, a.snapshot_id, sequence));
     manifests.extend(base.manifests.iter().filter(|m| !a.merged.contains_key(&m.path)).cloned());
     let list = layout::manifest_list(&a.location, a.snapshot_id, &a.uuid);
     let (parent, says) = (base.table.current_snapshot_id, says(&base.table, a));

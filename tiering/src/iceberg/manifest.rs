@@ -195,16 +195,28 @@ fn take_file(d: &mut Decoder<'_>) -> Result<DataFile, AvroError> {
     Ok(DataFile { path, day, rows, bytes, column_sizes, value_counts, null_counts, lower, upper, splits })
 }
 
+fn put_entry(e: &mut Encoder, x: &Entry) {
+    e.int(x.status as i32);
+    for n in [x.snapshot_id, x.sequence_number, x.file_sequence_number] {
+        e.optional(n, |e, n| e.long(n));
+    }
+    put_file(e, &x.file);
+}
+
+/// The first entries that fit into `bytes_max` unpacked, at least one, and the rest.
+pub(super) fn split(entries: &[Entry], bytes_max: usize) -> (&[Entry], &[Entry]) {
+    let mut e = Encoder::default();
+    let over = entries.iter().position(|x| {
+        put_entry(&mut e, x);
+        e.0.len() > bytes_max
+    });
+    over.and_then(|at| entries.split_at_checked(at.max(1))).unwrap_or((entries, &[]))
+}
+
 /// A manifest's bytes. `schema` is the table's at this time, in JSON; `sync` is of this file alone.
 pub fn write(entries: &[Entry], table_schema: &Value, sync: [u8; 16]) -> Vec<u8> {
     let mut e = Encoder::default();
-    for x in entries {
-        e.int(x.status as i32);
-        for n in [x.snapshot_id, x.sequence_number, x.file_sequence_number] {
-            e.optional(n, |e, n| e.long(n));
-        }
-        put_file(&mut e, &x.file);
-    }
+    entries.iter().for_each(|x| put_entry(&mut e, x));
     let (avro, table) = (&*ENTRY_SCHEMA, table_schema.to_string());
     let (spec, id) = (schema::partition_fields().to_string(), schema::SPEC_ID.to_string());
     let schema_id = table_schema["schema-id"].to_string();

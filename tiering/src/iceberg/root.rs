@@ -12,9 +12,6 @@ use super::metadata::{OFFSETS, ROOT, STARTS, Snapshot};
 use crate::layout;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Entries of one manifest of a root.
-const ENTRIES_MAX: usize = 10_000;
-
 /// Where a chain is to end, and what the table had there.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Root {
@@ -52,16 +49,23 @@ fn id_of(uuid: &str) -> i64 {
     i64::try_from(id >> 1).unwrap_or(i64::MAX).max(1)
 }
 
-/// True if the table still has the manifest in which a snapshot added its files: none of them was replaced.
-fn is_untouched(base: &Base, s: &Snapshot) -> bool {
-    base.manifests.iter().any(|m| m.added_snapshot_id == s.snapshot_id && m.added_files > 0)
+/// How many files of a snapshot the table still has in the manifests that added them.
+fn still_added(base: &Base, s: &Snapshot) -> i64 {
+    let own = base.manifests.iter().filter(|m| m.added_snapshot_id == s.snapshot_id);
+    own.map(|m| i64::from(m.added_files)).sum()
 }
 
-/// False if `last` would get a new manifest while the list of an append after the cut may name its former one.
+/// True if the table still has all manifests in which a snapshot added its files: no file was replaced.
+fn is_untouched(base: &Base, s: &Snapshot) -> bool {
+    s.summary.get("added-data-files") == Some(&still_added(base, s).to_string())
+}
+
+/// False if `last` would get new manifests while the list of an append after the cut may name a former one.
 fn may_stay(base: &Base, at: &Snapshot, last: &Snapshot) -> bool {
     let between = at.sequence_number + 1..base.table.last_sequence_number;
     let may_name_it = |s: &Snapshot| s.is_append() && between.contains(&s.sequence_number);
-    is_untouched(base, last) || !base.table.snapshots.iter().any(may_name_it)
+    is_untouched(base, last)
+        || (still_added(base, last) == 0 && !base.table.snapshots.iter().any(may_name_it))
 }
 
 impl Building<'_> {
@@ -74,12 +78,8 @@ impl Building<'_> {
             file_sequence_number: None,
             file: (*file).clone(),
         };
-        let mut manifests = Vec::new();
-        for some in files.chunks(ENTRIES_MAX) {
-            let entries: Vec<Entry> = some.iter().map(entry).collect();
-            manifests.push(self.manifest(&entries, id, sequence));
-        }
-        manifests
+        let entries: Vec<Entry> = files.iter().map(entry).collect();
+        self.manifests(&entries, id, sequence)
     }
 
     fn list(&mut self, manifests: &[ManifestFile], s: &Snapshot, says: &BTreeMap<String, String>) -> String {

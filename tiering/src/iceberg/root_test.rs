@@ -12,6 +12,8 @@ struct Table {
     stored: BTreeMap<String, Bytes>,
     roots: usize,
     is_overwrite: bool,
+    /// Manifests that name no removed file stay as they are.
+    keeps_manifests: bool,
 }
 
 const KEEP: Retention = Retention { all_ms: 40, min: 3, hourly_ms: 0, bytes: 1_000_000 };
@@ -28,7 +30,7 @@ fn file(commits: &[i64]) -> DataFile {
 impl Table {
     fn new(table: TableMetadata) -> Table {
         let base = Base { table, at: None, manifests: vec![] };
-        Table { base, stored: BTreeMap::new(), roots: 0, is_overwrite: false }
+        Table { base, stored: BTreeMap::new(), roots: 0, is_overwrite: false, keeps_manifests: false }
     }
 
     fn entries(&self, path: &str) -> Vec<Entry> {
@@ -70,6 +72,8 @@ impl Table {
 
     fn commit_as(&mut self, n: i64, files: Vec<DataFile>, removed: &[DataFile], completes: bool) {
         let all = self.base.manifests.iter().map(|m| m.path.clone());
+        let is_removed = |e: &Entry| removed.iter().any(|f| f.path == e.file.path);
+        let all = all.filter(|m| !self.keeps_manifests || self.entries(m).iter().any(is_removed));
         let touched = if removed.is_empty() { to_merge(&self.base.manifests) } else { all.collect() };
         let removed = removed.iter().map(|f| f.path.clone()).collect();
         let mut a = Addition {
@@ -309,4 +313,39 @@ fn a_stream_from_a_time_gets_no_older_rows_from_a_root() {
     t.commit_as(35, vec![file(&[20, 30])], &[file(&[20]), file(&[30])], true);
     t.commit(36, vec![file(&[36])], &[]);
     assert_eq!((rows_from(&t, 0), rows_from(&t, 33)), (4, 1));
+}
+
+/// A file with so many MiB of statistics: it stands for many files of a wide table.
+fn wide(n: i64, mib: usize) -> DataFile {
+    DataFile { lower: [(1, vec![0; mib << 20])].into(), ..file(&[n]) }
+}
+
+#[test]
+fn manifests_of_added_files_of_merges_and_of_roots_are_bounded() {
+    let mut t = Table::new(TableMetadata::new("u", "file:///t", 0, "t", "id"));
+    t.commit(10, vec![wide(8, 3), wide(9, 3), wide(10, 3)], &[]);
+    let first = t.base.manifests[0].clone();
+    t.commit(20, vec![file(&[20])], &[]);
+    t.commit_as(21, vec![file(&[10, 20])], &[file(&[10]), file(&[20])], false);
+    t.commit(22, vec![wide(22, 3)], &[]);
+    t.commit(23, vec![file(&[23])], &[]);
+    t.fill(24, &[23]);
+    t.commit(25, vec![file(&[25])], &[]);
+    assert_eq!((t.roots, t.scanned()), (1, 7));
+    for (path, bytes) in &t.stored {
+        assert!(super::super::avro::read_file(bytes).unwrap().records.len() <= 8 << 20, "{path}");
+        assert!(layout::is_manifest(path), "a sweep knows {path}");
+    }
+    assert!(to_merge(&vec![first; 100]).is_empty(), "full ones stay, however well they are packed");
+}
+
+#[test]
+fn rows_are_complete_and_come_once_if_only_some_manifests_of_an_append_are_replaced() {
+    let mut t = three_rows();
+    t.keeps_manifests = true;
+    t.commit(32, vec![wide(31, 5), wide(32, 5)], &[]);
+    t.fill(33, &[32]);
+    t.commit(34, vec![file(&[34])], &[]);
+    assert_eq!((t.roots, t.scanned()), (1, 6));
+    assert!(t.changes(None).unwrap().contains(&"full".to_string()));
 }
