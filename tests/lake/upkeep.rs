@@ -534,3 +534,15 @@ fn a_table_that_cannot_be_swept_is_merged() {
     assert_eq!(live_rows(&folder), expected(&[120]));
     home.stop(broker);
 }
+
+#[test]
+fn a_table_whose_version_hint_cannot_be_read_is_merged() {
+    let home = Home::new();
+    let folder = with_small_files(&home);
+    let hint = folder.join("metadata/version-hint.text");
+    std::fs::write(&hint, [b'x'; 100]).unwrap();
+    let broker = home.start(&[("lake.upkeep.interval.ms", "50")]);
+    until("a commit replaces the hint", || std::fs::read(&hint).is_ok_and(|h| h.len() < 100));
+    until("small files are merged", || live(&folder).len() <= 8);
+    home.stop(broker);
+}

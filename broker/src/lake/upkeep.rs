@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tiering::pool::StopFlag;
 use tiering::seen::Seen;
+use tiering::store::Store;
 use tiering::sweep::{Ages, SweepError, Swept, sweep};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -30,6 +31,14 @@ const APART_MS: i64 = 86_400_000;
 struct Looked {
     version: u64,
     again_ms: i64,
+}
+
+/// What came of a look at a table.
+struct Look {
+    swept: Swept,
+    tidied: Tidied,
+    /// Nothing failed or is left to do; otherwise the next pass looks again.
+    is_done: bool,
 }
 
 pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
@@ -80,18 +89,9 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
             }
             let (_, known) = apart.entry(*id).or_insert_with(|| (now_ms, BTreeSet::new()));
             match look_after(&broker, &lake, *id, &table.location, known.clone()).await {
-                Ok((swept, tidied)) => {
-                    let is_done = swept.is_some() && !tidied.is_unfinished;
-                    let swept = swept.unwrap_or_default();
+                Ok(Look { swept, tidied, is_done }) => {
                     broker.metrics.lake.tidied(tidied.merged, tidied.expired);
-                    if swept.objects > 0 {
-                        tracing::info!(
-                            "lake: table {}: removed {} files that nothing referenced",
-                            table.table,
-                            swept.objects
-                        );
-                    }
-                    broker.metrics.lake.swept(swept.objects, swept.bytes);
+                    count_swept(&broker, table, swept);
                     is_unfinished |= tidied.is_unfinished;
                     let orphan_ms = if is_done { broker.config.lake.orphan_age_ms } else { 0 };
                     let again_ms = now_ms.saturating_add(orphan_ms);
@@ -109,6 +109,18 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
             return;
         }
     }
+}
+
+/// Counts and logs what a sweep removed.
+fn count_swept(broker: &Broker, table: &LakeTable, swept: Swept) {
+    if swept.objects > 0 {
+        tracing::info!(
+            "lake: table {}: removed {} files that nothing referenced",
+            table.table,
+            swept.objects
+        );
+    }
+    broker.metrics.lake.swept(swept.objects, swept.bytes);
 }
 
 /// Proves a few rows of one table that is chosen at random. False: the broker stops.
@@ -203,7 +215,7 @@ async fn look_after(
     topic: TopicId,
     location: &str,
     apart: BTreeSet<String>,
-) -> Result<(Option<Swept>, Tidied), Option<String>> {
+) -> Result<Look, Option<String>> {
     let stop = lake.pool.stop_flag();
     let (broker, of, location) = (broker.clone(), lake.clone(), location.to_string());
     on_the_pool(lake, async move || sweep_and_tidy(&broker, &of, topic, &location, apart, &stop).await).await
@@ -222,7 +234,7 @@ fn take_seen(lake: &Lake, location: &str) -> Seen {
 }
 
 /// Sweeps a table, then merges and expires. A sweep needs every object and snapshot, so it may fail where the rest does not:
-/// that is counted, and there is no `Swept`.
+/// that is counted, and the look is not done.
 async fn sweep_and_tidy(
     broker: &Arc<Broker>,
     lake: &Lake,
@@ -230,7 +242,7 @@ async fn sweep_and_tidy(
     location: &str,
     apart: BTreeSet<String>,
     stop: &StopFlag,
-) -> Result<(Option<Swept>, Tidied), Option<String>> {
+) -> Result<Look, Option<String>> {
     let store = lake.store().map_err(Some)?;
     let swept = match sweep_both(broker, lake, topic, location, stop).await {
         Ok(swept) => Some(swept),
@@ -240,14 +252,27 @@ async fn sweep_and_tidy(
         }
         Err(None) => return Err(None),
     };
-    let record = broker.metadata.image().lake.get(&topic).cloned();
-    if let Some(table) = record.filter(|t| !t.metadata.is_empty()) {
-        // A kill between a commit and its copy leaves readers without a catalog behind until the next commit.
-        let bytes = async || read::fetch(&store, &store.uri(&table.metadata)).await;
-        lake.copies.catch_up(&store, &table.location, table.version, bytes).await.map_err(Some)?;
-    }
+    let is_copied = catch_up(broker, lake, &store, topic).await;
     let tidied = tidy(broker, lake, topic, apart, stop).await?;
-    Ok((swept, tidied))
+    let is_done = swept.is_some() && is_copied && !tidied.is_unfinished;
+    Ok(Look { swept: swept.unwrap_or_default(), tidied, is_done })
+}
+
+/// Makes up for copies that failed or that a kill cut short: readers without a catalog would stay behind until the next
+/// commit. False if that fails, which is counted.
+async fn catch_up(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -> bool {
+    let record = broker.metadata.image().lake.get(&topic).cloned();
+    let Some(table) = record.filter(|t| !t.metadata.is_empty()) else { return true };
+    let one = async |location: &str, metadata: &str, version: u64| {
+        let uri = store.uri(metadata);
+        let bytes = async || read::fetch(store, &uri).await;
+        let copied = lake.copies.catch_up(store, location, version, bytes).await;
+        if let Err(why) = &copied {
+            broker.metrics.lake.failed(&format!("copying the metadata of the table at {location}: {why}"));
+        }
+        copied.is_ok()
+    };
+    one(&table.location, &table.metadata, table.version).await
 }
 
 /// Sweeps a table and its dead letters.
