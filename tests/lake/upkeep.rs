@@ -546,3 +546,29 @@ fn a_table_whose_version_hint_cannot_be_read_is_merged() {
     until("small files are merged", || live(&folder).len() <= 8);
     home.stop(broker);
 }
+
+#[test]
+fn the_version_hint_of_dead_letters_catches_up() {
+    let home = Home::new();
+    let broker = home.start(&[]);
+    let mut c = Client::connect(broker.addresses[0]);
+    c.create_topic("t", 1, &[("lake.bad.records", "dlq")]).unwrap();
+    let mut b = BatchBuilder::new(Codec::None);
+    for value in [r#"{"n":1}"#, "broken", r#"{"n":2}"#] {
+        b.push(NewRecord { value: Some(value.as_bytes()), ..NewRecord::default() });
+    }
+    c.produce("t", 0, b.finish().unwrap()).unwrap();
+    wait_committed(&broker, "t", &[3]);
+    let image = broker.broker.metadata.image();
+    let table = &image.lake[&image.topic("t").unwrap().id];
+    let dead = home.lake().join(&table.dead_letters.as_ref().unwrap().location);
+    let hint = dead.join("metadata/version-hint.text");
+    until("the commit is copied", || hint.exists());
+    home.stop(broker);
+    // As after a kill between the commit and its copy.
+    std::fs::remove_file(&hint).unwrap();
+    let broker = home.start(&[("lake.upkeep.interval.ms", "50")]);
+    until("the hint is back", || hint.exists());
+    assert_eq!(live_rows(&dead).len(), 1);
+    home.stop(broker);
+}

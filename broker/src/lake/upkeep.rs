@@ -13,6 +13,7 @@ use raft::{Command, LakeTable, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tiering::layout;
 use tiering::pool::StopFlag;
 use tiering::seen::Seen;
 use tiering::store::Store;
@@ -272,7 +273,11 @@ async fn catch_up(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -
         }
         copied.is_ok()
     };
-    one(&table.location, &table.metadata, table.version).await
+    let is_copied = one(&table.location, &table.metadata, table.version).await;
+    let Some(dead) = &table.dead_letters else { return is_copied };
+    // Most commits leave dead letters as they are: with the table's version, every look would copy them again.
+    let version = layout::parse_metadata_file(&dead.metadata).unwrap_or(table.version);
+    one(&dead.location, &dead.metadata, version).await && is_copied
 }
 
 /// Sweeps a table and its dead letters.
