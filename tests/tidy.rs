@@ -11,7 +11,7 @@ const TEST_FILE_LINES_MAX: usize = 900;
 const INLINE_TEST_LINES_MAX: usize = 200;
 
 /// `file: rule` that is still broken. A line here that no longer applies fails the test.
-const RATCHET: &[&str] = &["broker/src/net/connection.rs: file"];
+const RATCHET: &[&str] = &[];
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_path_buf()
