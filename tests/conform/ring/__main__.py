@@ -70,6 +70,7 @@ def load_cases():
         flights,
         groups,
         lake,
+        lake_columns,
         lake_days,
         lake_engines,
         lake_faults,

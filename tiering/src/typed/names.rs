@@ -119,6 +119,9 @@ impl Names {
 
     /// A name for the `n`th column of a path whose first is `first`: `__n`.
     pub fn conflict(&mut self, first: &str, n: usize) -> String {
+        // A column that waits for the plain name has such a number itself.
+        let first =
+            first.rsplit_once("__").filter(|_| looks_like_conflict(first)).map_or(first, |(plain, _)| plain);
         self.first_free(n.max(2), |n| with_suffix(first, &format!("__{n}")))
     }
 

@@ -1,0 +1,32 @@
+"""Truths about which key gets which column, also when the topic's configuration changes between two commits."""
+
+from .case import case
+from .lake_rebuild import alter
+from .lake_truth import Repair, one_broker
+from .truth import Held
+from .truths import each
+
+
+def hold(context, *truths):
+    """`then` of a truth is set after its first commit. A rebuild changes nothing of what holds."""
+    with one_broker(context) as broker:
+        held = Held(broker, truths, until=1)
+        for t in truths:
+            if isinstance(t, Repair):
+                alter(broker.bootstrap, t.topic, **t.then)
+        for n in range(1, max(len(t.commits) for t in truths)):
+            held.send(n)
+        held.check()
+        for t in truths:
+            broker.lake_command("rebuild", t.topic)
+        held.check()
+
+
+def pin(columns):
+    return {"lake_columns": columns}
+
+
+@case("lake truth: columns: text beside a column that becomes wider has one number")
+def one_number(context):
+    commits = each("a", ["10", 20]), each("a", [0.5])
+    hold(context, Repair("unpinned", *commits, columns={"a__3": ["10", "20", "0.5"]}, lake_columns="a long", then=pin("*")))
