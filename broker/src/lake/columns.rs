@@ -184,6 +184,15 @@ impl ColumnSource for TableColumns {
         self.lake.tallies.of(self.topic)
     }
 
+    fn has_rows(&self) -> bool {
+        self.broker
+            .metadata
+            .image()
+            .lake
+            .get(&self.topic)
+            .is_some_and(|t| t.offsets.values().any(|to| *to > 0))
+    }
+
     async fn is_exact(&self, id: i32) -> Result<bool, String> {
         is_exact(&self.broker, &*self.lake.store()?, self.topic, id).await
     }

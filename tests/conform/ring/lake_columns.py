@@ -30,3 +30,9 @@ def pin(columns):
 def one_number(context):
     commits = each("a", ["10", 20]), each("a", [0.5])
     hold(context, Repair("unpinned", *commits, columns={"a__3": ["10", "20", "0.5"]}, lake_columns="a long", then=pin("*")))
+
+
+@case("lake truth: columns: rows from before the CSV header have their values")
+def csv_later(context):
+    then = {"lake_value_format": "csv", "lake_csv_header": "a,b"}
+    hold(context, Repair("later", ["1.5,2"], ["3,"], ["5,6"], columns={"a": [1.5, 3, 5], "b": [2, None, 6]}, then=then))

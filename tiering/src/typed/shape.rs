@@ -26,6 +26,8 @@ pub trait ColumnSource {
     fn columns(&self) -> (Columns, Passed);
     /// What the table's values had without a column, over all batches.
     fn tally(&self) -> Arc<Mutex<Tally>>;
+    /// Whether rows were committed to the table.
+    fn has_rows(&self) -> bool;
     /// Whether a double holds all whole numbers that a column has by now.
     fn is_exact(&self, id: i32) -> impl Future<Output = Result<bool, String>>;
     /// Adds columns, and paths that get none, if there still are `have`; returns all there are then, by whomever.
@@ -137,11 +139,14 @@ impl<S: ColumnSource> Shaper<S> {
     /// Has it on record what the format does not look at: should it be wanted later, these rows have values for it.
     async fn leave_out(&mut self) -> Result<(), ShapeError> {
         let sees_all = self.format.sees_all();
+        // Rows from before the topic was said to be CSV have fields that nobody saw.
+        let is_csv = matches!(self.format.value, ValueFormat::Csv(_));
+        let has_unread = is_csv && self.all.is_empty() && self.source.has_rows();
         for _ in 0..TRIES {
             let mut left = self.format.leaves_out(&self.all);
             left.retain(|id| self.all.by_id(*id).is_some_and(|c| !(c.is_late && c.is_open)));
             let mut passed = self.passed.clone();
-            if !sees_all {
+            if !sees_all || has_unread {
                 passed.add_all();
             }
             if left.is_empty() && self.passed.covers(&passed) {
@@ -278,6 +283,10 @@ impl ColumnSource for &OwnColumns {
 
     fn tally(&self) -> Arc<Mutex<Tally>> {
         self.tally.clone()
+    }
+
+    fn has_rows(&self) -> bool {
+        false
     }
 
     async fn is_exact(&self, _id: i32) -> Result<bool, String> {
