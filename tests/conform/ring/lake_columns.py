@@ -36,3 +36,14 @@ def one_number(context):
 def csv_later(context):
     then = {"lake_value_format": "csv", "lake_csv_header": "a,b"}
     hold(context, Repair("later", ["1.5,2"], ["3,"], ["5,6"], columns={"a": [1.5, 3, 5], "b": [2, None, 6]}, then=then))
+
+
+@case("lake truth: columns: naming the type that a column has converts older rows")
+def same_type(context):
+    commits = each("a", [1.5, 2.5, "12.50", "x", 3.5]), each("a", ["4.5"])
+    columns = {"a": [1.5, 2.5, 12.5, None, 3.5, 4.5], "a__2": ["1.5", "2.5", "12.50", "x", "3.5", "4.5"]}
+
+    def one(name, text, **more):
+        return Repair(name, *commits, columns=columns, errors={3: "not a double"}, then=pin(text), **more)
+
+    hold(context, one("alone", "a double"), one("others", "a double, *"), one("typed", "a double", lake_format="typed"))

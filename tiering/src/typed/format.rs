@@ -3,7 +3,7 @@
 //! Invariant: plain data, checked when it was made. Made of a topic's configs, used by the conversion and by whoever
 //! proves tables equal to logs.
 
-use super::columns::{COLUMNS_USUAL, Column, Columns, EVERY_KEY, NewColumn, Role};
+use super::columns::{COLUMNS_USUAL, Column, Columns, EVERY_KEY, Kind, NewColumn, Role};
 use super::explicit::Pinned;
 use super::json::{CsvFormat, Decoder};
 use super::names::{Names, sanitise};
@@ -127,7 +127,7 @@ impl Format {
         let pinned = self.pinned(all);
         let is_wanted = |c: &&Column| match c.path.is_empty() {
             true => !self.raw,
-            false => self.infers() || names(&pinned, c) || is_heir(c),
+            false => self.infers() || is_kept(&pinned, c),
         };
         Columns::new(self.marked(all).living().filter(is_wanted).cloned().collect())
     }
@@ -135,7 +135,7 @@ impl Format {
     /// Ids of columns that new files do not have because of this format, although their values may have such keys.
     pub fn leaves_out(&self, all: &Columns) -> Vec<i32> {
         let (pinned, reads) = (self.pinned(all), self.reads());
-        let is_filled = |c: &Column| reads && (self.infers() || names(&pinned, c) || is_heir(c));
+        let is_filled = |c: &Column| reads && (self.infers() || is_kept(&pinned, c));
         all.living().filter(|c| !c.path.is_empty() && !is_filled(c)).map(|c| c.id).collect()
     }
 
@@ -154,6 +154,11 @@ fn is_heir(c: &Column) -> bool {
     c.is_open && c.takes_name
 }
 
+/// Whether a column is filled although none are found out. Text beside a named column is said to have all values.
+fn is_kept(pinned: &[NewColumn], c: &Column) -> bool {
+    names(pinned, c) || is_heir(c) || (c.role == Role::Text && pinned.iter().any(|p| p.path == c.path))
+}
+
 fn names(pinned: &[NewColumn], c: &Column) -> bool {
     pinned.iter().any(|p| p.path == c.path && p.kind == c.kind)
 }
@@ -165,12 +170,16 @@ fn missing(p: &NewColumn, all: &Columns, names: &mut Names) -> Option<NewColumn>
         let last = all.living().filter(|c| c.path == p.path).last().map(|c| c.id);
         return names.take(&p.name).then(|| NewColumn { after: last, ..p.clone() });
     };
-    if o.path == p.path && o.kind == p.kind {
+    // Text beside a column has values that nobody converted, so the column is made anew even if its type stays. That it is
+    // late and younger than the text tells the new one from any that was found out.
+    let converts = o.role == Role::Plain && p.kind != Kind::String;
+    let text = all.living().find(|t| converts && t.role == Role::Text && t.path == p.path);
+    if o.path == p.path && o.kind == p.kind && text.is_none_or(|t| o.is_late && o.id > t.id) {
         return None;
     }
     let heir = NewColumn { after: Some(o.id), takes_name: true, ..p.clone() };
     Some(match o.path == p.path {
-        true => NewColumn { name: names.conflict(&p.name, 2), role: o.role, ..heir },
+        true => NewColumn { name: names.conflict(&p.name, 2), role: o.role, is_late: text.is_some(), ..heir },
         // The name of the other key's column until they swap, and that one's from then on. No file has its values yet.
         false => NewColumn { name: names.primary(&o.path), is_late: true, ..heir },
     })
@@ -178,7 +187,7 @@ fn missing(p: &NewColumn, all: &Columns, names: &mut Names) -> Option<NewColumn>
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Kind, parse_explicit};
+    use super::super::parse_explicit;
     use super::*;
 
     fn table(columns: &[(&str, &str, Kind)]) -> Columns {
