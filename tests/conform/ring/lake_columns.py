@@ -3,7 +3,7 @@
 from .case import case
 from .lake_rebuild import alter
 from .lake_truth import Repair, one_broker
-from .truth import Held
+from .truth import Held, Truth
 from .truths import each
 
 
@@ -47,3 +47,17 @@ def same_type(context):
         return Repair(name, *commits, columns=columns, errors={3: "not a double"}, then=pin(text), **more)
 
     hold(context, one("alone", "a double"), one("others", "a double, *"), one("typed", "a double", lake_format="typed"))
+
+
+@case("lake truth: columns: a column that comes late has what older rows had under its key")
+def late(context):
+    first, text = each("a", [{"v": 1}]), '{"v":1}'
+    two = [{"a": 1, "b": 2}], [{"a": 3, "b": 4}]
+    hold(
+        context,
+        Truth("text", first, each("a", ["x"]), columns={"a": [text, "x"], "a_v": [1, None]}),
+        Truth("typed", first, each("a", ["x"]), columns={"a": [text, "x"]}, lake_format="typed"),
+        Truth("number", first, each("a", [5]), each("a", ["x"]), columns={"a__2": [text, "5", "x"]}),
+        Repair("named", first, first, columns={"a": [text, text]}, then=pin("a string, *")),
+        Repair("one more", *two, columns={"b": [2, 4]}, lake_columns="a long", then=pin("a long, b long")),
+    )

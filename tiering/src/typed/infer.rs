@@ -297,6 +297,7 @@ pub fn infer(e: &Evidence<'_>, o: Options, is_exact: impl Fn(i32) -> bool) -> In
                 let is_late = e.passed.has(&s.path);
                 // What older rows have counts, too, as far as it is remembered.
                 let ever = if is_late { s.counts.plus(&e.tally.of(&s.path)) } else { s.counts };
+                let is_late = is_late || had_objects(&s.path, e.have, e.passed);
                 out.new.extend(first(s, &ever, named, is_late, &mut names, o));
             }
             _ => {
@@ -306,6 +307,13 @@ pub fn infer(e: &Evidence<'_>, o: Options, is_exact: impl Fn(i32) -> bool) -> In
         }
     }
     out
+}
+
+/// Whether older rows may have objects at a path, which a column of text holds, too.
+pub(super) fn had_objects(path: &[String], have: &Columns, passed: &Passed) -> bool {
+    let keys = path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(path);
+    let whole: Vec<String> = keys.iter().cloned().chain([EVERY_KEY.to_string()]).collect();
+    passed.has(&whole) || have.living().any(|c| c.path.len() > keys.len() && c.path.starts_with(keys))
 }
 
 /// The first columns of a path. `named`: a user has one of it under another name.

@@ -106,7 +106,7 @@ fn a_type_that_is_too_narrow_gets_a_wider_column() {
     assert_eq!(after(&[&[r#"{"a":"2013-01-01"}"#], &[r#"{"a":"soon"}"#]]), ["a:date", "a__2+:string"]);
     assert_eq!(after(&[&[r#"{"a":true}"#], &[r#"{"a":2}"#]]), ["a:boolean", "a__2+:string"]);
     assert_eq!(after(&[&[r#"{"a":1.5}"#], &[r#"{"a":9007199254740993}"#]]), ["a:double", "a__2+:string"]);
-    assert_eq!(after(&[&[r#"{"a":{"b":1}}"#], &[r#"{"a":7}"#]]), ["a_b:long", "a:long"]);
+    assert_eq!(after(&[&[r#"{"a":{"b":1}}"#], &[r#"{"a":7}"#]]), ["a_b:long", "a+:long"]);
     assert_eq!(after(&[&[r#"{"a b":1,"a_b":2}"#]]), ["a_b:long", "a_b_2:long"]);
 }
 

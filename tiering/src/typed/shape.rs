@@ -6,7 +6,7 @@
 
 use super::columns::{Column, Columns, Kind, NewColumn};
 use super::format::{BadRecords, Format, ValueFormat};
-use super::infer::{Evidence, Inferred, Options, infer, overdue, rest_column};
+use super::infer::{Evidence, Inferred, Options, had_objects, infer, overdue, rest_column};
 use super::json::{Decoded, Decoder};
 use super::observed::{Observed, Sort};
 use super::passed::Passed;
@@ -168,7 +168,7 @@ impl<S: ColumnSource> Shaper<S> {
 
     async fn wanted(&mut self, d: &Decoded) -> Result<Inferred, ShapeError> {
         // What was named comes first, and by itself: its names are the user's, and nothing is inferred of its paths.
-        let mut out = Inferred { new: self.format.missing(&self.all), ..Inferred::default() };
+        let mut out = Inferred { new: self.named(), ..Inferred::default() };
         if out.new.is_empty() && !std::mem::replace(&mut self.is_repaired, true) {
             out.new = self.repairs().await?;
         }
@@ -191,6 +191,17 @@ impl<S: ColumnSource> Shaper<S> {
             out.new.push(rest_column());
         }
         Ok(out)
+    }
+
+    /// Named columns that the table does not have.
+    fn named(&self) -> Vec<NewColumn> {
+        let mut new = self.format.missing(&self.all);
+        if !self.all.is_empty() || self.source.has_rows() {
+            for c in new.iter_mut().filter(|c| c.after.is_none()) {
+                c.is_late |= self.passed.has(&c.path) || had_objects(&c.path, &self.all, &self.passed);
+            }
+        }
+        new
     }
 
     /// Columns that a table of format version 1 needs.
