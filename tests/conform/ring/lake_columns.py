@@ -61,3 +61,9 @@ def late(context):
         Repair("named", first, first, columns={"a": [text, text]}, then=pin("a string, *")),
         Repair("one more", *two, columns={"b": [2, 4]}, lake_columns="a long", then=pin("a long, b long")),
     )
+
+
+@case("lake truth: columns: a whole object has its key's name, and other values a reason")
+def whole(context):
+    values, errors = each("a", [{"x": 1}, [1], "s"]), dict.fromkeys((1, 2), "a: it is not an object")
+    hold(context, Truth("whole", values, columns={"a": ['{"x":1}', None, None]}, errors=errors, lake_columns="a.* string"))

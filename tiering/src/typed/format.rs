@@ -99,6 +99,8 @@ impl Format {
     /// the key `Price`.
     fn pinned(&self, all: &Columns) -> Vec<NewColumn> {
         let of = |p: &NewColumn| {
+            let p =
+                &NewColumn { name: self.object_name(p, all).unwrap_or_else(|| p.name.clone()), ..p.clone() };
             let is_shown = |c: &&Column| {
                 c.role == Role::Plain && c.name == p.name && sanitise(&c.path) == sanitise(&p.path)
             };
@@ -115,10 +117,23 @@ impl Format {
         self.pinned.iter().flat_map(|p| &p.columns).map(of).collect()
     }
 
+    /// `m` for `m.*`, unless that name is another column's, or the table has the column as `m__`.
+    fn object_name(&self, p: &NewColumn, all: &Columns) -> Option<String> {
+        let (_, keys) = p.path.split_last().filter(|(last, keys)| *last == EVERY_KEY && !keys.is_empty())?;
+        let name = sanitise(keys);
+        let is_named =
+            self.pinned.iter().flat_map(|p| &p.columns).any(|c| c.name.eq_ignore_ascii_case(&name));
+        let is_in_the_way = |c: &Column| match c.name.eq_ignore_ascii_case(&name) {
+            true => c.is_retired || sanitise(&c.path) != p.name,
+            false => c.name == p.name,
+        };
+        (p.role == Role::Plain && !is_named && !all.list().iter().any(is_in_the_way)).then_some(name)
+    }
+
     /// A table's columns, those marked whose types the user named.
     pub fn marked(&self, all: &Columns) -> Columns {
         let pinned = self.pinned(all);
-        let is_asked = |c: &Column| names(&pinned, c) && c.path.last().is_some_and(|k| k != EVERY_KEY);
+        let is_asked = |c: &Column| names(&pinned, c);
         Columns::new(all.list().iter().map(|c| Column { is_asked: is_asked(c), ..c.clone() }).collect())
     }
 

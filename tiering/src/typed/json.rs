@@ -9,12 +9,12 @@
 
 use super::columns::{Columns, DEPTH_MAX};
 use super::csv::Csv;
-use super::observed::{Observed, Sort};
+use super::observed::Sort;
 use super::scan::{self, Fault, Number, Scanner, Span};
 use super::slots::{Slot, Text, Value};
 use super::text;
 use super::tree::{NONE, ROOT, Tree};
-use arrow_array::{Array, ArrayRef, BinaryArray};
+use arrow_array::{Array, BinaryArray};
 use arrow_schema::ArrowError;
 
 /// Bytes of values in one batch: what a column of text can address.
@@ -25,24 +25,7 @@ pub(crate) const NO_RECORD: &str = "value is not a ";
 const NOTES_MAX: usize = 3;
 
 pub use super::csv::{CsvFormat, HeaderError};
-
-/// What the values of a batch came to.
-pub struct Decoded {
-    pub rows: usize,
-    /// Rows that decoded: what shares of rows are counted by.
-    pub objects: u64,
-    /// In the order of the columns.
-    pub columns: Vec<ArrayRef>,
-    /// Of each row, the JSON object of the keys whose value no column took, or not all of it; only if asked for.
-    pub rest: Option<ArrayRef>,
-    /// Rows that could not be decoded, and why, in order.
-    pub problems: Vec<(usize, String)>,
-    /// Rows that decoded, and why some column of theirs has not what was written, in order.
-    pub notes: Vec<(usize, String)>,
-    /// Ids of schemas that a registry's serializer put before values, by row.
-    pub schema_ids: Vec<(usize, u32)>,
-    pub unfit: Observed,
-}
+pub use super::observed::Decoded;
 
 /// What the row at hand has done so far.
 #[derive(Clone, Copy)]
@@ -484,6 +467,9 @@ impl Decoder {
         let is_word = matches!(value, Value::Word(_));
         if refused != NONE || (is_word && n.slots.is_empty()) {
             self.refuse(refused, node, value);
+        } else if n.slots.is_empty() && self.slots.get(n.whole as usize).is_some_and(Slot::is_asked) {
+            self.log.push(Event::Noted(self.reasons.len() as u32));
+            self.reasons.push(format!("{}: it is not an object", self.tree.path(node).join(".")));
         }
         (is_taken, is_whole)
     }

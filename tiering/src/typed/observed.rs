@@ -3,6 +3,26 @@
 //! Invariants: paths in the order in which they were first seen; at most `tree::NODES_MAX` of them, what came after
 //! is only counted; only rows that decode are counted. Made by the decoders, read by `infer`.
 
+use arrow_array::ArrayRef;
+
+/// What the values of a batch came to.
+pub struct Decoded {
+    pub rows: usize,
+    /// Rows that decoded: what shares of rows are counted by.
+    pub objects: u64,
+    /// In the order of the columns.
+    pub columns: Vec<ArrayRef>,
+    /// Of each row, the JSON object of the keys whose value no column took, or not all of it; only if asked for.
+    pub rest: Option<ArrayRef>,
+    /// Rows that could not be decoded, and why, in order.
+    pub problems: Vec<(usize, String)>,
+    /// Rows that decoded, and why some column of theirs has not what was written, in order.
+    pub notes: Vec<(usize, String)>,
+    /// Ids of schemas that a registry's serializer put before values, by row.
+    pub schema_ids: Vec<(usize, u32)>,
+    pub unfit: Observed,
+}
+
 /// Sorts of values that make a difference for a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sort {
