@@ -1,5 +1,7 @@
 """Truths about which key gets which column, also when the topic's configuration changes between two commits."""
 
+import uuid
+
 from .case import case
 from .lake_rebuild import alter
 from .lake_truth import Repair, one_broker
@@ -67,3 +69,9 @@ def late(context):
 def whole(context):
     values, errors = each("a", [{"x": 1}, [1], "s"]), dict.fromkeys((1, 2), "a: it is not an object")
     hold(context, Truth("whole", values, columns={"a": ['{"x":1}', None, None]}, errors=errors, lake_columns="a.* string"))
+
+
+@case("lake truth: columns: a frequent key behind thousands of ids")
+def behind_ids(context):
+    ids = [{"n": 1, **{str(uuid.UUID(int=n * 40 + k)): 1 for k in range(40)}} for n in range(80)]
+    hold(context, Truth("ids", ids + each("status", [5] * 300), columns={"status": [None] * 80 + [5] * 300}))

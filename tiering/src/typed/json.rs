@@ -61,7 +61,7 @@ pub struct Decoder {
     columns: Columns,
     /// The tree at the start of each batch, if it is not that of the columns.
     base: Option<Tree>,
-    tree: Tree,
+    pub(super) tree: Tree,
     pub(super) csv: Option<Csv>,
     slots: Vec<Slot>,
     row: usize,

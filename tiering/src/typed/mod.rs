@@ -21,6 +21,7 @@ mod json_test;
 mod names;
 pub mod observed;
 pub mod passed;
+mod sample;
 mod scan;
 pub mod shape;
 mod slots;

@@ -10,6 +10,7 @@ use super::infer::{Evidence, Inferred, Options, had_objects, infer, overdue, res
 use super::json::{Decoded, Decoder};
 use super::observed::{Observed, Sort};
 use super::passed::Passed;
+use super::sample;
 use super::tally::Tally;
 use crate::rows::{Rows, Typed};
 use arrow_schema::ArrowError;
@@ -97,8 +98,7 @@ impl<S: ColumnSource> Shaper<S> {
         let Some(mut decoder) = self.decoder.take() else { return Ok(None) };
         let mut tries = 0;
         let decoded = loop {
-            decoder.decode(rows.values(), |row| rows.is_record(row));
-            let decoded = decoder.finish()?;
+            let decoded = sample::decode(&mut decoder, rows, self.format.infers())?;
             let is_no_format_yet = self.is_no_format_yet(&decoded);
             let wanted = if is_no_format_yet {
                 let passed = decoded.unfit.seen.iter().map(|s| s.path.clone()).collect();
