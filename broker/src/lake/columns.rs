@@ -11,6 +11,7 @@ use protocol::ids::TopicId;
 use raft::{Command, LakeRole, LakeTable, NewLakeColumn, Outcome, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tiering::iceberg::manifest::DataFile;
 use tiering::store::Store;
 use tiering::typed::{
     Column, ColumnSource, Columns, Kind, NewColumn, Observed, Passed, Role, Tally, widened,
@@ -95,13 +96,20 @@ fn new_column(c: NewColumn) -> NewLakeColumn {
     }
 }
 
+/// The files that a table has now.
+async fn files(broker: &Broker, store: &Store, topic: TopicId) -> Result<Vec<DataFile>, String> {
+    let image = broker.metadata.image();
+    let Some(table) = image.lake.get(&topic).filter(|t| !t.metadata.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let metadata = read::metadata(store, table).await?;
+    let Some(current) = metadata.current() else { return Ok(Vec::new()) };
+    read::live_files(store, current).await
+}
+
 /// Whether a double holds all whole numbers that a table has in a column.
 async fn is_exact(broker: &Broker, store: &Store, topic: TopicId, id: i32) -> Result<bool, String> {
-    let image = broker.metadata.image();
-    let Some(table) = image.lake.get(&topic).filter(|t| !t.metadata.is_empty()) else { return Ok(true) };
-    let metadata = read::metadata(store, table).await?;
-    let Some(current) = metadata.current() else { return Ok(true) };
-    let files = read::live_files(store, current).await?;
+    let files = files(broker, store, topic).await?;
     let bound = |b: Option<&Vec<u8>>| b.and_then(|b| b.first_chunk()).map(|b| i64::from_le_bytes(*b));
     Ok(files.iter().filter(|f| f.value_counts.contains_key(&id)).all(|f| {
         let has_rows = f.value_counts.get(&id) != f.null_counts.get(&id);
@@ -191,6 +199,11 @@ impl ColumnSource for TableColumns {
             .lake
             .get(&self.topic)
             .is_some_and(|t| t.offsets.values().any(|to| *to > 0))
+    }
+
+    async fn has_values(&self, ids: &[i32]) -> Result<bool, String> {
+        let files = files(&self.broker, &*self.lake.store()?, self.topic).await?;
+        Ok(files.iter().any(|f| ids.iter().any(|id| f.value_counts.get(id) != f.null_counts.get(id))))
     }
 
     async fn is_exact(&self, id: i32) -> Result<bool, String> {

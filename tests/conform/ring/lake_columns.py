@@ -6,7 +6,7 @@ from .case import case
 from .lake_rebuild import alter
 from .lake_truth import Repair, one_broker
 from .truth import Held, Truth
-from .truths import each
+from .truths import csv, each
 
 
 def hold(context, *truths):
@@ -75,3 +75,21 @@ def whole(context):
 def behind_ids(context):
     ids = [{"n": 1, **{str(uuid.UUID(int=n * 40 + k)): 1 for k in range(40)}} for n in range(80)]
     hold(context, Truth("ids", ids + each("status", [5] * 300), columns={"status": [None] * 80 + [5] * 300}))
+
+
+@case("lake truth: columns: a named column finds its key in any spelling")
+def spellings(context):
+    values = [{"Price": 1.5, "user": {"id": 3}, "http.status": 200, "M": {"x": 1}}]
+    text = "price double, user_id long, http.status long, m.* string"
+    found: dict[str, list] = {"price": [1.5], "user_id": [3], "http_status": [200], "m": ['{"x":1}']}
+    later = {name: [None, *v, *v] for name, v in found.items()}
+    exact, other, price = each("price", [1]), each("Price", [2]), pin("price long, *")
+    hold(
+        context,
+        Truth("alone", values, columns=found, lake_columns=text),
+        Truth("others", values, columns=found, lacks=["price_2"], lake_columns=f"{text}, *"),
+        Truth("later", [{"n": 1}], values, values, columns=later, lake_columns=text),
+        Truth("later with others", [{"n": 1}], values, values, columns=later, lake_columns=f"{text}, *"),
+        Truth("both", other + exact, other, columns={"price": [None, 1, None], "price_2": [2, None, 2]}, **price),
+        csv("header", "Zip,Unit Price", ["12345,1.5"], columns={"unit_price": [1.5]}, lake_columns="unit_price double"),
+    )
