@@ -97,7 +97,7 @@ fn new_column(c: NewColumn) -> NewLakeColumn {
 }
 
 /// The files that a table has now.
-async fn files(broker: &Broker, store: &Store, topic: TopicId) -> Result<Vec<DataFile>, String> {
+pub async fn files(broker: &Broker, store: &Store, topic: TopicId) -> Result<Vec<DataFile>, String> {
     let image = broker.metadata.image();
     let Some(table) = image.lake.get(&topic).filter(|t| !t.metadata.is_empty()) else {
         return Ok(Vec::new());

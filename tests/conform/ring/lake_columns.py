@@ -93,3 +93,25 @@ def spellings(context):
         Truth("both", other + exact, other, columns={"price": [None, 1, None], "price_2": [2, None, 2]}, **price),
         csv("header", "Zip,Unit Price", ["12345,1.5"], columns={"unit_price": [1.5]}, lake_columns="unit_price double"),
     )
+
+
+def spoiled():
+    found = {"amount": [2, 4], "city": ["Bonn", "Ulm"]}
+    yield csv("header", "amount,city", ["Bonn,2", "Ulm,4"], columns=found, kind=Repair, then={"lake_csv_header": "city,amount"})
+    yield csv("decimal", "a;b", ["1.234;1", "2.500;1"], columns={"a": [1234, 2500]}, kind=Repair, then={"lake_csv_decimal": ","})
+    yield Repair("dates", each("a", ["2026-01-01"]), types={"a": "string"}, then={"lake_infer_dates": "false"})
+    for name, last, values in (("numbers", 2.5, [1, 2, 2.5]), ("text", "x", ["1", "2", "x"]), ("object", {}, ["1", "2", "{}"])):
+        yield Repair(name, each("a", [1, 2]), each("a", [last]), columns={"a": values}, lake_columns="a string", then=pin("*"))
+    yield Repair("named", each("a", [1]), columns={"a": ["1"]}, lake_columns="a string", then=pin("a string, *"))
+
+
+@case("lake truth: columns: a rebuild finds the types that a setting had spoiled")
+def anew(context):
+    with one_broker(context) as broker:
+        held = Held(broker, list(spoiled()))
+        for t in held.truths:
+            alter(broker.bootstrap, t.topic, **t.then)
+        for _ in range(2):
+            for t in held.truths:
+                broker.lake_command("rebuild", t.topic)
+            held.check()

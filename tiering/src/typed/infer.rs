@@ -43,7 +43,7 @@ pub struct Inferred {
     pub crowded: usize,
 }
 
-const NUMBERS: [Sort; 3] = [Sort::Int, Sort::BigInt, Sort::Number];
+pub(super) const NUMBERS: [Sort; 3] = [Sort::Int, Sort::BigInt, Sort::Number];
 const TEXTS: [Sort; 4] = [Sort::Text, Sort::Date, Sort::Time, Sort::Json];
 const VALUES: [Sort; 9] = [
     Sort::Bool,
@@ -58,7 +58,7 @@ const VALUES: [Sort; 9] = [
 ];
 
 /// The types of a path's columns: the plain one, and whether text stands beside it.
-fn first_kinds(c: &Counts, o: Options) -> (Kind, bool) {
+pub(super) fn first_kinds(c: &Counts, o: Options) -> (Kind, bool) {
     let (bools, numbers, texts, codes) =
         (c.get(Sort::Bool), c.sum(&NUMBERS), c.sum(&TEXTS), c.get(Sort::Code));
     let number = match (c.get(Sort::Number) > 0, c.get(Sort::BigInt) > 0) {
@@ -340,7 +340,7 @@ fn first(
 }
 
 /// A column that will take the plain one's name.
-fn after(plain: &Column, kind: Kind, names: &mut Names) -> NewColumn {
+pub(super) fn after(plain: &Column, kind: Kind, names: &mut Names) -> NewColumn {
     NewColumn {
         name: names.conflict(&plain.name, 2),
         path: plain.path.clone(),

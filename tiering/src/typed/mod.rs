@@ -7,6 +7,7 @@
 //! columns and has a problem in words; whatever a value can make us remember is bounded. A path whose last key is `*` stands for all keys of the
 //! object above: a string column with that path takes the whole object as JSON text. Called by whoever writes tables.
 
+pub mod anew;
 mod cast;
 pub mod columns;
 #[cfg(test)]

@@ -8,6 +8,7 @@
 mod next;
 mod quiet;
 mod shadow;
+mod types;
 
 use super::commit::{self, Stored, Write};
 use super::tidy::{begin_history, named};
@@ -35,6 +36,7 @@ use tiering::retype::{RetypeError, retype};
 use tiering::shared::{self, SharedError};
 use tiering::store::Store;
 use tiering::typed::{Format, Shaper};
+pub use types::rebuild;
 
 /// Times that the table changed just when it was to be replaced, or that a file was merged just when it was to be read.
 const TRIES: usize = 20;
@@ -95,8 +97,8 @@ struct Job<'a, P> {
     progress: P,
 }
 
-/// Rebuilds a topic's table, or goes on with that. `is_stopped` is asked between two ranges.
-pub async fn rebuild(
+/// Writes a table's files anew, or goes on with that.
+async fn rewrite(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
     topic: &Arc<TopicEntry>,
