@@ -197,7 +197,7 @@ impl<'a> Values<'a> {
         let others = rest.map(|id| (id, Written::new(all, table, &has, made.is_old)));
         let decoder = match others {
             // Both are JSON, whatever the values were.
-            Some(_) => Some(Decoder::json(all, false)),
+            Some(_) => Some(Decoder::json(all, false).with_earlier(&made.earlier)),
             None => made.decoder(all).and_then(Result::ok),
         };
         let decoder = decoder.map(Decoder::closed);

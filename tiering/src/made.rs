@@ -5,12 +5,15 @@
 //! kept by merges, read by proofs and by whoever adds columns to a file.
 
 use crate::typed::{Column, Columns, CsvFormat, Decoder, HeaderError, ValueFormat};
+use parquet::basic::ConvertedType;
 use parquet::file::metadata::ParquetMetaData;
 use std::collections::BTreeSet;
 
 /// Keys of the footer. The rules by which values go into columns; a file without this key has those of format version 1.
 const RULES: &str = "lipno.value.rules";
-const TODAY: &str = "2";
+const TODAY: &str = "3";
+/// Ids, with commas, of the columns that were filled by the rules before 3.
+const EARLIER: &str = "lipno.columns.earlier";
 /// `json`, or `csv` with what belongs to it.
 const FORMAT: &str = "lipno.value.format";
 const CSV_HEADER: &str = "lipno.csv.header";
@@ -30,13 +33,29 @@ pub struct Made {
     pub derived: BTreeSet<i32>,
     /// By the rules of format version 1.
     pub is_old: bool,
+    /// Columns by the rules before 3: a time with escapes is none.
+    pub earlier: BTreeSet<i32>,
+}
+
+/// The file's typed columns for which the rules before 3 differ. Only these, so that other files still merge with new ones.
+fn ruled(file: &ParquetMetaData, asked: &BTreeSet<i32>) -> BTreeSet<i32> {
+    let is_time = |t| matches!(t, ConvertedType::DATE | ConvertedType::TIMESTAMP_MICROS);
+    let fields = file.file_metadata().schema_descr().root_schema().get_fields();
+    let typed = fields.iter().map(|f| f.get_basic_info()).filter(|f| f.has_id() && f.id() >= 100);
+    typed.filter(|f| asked.contains(&f.id()) || is_time(f.converted_type())).map(|f| f.id()).collect()
 }
 
 impl Made {
     /// Of rows that are shaped in a format, with these columns.
     pub fn by(format: &ValueFormat, columns: &Columns) -> Made {
         let asked = columns.list().iter().filter(|c| c.is_asked).map(|c| c.id).collect();
-        Made { format: Some(format.clone()), asked, derived: BTreeSet::new(), is_old: false }
+        Made {
+            format: Some(format.clone()),
+            asked,
+            derived: BTreeSet::new(),
+            is_old: false,
+            earlier: BTreeSet::new(),
+        }
     }
 
     /// What a footer says.
@@ -55,12 +74,15 @@ impl Made {
             (Some(_), _) => Some(ValueFormat::Json),
         };
         let ids = |key| pair(key).unwrap_or_default().split(',').filter_map(|id| id.parse().ok()).collect();
-        Made { format, asked: ids(ASKED), derived: ids(DERIVED), is_old }
+        let asked: BTreeSet<i32> = ids(ASKED);
+        let is_said = pair(EARLIER).is_some() || pair(RULES).as_deref() == Some(TODAY);
+        let earlier = if is_said { ids(EARLIER) } else { ruled(file, &asked) };
+        Made { format, asked, derived: ids(DERIVED), is_old, earlier }
     }
 
     /// Whether a key of a footer says something that `pairs` does.
     pub fn has_key(key: &str) -> bool {
-        [RULES, FORMAT, CSV_HEADER, CSV_DELIMITER, CSV_DECIMAL, ASKED, DERIVED].contains(&key)
+        [RULES, FORMAT, CSV_HEADER, CSV_DELIMITER, CSV_DECIMAL, ASKED, DERIVED, EARLIER].contains(&key)
     }
 
     /// Columns are added; `format` is how values are read if nobody looked at them yet.
@@ -86,8 +108,10 @@ impl Made {
                 out.extend(csv.decimal.map(|d| (CSV_DECIMAL, d.to_string())));
             }
         }
+        let lists = [(ASKED, &self.asked), (DERIVED, &self.derived), (EARLIER, &self.earlier)];
+        // A footer without rules must also say that no column is an earlier one.
         for (key, ids) in
-            [(ASKED, &self.asked), (DERIVED, &self.derived)].into_iter().filter(|(_, ids)| !ids.is_empty())
+            lists.into_iter().filter(|(key, ids)| !ids.is_empty() || (self.is_old && *key == EARLIER))
         {
             out.push((key, ids.iter().map(i32::to_string).collect::<Vec<_>>().join(",")));
         }
@@ -103,9 +127,10 @@ impl Made {
     /// Decodes values into these columns once more; `None` if nobody did.
     pub fn decoder(&self, columns: &Columns) -> Option<Result<Decoder, HeaderError>> {
         let rest = columns.rest().is_some();
-        Some(match self.format.as_ref()? {
+        let decoder = match self.format.as_ref()? {
             ValueFormat::Csv(format) => Decoder::csv(columns, rest, format),
             ValueFormat::Auto | ValueFormat::Json => Ok(Decoder::json(columns, rest)),
-        })
+        };
+        Some(decoder.map(|d| d.with_earlier(&self.earlier)))
     }
 }

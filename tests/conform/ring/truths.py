@@ -158,6 +158,15 @@ def times():
     wanted = [micros(f"2026-11-01T{t}") for t in ("10:00", "10:00", "10:00", "09:00", "09:00", "09:00", "15:30", "15:30")]
     yield Truth("zones with and without a colon", each("at", zones), columns={"at": wanted}, types={"at": "timestamptz"})
     yield Truth("a zone without a colon later", each("at", zones[:1]), each("at", zones[1:]), columns={"at": wanted})
+    escaped = raw(r'{"at":"2026-11-01T10:00:00\u002B01:00","day":"\u0032026\u002d11-01"}')
+    usual = [{"at": "2026-11-01T09:00:00Z", "day": "2026-11-01"}]
+    for name, commits in (("first", (escaped, usual)), ("later", (usual, escaped))):
+        yield Truth(
+            f"escapes in times {name}",
+            *commits,
+            columns={"at": [micros("2026-11-01T09:00")] * 2, "day": ["2026-11-01"] * 2},
+            types={"at": "timestamptz", "day": "date"},
+        )
     yield Truth("before 1970", each("at", ["1969-12-31T23:59:59.9999999Z"]), columns={"at": [-1]})
 
 

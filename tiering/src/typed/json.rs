@@ -63,7 +63,7 @@ pub struct Decoder {
     base: Option<Tree>,
     pub(super) tree: Tree,
     pub(super) csv: Option<Csv>,
-    slots: Vec<Slot>,
+    pub(super) slots: Vec<Slot>,
     row: usize,
     /// Tells rows apart for longer than a batch.
     stamp: u64,

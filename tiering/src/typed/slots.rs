@@ -5,6 +5,7 @@
 
 use super::cast::{self, Cell};
 use super::columns::{Column, Kind};
+use super::json::Decoder;
 use super::observed::Sort;
 use super::scan::{self, EXACT_MAX, Form, Number};
 use super::time;
@@ -14,10 +15,13 @@ use arrow_array::{
 };
 use arrow_buffer::{BooleanBuffer, Buffer, NullBuffer, NullBufferBuilder, OffsetBuffer, ScalarBuffer};
 use arrow_schema::ArrowError;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Characters of a value that a reason shows.
 const SHOWN_MAX: usize = 40;
+/// Bytes of the longest time with every character escaped.
+const ESCAPED_TIME_MAX: usize = 35 * 6;
 
 /// A value as it was found, with the text that it was written as.
 #[derive(Clone, Copy)]
@@ -65,7 +69,8 @@ impl<'a> Value<'a> {
             Value::Plain(t) if time::date(t.as_bytes()).is_some() => Sort::Date,
             Value::Plain(t) if time::timestamp(t.as_bytes()).is_some() => Sort::Time,
             Value::Padded(t) => Value::Plain(t.trim_ascii()).sort(),
-            Value::Plain(_) | Value::Marked(..) | Value::Escaped(_) => Sort::Text,
+            Value::Escaped(t) => unescaped_time(t).map_or(Sort::Text, |t| Value::Plain(&t).sort()),
+            Value::Plain(_) | Value::Marked(..) => Sort::Text,
             Value::Json(_) | Value::SpacedJson(_) | Value::OddJson(_) => Sort::Json,
             Value::Word(_) => Sort::Word,
         }
@@ -143,6 +148,16 @@ impl<'a> Value<'a> {
             _ => false,
         }
     }
+}
+
+/// The text without its escapes, if it may be a date or a time: .NET escapes the plus of a zone.
+fn unescaped_time(escaped: &str) -> Option<String> {
+    if escaped.len() > ESCAPED_TIME_MAX || !matches!(escaped.as_bytes().first(), Some(b'0'..=b'9' | b'\\')) {
+        return None;
+    }
+    let mut plain = Vec::with_capacity(escaped.len());
+    scan::unescape(escaped.as_bytes(), &mut plain);
+    String::from_utf8(plain).ok()
 }
 
 pub struct Scalars<T> {
@@ -254,6 +269,19 @@ pub struct Slot {
     /// Values are converted to the kind, as the user wants it.
     is_asked: bool,
     is_used: bool,
+    id: i32,
+    /// Values are read by the rules before 3, as a file has them.
+    is_earlier: bool,
+}
+
+impl Decoder {
+    /// Fills the columns with these ids by the rules before 3.
+    pub(crate) fn with_earlier(mut self, ids: &BTreeSet<i32>) -> Decoder {
+        for slot in &mut self.slots {
+            slot.is_earlier = ids.contains(&slot.id);
+        }
+        self
+    }
 }
 
 impl Slot {
@@ -267,7 +295,7 @@ impl Slot {
             Kind::Timestamptz => Cells::Timestamp(Scalars::new()),
             Kind::Date => Cells::Date(Scalars::new()),
         };
-        Slot { cells, kind, is_asked, is_used: false }
+        Slot { cells, kind, is_asked, is_used: false, id: column.id, is_earlier: false }
     }
 
     pub fn is_asked(&self) -> bool {
@@ -295,11 +323,17 @@ impl Slot {
             (Cells::Timestamp(_) | Cells::Date(_), Value::Padded(t)) => {
                 return self.set(row, Value::Plain(t.trim_ascii()));
             }
+            (Cells::Timestamp(_) | Cells::Date(_), Value::Escaped(t)) => self.set_escaped(row, t),
             _ => false,
         };
         let is_set = is_set || (self.is_asked && self.set_cast(row, value));
         self.is_used |= is_set;
         is_set
+    }
+
+    #[cold]
+    fn set_escaped(&mut self, row: usize, escaped: &str) -> bool {
+        !self.is_earlier && unescaped_time(escaped).is_some_and(|t| self.set(row, Value::Plain(&t)))
     }
 
     #[cold]
