@@ -20,7 +20,7 @@ use crate::pool::StopFlag;
 use crate::rows::{UNDECODABLE, merged, texts};
 use crate::schema;
 use crate::store::{PutError, Store, StoreError};
-use crate::typed::{Column, Columns, Decoded, Decoder, NO_RECORD, Observed, Role, ValueFormat};
+use crate::typed::{Column, Columns, Decoded, Decoder, Kind, NO_RECORD, Observed, Role, ValueFormat};
 use arrow_array::cast::AsArray;
 use arrow_array::{Array, ArrayRef, BinaryArray, BooleanArray, RecordBatch, StringArray};
 use arrow_schema::{ArrowError, DataType};
@@ -112,6 +112,11 @@ impl Filling<'_> {
         // Nobody has said yet which values do not parse.
         let is_unread = made.format.is_none();
         made.add(&self.wanted.lacking, self.wanted.format);
+        if splice::ids(&file).any(|id| self.wanted.table.by_id(id).is_some_and(|c| c.path.is_empty())) {
+            // Without the values nobody can tell 2026 from "2026", so both must come to the same.
+            let is_time = |c: &&Column| c.is_asked && matches!(c.kind, Kind::Timestamptz | Kind::Date);
+            made.earlier.extend(self.wanted.lacking.iter().filter(is_time).map(|c| c.id));
+        }
         let columns = Columns::new(self.wanted.lacking.clone());
         let has_news = is_unread || has_news(&columns, &file, self.wanted.table);
         let mut out = splice::Added::new(&columns, has_news).map_err(broken)?;

@@ -33,7 +33,8 @@ pub struct Made {
     pub derived: BTreeSet<i32>,
     /// By the rules of format version 1.
     pub is_old: bool,
-    /// Columns by the rules before 3: a time with escapes is none.
+    /// Columns by the rules before 3: a time with escapes is none, any number in a string counts from 1970, and a double
+    /// takes only whole numbers of 64 bits that it holds exactly.
     pub earlier: BTreeSet<i32>,
 }
 

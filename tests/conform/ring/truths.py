@@ -294,6 +294,27 @@ def named():
         types={"price": "double"},
         lake_columns="price double, *",
     )
+    yield Truth(
+        "digits in a string are not always counted from 1970",
+        each("at", ["20260101", "1767225600", "20260101100000", str(time), 5]),
+        each("day", ["2026", "260101", "20454", 1]),
+        columns={"at": [None, None, None, time * 1000, 5000, *[None] * 4], "day": [*[None] * 7, day, "1970-01-02"]},
+        errors={0: "at: ", 1: "at: ", 2: "at: ", 5: "day: ", 6: "day: "},
+        lake_columns="at timestamptz, day date",
+    )
+    yield Truth(
+        "strings count from 1970 also for earlier years",
+        [{"at": "631152000000", "day": "7305"}, {"at": "0", "day": "-1"}],
+        columns={"at": [micros("1990-01-01T00:00"), 0], "day": ["1990-01-01", "1969-12-31"]},
+        lake_columns="at timestamptz, day date",
+    )
+    yield Truth(
+        "a double takes large numbers whose digits it keeps",
+        each("n", [10**25, str(-(10**25)), 1234567890123450000, 10**25 + 1, 10**400]),
+        columns={"n": [1e25, -1e25, 1.23456789012345e18, None, None]},
+        errors={3: "not a double", 4: "not a double"},
+        lake_columns="n double",
+    )
     yield Truth("only the named ones", [{"a": 1, "b": 2}], columns={"a": ["1"]}, lacks=["b"], lake_columns="a string")
     yield Truth(
         "named within objects",

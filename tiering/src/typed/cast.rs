@@ -113,6 +113,26 @@ pub fn text(kind: Kind, text: &str) -> Option<Cell> {
     }
 }
 
+/// Whether digits are unlikely to be milliseconds or days since 1970: they look like a year (`2026`), a day or a time without
+/// separators (`260101`, `20260101100000`), or seconds (`1767225600`).
+pub fn is_doubtful(kind: Kind, text: &str) -> bool {
+    let text = text.trim();
+    let begins_with_year = text.starts_with("19") || text.starts_with("20");
+    let looks_so = match (kind, text.len()) {
+        (Kind::Timestamptz | Kind::Date, 4 | 8 | 14) => begins_with_year,
+        (Kind::Timestamptz, 10) | (Kind::Date, 6) => true,
+        _ => false,
+    };
+    looks_so && text.bytes().all(|b| b.is_ascii_digit())
+}
+
+/// A large whole number as the double that is shown with the same digits, if there is one.
+pub fn large(text: &str) -> Option<Cell> {
+    let text = text.trim();
+    let v = text.parse::<f64>().ok().filter(|v| v.is_finite())?;
+    (v.abs().to_string() == text.trim_start_matches(['+', '-', '0'])).then_some(Cell::Double(v))
+}
+
 /// A number as JSON has it.
 pub fn strict(text: &str) -> Option<Number> {
     let mut s = Scanner::new(text);

@@ -116,18 +116,24 @@ impl<'a> Value<'a> {
     }
 
     /// The value as a type that a user asked for.
-    fn cast(&self, kind: Kind) -> Option<Cell> {
+    fn cast(&self, kind: Kind, is_earlier: bool) -> Option<Cell> {
+        let large = |t: &str| if kind == Kind::Double && !is_earlier { cast::large(t) } else { None };
+        let text = |t: &str| match !is_earlier && cast::is_doubtful(kind, t) {
+            true => None,
+            false => cast::text(kind, t).or_else(|| large(t)),
+        };
         match self {
-            Value::Int(v, t) => cast::number(kind, Number::Int(*v), t),
+            Value::Huge(t) => large(t),
+            Value::Int(v, t) => cast::number(kind, Number::Int(*v), t).or_else(|| large(&v.to_string())),
             Value::Float(v, t) => cast::number(kind, Number::Float(*v), t),
             Value::Marked(t, decimal) if matches!(kind, Kind::Long | Kind::Double) => {
                 cast::number(kind, cast::marked(t.trim_ascii(), (*decimal)?, cast::parse)?, t.as_bytes())
             }
-            Value::Plain(t) | Value::Padded(t) | Value::Marked(t, _) | Value::Code(t) => cast::text(kind, t),
+            Value::Plain(t) | Value::Padded(t) | Value::Marked(t, _) | Value::Code(t) => text(t),
             Value::Escaped(t) => {
                 let mut plain = Vec::new();
                 scan::unescape(t.as_bytes(), &mut plain);
-                cast::text(kind, std::str::from_utf8(&plain).ok()?)
+                text(std::str::from_utf8(&plain).ok()?)
             }
             Value::Bool(v, t) if matches!(kind, Kind::Long | Kind::Double) => {
                 cast::number(kind, Number::Int(i64::from(*v)), t.as_bytes())
@@ -338,7 +344,7 @@ impl Slot {
 
     #[cold]
     fn set_cast(&mut self, row: usize, value: Value<'_>) -> bool {
-        match (&mut self.cells, value.cast(self.kind)) {
+        match (&mut self.cells, value.cast(self.kind, self.is_earlier)) {
             (Cells::Bool(c), Some(Cell::Bool(v))) => c.set(row, v),
             (Cells::Long(c), Some(Cell::Long(v))) | (Cells::Timestamp(c), Some(Cell::Timestamp(v))) => {
                 c.set(row, v)
