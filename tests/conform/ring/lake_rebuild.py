@@ -56,6 +56,10 @@ def formats(context):
 
         done = rebuilt(lake_format="raw+typed")
         assert done["rows"] == rows and done["replaced"] > 0, done
+        # Incremental readers skip a `replace` as the same rows, and would read an `append` twice.
+        table = engines.catalog(broker.http).load_table("lipno.t")
+        operations = [s.summary.operation.value for s in table.metadata.snapshots]
+        assert operations.count("overwrite") == 1, operations
         counts = "count(*), sum(a), count(kafka_error), count(kafka_value), count(DISTINCT (kafka_partition, kafka_offset))"
         assert one(broker, f"SELECT {counts} FROM lake.lipno.t") == (rows, total, bad, rows, rows)
         # What was is still there for whoever asks for it.

@@ -63,6 +63,11 @@ def random_in_spark(context):
     at_random(context, "Spark", lambda c, broker: Spark(c, broker.http, **s3.own_of(broker)), "`", "S3")
 
 
+@case("lake random: Spark with Iceberg 1.5 finds what was sent, on a folder", needs=["spark"], full=True, limit=300)
+def random_in_old_spark(context):
+    at_random(context, "Spark", lambda c, broker: Spark(c, broker.http, "old_spark_command"), "`", "a folder")
+
+
 @case("lake random: Trino finds what was sent, on S3", needs=["trino"], full=True, limit=300)
 def random_in_trino(context):
     def start(c, broker):

@@ -187,6 +187,6 @@ def dashboard(context):
         compare(api, files)
         for kind, count in {"dashboard": 1, "chart": 7, "dataset": 3, "database": 1}.items():
             assert api.ask(f"{kind}/")["count"] == count, f"a second start made another {kind}"
-        context.note(f"7 charts, January and February{', a picture' if picture else ''}")
+        context.note(f"7 charts, January and February, {'a picture' if picture else 'Chromium skipped: no chromedriver'}")
     finally:
         example.stop()
