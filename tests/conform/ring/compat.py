@@ -16,14 +16,14 @@ from . import compat_world as world
 from . import engines, private_tmp
 from .broker import Broker, wait_for
 from .case import case
-from .lake_engines import wait_for_lake
+from .lake_engines import send, wait_for_lake
 from .records import Record
 from .truth import Held, fields_of, micros, of_duckdb, of_pyiceberg
 
 FOLDERS = Path(__file__).resolve().parents[2] / "compat"
 NEEDS = ["root for a /tmp of its own"]
-# Made before `old_tables` was there.
-WITHOUT_COLUMNS = ("a93799e",)
+# Without the first release's columns of `old_tables`.
+WITHOUT_COLUMNS = ("a93799e", "2ddc4c7")
 # Offsets of groups are kept for a week, and the folders grow old.
 SETTINGS = ["lake.commit.interval.ms=100", "offsets.retention.minutes=100000000"]
 
@@ -219,6 +219,26 @@ for _name in sorted(f.name.removesuffix(".tar.zst") for f in FOLDERS.glob("*.tar
     case(f"compat: the data of {_name} opens whole", needs=NEEDS)(lambda context, name=_name: opens(context, name))
     if _name not in WITHOUT_COLUMNS:
         case(f"compat: the columns of {_name} become complete", needs=NEEDS)(lambda context, name=_name: columns(context, name))
+
+
+@case("compat: values that 2ddc4c7 read in another way are no faults, and a rebuild reads them anew", needs=NEEDS)
+def earlier_rules(context):
+    with opened(context, "2ddc4c7") as broker:
+
+        def verified(topic):
+            assert broker.lake_command("verify", topic)["ok"]
+            query = f'SELECT "at" IS NULL, n FROM lake.lipno.{topic} ORDER BY kafka_offset'
+            return engines.attached(broker.http).execute(query).fetchall()
+
+        for table in old_tables():
+            assert broker.lake_command("verify", table)["ok"]
+        for topic in world.ODD_TOPICS:
+            send(broker.bootstrap, topic, world.ODD)
+            wait_for_lake(broker.lake_command, topic)
+            assert verified(topic) == [(False, 1.5), (False, None), (True, 1e25)]
+            broker.lake_command("rebuild", topic)
+            assert verified(topic) == [(False, 1.5), (True, 1e25), (True, 1e25)]
+        ended(context, broker)
 
 
 # What the first release answered, with the status of a table that is there.

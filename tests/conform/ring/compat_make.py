@@ -70,6 +70,11 @@ def write(broker):
     for topic in ("letters", "gone"):
         wait_for_lake(broker.lake_command, topic)
     delete(broker.bootstrap, "gone")
+    for topic, config in world.ODD_TOPICS.items():
+        create(broker.bootstrap, topic, retention_ms="-1", **config)
+        for values in (world.USUAL, world.ODD):
+            send(broker.bootstrap, topic, values)
+            wait_for_lake(broker.lake_command, topic)
 
 
 def main(binary, name):
@@ -81,9 +86,10 @@ def main(binary, name):
         write(broker)
         producer = transactions(broker)
         # The lake has what is committed, as it mostly has.
-        for topic, (_, config, _) in world.TOPICS.items():
+        for topic, (_, config, sent) in world.TOPICS.items():
             if config.get("lake.mode") != "off":
-                wait_for_lake(broker.lake_command, topic)
+                # By its rows, because the open transaction counts as lag.
+                wait_for(f"the rows of {topic}", lambda: broker.lake_command("status", topic)["tables"][0]["rows"] == len(sent))
         broker.kill()
         del producer
         assert not broker.complaints(), broker.complaints()[:10]

@@ -159,3 +159,10 @@ def more_rows():
 LETTERS = [b'{"a":1}', b"broken", b'{"a":2}']
 # `gone`: deleted, and its table was kept.
 GONE = [b'{"n":%d}' % n for n in range(10)]
+# Topics with values that the rules of format version 2 read in another way than today's, with their configs.
+ODD = [rb'{"at":"20260101","day":"2026","n":10000000000000000000000000,"t":"2026-11-01T10:00:00\u002B01:00"}']
+USUAL = [b'{"at":5,"day":1,"n":1.5,"t":"2026-11-01T09:00:00Z"}']
+ODD_TOPICS = {
+    "odd": {"lake_columns": "at timestamptz, day date, n double, *"},
+    "odd_typed": {"lake_columns": "at timestamptz, day date, n double, *", "lake_format": "typed"},
+}
