@@ -36,7 +36,9 @@ pub fn from_file(path: &Path) -> Result<FromFile, ConfigError> {
     let has = |extension: &str| path.extension().is_some_and(|e| e.eq_ignore_ascii_case(extension));
     match from_toml(&text) {
         // Numbers alone are both; then the name decides.
-        Ok(values) if has("properties") && values == properties::parse(&text) => Ok(FromFile::Kafkas(values)),
+        Ok(values) if has("properties") && says_the_same(&values, &properties::parse(&text)) => {
+            Ok(FromFile::Kafkas(properties::parse(&text)))
+        }
         Ok(values) => Ok(FromFile::Own(values)),
         Err(_)
             if has("properties") || (!has("toml") && properties::is_likely(&text) && !has_quotes(&text)) =>
@@ -49,6 +51,13 @@ pub fn from_file(path: &Path) -> Result<FromFile, ConfigError> {
         Err(ConfigError::File(why)) => Err(bad(why)),
         Err(e) => Err(e),
     }
+}
+
+/// TOML respells numbers (`0.50` becomes `0.5`) and drops blanks at the end of a line.
+fn says_the_same(toml: &Values, java: &Values) -> bool {
+    let number = |text: &str| text.parse::<f64>().ok().map(f64::to_bits);
+    let same = |a: &str, b: &str| a == b || number(a).is_some_and(|n| number(b) == Some(n));
+    toml.keys().eq(java.keys()) && toml.values().zip(java.values()).all(|(a, b)| same(a, b.trim()))
 }
 
 fn has_quotes(text: &str) -> bool {

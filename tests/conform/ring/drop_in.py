@@ -155,3 +155,23 @@ def server_properties(context):
         done = subprocess.run(command, cwd=folder, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=30)
         assert done.returncode == 1 and "Apache Kafka broker" in done.stderr, done.stderr
         assert [f.name for f in theirs.iterdir()] == ["recovery-point-offset-checkpoint"]
+
+
+LOCAL = ("--set", "listeners=127.0.0.1:0")
+
+
+def described(address):
+    admin = AdminClient({"bootstrap.servers": address})
+    resource = ConfigResource(ConfigResource.Type.BROKER, "1")
+    return {key: entry.value for key, entry in admin.describe_configs([resource])[resource].result(30).items()}
+
+
+@case("drop-in: a server.properties of numbers alone is Kafka's")
+def numbers_alone(context):
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
+        Path(folder, "server.properties").write_text(
+            "log.cleaner.min.cleanable.ratio=0.50\nretention.ms=1000\nnum.partitions=2 \n"
+        )
+        with started(context, folder, *LOCAL, "--config", "server.properties", KAFKA_NUM_PARTITIONS="3") as (address, _):
+            configs = described(address)
+            assert (configs["log.retention.ms"], configs["num.partitions"]) == ("604800000", "3"), configs
