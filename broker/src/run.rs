@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::sync::OnceLock;
 use std::time::Duration;
 use storage::RealDisk;
-use storage::dir::{DirLock, LogDir};
+use storage::dir::{DirLock, LogDir, Meta};
 use storage::journal::Settings;
 use tokio::sync::mpsc;
 
@@ -138,14 +138,20 @@ fn check_dirs(config: &BrokerConfig, identity: &Identity, image: &Image) -> Resu
         image.brokers.get(&BrokerId(config.node_id)).map(|b| b.log_dirs.as_slice()).unwrap_or_default();
     let is_lost =
         |id: &&Uuid| !identity.log_dirs.contains(id) && !config.log_dirs_forget.contains(&id.to_string());
-    match before.iter().find(is_lost) {
-        Some(id) if !image.topics.is_empty() => Err(StartError::Other(format!(
-            "the log dir with directory.id={id} of the last start is not among log.dirs ({}): is a disk not mounted? \
-             To go on without what was in it, set log.dirs.forget={id}",
-            config.log_dirs.iter().map(|d| d.display().to_string()).collect::<Vec<_>>().join(", ")
-        ))),
-        _ => Ok(()),
-    }
+    let Some(id) = before.iter().find(is_lost).filter(|_| !image.topics.is_empty()) else { return Ok(()) };
+    // Nobody must be told to forget data that is only in the folder's other layout.
+    let near = [config.data_dir.clone(), config.data_dir.join("logs")];
+    let found =
+        near.iter().find(|dir| matches!(Meta::read(&RealDisk, dir), Ok(Some(m)) if m.directory_id == *id));
+    let advice = match found {
+        Some(dir) => format!("it is {}: add that to log.dirs. Only to give up", dir.display()),
+        None => "is a disk not mounted? To go on without".to_string(),
+    };
+    Err(StartError::Other(format!(
+        "the log dir with directory.id={id} of the last start is not among log.dirs ({}): {advice} what was in it, \
+         set log.dirs.forget={id}",
+        config.log_dirs.iter().map(|d| d.display().to_string()).collect::<Vec<_>>().join(", ")
+    )))
 }
 
 /// Starts a broker; returns once it serves.

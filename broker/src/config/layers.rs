@@ -62,7 +62,7 @@ pub fn merge(sources: Sources, has_data: impl Fn(&Path) -> bool) -> Merged {
         lay_over(&mut values, mine.clone());
         Merged { values, of_kafka, remarks }
     };
-    let merged = all(&variables);
+    let mut merged = all(&variables);
     let new = first_log_dir(&merged.values);
     // A broker may have begun without these variables, or when KAFKA_LOG_DIR counted more than the file's log.dirs.
     let (mut without, mut nearer) = (variables.clone(), variables.clone());
@@ -78,10 +78,39 @@ pub fn merge(sources: Sources, has_data: impl Fn(&Path) -> bool) -> Merged {
                 text_of(&merged.values, "log.dirs"),
                 old.display()
             ));
-            return other;
+            merged = other;
+            break;
         }
     }
+    find_logs(&mut merged.values, &has_data);
     merged
+}
+
+fn log_dirs_of(values: &Values) -> Vec<PathBuf> {
+    let named: Vec<PathBuf> = words(text_of(values, "log.dirs")).map(PathBuf::from).collect();
+    if named.is_empty() { vec![first_log_dir(values)] } else { named }
+}
+
+fn is_same(a: &Path, b: &Path) -> bool {
+    std::path::absolute(a).ok() == std::path::absolute(b).ok()
+}
+
+/// A folder that began as `data.dir` has its partitions in `logs/`, one that began as Kafka's log dir has them in itself. It
+/// keeps its layout, however it is named later.
+fn find_logs(values: &mut Values, has_data: impl Fn(&Path) -> bool) {
+    let home = PathBuf::from(text_of(values, "data.dir"));
+    let below = home.join("logs");
+    let (unused, used) = match (has_data(&home.join("raft")), has_data(&home), has_data(&below)) {
+        (true, true, false) => (below, home),
+        (true, false, true) => (home, below),
+        _ => return,
+    };
+    let dirs = log_dirs_of(values);
+    if dirs.iter().any(|dir| is_same(dir, &unused)) && !dirs.iter().any(|dir| is_same(dir, &used)) {
+        let found = dirs.iter().map(|dir| if is_same(dir, &unused) { &used } else { dir });
+        let names: Vec<String> = found.map(|dir| dir.display().to_string()).collect();
+        values.insert("log.dirs".into(), names.join(","));
+    }
 }
 
 fn first_log_dir(values: &Values) -> PathBuf {

@@ -175,3 +175,18 @@ def numbers_alone(context):
         with started(context, folder, *LOCAL, "--config", "server.properties", KAFKA_NUM_PARTITIONS="3") as (address, _):
             configs = described(address)
             assert (configs["log.retention.ms"], configs["num.partitions"]) == ("604800000", "3"), configs
+
+
+def goes_on(context, folder, home, *starts):
+    """Each start, with its variables, adds to the same table in `home`."""
+    for n, variables in enumerate(starts, 1):
+        with started(context, folder, *LOCAL, **variables) as (address, _):
+            produce(address, 5)
+            wait_for("the rows of all starts", lambda n=n: rows(Path(folder, home)) == 5 * n)
+
+
+@case("drop-in: a folder keeps its layout under either name")
+def layouts(context):
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
+        goes_on(context, folder, "v", {"LIPNO_DATA_DIR": "v"}, {"KAFKA_LOG_DIRS": "v"})
+        goes_on(context, folder, "w", {"KAFKA_LOG_DIRS": "w"}, {"LIPNO_DATA_DIR": "w"})
