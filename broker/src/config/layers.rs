@@ -82,6 +82,12 @@ pub fn merge(sources: Sources, has_data: impl Fn(&Path) -> bool) -> Merged {
             break;
         }
     }
+    if text_of(&merged.values, "metadata.log.dir").is_empty()
+        && let Some(home) = find_home(&merged.values, &mine, &has_data)
+        && !is_same(&home, Path::new(text_of(&merged.values, "data.dir")))
+    {
+        merged.values.insert("data.dir".into(), home.display().to_string());
+    }
     find_logs(&mut merged.values, &has_data);
     merged
 }
@@ -93,6 +99,13 @@ fn log_dirs_of(values: &Values) -> Vec<PathBuf> {
 
 fn is_same(a: &Path, b: &Path) -> bool {
     std::path::absolute(a).ok() == std::path::absolute(b).ok()
+}
+
+/// The folder that has `raft/` already, and so the lake: the order of log dirs means nothing to Kafka.
+fn find_home(values: &Values, mine: &Values, has_data: impl Fn(&Path) -> bool) -> Option<PathBuf> {
+    let others = if mine.contains_key("data.dir") { Vec::new() } else { log_dirs_of(values) };
+    let usual = PathBuf::from(text_of(values, "data.dir"));
+    std::iter::once(usual).chain(others).find(|dir| has_data(&dir.join("raft")))
 }
 
 /// A folder that began as `data.dir` has its partitions in `logs/`, one that began as Kafka's log dir has them in itself. It

@@ -190,3 +190,10 @@ def layouts(context):
     with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
         goes_on(context, folder, "v", {"LIPNO_DATA_DIR": "v"}, {"KAFKA_LOG_DIRS": "v"})
         goes_on(context, folder, "w", {"KAFKA_LOG_DIRS": "w"}, {"LIPNO_DATA_DIR": "w"})
+
+
+@case("drop-in: a new order of log dirs")
+def reordered(context):
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
+        starts = [{"KAFKA_LOG_DIRS": dirs} for dirs in ("a,b", "b,a", "c,a,b")]
+        goes_on(context, folder, "a", *starts, {"KAFKA_LOG_DIRS": "a", "LIPNO_LOG_DIRS": "a,b,c"})
