@@ -156,7 +156,8 @@ pub fn host_name() -> std::io::Result<String> {
 pub fn advertised(config: &BrokerConfig, bound: &Bound) -> Result<Vec<raft::Listener>, StartError> {
     let one = |(l, socket): &(ListenerAddress, TcpListener)| {
         if let Some(a) = advertised_for(&config.listeners, &config.advertised_listeners, l) {
-            return Ok(raft::Listener { name: l.name.clone(), host: a.host.clone(), port: a.port });
+            let host = if a.host.is_empty() { host_name().map_err(other)? } else { a.host.clone() };
+            return Ok(raft::Listener { name: l.name.clone(), host, port: a.port });
         }
         let port = socket.local_addr().map_err(other)?.port();
         let host = if l.host.is_empty() { host_name().map_err(other)? } else { l.host.clone() };

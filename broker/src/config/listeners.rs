@@ -140,7 +140,8 @@ fn check(bound: &[ListenerAddress], told: &[ListenerAddress]) -> Result<(), Conf
         let why = match (count(bound, &l.name), count(told, &l.name)) {
             (0, _) => "no listener has this name",
             (listeners, addresses) if addresses > listeners => "has more addresses than listeners",
-            _ if is_unspecified(&l.host) || l.port == 0 => {
+            // An empty host stands for the machine's name.
+            _ if (!l.host.is_empty() && is_unspecified(&l.host)) || l.port == 0 => {
                 "clients are told this address: it must be one that they can connect to"
             }
             _ => continue,

@@ -1,6 +1,7 @@
 """What an operator brings along from Apache Kafka: its files, its images' variables."""
 
 import os
+import socket
 import subprocess
 import tempfile
 from contextlib import contextmanager
@@ -197,3 +198,13 @@ def reordered(context):
     with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
         starts = [{"KAFKA_LOG_DIRS": dirs} for dirs in ("a,b", "b,a", "c,a,b")]
         goes_on(context, folder, "a", *starts, {"KAFKA_LOG_DIRS": "a", "LIPNO_LOG_DIRS": "a,b,c"})
+
+
+@case("drop-in: an empty advertised host is the machine's name")
+def empty_host(context):
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
+        port = free_port()
+        variables = {"KAFKA_CFG_LISTENERS": f"PLAINTEXT://:{port}", "KAFKA_CFG_ADVERTISED_LISTENERS": f"PLAINTEXT://:{port}"}
+        with started(context, folder, **variables):
+            admin = AdminClient({"bootstrap.servers": f"127.0.0.1:{port}"})
+            assert [b.host for b in admin.list_topics(timeout=30).brokers.values()] == [socket.gethostname()]
