@@ -81,6 +81,17 @@ pub fn merge(sources: Sources, has_data: impl Fn(&Path) -> bool) -> Merged {
             merged = other;
             break;
         }
+        // Either may be the one that is meant, so neither is exchanged for the other.
+        if has_data(&old) && !log_dirs_of(&merged.values).iter().any(|dir| is_same(dir, &old)) {
+            merged.remarks.push(format!(
+                "{} has a broker's data, too, but {} is used: if topics are missing, check KAFKA_LOG_DIRS and KAFKA_LOG_DIR",
+                old.display(),
+                new.display()
+            ));
+        }
+    }
+    if variables.contains_key("metadata.log.dir") && !mine.contains_key("metadata.log.dir") {
+        keep_metadata(&mut merged, &mine, &has_data);
     }
     if text_of(&merged.values, "metadata.log.dir").is_empty()
         && let Some(home) = find_home(&merged.values, &mine, &has_data)
@@ -99,6 +110,22 @@ fn log_dirs_of(values: &Values) -> Vec<PathBuf> {
 
 fn is_same(a: &Path, b: &Path) -> bool {
     std::path::absolute(a).ok() == std::path::absolute(b).ok()
+}
+
+/// Logs cannot be served with new metadata, so a variable that names an empty folder for it is a stray one.
+fn keep_metadata(merged: &mut Merged, mine: &Values, has_data: impl Fn(&Path) -> bool) {
+    let named = text_of(&merged.values, "metadata.log.dir").to_string();
+    if !named.is_empty()
+        && !has_data(Path::new(&named))
+        && log_dirs_of(&merged.values).iter().any(|dir| has_data(dir.as_path()))
+        && let Some(home) = find_home(&merged.values, mine, &has_data)
+    {
+        merged.values.remove("metadata.log.dir");
+        merged.remarks.push(format!(
+            "metadata.log.dir={named} of Kafka's configs is ignored, because this broker's metadata is in {}",
+            home.join("raft").display()
+        ));
+    }
 }
 
 /// The folder that has `raft/` already, and so the lake: the order of log dirs means nothing to Kafka.
@@ -346,7 +373,7 @@ mod tests {
         assert_eq!(merge(of(None, &dirs, &own), used("/k")).values["log.dirs"], "/k");
         assert_eq!(merge(of(None, &dirs, &own), |_| true).values["log.dirs"], "/k");
         assert_eq!(merge(of(None, &dirs, &[]), used("/other")).values["log.dirs"], "/k");
-        assert!(merge(of(None, &dirs, &[]), |_| true).remarks.is_empty());
+        assert!(merge(of(None, &dirs, &[]), |_| true).remarks[0].contains("data, too"));
         let two = || of(kafkas(&[("log.dirs", "/file")]), &[("log.dir", "/old")], &[]);
         let dirs = |folder| merge(two(), used(folder)).values["log.dirs"].clone();
         assert_eq!([dirs(""), dirs("/file"), dirs("/old")], ["/file", "/file", "/old"]);

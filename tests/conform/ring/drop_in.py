@@ -208,3 +208,14 @@ def empty_host(context):
         with started(context, folder, **variables):
             admin = AdminClient({"bootstrap.servers": f"127.0.0.1:{port}"})
             assert [b.host for b in admin.list_topics(timeout=30).brokers.values()] == [socket.gethostname()]
+
+
+@case("drop-in: a stray variable for folders is named")
+def stray_folders(context):
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
+        for variables in ({"KAFKA_LOG_DIRS": "x"}, {}):
+            with started(context, folder, *LOCAL, **variables) as (_, log):
+                assert not warned(log), log.read_text()
+        for variables in ({"KAFKA_LOG_DIRS": "x"}, {"KAFKA_METADATA_LOG_DIR": "m"}):
+            with started(context, folder, *LOCAL, **variables) as (_, log):
+                assert any("lipno-data" in line for line in warned(log)), log.read_text()
