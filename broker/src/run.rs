@@ -154,6 +154,14 @@ fn check_dirs(config: &BrokerConfig, identity: &Identity, image: &Image) -> Resu
     )))
 }
 
+/// Another id than the folder's may mean that the wrong volume is mounted.
+fn tell_other_cluster(config: &BrokerConfig, identity: &Identity) {
+    if let Some(id) = config.cluster_id.as_ref().filter(|id| **id != identity.cluster_id) {
+        let (dir, found) = (config.metadata_log_dir.display(), &identity.cluster_id);
+        tracing::warn!("configs: cluster.id={id} is ignored, because {dir} belongs to cluster {found}");
+    }
+}
+
 /// Starts a broker; returns once it serves.
 pub async fn start(config: BrokerConfig) -> Result<Running, StartError> {
     config.tell_remarks();
@@ -166,6 +174,7 @@ pub async fn start(config: BrokerConfig) -> Result<Running, StartError> {
     let http = listen::address(&config.http_listeners, first).map_err(other)?;
     // After what may still end the start: a new cluster is told once.
     let identity = identity::identify(&config)?;
+    tell_other_cluster(&config, &identity);
     let on_image: OnImage = Arc::default();
     let (metadata, raft_thread) = start_metadata(&config, &identity, on_image.clone()).await?;
     // Changes nothing in a formatted cluster; after it the image has everything that was committed before.

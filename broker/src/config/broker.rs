@@ -291,7 +291,7 @@ impl BrokerConfig {
 
     /// `of_kafka` are keys of Kafka's own files and variables, see `kafka::take`.
     pub fn read(mut values: Values, of_kafka: &BTreeSet<String>) -> Result<BrokerConfig, ConfigError> {
-        let kafka::Taken { cluster, mut refused, remarks } = kafka::take(&mut values, of_kafka);
+        let kafka::Taken { cluster, mut refused, mut remarks } = kafka::take(&mut values, of_kafka);
         let r = Reader(&values);
         listeners::check_cluster(&cluster, &mut refused);
         let addresses = listeners::read(&r, &cluster, &mut refused);
@@ -309,6 +309,7 @@ impl BrokerConfig {
             return Err(refused);
         }
         let (data_dir, log_dirs, metadata_log_dir) = folders(&r)?;
+        remarks.extend(listeners::other_voter(&cluster, r.number("node.id")?));
         Ok(BrokerConfig {
             node_id: r.number("node.id")?,
             cluster_id: cluster_id(r.text("cluster.id"))?,

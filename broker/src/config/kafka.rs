@@ -147,6 +147,15 @@ fn fate(key: &str) -> Option<Fate> {
     FATES.iter().filter(|(name, _)| fits(name)).max_by_key(|(name, _)| name.len()).map(|(_, fate)| *fate)
 }
 
+/// What to set for a limit that has no effect here. These are not refused, because brokers run with them.
+fn instead_of(key: &str) -> Option<&'static str> {
+    if key == "log.message.timestamp.difference.max.ms" {
+        return Some("log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms");
+    }
+    let rest = key.strip_prefix("listener.name.")?;
+    ["max.connections", "max.connection.creation.rate"].into_iter().find(|limit| rest.ends_with(*limit))
+}
+
 /// Old names of configs, and today's.
 const RENAMED: &[(&str, &str)] = &[("broker.id", "node.id"), ("log.dir", "log.dirs")];
 
@@ -183,7 +192,10 @@ pub fn take(values: &mut Values, of_kafka: &BTreeSet<String>) -> Taken {
         let refuse = |why| ConfigError::invalid(&key, text, why);
         match fate(&key) {
             Some(Cluster) => drop(out.cluster.insert(key, value)),
-            Some(Tuning) => idle.push(key),
+            Some(Tuning) => match instead_of(&key) {
+                Some(other) => out.remarks.push(format!("the limit {key} is not enforced: set {other}")),
+                None => idle.push(key),
+            },
             Some(_) if text.is_empty() => {}
             Some(Only(only, _)) if text.eq_ignore_ascii_case(only) => {}
             Some(With(needed, _))

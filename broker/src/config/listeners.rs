@@ -178,6 +178,15 @@ pub fn check_cluster(cluster: &Values, refused: &mut Vec<ConfigError>) {
     }
 }
 
+/// A warning if the quorum is another node: that controller is never asked.
+pub fn other_voter(cluster: &Values, node_id: i32) -> Option<String> {
+    let (voter, _) = cluster.get("controller.quorum.voters")?.split_once('@')?;
+    let voter: i32 = voter.trim().parse().ok()?;
+    (voter != node_id).then(|| {
+        format!("controller.quorum.voters names node {voter}, but node.id={node_id} is a cluster of its own")
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -219,3 +219,18 @@ def stray_folders(context):
         for variables in ({"KAFKA_LOG_DIRS": "x"}, {"KAFKA_METADATA_LOG_DIR": "m"}):
             with started(context, folder, *LOCAL, **variables) as (_, log):
                 assert any("lipno-data" in line for line in warned(log)), log.read_text()
+
+
+@case("drop-in: a limit or an id without effect is warned of")
+def unheeded(context):
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
+        variables = {
+            "KAFKA_LOG_MESSAGE_TIMESTAMP_DIFFERENCE_MAX_MS": "1000",
+            "KAFKA_LISTENER_NAME_PLAINTEXT_MAX_CONNECTIONS": "5",
+            "KAFKA_CONTROLLER_QUORUM_VOTERS": "7@localhost:9093",
+        }
+        for cluster in ("first", "second"):
+            with started(context, folder, *LOCAL, CLUSTER_ID=cluster, **variables) as (_, log):
+                text = "\n".join(warned(log))
+                assert text.count("is not enforced") == 2 and "names node 7" in text, text
+                assert ("belongs to cluster first" in text) == (cluster == "second"), text
