@@ -329,11 +329,12 @@ pub static DEFINITIONS: &[Definition] = &[
         Allowed::OneOf(&["-1", "1", "2", "3", "4", "5", "6", "7", "8", "9"]),
         "Level for compression.type=gzip. -1: gzip's own default.",
     ),
-    inert(
+    def(
         "compression.lz4.level",
         Kind::Int,
         "9",
         "compression.lz4.level",
+        Allowed::Range(1, 17),
         "No effect, because lz4 is written at one level.",
     ),
     def(
@@ -359,32 +360,34 @@ pub static DEFINITIONS: &[Definition] = &[
         "log.segment.delete.delay.ms",
         "No effect, because files are deleted as soon as nobody reads them.",
     ),
-    inert(
+    hint(
         "follower.replication.throttled.replicas",
         Kind::List,
         "",
         "follower.replication.throttled.replicas",
         "No effect, because this version runs one broker.",
     ),
-    inert(
+    hint(
         "leader.replication.throttled.replicas",
         Kind::List,
         "",
         "leader.replication.throttled.replicas",
         "No effect, because this version runs one broker.",
     ),
-    inert(
+    def(
         "local.retention.bytes",
         Kind::Long,
         "-2",
         "log.local.retention.bytes",
+        Allowed::Range(-2, MAX),
         "No effect, because segments are not moved to remote storage.",
     ),
-    inert(
+    def(
         "local.retention.ms",
         Kind::Long,
         "-2",
         "log.local.retention.ms",
+        Allowed::Range(-2, MAX),
         "No effect, because segments are not moved to remote storage.",
     ),
     def(
@@ -418,14 +421,14 @@ pub static DEFINITIONS: &[Definition] = &[
         "log.preallocate",
         "No effect, because disk space is always reserved ahead.",
     ),
-    inert(
+    hint(
         "remote.log.copy.disable",
         Kind::Bool,
         "false",
         "remote.log.copy.disable",
         "No effect, because segments are not moved to remote storage.",
     ),
-    inert(
+    hint(
         "remote.log.delete.on.disable",
         Kind::Bool,
         "false",

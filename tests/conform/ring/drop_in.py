@@ -13,6 +13,7 @@ from confluent_kafka.admin import (
     AlterConfigOpType,
     ConfigEntry,
     ConfigResource,
+    NewTopic,
 )
 
 from . import engines
@@ -234,3 +235,16 @@ def unheeded(context):
                 text = "\n".join(warned(log))
                 assert text.count("is not enforced") == 2 and "names node 7" in text, text
                 assert ("belongs to cluster first" in text) == (cluster == "second"), text
+
+
+@case("drop-in: a hint is stored and shown")
+def hints(context):
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
+        configs = {"compression.lz4.level": "4", "local.retention.ms": "1000", "leader.replication.throttled.replicas": "*"}
+        with started(context, folder, *LOCAL, KAFKA_LOG_LOCAL_RETENTION_BYTES="-1") as (address, _):
+            admin = AdminClient({"bootstrap.servers": address})
+            admin.create_topics([NewTopic("orders", 1, config=configs)])["orders"].result(30)
+            resource = ConfigResource(ConfigResource.Type.TOPIC, "orders")
+            shown = admin.describe_configs([resource])[resource].result(30)
+            assert {key: shown[key].value for key in configs} == configs
+            assert shown["local.retention.bytes"].value == "-1"
