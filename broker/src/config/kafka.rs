@@ -4,7 +4,8 @@
 //! such in one message; pure tuning is named in one warning. Called by `broker` before values are parsed.
 
 use super::ConfigError;
-use super::broker::known_keys;
+use super::broker::{definition, known_keys};
+use super::definition::Allowed;
 use super::source::Values;
 use super::topic::words;
 use std::collections::BTreeSet;
@@ -168,6 +169,30 @@ pub fn rename(values: &mut Values) {
     }
 }
 
+/// The value here for a number that Kafka takes beyond Lipno's range.
+fn nearest_number(key: &str, n: i64) -> Option<i64> {
+    match key {
+        // These mean "no limit".
+        "log.retention.bytes" | "log.retention.ms" | "connections.max.idle.ms" if n < 0 => Some(-1),
+        "queued.max.request.bytes" if n <= 0 => Some(-1),
+        "socket.request.max.bytes"
+        | "queued.max.request.bytes"
+        | "log.cleaner.backoff.ms"
+        | "log.cleaner.dedupe.buffer.size"
+        | "log.retention.check.interval.ms"
+        | "offsets.retention.check.interval.ms"
+        | "fetch.max.bytes"
+            if n > 0 || (n == 0 && key == "log.cleaner.backoff.ms") =>
+        {
+            match definition(key)?.allowed {
+                Allowed::Range(lo, hi) | Allowed::MinusOneOr(lo, hi) => Some(n.max(lo).min(hi)),
+                _ => None,
+            }
+        }
+        _ => None,
+    }
+}
+
 /// What Kafka's configs said, beside Lipno's own.
 #[derive(Debug, Default)]
 pub struct Taken {
@@ -203,6 +228,14 @@ pub fn take(values: &mut Values, of_kafka: &BTreeSet<String>) -> Taken {
             Some(Only(_, why) | With(_, why) | Refused(why)) => out.refused.push(refuse(why)),
             None if of_kafka.contains(&key) => unknown.push(key),
             None => out.refused.push(ConfigError::unknown(&key, known_keys())),
+        }
+    }
+    for (key, value) in values.iter_mut().filter(|(key, _)| of_kafka.contains(key.as_str())) {
+        if let Ok(n) = value.trim().parse::<i64>()
+            && let Some(near) = nearest_number(key, n).filter(|near| *near != n)
+        {
+            out.remarks.push(format!("{key}={n} is taken as {near}, the nearest that Lipno has"));
+            *value = near.to_string();
         }
     }
     if !idle.is_empty() {

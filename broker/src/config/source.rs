@@ -128,9 +128,12 @@ fn is_services_port(name: &str, value: &str) -> bool {
     (name == "PORT" || name.ends_with("_PORT")) && value.contains("://")
 }
 
-/// Variables with our prefix that are no configs: those that name files, those of the examples and of the tests.
+/// Variables with our prefix that are no configs: those that name files, those of install scripts, of the examples and of the tests.
 fn is_foreign(name: &str) -> bool {
-    const OTHERS: [&str; 15] = [
+    const OTHERS: [&str; 18] = [
+        "VERSION",
+        "HOME",
+        "IMAGE",
         "CONFIG",
         "DEFAULTS",
         "BOOTSTRAP",

@@ -248,3 +248,17 @@ def hints(context):
             shown = admin.describe_configs([resource])[resource].result(30)
             assert {key: shown[key].value for key in configs} == configs
             assert shown["local.retention.bytes"].value == "-1"
+
+
+@case("drop-in: a number beyond the range becomes the nearest")
+def nearest_numbers(context):
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
+        variables = {
+            "KAFKA_SOCKET_REQUEST_MAX_BYTES": "2147483647",
+            "KAFKA_LOG_CLEANER_BACKOFF_MS": "0",
+            "KAFKA_QUEUED_MAX_REQUEST_BYTES": "0",
+            "KAFKA_LOG_RETENTION_BYTES": "-2",
+        }
+        with started(context, folder, *LOCAL, LIPNO_VERSION="0.1.0", **variables) as (address, log):
+            assert log.read_text().count("is taken as") == len(variables), log.read_text()
+            assert described(address)["log.retention.bytes"] == "-1"
