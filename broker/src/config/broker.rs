@@ -51,6 +51,8 @@ pub struct BrokerConfig {
     pub transactions: TransactionConfig,
     /// What was set, for DescribeConfigs.
     pub set: Values,
+    /// For DescribeConfigs, too: Kafka's keys that have no definition here. `None` hides what may be a secret.
+    pub shown: BTreeMap<String, Option<String>>,
     /// What the operator should know of the configs: for the log, once it starts.
     pub remarks: Vec<String>,
 }
@@ -279,6 +281,12 @@ fn group_config(r: &Reader<'_>) -> Result<GroupConfig, ConfigError> {
     Ok(group)
 }
 
+/// Kafka's other names for configs of Lipno's, which tools ask for.
+fn other_names(r: &Reader<'_>) -> Vec<(String, Option<String>)> {
+    let set = COARSER.iter().filter_map(|(key, ..)| Some(((*key).to_string(), Some(r.optional(key)?))));
+    set.chain([("broker.id".to_string(), r.optional("node.id"))]).collect()
+}
+
 impl BrokerConfig {
     pub fn from_values(values: Values) -> Result<BrokerConfig, ConfigError> {
         BrokerConfig::read(values, &BTreeSet::new())
@@ -291,7 +299,8 @@ impl BrokerConfig {
 
     /// `of_kafka` are keys of Kafka's own files and variables, see `kafka::take`.
     pub fn read(mut values: Values, of_kafka: &BTreeSet<String>) -> Result<BrokerConfig, ConfigError> {
-        let kafka::Taken { cluster, mut refused, mut remarks } = kafka::take(&mut values, of_kafka);
+        let kafka::Taken { cluster, mut shown, mut refused, mut remarks } =
+            kafka::take(&mut values, of_kafka);
         let r = Reader(&values);
         listeners::check_cluster(&cluster, &mut refused);
         let addresses = listeners::read(&r, &cluster, &mut refused);
@@ -310,6 +319,7 @@ impl BrokerConfig {
         }
         let (data_dir, log_dirs, metadata_log_dir) = folders(&r)?;
         remarks.extend(listeners::other_voter(&cluster, r.number("node.id")?));
+        shown.extend(other_names(&r));
         Ok(BrokerConfig {
             node_id: r.number("node.id")?,
             cluster_id: cluster_id(r.text("cluster.id"))?,
@@ -345,6 +355,7 @@ impl BrokerConfig {
             transactions: TransactionConfig::read(&r)?,
             data_dir,
             remarks,
+            shown,
             set: values,
         })
     }

@@ -8,7 +8,7 @@ use super::broker::{definition, known_keys};
 use super::definition::Allowed;
 use super::source::Values;
 use super::topic::words;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What becomes of a config.
 #[derive(Clone, Copy)]
@@ -157,6 +157,13 @@ fn instead_of(key: &str) -> Option<&'static str> {
     ["max.connections", "max.connection.creation.rate"].into_iter().find(|limit| rest.ends_with(*limit))
 }
 
+/// Tuning is known by prefix only, so any text in it may be a private key or a plugin's token.
+fn is_public(key: &str, text: &str, fate: Fate) -> bool {
+    let is_plain = text.parse::<f64>().is_ok() || text.to_ascii_lowercase().parse::<bool>().is_ok();
+    let is_key = key.ends_with("key") || key.ends_with("token");
+    !super::is_secret(key) && !is_key && (is_plain || !matches!(fate, Tuning))
+}
+
 /// Old names of configs, and today's.
 const RENAMED: &[(&str, &str)] = &[("broker.id", "node.id"), ("log.dir", "log.dirs")];
 
@@ -198,6 +205,8 @@ fn nearest_number(key: &str, n: i64) -> Option<i64> {
 pub struct Taken {
     /// Kafka's configs of the cluster, which are read together with `listeners`.
     pub cluster: Values,
+    /// Kafka's configs that were set; without the value where it may be a secret.
+    pub shown: BTreeMap<String, Option<String>>,
     /// What cannot be done; reported when all configs were looked at.
     pub refused: Vec<ConfigError>,
     /// For the log, once it starts.
@@ -215,6 +224,9 @@ pub fn take(values: &mut Values, of_kafka: &BTreeSet<String>) -> Taken {
         let value = values.remove(&key).unwrap_or_default();
         let text = value.trim();
         let refuse = |why| ConfigError::invalid(&key, text, why);
+        if let Some(fate) = fate(&key) {
+            out.shown.insert(key.clone(), is_public(&key, text, fate).then(|| text.to_string()));
+        }
         match fate(&key) {
             Some(Cluster) => drop(out.cluster.insert(key, value)),
             Some(Tuning) => match instead_of(&key) {

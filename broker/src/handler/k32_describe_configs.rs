@@ -27,17 +27,17 @@ const SOURCE_DEFAULT: i8 = Source::Default as i8;
 const SOURCE_GROUP: i8 = 8;
 
 /// One value with where it could also come from, nearest first.
-struct Entry {
-    name: &'static str,
+struct Entry<'a> {
+    name: &'a str,
     kind: i8,
     doc: &'static str,
     read_only: bool,
     /// An empty value is none.
     may_be_null: bool,
-    sources: Vec<(i8, &'static str, String)>,
+    sources: Vec<(i8, &'a str, String)>,
 }
 
-fn topic_entries(broker: &Broker, name: &str) -> Vec<Entry> {
+fn topic_entries(broker: &Broker, name: &str) -> Vec<Entry<'static>> {
     let image = broker.metadata.image();
     let own = image.topic_configs(name);
     let live = broker.live.load();
@@ -61,7 +61,7 @@ fn topic_entries(broker: &Broker, name: &str) -> Vec<Entry> {
         .collect()
 }
 
-fn group_entries(broker: &Broker, name: &str) -> Vec<Entry> {
+fn group_entries(broker: &Broker, name: &str) -> Vec<Entry<'static>> {
     let image = broker.metadata.image();
     let own = image.configs.get(&Resource::Group(name.to_string()));
     let entry = |d: &GroupDefinition| {
@@ -87,7 +87,7 @@ fn group_entries(broker: &Broker, name: &str) -> Vec<Entry> {
 }
 
 /// The broker's own configs, the topic configs' defaults, and what is merely kept if it is set.
-fn broker_entries(broker: &Broker) -> Vec<Entry> {
+fn broker_entries(broker: &Broker) -> Vec<Entry<'_>> {
     let image = broker.metadata.image();
     let layer = |name: String| image.configs.get(&Resource::Broker(name));
     let layers =
@@ -111,11 +111,31 @@ fn broker_entries(broker: &Broker) -> Vec<Entry> {
         let sources = live.topic_sources(d).map(|(s, v)| (s as i8, d.broker_name, v.to_string()));
         entry(d.broker_name, d.kind, d.doc, sources.collect())
     });
-    own.chain(topic).chain(kept.filter(|e: &Entry| !e.sources.is_empty())).collect()
+    let mut all: Vec<Entry<'_>> = own.chain(topic).chain(kept).collect();
+    for (name, value) in &broker.config.shown {
+        let name = name.as_str();
+        let fixed = (SOURCE_STATIC_BROKER, name, value.clone().unwrap_or_default());
+        if let Some(known) = all.iter_mut().find(|e| e.name == name) {
+            known.sources.push(fixed);
+            continue;
+        }
+        let changed =
+            layers.iter().filter_map(|(s, l)| Some((*s as i8, name, l.as_ref()?.get(name)?.clone())));
+        all.push(Entry {
+            name,
+            kind: if value.is_some() { Kind::String as i8 } else { PASSWORD },
+            doc: "A config of Kafka's, shown as it was set.",
+            read_only: !is_dynamic(name),
+            may_be_null: true,
+            sources: changed.chain([fixed]).collect(),
+        });
+    }
+    all.retain(|e| !e.sources.is_empty());
+    all
 }
 
 /// What is set for all brokers, and nothing else.
-fn cluster_entries(broker: &Broker) -> Vec<Entry> {
+fn cluster_entries(broker: &Broker) -> Vec<Entry<'_>> {
     let of_all = Source::AllBrokers as i8;
     let mut entries = broker_entries(broker);
     entries.iter_mut().for_each(|e| e.sources.retain(|(source, ..)| *source == of_all));
@@ -175,20 +195,20 @@ fn describe(
 /// What is secret is never told, as in Kafka: its value is null.
 const PASSWORD: i8 = Kind::Password as i8;
 
-fn entry(e: Entry, q: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+fn entry(e: Entry<'_>, q: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
     let (source, _, value) = e.sources.first().cloned().unwrap_or((SOURCE_DEFAULT, "", String::new()));
     let synonyms = e
         .sources
         .iter()
         .filter(|_| q.include_synonyms)
         .map(|(source, name, value)| DescribeConfigsSynonym {
-            name: Str::from_static(name),
+            name: Str::from(*name),
             value: Some(Str::from(value)).filter(|_| e.kind != PASSWORD),
             source: *source,
         })
         .collect();
     DescribeConfigsResourceResult {
-        name: Str::from_static(e.name),
+        name: Str::from(e.name),
         value: Some(Str::from(value)).filter(|v| e.kind != PASSWORD && !(e.may_be_null && v.is_empty())),
         is_sensitive: e.kind == PASSWORD,
         read_only: e.read_only,

@@ -262,3 +262,15 @@ def nearest_numbers(context):
         with started(context, folder, *LOCAL, LIPNO_VERSION="0.1.0", **variables) as (address, log):
             assert log.read_text().count("is taken as") == len(variables), log.read_text()
             assert described(address)["log.retention.bytes"] == "-1"
+
+
+@case("drop-in: a config that was accepted is described, but no secret")
+def accepted_configs(context):
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
+        public = {"log.retention.hours": "5", "delete.topic.enable": "true", "num.io.threads": "8", "broker.id": "1"}
+        secret = {"ssl.key.password": "1234", "ssl.keystore.key": "pem", "listener.name.a.plain.sasl.jaas.config": "x"}
+        Path(folder, "server.properties").write_text("".join(f"{k}={v}\n" for k, v in (public | secret).items()))
+        with started(context, folder, *LOCAL, "--config", "server.properties") as (address, _):
+            configs = described(address)
+            assert {key: configs.get(key) for key in public} == public
+            assert all(configs[key] is None for key in secret)
