@@ -69,6 +69,7 @@ def load_cases():
         examples,
         flights,
         groups,
+        host_faults,
         lake,
         lake_columns,
         lake_days,
