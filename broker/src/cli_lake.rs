@@ -273,7 +273,7 @@ const NAME_WIDTH_MAX: usize = 40;
 fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     let width = |i: usize| {
         let cells = rows.iter().filter_map(|r| r.get(i)).map(|c| c.chars().count());
-        let cells = cells.filter(|width| i > 0 || *width <= NAME_WIDTH_MAX);
+        let cells = cells.filter(|width| *width <= NAME_WIDTH_MAX);
         cells.chain(head.get(i).map(|h| h.len())).max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..head.len()).map(width).collect();
@@ -500,6 +500,8 @@ mod tests {
         assert!(a.text.ends_with("table t DIFFERS from the log\n"), "{}", a.text);
         assert!(verdict(json!({"error": "x"})).is_err() && verdict(json!({})).is_err());
         assert_eq!(table(&["a", "b"], &[vec!["x".into(), "100".into()]]), "a    b\nx  100\n");
+        let rows = [vec!["n".repeat(249); 2], vec!["x".into(), "100".into()]];
+        assert!(table(&["a", "b"], &rows).ends_with("\nx  100\n"));
     }
 
     #[test]
