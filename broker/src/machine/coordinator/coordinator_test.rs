@@ -355,6 +355,11 @@ fn offsets_of_a_group_without_members_are_deleted() {
     finish(&mut c, number(&out), Outcome::Stored { base_offset: 0 });
     let out = ask(&mut c, 2, Request::DeleteOffsets { group: "g".into(), keys: vec![("t".into(), 0)] });
     assert_eq!(tombstones(&out), [("t".to_string(), 0)]);
+    finish(&mut c, number(&out), Outcome::Stored { base_offset: 1 });
+    assert!(c.group("g").is_some(), "the group outlasts its last offset");
+    let out = ask(&mut c, 3, Request::Delete { group: "g".into() });
+    finish(&mut c, number(&out), Outcome::Stored { base_offset: 2 });
+    assert!(c.group("g").is_none());
 }
 
 #[test]

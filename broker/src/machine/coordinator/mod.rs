@@ -334,6 +334,8 @@ impl<T> Coordinator<T> {
                     && let Some(g) = self.groups.get_mut(group)
                 {
                     gone.iter().for_each(|(topic, partition)| g.offsets.remove(topic, *partition));
+                    // Tools delete the offsets first and then the group, which Kafka still has.
+                    g.lingers = matches!(reply, Some((_, Reply::Deleted(_))));
                     if g.is_forgettable() && !is_busy {
                         self.groups.remove(group);
                     }

@@ -189,6 +189,8 @@ pub struct Group<T> {
     pub(super) next_number: u64,
     pub(super) state_ms: i64,
     pub offsets: Offsets,
+    /// Somebody deleted offsets of it: even with none left it stays, until it is deleted or expires.
+    pub lingers: bool,
 }
 
 impl<T> Group<T> {
@@ -212,6 +214,7 @@ impl<T> Group<T> {
             next_number: 0,
             state_ms: now.wall_ms,
             offsets: Offsets::default(),
+            lingers: false,
         }
     }
 
@@ -269,7 +272,7 @@ impl<T> Group<T> {
     }
     /// Nothing would be lost if the group were forgotten.
     pub fn is_forgettable(&self) -> bool {
-        self.is_deserted() && self.offsets.is_empty()
+        self.is_deserted() && self.offsets.is_empty() && !self.lingers
     }
     pub fn member_count(&self) -> usize {
         self.members.len()
