@@ -5,6 +5,11 @@ use crate::command::Command;
 use crate::metadata::{Metadata, MetadataError, Start};
 use storage::RealDisk;
 
+// By path, because the test kit depends on this crate.
+#[allow(dead_code, unfulfilled_lint_expectations, reason = "it is private here, and only a part is used")]
+#[path = "../../tests/src/rng.rs"]
+mod rng;
+
 async fn start(dir: &Path, may_form: bool) -> Result<Metadata, MetadataError> {
     let listener: crate::state_store::Listener = Arc::new(|_| {});
     let dir = dir.to_path_buf();
@@ -78,11 +83,8 @@ async fn any_bytes_are_a_log_or_an_error() {
     let dir = tempfile::tempdir().unwrap();
     let good = written(dir.path()).await;
     let places = records(&good);
-    let mut seed = 7u64;
-    let mut next = |n: usize| {
-        seed = seed.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-        (seed >> 33) as usize % n
-    };
+    let mut random = rng::Rng::new(7);
+    let mut next = |n: usize| random.index(n);
     let (mut opened, mut refused) = (0, 0);
     for _ in 0..600 {
         let mut bad = good.clone();

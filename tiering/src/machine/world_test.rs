@@ -16,6 +16,11 @@ use crate::sweep::{Ages, may_go};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
+// By path, because the test kit depends on this crate.
+#[allow(dead_code, unfulfilled_lint_expectations, reason = "it is private here, and only a part is used")]
+#[path = "../../../tests/src/rng.rs"]
+mod rng;
+
 const PARTITIONS: usize = 2;
 const ORPHAN_MS: i64 = 10_000;
 const ROOT: &str = "file:///lake/";
@@ -58,18 +63,6 @@ const WRONG: [Wrong; 11] = [
     Wrong::MergeBlindly,
 ];
 
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, n: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % n
-    }
-}
-
 #[derive(Clone, Default)]
 struct Log {
     start: i64,
@@ -111,7 +104,7 @@ enum Sweep {
 }
 
 struct World {
-    rng: Rng,
+    rng: rng::Rng,
     wrong: Option<Wrong>,
     faults: bool,
     now_ms: i64,
@@ -145,7 +138,7 @@ fn uri(path: &str) -> String {
 impl World {
     fn new(seed: u64, wrong: Option<Wrong>) -> World {
         let mut w = World {
-            rng: Rng(seed),
+            rng: rng::Rng::new(seed),
             wrong,
             faults: true,
             now_ms: 1_000_000,

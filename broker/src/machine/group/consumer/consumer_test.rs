@@ -9,6 +9,11 @@ use raft::Image;
 use std::sync::Arc;
 use storage::wrong::{self, Rule};
 
+// By path, because the test kit depends on this crate.
+#[allow(dead_code, unfulfilled_lint_expectations, reason = "it is private here, and only a part is used")]
+#[path = "../../../../../tests/src/rng.rs"]
+mod rng;
+
 const CONFIG: fn() -> ConsumerConfig = ConsumerConfig::default;
 
 fn id(n: u8) -> Uuid {
@@ -581,13 +586,8 @@ impl Rig {
 
 /// Clients that join, leave, go silent and miss answers, while topics grow. Returns false if a partition ever had two owners.
 fn history(seed: u64) -> bool {
-    let mut random = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut next = |n: u64| {
-        random ^= random << 13;
-        random ^= random >> 7;
-        random ^= random << 17;
-        random % n
-    };
+    let mut random = rng::Rng::new(seed);
+    let mut next = |n: u64| random.below(n);
     let mut r = Rig::new(1 + next(9) as usize);
     // What each client uses: it lets go only of what it was told to.
     for step in 0..200 {
