@@ -74,6 +74,25 @@ impl<T> classic::Member<T> {
 }
 
 impl<T> Group<T> {
+    /// Never joined, never committed to: as if it had not been named.
+    pub fn is_blank(&self) -> bool {
+        self.is_forgettable() && self.generation == 0 && self.protocol_type.is_none()
+    }
+
+    pub fn is_simple(&self) -> bool {
+        self.protocol_type.is_none()
+    }
+
+    /// Nobody is in it or on the way into it.
+    pub fn is_deserted(&self) -> bool {
+        self.state == GroupState::Empty && self.awaited.is_empty() && self.pending.is_empty()
+    }
+
+    /// Nothing would be lost if the group were forgotten.
+    pub fn is_forgettable(&self) -> bool {
+        self.is_deserted() && self.offsets.is_empty() && !self.lingers
+    }
+
     /// About what the members hold in memory.
     pub fn bytes(&self) -> usize {
         let awaited: usize = self.awaited.keys().map(|id| id.len() + 64).sum();
