@@ -201,11 +201,6 @@ impl ColumnSource for TableColumns {
             .is_some_and(|t| t.offsets.values().any(|to| *to > 0))
     }
 
-    async fn has_values(&self, ids: &[i32]) -> Result<bool, String> {
-        let files = files(&self.broker, &*self.lake.store()?, self.topic).await?;
-        Ok(files.iter().any(|f| ids.iter().any(|id| f.value_counts.get(id) != f.null_counts.get(id))))
-    }
-
     async fn is_exact(&self, id: i32) -> Result<bool, String> {
         is_exact(&self.broker, &*self.lake.store()?, self.topic, id).await
     }

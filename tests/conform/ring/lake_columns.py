@@ -77,21 +77,15 @@ def behind_ids(context):
     hold(context, Truth("ids", ids + each("status", [5] * 300), columns={"status": [None] * 80 + [5] * 300}))
 
 
-@case("lake truth: columns: a named column finds its key in any spelling")
+@case("lake truth: columns: a name means a CSV field in any spelling, and a JSON key in its own")
 def spellings(context):
-    values = [{"Price": 1.5, "user": {"id": 3}, "http.status": 200, "M": {"x": 1}}]
-    text = "price double, user_id long, http.status long, m.* string"
-    found: dict[str, list] = {"price": [1.5], "user_id": [3], "http_status": [200], "m": ['{"x":1}']}
-    later = {name: [None, *v, *v] for name, v in found.items()}
-    exact, other, price = each("price", [1]), each("Price", [2]), pin("price long, *")
+    exact, other = each("price", [10]), each("Price", [2])
+    found = {"zip": ["12345"], "unit_price": [1.5]}
     hold(
         context,
-        Truth("alone", values, columns=found, lake_columns=text),
-        Truth("others", values, columns=found, lacks=["price_2"], lake_columns=f"{text}, *"),
-        Truth("later", [{"n": 1}], values, values, columns=later, lake_columns=text),
-        Truth("later with others", [{"n": 1}], values, values, columns=later, lake_columns=f"{text}, *"),
-        Truth("both", other + exact, other, columns={"price": [None, 1, None], "price_2": [2, None, 2]}, **price),
-        csv("header", "Zip,Unit Price", ["12345,1.5"], columns={"unit_price": [1.5]}, lake_columns="unit_price double"),
+        Truth("json", other, other, exact, columns={"price": [None, None, 10]}, lake_columns="price long"),
+        csv("header", "Zip,Unit Price", ["12345,1.5"], columns=found, lake_columns="zip string, unit_price double"),
+        csv("both", "Zip,zip", ["1,2"], columns={"zip": ["2"]}, lake_columns="zip string"),
     )
 
 
@@ -99,6 +93,7 @@ def spoiled():
     found = {"amount": [2, 4], "city": ["Bonn", "Ulm"]}
     yield csv("header", "amount,city", ["Bonn,2", "Ulm,4"], columns=found, kind=Repair, then={"lake_csv_header": "city,amount"})
     yield csv("decimal", "a;b", ["1.234;1", "2.500;1"], columns={"a": [1234, 2500]}, kind=Repair, then={"lake_csv_decimal": ","})
+    yield Repair("spelling", each("A", [1]), columns={"a": [1]}, lake_columns="a long", then=pin("A long"))
     yield Repair("dates", each("a", ["2026-01-01"]), types={"a": "string"}, then={"lake_infer_dates": "false"})
     for name, last, values in (("numbers", 2.5, [1, 2, 2.5]), ("text", "x", ["1", "2", "x"]), ("object", {}, ["1", "2", "{}"])):
         yield Repair(name, each("a", [1, 2]), each("a", [last]), columns={"a": values}, lake_columns="a string", then=pin("*"))

@@ -30,6 +30,14 @@ pub struct CsvFormat {
     pub decimal: Option<char>,
 }
 
+impl CsvFormat {
+    /// The names of the fields, without blanks around them; none if the header cannot be used.
+    pub(super) fn names(&self) -> Vec<String> {
+        let csv = Csv::new(self, &mut Tree::new(&[]));
+        csv.map(|csv| csv.places.into_keys().collect()).unwrap_or_default()
+    }
+}
+
 impl From<&str> for CsvFormat {
     fn from(header: &str) -> Self {
         CsvFormat { header: header.to_string(), ..CsvFormat::default() }

@@ -7,7 +7,6 @@ use super::columns::{COLUMNS_USUAL, Column, Columns, EVERY_KEY, Kind, NewColumn,
 use super::explicit::Pinned;
 use super::json::{CsvFormat, Decoder};
 use super::names::{Names, sanitise};
-use std::collections::BTreeMap;
 
 /// `lake.value.format`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -98,7 +97,7 @@ impl Format {
 
     /// The columns that the user named, by the keys that they have in the table: `price` may be the name that it shows for
     /// the key `Price`.
-    pub(super) fn pinned(&self, all: &Columns) -> Vec<NewColumn> {
+    fn pinned(&self, all: &Columns) -> Vec<NewColumn> {
         let of = |p: &NewColumn| {
             let p =
                 &NewColumn { name: self.object_name(p, all).unwrap_or_else(|| p.name.clone()), ..p.clone() };
@@ -106,12 +105,6 @@ impl Format {
                 c.role == Role::Plain && c.name == p.name && sanitise(&c.path) == sanitise(&p.path)
             };
             let shown = all.living().find(is_shown);
-            // The name may be on its way to another spelling of the key.
-            let heirs = all.living().filter(|c| is_heir(c));
-            let next = shown.map(|s| heirs.fold(s, |has, c| if c.after == Some(has.id) { c } else { has }));
-            if let Some(c) = next.filter(|c| c.kind == p.kind && sanitise(&c.path) == sanitise(&p.path)) {
-                return NewColumn { path: c.path.clone(), ..p.clone() };
-            }
             // Once such a column has the type that was asked for, or will have it, a record with the very key changes nothing.
             let is_made = |s: &Column| {
                 let is_it = |c: &Column| c.path == s.path && c.kind == p.kind;
@@ -121,7 +114,11 @@ impl Format {
             let shown = shown.filter(|s| !has_key || is_made(s));
             NewColumn { path: shown.map_or(&p.path, |c| &c.path).clone(), ..p.clone() }
         };
-        self.pinned.iter().flat_map(|p| &p.columns).map(of).collect()
+        let header = match &self.value {
+            ValueFormat::Csv(csv) if self.pinned.is_some() => csv.names(),
+            _ => Vec::new(),
+        };
+        self.pinned.iter().flat_map(|p| &p.columns).map(|p| as_in_header(of(p), &header)).collect()
     }
 
     /// `m` for `m.*`, unless that name is another column's, or the table has the column as `m__`.
@@ -163,35 +160,24 @@ impl Format {
 
     /// Pinned columns that the table does not have.
     pub fn missing(&self, all: &Columns) -> Vec<NewColumn> {
-        all_missing(&self.pinned(all), all)
+        // Files may still have the columns that retired.
+        let mut names = Names::new(all.list().iter().map(|c| c.name.as_str()));
+        let open: Vec<i32> = all.living().filter(|c| c.is_open).map(|c| c.id).collect();
+        let then = all.settled(&open);
+        self.pinned(all).iter().filter_map(|p| missing(p, &then, &mut names)).collect()
     }
 }
 
-/// What a table needs to have these named columns.
-pub(super) fn all_missing(pinned: &[NewColumn], all: &Columns) -> Vec<NewColumn> {
-    // Files may still have the columns that retired.
-    let mut names = Names::new(all.list().iter().map(|c| c.name.as_str()));
-    let open: Vec<i32> = all.living().filter(|c| c.is_open).map(|c| c.id).collect();
-    let then = all.settled(&open);
-    pinned.iter().filter_map(|p| missing(p, &then, &mut names)).collect()
-}
-
-/// The most frequent of the paths `seen` whose column would have the name of `p`, unless its own is among them.
-pub(super) fn other_spelling(
-    p: &NewColumn,
-    seen: &BTreeMap<String, Vec<(u64, Vec<String>)>>,
-    all: &Columns,
-) -> Option<Vec<String>> {
-    let keys = p.path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(&p.path);
-    let alike = seen.get(&sanitise(keys)).filter(|alike| alike.iter().all(|(_, path)| path != keys))?;
-    let (_, path) = alike.iter().max().filter(|_| !keys.is_empty())?;
-    let path: Vec<String> = path.iter().chain(p.path.iter().skip(keys.len())).cloned().collect();
-    // A name never goes back, or partitions with different spellings would take it from each other without end.
-    let took_it = |c: &Column| {
-        c.path != path
-            && c.after.and_then(|id| all.by_id(id)).is_some_and(|b| b.path == path && b.kind == p.kind)
-    };
-    (sanitise(&path) == sanitise(&p.path) && !all.living().any(took_it)).then_some(path)
+/// A named column with the header's spelling of its field. JSON has no such list: its very key may still come.
+fn as_in_header(p: NewColumn, header: &[String]) -> NewColumn {
+    if header.iter().any(|field| matches!(&p.path[..], [key] if key.trim() == field)) {
+        return p;
+    }
+    let name = sanitise(&p.path);
+    match header.iter().find(|field| sanitise(std::slice::from_ref(*field)) == name) {
+        Some(field) => NewColumn { path: vec![field.clone()], ..p },
+        None => p,
+    }
 }
 
 /// A column that is about to get another's name: further ones may wait for that.
@@ -225,10 +211,6 @@ fn missing(p: &NewColumn, all: &Columns, names: &mut Names) -> Option<NewColumn>
     let heir = NewColumn { after: Some(o.id), takes_name: true, ..p.clone() };
     Some(match o.path == p.path {
         true => NewColumn { name: names.conflict(&p.name, 2), role: o.role, is_late: text.is_some(), ..heir },
-        // `m__` would be taken for the column of `m.*`.
-        false if o.path.last().is_some_and(|k| k == EVERY_KEY) => {
-            NewColumn { name: names.primary(std::slice::from_ref(&o.name)), is_late: true, ..heir }
-        }
         // The name of the other key's column until they swap, and that one's from then on. No file has its values yet.
         false => NewColumn { name: names.primary(&o.path), is_late: true, ..heir },
     })

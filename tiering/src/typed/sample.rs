@@ -17,7 +17,7 @@ const NEIGHBOURS: usize = 16;
 const FREQUENT: u64 = 3;
 
 /// Paths without a column in rows from all over the batch, and how many of these have them.
-pub fn paths(decoder: &mut Decoder, rows: &Rows) -> Result<BTreeMap<Vec<String>, u64>, ArrowError> {
+fn paths(decoder: &mut Decoder, rows: &Rows) -> Result<BTreeMap<Vec<String>, u64>, ArrowError> {
     let (values, mut out) = (rows.values(), BTreeMap::new());
     for from in (0..values.len()).step_by(values.len().div_ceil(PLACES).max(NEIGHBOURS)) {
         let some = values.slice(from, NEIGHBOURS.min(values.len() - from));

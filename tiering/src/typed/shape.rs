@@ -4,11 +4,10 @@
 //! rows. With `lake.value.format=auto` a table has no typed columns until most values of a batch are JSON objects, and
 //! until then nothing is wrong with values that are none. Called by the conversion for every batch of rows.
 
-use super::columns::{Column, Columns, Kind, NewColumn, Role};
-use super::format::{BadRecords, Format, ValueFormat, all_missing, other_spelling};
+use super::columns::{Column, Columns, Kind, NewColumn};
+use super::format::{BadRecords, Format, ValueFormat};
 use super::infer::{Evidence, Inferred, Options, had_objects, infer, overdue, rest_column};
 use super::json::{Decoded, Decoder};
-use super::names::sanitise;
 use super::observed::{Observed, Sort};
 use super::passed::Passed;
 use super::sample;
@@ -16,7 +15,7 @@ use super::tally::Tally;
 use crate::rows::{Rows, Typed};
 use arrow_schema::ArrowError;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Times that a batch is decoded again because somebody else added columns, too.
@@ -30,8 +29,6 @@ pub trait ColumnSource {
     fn tally(&self) -> Arc<Mutex<Tally>>;
     /// Whether rows were committed to the table.
     fn has_rows(&self) -> bool;
-    /// Whether one of these rows has a value in one of the columns.
-    fn has_values(&self, ids: &[i32]) -> impl Future<Output = Result<bool, String>>;
     /// Whether a double holds all whole numbers that a column has by now.
     fn is_exact(&self, id: i32) -> impl Future<Output = Result<bool, String>>;
     /// Adds columns, and paths that get none, if there still are `have`; returns all there are then, by whomever.
@@ -74,8 +71,6 @@ pub struct Shaper<S> {
     exact: BTreeMap<i32, bool>,
     /// The table has what one of format version 1 lacks.
     is_repaired: bool,
-    /// Paths that are known to have values, so that no other spelling is looked for.
-    used: BTreeSet<Vec<String>>,
 }
 
 impl<S: ColumnSource> Shaper<S> {
@@ -85,17 +80,7 @@ impl<S: ColumnSource> Shaper<S> {
         let decoder = format.decoder(&active);
         // Without a decoder no column would be filled.
         let active = if decoder.is_some() { active } else { Columns::default() };
-        Shaper {
-            format,
-            source,
-            all,
-            passed,
-            active,
-            decoder,
-            exact: BTreeMap::new(),
-            is_repaired: false,
-            used: BTreeSet::new(),
-        }
+        Shaper { format, source, all, passed, active, decoder, exact: BTreeMap::new(), is_repaired: false }
     }
 
     /// The columns of a file for rows that are shaped next.
@@ -122,7 +107,7 @@ impl<S: ColumnSource> Shaper<S> {
                 if tries == 0 && !decoded.unfit.seen.is_empty() {
                     self.source.tally().lock().add(&decoded.unfit, decoded.objects);
                 }
-                self.wanted(rows, &decoded).await?
+                self.wanted(&decoded).await?
             };
             let (has_new, had) = (!wanted.new.is_empty(), self.all.len());
             self.add(wanted, &decoded.unfit).await?;
@@ -181,10 +166,9 @@ impl<S: ColumnSource> Shaper<S> {
         is_open && d.objects <= d.problems.len() as u64
     }
 
-    async fn wanted(&mut self, rows: &Rows, d: &Decoded) -> Result<Inferred, ShapeError> {
+    async fn wanted(&mut self, d: &Decoded) -> Result<Inferred, ShapeError> {
         // What was named comes first, and by itself: its names are the user's, and nothing is inferred of its paths.
-        let pinned = self.spelled(rows, d).await?;
-        let mut out = Inferred { new: self.named(&pinned), ..Inferred::default() };
+        let mut out = Inferred { new: self.named(), ..Inferred::default() };
         if out.new.is_empty() && !std::mem::replace(&mut self.is_repaired, true) {
             out.new = self.repairs().await?;
         }
@@ -209,42 +193,9 @@ impl<S: ColumnSource> Shaper<S> {
         Ok(out)
     }
 
-    /// The named columns. One whose key has never had a value means the key whose column would get its name.
-    async fn spelled(&mut self, rows: &Rows, d: &Decoded) -> Result<Vec<NewColumn>, ShapeError> {
-        let mut pinned = self.format.pinned(&self.all);
-        let filled =
-            self.active.list().iter().zip(&d.columns).filter(|(c, a)| c.is_asked && a.null_count() < a.len());
-        self.used.extend(filled.map(|(c, _)| c.path.clone()));
-        let is_idle =
-            |p: &NewColumn, used: &BTreeSet<Vec<String>>| p.role == Role::Plain && !used.contains(&p.path);
-        if !pinned.iter().any(|p| is_idle(p, &self.used)) {
-            return Ok(pinned);
-        }
-        let open = Format { value: self.format.value.clone(), ..Format::default() };
-        let Some(mut decoder) = open.decoder(&Columns::default()) else { return Ok(pinned) };
-        let mut seen: BTreeMap<String, Vec<(u64, Vec<String>)>> = BTreeMap::new();
-        for (path, n) in sample::paths(&mut decoder, rows)? {
-            seen.entry(sanitise(&path)).or_default().push((n, path));
-        }
-        let named: BTreeSet<Vec<String>> = pinned.iter().map(|p| p.path.clone()).collect();
-        for p in &mut pinned {
-            let other = other_spelling(p, &seen, &self.all);
-            let Some(path) = other.filter(|path| is_idle(p, &self.used) && !named.contains(path)) else {
-                continue;
-            };
-            let ids: Vec<i32> = self.all.living().filter(|c| c.path == p.path).map(|c| c.id).collect();
-            if !ids.is_empty() && self.source.has_values(&ids).await.map_err(ShapeError::Columns)? {
-                self.used.insert(p.path.clone());
-            } else {
-                p.path = path;
-            }
-        }
-        Ok(pinned)
-    }
-
     /// Named columns that the table does not have.
-    fn named(&self, pinned: &[NewColumn]) -> Vec<NewColumn> {
-        let mut new = all_missing(pinned, &self.all);
+    fn named(&self) -> Vec<NewColumn> {
+        let mut new = self.format.missing(&self.all);
         if !self.all.is_empty() || self.source.has_rows() {
             for c in new.iter_mut().filter(|c| c.after.is_none()) {
                 c.is_late |= self.passed.has(&c.path) || had_objects(&c.path, &self.all, &self.passed);
@@ -347,10 +298,6 @@ impl ColumnSource for &OwnColumns {
 
     fn has_rows(&self) -> bool {
         false
-    }
-
-    async fn has_values(&self, _ids: &[i32]) -> Result<bool, String> {
-        Ok(false)
     }
 
     async fn is_exact(&self, _id: i32) -> Result<bool, String> {
