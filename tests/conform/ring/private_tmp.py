@@ -40,10 +40,12 @@ def enter(*kept):
     below = [p for p in {Path(k).resolve() for k in kept} if p.is_relative_to(tmp)]
     call("unshare", NEW_MOUNTS)
     call("mount", None, b"/", None, RECURSIVE | PRIVATE, None)
-    open_ones = [(p, os.open(p, os.O_PATH)) for p in below]
+    open_ones = [(p, p.is_dir(), os.open(p, os.O_PATH)) for p in below]
     call("mount", b"tmpfs", bytes(tmp), b"tmpfs", 0, None)
-    for path, fd in open_ones:
-        path.mkdir(parents=True)
+    for path, is_folder, fd in open_ones:
+        (path if is_folder else path.parent).mkdir(parents=True, exist_ok=True)
+        if not path.exists():
+            path.touch()
         call("mount", b"/proc/self/fd/%d" % fd, bytes(path), None, BIND | RECURSIVE, None)
         os.close(fd)
     os.execve(sys.executable, sys.orig_argv, {**os.environ, INSIDE: "yes"})
