@@ -193,13 +193,10 @@ pub fn run(args: &[String]) -> Result<(), String> {
     gate.end()
 }
 
-/// What takes hours: each part goes on where an earlier run of the same commit was stopped.
+/// What takes hours, the shorter parts first: each part goes on where an earlier run of the same commit was stopped.
 fn long_parts(gate: &mut Gate, tools: JoinHandle<()>) {
     gate.step("crashes: 200 kills, 50 power cuts", &[], |step| {
         crashes(&["--kills", "200", "--power-cuts", "50"], step.kept.resume("crashes"))
-    });
-    gate.step("histories: an hour", &[], |step| {
-        crashes(&["--history", "3600"], step.kept.resume("histories"))
     });
     gate.step("histories find brokers that are wrong", &[], |_| crashes(&["--wrong"], Vec::new()));
     gate.step("simulator: 1,000 seeds", &[], |_| sim::run(&["--seeds", "1000"].map(String::from)));
@@ -207,5 +204,8 @@ fn long_parts(gate: &mut Gate, tools: JoinHandle<()>) {
     gate.step("real clients, everything", &["python3"], |step| {
         let resume = step.kept.resume("real-clients");
         real_clients(step, tools, &[vec!["--full".to_string()], resume].concat())
+    });
+    gate.step("histories: an hour", &[], |step| {
+        crashes(&["--history", "3600"], step.kept.resume("histories"))
     });
 }
