@@ -5,8 +5,10 @@ a file `times`, a line for each case: `cargo xtask check` names the slowest of t
 """
 
 import argparse
+import contextlib
 import json
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -110,6 +112,17 @@ class Result:
         self.name, self.state, self.seconds, self.note, self.detail = name, state, seconds, note, detail
 
 
+def kill_case(pid):
+    """Kills a case with all that it started. Its brokers have sessions of their own, so they are found by their parent."""
+    os.killpg(pid, signal.SIGSTOP)
+    for stat in Path("/proc").glob("[0-9]*/stat"):
+        # A process may end while it is looked at.
+        with contextlib.suppress(OSError):
+            if int(stat.read_bytes().rsplit(b")", 1)[1].split()[1]) == pid:
+                os.kill(int(stat.parent.name), signal.SIGKILL)
+    os.killpg(pid, signal.SIGKILL)
+
+
 def run_one(c, values, logs):
     """One case in a process of its own; its output goes to a file."""
     work = logs / c.name.replace(" ", "-").replace("/", "-").replace(":", "")
@@ -127,7 +140,7 @@ def run_one(c, values, logs):
             start_new_session=True,
         )
         limit = c.full_limit if values["full"] else c.limit
-        timer = threading.Timer(limit, lambda: os.killpg(process.pid, 9))
+        timer = threading.Timer(limit, lambda: kill_case(process.pid))
         timer.start()
         process.wait()
         timer.cancel()

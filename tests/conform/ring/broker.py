@@ -53,8 +53,9 @@ class Broker:
         if self.crash_at:
             env["LIPNO_CRASH_AT"] = self.crash_at
         with self.log.open("ab") as log:
+            # Linux shares processors between sessions. In ours, the lake's idle threads would starve behind our readers.
             self.process = subprocess.Popen(
-                command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, env=env, text=True
+                command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=log, env=env, text=True, start_new_session=True
             )
         line = self.process.stdout.readline()
         found = READY.search(line)
