@@ -93,7 +93,7 @@ def spoiled():
     found = {"amount": [2, 4], "city": ["Bonn", "Ulm"]}
     yield csv("header", "amount,city", ["Bonn,2", "Ulm,4"], columns=found, kind=Repair, then={"lake_csv_header": "city,amount"})
     yield csv("decimal", "a;b", ["1.234;1", "2.500;1"], columns={"a": [1234, 2500]}, kind=Repair, then={"lake_csv_decimal": ","})
-    yield Repair("spelling", each("A", [1]), columns={"a": [1]}, lake_columns="a long", then=pin("A long"))
+    yield Repair("spelling", each("A", [1]), columns={"b": [1]}, lake_columns="a long", then=pin("A long as b"))
     yield Repair("dates", each("a", ["2026-01-01"]), types={"a": "string"}, then={"lake_infer_dates": "false"})
     for name, last, values in (("numbers", 2.5, [1, 2, 2.5]), ("text", "x", ["1", "2", "x"]), ("object", {}, ["1", "2", "{}"])):
         yield Repair(name, each("a", [1, 2]), each("a", [last]), columns={"a": values}, lake_columns="a string", then=pin("*"))
