@@ -91,13 +91,10 @@ fn a_hundred_thousand_members() {
     // Each asks for an id under which it could join; the group takes 1,000 of them.
     memory::within_mib(24, || {
         let mut codes = std::collections::BTreeMap::new();
-        let q = lipno_tests::client::framed(&lipno_tests::client::encode(
-            11,
-            5,
-            7,
-            Some("wire"),
-            &join("g", "", None),
-        ));
+        // The longest session, so that no id expires on a busy machine and makes room for another.
+        let mut asks = join("g", "", None);
+        asks.session_timeout_ms = 1_800_000;
+        let q = lipno_tests::client::framed(&lipno_tests::client::encode(11, 5, 7, Some("wire"), &asks));
         for _ in 0..100 {
             let mut sender = c.stream.try_clone().unwrap();
             let chunk = q.repeat(1000);

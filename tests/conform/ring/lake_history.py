@@ -38,6 +38,9 @@ class Feed:
     def table(self):
         return engines.catalog(self.broker.http).load_table(f"lipno.{self.topic}")
 
+    def operations(self):
+        return [s.summary.operation.value for s in self.table().metadata.snapshots]
+
     def roots(self):
         return [s for s in self.table().metadata.snapshots if "lipno.root" in s.summary.additional_properties]
 
@@ -101,15 +104,15 @@ def paused(context, broker, read, seconds):
     assert first not in [s.snapshot_id for s in feed.table().metadata.snapshots]
     assert read(feed, held) == list(range(rows, feed.rows)), "what came after the pause"
     assert read(feed, None) == list(range(feed.rows)), "a reader that starts anew gets all rows"
-    # Merges change no rows.
-    operations = [s.summary.operation.value for s in feed.table().metadata.snapshots]
-    assert "replace" in operations, operations
     end = broker.lake_command("offsets", "changes", "--snapshot", str(held))
     assert end["offsets"] == {"0": rows}, end
     found = broker.lake_command("snapshot", "changes", "--partition", "0", "--offset", str(rows - 1))
     assert found["snapshot_id"] == held or found["offsets"]["0"] == rows, found
+    # A busy machine may have made too few files for a merge by now.
+    wait_for("a merge", lambda: "replace" in feed.operations() or feed.commit())
+    assert read(feed, None) == list(range(feed.rows)), "merges change no rows"
     assert broker.lake_command("verify", "changes")["ok"]
-    context.note(f"{feed.rows} rows, {len(operations)} snapshots are left")
+    context.note(f"{feed.rows} rows, {len(feed.operations())} snapshots are left")
 
 
 @case("engines: PyIceberg reads changes after a pause, and all rows when it starts anew")
