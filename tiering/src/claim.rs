@@ -57,11 +57,17 @@ pub async fn claim(
     let object = format!("{namespace}/{NAME}");
     let path = store.uri(&object);
     if let Some(found) = store.get(&object, BYTES_MAX).await? {
-        return match read(&found) {
-            Some(id) if id == cluster_id => Ok(()),
-            Some(theirs) => Err(ClaimError::Foreign { path, theirs, ours: cluster_id.to_string() }),
-            None => Err(ClaimError::Unreadable(path)),
-        };
+        match read(&found) {
+            Some(id) if id == cluster_id => {}
+            Some(theirs) => return Err(ClaimError::Foreign { path, theirs, ours: cluster_id.to_string() }),
+            // A power cut before the sync can keep a file's name without its bytes.
+            None if store.is_folder() && found.iter().all(|b| *b == 0) => {
+                store.put_over(&object, Bytes::from(content(cluster_id))).await?;
+            }
+            None => return Err(ClaimError::Unreadable(path)),
+        }
+        // Whoever wrote it may have been killed before the sync.
+        return store.settle(&[&object]).await.map_err(|e| ClaimError::Put(path, e));
     }
     let content = content(cluster_id);
     if has_rows {
@@ -70,7 +76,9 @@ pub async fn claim(
     let Err(e) = store.put(&object, vec![Bytes::from(content)]).await else { return Ok(()) };
     // Another table of this cluster was quicker, or it is unknown whether this object is there: what is there tells.
     match store.get(&object, BYTES_MAX).await? {
-        Some(found) if read(&found).as_deref() == Some(cluster_id) => Ok(()),
+        Some(found) if read(&found).as_deref() == Some(cluster_id) => {
+            store.settle(&[&object]).await.map_err(|e| ClaimError::Put(path, e))
+        }
         _ => Err(ClaimError::Put(path, e)),
     }
 }
@@ -93,6 +101,19 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_claim_that_a_power_cut_emptied_is_written_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Arc::new(Store::open(dir.path()).unwrap());
+        let file = dir.path().join("ns").join(NAME);
+        claim(&store, "ns", "c1", false).await.unwrap();
+        for (zeros, has_rows) in [(0, false), (0, true), (19, false)] {
+            std::fs::write(&file, vec![0; zeros]).unwrap();
+            claim(&store, "ns", "c1", has_rows).await.unwrap();
+            assert_eq!(std::fs::read_to_string(&file).unwrap(), content("c1"));
+        }
+    }
+
+    #[tokio::test]
     async fn a_namespace_has_one_cluster() {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
@@ -108,7 +129,7 @@ mod tests {
             let foreign = claim(&store, "ns", "c2", has_rows).await.unwrap_err();
             assert!(matches!(&foreign, ClaimError::Foreign { theirs, .. } if theirs == "c1"), "{foreign}");
         }
-        for other in ["", "{}", "{\"cluster.id\": 1}"] {
+        for other in ["x", "{}", "{\"cluster.id\": 1}"] {
             std::fs::write(&file, other).unwrap();
             assert!(
                 matches!(claim(&store, "ns", "c1", true).await, Err(ClaimError::Unreadable(_))),

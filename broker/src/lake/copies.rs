@@ -20,6 +20,15 @@ const REMOVED: u64 = 16;
 #[derive(Default)]
 pub struct Copies(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<u64>>>>);
 
+/// Whether a copy from before the start lacks bytes: copies are not synced, so a power cut may keep the hint alone.
+async fn is_torn(store: &Store, location: &str, version: u64) -> bool {
+    if !store.is_folder() {
+        return false;
+    }
+    let copy = super::read::fetch(store, &store.uri(&layout::metadata_copy(location, version))).await;
+    !copy.is_ok_and(|bytes| serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok())
+}
+
 impl Copies {
     /// Copies a version, unless a later one has been. If it fails, the next commit or `catch_up` does it again.
     pub async fn copy(
@@ -64,6 +73,10 @@ impl Copies {
         let hint = store.get(&layout::version_hint(location), HINT_BYTES_MAX).await;
         let hint = hint.map_err(|e| e.to_string())?;
         let copied = hint.and_then(|h| std::str::from_utf8(&h).ok()?.trim().parse::<u64>().ok());
+        let copied = match copied {
+            Some(v) if v == version && *last == 0 && is_torn(store, location, v).await => None,
+            copied => copied,
+        };
         // Without a hint, what is remembered is of a dropped table at the same place.
         if copied.is_some_and(|v| v == version || (v > version && *last >= version)) {
             *last = version.max(*last);
@@ -132,6 +145,10 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         copies.catch_up(&store, "ns/t", 2, bytes).await.unwrap();
         assert_eq!(hint(), "2", "the table was dropped and made anew between two looks");
+        let copy = dir.path().join(layout::metadata_copy("ns/t", 2));
+        std::fs::write(&copy, "").unwrap();
+        Copies::default().catch_up(&store, "ns/t", 2, bytes).await.unwrap();
+        assert_eq!(std::fs::read(&copy).unwrap(), b"{}", "a power cut had kept the hint alone");
     }
 
     #[tokio::test]
