@@ -172,7 +172,7 @@ def kills(context, on):
         context.note(f"{died} kills, {rows:,} rows")
 
 
-@case("lake faults: killed at every named step, folder", limit=240)
+@case("lake faults: killed at every named step, folder", limit=240, full_limit=1_800)
 def kills_on_folder(context):
     kills(context, "folder")
 
