@@ -141,7 +141,7 @@ fn machines_only_think() {
     ];
     let mut seen = 0;
     for (name, text) in sources(false) {
-        if !name.contains("/machine/") || name.ends_with("_test.rs") {
+        if !(name.starts_with("rules/") || name.contains("/machine/")) || name.ends_with("_test.rs") {
             continue;
         }
         seen += 1;
@@ -200,8 +200,9 @@ fn arrows_point_down() {
         ("protocol", &[]),
         ("storage", &["protocol"]),
         ("raft", &["protocol", "storage"]),
+        ("rules", &["protocol", "storage", "raft"]),
         ("tiering", &["protocol", "storage"]),
-        ("broker", &["protocol", "storage", "raft", "tiering"]),
+        ("broker", &["protocol", "storage", "raft", "rules", "tiering"]),
     ];
     for (name, below) in allowed {
         let text = std::fs::read_to_string(root().join(name).join("Cargo.toml")).unwrap();

@@ -10,13 +10,13 @@ use crate::coordinator::transactions::Txns;
 use crate::handler::k01_fetch::Key;
 use crate::lake::farewell::Hurry;
 use crate::limits;
-use crate::machine::fetch_session::FetchSessions;
 use crate::metrics::Metrics;
 use crate::replicas::{OFFSETS_TOPIC, Replicas, TRANSACTIONS_TOPIC, TopicEntry};
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str, Uuid};
 use raft::{Command, Image, Metadata, MetadataError, Outcome};
+use rules::fetch_session::FetchSessions;
 use std::sync::Arc;
 
 /// Producer ids taken from the cluster at once.

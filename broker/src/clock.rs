@@ -1,6 +1,6 @@
 //! The one place that reads clocks. Everything else gets time as a value.
 
-use crate::machine::group::Now;
+use rules::clock::Now;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 #[derive(Clone, Copy, Debug)]

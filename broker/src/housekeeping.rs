@@ -5,8 +5,8 @@
 use crate::broker::Broker;
 use crate::config::topic::LakeMode;
 use crate::lake::space;
-use crate::machine::group::Now;
 use crate::replicas::TopicEntry;
+use rules::clock::Now;
 use std::sync::Arc;
 use std::time::Duration;
 

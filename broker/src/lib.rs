@@ -1,6 +1,6 @@
-//! Lipno's broker: Kafka's rules and the sockets. The binary is `main.rs`; tests use this library.
+//! Lipno's broker: Kafka's APIs and the sockets. The binary is `main.rs`; tests use this library.
 //!
-//! `machine` decides, the rest does: `net` moves bytes, `dispatch` finds the `handler`, `partition` and
+//! The crate `rules` decides, this one does: `net` moves bytes, `dispatch` finds the `handler`, `partition` and
 //! `coordinator` wrap their machines, `run` starts and stops it all. docs/ARCHITECTURE.md has the picture.
 
 pub mod broker;
@@ -21,7 +21,6 @@ pub mod lake;
 pub mod latency;
 pub mod limits;
 mod listen;
-pub mod machine;
 mod memory;
 pub mod metrics;
 pub mod net;

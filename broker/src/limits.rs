@@ -1,6 +1,9 @@
 //! Every bound of the broker in one place. Those that depend on the machine derive from RLIMIT_NOFILE and RAM.
 //!
 //! Called by whoever reads from the wire, the disk or a config. Relations are checked at compile time.
+//! The few that machines keep by themselves are in `rules::limits`.
+
+use rules::limits::GROUP_RECORD_BYTES_MAX;
 
 /// `socket.request.max.bytes`: largest frame of a Produce request.
 pub const REQUEST_BYTES_MAX: usize = 100 * 1024 * 1024;
@@ -47,9 +50,6 @@ pub const FETCH_WAIT_MS_MAX: i64 = 10 * 60 * 1000;
 pub const PARTITIONS_MAX: i32 = 20_000;
 /// Partitions of the cluster.
 pub const CLUSTER_PARTITIONS_MAX: usize = 200_000;
-/// Idempotent producers that one partition remembers; above it those of the last minutes stay, new ones are refused.
-pub const PRODUCERS_MAX: usize = 100_000;
-pub const PRODUCER_IDLE_MS: i64 = 5 * 60 * 1000;
 /// Transactional ids that the coordinator remembers.
 pub const TRANSACTIONAL_IDS_MAX: usize = 1_000_000;
 /// How long a batch waits for the end of its producer's transaction before, as in Kafka, and how many wait.
@@ -69,8 +69,6 @@ pub const GROUP_ID_MAX: usize = 4 * 1024;
 pub const INSTANCE_ID_MAX: usize = 249;
 /// Clients of the consumer protocol name themselves, with a uuid.
 pub const MEMBER_ID_MAX: usize = 8 * 1024;
-/// A group's record in the offsets topic.
-pub const GROUP_RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The members of all groups may take this share of the memory.
 pub const GROUP_MEMORY_SHARE: usize = 8;
 /// One answer that is made of many stored values.

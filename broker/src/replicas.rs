@@ -5,7 +5,6 @@
 
 use crate::config::dynamic::Live;
 use crate::config::{TopicConfig, topic};
-use crate::machine::group::Now;
 use crate::partition::Partition;
 use crate::partition::open::{self, Folders, Placement};
 use crate::partition::wake::Waiters;
@@ -13,6 +12,7 @@ use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use raft::{Image, Resource};
+use rules::clock::Now;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

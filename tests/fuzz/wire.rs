@@ -156,8 +156,8 @@ fn run_log_record(input: &Input) -> Result<(), String> {
     let (key, value) = (all.slice(..at), all.slice(at..));
     // The coordinator's own structs are wider than the message and hold copies.
     let cap = 2 * decode_cap(all.len());
-    let _ = capped(cap, || lipno::coordinator::records::parse(&key, Some(&value)).map(drop))?;
-    let _ = capped(cap, || lipno::coordinator::records::parse(&key, None).map(drop))?;
+    let _ = capped(cap, || rules::coordinator::records::parse(&key, Some(&value)).map(drop))?;
+    let _ = capped(cap, || rules::coordinator::records::parse(&key, None).map(drop))?;
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use crate::clients::Client;
 use crate::groups::{COPIED, GROUPS, SIMPLE};
 use crate::options::SECOND;
 use crate::world::{Answer, Event, Request, World};
-use lipno::machine::coordinator::{self as c, CommitItem, CommitRequest};
+use rules::coordinator::{self as c, CommitItem, CommitRequest};
 
 const AGAIN: u64 = 1;
 /// A topic that nobody reads; commits for it go when it is deleted.

@@ -4,8 +4,8 @@ use crate::node::is_cached;
 use crate::options::{MILLI, SECOND, TRIMMED};
 use crate::world::Event;
 use crate::world::{Answer, Batch, Fetch, Request, World, is_out_of_order};
-use lipno::machine::partition::Ack;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
+use rules::partition::Ack;
 use std::collections::VecDeque;
 use std::rc::Rc;
 

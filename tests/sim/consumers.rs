@@ -5,9 +5,9 @@ use crate::clients::Client;
 use crate::node::{Node, id_of};
 use crate::options::{DATA, MILLI, SECOND};
 use crate::world::{Answer, Event, Request, World};
-use lipno::machine::coordinator::{self as c, Reply};
-use lipno::machine::group::consumer::{ConsumerState, HeartbeatRequest, Parts};
 use protocol::{ErrorCode, Uuid};
+use rules::coordinator::{self as c, Reply};
+use rules::group::consumer::{ConsumerState, HeartbeatRequest, Parts};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const GROUP: &str = "g-next";

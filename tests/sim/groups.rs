@@ -5,8 +5,8 @@ use crate::model::Commit;
 use crate::node::{CallInfo, Node, code_of};
 use crate::options::{DATA, MILLI, OFFSETS, SECOND};
 use crate::world::World;
-use lipno::machine::coordinator::{Effect, Reply, partition_of};
 use protocol::ErrorCode;
+use rules::coordinator::{Effect, Reply, partition_of};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const GROUPS: [&str; 2] = ["g-one", "g-two"];

@@ -5,9 +5,9 @@ use crate::groups::GROUPS;
 use crate::options::{DATA, MILLI, SECOND};
 use crate::world::{Answer, Event, Request, World};
 use bytes::Bytes;
-use lipno::machine::coordinator::{self as c, CommitItem, CommitRequest, Reply, SyncRequest};
-use lipno::machine::group::{JoinAnswer, JoinRequest};
 use protocol::ErrorCode;
+use rules::coordinator::{self as c, CommitItem, CommitRequest, Reply, SyncRequest};
+use rules::group::{JoinAnswer, JoinRequest};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

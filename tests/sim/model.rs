@@ -9,8 +9,8 @@ use crate::groups::Groups;
 use crate::node::is_cached;
 use crate::options::DATA;
 use crate::world::{Batch, Replica, World};
-use lipno::machine::partition::Ends;
 use protocol::records::{BatchHeader, Marker};
+use rules::partition::Ends;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::segment::AbortedTxn;
 

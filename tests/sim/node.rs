@@ -13,19 +13,22 @@ use crate::world::{Answer, Dir, Event, Fetch, From, Replica, Request, World, wor
 use arc_swap::ArcSwap;
 use lipno::config::TopicConfig;
 use lipno::config::topic::{TopicDefaults, effective};
-use lipno::coordinator::transactions::Part;
-use lipno::coordinator::{load, outcome_of, records};
-use lipno::machine::coordinator::{self, Coordinator, Effect, Entry, Outcome, Reply, partition_of};
-use lipno::machine::group::{GroupConfig, Now};
-use lipno::machine::partition::{Ack, Ends};
-use lipno::machine::producer::Origin;
-use lipno::machine::transaction::Marking;
+use lipno::coordinator::load;
 use lipno::partition::{Partition, Produced, open};
 use lipno_tests::disk::SimDisk;
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid};
 use protocol::records::BatchHeader;
 use raft::Image;
+use rules::clock::Now;
+use rules::coordinator::{
+    self, Coordinator, Effect, Entry, Outcome, Reply, outcome_of, partition_of, records,
+};
+use rules::group::GroupConfig;
+use rules::partition::{Ack, Ends};
+use rules::producer::Origin;
+use rules::transaction::Marking;
+use rules::transaction::state::Part;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;

@@ -4,12 +4,12 @@ use crate::clients::Client;
 use crate::groups::COPIED;
 use crate::options::{MILLI, SECOND};
 use crate::world::{Answer, Batch, Event, Request, World};
-use lipno::coordinator::transactions::{Identity, MOVES_EPOCH};
-use lipno::machine::coordinator::{self as c, CommitItem, CommitRequest};
-use lipno::machine::partition::{Ack, Refuse};
-use lipno::machine::transaction::{self as machine, Reply};
 use protocol::ErrorCode;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
+use rules::coordinator::{self as c, CommitItem, CommitRequest};
+use rules::partition::{Ack, Refuse};
+use rules::transaction::state::{Identity, MOVES_EPOCH};
+use rules::transaction::{self as machine, Reply};
 use std::collections::VecDeque;
 use std::rc::Rc;
 

@@ -6,18 +6,21 @@
 use crate::node::{AckToken, CallInfo, FetchToken, Node};
 use crate::options::{DATA, MILLI, OFFSETS, SECOND, TXNS};
 use crate::world::{Answer, Batch, Event, From, World};
-use lipno::coordinator::transactions::verify::Generation;
-use lipno::coordinator::transactions::{Added, Identity, Part, Txn, markers, records};
-use lipno::coordinator::{load, outcome_of, records::partition_of};
-use lipno::handler::error_of::of_refuse;
-use lipno::machine::coordinator::{self, EndedTxn, Outcome};
-use lipno::machine::partition::Ack;
-use lipno::machine::producer::{MarkerOf, Origin};
-use lipno::machine::transaction::{self as machine, Config, Effect, Marking, Reply, Transactions};
-use lipno::machine::verification::Verify;
+use lipno::coordinator::load;
 use lipno::partition::Produced;
 use protocol::ErrorCode;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, Marker, NewRecord};
+use rules::coordinator::{self, EndedTxn, Outcome, outcome_of, partition_of};
+use rules::error_of::of_refuse;
+use rules::partition::Ack;
+use rules::producer::{MarkerOf, Origin};
+use rules::transaction::calls::Added;
+use rules::transaction::state::{Identity, Part};
+use rules::transaction::verify::Generation;
+use rules::transaction::{
+    self as machine, Config, Effect, Marking, Reply, Transactions, Txn, markers, records,
+};
+use rules::verification::Verify;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

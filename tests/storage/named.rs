@@ -2,9 +2,9 @@
 
 use crate::keeper::{CONFIG, Keeper, id, open};
 use crate::model::batch;
-use lipno::machine::group::Now;
 use lipno::partition::open as opening;
 use lipno_tests::disk::{Fault, Op, SimDisk, Verdict};
+use rules::clock::Now;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;

@@ -3,13 +3,13 @@
 use crate::keeper::{CONFIG, id};
 use arc_swap::ArcSwap;
 use lipno::config::topic::{TopicDefaults, effective};
-use lipno::machine::group::Now;
-use lipno::machine::partition::Ack;
-use lipno::machine::producer::Origin;
-use lipno::machine::verification::Verify;
 use lipno::partition::{Partition, Produced, Wake, open};
 use lipno_tests::disk::SimDisk;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
+use rules::clock::Now;
+use rules::partition::Ack;
+use rules::producer::Origin;
+use rules::verification::Verify;
 use std::path::Path;
 use std::sync::Arc;
 use storage::LogError;

@@ -9,7 +9,7 @@ pub use super::definitions::BROKER_DEFINITIONS;
 use super::source::Values;
 use super::topic::{DEFINITIONS, TopicDefaults};
 use super::{ConfigError, LakeConfig, ListenerAddress, NetConfig, TransactionConfig, kafka, listeners};
-use crate::machine::group::GroupConfig;
+use rules::group::GroupConfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 

@@ -6,7 +6,7 @@
 use super::broker::Reader;
 use super::definition::{Allowed, Definition};
 use super::{ConfigError, Kind};
-use crate::machine::group::consumer::{Assignor, ConsumerConfig, Migration};
+use rules::group::consumer::{Assignor, ConsumerConfig, Migration};
 
 /// A config of one group. The default is the broker config of `broker_name`.
 pub type GroupDefinition = Definition;

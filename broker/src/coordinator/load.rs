@@ -3,11 +3,10 @@
 //! Invariants: a record that does not parse is skipped and named in the log, since refusing all groups for it would
 //! be worse; a partition that cannot be read to its end is an error, since its groups would show old offsets.
 
-use super::records as of_groups;
-use crate::machine::coordinator::Loaded;
 use bytes::Bytes;
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::{Codec, HEADER_LEN, Marker, RecordIter};
+use rules::coordinator::{Loaded, records as of_groups};
 use storage::LogError;
 use storage::disk::Disk;
 use storage::read::{FoundBatch, Reader};

@@ -1,27 +1,23 @@
 //! The group coordinator: one task owns all groups; others hold a handle.
 //!
-//! What it decides is in `machine::coordinator`. Invariant: records of one group lie in one partition in the order
-//! in which they were decided. `records` is the log's form, `load` reads it back, `task` is the loop; `transactions` is
+//! What it decides is in `rules::coordinator`. Invariant: records of one group lie in one partition in the order
+//! in which they were decided. `load` reads them back, `task` is the loop; `transactions` is
 //! the other coordinator.
 
-mod consumer_records;
 pub mod load;
-pub mod records;
 mod task;
 pub mod transactions;
 mod turn;
 
-pub use crate::machine::coordinator::{
-    CommitItem, CommitRequest, EndedTxn, GroupView, OffsetList, SyncRequest,
-};
-use crate::machine::group::consumer::{ConsumerGroupView, HeartbeatAnswer, HeartbeatRequest};
-pub use crate::machine::group::in_flight::Key;
-use crate::machine::group::{JoinAnswer, JoinRequest, SyncAnswer};
 use protocol::ErrorCode;
+pub use rules::coordinator::{CommitItem, CommitRequest, EndedTxn, GroupView, OffsetList, SyncRequest};
+use rules::group::consumer::{ConsumerGroupView, HeartbeatAnswer, HeartbeatRequest};
+pub use rules::group::in_flight::Key;
+use rules::group::{JoinAnswer, JoinRequest, SyncAnswer};
 use std::collections::BTreeSet;
 use tokio::sync::{mpsc, oneshot};
 
-pub use task::{outcome_of, ready, run, sleep_until};
+pub use task::{ready, run, sleep_until};
 pub use turn::Turn;
 
 /// Calls that wait for the task; more callers wait at the door.

@@ -1,21 +1,22 @@
 //! The coordinator's loop: calls, timers and finished appends in, machine, effects out.
 
-use super::{Call, Turn, load, records};
+use super::{Call, Turn, load};
 use crate::broker::Broker;
-use crate::handler::error_of::of_refuse;
 use crate::limits;
-use crate::machine::coordinator::{
-    Coordinator, Effect, Entry, GroupView, OffsetList, Outcome, Reply, Request, partition_of,
-};
-use crate::machine::group::consumer::{ConsumerGroupView, HeartbeatAnswer};
-use crate::machine::group::in_flight::Key;
-use crate::machine::group::{JoinAnswer, Now, SyncAnswer};
-use crate::machine::partition::{Ack, Refuse};
-use crate::machine::producer::Origin;
 use crate::partition::Produced;
 use crate::partition::wake::{AckToken, Mailbox};
 use crate::replicas::{OFFSETS_TOPIC, Replica};
 use protocol::ErrorCode;
+use rules::clock::Now;
+use rules::coordinator::{
+    Coordinator, Effect, Entry, GroupView, OffsetList, Outcome, Reply, Request, outcome_of, partition_of,
+    records,
+};
+use rules::group::consumer::{ConsumerGroupView, HeartbeatAnswer};
+use rules::group::in_flight::Key;
+use rules::group::{JoinAnswer, SyncAnswer};
+use rules::partition::Ack;
+use rules::producer::Origin;
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -219,17 +220,6 @@ pub async fn ready(replica: &Replica) {
     let mailbox = Arc::new(Mailbox::default());
     while !replica.ready_or_wake(&mailbox) {
         poll_fn(|cx| mailbox.poll_filled(cx)).await;
-    }
-}
-
-/// What an append of the coordinator's comes to.
-pub fn outcome_of(ack: Ack) -> Outcome {
-    match ack {
-        Ack::Stored { base_offset } => Outcome::Stored { base_offset },
-        // A transaction's records can be refused for its producer's sake.
-        Ack::Refused(r @ (Refuse::Sequence(_) | Refuse::Unverified(_))) => Outcome::Refused(of_refuse(&r)),
-        Ack::Refused(_) => Outcome::Refused(ErrorCode::NOT_COORDINATOR),
-        Ack::Lost => Outcome::Unknown,
     }
 }
 

@@ -1,27 +1,8 @@
-//! Kafka's error codes for the errors of the rooms below. The only mapping.
+//! Kafka's error codes for the errors of the rooms below. Those for what a partition refuses are in `rules::error_of`.
 
-use crate::machine::partition::Refuse;
-use crate::machine::producer::SequenceError;
 use protocol::ErrorCode;
 use raft::{MetadataError, Refusal};
 use storage::LogError;
-
-pub fn of_refuse(r: &Refuse) -> ErrorCode {
-    match r {
-        Refuse::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        Refuse::FencedEpoch { .. } => ErrorCode::FENCED_LEADER_EPOCH,
-        Refuse::UnknownEpoch { .. } => ErrorCode::UNKNOWN_LEADER_EPOCH,
-        Refuse::Sequence(SequenceError::OutOfOrder { .. }) => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
-        Refuse::Sequence(SequenceError::OldEpoch { .. } | SequenceError::MarkerEpoch { .. }) => {
-            ErrorCode::INVALID_PRODUCER_EPOCH
-        }
-        Refuse::Sequence(SequenceError::OldCoordinator { .. }) => ErrorCode::TRANSACTION_COORDINATOR_FENCED,
-        Refuse::Sequence(SequenceError::OutsideTransaction(_)) => ErrorCode::INVALID_TXN_STATE,
-        Refuse::Sequence(SequenceError::TooMany(_)) => ErrorCode::POLICY_VIOLATION,
-        Refuse::Unverified(code) => *code,
-        Refuse::Offline => ErrorCode::KAFKA_STORAGE_ERROR,
-    }
-}
 
 pub fn of_log(e: &LogError) -> ErrorCode {
     match e {

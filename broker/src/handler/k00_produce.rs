@@ -5,18 +5,14 @@
 //! transaction coordinator has been asked (`transactional`). Differs: compressed batches are checked by header and
 //! CRC unless `produce.validate=full`; a durable topic's acks=all waits for a sync.
 
-use super::error_of::{of_log, of_refuse};
+use super::error_of::of_log;
 use super::stored_batch;
 use super::transactional::{self, Check};
 use crate::broker::Broker;
 use crate::config::TopicConfig;
-use crate::coordinator::transactions::verify::Generation;
 use crate::dispatch::{Head, Step, check_items};
 use crate::flow;
 use crate::limits;
-use crate::machine::group::Now;
-use crate::machine::partition::Ack;
-use crate::machine::producer::Origin;
 use crate::metrics;
 use crate::net::connection::Peer;
 use crate::net::out::{Out, Slices};
@@ -32,6 +28,11 @@ use protocol::message::k00_produce::{ProduceRequest, ProduceResponse};
 use protocol::primitive::Reader;
 use protocol::records::{Invalid, Limits, validate};
 use protocol::{ErrorCode, Message, Str};
+use rules::clock::Now;
+use rules::error_of::of_refuse;
+use rules::partition::Ack;
+use rules::producer::Origin;
+use rules::transaction::verify::Generation;
 use std::sync::Arc;
 
 /// A produce request that waits for acks.

@@ -4,13 +4,11 @@
 //! sessions (KIP-227), leader epochs and diverging epochs, records empty and never null. Differs: answers end at a
 //! batch where that is known cheaply; followers (replica id >= 0) are refused by this single-broker version.
 
-use super::error_of::{of_log, of_refuse};
+use super::error_of::of_log;
 use crate::broker::Broker;
 use crate::dispatch::{Head, Step, check_items};
 use crate::flow;
 use crate::limits;
-use crate::machine::fetch_session::{AllWanted, Mode, SessionRequest, Wanted};
-use crate::machine::partition::Ends;
 use crate::metrics;
 use crate::net::connection::Peer;
 use crate::net::out::{Answer, Out, Slices};
@@ -23,6 +21,9 @@ use protocol::message::k01_fetch::response::{
 use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
 use protocol::primitive::Reader;
 use protocol::{ErrorCode, Message, Records, Str, Uuid};
+use rules::error_of::of_refuse;
+use rules::fetch_session::{AllWanted, Mode, SessionRequest, Wanted};
+use rules::partition::Ends;
 use std::sync::Arc;
 use storage::{AbortedTxn, Slice};
 use tokio::sync::Semaphore;

@@ -4,7 +4,7 @@
 //! (none), -6 earliest pending upload (none). Differs: "latest" waits up to a second for this broker's own sync
 //! round when only that holds the high watermark back, so that a client with acks=1 reads its own write.
 
-use super::error_of::{of_log, of_refuse};
+use super::error_of::of_log;
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::partition::wake::Mailbox;
@@ -15,6 +15,7 @@ use protocol::message::k02_list_offsets::response::{ListOffsetsPartitionResponse
 use protocol::message::k02_list_offsets::{ListOffsetsRequest, ListOffsetsResponse};
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::{Codec, HEADER_LEN, RecordIter};
+use rules::error_of::of_refuse;
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::sync::Arc;

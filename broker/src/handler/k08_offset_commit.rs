@@ -1,7 +1,6 @@
 //! OffsetCommit (8), versions 2-10. Stores a group's positions; answered once they are durable.
 
 use crate::broker::Broker;
-use crate::coordinator::records::is_too_long;
 use crate::coordinator::{Call, CommitItem, CommitRequest};
 use crate::dispatch::Head;
 use crate::limits;
@@ -11,6 +10,7 @@ use protocol::message::k08_offset_commit::response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use protocol::message::k08_offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
+use rules::coordinator::records::is_too_long;
 use std::sync::Arc;
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> OffsetCommitResponse {

@@ -6,7 +6,6 @@
 use crate::broker::Broker;
 use crate::coordinator::{Call, Key, OffsetList};
 use crate::dispatch::Head;
-use crate::machine::group::CommittedOffset;
 use protocol::ids::TopicId;
 use protocol::message::k09_offset_fetch::request::OffsetFetchRequestGroup;
 use protocol::message::k09_offset_fetch::response::{
@@ -15,6 +14,7 @@ use protocol::message::k09_offset_fetch::response::{
 };
 use protocol::message::k09_offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 use protocol::{ErrorCode, Str, Uuid};
+use rules::group::CommittedOffset;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

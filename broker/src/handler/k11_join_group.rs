@@ -4,10 +4,10 @@ use crate::broker::Broker;
 use crate::coordinator::Call;
 use crate::dispatch::Head;
 use crate::limits;
-use crate::machine::group::{JoinAnswer, JoinRequest};
 use protocol::message::k11_join_group::response::JoinGroupResponseMember;
 use protocol::message::k11_join_group::{JoinGroupRequest, JoinGroupResponse};
 use protocol::{ErrorCode, Str};
+use rules::group::{JoinAnswer, JoinRequest};
 use std::sync::Arc;
 
 fn failed(e: ErrorCode, member_id: &Str) -> JoinGroupResponse {

@@ -1,6 +1,5 @@
 //! OffsetForLeaderEpoch (23), versions 2-4. Where a leader epoch ends in this log (KIP-101, KIP-279, KIP-320).
 
-use super::error_of::of_refuse;
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use protocol::ErrorCode;
@@ -8,6 +7,7 @@ use protocol::message::k23_offset_for_leader_epoch::response::{EpochEndOffset, O
 use protocol::message::k23_offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
+use rules::error_of::of_refuse;
 use std::sync::Arc;
 
 pub async fn handle(

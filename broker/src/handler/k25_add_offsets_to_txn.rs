@@ -2,13 +2,13 @@
 //! topic joins the transaction.
 
 use crate::broker::Broker;
-use crate::coordinator::records::partition_of;
 use crate::coordinator::transactions::Added;
 use crate::dispatch::Head;
 use crate::limits;
 use crate::replicas::OFFSETS_TOPIC;
 use protocol::ErrorCode;
 use protocol::message::k25_add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
+use rules::coordinator::partition_of;
 use std::sync::Arc;
 
 async fn add(broker: &Broker, q: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {

@@ -4,7 +4,6 @@
 use crate::broker::Broker;
 use crate::coordinator::transactions::{Part, markers};
 use crate::dispatch::Head;
-use crate::machine::producer::MarkerOf;
 use protocol::ErrorCode;
 use protocol::message::k27_write_txn_markers::request::WritableTxnMarker;
 use protocol::message::k27_write_txn_markers::response::{
@@ -12,6 +11,7 @@ use protocol::message::k27_write_txn_markers::response::{
 };
 use protocol::message::k27_write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use protocol::records::Marker;
+use rules::producer::MarkerOf;
 use std::sync::Arc;
 
 /// How many markers are asked for.

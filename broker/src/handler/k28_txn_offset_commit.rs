@@ -3,13 +3,10 @@
 //! The group's partition of the offsets topic must be part of the transaction; from version 5 on it joins by itself.
 
 use crate::broker::Broker;
-use crate::coordinator::records::{is_too_long, partition_of};
-use crate::coordinator::transactions::verify::{self, Generation};
+use crate::coordinator::transactions::verify;
 use crate::coordinator::{Call, CommitItem, CommitRequest, ready};
 use crate::dispatch::Head;
 use crate::limits;
-use crate::machine::producer::Origin;
-use crate::machine::verification::Verify;
 use crate::partition::wake::Mailbox;
 use crate::replicas::OFFSETS_TOPIC;
 use protocol::ErrorCode;
@@ -18,6 +15,11 @@ use protocol::message::k28_txn_offset_commit::response::{
 };
 use protocol::message::k28_txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
+use rules::coordinator::partition_of;
+use rules::coordinator::records::is_too_long;
+use rules::producer::Origin;
+use rules::transaction::verify::Generation;
+use rules::verification::Verify;
 use std::future::poll_fn;
 use std::sync::Arc;
 

@@ -3,10 +3,10 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::machine::producer::ProducerView;
 use protocol::message::k61_describe_producers::response::{PartitionResponse, ProducerState, TopicResponse};
 use protocol::message::k61_describe_producers::{DescribeProducersRequest, DescribeProducersResponse};
 use protocol::{ErrorCode, Str};
+use rules::producer::ProducerView;
 use std::sync::Arc;
 
 fn state(v: ProducerView) -> ProducerState {

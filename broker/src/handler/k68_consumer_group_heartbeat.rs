@@ -4,12 +4,12 @@ use crate::broker::Broker;
 use crate::coordinator::Call;
 use crate::dispatch::Head;
 use crate::limits;
-use crate::machine::group::consumer::{HeartbeatRequest, Parts};
 use protocol::message::k68_consumer_group_heartbeat::response::{Assignment, TopicPartitions};
 use protocol::message::k68_consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
 use protocol::{ErrorCode, Str};
+use rules::group::consumer::{HeartbeatRequest, Parts};
 use std::sync::Arc;
 
 pub fn items(q: &ConsumerGroupHeartbeatRequest) -> usize {

@@ -5,7 +5,6 @@ use crate::broker::Broker;
 use crate::coordinator::Call;
 use crate::dispatch::Head;
 use crate::limits;
-use crate::machine::group::consumer::{ConsumerMemberView, Parts};
 use protocol::ids::TopicId;
 use protocol::message::k69_consumer_group_describe::response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
@@ -15,6 +14,7 @@ use protocol::message::k69_consumer_group_describe::{
 };
 use protocol::{ErrorCode, Str};
 use raft::Image;
+use rules::group::consumer::{ConsumerMemberView, Parts};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

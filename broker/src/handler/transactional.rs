@@ -6,13 +6,14 @@
 
 use super::k00_produce::topic_of;
 use crate::broker::Broker;
-use crate::coordinator::transactions::verify::{self, Asked, Generation};
-use crate::machine::producer::Origin;
-use crate::machine::verification::Verify;
+use crate::coordinator::transactions::verify::{self, Asked};
 use crate::net::connection::Peer;
 use protocol::ErrorCode;
 use protocol::message::k00_produce::ProduceRequest;
 use protocol::records::BatchHeader;
+use rules::producer::Origin;
+use rules::transaction::verify::Generation;
+use rules::verification::Verify;
 use std::sync::Arc;
 
 pub enum Check {

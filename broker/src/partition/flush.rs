@@ -4,8 +4,8 @@
 //! dir's queue, for one partition by one thread at a time.
 
 use super::{Partition, Readable, Released, Wake};
-use crate::machine::producer::Aborted;
 use protocol::ids::TopicPartition;
+use rules::producer::Aborted;
 use smallvec::SmallVec;
 use storage::LogError;
 use storage::checkpoint::LogCheckpoint;

@@ -18,13 +18,13 @@ mod sync {
 }
 
 use crate::config::TopicConfig;
-use crate::machine::group::Now;
-use crate::machine::partition::{Ack, Ends, PartitionMachine, Plan, Refuse, Until};
-use crate::machine::producer::{Aborted, Origin, Producers};
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::ids::TopicPartition;
 use protocol::records::BatchHeader;
+use rules::clock::Now;
+use rules::partition::{Ack, Ends, PartitionMachine, Plan, Refuse, Until};
+use rules::producer::{Aborted, Origin, Producers};
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};

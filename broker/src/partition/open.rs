@@ -5,10 +5,10 @@
 //! Silence of producers is counted from the opening on, on the monotonic clock.
 //! Called by `replicas`, for several partitions at a time at start.
 
-use crate::machine::group::Now;
-use crate::machine::producer::{Aborted, Producers};
 use protocol::ids::TopicPartition;
 use protocol::records::Marker;
+use rules::clock::Now;
+use rules::producer::{Aborted, Producers};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::checkpoint::LogCheckpoint;

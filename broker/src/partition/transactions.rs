@@ -3,12 +3,12 @@
 //! Part of the partition: what holds for its appends holds here.
 
 use super::{Partition, Produced, Readable, Wake};
-use crate::machine::group::Now;
-use crate::machine::partition::{Ack, Until};
-use crate::machine::producer::{MarkerOf, Origin, ProducerView};
-use crate::machine::verification::Verify;
 use protocol::ErrorCode;
 use protocol::records::BatchHeader;
+use rules::clock::Now;
+use rules::partition::{Ack, Until};
+use rules::producer::{MarkerOf, Origin, ProducerView};
+use rules::verification::Verify;
 use smallvec::SmallVec;
 use storage::disk::Disk;
 use storage::error::LogError;

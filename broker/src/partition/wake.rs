@@ -4,7 +4,7 @@
 //! empties it after each notification (`mailbox`). Called by the partition outside its lock.
 
 use super::Wake;
-use crate::machine::partition::Ack;
+use rules::partition::Ack;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 

@@ -6,13 +6,14 @@
 use super::Part;
 use crate::broker::Broker;
 use crate::coordinator::{Call, EndedTxn};
-use crate::handler::error_of::{of_log, of_refuse};
-use crate::machine::partition::{Ack, Refuse};
-use crate::machine::producer::MarkerOf;
+use crate::handler::error_of::of_log;
 use crate::partition::Produced;
 use crate::partition::wake::AckToken;
 use crate::replicas::{OFFSETS_TOPIC, Replica};
 use protocol::ErrorCode;
+use rules::error_of::of_refuse;
+use rules::partition::{Ack, Refuse};
+use rules::producer::MarkerOf;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
@@ -93,37 +94,9 @@ async fn settle(broker: &Broker, m: &MarkerOf, (topic, partition): &Part, ack: A
     Ok(())
 }
 
-/// Whether a partition's result needs no other attempt.
-pub fn is_done(result: Result<(), ErrorCode>) -> bool {
-    match result {
-        Ok(()) => true,
-        Err(e) => matches!(
-            e,
-            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-                | ErrorCode::INVALID_PRODUCER_EPOCH
-                | ErrorCode::TRANSACTION_COORDINATOR_FENCED
-        ),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// Mistakes: a code that passes is taken for done (readers wait for ever for the marker); one that stays is not (the
-    /// transactional id hangs for ever).
-    #[test]
-    fn a_marker_is_tried_again_as_long_as_it_may_be_needed() {
-        use ErrorCode as E;
-        assert!(is_done(Ok(())));
-        for e in [E::UNKNOWN_TOPIC_OR_PARTITION, E::INVALID_PRODUCER_EPOCH, E::TRANSACTION_COORDINATOR_FENCED]
-        {
-            assert!(is_done(Err(e)), "{e:?}");
-        }
-        for e in [E::KAFKA_STORAGE_ERROR, E::NOT_LEADER_OR_FOLLOWER, E::NOT_ENOUGH_REPLICAS] {
-            assert!(!is_done(Err(e)), "{e:?}");
-        }
-    }
 
     #[test]
     fn a_full_disk_does_not_fill_the_log_of_the_broker() {

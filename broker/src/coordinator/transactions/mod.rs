@@ -1,17 +1,16 @@
 //! The transaction coordinator: one task owns all transactional ids; others hold a handle.
 //!
-//! What it decides is in `machine::transaction`. `records` is the log's form, `task` the loop, `markers` writes the ends of
+//! What it decides is in `rules::transaction`. `task` is the loop, `markers` writes the ends of
 //! transactions into their partitions.
 
 pub mod markers;
-pub mod records;
 mod task;
 pub mod verify;
 
-pub use crate::machine::transaction::calls::Added;
-pub use crate::machine::transaction::state::{Identity, MOVES_EPOCH, Part, Txn, TxnState};
-pub use crate::machine::transaction::{Reply, Request, TxnFilter, TxnView};
 use protocol::ErrorCode;
+pub use rules::transaction::calls::Added;
+pub use rules::transaction::state::{Identity, MOVES_EPOCH, Part, Txn, TxnState};
+pub use rules::transaction::{Reply, Request, TxnFilter, TxnView};
 use tokio::sync::{mpsc, oneshot};
 
 pub use task::run;

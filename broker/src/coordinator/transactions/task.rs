@@ -1,20 +1,20 @@
 //! The transaction coordinator's loop: calls, timers, finished appends and markers in, machine, effects out.
 
-use super::{Call, Part, markers, records};
+use super::{Call, Part, markers};
 use crate::broker::Broker;
 use crate::coordinator::{Turn, load, ready};
 use crate::limits;
-use crate::machine::coordinator::{Outcome, partition_of};
-use crate::machine::group::Now;
-use crate::machine::partition::Ack;
-use crate::machine::producer::{MarkerOf, Origin};
-use crate::machine::transaction::{Config, Effect, Marking, Reply, Request, Transactions, Txn};
 use crate::partition::Produced;
 use crate::partition::wake::AckToken;
 use crate::replicas::TRANSACTIONS_TOPIC;
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::records::Marker;
+use rules::clock::Now;
+use rules::coordinator::{Outcome, partition_of};
+use rules::partition::Ack;
+use rules::producer::{MarkerOf, Origin};
+use rules::transaction::{Config, Effect, Marking, Reply, Request, Transactions, Txn, records};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -224,7 +224,7 @@ impl Task {
                         limits::logged(&marking.id)
                     );
                 }
-                let is_done = markers::is_done(result);
+                let is_done = rules::transaction::markers::is_done(result);
                 let _ = done.send(Done::Marked { marking: marking.clone(), part: part.clone(), is_done });
             }
         });

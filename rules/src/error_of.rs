@@ -1,0 +1,22 @@
+//! Kafka's error codes for what a partition refuses. The only mapping.
+
+use crate::partition::Refuse;
+use crate::producer::SequenceError;
+use protocol::ErrorCode;
+
+pub fn of_refuse(r: &Refuse) -> ErrorCode {
+    match r {
+        Refuse::NotLeader => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        Refuse::FencedEpoch { .. } => ErrorCode::FENCED_LEADER_EPOCH,
+        Refuse::UnknownEpoch { .. } => ErrorCode::UNKNOWN_LEADER_EPOCH,
+        Refuse::Sequence(SequenceError::OutOfOrder { .. }) => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+        Refuse::Sequence(SequenceError::OldEpoch { .. } | SequenceError::MarkerEpoch { .. }) => {
+            ErrorCode::INVALID_PRODUCER_EPOCH
+        }
+        Refuse::Sequence(SequenceError::OldCoordinator { .. }) => ErrorCode::TRANSACTION_COORDINATOR_FENCED,
+        Refuse::Sequence(SequenceError::OutsideTransaction(_)) => ErrorCode::INVALID_TXN_STATE,
+        Refuse::Sequence(SequenceError::TooMany(_)) => ErrorCode::POLICY_VIOLATION,
+        Refuse::Unverified(code) => *code,
+        Refuse::Offline => ErrorCode::KAFKA_STORAGE_ERROR,
+    }
+}

@@ -1,0 +1,525 @@
+//! One group of the consumer protocol (KIP-848): its members, what each is to have, what each has.
+//!
+//! The state is what its records in the offsets topic say, and nothing else but timers: every event makes `Change`s, which
+//! take effect here at once and are taken back if they cannot be stored. Invariants: a partition is given out only after
+//! its owner has let go of it; a member hears of an assignment only once that is stored (the coordinator's machine holds
+//! the answer back); epochs never go back. Members of the classic protocol may be in it, too (`classic_member`), and a group can go
+//! from one protocol to the other while it works (`migrate`). Owned by the coordinator's machine.
+
+pub mod assign;
+mod classic_member;
+pub mod embedded;
+mod heartbeat;
+mod migrate;
+pub mod parts;
+mod reconcile;
+mod target;
+
+pub use assign::Assignor;
+pub use heartbeat::{HeartbeatAnswer, HeartbeatRequest, Refused};
+pub use migrate::can_upgrade;
+pub use parts::Parts;
+pub use target::Topics;
+
+use crate::clock::Now;
+use bytes::Bytes;
+use protocol::Uuid;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Which way a group may change its protocol (`group.consumer.migration.policy`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Migration {
+    pub upgrade: bool,
+    pub downgrade: bool,
+}
+
+/// `group.consumer.*`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConsumerConfig {
+    pub session_timeout_ms: i32,
+    pub heartbeat_interval_ms: i32,
+    pub max_size: usize,
+    /// The first is the default.
+    pub assignors: [Option<Assignor>; 2],
+    pub migration: Migration,
+    pub regex_refresh_ms: i64,
+}
+
+impl Default for ConsumerConfig {
+    fn default() -> Self {
+        ConsumerConfig {
+            session_timeout_ms: 45_000,
+            heartbeat_interval_ms: 5_000,
+            max_size: i32::MAX as usize,
+            assignors: [Some(Assignor::Uniform), Some(Assignor::Range)],
+            migration: Migration { upgrade: true, downgrade: true },
+            regex_refresh_ms: 600_000,
+        }
+    }
+}
+
+/// Who a member is and what it wants.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Facts {
+    pub instance_id: Option<String>,
+    pub rack_id: Option<String>,
+    pub client_id: String,
+    pub client_host: String,
+    /// Sorted.
+    pub topics: Vec<String>,
+    pub regex: Option<String>,
+    pub rebalance_timeout_ms: i32,
+    pub assignor: Option<String>,
+    /// Set for a member that speaks the classic protocol.
+    pub classic: Option<ClassicFacts>,
+}
+
+impl Facts {
+    fn bytes(&self) -> usize {
+        let topics: usize = self.topics.iter().map(|t| t.len() + 32).sum();
+        let classic = self.classic.iter().flat_map(|c| &c.protocols).map(|(n, m)| n.len() + m.len() + 64);
+        let instance = self.instance_id.as_ref().map_or(0, String::len);
+        super::MEMBER_OVERHEAD + topics + 2 * instance + self.client_id.len() + classic.sum::<usize>()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClassicFacts {
+    pub session_timeout_ms: i32,
+    /// Name and metadata, in the member's order.
+    pub protocols: Vec<(String, Bytes)>,
+}
+
+/// Kafka's numbers for them are in `__consumer_offsets`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MemberState {
+    #[default]
+    Stable,
+    /// It must let go of partitions before it comes to the next epoch.
+    Unrevoked,
+    /// It is at the target's epoch and waits for partitions that others still hold.
+    Unreleased,
+}
+
+impl MemberState {
+    pub fn id(self) -> i8 {
+        self as i8
+    }
+
+    pub fn of_id(id: i8) -> Option<MemberState> {
+        [MemberState::Stable, MemberState::Unrevoked, MemberState::Unreleased]
+            .into_iter()
+            .find(|s| s.id() == id)
+    }
+}
+
+/// What a member has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Current {
+    pub epoch: i32,
+    pub previous_epoch: i32,
+    pub state: MemberState,
+    pub assigned: Parts,
+    /// What it was told to let go of and still has.
+    pub revoking: Parts,
+}
+
+/// Topics that a regular expression stands for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Resolved {
+    pub topics: Vec<String>,
+    /// Of the metadata.
+    pub version: i64,
+    pub timestamp_ms: i64,
+}
+
+impl Resolved {
+    fn bytes(&self) -> usize {
+        self.topics.iter().map(|t| t.len() + 32).sum()
+    }
+}
+
+/// A record of the group: without a value it is gone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// The group's epoch, and a hash of the topics that it was made for.
+    Epoch(Option<(i32, i64)>),
+    Member(String, Option<Box<Facts>>),
+    Regex(String, Option<Resolved>),
+    TargetEpoch(Option<i32>),
+    Target(String, Option<Parts>),
+    Current(String, Option<Current>),
+}
+
+/// When a member is given up, and where it was heard last. Not stored: a start begins anew.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Timers {
+    session: i64,
+    /// What a session takes.
+    session_ms: i32,
+    /// To let go of partitions, and the epoch in which.
+    revoke: Option<(i32, i64)>,
+    /// Of the classic protocol: to join again, and to ask for its assignment.
+    join: Option<i64>,
+    sync: Option<i64>,
+    /// The connection that its last heartbeat was answered on.
+    connection: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ConsumerState {
+    Empty,
+    Assigning,
+    Reconciling,
+    Stable,
+}
+
+impl ConsumerState {
+    /// Kafka's name for the state.
+    pub fn name(self) -> &'static str {
+        match self {
+            ConsumerState::Empty => "Empty",
+            ConsumerState::Assigning => "Assigning",
+            ConsumerState::Reconciling => "Reconciling",
+            ConsumerState::Stable => "Stable",
+        }
+    }
+}
+
+/// A member for ConsumerGroupDescribe.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConsumerMemberView {
+    pub id: String,
+    pub facts: Facts,
+    pub epoch: i32,
+    pub assigned: Parts,
+    pub target: Parts,
+}
+
+/// A group for ConsumerGroupDescribe.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConsumerGroupView {
+    pub state: ConsumerState,
+    pub epoch: i32,
+    pub target_epoch: i32,
+    pub assignor: &'static str,
+    pub members: Vec<ConsumerMemberView>,
+}
+
+#[derive(Debug, Default)]
+pub struct ConsumerGroup {
+    epoch: Option<(i32, i64)>,
+    target_epoch: Option<i32>,
+    facts: BTreeMap<String, Facts>,
+    targets: BTreeMap<String, Parts>,
+    current: BTreeMap<String, Current>,
+    regexes: BTreeMap<String, Resolved>,
+    /// Member of each instance id.
+    static_ids: BTreeMap<String, String>,
+    /// Who holds a partition, or has yet to let go of it.
+    owners: BTreeMap<(Uuid, i32), String>,
+    timers: BTreeMap<String, Timers>,
+    /// Of members that left since the last change was stored, and the time of the last event: if they have not left after
+    /// all, they are watched again.
+    unwatched: BTreeMap<String, Timers>,
+    now_ms: i64,
+    /// Bytes of the members' facts and of the topics that patterns stand for.
+    held: usize,
+    /// The metadata that subscriptions were last held against, and when.
+    seen_version: Option<u64>,
+    seen_ms: i64,
+    /// What was changed since the last `take_changes`, and what takes it back.
+    changes: Vec<Change>,
+    undo: Vec<Change>,
+}
+
+impl ConsumerGroup {
+    pub fn is_empty(&self) -> bool {
+        self.facts.is_empty()
+    }
+
+    pub fn len(&self) -> usize {
+        self.facts.len()
+    }
+
+    /// Nothing of it is on record.
+    pub fn is_gone(&self) -> bool {
+        self.epoch.is_none() && self.facts.is_empty() && self.current.is_empty() && self.targets.is_empty()
+    }
+
+    pub fn group_epoch(&self) -> i32 {
+        self.epoch.map_or(0, |(e, _)| e)
+    }
+
+    fn target_epoch(&self) -> i32 {
+        self.target_epoch.unwrap_or(0)
+    }
+
+    fn current_of(&self, member: &str) -> Current {
+        self.current.get(member).cloned().unwrap_or_default()
+    }
+
+    pub fn state(&self) -> ConsumerState {
+        let target = self.target_epoch();
+        let is_there = |m: &String| {
+            self.current.get(m).is_some_and(|c| c.state == MemberState::Stable && c.epoch == target)
+        };
+        match () {
+            () if self.facts.is_empty() => ConsumerState::Empty,
+            () if self.group_epoch() > target => ConsumerState::Assigning,
+            () if self.facts.keys().all(is_there) => ConsumerState::Stable,
+            () => ConsumerState::Reconciling,
+        }
+    }
+
+    /// About what the members hold in memory.
+    pub fn bytes(&self) -> usize {
+        self.held + 64 * self.owners.len()
+    }
+
+    /// About what a member holds already, or the one whose instance it is.
+    pub fn held_by(&self, member: &str, instance: Option<&str>) -> usize {
+        let of_instance = || self.facts.get(self.static_ids.get(instance?)?);
+        self.facts.get(member).or_else(of_instance).map_or(0, Facts::bytes)
+    }
+
+    /// Makes a change true and remembers it for the log.
+    fn change(&mut self, c: Change) {
+        self.changes.push(c.clone());
+        let back = self.swap(c);
+        self.undo.push(back);
+    }
+
+    /// Takes a record that was read back.
+    pub fn replay(&mut self, c: Change) {
+        self.swap(c);
+    }
+
+    /// Puts a value in its place; returns the change that puts the old one back.
+    fn swap(&mut self, c: Change) -> Change {
+        match c {
+            Change::Epoch(e) => Change::Epoch(std::mem::replace(&mut self.epoch, e)),
+            Change::TargetEpoch(e) => Change::TargetEpoch(std::mem::replace(&mut self.target_epoch, e)),
+            Change::Target(id, new) => {
+                let old = replace(&mut self.targets, &id, new);
+                Change::Target(id, old)
+            }
+            Change::Regex(regex, new) => {
+                self.held += new.as_ref().map_or(0, Resolved::bytes);
+                let old = replace(&mut self.regexes, &regex, new);
+                self.held -= old.as_ref().map_or(0, Resolved::bytes);
+                Change::Regex(regex, old)
+            }
+            Change::Member(id, new) => {
+                let instance = new.as_ref().and_then(|f| f.instance_id.clone());
+                self.held += new.as_ref().map_or(0, |f| f.bytes());
+                let old = replace(&mut self.facts, &id, new.map(|f| *f));
+                self.held -= old.as_ref().map_or(0, Facts::bytes);
+                if let Some(i) = old.as_ref().and_then(|f| f.instance_id.as_ref())
+                    && self.static_ids.get(i) == Some(&id)
+                {
+                    self.static_ids.remove(i);
+                }
+                self.static_ids.extend(instance.map(|i| (i, id.clone())));
+                Change::Member(id, old.map(Box::new))
+            }
+            Change::Current(id, new) => {
+                let old = self.current.remove(&id);
+                for p in old.iter().flat_map(|c| c.assigned.all().chain(c.revoking.all())) {
+                    if self.owners.get(&p) == Some(&id) {
+                        self.owners.remove(&p);
+                    }
+                }
+                if let Some(c) = new {
+                    self.owners.extend(c.assigned.all().chain(c.revoking.all()).map(|p| (p, id.clone())));
+                    self.current.insert(id.clone(), c);
+                }
+                Change::Current(id, old)
+            }
+        }
+    }
+
+    /// What is to be stored now; of several changes of one thing the last.
+    pub fn take_changes(&mut self) -> Vec<Change> {
+        let all = std::mem::take(&mut self.changes);
+        let mut seen = BTreeSet::new();
+        let mut last: Vec<Change> = all.iter().rev().filter(|c| seen.insert(record_of(c))).cloned().collect();
+        last.reverse();
+        last
+    }
+
+    /// What was taken is stored.
+    pub fn settled(&mut self) {
+        self.undo.clear();
+        self.unwatched.clear();
+    }
+
+    /// It could not be stored: all is as it was.
+    pub fn roll_back(&mut self) {
+        self.roll_back_to(0);
+        self.changes.clear();
+    }
+
+    fn roll_back_to(&mut self, mark: usize) {
+        let undo = self.undo.split_off(mark);
+        if undo.is_empty() {
+            return;
+        }
+        for back in undo.into_iter().rev() {
+            self.swap(back);
+        }
+        // What was found out about topics may be among it.
+        self.seen_version = None;
+        // Not the old deadline: whoever was put out for it would be at once again.
+        let back: Vec<String> =
+            self.unwatched.keys().filter(|id| self.facts.contains_key(*id)).cloned().collect();
+        for id in back {
+            let Some(t) = self.unwatched.remove(&id) else { continue };
+            let session = self.now_ms + i64::from(t.session_ms);
+            self.timers.entry(id).or_insert(Timers {
+                session,
+                session_ms: t.session_ms,
+                ..Timers::default()
+            });
+        }
+    }
+
+    /// Runs an event that changes all that it wants to, or nothing.
+    fn whole<R, E>(&mut self, event: impl FnOnce(&mut Self) -> Result<R, E>) -> Result<R, E> {
+        let (made, undo) = (self.changes.len(), self.undo.len());
+        let result = event(self);
+        if result.is_err() {
+            self.changes.truncate(made);
+            self.roll_back_to(undo);
+        }
+        result
+    }
+
+    /// After the last record was read back: everybody has a fresh session.
+    pub fn resume(&mut self, now: Now, config: &ConsumerConfig) {
+        self.timers.clear();
+        let ids: Vec<String> = self.facts.keys().cloned().collect();
+        for id in ids {
+            self.touch(now, config, &id);
+            let current = self.current_of(&id);
+            self.watch_revocation(now, &id, &current);
+        }
+    }
+
+    fn touch(&mut self, now: Now, config: &ConsumerConfig, member: &str) {
+        let classic = self.facts.get(member).and_then(|f| f.classic.as_ref()).map(|c| c.session_timeout_ms);
+        let session_ms = classic.unwrap_or(config.session_timeout_ms);
+        self.now_ms = now.mono_ms;
+        let t = self.timers.entry(member.to_string()).or_default();
+        (t.session, t.session_ms) = (now.mono_ms + i64::from(session_ms), session_ms);
+    }
+
+    /// A member that must let go of partitions has its rebalance timeout for that.
+    fn watch_revocation(&mut self, now: Now, member: &str, current: &Current) {
+        let facts = self.facts.get(member);
+        let timeout = facts.filter(|f| f.classic.is_none()).map(|f| i64::from(f.rebalance_timeout_ms));
+        let Some(t) = self.timers.get_mut(member) else { return };
+        t.revoke = match (current.state, timeout) {
+            (MemberState::Unrevoked, Some(ms)) => match t.revoke {
+                Some((epoch, at)) if epoch == current.epoch => Some((epoch, at)),
+                _ => Some((current.epoch, now.mono_ms + ms)),
+            },
+            _ => None,
+        };
+    }
+
+    pub fn next_deadline(&self) -> Option<i64> {
+        let of = |t: &Timers| {
+            [Some(t.session), t.revoke.map(|(_, at)| at), t.join, t.sync].into_iter().flatten().min()
+        };
+        self.timers.values().filter_map(of).min()
+    }
+
+    /// Puts out who was silent, or did not let go in time.
+    pub fn tick(&mut self, now: Now) {
+        let is_late = |t: &Timers| {
+            let others = [t.revoke.map(|(_, at)| at), t.join, t.sync];
+            t.session <= now.mono_ms || others.into_iter().flatten().any(|at| at <= now.mono_ms)
+        };
+        let late: Vec<String> =
+            self.timers.iter().filter(|(_, t)| is_late(t)).map(|(id, _)| id.clone()).collect();
+        self.now_ms = now.mono_ms;
+        for id in &late {
+            match self.facts.contains_key(id) {
+                true => self.expel(id),
+                false => drop(self.timers.remove(id)),
+            }
+        }
+    }
+
+    /// The member is out: its partitions are free, and the next heartbeat of anybody makes a new target.
+    fn expel(&mut self, member: &str) {
+        self.remove(member);
+        self.forget_regexes();
+        self.bump();
+    }
+
+    /// In Kafka's order.
+    fn remove(&mut self, member: &str) {
+        self.change(Change::Current(member.to_string(), None));
+        self.change(Change::Target(member.to_string(), None));
+        self.change(Change::Member(member.to_string(), None));
+        self.unwatched.extend(self.timers.remove_entry(member));
+    }
+
+    /// All of it goes: the group is deleted, or goes on with the other protocol.
+    pub fn dissolve(&mut self) {
+        let members: Vec<String> = self.facts.keys().chain(self.current.keys()).cloned().collect();
+        members.iter().for_each(|m| self.remove(m));
+        let regexes: Vec<String> = self.regexes.keys().cloned().collect();
+        regexes.into_iter().for_each(|r| self.change(Change::Regex(r, None)));
+        self.change(Change::TargetEpoch(None));
+        self.change(Change::Epoch(None));
+    }
+
+    pub fn view(&self, config: &ConsumerConfig) -> ConsumerGroupView {
+        let member = |(id, facts): (&String, &Facts)| {
+            let current = self.current_of(id);
+            // What it was told to let go of is still its own.
+            let mut assigned = current.assigned;
+            current.revoking.all().for_each(|p| assigned.add(p));
+            ConsumerMemberView {
+                id: id.clone(),
+                facts: facts.clone(),
+                epoch: current.epoch,
+                assigned,
+                target: self.targets.get(id).cloned().unwrap_or_default(),
+            }
+        };
+        ConsumerGroupView {
+            state: self.state(),
+            epoch: self.group_epoch(),
+            target_epoch: self.target_epoch(),
+            assignor: self.assignor(config).name(),
+            members: self.facts.iter().map(member).collect(),
+        }
+    }
+}
+
+fn replace<V>(map: &mut BTreeMap<String, V>, key: &str, new: Option<V>) -> Option<V> {
+    match new {
+        Some(v) => map.insert(key.to_string(), v),
+        None => map.remove(key),
+    }
+}
+
+/// What tells a change's record from others of the group.
+fn record_of(c: &Change) -> (u8, &str) {
+    match c {
+        Change::Epoch(_) => (0, ""),
+        Change::TargetEpoch(_) => (1, ""),
+        Change::Member(id, _) => (2, id),
+        Change::Regex(regex, _) => (3, regex),
+        Change::Target(id, _) => (4, id),
+        Change::Current(id, _) => (5, id),
+    }
+}
+
+#[cfg(test)]
+#[path = "consumer_test.rs"]
+mod tests;

@@ -1,0 +1,174 @@
+//! What the members of a consumer group are to have: topics of their subscriptions, the group's epoch, the target assignment.
+//!
+//! Invariants: a target is made for the group's epoch and for the topics as they are then; a new one is made with the first
+//! heartbeat after the epoch has moved. Part of `ConsumerGroup`.
+
+use super::assign::{Wanted, assign};
+use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Resolved};
+use crate::clock::Now;
+use protocol::Uuid;
+use protocol::ids::TopicId;
+use raft::{Image, Resource};
+use regex::{Regex, RegexBuilder};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A new group's epoch before anybody has joined: its first assignment is of epoch 2, as in Kafka 4.3.
+const EPOCH_BEFORE: i32 = 1;
+/// A compiled pattern may take so many bytes.
+const REGEX_BYTES_MAX: usize = 1 << 20;
+/// Patterns are held against changed metadata no more often.
+const REGEX_AGAIN_MS: i64 = 1_000;
+
+/// The topics that there are, as the group coordinator sees them.
+#[derive(Clone, Debug, Default)]
+pub struct Topics(Arc<Image>);
+
+impl Topics {
+    pub fn new(image: Arc<Image>) -> Topics {
+        Topics(image)
+    }
+
+    pub fn is(&self, image: &Arc<Image>) -> bool {
+        Arc::ptr_eq(&self.0, image)
+    }
+
+    fn version(&self) -> u64 {
+        self.0.version
+    }
+
+    /// Id and number of partitions.
+    pub fn by_name(&self, name: &str) -> Option<(Uuid, i32)> {
+        self.0.topic(name).map(|t| (t.id.0, t.partitions.len() as i32))
+    }
+
+    pub fn name(&self, id: Uuid) -> Option<&str> {
+        self.0.topics.get(&TopicId(id)).map(|t| t.name.as_str())
+    }
+
+    fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.names.keys()
+    }
+
+    /// A config of the group; `None` if it was never set.
+    pub fn group_config(&self, group: &str, key: &str) -> Option<i32> {
+        self.0.configs.get(&Resource::Group(group.to_string()))?.get(key)?.parse().ok()
+    }
+}
+
+/// A pattern that must match a topic's whole name, in RE2's syntax.
+pub(super) fn compile(pattern: &str) -> Result<Regex, regex::Error> {
+    RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(REGEX_BYTES_MAX).build()
+}
+
+impl ConsumerGroup {
+    /// The assignor that most members ask for, or the configured one.
+    pub(super) fn assignor(&self, config: &ConsumerConfig) -> Assignor {
+        let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
+        self.facts
+            .values()
+            .filter_map(|f| f.assignor.as_deref())
+            .for_each(|a| *votes.entry(a).or_default() += 1);
+        let most = votes.into_iter().max_by_key(|(_, n)| *n).and_then(|(a, _)| Assignor::of_name(a));
+        most.or_else(|| config.assignors.iter().flatten().next().copied()).unwrap_or(Assignor::Uniform)
+    }
+
+    fn subscription<'a>(&'a self, f: &'a super::Facts) -> impl Iterator<Item = &'a String> {
+        let resolved = f.regex.as_ref().and_then(|r| self.regexes.get(r));
+        f.topics.iter().chain(resolved.into_iter().flat_map(|r| &r.topics))
+    }
+
+    /// Topics that somebody in the group subscribes to.
+    pub fn subscribed(&self) -> BTreeSet<String> {
+        self.facts.values().flat_map(|f| self.subscription(f)).cloned().collect()
+    }
+
+    /// A number for the topics that members subscribe to: their ids and sizes.
+    fn metadata_hash(&self, topics: &Topics) -> i64 {
+        let names: BTreeSet<&String> = self.facts.values().flat_map(|f| self.subscription(f)).collect();
+        let mut hash = 0xcbf2_9ce4_8422_2325u64;
+        let mut add = |bytes: &[u8]| {
+            bytes.iter().for_each(|b| hash = (hash ^ u64::from(*b)).wrapping_mul(0x0100_0000_01b3));
+        };
+        for (id, count) in names.into_iter().filter_map(|n| topics.by_name(n)) {
+            add(&id.0);
+            add(&count.to_be_bytes());
+        }
+        hash as i64
+    }
+
+    /// The next epoch of the group, unless nobody has come to the present one yet: the next target is for all that
+    /// happened until then.
+    pub(super) fn bump(&mut self) {
+        let (epoch, hash) = self.epoch.unwrap_or((EPOCH_BEFORE, 0));
+        if self.epoch.is_none() || epoch <= self.target_epoch() {
+            self.change(Change::Epoch(Some((epoch + 1, hash))));
+        }
+    }
+
+    /// Takes note of what topics have become; a change that members subscribe to makes a new epoch.
+    pub(super) fn follow_metadata(&mut self, now: Now, topics: &Topics, config: &ConsumerConfig) {
+        let is_seen = self.seen_version == Some(topics.version());
+        let is_old = now.mono_ms.saturating_sub(self.seen_ms) >= config.regex_refresh_ms;
+        if is_seen && !is_old {
+            return;
+        }
+        let has_regexes = !self.regexes.is_empty();
+        if has_regexes && self.seen_version.is_some() && now.mono_ms - self.seen_ms < REGEX_AGAIN_MS {
+            return;
+        }
+        (self.seen_version, self.seen_ms) = (Some(topics.version()), now.mono_ms);
+        let patterns: Vec<String> = self.regexes.keys().cloned().collect();
+        patterns.iter().for_each(|p| self.resolve(now, topics, p));
+        if self.epoch.is_some_and(|(_, hash)| hash != self.metadata_hash(topics)) {
+            self.bump();
+        }
+    }
+
+    /// Finds the topics that a pattern matches, if they are others than before.
+    pub(super) fn resolve(&mut self, now: Now, topics: &Topics, pattern: &str) {
+        let Ok(regex) = compile(pattern) else { return };
+        let found: Vec<String> = topics.names().filter(|n| regex.is_match(n)).cloned().collect();
+        if self.regexes.get(pattern).is_none_or(|r| r.topics != found) {
+            let resolved =
+                Resolved { topics: found, version: topics.version() as i64, timestamp_ms: now.wall_ms };
+            self.change(Change::Regex(pattern.to_string(), Some(resolved)));
+        }
+    }
+
+    /// Patterns that nobody has any more.
+    pub(super) fn forget_regexes(&mut self) {
+        let used: BTreeSet<&String> = self.facts.values().filter_map(|f| f.regex.as_ref()).collect();
+        let gone: Vec<String> = self.regexes.keys().filter(|r| !used.contains(r)).cloned().collect();
+        gone.into_iter().for_each(|r| self.change(Change::Regex(r, None)));
+    }
+
+    /// Makes a target for the group's epoch, if the one that there is is older.
+    pub(super) fn update_target(&mut self, topics: &Topics, config: &ConsumerConfig) {
+        if self.group_epoch() <= self.target_epoch() {
+            return;
+        }
+        let mut wanted = Wanted::default();
+        for (id, f) in &self.facts {
+            let there = self.subscription(f).filter_map(|name| topics.by_name(name));
+            let subscribed: BTreeSet<Uuid> = there
+                .map(|(topic, count)| {
+                    wanted.topics.insert(topic, count);
+                    topic
+                })
+                .collect();
+            wanted.members.insert(id, subscribed);
+        }
+        wanted.before = self.targets.iter().map(|(id, p)| (id.as_str(), p)).collect();
+        let assigned = assign(self.assignor(config), &wanted);
+        let is_new = |(id, parts): &(&str, super::Parts)| self.targets.get(*id) != Some(parts);
+        let changed: Vec<(String, super::Parts)> =
+            assigned.into_iter().filter(is_new).map(|(id, parts)| (id.to_string(), parts)).collect();
+        changed.into_iter().for_each(|(id, parts)| self.change(Change::Target(id, Some(parts))));
+        let seen = (self.group_epoch(), self.metadata_hash(topics));
+        if self.epoch != Some(seen) {
+            self.change(Change::Epoch(Some(seen)));
+        }
+        self.change(Change::TargetEpoch(Some(seen.0)));
+    }
+}

@@ -1,0 +1,102 @@
+//! Consumer groups: the classic protocol (members, generations, assignments) and committed offsets.
+//!
+//! The coordinator's machine feeds events in and does the actions that come out. Time is monotonic milliseconds for sessions
+//! and rebalances, wall-clock milliseconds for offset expiry, both given as values.
+
+pub mod classic;
+#[cfg(test)]
+mod classic_test;
+pub mod consumer;
+pub mod in_flight;
+mod join;
+pub mod offsets;
+pub mod pending;
+mod sync;
+
+pub use classic::{Action, Group, GroupState, JoinAnswer, JoinRequest, MemberView, Persist, SyncAnswer};
+pub use offsets::{CommittedOffset, Offsets};
+
+use bytes::Bytes;
+use protocol::ErrorCode;
+
+/// Limits and times of groups, from the broker's configs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct GroupConfig {
+    pub min_session_timeout_ms: i32,
+    pub max_session_timeout_ms: i32,
+    pub initial_rebalance_delay_ms: i32,
+    pub max_size: usize,
+    pub offsets_retention_ms: i64,
+    pub consumer: consumer::ConsumerConfig,
+}
+
+impl Default for GroupConfig {
+    fn default() -> Self {
+        GroupConfig {
+            min_session_timeout_ms: 6_000,
+            max_session_timeout_ms: 1_800_000,
+            initial_rebalance_delay_ms: 0,
+            max_size: 1_000,
+            offsets_retention_ms: 7 * 24 * 3600 * 1000,
+            consumer: consumer::ConsumerConfig::default(),
+        }
+    }
+}
+
+/// Bytes of a member beside its own texts.
+pub(crate) const MEMBER_OVERHEAD: usize = 512;
+
+fn bytes_of(protocols: &[(String, Bytes)]) -> usize {
+    protocols.iter().map(|(n, m)| n.len() + m.len() + 64).sum()
+}
+
+impl JoinRequest {
+    /// About what a group will hold of this member in memory.
+    pub fn bytes(&self) -> usize {
+        let instance = self.instance_id.as_ref().map_or(0, String::len);
+        MEMBER_OVERHEAD + 2 * instance + self.client_id.len() + bytes_of(&self.protocols)
+    }
+}
+
+impl<T> classic::Member<T> {
+    fn bytes(&self, id: &str) -> usize {
+        let instance = self.instance_id.as_ref().map_or(0, String::len);
+        let texts = 2 * id.len() + 2 * instance + self.client_id.len() + self.assignment.len();
+        MEMBER_OVERHEAD + texts + bytes_of(&self.protocols)
+    }
+}
+
+impl<T> Group<T> {
+    /// Never joined, never committed to: as if it had not been named.
+    pub fn is_blank(&self) -> bool {
+        self.is_forgettable() && self.generation == 0 && self.protocol_type.is_none()
+    }
+
+    pub fn is_simple(&self) -> bool {
+        self.protocol_type.is_none()
+    }
+
+    /// Nobody is in it or on the way into it.
+    pub fn is_deserted(&self) -> bool {
+        self.state == GroupState::Empty && self.awaited.is_empty() && self.pending.is_empty()
+    }
+
+    /// Nothing would be lost if the group were forgotten.
+    pub fn is_forgettable(&self) -> bool {
+        self.is_deserted() && self.offsets.is_empty() && !self.lingers
+    }
+
+    /// About what the members hold in memory.
+    pub fn bytes(&self) -> usize {
+        let awaited: usize = self.awaited.keys().map(|id| id.len() + 64).sum();
+        awaited + self.members.iter().map(|(id, m)| m.bytes(id)).sum::<usize>()
+    }
+
+    /// About what a member holds already, or the one whose instance it is.
+    pub fn held_by(&self, member: &str, instance: Option<&str>) -> usize {
+        let of_instance = || self.members.get_key_value(self.static_ids.get(instance?)?);
+        self.members.get_key_value(member).or_else(of_instance).map_or(0, |(id, m)| m.bytes(id))
+    }
+}
+
+pub type GroupResult<T> = Result<T, ErrorCode>;
