@@ -4,7 +4,7 @@
 //! each load may see; a task that nobody wakes is a deadlock, which it reports. The broker's own file is compiled
 //! here with loom's locks and atomics.
 
-#[path = "../broker/src/partition/mailbox.rs"]
+#[path = "../replica/src/partition/mailbox.rs"]
 mod mailbox;
 
 /// What the broker takes from parking_lot and std.

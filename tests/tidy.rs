@@ -201,8 +201,9 @@ fn arrows_point_down() {
         ("storage", &["protocol"]),
         ("raft", &["protocol", "storage"]),
         ("rules", &["protocol", "storage", "raft"]),
+        ("replica", &["protocol", "storage", "raft", "rules"]),
         ("tiering", &["protocol", "storage"]),
-        ("broker", &["protocol", "storage", "raft", "rules", "tiering"]),
+        ("broker", &["protocol", "storage", "raft", "rules", "replica", "tiering"]),
     ];
     for (name, below) in allowed {
         let text = std::fs::read_to_string(root().join(name).join("Cargo.toml")).unwrap();

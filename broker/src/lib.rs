@@ -1,6 +1,6 @@
 //! Lipno's broker: Kafka's APIs and the sockets. The binary is `main.rs`; tests use this library.
 //!
-//! The crate `rules` decides, this one does: `net` moves bytes, `dispatch` finds the `handler`, `partition` and
+//! The crate `rules` decides, this one does: `net` moves bytes, `dispatch` finds the `handler`, the crate `replica` and
 //! `coordinator` wrap their machines, `run` starts and stops it all. docs/ARCHITECTURE.md has the picture.
 
 pub mod broker;
@@ -24,7 +24,6 @@ mod listen;
 mod memory;
 pub mod metrics;
 pub mod net;
-pub mod partition;
 pub mod reference;
 pub mod replicas;
 pub mod run;

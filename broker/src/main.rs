@@ -12,6 +12,9 @@ use tracing_subscriber::EnvFilter;
 /// Raft's own remarks are noise as long as nothing is wrong. Who wants them says `openraft=info`, which counts more.
 const QUIET: &str = "openraft=error";
 
+/// A name in `RUST_LOG`, and a target outside of it that it stands for, too. Later rows count more.
+const LOG_ALIASES: &[(&str, &str)] = &[("lipno", "replica"), ("lipno::coordinator", "replica::load")];
+
 fn main() -> ExitCode {
     let mut args = Args::parse();
     match args.command.take() {
@@ -43,10 +46,22 @@ fn ask(question: impl Future<Output = u8>) -> ExitCode {
     }
 }
 
+/// The filter for a value of `RUST_LOG`. What that says itself comes last, and so counts most.
+fn log_filter(text: &str) -> String {
+    let mut filter = QUIET.to_string();
+    for (name, target) in LOG_ALIASES {
+        let rests = text.split(',').filter_map(|directive| directive.strip_prefix(*name));
+        for level in rests.filter(|rest| rest.is_empty() || rest.starts_with('=')) {
+            filter.push_str(&format!(",{target}{level}"));
+        }
+    }
+    format!("{filter},{text}")
+}
+
 fn logging() -> Result<(), String> {
     let filter = match std::env::var("RUST_LOG") {
         Ok(text) if !text.is_empty() => {
-            EnvFilter::try_new(format!("{QUIET},{text}")).map_err(|e| format!("RUST_LOG={text}: {e}"))?
+            EnvFilter::try_new(log_filter(&text)).map_err(|e| format!("RUST_LOG={text}: {e}"))?
         }
         _ => EnvFilter::new(format!("{QUIET},info")),
     };

@@ -5,13 +5,14 @@
 
 use crate::config::dynamic::Live;
 use crate::config::{TopicConfig, topic};
-use crate::partition::Partition;
-use crate::partition::open::{self, Folders, Placement};
-use crate::partition::wake::Waiters;
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use raft::{Image, Resource};
+use replica::config::PartitionConfig;
+use replica::partition::Partition;
+use replica::partition::open::{self, Folders, Placement};
+use replica::partition::wake::Waiters;
 use rules::clock::Now;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -38,6 +39,8 @@ pub struct TopicEntry {
     pub id: TopicId,
     pub name: Arc<str>,
     pub config: Arc<ArcSwap<TopicConfig>>,
+    /// The part of `config` that the partitions share; replaced together with it.
+    partition_config: Arc<ArcSwap<PartitionConfig>>,
     pub partitions: Vec<Arc<Replica>>,
     pub counters: Arc<crate::metrics::TopicCounters>,
 }
@@ -67,7 +70,7 @@ pub struct Replicas {
 struct Unopened {
     id: TopicPartition,
     topic: Arc<str>,
-    config: Arc<ArcSwap<TopicConfig>>,
+    config: Arc<ArcSwap<PartitionConfig>>,
     at: Placement<RealDisk>,
     leader_epoch: i32,
     lake_committed: Option<i64>,
@@ -98,6 +101,7 @@ struct TopicPlan {
     id: TopicId,
     name: Arc<str>,
     config: Arc<ArcSwap<TopicConfig>>,
+    partition_config: Arc<ArcSwap<PartitionConfig>>,
     partitions: Vec<Arc<Replica>>,
     missing: Vec<Unopened>,
 }
@@ -185,12 +189,14 @@ impl Replicas {
     }
 
     fn plan_topic(&self, image: &Image, t: &Arc<raft::Topic>, folders: &Folders<RealDisk>) -> TopicPlan {
-        let (name, config, partitions) = match self.by_id(t.id) {
-            Some(o) => (o.name.clone(), o.config.clone(), o.partitions.clone()),
+        let (name, config, partition_config, partitions) = match self.by_id(t.id) {
+            Some(o) => (o.name.clone(), o.config.clone(), o.partition_config.clone(), o.partitions.clone()),
             None => {
                 let own = image.topic_configs(&t.name).map(|c| &**c);
-                let config = Arc::new(ArcSwap::from_pointee(self.config_of(own)));
-                (Arc::from(t.name.as_str()), config, Vec::with_capacity(t.partitions.len()))
+                let config = self.config_of(own);
+                let partition_config = Arc::new(ArcSwap::from_pointee(config.of_partitions()));
+                let config = Arc::new(ArcSwap::from_pointee(config));
+                (Arc::from(t.name.as_str()), config, partition_config, Vec::with_capacity(t.partitions.len()))
             }
         };
         let lake = image.lake.get(&t.id);
@@ -203,13 +209,13 @@ impl Replicas {
             missing.push(Unopened {
                 id,
                 topic: name.clone(),
-                config: config.clone(),
+                config: partition_config.clone(),
                 at,
                 leader_epoch: p.leader_epoch.0,
                 lake_committed: lake.and_then(|l| l.offsets.get(&(i as i32)).copied()),
             });
         }
-        TopicPlan { id: t.id, name, config, partitions, missing }
+        TopicPlan { id: t.id, name, config, partition_config, partitions, missing }
     }
 
     /// Opens what is missing and shows the topics.
@@ -222,8 +228,8 @@ impl Replicas {
                 p.partitions.push(replica);
             }
             let counters = self.by_id(p.id).map(|o| o.counters.clone()).unwrap_or_default();
-            let TopicPlan { id, name, config, partitions, .. } = p;
-            entries.push(Arc::new(TopicEntry { id, name, config, partitions, counters }));
+            let TopicPlan { id, name, config, partition_config, partitions, .. } = p;
+            entries.push(Arc::new(TopicEntry { id, name, config, partition_config, partitions, counters }));
         }
         let mut tables = self.tables.write();
         for entry in entries {
@@ -290,7 +296,10 @@ impl Replicas {
         for t in topics {
             let (before, after) = (old.topic_configs(&t.name), image.topic_configs(&t.name));
             if are_all || before != after {
-                t.config.store(Arc::new(self.config_of(after.map(|c| &**c))));
+                let config = self.config_of(after.map(|c| &**c));
+                let of_partitions = config.of_partitions();
+                t.config.store(Arc::new(config));
+                t.partition_config.store(Arc::new(of_partitions));
                 t.partitions.iter().for_each(|p| p.configs_changed());
             }
         }

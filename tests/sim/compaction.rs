@@ -4,7 +4,7 @@ use crate::model::Commit;
 use crate::node::Node;
 use crate::options::{DATA, MILLI, OFFSETS, SECOND};
 use crate::world::{Replica, World, world};
-use lipno::coordinator::load;
+use replica::load;
 use rules::coordinator::{Entry, records};
 use std::collections::BTreeSet;
 use storage::LogError;

@@ -11,15 +11,14 @@ use crate::options::{ALL, CACHED, DATA, MILLI, OFFSETS, Options, SECOND, TRIMMED
 use crate::txns::{self, Txns};
 use crate::world::{Answer, Dir, Event, Fetch, From, Replica, Request, World, world};
 use arc_swap::ArcSwap;
-use lipno::config::TopicConfig;
-use lipno::config::topic::{TopicDefaults, effective};
-use lipno::coordinator::load;
-use lipno::partition::{Partition, Produced, open};
 use lipno_tests::disk::SimDisk;
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid};
 use protocol::records::BatchHeader;
 use raft::Image;
+use replica::config::PartitionConfig;
+use replica::load;
+use replica::partition::{Partition, Produced, open};
 use rules::clock::Now;
 use rules::coordinator::{
     self, Coordinator, Effect, Entry, Outcome, Reply, outcome_of, partition_of, records,
@@ -35,8 +34,10 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
+use storage::LogConfig;
 use storage::dir::{LogDir, Pace};
 use storage::journal::Settings;
+use storage::machine::clean::CleanConfig;
 
 pub const LOGS: &str = "/logs";
 /// Silent producers are forgotten after this, as production does by default.
@@ -155,25 +156,26 @@ fn image() -> Arc<Image> {
     Arc::new(image)
 }
 
-fn config_of(part: usize, o: &Options) -> TopicConfig {
-    let mut c = BTreeMap::new();
-    let mut set = |k: &str, v: String| drop(c.insert(k.to_string(), v));
-    set("index.interval.bytes", o.index_interval.to_string());
-    set("retention.ms", "-1".into());
-    set("flush.messages", o.flush_messages.to_string());
-    set("flush.ms", o.flush_ms.to_string());
-    set("write.caching", (part == CACHED).to_string());
-    if part >= DATA {
-        set("cleanup.policy", "compact".into());
-        set("min.cleanable.dirty.ratio", "0.1".into());
-        set("delete.retention.ms", DELETE_RETENTION_MS.to_string());
+fn config_of(part: usize, o: &Options) -> PartitionConfig {
+    let clean = CleanConfig {
+        min_dirty_permille: 100,
+        min_lag_ms: 0,
+        max_lag_ms: i64::MAX,
+        delete_retention_ms: DELETE_RETENTION_MS as i64,
+    };
+    PartitionConfig {
+        log: LogConfig {
+            segment_bytes: o.segment_bytes,
+            index_interval_bytes: o.index_interval,
+            ..LogConfig::default()
+        },
+        retention_ms: -1,
+        retention_bytes: if part == TRIMMED { o.segment_bytes as i64 * 3 } else { -1 },
+        clean: (part >= DATA).then_some(clean),
+        flush_messages: o.flush_messages,
+        flush_ms: o.flush_ms,
+        write_caching: part == CACHED,
     }
-    if part == TRIMMED {
-        set("retention.bytes", (o.segment_bytes * 3).to_string());
-    }
-    let mut config = effective(&TopicDefaults::default(), Some(&c));
-    config.log.segment_bytes = o.segment_bytes;
-    config
 }
 
 fn origin_of(batch: &crate::world::Batch) -> Origin {
@@ -378,9 +380,9 @@ impl Node {
             }
             Request::Caching(on) => {
                 let p = &self.parts[CACHED];
-                p.config.store(Arc::new(TopicConfig {
+                p.config.store(Arc::new(PartitionConfig {
                     write_caching: on,
-                    ..TopicConfig::clone(&p.config.load())
+                    ..PartitionConfig::clone(&p.config.load())
                 }));
                 p.configs_changed();
             }

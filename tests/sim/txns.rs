@@ -6,10 +6,10 @@
 use crate::node::{AckToken, CallInfo, FetchToken, Node};
 use crate::options::{DATA, MILLI, OFFSETS, SECOND, TXNS};
 use crate::world::{Answer, Batch, Event, From, World};
-use lipno::coordinator::load;
-use lipno::partition::Produced;
 use protocol::ErrorCode;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, Marker, NewRecord};
+use replica::load;
+use replica::partition::Produced;
 use rules::coordinator::{self, EndedTxn, Outcome, outcome_of, partition_of};
 use rules::error_of::of_refuse;
 use rules::partition::Ack;

@@ -620,7 +620,7 @@ pub fn is_out_of_order(ack: &Ack) -> bool {
 /// Waiters of the simulated broker: tokens are numbers, and the world delivers.
 pub struct Waiters;
 
-impl lipno::partition::Wake for Waiters {
+impl replica::partition::Wake for Waiters {
     type Ack = crate::node::AckToken;
     type Fetch = crate::node::FetchToken;
 
@@ -643,5 +643,5 @@ impl lipno::partition::Wake for Waiters {
     }
 }
 
-pub type Replica = lipno::partition::Partition<SimDisk, Waiters>;
+pub type Replica = replica::partition::Partition<SimDisk, Waiters>;
 pub type Dir = Arc<storage::dir::LogDir<SimDisk>>;

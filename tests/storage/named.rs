@@ -2,8 +2,8 @@
 
 use crate::keeper::{CONFIG, Keeper, id, open};
 use crate::model::batch;
-use lipno::partition::open as opening;
 use lipno_tests::disk::{Fault, Op, SimDisk, Verdict};
+use replica::partition::open as opening;
 use rules::clock::Now;
 use std::io;
 use std::path::Path;

@@ -3,9 +3,9 @@
 use crate::keeper::{CONFIG, id};
 use arc_swap::ArcSwap;
 use lipno::config::topic::{TopicDefaults, effective};
-use lipno::partition::{Partition, Produced, Wake, open};
 use lipno_tests::disk::SimDisk;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
+use replica::partition::{Partition, Produced, Wake, open};
 use rules::clock::Now;
 use rules::partition::Ack;
 use rules::producer::Origin;
@@ -48,7 +48,7 @@ fn partition(dir: &Dir, o: open::Opened<SimDisk>, configs: &[(&str, &str)]) -> P
     let own = configs.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
     let mut config = effective(&TopicDefaults::default(), Some(&own));
     config.log = CONFIG;
-    let config = Arc::new(ArcSwap::from_pointee(config));
+    let config = Arc::new(ArcSwap::from_pointee(config.of_partitions()));
     Partition::new(id(0), Arc::from("t"), config, dir.clone(), o.log, o.producers, 0)
 }
 

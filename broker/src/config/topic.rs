@@ -5,6 +5,7 @@
 pub use super::definition::{Definition, delimiter, words};
 pub use super::topic_definitions::{DEFINITIONS, check, definition};
 use protocol::records::{Codec, Depth};
+use replica::config::PartitionConfig;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::LogConfig;
@@ -49,6 +50,21 @@ pub struct TopicConfig {
     pub lake_retention_ms: i64,
     pub lake_drop_on_delete: bool,
     pub lake_snapshots: Retention,
+}
+
+impl TopicConfig {
+    /// What the topic's partitions read.
+    pub fn of_partitions(&self) -> PartitionConfig {
+        PartitionConfig {
+            log: self.log,
+            retention_ms: self.retention_ms,
+            retention_bytes: self.retention_bytes,
+            clean: self.clean,
+            flush_messages: self.flush_messages,
+            flush_ms: self.flush_ms,
+            write_caching: self.write_caching,
+        }
+    }
 }
 
 /// The broker's values for topic configs that a topic does not set.

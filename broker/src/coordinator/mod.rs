@@ -1,10 +1,9 @@
 //! The group coordinator: one task owns all groups; others hold a handle.
 //!
 //! What it decides is in `rules::coordinator`. Invariant: records of one group lie in one partition in the order
-//! in which they were decided. `load` reads them back, `task` is the loop; `transactions` is
+//! in which they were decided. `replica::load` reads them back, `task` is the loop; `transactions` is
 //! the other coordinator.
 
-pub mod load;
 mod task;
 pub mod transactions;
 mod turn;

@@ -1,12 +1,13 @@
 //! The coordinator's loop: calls, timers and finished appends in, machine, effects out.
 
-use super::{Call, Turn, load};
+use super::{Call, Turn};
 use crate::broker::Broker;
 use crate::limits;
-use crate::partition::Produced;
-use crate::partition::wake::{AckToken, Mailbox};
 use crate::replicas::{OFFSETS_TOPIC, Replica};
 use protocol::ErrorCode;
+use replica::load;
+use replica::partition::Produced;
+use replica::partition::wake::{AckToken, Mailbox};
 use rules::clock::Now;
 use rules::coordinator::{
     Coordinator, Effect, Entry, GroupView, OffsetList, Outcome, Reply, Request, outcome_of, partition_of,

@@ -7,7 +7,6 @@
 use super::error_of::of_log;
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::partition::wake::Mailbox;
 use crate::replicas::Replica;
 use protocol::ErrorCode;
 use protocol::message::k02_list_offsets::request::ListOffsetsPartition;
@@ -15,6 +14,7 @@ use protocol::message::k02_list_offsets::response::{ListOffsetsPartitionResponse
 use protocol::message::k02_list_offsets::{ListOffsetsRequest, ListOffsetsResponse};
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::{Codec, HEADER_LEN, RecordIter};
+use replica::partition::wake::Mailbox;
 use rules::error_of::of_refuse;
 use std::collections::BTreeSet;
 use std::future::poll_fn;

@@ -3,7 +3,7 @@
 use super::error_of::of_log;
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::replicas::{Dir, Replica, is_internal};
+use crate::replicas::{Dir, Replica, TopicEntry, is_internal};
 use protocol::ErrorCode;
 use protocol::ids::TopicPartition;
 use protocol::message::k21_delete_records::response::{
@@ -14,11 +14,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-fn advance(replica: &Arc<Replica>, offset: i64) -> Result<i64, ErrorCode> {
+fn advance(topic: &TopicEntry, replica: &Arc<Replica>, offset: i64) -> Result<i64, ErrorCode> {
     if replica.why_offline().is_some() {
         return Err(ErrorCode::KAFKA_STORAGE_ERROR);
     }
-    let config = replica.config.load();
+    let config = topic.config.load();
     if config.clean.is_some() && !config.deletes {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
@@ -42,12 +42,13 @@ pub async fn handle(broker: Arc<Broker>, _head: Head, q: DeleteRecordsRequest) -
     // What is to be saved in each dir.
     let mut dirs: Vec<(Arc<Dir>, BTreeMap<TopicPartition, Arc<Replica>>)> = Vec::new();
     for t in &q.topics {
+        let topic = broker.replicas.by_name(&t.name);
         let mut partitions = Vec::new();
         for p in &t.partitions {
-            let result = match broker.replicas.partition(&t.name, p.partition_index) {
+            let result = match topic.as_ref().and_then(|t| Some((t, t.partition(p.partition_index)?))) {
                 None => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
                 Some(_) if is_internal(&t.name) => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
-                Some(r) => advance(&r, p.offset).map(|low| (low, r)),
+                Some((topic, r)) => advance(topic, r, p.offset).map(|low| (low, r.clone())),
             };
             let low_watermark = result.as_ref().map_or(-1, |(low, _)| *low);
             partitions.push(DeleteRecordsPartitionResult {

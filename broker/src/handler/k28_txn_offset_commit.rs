@@ -7,7 +7,6 @@ use crate::coordinator::transactions::verify;
 use crate::coordinator::{Call, CommitItem, CommitRequest, ready};
 use crate::dispatch::Head;
 use crate::limits;
-use crate::partition::wake::Mailbox;
 use crate::replicas::OFFSETS_TOPIC;
 use protocol::ErrorCode;
 use protocol::message::k28_txn_offset_commit::response::{
@@ -15,6 +14,7 @@ use protocol::message::k28_txn_offset_commit::response::{
 };
 use protocol::message::k28_txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
+use replica::partition::wake::Mailbox;
 use rules::coordinator::partition_of;
 use rules::coordinator::records::is_too_long;
 use rules::producer::Origin;

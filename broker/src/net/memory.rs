@@ -7,8 +7,8 @@
 //! Called by connections when they are about to wait, never for a request that is handled at once.
 
 use crate::limits;
-use crate::partition::wake::Mailbox;
 use parking_lot::Mutex;
+use replica::partition::wake::Mailbox;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::task::Waker;

@@ -2,14 +2,15 @@
 
 use super::{Call, Part, markers};
 use crate::broker::Broker;
-use crate::coordinator::{Turn, load, ready};
+use crate::coordinator::{Turn, ready};
 use crate::limits;
-use crate::partition::Produced;
-use crate::partition::wake::AckToken;
 use crate::replicas::TRANSACTIONS_TOPIC;
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::records::Marker;
+use replica::load;
+use replica::partition::Produced;
+use replica::partition::wake::AckToken;
 use rules::clock::Now;
 use rules::coordinator::{Outcome, partition_of};
 use rules::partition::Ack;

@@ -17,7 +17,7 @@ mod sync {
     pub use std::sync::atomic::{AtomicBool, Ordering};
 }
 
-use crate::config::TopicConfig;
+use crate::config::PartitionConfig;
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::ids::TopicPartition;
@@ -79,7 +79,7 @@ struct Published {
 pub struct Partition<D: Disk, W: Wake> {
     pub id: TopicPartition,
     pub topic: Arc<str>,
-    pub config: Arc<ArcSwap<TopicConfig>>,
+    pub config: Arc<ArcSwap<PartitionConfig>>,
     dir: Arc<LogDir<D>>,
     state: Mutex<State<D, W>>,
     published: Published,
@@ -96,7 +96,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     pub fn new(
         id: TopicPartition,
         topic: Arc<str>,
-        config: Arc<ArcSwap<TopicConfig>>,
+        config: Arc<ArcSwap<PartitionConfig>>,
         dir: Arc<LogDir<D>>,
         log: Log<D>,
         producers: Producers,

@@ -1,0 +1,18 @@
+//! What a partition reads of its topic's configs.
+
+use storage::LogConfig;
+use storage::machine::clean::CleanConfig;
+
+/// Shared by the partitions of a topic. Who replaces it calls `configs_changed` of each.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PartitionConfig {
+    pub log: LogConfig,
+    /// -1 without `cleanup.policy=delete`, like the bytes.
+    pub retention_ms: i64,
+    pub retention_bytes: i64,
+    /// With `cleanup.policy=compact`.
+    pub clean: Option<CleanConfig>,
+    pub flush_messages: i64,
+    pub flush_ms: i64,
+    pub write_caching: bool,
+}
