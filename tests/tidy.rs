@@ -204,10 +204,12 @@ fn arrows_point_down() {
         ("replica", &["protocol", "storage", "raft", "rules"]),
         ("tiering", &["protocol", "storage"]),
         ("broker", &["protocol", "storage", "raft", "rules", "replica", "tiering"]),
+        ("tests/sim", &["protocol", "storage", "raft", "rules", "replica"]),
     ];
     for (name, below) in allowed {
         let text = std::fs::read_to_string(root().join(name).join("Cargo.toml")).unwrap();
         let normal = text.split("[dependencies]").nth(1).unwrap().split("\n[").next().unwrap().to_string();
+        assert!(!normal.lines().any(|l| l.starts_with("lipno")), "{name} must not depend on the broker");
         for (other, _) in allowed {
             let named = normal
                 .lines()

@@ -7,7 +7,7 @@ use storage::RealDisk;
 
 // By path, because the test kit depends on this crate.
 #[allow(dead_code, unfulfilled_lint_expectations, reason = "it is private here, and only a part is used")]
-#[path = "../../tests/src/rng.rs"]
+#[path = "../../tests/sim/src/rng.rs"]
 mod rng;
 
 async fn start(dir: &Path, may_form: bool) -> Result<Metadata, MetadataError> {

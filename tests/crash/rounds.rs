@@ -11,7 +11,7 @@ use crate::progress::Progress;
 use crate::verify::Checked;
 use crate::wait;
 use crate::world::{ROLLING_TOPIC, World};
-use lipno_tests::rng::Rng;
+use lipno_sim::rng::Rng;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

@@ -10,7 +10,7 @@ mod mutate;
 mod records;
 mod wire;
 
-use lipno_tests::rng::Rng;
+use lipno_sim::rng::Rng;
 use lipno_tests::wire::files::{hex, unhex};
 use std::fmt::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};

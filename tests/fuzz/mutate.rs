@@ -1,6 +1,6 @@
 //! Small damage to good bytes: what a hostile client, a broken one or a bad disk would send.
 
-use lipno_tests::rng::Rng;
+use lipno_sim::rng::Rng;
 
 const INTS: [i64; 14] =
     [0, 1, -1, 2, 127, 128, 255, 0x7fff, 0x8000, 0x7fff_ffff, -0x8000_0000, 1_000_000, i64::MAX, i64::MIN];

@@ -4,7 +4,7 @@ use super::allocator::capped;
 use super::mutate::mutate;
 use super::{Input, Target};
 use bytes::Bytes;
-use lipno_tests::rng::Rng;
+use lipno_sim::rng::Rng;
 use lipno_tests::wire::files::{golden_dir, recorded, unhex};
 use protocol::Message;
 use protocol::api;

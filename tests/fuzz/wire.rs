@@ -4,7 +4,7 @@ use super::allocator::capped;
 use super::mutate::{inflate, mutate};
 use super::{Input, Target};
 use bytes::{Bytes, BytesMut};
-use lipno_tests::rng::Rng;
+use lipno_sim::rng::Rng;
 use lipno_tests::wire::facts::{message, sample};
 use lipno_tests::wire::files::recorded;
 use protocol::api::{self, REQUEST_HEADER_BYTES_MAX};

@@ -7,7 +7,7 @@ use kafka_protocol::protocol::StrBytes;
 use kafka_protocol::records::{
     Compression, Record, RecordBatchDecoder, RecordBatchEncoder, RecordEncodeOptions, TimestampType,
 };
-use lipno_tests::rng::Rng;
+use lipno_sim::rng::Rng;
 use lipno_tests::wire::facts::{message, sample};
 use lipno_tests::wire::files::hex;
 use lipno_tests::wire::tree::Tree;

@@ -2,7 +2,7 @@
 //! encoder that shares no code with the generated one, and the decoded fields are those that were meant.
 
 use bytes::Bytes;
-use lipno_tests::rng::Rng;
+use lipno_sim::rng::Rng;
 use lipno_tests::wire::facts::{Sample, facts, message, sample};
 use lipno_tests::wire::files::hex;
 use lipno_tests::wire::tree::Tree;

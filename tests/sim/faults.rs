@@ -3,7 +3,7 @@
 use crate::node::{LOGS, Node, id_of};
 use crate::options::{ALL, DATA, MILLI, SECOND};
 use crate::world::{Event, World};
-use lipno_tests::disk::{Fault as DiskFault, Op};
+use lipno_sim::disk::{Fault as DiskFault, Op};
 use std::cell::Cell;
 use std::io;
 use std::path::Path;

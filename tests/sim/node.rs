@@ -11,7 +11,7 @@ use crate::options::{ALL, CACHED, DATA, MILLI, OFFSETS, Options, SECOND, TRIMMED
 use crate::txns::{self, Txns};
 use crate::world::{Answer, Dir, Event, Fetch, From, Replica, Request, World, world};
 use arc_swap::ArcSwap;
-use lipno_tests::disk::SimDisk;
+use lipno_sim::disk::SimDisk;
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid};
 use protocol::records::BatchHeader;

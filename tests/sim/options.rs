@@ -1,6 +1,6 @@
 //! What a seed stands for: sizes, rates and faults of one run, all drawn from it.
 
-use lipno_tests::rng::Rng;
+use lipno_sim::rng::Rng;
 
 pub const SECOND: u64 = 1_000_000;
 pub const MILLI: u64 = 1_000;

@@ -2,8 +2,6 @@
 
 pub mod broker;
 pub mod client;
-pub mod disk;
 pub mod history;
-pub mod rng;
 pub mod wait;
 pub mod wire;

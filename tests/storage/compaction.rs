@@ -3,7 +3,7 @@
 
 use crate::keeper::CONFIG;
 use bytes::Bytes;
-use lipno_tests::disk::SimDisk;
+use lipno_sim::disk::SimDisk;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, HEADER_LEN, NewRecord, RecordIter};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

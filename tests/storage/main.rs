@@ -14,7 +14,7 @@ mod ops;
 mod partition;
 mod world;
 
-use lipno_tests::disk::SimDisk;
+use lipno_sim::disk::SimDisk;
 use ops::Op;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed, TestRunner};

@@ -1,6 +1,6 @@
 //! Cluster metadata on a disk that is full or loses its power: what was reserved takes commands, a snapshot waits for room.
 
-use lipno_tests::disk::{Op, SimDisk, Verdict};
+use lipno_sim::disk::{Op, SimDisk, Verdict};
 use raft::{Command, Metadata, Outcome, Resource, Start};
 use std::io;
 use std::path::{Path, PathBuf};

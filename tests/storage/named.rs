@@ -2,7 +2,7 @@
 
 use crate::keeper::{CONFIG, Keeper, id, open};
 use crate::model::batch;
-use lipno_tests::disk::{Fault, Op, SimDisk, Verdict};
+use lipno_sim::disk::{Fault, Op, SimDisk, Verdict};
 use replica::partition::open as opening;
 use rules::clock::Now;
 use std::io;

@@ -3,7 +3,7 @@
 use crate::keeper::{CONFIG, id};
 use arc_swap::ArcSwap;
 use lipno::config::topic::{TopicDefaults, effective};
-use lipno_tests::disk::SimDisk;
+use lipno_sim::disk::SimDisk;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use replica::partition::{Partition, Produced, Wake, open};
 use rules::clock::Now;

@@ -3,8 +3,8 @@
 use crate::keeper::{Keeper, id, open};
 use crate::model::{Model, batch};
 use crate::ops::Op;
-use lipno_tests::disk::{Fault, Op as Call, SimDisk};
-use lipno_tests::rng::Rng;
+use lipno_sim::disk::{Fault, Op as Call, SimDisk};
+use lipno_sim::rng::Rng;
 use parking_lot::Mutex;
 use protocol::records::BatchHeader;
 use std::io;

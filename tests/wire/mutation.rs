@@ -4,8 +4,8 @@
 use crate::memory;
 use crate::requests;
 use crate::server::Case;
+use lipno_sim::rng::Rng;
 use lipno_tests::client::{Client, framed};
-use lipno_tests::rng::Rng;
 
 fn bend(rng: &mut Rng, body: &mut Vec<u8>) {
     // Key and version stay: other tests bend those.

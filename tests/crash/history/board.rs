@@ -5,8 +5,8 @@
 
 use crate::value::Value;
 use crate::wait;
+use lipno_sim::rng::Rng;
 use lipno_tests::history::{History, Key, Mode, Op};
-use lipno_tests::rng::Rng;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

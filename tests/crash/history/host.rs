@@ -7,7 +7,7 @@ use super::board::{Board, Place};
 use crate::disk::{Disk, FileSystem};
 use crate::process::{Broker, Spec};
 use crate::wait;
-use lipno_tests::rng::Rng;
+use lipno_sim::rng::Rng;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -6,10 +6,10 @@
 use super::{Note, Phase, Turn, Worker};
 use crate::model::{Fact, Problem, Strength};
 use crate::value;
+use lipno_sim::rng::Rng;
 use lipno_tests::client::{
     CallError, Client, Membership, PerPartition, by_topic, each_record, fetch_request, refusal,
 };
-use lipno_tests::rng::Rng;
 use protocol::ErrorCode;
 use protocol::Str;
 use std::collections::BTreeMap;

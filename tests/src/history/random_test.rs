@@ -2,7 +2,7 @@
 //! tampered with.
 
 use super::{End, History, Key, Kind, Mode, Name, Op, Outcome, Record, Step, judge};
-use crate::rng::Rng;
+use lipno_sim::rng::Rng;
 use std::collections::BTreeMap;
 
 const KEYS: u32 = 3;

@@ -4,7 +4,7 @@
 //! sample comes with the fields that a decoder must find in it.
 
 use super::tree::{Tree, plain_name};
-use crate::rng::Rng;
+use lipno_sim::rng::Rng;
 use std::sync::OnceLock;
 use xtask::schema::{Field, Message, Type, parse};
 

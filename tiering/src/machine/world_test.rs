@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 // By path, because the test kit depends on this crate.
 #[allow(dead_code, unfulfilled_lint_expectations, reason = "it is private here, and only a part is used")]
-#[path = "../../../tests/src/rng.rs"]
+#[path = "../../../tests/sim/src/rng.rs"]
 mod rng;
 
 const PARTITIONS: usize = 2;
