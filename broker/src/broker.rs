@@ -5,13 +5,13 @@
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::config::dynamic::Live;
-use crate::coordinator::Groups;
-use crate::coordinator::transactions::Txns;
+use crate::groups::Groups;
 use crate::handler::k01_fetch::Key;
 use crate::lake::farewell::Hurry;
 use crate::limits;
 use crate::metrics::Metrics;
 use crate::replicas::{OFFSETS_TOPIC, Replicas, TRANSACTIONS_TOPIC, TopicEntry};
+use crate::transactions::Txns;
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str, Uuid};

@@ -13,7 +13,13 @@ use tracing_subscriber::EnvFilter;
 const QUIET: &str = "openraft=error";
 
 /// A name in `RUST_LOG`, and a target outside of it that it stands for, too. Later rows count more.
-const LOG_ALIASES: &[(&str, &str)] = &[("lipno", "replica"), ("lipno::coordinator", "replica::load")];
+const LOG_ALIASES: &[(&str, &str)] = &[
+    ("lipno", "replica"),
+    ("lipno::coordinator", "replica::load"),
+    ("lipno::coordinator", "lipno::groups"),
+    ("lipno::coordinator", "lipno::transactions"),
+    ("lipno::coordinator::transactions", "lipno::transactions"),
+];
 
 fn main() -> ExitCode {
     let mut args = Args::parse();

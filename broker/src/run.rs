@@ -8,14 +8,14 @@ use crate::cleaner::Cleaner;
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::config::dynamic::Live;
-use crate::coordinator::transactions::{self, Txns};
-use crate::coordinator::{self, Call, Groups};
+use crate::groups::{self, Call, Groups};
 use crate::http::{self, HttpThread};
 use crate::identity::{self, Identity, random_uuid};
 use crate::listen::{self, Bound};
 use crate::net::admission::Net;
 use crate::net::listener::{self, Accepted};
 use crate::replicas::{Dir, Replicas};
+use crate::transactions::{self, Txns};
 use crate::{housekeeping, limits, metrics, tier_link};
 use protocol::Uuid;
 use protocol::ids::BrokerId;
@@ -203,7 +203,7 @@ pub async fn start(config: BrokerConfig) -> Result<Running, StartError> {
     let dir_threads = dirs.into_iter().map(dir_thread).collect::<Result<Vec<_>, _>>()?;
     let cleaner = Cleaner::start(broker.clone()).map_err(other)?;
     let tasks = vec![
-        tokio::spawn(coordinator::run(broker.clone(), calls)),
+        tokio::spawn(groups::run(broker.clone(), calls)),
         tokio::spawn(transactions::run(broker.clone(), txn_calls)),
         tokio::spawn(housekeeping::run(broker.clone())),
         tokio::spawn(tier_link::run(broker.clone(), lake.clone())),

@@ -1,8 +1,8 @@
 //! OffsetCommit (8), versions 2-10. Stores a group's positions; answered once they are durable.
 
 use crate::broker::Broker;
-use crate::coordinator::{Call, CommitItem, CommitRequest};
 use crate::dispatch::Head;
+use crate::groups::{Call, CommitItem, CommitRequest};
 use crate::limits;
 use protocol::ErrorCode;
 use protocol::ids::TopicId;

@@ -4,8 +4,8 @@
 //! that an open transaction may still change is 88.
 
 use crate::broker::Broker;
-use crate::coordinator::{Call, Key, OffsetList};
 use crate::dispatch::Head;
+use crate::groups::{Call, Key, OffsetList};
 use protocol::ids::TopicId;
 use protocol::message::k09_offset_fetch::request::OffsetFetchRequestGroup;
 use protocol::message::k09_offset_fetch::response::{

@@ -1,8 +1,8 @@
 //! JoinGroup (11), versions 0-9. Classic groups: eager and cooperative rebalancing, static members.
 
 use crate::broker::Broker;
-use crate::coordinator::Call;
 use crate::dispatch::Head;
+use crate::groups::Call;
 use crate::limits;
 use protocol::message::k11_join_group::response::JoinGroupResponseMember;
 use protocol::message::k11_join_group::{JoinGroupRequest, JoinGroupResponse};

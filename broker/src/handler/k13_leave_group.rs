@@ -1,8 +1,8 @@
 //! LeaveGroup (13), versions 0-5. One member, or from version 3 a batch, also by instance id.
 
 use crate::broker::Broker;
-use crate::coordinator::Call;
 use crate::dispatch::Head;
+use crate::groups::Call;
 use protocol::ErrorCode;
 use protocol::message::k13_leave_group::response::MemberResponse;
 use protocol::message::k13_leave_group::{LeaveGroupRequest, LeaveGroupResponse};

@@ -1,8 +1,8 @@
 //! SyncGroup (14), versions 0-5. The leader hands in the assignment, everybody gets theirs once it is stored.
 
 use crate::broker::Broker;
-use crate::coordinator::{Call, SyncRequest};
 use crate::dispatch::Head;
+use crate::groups::{Call, SyncRequest};
 use crate::limits;
 use protocol::message::k14_sync_group::{SyncGroupRequest, SyncGroupResponse};
 use protocol::{ErrorCode, Str};

@@ -2,8 +2,8 @@
 
 use super::authorized;
 use crate::broker::Broker;
-use crate::coordinator::Call;
 use crate::dispatch::Head;
+use crate::groups::Call;
 use crate::limits;
 use protocol::message::k15_describe_groups::response::{DescribedGroup, DescribedGroupMember};
 use protocol::message::k15_describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};

@@ -1,8 +1,8 @@
 //! ListGroups (16), versions 0-5. With filters on state (4) and type (5), both ignoring case as Kafka does.
 
 use crate::broker::Broker;
-use crate::coordinator::Call;
 use crate::dispatch::Head;
+use crate::groups::Call;
 use protocol::Str;
 use protocol::message::k16_list_groups::response::ListedGroup;
 use protocol::message::k16_list_groups::{ListGroupsRequest, ListGroupsResponse};

@@ -4,8 +4,8 @@
 //! one partition that does not exist refuses all, the others with 55.
 
 use crate::broker::Broker;
-use crate::coordinator::transactions::{Added, Part};
 use crate::dispatch::Head;
+use crate::transactions::{Added, Part};
 use protocol::message::k24_add_partitions_to_txn::request::AddPartitionsToTxnTopic;
 use protocol::message::k24_add_partitions_to_txn::response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,

@@ -2,10 +2,10 @@
 //! topic joins the transaction.
 
 use crate::broker::Broker;
-use crate::coordinator::transactions::Added;
 use crate::dispatch::Head;
 use crate::limits;
 use crate::replicas::OFFSETS_TOPIC;
+use crate::transactions::Added;
 use protocol::ErrorCode;
 use protocol::message::k25_add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use rules::coordinator::partition_of;

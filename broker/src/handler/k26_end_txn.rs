@@ -3,8 +3,8 @@
 //! From version 5 on (transaction.version 2) every end moves the producer's epoch, and the answer carries it (KIP-890).
 
 use crate::broker::Broker;
-use crate::coordinator::transactions::MOVES_EPOCH;
 use crate::dispatch::Head;
+use crate::transactions::MOVES_EPOCH;
 use protocol::ErrorCode;
 use protocol::message::k26_end_txn::{EndTxnRequest, EndTxnResponse};
 use std::sync::Arc;

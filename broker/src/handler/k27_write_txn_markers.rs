@@ -2,8 +2,8 @@
 //! `kafka-transactions abort` ends hanging ones with it (KIP-664).
 
 use crate::broker::Broker;
-use crate::coordinator::transactions::{Part, markers};
 use crate::dispatch::Head;
+use crate::transactions::{Part, markers};
 use protocol::ErrorCode;
 use protocol::message::k27_write_txn_markers::request::WritableTxnMarker;
 use protocol::message::k27_write_txn_markers::response::{

@@ -3,11 +3,11 @@
 //! The group's partition of the offsets topic must be part of the transaction; from version 5 on it joins by itself.
 
 use crate::broker::Broker;
-use crate::coordinator::transactions::verify;
-use crate::coordinator::{Call, CommitItem, CommitRequest, ready};
 use crate::dispatch::Head;
+use crate::groups::{Call, CommitItem, CommitRequest, ready};
 use crate::limits;
 use crate::replicas::OFFSETS_TOPIC;
+use crate::transactions::verify;
 use protocol::ErrorCode;
 use protocol::message::k28_txn_offset_commit::response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,

@@ -1,8 +1,8 @@
 //! OffsetDelete (47), version 0. Forgets positions of a group in topics that none of its members reads.
 
 use crate::broker::Broker;
-use crate::coordinator::{Call, Key};
 use crate::dispatch::Head;
+use crate::groups::{Call, Key};
 use protocol::ErrorCode;
 use protocol::message::k47_offset_delete::response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,

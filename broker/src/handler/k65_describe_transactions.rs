@@ -1,8 +1,8 @@
 //! DescribeTransactions (65), version 0. State and partitions of transactional ids (KIP-664).
 
 use crate::broker::Broker;
-use crate::coordinator::transactions::TxnView;
 use crate::dispatch::Head;
+use crate::transactions::TxnView;
 use protocol::message::k65_describe_transactions::response::{TopicData, TransactionState};
 use protocol::message::k65_describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse,

@@ -3,9 +3,9 @@
 //! Like Kafka: states that it does not know come back as such. The pattern must match the whole id.
 
 use crate::broker::Broker;
-use crate::coordinator::transactions::{TxnFilter, TxnState};
 use crate::dispatch::Head;
 use crate::limits;
+use crate::transactions::{TxnFilter, TxnState};
 use protocol::message::k66_list_transactions::response::TransactionState;
 use protocol::message::k66_list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 use protocol::{ErrorCode, Str};
@@ -49,7 +49,7 @@ pub async fn handle(
     };
     match broker.txns.list(filter).await {
         Ok(all) => {
-            let state = |v: crate::coordinator::transactions::TxnView| TransactionState {
+            let state = |v: crate::transactions::TxnView| TransactionState {
                 producer_id: v.txn.producer_id,
                 transaction_state: Str::from_static(v.txn.state.name()),
                 transactional_id: Str::from(v.id),

@@ -1,8 +1,8 @@
 //! ConsumerGroupHeartbeat (68), versions 0-1. A member of a consumer group joins, stays or leaves (KIP-848).
 
 use crate::broker::Broker;
-use crate::coordinator::Call;
 use crate::dispatch::Head;
+use crate::groups::Call;
 use crate::limits;
 use protocol::message::k68_consumer_group_heartbeat::response::{Assignment, TopicPartitions};
 use protocol::message::k68_consumer_group_heartbeat::{

@@ -2,8 +2,8 @@
 
 use super::authorized;
 use crate::broker::Broker;
-use crate::coordinator::Call;
 use crate::dispatch::Head;
+use crate::groups::Call;
 use crate::limits;
 use protocol::ids::TopicId;
 use protocol::message::k69_consumer_group_describe::response::{

@@ -6,8 +6,8 @@
 
 use super::k00_produce::topic_of;
 use crate::broker::Broker;
-use crate::coordinator::transactions::verify::{self, Asked};
 use crate::net::connection::Peer;
+use crate::transactions::verify::{self, Asked};
 use protocol::ErrorCode;
 use protocol::message::k00_produce::ProduceRequest;
 use protocol::records::BatchHeader;

@@ -4,7 +4,7 @@
 //! Invariant: the lines of one metric stand together. Called by the HTTP listener.
 
 use crate::broker::Broker;
-use crate::coordinator::Call;
+use crate::groups::Call;
 use crate::lake::Lake;
 use crate::lake::columns::of_table;
 use crate::lake::status::crowded;

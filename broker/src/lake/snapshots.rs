@@ -4,7 +4,7 @@
 
 use super::{Lake, read};
 use crate::broker::Broker;
-use crate::coordinator::{Call, CommitItem, CommitRequest};
+use crate::groups::{Call, CommitItem, CommitRequest};
 use crate::handler::k02_list_offsets;
 use crate::replicas::TopicEntry;
 use serde::Serialize;

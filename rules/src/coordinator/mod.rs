@@ -4,7 +4,7 @@
 //! topic; a failed append changes nothing, and after an append nothing is rolled back: if its fate is unknown, all
 //! groups of its partition are given up and answered "not available" until a restart has read them back. Appends of
 //! one group take effect in the order in which they were asked for, whatever order their outcomes come in. Driven by
-//! `coordinator::task` and by the simulator; `T` is the token of a request.
+//! the broker's `groups::task` and by the simulator; `T` is the token of a request.
 
 pub mod calls;
 mod consumer;

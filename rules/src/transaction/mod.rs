@@ -5,7 +5,7 @@
 //! `__transaction_state`; one record of a transactional id is on its way at a time; an append whose fate is unknown
 //! makes its whole partition unavailable until a restart has read it back; a transaction that is decided on gets its marker
 //! into every partition before it is complete, whatever fails meanwhile. `T` is the token of a request. Driven by
-//! `transaction::task` and by the simulator.
+//! the broker's `transactions::task` and by the simulator.
 
 pub mod calls;
 pub mod markers;

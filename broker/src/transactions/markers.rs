@@ -5,7 +5,7 @@
 
 use super::Part;
 use crate::broker::Broker;
-use crate::coordinator::{Call, EndedTxn};
+use crate::groups::{Call, EndedTxn};
 use crate::handler::error_of::of_log;
 use crate::replicas::{OFFSETS_TOPIC, Replica};
 use protocol::ErrorCode;
@@ -58,7 +58,7 @@ async fn append(
     m: &MarkerOf,
     attempt: u32,
 ) -> Result<oneshot::Receiver<Ack>, ErrorCode> {
-    crate::coordinator::ready(replica).await;
+    crate::groups::ready(replica).await;
     let (tx, rx) = oneshot::channel();
     let mut tx = Some(tx);
     let token = || AckToken::Task(tx.take().unwrap_or_else(|| oneshot::channel().0));

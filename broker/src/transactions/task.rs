@@ -2,7 +2,7 @@
 
 use super::{Call, Part, markers};
 use crate::broker::Broker;
-use crate::coordinator::{Turn, ready};
+use crate::groups::{Turn, ready};
 use crate::limits;
 use crate::replicas::TRANSACTIONS_TOPIC;
 use bytes::Bytes;
@@ -61,7 +61,7 @@ pub async fn run(broker: Arc<Broker>, mut calls: mpsc::Receiver<Call>) {
         tokio::select! {
             biased;
             Some(d) = finished.recv() => t.finish(d, &mut out),
-            () = crate::coordinator::sleep_until(deadline), if may_tick => {
+            () = crate::groups::sleep_until(deadline), if may_tick => {
                 turn = Turn::default();
                 t.machine.tick(t.now(), &mut out);
             }

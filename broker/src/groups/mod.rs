@@ -1,11 +1,10 @@
 //! The group coordinator: one task owns all groups; others hold a handle.
 //!
 //! What it decides is in `rules::coordinator`. Invariant: records of one group lie in one partition in the order
-//! in which they were decided. `replica::load` reads them back, `task` is the loop; `transactions` is
-//! the other coordinator.
+//! in which they were decided. `replica::load` reads them back, `task` is the loop; `crate::transactions`
+//! is the other coordinator.
 
 mod task;
-pub mod transactions;
 mod turn;
 
 use protocol::ErrorCode;
