@@ -1,8 +1,40 @@
-//! Makes what a start finds in a folder last. Used by the log store, and by the broker for the folders' meta files.
+//! The metadata folder: whole files in it, and making what a start finds there last.
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
-use storage::Disk;
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
+use storage::disk::{Disk, read_file, replace_file};
+
+/// A folder on any disk, so that the code above it is compiled once.
+pub trait Folder: Send + Sync {
+    fn path(&self) -> &Path;
+    /// `None` if there is no such file, an error if it has more than `max` bytes.
+    fn read(&self, name: &str, max: u64) -> io::Result<Option<Vec<u8>>>;
+    /// After a crash the file has its old content or the new one.
+    fn replace(&self, name: &str, content: &[u8]) -> io::Result<()>;
+    fn free_bytes(&self) -> io::Result<u64>;
+}
+
+/// A pointer to a disk, and a folder there.
+pub struct OnDisk<P>(pub P, pub PathBuf);
+
+impl<D: Disk, P: Deref<Target = D> + Send + Sync> Folder for OnDisk<P> {
+    fn path(&self) -> &Path {
+        &self.1
+    }
+
+    fn read(&self, name: &str, max: u64) -> io::Result<Option<Vec<u8>>> {
+        read_file(&*self.0, &self.1.join(name), max)
+    }
+
+    fn replace(&self, name: &str, content: &[u8]) -> io::Result<()> {
+        replace_file(&*self.0, &self.1, name, content).map(drop)
+    }
+
+    fn free_bytes(&self) -> io::Result<u64> {
+        Ok(self.0.space(&self.1)?.0)
+    }
+}
 
 /// Syncs the names in `dir` and those that lead to it. That a name is there does not say that it is on the disk: whoever made
 /// it may have been killed before the sync.

@@ -6,9 +6,11 @@
 //! ```
 //! Invariants: vote, entries, truncations and purges share one ordered stream; each is synced before it is
 //! reported; the first failed write or sync poisons the store and the process must stop; a torn tail is cut, but
-//! never what was committed: if a whole record behind the damage speaks of a commit, the store refuses to open.
+//! never what was committed: if a whole record behind the damage speaks of a commit, the store refuses to open; entries
+//! are purged only when a synced snapshot has them.
 
 use crate::folder::sync_names;
+use crate::state_store::Snapshots;
 use crate::types::{Entry, LogId, NodeId, StorageError, TypeConfig, Vote};
 use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader, StorageIOError};
@@ -34,6 +36,9 @@ const COMPACT_BYTES: u64 = 8 << 20;
 /// Space kept for the log, so that a full disk stops produce requests before it stops the cluster's metadata.
 pub const RESERVE_BYTES: u64 = 16 << 20;
 
+/// The entries of one message to a follower end with the one that passes this.
+const MESSAGE_BYTES: usize = 256 << 10;
+
 /// Longer than any record of a commit; damage is searched for them byte by byte.
 const COMMITTED_BYTES_MAX: usize = 1024;
 
@@ -48,7 +53,8 @@ struct State {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
-    entries: BTreeMap<u64, Entry>,
+    /// Each with its length in bytes.
+    entries: BTreeMap<u64, (Entry, usize)>,
     /// Bytes of entries since `wants_snapshot` said yes; at a start, the whole file.
     grown: u64,
 }
@@ -70,6 +76,7 @@ struct Job {
 pub struct LogStore {
     state: Arc<Mutex<State>>,
     jobs: mpsc::Sender<Job>,
+    snapshots: Option<Arc<Snapshots>>,
 }
 
 fn record<T: Serialize>(out: &mut Vec<u8>, kind: u8, value: &T) -> io::Result<()> {
@@ -86,13 +93,17 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> io::Result<T> {
 }
 
 impl State {
+    fn last(&self) -> Option<LogId> {
+        self.entries.last_key_value().map(|(_, (e, _))| e.log_id).or(self.purged)
+    }
+
     fn replay(&mut self, kind: u8, body: &[u8]) -> io::Result<()> {
         match kind {
             VOTE => self.vote = Some(parse(body)?),
             COMMITTED => self.committed = parse(body)?,
             ENTRY => {
                 let e: Entry = parse(body)?;
-                self.entries.insert(e.log_id.index, e);
+                self.entries.insert(e.log_id.index, (e, body.len()));
             }
             TRUNCATE => {
                 let from: u64 = parse(body)?;
@@ -121,7 +132,7 @@ impl State {
         if let Some(p) = &self.purged {
             record(&mut out, PURGE, p)?;
         }
-        for e in self.entries.values() {
+        for (e, _) in self.entries.values() {
             record(&mut out, ENTRY, e)?;
         }
         record(&mut out, COMMITTED, &self.committed)?;
@@ -253,7 +264,22 @@ impl LogStore {
             poisoned: false,
         };
         std::thread::Builder::new().name("raft-log".into()).spawn(move || io.run(receiver))?;
-        Ok(LogStore { state, jobs })
+        Ok(LogStore { state, jobs, snapshots: None })
+    }
+
+    /// From now on a purge waits until one of these has the entries.
+    pub fn purge_behind(&mut self, snapshots: Arc<Snapshots>) {
+        self.snapshots = Some(snapshots);
+    }
+
+    /// The last entry, which may not be synced yet.
+    pub fn last(&self) -> Option<LogId> {
+        self.state.lock().last()
+    }
+
+    /// The last vote, which may not be synced yet.
+    pub fn vote(&self) -> Vote {
+        self.state.lock().vote.unwrap_or_default()
     }
 
     fn submit(&self, records: Vec<u8>, sync: bool, done: Done) -> io::Result<()> {
@@ -351,7 +377,20 @@ impl RaftLogReader<TypeConfig> for LogStore {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, StorageError> {
-        Ok(self.state.lock().entries.range(range).map(|(_, e)| e.clone()).collect())
+        Ok(self.state.lock().entries.range(range).map(|(_, (e, _))| e.clone()).collect())
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
+        let s = self.state.lock();
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        for (entry, len) in (start..end).map_while(|index| s.entries.get(&index)) {
+            entries.push(entry.clone());
+            bytes += len;
+            if bytes >= MESSAGE_BYTES {
+                break;
+            }
+        }
+        Ok(entries)
     }
 }
 
@@ -360,8 +399,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
         let s = self.state.lock();
-        let last = s.entries.last_key_value().map(|(_, e)| e.log_id).or(s.purged);
-        Ok(LogState { last_purged_log_id: s.purged, last_log_id: last })
+        Ok(LogState { last_purged_log_id: s.purged, last_log_id: s.last() })
     }
 
     async fn get_log_reader(&mut self) -> LogStore {
@@ -391,8 +429,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
         let s = self.state.lock();
         // The hint is not synced with the entries: after a crash it may name one that is gone.
-        let last = s.entries.last_key_value().map(|(_, e)| e.log_id).or(s.purged);
-        Ok(s.committed.min(last))
+        Ok(s.committed.min(s.last()))
     }
 
     async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError>
@@ -404,8 +441,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         {
             let mut s = self.state.lock();
             for e in entries {
+                let before = records.len();
                 record(&mut records, ENTRY, &e).map_err(write_error)?;
-                s.entries.insert(e.log_id.index, e);
+                s.entries.insert(e.log_id.index, (e, records.len() - before));
             }
             s.grown += records.len() as u64;
         }
@@ -420,6 +458,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
+        // openraft asks for this while a leader's snapshot is still being written. A kill in between would leave neither.
+        if let Some(snapshots) = &self.snapshots {
+            snapshots.cover(log_id).await.map_err(write_error)?;
+        }
         let mut records = Vec::new();
         record(&mut records, PURGE, &log_id).map_err(write_error)?;
         {

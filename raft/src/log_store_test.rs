@@ -2,16 +2,11 @@
 
 use super::*;
 use crate::command::Command;
-use crate::metadata::{Metadata, MetadataError, Start};
+use crate::{Metadata, MetadataError, Start, rng};
 use storage::RealDisk;
 
-// By path, because the test kit depends on this crate.
-#[allow(dead_code, unfulfilled_lint_expectations, reason = "it is private here, and only a part is used")]
-#[path = "../../tests/sim/src/rng.rs"]
-mod rng;
-
 async fn start(dir: &Path, may_form: bool) -> Result<Metadata, MetadataError> {
-    let listener: crate::state_store::Listener = Arc::new(|_| {});
+    let listener: crate::images::Listener = Arc::new(|_| {});
     let dir = dir.to_path_buf();
     Metadata::start(Start { disk: Arc::new(RealDisk), dir, raft_node: 7, listener, may_form }).await
 }

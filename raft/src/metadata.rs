@@ -1,29 +1,27 @@
-//! The broker's handle on cluster metadata: read the image, propose a command.
+//! The broker's handle on cluster metadata: read the image, propose a command, ask who leads and who is alive.
 //!
-//! Invariants: `propose` returns after the command is committed and its image published; commands that wait while an
-//! entry is on its way share the next one, in their order; an error may leave the outcome unknown and says so; a stop
-//! first answers what was proposed; a lone voter leads at once and sends itself nothing. Owned by the broker.
+//! Invariants: `propose` returns after the command is committed and the broker has followed an image that has it; an error
+//! may leave the outcome unknown and says so; a stop first answers what was proposed. Owned by the broker; any thread may call.
 
 use crate::command::{Command, Outcome};
 use crate::image::Image;
-use crate::log_store::LogStore;
-use crate::network::NoPeers;
-use crate::state_store::{Listener, StateStore};
-use crate::types::{NodeId, TypeConfig};
-use arc_swap::ArcSwap;
-use openraft::error::{ClientWriteError, Fatal, RaftError};
-use openraft::{BasicNode, Config, Raft, SnapshotPolicy};
-use std::collections::BTreeMap;
+use crate::members;
+use crate::node::Node;
+use crate::peers::wire::{self, Tcp, pause};
+use crate::peers::{ANSWER_MS, Peers};
+use crate::propose::{self, Asked, Proposal};
+use crate::start::{self, Cluster, Start};
+use crate::types::{Boxed, NodeId};
+use protocol::ids::{BrokerId, Uuid};
+use serde::{Deserialize, Serialize};
 use std::io;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use storage::Disk;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
-/// Commands that wait for an entry; more wait in `propose`.
-const WAITING_MAX: usize = 4_096;
-/// Parts of the commands that share an entry (see `Command::weight`); one command may have more.
-const ENTRY_WEIGHT_MAX: usize = 4_096;
+/// How long a stop waits for other brokers to commit what was proposed.
+const STOP_MS: u64 = 1_000;
 
 #[derive(Debug, thiserror::Error)]
 pub enum MetadataError {
@@ -34,237 +32,257 @@ pub enum MetadataError {
          log dirs away to begin anew"
     )]
     Lost(String),
-    #[error("this node is not the metadata leader")]
+    /// The command was not applied, and will not be.
+    #[error("no controller with a majority of the voters was reached: see `lipno cluster status`")]
     NotLeader,
+    /// The command may be applied, now or later.
+    #[error("the change may or may not take effect: {0}")]
+    Unknown(String),
+    /// The broker cannot be in this cluster. The text says why, and what to do.
+    #[error("{0}")]
+    Refused(String),
+    /// A command's outcome is unknown.
     #[error("the metadata log failed, this node must restart: {0}")]
     Fatal(String),
 }
 
-/// What starting needs.
-pub struct Start<D: Disk> {
-    pub disk: Arc<D>,
-    pub dir: PathBuf,
-    /// Minted once per disk, kept in the folder's meta file.
-    pub raft_node: u64,
-    pub listener: Listener,
-    /// False if this node was in a cluster before: an empty folder is then a lost one, not a new one.
-    pub may_form: bool,
+impl MetadataError {
+    pub(crate) fn open(dir: &Path, source: io::Error) -> MetadataError {
+        MetadataError::Open { dir: dir.display().to_string(), source }
+    }
+
+    pub(crate) fn fatal(why: impl std::fmt::Display) -> MetadataError {
+        MetadataError::Fatal(why.to_string())
+    }
+
+    pub(crate) fn of_port(e: io::Error) -> MetadataError {
+        MetadataError::Refused(format!("the peer port (peer.listener) cannot be used: {e}"))
+    }
 }
 
-/// How the quorum stands, for DescribeQuorum.
+/// How the quorum stands, as this broker sees it. Ids are those of disks; an index is -1 before the first entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumView {
+    /// Who was elected last.
     pub leader: Option<u64>,
     pub term: u64,
     pub voters: Vec<u64>,
     pub learners: Vec<u64>,
     pub last_log_index: i64,
     pub committed_index: i64,
+    /// In the order of their `node.id`.
+    pub members: Vec<MemberView>,
+    /// A leader with a majority is heard. Otherwise metadata may be old.
+    pub has_quorum: bool,
 }
 
-/// Errors go to everybody whose command was in the entry.
-#[derive(Clone)]
-enum Failed {
-    NotLeader,
-    Fatal(String),
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberView {
+    pub raft_node: u64,
+    pub broker: BrokerId,
+    /// `host:port` of its peer port.
+    pub address: String,
+    pub is_voter: bool,
+    pub is_leader: bool,
+    pub is_alive: bool,
+    pub silent_ms: u64,
+    /// By its last heartbeat; -1 if none was heard.
+    pub applied_index: i64,
 }
 
-impl From<Failed> for MetadataError {
-    fn from(f: Failed) -> MetadataError {
-        match f {
-            Failed::NotLeader => MetadataError::NotLeader,
-            Failed::Fatal(why) => MetadataError::Fatal(why),
-        }
-    }
-}
-
-struct Proposal {
-    command: Command,
-    answer: oneshot::Sender<Result<Outcome, Failed>>,
-}
-
-#[expect(clippy::large_enum_variant, reason = "but one is a proposal")]
-enum Asked {
-    Proposal(Proposal),
-    /// To end once everything before it has been answered, and to drop the sender then.
-    Stop(oneshot::Sender<()>),
+/// What this broker's connections say about a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Liveness {
+    pub broker: BrokerId,
+    /// The one that was heard last.
+    pub incarnation: Option<Uuid>,
+    /// Since it was last heard in both directions, or since this broker began to listen for it.
+    pub silent_ms: u64,
+    /// For how long it has had no connection and refused new ones.
+    pub refused_ms: Option<u64>,
 }
 
 #[derive(Clone)]
 pub struct Metadata {
-    raft: Raft<TypeConfig>,
-    log: LogStore,
-    image: Arc<ArcSwap<Image>>,
+    pub(crate) node: Arc<Node>,
     asked: mpsc::Sender<Asked>,
 }
 
-/// Takes waiting commands to Raft, as many in one entry as there are and fit.
-async fn propose_all(raft: Raft<TypeConfig>, log: LogStore, mut waiting: mpsc::Receiver<Asked>) {
-    let mut next = None;
-    loop {
-        let asked = match next.take() {
-            Some(a) => Some(a),
-            None => waiting.recv().await,
-        };
-        let first = match asked {
-            Some(Asked::Proposal(p)) => p,
-            Some(Asked::Stop(ended)) => return drop(ended),
-            None => return,
-        };
-        let mut weight = first.command.weight();
-        let (mut commands, mut answers) = (vec![first.command], vec![first.answer]);
-        while let Ok(asked) = waiting.try_recv() {
-            match asked {
-                Asked::Proposal(p) if weight + p.command.weight() <= ENTRY_WEIGHT_MAX => {
-                    weight += p.command.weight();
-                    commands.push(p.command);
-                    answers.push(p.answer);
-                }
-                other => {
-                    next = Some(other);
-                    break;
-                }
-            }
-        }
-        // Whoever stopped waiting needs no answer.
-        match write(&raft, commands).await {
-            Ok(outcomes) => answers.into_iter().zip(outcomes).for_each(|(a, o)| drop(a.send(Ok(o)))),
-            Err(e) => answers.into_iter().for_each(|a| drop(a.send(Err(e.clone())))),
-        }
-        // Raft's own policy counts entries, whatever their size.
-        if log.wants_snapshot()
-            && let Err(e) = raft.trigger().snapshot().await
-        {
-            tracing::debug!("no snapshot, as Raft has ended: {e}");
-        }
-    }
-}
-
-/// Commits commands as one entry; an outcome for each.
-async fn write(raft: &Raft<TypeConfig>, mut commands: Vec<Command>) -> Result<Vec<Outcome>, Failed> {
-    let is_one = commands.len() == 1;
-    let entry = match commands.pop() {
-        Some(only) if is_one => only,
-        last => {
-            commands.extend(last);
-            Command::Many(commands)
-        }
-    };
-    match raft.client_write(entry).await.map(|r| r.data) {
-        Ok(Outcome::Many(outcomes)) if !is_one => Ok(outcomes),
-        Ok(outcome) => Ok(vec![outcome]),
-        Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Err(Failed::NotLeader),
-        Err(e) => Err(Failed::Fatal(e.to_string())),
-    }
-}
-
-fn config() -> Config {
-    Config {
-        cluster_name: "lipno".into(),
-        // A lone voter elects itself by hand: no timer runs while nobody else could lead.
-        enable_tick: false,
-        enable_heartbeat: false,
-        enable_elect: false,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(2_000),
-        // Entries may be large, and no follower could catch up from them.
-        max_in_snapshot_log_to_keep: 1,
-        ..Config::default()
-    }
-}
-
 impl Metadata {
-    /// Opens the folder, forms a cluster of one if it is pristine, and leads.
+    /// Starts broker 1 without a peer port: opens the folder, forms a cluster of one if it is pristine, and leads.
     pub async fn start<D: Disk>(start: Start<D>) -> Result<Metadata, MetadataError> {
-        let image = Arc::new(ArcSwap::from_pointee(Image::default()));
-        let dir = start.dir.display().to_string();
-        let unopened = |source| MetadataError::Open { dir: dir.clone(), source };
-        let log = LogStore::open(start.disk.clone(), &start.dir).map_err(unopened)?;
-        let pristine = log.is_pristine();
-        if pristine && !start.may_form {
-            return Err(MetadataError::Lost(dir));
-        }
-        let state =
-            StateStore::open(start.disk, &start.dir, image.clone(), start.listener).map_err(unopened)?;
-        if log.purged() > state.last_applied() {
-            let file = crate::state_store::FILE;
-            let why = format!("{file} is missing or older than the log: restore the folder from a copy");
-            return Err(unopened(io::Error::other(why)));
-        }
-        let config = config().validate().map_err(|e| MetadataError::Fatal(e.to_string()))?;
-        let fatal = |e: &dyn std::fmt::Display| MetadataError::Fatal(e.to_string());
-        let raft = Raft::new(start.raft_node, Arc::new(config), NoPeers, log.clone(), state)
-            .await
-            .map_err(|e| fatal(&e))?;
-        if pristine {
-            let members = BTreeMap::from([(start.raft_node, BasicNode::default())]);
-            raft.initialize(members).await.map_err(|e| fatal(&e))?;
-        } else if raft.current_leader().await.is_none() {
-            raft.trigger().elect().await.map_err(|e| fatal(&e))?;
-        }
-        let wait = raft.wait(Some(std::time::Duration::from_secs(30)));
-        wait.metrics(|m| m.current_leader == Some(start.raft_node), "a lone voter leads")
-            .await
-            .map_err(|e| fatal(&e))?;
-        let (asked, waiting) = mpsc::channel(WAITING_MAX);
-        tokio::spawn(propose_all(raft.clone(), log.clone(), waiting));
-        Ok(Metadata { raft, log, image, asked })
+        Metadata::start_in(start, Cluster { broker: BrokerId(1), ..Cluster::default() }).await
     }
 
+    /// Starts Raft's tasks on the caller's runtime. Returns when the listener has had all that was committed before, which
+    /// takes for as long as no majority of the voters is there.
+    pub async fn start_in<D: Disk>(start: Start<D>, mut cluster: Cluster) -> Result<Metadata, MetadataError> {
+        let socket =
+            cluster.port.socket.take().map(wire::listen).transpose().map_err(MetadataError::of_port)?;
+        start::start(start.open()?, cluster, Arc::new(Tcp), socket).await
+    }
+
+    pub(crate) fn of(node: Arc<Node>) -> Metadata {
+        let (asked, waiting) = mpsc::channel(propose::WAITING_MAX);
+        node.spawn(propose::run(node.clone(), waiting));
+        Metadata { node, asked }
+    }
+
+    /// The image that the listener has, or had last.
     pub fn image(&self) -> Arc<Image> {
-        self.image.load_full()
+        self.node.images.current.load_full()
     }
 
-    /// Commits one command. `Refused` is an answer, not an error.
-    pub async fn propose(&self, command: Command) -> Result<Outcome, MetadataError> {
-        let ended = || MetadataError::Fatal("Raft has ended".into());
-        let (answer, answered) = oneshot::channel();
-        self.asked.send(Asked::Proposal(Proposal { command, answer })).await.map_err(|_| ended())?;
-        Ok(answered.await.map_err(|_| ended())??)
+    /// Images after the listener has returned from them.
+    pub fn images(&self) -> watch::Receiver<Arc<Image>> {
+        self.node.images.followed.clone()
+    }
+
+    /// What Raft has applied, also while the listener is busy with an older image.
+    pub fn newest_image(&self) -> Arc<Image> {
+        self.node.peers.applied.borrow().image.clone()
+    }
+
+    /// Commits one command, at most once. `Outcome::Refused` is an answer, not an error. It waits 5 s for a leader, 10 s for
+    /// that one's answer and 10 s for the entry to arrive here; for the listener, and when alone, without a limit.
+    pub fn propose(&self, command: Command) -> Boxed<'_, Result<Outcome, MetadataError>> {
+        Box::pin(async move {
+            let (node, ended) = (&self.node, || MetadataError::fatal("Raft has ended"));
+            let (answer, answered) = oneshot::channel();
+            let proposal = Box::new(Proposal { command, at: node.peers.now(), answer });
+            self.asked.send(Asked::Proposal(proposal)).await.map_err(|_| ended())?;
+            let (outcome, end) = propose::result(node, answered.await.map_err(|_| ended())?)?;
+            let is_here = || node.applied_end() >= end;
+            if !is_here() && !node.peers.until(ANSWER_MS, is_here).await {
+                return Err(MetadataError::Unknown(
+                    "it is committed, but has not reached this broker".into(),
+                ));
+            }
+            node.images.reach(end).await.then_some(outcome).ok_or_else(ended)
+        })
+    }
+
+    /// Commits a command of the controller, only if this node leads in `term`: a successor must not commit an old judgement.
+    /// It does not wait for the listener; `newest_image` has the change.
+    pub fn propose_here(&self, term: u64, command: Command) -> Boxed<'_, Result<Outcome, MetadataError>> {
+        Box::pin(async move {
+            if self.leads() != Some(term) {
+                return Err(MetadataError::NotLeader);
+            }
+            let answer = propose::append(self.node.clone(), command).await.await;
+            Ok(propose::result(&self.node, answer)?.0)
+        })
+    }
+
+    /// The term, if this node leads, a majority follows it, and `newest_image` has all that earlier leaders committed.
+    pub fn leads(&self) -> Option<u64> {
+        self.node.lead().map(|lead| lead.vote.leader_id.term)
+    }
+
+    /// The broker that is heard to lead Raft.
+    pub fn controller(&self) -> Option<BrokerId> {
+        match self.is_alone() {
+            true => Some(self.node.broker),
+            false => Some(self.node.whose(self.node.live_leader()?)?.0),
+        }
+    }
+
+    /// True if the cluster has no other member.
+    pub fn is_alone(&self) -> bool {
+        self.node.is_alone()
+    }
+
+    /// Tells when the leader, the members, `newest_image` or a peer's connections have changed.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.node.peers.changes.subscribe()
+    }
+
+    /// Of every member, this one included.
+    pub fn liveness(&self) -> Vec<Liveness> {
+        let node = &self.node;
+        let incarnation = Some(node.peers.own.incarnation);
+        let mut all = vec![Liveness { broker: node.broker, incarnation, silent_ms: 0, refused_ms: None }];
+        for (disk, member) in members::present(node.members().membership()) {
+            let Some(broker) = member.broker.filter(|_| disk != node.disk) else { continue };
+            all.push(node.peers.with(disk, |p, now| Liveness {
+                broker,
+                incarnation: p.hello.as_ref().map(|h| h.incarnation),
+                silent_ms: p.silent_ms(now),
+                refused_ms: p.refused_ms(now),
+            }));
+        }
+        all
+    }
+
+    /// The age of the lease: how long ago a controller with a majority took this broker for alive and had no metadata that the
+    /// listener has not had by now. 0 when alone, `u64::MAX` before the first time. It takes no lock.
+    pub fn controller_silent_ms(&self) -> u64 {
+        self.node.lease_age_ms()
+    }
+
+    pub fn peers(&self) -> Peers {
+        Peers(self.node.peers.clone())
     }
 
     pub fn quorum(&self) -> QuorumView {
-        let m = self.raft.metrics().borrow().clone();
-        let voters: Vec<NodeId> = m.membership_config.membership().voter_ids().collect();
+        let node = &self.node;
+        let (m, live) = (node.members(), node.live_leader());
+        let voters: Vec<NodeId> = m.voter_ids().collect();
+        let view = |(disk, _)| {
+            let (broker, address) = node.whose(disk)?;
+            let (is_alive, silent_ms, applied) = match disk == node.disk {
+                true => (true, 0, node.applied_end()),
+                false => node.peers.with(disk, |p, now| (p.is_alive(now), p.silent_ms(now), p.applied)),
+            };
+            let (is_voter, is_leader) = (voters.contains(&disk), live == Some(disk));
+            let applied_index = (applied as i64).saturating_sub(1);
+            Some(MemberView {
+                raft_node: disk,
+                broker,
+                address,
+                is_voter,
+                is_leader,
+                is_alive,
+                silent_ms,
+                applied_index,
+            })
+        };
+        let mut members: Vec<MemberView> = members::present(m.membership()).filter_map(view).collect();
+        members.sort_by_key(|m| m.broker);
         QuorumView {
-            leader: m.current_leader,
-            term: m.current_term,
-            learners: m.membership_config.membership().learner_ids().collect(),
+            leader: node.leader(),
+            term: node.peers.log.vote().leader_id.term,
+            learners: m.membership().learner_ids().collect(),
             voters,
-            last_log_index: m.last_log_index.map_or(-1, |i| i as i64),
-            committed_index: m.last_applied.map_or(-1, |l| l.index as i64),
+            committed_index: node.applied_end() as i64 - 1,
+            last_log_index: node.peers.log.last().map_or(-1, |l| l.index as i64),
+            members,
+            has_quorum: live.is_some(),
         }
     }
 
-    /// Returns when the metadata log or its snapshot has failed: nothing can be proposed any more, and what was in
-    /// flight is unknown until a restart. An orderly stop is no failure.
-    pub async fn failed(&self) -> String {
-        let mut metrics = self.raft.metrics();
-        loop {
-            match &metrics.borrow_and_update().running_state {
-                Ok(()) | Err(Fatal::Stopped) => {}
-                Err(e) => return e.to_string(),
-            }
-            if metrics.changed().await.is_err() {
-                return std::future::pending().await;
-            }
-        }
+    /// Returns why the process must end: the log or its snapshot has failed, so what was in flight is unknown until a restart,
+    /// or the cluster refuses this disk for good. An orderly stop is no failure.
+    pub fn failed(&self) -> Boxed<'_, String> {
+        Box::pin(self.node.failed())
     }
 
-    /// Answers what was proposed before, refuses what comes later, and lets go of the folder.
-    pub async fn stop(&self) {
-        // Raft reports an error of its own for a command that comes after its end.
-        let (ended, wait) = oneshot::channel();
-        if self.asked.send(Asked::Stop(ended)).await.is_ok() {
-            // An error says only that the sender was dropped, which is the sign.
-            let _ = wait.await;
-        }
-        if let Err(e) = self.raft.shutdown().await {
-            tracing::warn!("stopping Raft: {e}");
-        }
-        // What is queued still reaches the file: nobody writes to it once this returns.
-        if let Err(e) = self.log.flush().await {
-            tracing::warn!("stopping Raft's log: {e}");
-        }
+    /// Answers what was proposed before, refuses what comes later, closes the peer port and lets go of the folder.
+    pub fn stop(&self) -> Boxed<'_, ()> {
+        Box::pin(async move {
+            let answered = async {
+                let (ended, wait) = oneshot::channel();
+                if self.asked.send(Asked::Stop(ended)).await.is_ok() {
+                    // An error says only that the sender was dropped, which is the sign.
+                    let _ = wait.await;
+                }
+            };
+            tokio::select! {
+                () = answered => {}
+                () = pause(STOP_MS), if !self.is_alone() => {}
+            }
+            self.node.stop().await;
+        })
     }
 }
 
@@ -272,7 +290,7 @@ impl Metadata {
 mod tests {
     use super::*;
     use crate::image::Broker;
-    use protocol::ids::BrokerId;
+    use crate::images::Listener;
     use std::future::Future;
     use std::task::{Context, Waker};
     use storage::RealDisk;

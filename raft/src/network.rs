@@ -1,38 +1,146 @@
-//! Raft messages to other voters. This version runs a single voter, so a peer is always unreachable and says so.
+//! openraft's transport, over the peers' connections. It notes what each follower has acknowledged, and when.
 //!
-//! Called by openraft only; a cluster's transport replaces this file.
+//! Invariant: every call ends in bounded time, because openraft's own deadline for appends is switched off.
 
-use crate::types::{NodeId, TypeConfig};
-use openraft::BasicNode;
-use openraft::error::{InstallSnapshotError, RPCError, RaftError, Unreachable};
-use openraft::network::{RPCOption, RaftNetwork, RaftNetworkFactory};
+use crate::members::Member;
+use crate::peers::hello::Purpose;
+use crate::peers::message::{Answer, Request};
+use crate::peers::{Followed, Table, wire};
+use crate::types::{LogId, NodeId, TypeConfig, Vote};
+use openraft::error::{
+    Fatal, InstallSnapshotError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+};
+use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
-    VoteRequest, VoteResponse,
+    SnapshotResponse, VoteRequest, VoteResponse,
 };
+use openraft::storage::Snapshot;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
 
-#[derive(Clone, Copy, Debug, Default)]
-pub struct NoPeers;
+/// For a follower to parse, write and sync a snapshot.
+const INSTALL_MS: u64 = 60_000;
 
-fn unreachable<E: std::error::Error>() -> RPCError<NodeId, BasicNode, E> {
-    let why = std::io::Error::other("clusters of several nodes are not supported by this version");
-    RPCError::Unreachable(Unreachable::new(&why))
+pub struct Network(pub Arc<Table>);
+
+pub struct Client {
+    peers: Arc<Table>,
+    to: NodeId,
 }
 
-impl RaftNetworkFactory<TypeConfig> for NoPeers {
-    type Network = NoPeers;
-    async fn new_client(&mut self, _target: NodeId, _node: &BasicNode) -> NoPeers {
-        NoPeers
+fn unreachable(why: &str) -> Unreachable {
+    Unreachable::new(&io::Error::other(why))
+}
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = Client;
+
+    async fn new_client(&mut self, to: NodeId, _member: &Member) -> Client {
+        Client { peers: self.0.clone(), to }
     }
 }
 
-impl RaftNetwork<TypeConfig> for NoPeers {
+impl Client {
+    /// If there is no connection, waits for one before it fails, so that Raft tries again with what is new by then.
+    async fn connected(&self, wait_ms: u64) -> Result<(), Unreachable> {
+        if self.peers.is_connected(self.to) {
+            return Ok(());
+        }
+        self.peers.until(wait_ms, || self.peers.is_connected(self.to)).await;
+        Err(unreachable("no connection"))
+    }
+
+    fn acknowledged(&self, vote: Vote, sent_at: u64, matched: Option<LogId>) {
+        self.peers.with(self.to, |p, _| {
+            let (old, at) = (p.followed, Some(sent_at));
+            if vote == old.vote {
+                p.followed = Followed { vote, at: at.max(old.at), matched: matched.max(old.matched) };
+            } else if vote > old.vote {
+                p.followed = Followed { vote, at, matched };
+            }
+        });
+    }
+
+    /// Returns the follower's vote.
+    async fn send(&self, vote: Vote, snapshot: Snapshot<TypeConfig>) -> io::Result<Vote> {
+        let sent_at = self.peers.now();
+        let mut wire = self.peers.open(self.to, Purpose::Snapshot).await?;
+        wire::write(&mut wire, &vote).await?;
+        wire::write_frame(&mut wire, snapshot.snapshot.get_ref()).await?;
+        let answer: Vote = tokio::select! {
+            answer = wire::read(&mut wire, INSTALL_MS) => answer?,
+            // Only the control connection notices a machine that is gone without a word.
+            true = self.peers.until(INSTALL_MS, || !self.peers.is_connected(self.to)) => {
+                return Err(io::ErrorKind::NotConnected.into());
+            }
+        };
+        if answer == vote {
+            self.acknowledged(vote, sent_at, snapshot.meta.last_log_id);
+        }
+        Ok(answer)
+    }
+}
+
+impl RaftNetwork<TypeConfig> for Client {
     async fn append_entries(
         &mut self,
-        _rpc: AppendEntriesRequest<TypeConfig>,
+        rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<NodeId>, RPCError<NodeId, BasicNode, RaftError<NodeId>>> {
-        Err(unreachable())
+    ) -> Result<AppendEntriesResponse<NodeId>, RPCError<NodeId, Member, RaftError<NodeId>>> {
+        self.connected(1_000).await?;
+        let (vote, previous) = (rpc.vote, rpc.prev_log_id);
+        let last = rpc.entries.last().map(|e| e.log_id).or(previous);
+        let (before, sent_at) = self.peers.with(self.to, |p, now| (p.followed, now));
+        let Answer::Append(answer) = self.peers.call(self.to, Request::Append(rpc)).await else {
+            return Err(unreachable("no answer").into());
+        };
+        match answer {
+            // openraft takes this for impossible, and the leader would not survive it.
+            AppendEntriesResponse::Conflict if before.vote == vote && previous <= before.matched => {
+                self.peers.call(self.to, Request::Outdated).await;
+                return Err(unreachable("the follower has lost entries").into());
+            }
+            AppendEntriesResponse::Conflict => self.acknowledged(vote, sent_at, None),
+            AppendEntriesResponse::Success => self.acknowledged(vote, sent_at, last),
+            AppendEntriesResponse::PartialSuccess(matched) => self.acknowledged(vote, sent_at, matched),
+            AppendEntriesResponse::HigherVote(_) => {}
+        }
+        Ok(answer)
+    }
+
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<NodeId>,
+        _option: RPCOption,
+    ) -> Result<VoteResponse<NodeId>, RPCError<NodeId, Member, RaftError<NodeId>>> {
+        match self.peers.call(self.to, Request::Vote(rpc)).await {
+            Answer::Vote(answer) => Ok(answer),
+            _ => Err(unreachable("no answer").into()),
+        }
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot<TypeConfig>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _option: RPCOption,
+    ) -> Result<SnapshotResponse<NodeId>, StreamingError<TypeConfig, Fatal<NodeId>>> {
+        // Raft reads the file for each try, so they must be rare.
+        let send = async {
+            self.connected(INSTALL_MS).await?;
+            let sent = self.send(vote, snapshot).await;
+            if sent.is_err() {
+                self.peers.until(2_000, || !self.peers.is_connected(self.to)).await;
+            }
+            sent.map_err(|e| Unreachable::new(&e))
+        };
+        tokio::select! {
+            closed = cancel => Err(closed.into()),
+            answer = send => Ok(SnapshotResponse::new(answer?)),
+        }
     }
 
     async fn install_snapshot(
@@ -41,16 +149,12 @@ impl RaftNetwork<TypeConfig> for NoPeers {
         _option: RPCOption,
     ) -> Result<
         InstallSnapshotResponse<NodeId>,
-        RPCError<NodeId, BasicNode, RaftError<NodeId, InstallSnapshotError>>,
+        RPCError<NodeId, Member, RaftError<NodeId, InstallSnapshotError>>,
     > {
-        Err(unreachable())
+        Err(unreachable("snapshots are sent whole, by full_snapshot").into())
     }
 
-    async fn vote(
-        &mut self,
-        _rpc: VoteRequest<NodeId>,
-        _option: RPCOption,
-    ) -> Result<VoteResponse<NodeId>, RPCError<NodeId, BasicNode, RaftError<NodeId>>> {
-        Err(unreachable())
+    fn backoff(&self) -> Backoff {
+        Backoff::new([5, 20].into_iter().chain(std::iter::repeat(50)).map(Duration::from_millis))
     }
 }

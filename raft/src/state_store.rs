@@ -1,60 +1,39 @@
 //! openraft's state machine: applies commands to the image, publishes it, builds and installs snapshots.
 //!
-//! Invariants: a new image is published before the command's proposer hears of it; a snapshot is a synced file
-//! that replaces the former atomically; the listener sees each published image once, in order.
+//! Invariants: a new image is published before the command's proposer hears of it; a snapshot is a synced file that
+//! replaces an older one atomically, never a newer one; after the start, snapshots are written and read off the Raft thread.
 
 use crate::command::Outcome;
+use crate::folder::Folder;
 use crate::image::Image;
 use crate::machine;
-use crate::types::{Entry, LogId, NodeId, StorageError, StoredMembership, TypeConfig};
-use arc_swap::ArcSwap;
+use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembership, TypeConfig, end_of};
 use openraft::storage::{RaftStateMachine, Snapshot};
-use openraft::{BasicNode, EntryPayload, OptionalSend, RaftSnapshotBuilder, SnapshotMeta, StorageIOError};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use std::io::{self, Cursor};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use storage::disk::{Disk, is_scarcity, read_file, replace_file};
+use storage::disk::is_scarcity;
+use tokio::sync::{Mutex, oneshot, watch};
 
 pub const FILE: &str = "snapshot";
 const FILE_MAX: u64 = 1 << 30;
 
-/// Hears of every published image.
-pub type Listener = Arc<dyn Fn(&Arc<Image>) + Send + Sync>;
-
-#[derive(Clone, Serialize, Deserialize)]
-struct Stored {
-    last_applied: Option<LogId>,
-    membership: StoredMembership,
-    image: Image,
+#[derive(Serialize, Deserialize)]
+pub struct Stored<I = Image> {
+    pub last_applied: Option<LogId>,
+    pub membership: StoredMembership,
+    pub image: I,
 }
 
-pub struct StateStore<D: Disk> {
-    disk: Arc<D>,
-    dir: PathBuf,
-    last_applied: Option<LogId>,
-    membership: StoredMembership,
-    working: Image,
-    published: Arc<ArcSwap<Image>>,
-    listener: Listener,
-}
-
-impl<D: Disk> Clone for StateStore<D> {
-    fn clone(&self) -> Self {
-        StateStore {
-            disk: self.disk.clone(),
-            dir: self.dir.clone(),
-            last_applied: self.last_applied,
-            membership: self.membership.clone(),
-            working: self.working.clone(),
-            published: self.published.clone(),
-            listener: self.listener.clone(),
-        }
+impl<I> Stored<I> {
+    fn snapshot(&self, bytes: Vec<u8>) -> Snapshot<TypeConfig> {
+        let id = self.last_applied.map_or_else(|| "empty".into(), |l| format!("{}-{}", l.leader_id, l.index));
+        let last_membership = self.membership.clone();
+        let meta = SnapshotMeta { last_log_id: self.last_applied, last_membership, snapshot_id: id };
+        Snapshot { meta, snapshot: Box::new(Cursor::new(bytes)) }
     }
-}
-
-fn corrupt(dir: &Path, e: impl std::fmt::Display) -> io::Error {
-    io::Error::other(format!("{}: {e}", dir.join(FILE).display()))
 }
 
 /// The stored form: CRC-32C, then JSON.
@@ -65,7 +44,7 @@ fn seal(stored: &Stored) -> io::Result<Vec<u8>> {
     Ok(out)
 }
 
-fn unseal(bytes: &[u8]) -> io::Result<Stored> {
+fn unseal<I: DeserializeOwned>(bytes: &[u8]) -> io::Result<Stored<I>> {
     let (crc, json) = bytes.split_first_chunk::<4>().ok_or_else(|| io::Error::other("too short"))?;
     if crc32c::crc32c(json) != u32::from_be_bytes(*crc) {
         return Err(io::Error::other("the snapshot fails its CRC"));
@@ -77,25 +56,109 @@ fn error(e: io::Error) -> StorageError {
     StorageIOError::<NodeId>::write_snapshot(None, &e).into()
 }
 
-impl<D: Disk> StateStore<D> {
-    pub fn open(
-        disk: Arc<D>,
-        dir: &Path,
-        published: Arc<ArcSwap<Image>>,
-        listener: Listener,
-    ) -> io::Result<StateStore<D>> {
+/// The snapshot's file.
+pub struct Snapshots {
+    pub folder: Arc<dyn Folder>,
+    /// Held while a job runs; false after `close`.
+    is_open: Arc<Mutex<bool>>,
+    /// The number of entries that the synced file has, or why a leader's snapshot could not be stored.
+    covered: watch::Sender<Result<u64, String>>,
+}
+
+impl Snapshots {
+    /// Runs jobs on a thread `raft-snapshot`, one at a time, because no heartbeat leaves while the Raft thread writes.
+    pub async fn aside<T: Send + 'static>(
+        self: &Arc<Self>,
+        job: impl FnOnce(&Snapshots) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let is_open = self.is_open.clone().lock_owned().await;
+        if !*is_open {
+            return Err(io::Error::other("Raft has ended"));
+        }
+        let (this, (done, result)) = (self.clone(), oneshot::channel());
+        std::thread::Builder::new().name("raft-snapshot".into()).spawn(move || {
+            // Whoever stopped waiting needs no answer.
+            drop(done.send(job(&this)));
+            drop(is_open);
+        })?;
+        result.await.map_err(|_| io::Error::other("the snapshot's thread ended early"))?
+    }
+
+    /// Waits for the jobs that were begun, and refuses later ones.
+    pub async fn close(&self) {
+        *self.is_open.lock().await = false;
+    }
+
+    /// Returns when a synced snapshot has this entry.
+    pub async fn cover(&self, entry: LogId) -> io::Result<()> {
+        let mut covered = self.covered.subscribe();
+        let found = covered.wait_for(|c| !matches!(c, Ok(end) if *end <= entry.index)).await;
+        found.map_err(io::Error::other)?.clone().map(drop).map_err(io::Error::other)
+    }
+
+    fn write(&self, last: Option<LogId>, bytes: &[u8]) -> io::Result<()> {
+        if self.covered.borrow().clone().map_err(io::Error::other)? <= end_of(last) {
+            self.folder.replace(FILE, bytes)?;
+            self.covered.send_modify(|c| *c = Ok(end_of(last)));
+        }
+        Ok(())
+    }
+
+    /// Writes and syncs a snapshot, unless the file has a newer one.
+    pub async fn store(self: &Arc<Self>, stored: Stored) -> io::Result<Snapshot<TypeConfig>> {
+        self.aside(move |s| {
+            let bytes = seal(&stored)?;
+            s.write(stored.last_applied, &bytes)?;
+            Ok(stored.snapshot(bytes))
+        })
+        .await
+    }
+
+    /// Checks what a leader sent before Raft sees it, because Raft ends if it cannot install a snapshot.
+    pub async fn received(self: &Arc<Self>, bytes: Vec<u8>) -> io::Result<Snapshot<TypeConfig>> {
+        self.aside(move |s| {
+            if s.folder.free_bytes()? < 2 * bytes.len() as u64 {
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            Ok(unseal::<Image>(&bytes)?.snapshot(bytes))
+        })
+        .await
+    }
+}
+
+/// The state after some committed entries.
+#[derive(Clone, Default)]
+pub struct Applied {
+    /// How many entries.
+    pub end: u64,
+    pub image: Arc<Image>,
+    pub members: Arc<StoredMembership>,
+}
+
+#[derive(Clone)]
+pub struct StateStore {
+    pub snapshots: Arc<Snapshots>,
+    last_applied: Option<LogId>,
+    membership: Arc<StoredMembership>,
+    working: Image,
+    published: watch::Sender<Applied>,
+}
+
+impl StateStore {
+    pub fn open(folder: Arc<dyn Folder>) -> io::Result<StateStore> {
+        let corrupt = |e| io::Error::other(format!("{}: {e}", folder.path().join(FILE).display()));
+        let stored =
+            folder.read(FILE, FILE_MAX)?.map(|b| unseal::<Image>(&b)).transpose().map_err(corrupt)?;
+        let covered = watch::Sender::new(Ok(end_of(stored.as_ref().and_then(|s| s.last_applied))));
         let mut s = StateStore {
-            disk,
-            dir: dir.to_path_buf(),
+            snapshots: Arc::new(Snapshots { folder, is_open: Arc::new(Mutex::new(true)), covered }),
             last_applied: None,
-            membership: StoredMembership::default(),
+            membership: Arc::default(),
             working: Image::default(),
-            published,
-            listener,
+            published: watch::Sender::default(),
         };
-        if let Some(bytes) = read_file(&*s.disk, &dir.join(FILE), FILE_MAX)? {
-            let stored = unseal(&bytes).map_err(|e| corrupt(dir, e))?;
-            s.adopt(stored);
+        if let Some(stored) = stored {
+            s.adopt(Stored { image: stored.image.loaded(), ..stored });
         }
         Ok(s)
     }
@@ -105,63 +168,54 @@ impl<D: Disk> StateStore<D> {
         self.last_applied
     }
 
+    pub fn applied(&self) -> watch::Receiver<Applied> {
+        self.published.subscribe()
+    }
+
     fn adopt(&mut self, stored: Stored) {
         self.last_applied = stored.last_applied;
-        self.membership = stored.membership;
-        self.working = stored.image.loaded();
+        self.membership = Arc::new(stored.membership);
+        self.working = stored.image;
         self.publish();
     }
 
     fn publish(&self) {
-        let image = Arc::new(self.working.clone());
-        self.published.store(image.clone());
-        (self.listener)(&image);
-    }
-
-    fn stored(&self) -> Stored {
-        Stored {
-            last_applied: self.last_applied,
-            membership: self.membership.clone(),
-            image: self.working.clone(),
+        let mut image = self.published.borrow().image.clone();
+        if image.version != self.working.version {
+            image = Arc::new(self.working.clone());
         }
+        self.published.send_replace(Applied {
+            end: end_of(self.last_applied),
+            image,
+            members: self.membership.clone(),
+        });
     }
 
-    fn meta(&self) -> SnapshotMeta<NodeId, BasicNode> {
-        let id = self.last_applied.map_or_else(|| "empty".into(), |l| format!("{}-{}", l.leader_id, l.index));
-        SnapshotMeta {
-            last_log_id: self.last_applied,
-            last_membership: self.membership.clone(),
-            snapshot_id: id,
-        }
-    }
-}
-
-impl<D: Disk> StateStore<D> {
     /// A full disk, or a process out of files, has no room for a snapshot: the log keeps its entries and the next one is tried
     /// soon. Raft takes one of nothing for no news. What the file has now is no answer: it may be the new snapshot whose name
     /// was not synced, and a log that is purged up to that cannot be read after a power cut.
     fn no_news(&self, why: &io::Error) -> Snapshot<TypeConfig> {
-        tracing::warn!("{}: not replaced: {why}", self.dir.join(FILE).display());
+        tracing::warn!("{}: not replaced: {why}", self.snapshots.folder.path().join(FILE).display());
         Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(Cursor::new(Vec::new())) }
     }
 }
 
-impl<D: Disk> RaftSnapshotBuilder<TypeConfig> for StateStore<D> {
+impl RaftSnapshotBuilder<TypeConfig> for StateStore {
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
-        let bytes = seal(&self.stored()).map_err(error)?;
-        match replace_file(&*self.disk, &self.dir, FILE, &bytes) {
-            Ok(_) => Ok(Snapshot { meta: self.meta(), snapshot: Box::new(Cursor::new(bytes)) }),
-            Err(e) if is_scarcity(&e) => Ok(self.no_news(&e)),
-            Err(e) => Err(error(e)),
+        let (membership, image) = ((*self.membership).clone(), self.working.clone());
+        match self.snapshots.store(Stored { last_applied: self.last_applied, membership, image }).await {
+            // The second kind says that no thread could be started.
+            Err(e) if is_scarcity(&e) || e.kind() == io::ErrorKind::WouldBlock => Ok(self.no_news(&e)),
+            stored => stored.map_err(error),
         }
     }
 }
 
-impl<D: Disk> RaftStateMachine<TypeConfig> for StateStore<D> {
-    type SnapshotBuilder = StateStore<D>;
+impl RaftStateMachine<TypeConfig> for StateStore {
+    type SnapshotBuilder = StateStore;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
-        Ok((self.last_applied, self.membership.clone()))
+        Ok((self.last_applied, (*self.membership).clone()))
     }
 
     async fn apply<I>(&mut self, entries: I) -> Result<Vec<Outcome>, StorageError>
@@ -172,22 +226,20 @@ impl<D: Disk> RaftStateMachine<TypeConfig> for StateStore<D> {
         let mut outcomes = Vec::new();
         for e in entries {
             self.last_applied = Some(e.log_id);
-            outcomes.push(match &e.payload {
+            outcomes.push(match e.payload {
                 EntryPayload::Blank => Outcome::Done,
-                EntryPayload::Normal(command) => machine::apply(&mut self.working, command),
+                EntryPayload::Normal(command) => machine::apply(&mut self.working, &command),
                 EntryPayload::Membership(m) => {
-                    self.membership = StoredMembership::new(Some(e.log_id), m.clone());
+                    self.membership = Arc::new(StoredMembership::new(Some(e.log_id), m));
                     Outcome::Done
                 }
             });
         }
-        if self.published.load().version != self.working.version {
-            self.publish();
-        }
+        self.publish();
         Ok(outcomes)
     }
 
-    async fn get_snapshot_builder(&mut self) -> StateStore<D> {
+    async fn get_snapshot_builder(&mut self) -> StateStore {
         self.clone()
     }
 
@@ -197,28 +249,36 @@ impl<D: Disk> RaftStateMachine<TypeConfig> for StateStore<D> {
 
     async fn install_snapshot(
         &mut self,
-        _meta: &SnapshotMeta<NodeId, BasicNode>,
+        _meta: &SnapshotMeta,
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StorageError> {
         let bytes = snapshot.into_inner();
-        let stored = unseal(&bytes).map_err(error)?;
-        replace_file(&*self.disk, &self.dir, FILE, &bytes).map_err(error)?;
-        self.adopt(stored);
+        let install = move |s: &Snapshots| {
+            let stored = unseal::<Image>(&bytes)?;
+            s.write(stored.last_applied, &bytes)?;
+            Ok(Stored { image: stored.image.loaded(), ..stored })
+        };
+        let stored = self.snapshots.aside(install).await;
+        if let Err(e) = &stored {
+            // Raft itself waits in the purge.
+            self.snapshots
+                .covered
+                .send_modify(|c| *c = Err(format!("the leader's snapshot was not stored: {e}")));
+        }
+        self.adopt(stored.map_err(error)?);
+        tracing::info!(
+            "metadata has caught up by a snapshot from the controller, to version {}",
+            self.working.version
+        );
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<TypeConfig>>, StorageError> {
-        let Some(bytes) = read_file(&*self.disk, &self.dir.join(FILE), FILE_MAX).map_err(error)? else {
-            return Ok(None);
+        let read = |s: &Snapshots| {
+            let Some(bytes) = s.folder.read(FILE, FILE_MAX)? else { return Ok(None) };
+            Ok(Some(unseal::<IgnoredAny>(&bytes)?.snapshot(bytes)))
         };
-        let stored = unseal(&bytes).map_err(error)?;
-        let held = StateStore {
-            last_applied: stored.last_applied,
-            membership: stored.membership,
-            working: Image::default(),
-            ..self.clone()
-        };
-        Ok(Some(Snapshot { meta: held.meta(), snapshot: Box::new(Cursor::new(bytes)) }))
+        self.snapshots.aside(read).await.map_err(error)
     }
 }
 

@@ -1,13 +1,15 @@
 //! Snapshots of metadata in which every field says something: what is saved is what is loaded.
 
 use super::*;
+use crate::folder::OnDisk;
 use crate::image::{
-    Broker, DeadLetters, LakeColumn, LakeRebuild, LakeRole, LakeTable, Listener as Address, Partition,
-    Resource, Topic,
+    Broker, BrokerState, DeadLetters, LakeColumn, LakeRebuild, LakeRole, LakeTable, Listener as Address,
+    Partition, Policy, Resource, Topic,
 };
 use openraft::{CommittedLeaderId, Membership};
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use storage::RealDisk;
 
 fn id(n: u8) -> Uuid {
@@ -33,6 +35,7 @@ fn table() -> LakeTable {
     LakeTable {
         table: "t".into(),
         dropped: true,
+        is_in_doubt: true,
         location: "ns/t".into(),
         offsets: [(3, 40)].into(),
         metadata: "ns/t/metadata/1".into(),
@@ -69,11 +72,18 @@ fn full() -> Image {
         rack: Some("r".into()),
         log_dirs: vec![id(2), id(3)],
         raft_node: 4,
+        http: "h:8181".into(),
+        defaults: Policy { min_isr: Some(2), unclean: Some(true) },
+        level: 1,
+        state: BrokerState::Starting,
+        has_lost_dirs: true,
     };
     let partition = Partition {
         replicas: vec![BrokerId(1), BrokerId(2)],
         isr: vec![BrokerId(1)],
-        elr: vec![BrokerId(2)],
+        adding: vec![BrokerId(2)],
+        gone: vec![BrokerId(2)],
+        unclean_epoch: Some(LeaderEpoch(3)),
         leader: BrokerId(1),
         leader_epoch: LeaderEpoch(8),
         partition_epoch: 9,
@@ -92,6 +102,9 @@ fn full() -> Image {
         deleted: vec![TopicId(id(6))],
         version: 77,
         made: 7,
+        level: 1,
+        lake_home: Some(BrokerId(1)),
+        recoveries: 1,
         sums: Default::default(),
     }
     .loaded()
@@ -112,14 +125,13 @@ fn empty(at: &str, v: &serde_json::Value, out: &mut Vec<String>) {
     }
 }
 
-fn open(dir: &Path) -> StateStore<RealDisk> {
-    let published = Arc::new(ArcSwap::from_pointee(Image::default()));
-    StateStore::open(Arc::new(RealDisk), dir, published, Arc::new(|_| {})).unwrap()
+fn open(dir: &Path) -> StateStore {
+    StateStore::open(Arc::new(OnDisk(&RealDisk, dir.to_path_buf()))).unwrap()
 }
 
-fn assert_is_full(s: &StateStore<RealDisk>, last: LogId, membership: &StoredMembership) {
-    assert_eq!(**s.published.load(), full());
-    assert_eq!((s.last_applied(), &s.membership), (Some(last), membership));
+fn assert_is_full(s: &StateStore, last: LogId, membership: &StoredMembership) {
+    assert_eq!(*s.applied().borrow().image, full());
+    assert_eq!((s.last_applied(), &*s.membership), (Some(last), membership));
 }
 
 #[test]
@@ -136,7 +148,7 @@ async fn every_field_survives_a_snapshot_a_restart_and_the_way_to_another_node()
     let voters = vec![BTreeSet::from([1]), BTreeSet::from([1, 2])];
     let membership = StoredMembership::new(Some(last), Membership::new(voters, BTreeSet::from([3])));
     let mut s = open(dir.path());
-    (s.working, s.last_applied, s.membership) = (full(), Some(last), membership.clone());
+    (s.working, s.last_applied, s.membership) = (full(), Some(last), Arc::new(membership.clone()));
     let built = s.build_snapshot().await.unwrap();
     assert_eq!((built.meta.last_log_id, &built.meta.last_membership), (Some(last), &membership));
     let mut restarted = open(dir.path());
@@ -159,9 +171,21 @@ async fn a_damaged_snapshot_is_refused_and_changes_nothing() {
     bytes[at] ^= 1;
     let meta = SnapshotMeta::default();
     assert!(s.install_snapshot(&meta, Box::new(Cursor::new(bytes.clone()))).await.is_err());
-    assert_eq!(*open(dir.path()).published.load_full(), full());
+    assert_eq!(*open(dir.path()).applied().borrow().image, full());
     std::fs::write(dir.path().join(FILE), bytes).unwrap();
-    let published = Arc::new(ArcSwap::from_pointee(Image::default()));
-    let opened = StateStore::open(Arc::new(RealDisk), dir.path(), published, Arc::new(|_| {}));
+    let opened = StateStore::open(Arc::new(OnDisk(&RealDisk, dir.path().to_path_buf())));
     assert!(opened.err().unwrap().to_string().contains("CRC"));
+}
+
+#[tokio::test]
+async fn an_own_snapshot_that_ends_late_does_not_replace_a_newer_one_of_the_leader() {
+    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let at = |index| Some(LogId::new(CommittedLeaderId::new(1, 1), index));
+    let (mut leader, mut follower) = (open(dir.path()), open(other.path()));
+    (leader.last_applied, follower.last_applied) = (at(90), at(10));
+    let mut late = follower.get_snapshot_builder().await;
+    let sent = leader.build_snapshot().await.unwrap();
+    follower.install_snapshot(&sent.meta, sent.snapshot).await.unwrap();
+    late.build_snapshot().await.unwrap();
+    assert_eq!(open(other.path()).last_applied(), at(90));
 }

@@ -1,10 +1,9 @@
 //! openraft's own storage suite against our log and state stores.
 
-use crate::image::Image;
+use crate::folder::OnDisk;
 use crate::log_store::LogStore;
 use crate::state_store::StateStore;
 use crate::types::{StorageError, TypeConfig};
-use arc_swap::ArcSwap;
 use openraft::testing::{StoreBuilder, Suite};
 use std::sync::Arc;
 use storage::RealDisk;
@@ -12,13 +11,12 @@ use tempfile::TempDir;
 
 struct Builder;
 
-impl StoreBuilder<TypeConfig, LogStore, StateStore<RealDisk>, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, LogStore, StateStore<RealDisk>), StorageError> {
+impl StoreBuilder<TypeConfig, LogStore, StateStore, TempDir> for Builder {
+    async fn build(&self) -> Result<(TempDir, LogStore, StateStore), StorageError> {
         let dir = tempfile::tempdir().unwrap();
         let disk = Arc::new(RealDisk);
         let log = LogStore::open(disk.clone(), dir.path()).unwrap();
-        let image = Arc::new(ArcSwap::from_pointee(Image::default()));
-        let state = StateStore::open(disk, dir.path(), image, Arc::new(|_| {})).unwrap();
+        let state = StateStore::open(Arc::new(OnDisk(disk, dir.path().to_path_buf()))).unwrap();
         Ok((dir, log, state))
     }
 }

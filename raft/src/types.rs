@@ -1,15 +1,17 @@
 //! openraft's type parameters for Lipno.
 
 use crate::command::{Command, Outcome};
+use crate::members::Member;
 use std::io::Cursor;
+use std::pin::Pin;
 
 openraft::declare_raft_types!(
-    /// Node ids are minted per disk and mapped to `node.id` in the image.
+    /// Node ids are minted per disk; `Member` has the `node.id` of each.
     pub TypeConfig:
         D = Command,
         R = Outcome,
         NodeId = u64,
-        Node = openraft::BasicNode,
+        Node = Member,
         SnapshotData = Cursor<Vec<u8>>,
 );
 
@@ -18,4 +20,14 @@ pub type Entry = openraft::Entry<TypeConfig>;
 pub type LogId = openraft::LogId<NodeId>;
 pub type Vote = openraft::Vote<NodeId>;
 pub type StorageError = openraft::StorageError<NodeId>;
-pub type StoredMembership = openraft::StoredMembership<NodeId, openraft::BasicNode>;
+pub type Membership = openraft::Membership<NodeId, Member>;
+pub type StoredMembership = openraft::StoredMembership<NodeId, Member>;
+pub type SnapshotMeta = openraft::SnapshotMeta<NodeId, Member>;
+
+/// The body of an `async fn` is compiled in each crate that awaits it. Behind this box, openraft is compiled here alone.
+pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// How many entries a log has had whose last one is this.
+pub fn end_of(last: Option<LogId>) -> u64 {
+    last.map_or(0, |l| l.index + 1)
+}

@@ -1,0 +1,216 @@
+//! Who is a member and who votes. Pure: facts in, the next change of Raft's membership out.
+//!
+//! Invariants: a member is a disk; a `node.id` belongs to one disk that is not removed; a removed disk never comes back;
+//! there are 1, 3 or 5 voters, and never fewer than before.
+
+use crate::peers::hello::Denial;
+use crate::types::{Membership, NodeId};
+use protocol::ids::BrokerId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// Each member follows the Raft log and is connected to each other one.
+pub const MEMBERS_MAX: usize = 64;
+/// Older disks are still turned away, but only by the leader, when they ask it at their start.
+const REPLACED_MAX: usize = 64;
+
+/// What Raft's membership says about a disk. It is all empty for a broker that nobody has joined.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    /// `host:port` of its peer port at its last start.
+    pub addr: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub broker: Option<BrokerId>,
+    /// The disks that it took the place of, the newest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced: Vec<NodeId>,
+}
+
+pub fn is_removed(members: &Membership, disk: NodeId) -> bool {
+    members.nodes().any(|(_, m)| m.replaced.contains(&disk))
+}
+
+/// The members without removed disks, which stay in the membership until their votes are handed over.
+pub fn present(members: &Membership) -> impl Iterator<Item = (NodeId, &Member)> {
+    members.nodes().map(|(disk, m)| (*disk, m)).filter(|(disk, _)| !is_removed(members, *disk))
+}
+
+pub fn of_broker(members: &Membership, broker: BrokerId) -> Option<(NodeId, &Member)> {
+    present(members).find(|(_, m)| m.broker == Some(broker))
+}
+
+/// The highest value that a majority has reached; during a change, a majority of the old and of the new voters.
+pub fn of_majority<T: Ord + Default>(members: &Membership, value: impl Fn(NodeId) -> T) -> T {
+    let of_set = |voters: &BTreeSet<NodeId>| {
+        let mut values: Vec<T> = voters.iter().map(|v| value(*v)).collect();
+        values.sort();
+        values.into_iter().nth_back(voters.len() / 2).unwrap_or_default()
+    };
+    members.get_joint_config().iter().map(of_set).min().unwrap_or_default()
+}
+
+/// A disk asks for its place: once while it is empty, and at each start.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Applicant {
+    pub disk: NodeId,
+    /// `None` leaves the choice to the cluster.
+    pub broker: Option<BrokerId>,
+    pub address: String,
+    pub is_empty: bool,
+}
+
+/// What the membership is to say about the applicant. `reserved` ids go only to those who ask for them.
+pub fn admit(
+    members: &Membership,
+    a: &Applicant,
+    reserved: &[BrokerId],
+    is_gone: impl Fn(NodeId) -> bool,
+) -> Result<Member, Denial> {
+    let addr = a.address.clone();
+    if let Some((_, known)) = present(members).find(|(disk, _)| *disk == a.disk) {
+        return match (known.broker, a.broker) {
+            (Some(has), Some(wants)) if has != wants => Err(Denial::OtherNodeId(has.0)),
+            _ => Ok(Member { addr, broker: known.broker.or(a.broker), replaced: known.replaced.clone() }),
+        };
+    }
+    if !a.is_empty || is_removed(members, a.disk) {
+        return Err(Denial::Removed);
+    }
+    // It may be that broker with a wiped disk, or a new one that got the free port. Either guess could cost data.
+    if let (None, Some((_, former))) = (a.broker, present(members).find(|(_, m)| m.addr == addr)) {
+        return Err(Denial::AddressOfMember(former.broker.unwrap_or_default().0));
+    }
+    let is_free = |id: &BrokerId| of_broker(members, *id).is_none() && !reserved.contains(id);
+    let broker = a.broker.or_else(|| (1..i32::MAX).map(BrokerId).find(is_free)).ok_or(Denial::TooMany)?;
+    let replaced = match of_broker(members, broker) {
+        Some((disk, old)) if is_gone(disk) => {
+            [disk].iter().chain(&old.replaced).copied().take(REPLACED_MAX).collect()
+        }
+        Some((_, old)) => return Err(Denial::NodeIdInUse { id: broker.0, by: old.addr.clone() }),
+        None if present(members).count() >= MEMBERS_MAX => return Err(Denial::TooMany),
+        None => Vec::new(),
+    };
+    Ok(Member { addr, broker: Some(broker), replaced })
+}
+
+/// How the leader sees a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Health {
+    /// It is alive and has the log.
+    Fit,
+    Unfit,
+    /// It has been silent for so long that another may have its vote.
+    GivenUp,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Those who vote no more stay as learners.
+    Voters(BTreeSet<NodeId>),
+    Forget(NodeId),
+}
+
+/// The next change, if one is due. The leader is `Fit`, so it never loses its vote.
+pub fn plan(members: &Membership, health: impl Fn(NodeId) -> Health) -> Option<Change> {
+    let (voters, former) = members.get_joint_config().split_last()?;
+    if !former.is_empty() {
+        // A leader stopped between the two steps of a change.
+        return Some(Change::Voters(voters.clone()));
+    }
+    if let Some(disk) = members.learner_ids().find(|disk| is_removed(members, *disk)) {
+        return Some(Change::Forget(disk));
+    }
+    let mut fit: Vec<_> = present(members)
+        .filter(|(disk, _)| !voters.contains(disk) && health(*disk) == Health::Fit)
+        .map(|(disk, m)| (m.broker, disk))
+        .collect();
+    fit.sort();
+    let leaving = voters.iter().find(|v| is_removed(members, **v) || health(**v) == Health::GivenUp);
+    let staying = voters.iter().filter(|v| Some(*v) != leaving).copied();
+    let coming = match leaving {
+        Some(_) => fit.get(..1)?,
+        None if voters.len() < 5 => fit.get(..2)?,
+        None => return None,
+    };
+    Some(Change::Voters(staying.chain(coming.iter().map(|(_, disk)| *disk)).collect()))
+}
+
+#[cfg(test)]
+pub mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    /// Disk n is broker n's; disk 10 + n has replaced it.
+    pub fn members(voters: &[&[NodeId]], disks: &[NodeId]) -> Membership {
+        let member = |d: u64| Member {
+            addr: format!("h:{d}"),
+            broker: Some(BrokerId(d as i32 % 10)),
+            replaced: d.checked_sub(10).into_iter().collect(),
+        };
+        let nodes: BTreeMap<NodeId, Member> = disks.iter().map(|d| (*d, member(*d))).collect();
+        Membership::new(voters.iter().map(|v| v.iter().copied().collect()).collect(), nodes)
+    }
+
+    fn voters(all: &[NodeId]) -> Option<Change> {
+        Some(Change::Voters(all.iter().copied().collect()))
+    }
+
+    fn but(disk: NodeId, health: Health) -> impl Fn(NodeId) -> Health {
+        move |d| if d == disk { health } else { Health::Fit }
+    }
+
+    #[test]
+    fn voters_come_in_pairs_up_to_five() {
+        let next = |v: &[NodeId], n: u64| plan(&members(&[v], &Vec::from_iter(1..=n)), |_| Health::Fit);
+        assert_eq!(next(&[1], 2), None);
+        assert_eq!(next(&[1], 4), voters(&[1, 2, 3]));
+        assert_eq!(next(&[1, 2, 3], 4), None);
+        assert_eq!(next(&[1, 2, 3], 5), voters(&[1, 2, 3, 4, 5]));
+        assert_eq!(next(&[1, 2, 3, 4, 5], 7), None);
+        assert_eq!(plan(&members(&[&[1]], &[1, 2, 3]), but(3, Health::Unfit)), None);
+    }
+
+    #[test]
+    fn a_voter_leaves_only_for_a_fit_learner() {
+        let of = |disks: &[NodeId]| members(&[&[1, 2, 3]], disks);
+        assert_eq!(plan(&of(&[1, 2, 3]), but(2, Health::GivenUp)), None);
+        assert_eq!(plan(&of(&[1, 2, 3, 4]), but(2, Health::Unfit)), None);
+        assert_eq!(plan(&of(&[1, 2, 3, 4]), but(2, Health::GivenUp)), voters(&[1, 3, 4]));
+        assert_eq!(plan(&of(&[1, 2, 3, 12]), but(12, Health::Unfit)), None);
+        assert_eq!(plan(&of(&[1, 2, 3, 12]), but(2, Health::Unfit)), voters(&[1, 3, 12]));
+        assert_eq!(plan(&members(&[&[1, 3, 12]], &[1, 2, 3, 12]), |_| Health::Fit), Some(Change::Forget(2)));
+    }
+
+    #[test]
+    fn a_change_needs_both_majorities_and_is_finished() {
+        let joint = members(&[&[1], &[1, 2, 3]], &[1, 2, 3]);
+        assert_eq!([1, 2].map(|away| of_majority(&joint, |d| d != away)), [false, true]);
+        assert!(!of_majority(&joint, |d| d == 1));
+        assert!(!of_majority(&Membership::default(), |_| true));
+        assert_eq!(plan(&joint, |_| Health::Unfit), voters(&[1, 2, 3]));
+    }
+
+    #[test]
+    fn an_id_has_one_disk() {
+        let m = members(&[&[1]], &[1, 12]);
+        let ask = |disk, broker: Option<i32>, is_empty, is_gone| {
+            let a = Applicant { disk, broker: broker.map(BrokerId), address: "new:1".into(), is_empty };
+            admit(&m, &a, &[BrokerId(3)], |_| is_gone).map(|m| (m.broker.unwrap().0, m.replaced))
+        };
+        assert_eq!(ask(7, None, true, true), Ok((4, vec![])));
+        assert_eq!(ask(12, None, true, false), Ok((2, vec![2])), "an answer was lost");
+        assert_eq!(ask(12, Some(5), true, false), Err(Denial::OtherNodeId(2)));
+        assert_eq!(ask(7, Some(2), true, false), Err(Denial::NodeIdInUse { id: 2, by: "h:12".into() }));
+        assert_eq!(ask(7, Some(2), true, true), Ok((2, vec![12, 2])));
+        assert_eq!(ask(2, Some(2), true, true), Err(Denial::Removed));
+        assert_eq!(ask(7, Some(7), false, true), Err(Denial::Removed));
+        let heir = Applicant { disk: 7, broker: None, address: "h:12".into(), is_empty: true };
+        assert_eq!(admit(&m, &heir, &[], |_| true), Err(Denial::AddressOfMember(2)));
+    }
+
+    #[test]
+    fn a_lone_member_is_stored_as_released_versions_did() {
+        assert_eq!(serde_json::to_string(&Member::default()).unwrap(), r#"{"addr":""}"#);
+        assert_eq!(serde_json::from_str::<Member>(r#"{"addr":""}"#).unwrap(), Member::default());
+    }
+}

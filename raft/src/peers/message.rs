@@ -1,0 +1,54 @@
+//! What goes over a control connection, as JSON: `(number, Request)` one way, `(number, Answer)` back in any order.
+
+use super::hello::Denial;
+use crate::command::{Command, Outcome};
+use crate::members::Applicant;
+use crate::types::{LogId, NodeId, TypeConfig, Vote};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use protocol::ids::BrokerId;
+use serde::{Deserialize, Serialize};
+
+#[derive(Serialize, Deserialize)]
+pub enum Request {
+    /// A leader that has a majority adds its vote. These leave also while Raft waits for a sync.
+    Heartbeat {
+        leads: Option<Vote>,
+        applied: u64,
+    },
+    Append(AppendEntriesRequest<TypeConfig>),
+    PreVote {
+        last_log: Option<LogId>,
+    },
+    Vote(VoteRequest<NodeId>),
+    Propose(Box<Command>),
+    Admit(Applicant),
+    /// The receiver has lost entries that it had acknowledged.
+    Outdated,
+}
+
+/// `end` is the number of entries that an image must have to show what the answer says.
+#[derive(Serialize, Deserialize)]
+pub enum Answer {
+    Heard,
+    /// To a heartbeat, by the leader: at most `age_ms` ago it had a majority and took the sender for alive.
+    Lease {
+        age_ms: u64,
+        end: u64,
+    },
+    Append(AppendEntriesResponse<NodeId>),
+    PreVote(bool),
+    Vote(VoteResponse<NodeId>),
+    Applied {
+        outcome: Outcome,
+        end: u64,
+    },
+    Admitted {
+        broker: BrokerId,
+        end: u64,
+    },
+    Denied(Denial),
+    /// It is certain that nothing came of the request, nor will.
+    NotTaken,
+    /// Anything may come of it.
+    Unknown(String),
+}
