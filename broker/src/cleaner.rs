@@ -1,4 +1,4 @@
-//! The thread that compacts logs with `cleanup.policy=compact`, one after the other.
+//! The thread that compacts logs with `cleanup.policy=compact`, one after the other, on followers as on leaders.
 //!
 //! Kafka's `log.cleaner.*` apply. A log that is damaged is named once and left alone until the next start: its records are all
 //! there. Started and stopped with the broker; a stop waits for no more than a chunk.
@@ -46,11 +46,11 @@ fn run(broker: &Broker, stopped: &Receiver<()>) {
 
 fn clean_all(broker: &Broker, damaged: &mut BTreeSet<TopicPartition>, go_on: &dyn Fn() -> bool) {
     let memory = broker.live.load().log_cleaner_memory;
-    for t in broker.replicas.all() {
+    for t in broker.topics.all() {
         if t.config.load().clean.is_none() {
             continue;
         }
-        for p in t.partitions.iter().filter(|p| !damaged.contains(&p.id)).collect::<Vec<_>>() {
+        for p in t.locals().filter(|p| !damaged.contains(&p.id)).collect::<Vec<_>>() {
             if !go_on() {
                 return;
             }
@@ -66,7 +66,7 @@ fn clean_all(broker: &Broker, damaged: &mut BTreeSet<TopicPartition>, go_on: &dy
                     done.bytes_before
                 ),
                 // A topic may go meanwhile, with its folder.
-                Err(_) if broker.replicas.by_id(t.id).is_none() => {}
+                Err(_) if broker.topics.by_id(t.id).is_none() => {}
                 Err(e) => {
                     tracing::warn!("{}-{index} is not compacted: {e}", t.name);
                     if matches!(e, LogError::Corrupt(_)) {

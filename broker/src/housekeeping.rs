@@ -1,11 +1,12 @@
 //! What must happen now and then: retention, `flush.ms`, expiry of silent producers.
 //!
-//! Deleting runs on the dirs' threads, so that nothing here waits for a disk.
+//! Deleting runs on the dirs' threads, so that nothing here waits for a disk. Every replica deletes for itself, below its
+//! own high watermark, and keeps what the lake needs: any of them may be elected and be the only source of those rows.
 
 use crate::broker::Broker;
 use crate::config::topic::LakeMode;
 use crate::lake::space;
-use crate::replicas::TopicEntry;
+use crate::topics::{TopicEntry, is_internal};
 use rules::clock::Now;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,17 +28,17 @@ pub async fn run(broker: Arc<Broker>) {
 
 fn check_flush(broker: &Broker) {
     let now = broker.clock.now().mono_ms;
-    for t in broker.replicas.all() {
+    for t in broker.topics.all() {
         let config = t.config.load();
         if config.write_caching && config.flush_ms < i64::MAX {
-            t.partitions.iter().for_each(|p| p.sync_if_due(now));
+            t.locals().for_each(|p| p.sync_if_due(now));
         }
     }
 }
 
 /// Offsets at and above this are still needed by the lake.
 pub fn needed_by_lake(broker: &Broker, t: &TopicEntry, partition: i32) -> i64 {
-    if t.config.load().lake_mode == LakeMode::Off || crate::replicas::is_internal(&t.name) {
+    if t.config.load().lake_mode == LakeMode::Off || is_internal(&t.name) {
         return i64::MAX;
     }
     let image = broker.metadata.image();
@@ -59,10 +60,10 @@ fn check_retention(broker: &Arc<Broker>) {
     for dir in &full {
         tracing::warn!("{}: less than {hold} % free: retention no longer waits for the lake", dir.display());
     }
-    for t in broker.replicas.all() {
-        for p in &t.partitions {
+    for t in broker.topics.all() {
+        for p in t.locals() {
             p.expire_producers(mono_ms, producer_ms);
-            if crate::replicas::is_internal(&t.name) {
+            if is_internal(&t.name) {
                 // Every group's last commit is in there, however old.
                 continue;
             }
