@@ -2,6 +2,7 @@
 //!
 //! Reads the source tree only. A rule that is broken for a reason is listed in `RATCHET`, which may only shrink.
 
+use lipno::security::{Op, apis};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -192,6 +193,63 @@ fn one_file_per_kafka_api() {
     for h in &handlers {
         assert!(dispatch.contains(&format!("{h}::handle")), "{h} is not dispatched");
     }
+}
+
+/// A file's code without its tests, comments and white space, so that a call is found however it is wrapped.
+fn squeezed(text: &str) -> String {
+    let code = text.lines().take(code_lines(text)).map(|l| l.split("//").next().unwrap());
+    code.flat_map(str::split_whitespace).collect()
+}
+
+/// The ways to a topic in `code` that do not ask `Access`.
+fn ways_around_access(code: &str) -> Vec<&'static str> {
+    let ways = [
+        "broker.topics",
+        "replicas.local",
+        "replicas.topics(",
+        "replicas.set(",
+        "image.topic(",
+        "image().topic(",
+        "image.topics",
+        "image().topics",
+        "image.names",
+        "image().names",
+        "Access::new",
+    ];
+    ways.into_iter().filter(|w| code.contains(w)).collect()
+}
+
+/// True if `code` hands this very operation to something.
+fn asks_for(code: &str, op: Op) -> bool {
+    code.split(&format!("Op::{op:?}")).skip(1).any(|rest| rest.starts_with([',', ')']))
+}
+
+#[test]
+fn handlers_ask_for_access() {
+    let mut broken = Vec::new();
+    let mut seen = 0;
+    for (name, text) in sources(false).into_iter().filter(|(name, _)| !is_test_file(name)) {
+        let Some(file) = name.strip_prefix("broker/src/handler/") else { continue };
+        let code = squeezed(&text);
+        broken.extend(ways_around_access(&code).iter().map(|w| format!("{file} uses `{w}`")));
+        let key = file.strip_prefix('k').and_then(|f| f.split('_').next()?.parse().ok());
+        let Some(rights) = key.and_then(apis::needs) else { continue };
+        seen += 1;
+        for (op, kind) in rights {
+            if !code.contains(".access(") || !asks_for(&code, *op) {
+                broken.push(format!("{file} does not ask for {op:?} on {kind:?}"));
+            }
+        }
+    }
+    assert_eq!(seen, protocol::api::SERVED.len(), "the handlers moved");
+    assert!(broken.is_empty(), "handlers ask `Access` for what security/apis.rs lists: {broken:#?}");
+}
+
+#[test]
+fn a_handler_that_does_not_ask_is_found() {
+    let code = squeezed("// a.cluster(Op::Alter)\nbroker\n    .topics.all();\na.cluster(Op::AlterConfigs)");
+    assert_eq!(ways_around_access(&code), ["broker.topics"]);
+    assert!(asks_for(&code, Op::AlterConfigs) && !asks_for(&code, Op::Alter));
 }
 
 #[test]

@@ -9,8 +9,10 @@ use crate::handler::*;
 use crate::limits;
 use crate::net::connection::Peer;
 use crate::net::out::{Answer, Out, Slices};
+use crate::security::Access;
 use bytes::Bytes;
 use protocol::api::{self, Api};
+use protocol::ids::BrokerId;
 use protocol::primitive::Reader;
 use protocol::{Message, Str};
 use std::pin::Pin;
@@ -25,6 +27,8 @@ pub struct Head {
     pub client_id: Option<Str>,
     pub address: std::net::SocketAddr,
     pub listener: usize,
+    /// The broker that sent it, as the hello of the peer port proved; `None` for a client.
+    pub from: Option<BrokerId>,
     pub started: Started,
 }
 
@@ -56,6 +60,11 @@ pub enum Step {
 }
 
 impl Head {
+    /// What the sender of this request may do.
+    pub fn access<'a>(&self, broker: &'a Broker) -> Access<'a> {
+        Access::new(&broker.topics)
+    }
+
     pub fn header_version(&self) -> i16 {
         self.api.response_header_version(self.version)
     }
@@ -123,6 +132,7 @@ fn head(api: Api, version: i16, peer: &Peer, started: Started, r: &mut Reader<'_
         client_id: header.client_id,
         address: peer.address,
         listener: peer.listener,
+        from: peer.from,
         started,
     })
 }
