@@ -12,30 +12,43 @@ use super::admission::{Net, Ticket};
 use super::deadline::Deadlines;
 use super::memory::Place;
 use super::out::{Answer, Out};
+use super::transport::Transport;
 use crate::broker::Broker;
 use crate::dispatch::{self, Step};
 use crate::flow;
+use crate::handler::early_batches::EarlyBatches;
 use crate::handler::k00_produce::PendingProduce;
 use crate::handler::k01_fetch::ParkedFetch;
 use crate::limits;
+use crate::security::Access;
 use bytes::{Bytes, BytesMut};
 use protocol::frame::{self, Cut};
+use protocol::ids::BrokerId;
 use replica::partition::wake::{AckMail, Mailbox};
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use tokio::io::AsyncWrite;
-use tokio::net::TcpStream;
 
 /// What handlers know of the connection that a request came on.
 pub struct Peer {
     pub address: SocketAddr,
     /// Index of the listener, which decides what addresses Metadata tells.
     pub listener: usize,
+    /// The broker at the other end; `None` for a client.
+    pub from: Option<BrokerId>,
     pub mailbox: Arc<Mailbox>,
+    pub early: RefCell<EarlyBatches>,
+}
+
+impl Peer {
+    /// What the other end may do.
+    pub fn access<'a>(&self, broker: &'a Broker) -> Access<'a> {
+        Access::new(&broker.topics)
+    }
 }
 
 /// A request whose answer is not written yet.
@@ -49,7 +62,7 @@ enum Slot {
 /// The request that holds back those behind it.
 enum Current {
     None,
-    /// Waits for a log's first segment; handled from the start again then.
+    /// Waits for a log's first segment, a coordinator's word or a handover; handled from the start again then.
     Retry(Bytes),
     Fetch(Box<ParkedFetch>),
     Slow(Pin<Box<dyn Future<Output = Answer> + Send>>, dispatch::Started),
@@ -102,7 +115,7 @@ pub struct Connection {
     broker: Arc<Broker>,
     peer: Peer,
     ticket: Ticket,
-    stream: TcpStream,
+    stream: Transport,
     input: BytesMut,
     /// Bytes that the frame at the front still lacks.
     need: usize,
@@ -132,15 +145,16 @@ pub struct Connection {
 impl Connection {
     pub fn new(
         broker: Arc<Broker>,
-        stream: TcpStream,
+        stream: Transport,
         address: SocketAddr,
         listener: usize,
         ticket: Ticket,
     ) -> Connection {
         let times = Deadlines::new(&broker.clock, &ticket.net().config);
+        let mailbox = ticket.mailbox.clone();
         Connection {
             broker,
-            peer: Peer { address, listener, mailbox: ticket.mailbox.clone() },
+            peer: Peer { address, listener, from: None, mailbox, early: RefCell::default() },
             ticket,
             stream,
             input: BytesMut::new(),
@@ -237,7 +251,7 @@ impl Connection {
 
     fn may_take_more(&self) -> bool {
         matches!(self.current, Current::None)
-            && self.out.len() + self.queued < limits::UNSENT_BYTES_MAX
+            && self.out.len() + self.stream.unsent() + self.queued < limits::UNSENT_BYTES_MAX
             && self.slots.len() < limits::PIPELINED_MAX
     }
 
@@ -431,7 +445,8 @@ impl Connection {
             _ => None,
         };
         let produce = self.slots.iter().filter_map(|s| match s {
-            Slot::Produce(p) => Some(p.deadline_ms()),
+            // One that is done may wait behind another for long, and its time would ring without end.
+            Slot::Produce(p) if !p.is_done() => Some(p.deadline_ms()),
             _ => None,
         });
         let closing = self.closing.as_ref().map(|c| c.by_ms);
@@ -440,6 +455,11 @@ impl Connection {
 
     /// The broker stops: no more requests, those that wait for records are answered with what there is.
     fn drain_now(&mut self) {
+        if matches!(self.current, Current::Retry(_)) {
+            // Requests that were held for the handover of leaderships are told the new leaders.
+            self.take_mail();
+            self.process().unwrap_or_else(|e| self.end(e));
+        }
         self.end(Closed::Draining);
         match std::mem::replace(&mut self.current, Current::None) {
             Current::Fetch(f) => self.try_fetch(f, true),
@@ -470,11 +490,11 @@ impl Connection {
     /// Why it ends, once all that is owed has left.
     fn ended(&mut self, cx: &mut Context<'_>) -> Option<Closed> {
         let closing = self.closing.as_mut()?;
-        if closing.discards || !self.slots.is_empty() || !self.out.is_empty() {
+        if closing.discards || !self.slots.is_empty() || self.out.len() + self.stream.unsent() > 0 {
             return None;
         }
         // The client sees the end of the stream behind its last answer.
-        if closing.lingers && matches!(Pin::new(&mut self.stream).poll_shutdown(cx), Poll::Ready(Ok(()))) {
+        if closing.lingers && matches!(self.stream.poll_shutdown(cx), Poll::Ready(Ok(()))) {
             closing.discards = true;
             closing.by_ms = closing.by_ms.min(self.broker.clock.mono_ms() + limits::LINGER_MS);
             self.times.arm(&self.broker.clock, closing.by_ms);
@@ -488,7 +508,7 @@ impl Connection {
             return Poll::Ready(Ok(Event::Mail));
         }
         if !self.out.is_empty() {
-            match self.poll_write(cx) {
+            match self.stream.poll_write(cx, &mut self.out) {
                 Poll::Ready(Ok(_)) => return Poll::Ready(Ok(Event::Wrote)),
                 Poll::Ready(Err(e)) if is_reset(&e) && self.closing.is_none() => {
                     return Poll::Ready(Ok(Event::Reset));
@@ -518,19 +538,6 @@ impl Connection {
             return Poll::Ready(Ok(Event::Timer));
         }
         Poll::Pending
-    }
-
-    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let stream = &mut self.stream;
-        let written = self.out.write(|parts| match Pin::new(&mut *stream).poll_write_vectored(cx, parts) {
-            Poll::Ready(Ok(0)) => Err(io::ErrorKind::WriteZero.into()),
-            Poll::Ready(r) => r,
-            Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
-        });
-        match written {
-            Err(e) if e.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
-            r => Poll::Ready(r),
-        }
     }
 
     fn report(&self, why: &Closed) {

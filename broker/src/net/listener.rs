@@ -6,6 +6,7 @@
 use super::admission::{Net, Ticket};
 use super::buffers;
 use super::connection::Connection;
+use super::transport::Transport;
 use crate::broker::Broker;
 use std::io;
 use std::net::SocketAddr;
@@ -27,13 +28,21 @@ pub struct Accepted {
     pub ticket: Ticket,
 }
 
+/// The way to a network thread, which ends when the last of these is dropped.
+#[derive(Clone)]
+pub struct NetworkThread {
+    clients: mpsc::Sender<Accepted>,
+    /// For the connections between brokers.
+    pub runtime: tokio::runtime::Handle,
+}
+
 /// Accepts until the task is dropped.
 pub async fn accept(
     broker: Arc<Broker>,
     net: Arc<Net>,
     listener: TcpListener,
     index: usize,
-    threads: Vec<mpsc::Sender<Accepted>>,
+    threads: Vec<NetworkThread>,
 ) {
     let mut next = 0usize;
     loop {
@@ -76,17 +85,18 @@ async fn hand_over(
     address: SocketAddr,
     listener: usize,
     ticket: Ticket,
-    thread: &mpsc::Sender<Accepted>,
+    thread: &NetworkThread,
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let accepted = Accepted { stream: stream.into_std()?, address, listener, ticket };
-    thread.send(accepted).await.map_err(|_| io::Error::other("the network thread is gone"))
+    thread.clients.send(accepted).await.map_err(|_| io::Error::other("the network thread is gone"))
 }
 
 /// One network thread: a runtime of its own, so that a connection never moves.
-pub fn network_thread(broker: Arc<Broker>, index: usize) -> io::Result<mpsc::Sender<Accepted>> {
+pub fn network_thread(broker: Arc<Broker>, index: usize) -> io::Result<NetworkThread> {
     let (tx, mut rx) = mpsc::channel::<Accepted>(128);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let thread = NetworkThread { clients: tx, runtime: runtime.handle().clone() };
     std::thread::Builder::new().name(format!("network-{index}")).spawn(move || {
         runtime.block_on(async move {
             let mut trim = tokio::time::interval(TRIM_EVERY);
@@ -101,12 +111,12 @@ pub fn network_thread(broker: Arc<Broker>, index: usize) -> io::Result<mpsc::Sen
             }
         });
     })?;
-    Ok(tx)
+    Ok(thread)
 }
 
 /// The connection itself is the task: nothing is wrapped around it.
 fn serve(broker: Arc<Broker>, a: Accepted) {
-    match TcpStream::from_std(a.stream) {
+    match TcpStream::from_std(a.stream).map(Transport::Plain) {
         Ok(s) => drop(tokio::spawn(Connection::new(broker, s, a.address, a.listener, a.ticket))),
         Err(e) => tracing::debug!("{}: {e}", a.address),
     }

@@ -8,3 +8,4 @@ pub mod listener;
 pub mod memory;
 pub mod out;
 pub mod pace;
+pub mod transport;

@@ -7,9 +7,7 @@ use crate::limits;
 use crate::net::buffers;
 use bytes::BufMut;
 use std::io;
-use std::pin::pin;
 use std::task::{Context, Poll, ready};
-use tokio::io::{AsyncReadExt, ReadBuf};
 
 impl Connection {
     /// While a request is held back one chunk is read ahead: so the end of a client is noticed.
@@ -26,7 +24,7 @@ impl Connection {
     /// First a frame's length, then the frame if `memory` allows it: who must wait holds next to nothing.
     fn poll_read_above_bound(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         // A silent client gets no turn, and one that has closed needs none.
-        if ready!(self.stream.poll_peek(cx, &mut ReadBuf::new(&mut [0])))? == 0 {
+        if !ready!(self.stream.poll_has_more(cx))? {
             return Poll::Ready(Ok(0));
         }
         // Nothing is read ahead: it would hold the turn for as long as the request before it is parked.
@@ -47,7 +45,7 @@ impl Connection {
             self.input.reserve(self.need);
         }
         let mut rest = (&mut self.input).limit(self.need);
-        pin!(self.stream.read_buf(&mut rest)).poll(cx)
+        self.stream.poll_read(cx, &mut rest)
     }
 
     pub(super) fn end_turn(&mut self) {
@@ -56,16 +54,16 @@ impl Connection {
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if self.input.capacity() == 0 {
-            ready!(self.stream.poll_read_ready(cx))?;
+            ready!(self.stream.poll_readable(cx))?;
             self.input = buffers::take();
         }
         self.make_room();
         if self.need > limits::READ_CHUNK {
             // Up to the frame's end: what followed it in this buffer would have to be moved out of it.
             let mut rest = (&mut self.input).limit(self.need);
-            return pin!(self.stream.read_buf(&mut rest)).poll(cx);
+            return self.stream.poll_read(cx, &mut rest);
         }
-        pin!(self.stream.read_buf(&mut self.input)).poll(cx)
+        self.stream.poll_read(cx, &mut self.input)
     }
 
     /// The buffer grows with what really arrived, not with what a length claims.
@@ -98,10 +96,10 @@ impl Connection {
             return Poll::Pending;
         }
         let mut scratch = buffers::take();
-        let mut done = pin!(self.stream.read_buf(&mut scratch)).poll(cx);
+        let mut done = self.stream.poll_read(cx, &mut scratch);
         while matches!(done, Poll::Ready(Ok(1..))) {
             scratch.clear();
-            done = pin!(self.stream.read_buf(&mut scratch)).poll(cx);
+            done = self.stream.poll_read(cx, &mut scratch);
         }
         buffers::give(scratch);
         match (done, self.closing.take()) {
@@ -132,7 +130,8 @@ impl Connection {
             Some([0, 0]) => 0,
             _ => self.input.len() * limits::DECODED_BYTES_PER_BYTE,
         };
-        let held = self.input.capacity() + decoded + self.current_bytes + self.queued + self.out.heap_len();
+        let unsent = self.queued + self.out.heap_len() + self.stream.unsent();
+        let held = self.input.capacity() + decoded + self.current_bytes + unsent;
         if held != self.charged {
             self.net().memory.change(self.charged, held);
             self.charged = held;

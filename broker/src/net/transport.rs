@@ -1,0 +1,62 @@
+//! What carries the bytes of a connection. Connections know their socket only through this.
+//!
+//! Invariant: bytes that left `Out` are with the kernel or counted by `unsent`.
+
+use super::out::Out;
+use bytes::BufMut;
+use std::io;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll};
+use tokio::io::{AsyncReadExt, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+pub enum Transport {
+    Plain(TcpStream),
+}
+
+impl Transport {
+    /// Bytes that were taken from `Out` and are not with the kernel yet.
+    pub fn unsent(&self) -> usize {
+        match self {
+            Transport::Plain(_) => 0,
+        }
+    }
+
+    /// Ready when a read may give something, so that it is worth taking a buffer.
+    pub fn poll_readable(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Transport::Plain(socket) = self;
+        socket.poll_read_ready(cx)
+    }
+
+    /// True if a byte can be read, false at the end of the stream. Nothing is taken.
+    pub fn poll_has_more(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        let Transport::Plain(socket) = self;
+        socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])).map_ok(|n| n > 0)
+    }
+
+    /// Reads what fits and returns the number of bytes; 0 at the end of the stream.
+    pub fn poll_read(&mut self, cx: &mut Context<'_>, into: &mut impl BufMut) -> Poll<io::Result<usize>> {
+        let Transport::Plain(socket) = self;
+        pin!(socket.read_buf(into)).poll(cx)
+    }
+
+    /// Sends from the front of `out`, which must not be empty, and returns the number of bytes.
+    pub fn poll_write(&mut self, cx: &mut Context<'_>, out: &mut Out) -> Poll<io::Result<usize>> {
+        let Transport::Plain(socket) = self;
+        let written = out.write(|parts| match Pin::new(socket).poll_write_vectored(cx, parts) {
+            Poll::Ready(Ok(0)) => Err(io::ErrorKind::WriteZero.into()),
+            Poll::Ready(r) => r,
+            Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
+        });
+        match written {
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => Poll::Pending,
+            r => Poll::Ready(r),
+        }
+    }
+
+    /// Ends the sending half: the other side sees the end of the stream behind the last byte.
+    pub fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Transport::Plain(socket) = self;
+        Pin::new(socket).poll_shutdown(cx)
+    }
+}
