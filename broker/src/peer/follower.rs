@@ -1,0 +1,85 @@
+//! A follower's task for one leader: the socket and the timers around `replica::fetcher`.
+//!
+//! Invariants: one fetch is in flight; an answer is applied only by the fetcher that asked for it, because each
+//! connection has its own.
+
+use super::FETCH_LANE;
+use super::wire::{Form, Wire, invalid};
+use crate::broker::Broker;
+use crate::clock::Clock;
+use bytes::Bytes;
+use protocol::ids::BrokerId;
+use protocol::message::k01_fetch::FetchResponse;
+use replica::fetcher::{Fetcher, Next, VERSION};
+use replica::partition::wake::Mailbox;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause before a leader is dialled again doubles from the first of these to the second.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_millis(250);
+/// Failures in a row that are worth a line in the log. A leader that died is replaced before there are so many.
+const FAILURES_TOLD: u32 = 8;
+
+/// Copies from `leader` until the task is dropped.
+pub async fn run(broker: Arc<Broker>, leader: BrokerId) {
+    let mut failures = 0;
+    loop {
+        let Err(e) = copy(&broker, leader, &mut failures).await;
+        let pause = PAUSE_MIN.saturating_mul(2u32.saturating_pow(failures)).min(PAUSE_MAX);
+        failures = failures.saturating_add(1);
+        if failures == FAILURES_TOLD {
+            tracing::warn!("cannot copy records from broker {}: {e}; trying on", leader.0);
+        } else {
+            tracing::debug!("fetching from broker {}: {e}", leader.0);
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+/// Fetches over one connection for as long as it works. Each good answer sets `failures` back.
+async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Result<Infallible> {
+    let clock = broker.clock;
+    let form = Form::new(1, VERSION)?;
+    let mut wire = Wire::asking(broker.metadata.peers().connect(leader, FETCH_LANE).await?, clock);
+    let mailbox = Arc::new(Mailbox::default());
+    let mut fetcher = Fetcher::new(broker.replicas.set().clone(), leader, mailbox.clone());
+    let mut correlation = 0i32;
+    loop {
+        let request = match fetcher.request(clock.now()) {
+            Next::Send(request) => request,
+            Next::Wait { until_ms } => {
+                tokio::select! {
+                    () = poll_fn(|cx| mailbox.poll_filled(cx)) => continue,
+                    () = tokio::time::sleep_until(clock.instant(until_ms.unwrap_or(0))), if until_ms.is_some() => continue,
+                }
+            }
+        };
+        correlation = correlation.wrapping_add(1);
+        wire.send(form.request(correlation, &request));
+        let silence_ms = i64::from(request.max_wait_ms) + broker.config.cluster.session_timeout_ms as i64;
+        let frame = answer(&mut wire, clock, silence_ms).await?;
+        let response: FetchResponse = form.read_answer(correlation, &frame)?;
+        fetcher.apply(clock.now(), &response).map_err(invalid)?;
+        if std::mem::take(failures) >= FAILURES_TOLD {
+            tracing::info!("copying records from broker {} again", leader.0);
+        }
+    }
+}
+
+/// The next frame. Only silence counts against it, so that a large answer also arrives over a slow link.
+async fn answer(wire: &mut Wire, clock: Clock, silence_ms: i64) -> io::Result<Bytes> {
+    let mut since_ms = clock.mono_ms();
+    loop {
+        if let Ok(frame) = tokio::time::timeout_at(clock.instant(since_ms + silence_ms), wire.next()).await {
+            return frame;
+        }
+        if wire.heard_ms() <= since_ms {
+            return Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer for {silence_ms} ms")));
+        }
+        since_ms = wire.heard_ms();
+    }
+}

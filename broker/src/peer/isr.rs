@@ -1,0 +1,44 @@
+//! Carries what the replicas want changed in their ISRs to the cluster.
+//!
+//! Invariants: no outcome of a proposal reaches a replica, because only the image answers it; a proposal that hangs does
+//! not hold the replicas' clocks up; a broker without replicated partitions sets no timer.
+
+use crate::broker::Broker;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use raft::Command;
+use replica::replicas::TICK_MS;
+use std::time::Duration;
+
+/// Proposals in flight. What finds no room is left out: replicas repeat what the image does not answer.
+const PROPOSALS_MAX: usize = 64;
+
+/// Runs until the metadata stops.
+pub async fn run(broker: &Broker) {
+    let set = broker.replicas.set();
+    let mut images = broker.metadata.images();
+    let mut proposals = FuturesUnordered::new();
+    loop {
+        let is_replicated = set.is_replicated();
+        if is_replicated {
+            let now = broker.clock.now();
+            let silent_ms = i64::try_from(broker.metadata.controller_silent_ms()).ok();
+            let commands = set.tick(now, silent_ms.map(|ms| now.mono_ms - ms));
+            let room = PROPOSALS_MAX - proposals.len();
+            proposals.extend(commands.into_iter().take(room).map(|c| propose(broker, c)));
+        }
+        tokio::select! {
+            changed = images.changed() => if changed.is_err() {
+                return;
+            },
+            () = tokio::time::sleep(Duration::from_millis(TICK_MS as u64)), if is_replicated => {}
+            Some(()) = proposals.next() => {}
+        }
+    }
+}
+
+async fn propose(broker: &Broker, command: Command) {
+    if let Err(e) = broker.metadata.propose(command).await {
+        tracing::debug!("a change of in-sync replicas is proposed again unless the image shows it: {e}");
+    }
+}

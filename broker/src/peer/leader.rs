@@ -1,0 +1,84 @@
+//! The leader's end of a follower's fetches: the socket and the timer around `replica::session`.
+//!
+//! Invariant: a fetch counts for a replica and a broker epoch only if the hello proved both.
+
+use super::wire::{Form, Wire, invalid};
+use crate::broker::Broker;
+use crate::handler::k01_fetch::warm;
+use crate::limits;
+use crate::net::out::Slices;
+use protocol::ids::{BrokerId, Uuid};
+use protocol::message::k01_fetch::FetchRequest;
+use protocol::message::k01_fetch::request::ReplicaState;
+use raft::Image;
+use replica::partition::wake::Mailbox;
+use replica::session::{Served, Session};
+use std::future::poll_fn;
+use std::io;
+use std::sync::Arc;
+use storage::Slice;
+
+/// False if the fetch speaks for another broker, or for another start of it, than the one that said hello.
+fn is_proven(image: &Image, follower: BrokerId, incarnation: Uuid, named: &ReplicaState) -> bool {
+    // An epoch that the image does not show may be newer than the image; it gets nobody into an ISR until it is shown.
+    let shown = image.brokers.get(&follower).filter(|b| b.epoch == named.replica_epoch);
+    named.replica_id == follower.0 && shown.is_none_or(|b| b.incarnation == incarnation)
+}
+
+/// Answers one fetch after the other, until the connection fails or has been silent for long.
+pub async fn serve(broker: &Broker, follower: BrokerId, incarnation: Uuid, mut wire: Wire) -> io::Result<()> {
+    let form = Form::new(1, replica::fetcher::VERSION)?;
+    let mailbox = Arc::new(Mailbox::default());
+    let mut session = Session::new(broker.replicas.set().clone(), follower, mailbox.clone());
+    let mut correlation = 0;
+    loop {
+        // Unsent slices keep the files of deleted segments, so a follower that vanished must not stay for ever.
+        let idle_ms = wire.heard_ms() + limits::IDLE_MS_MAX;
+        let due_ms = session.deadline_ms();
+        tokio::select! {
+            biased;
+            frame = wire.next() => {
+                let request: FetchRequest;
+                (correlation, request) = form.read_request(&frame?)?;
+                if !is_proven(&broker.metadata.image(), follower, incarnation, &request.replica_state) {
+                    return Err(invalid("a fetch names another replica than the hello proved"));
+                }
+                session.begin(broker.clock.now(), &request).map_err(invalid)?;
+            }
+            () = poll_fn(|cx| mailbox.poll_filled(cx)) => {}
+            () = tokio::time::sleep_until(broker.clock.instant(due_ms.unwrap_or(idle_ms))) => {
+                if due_ms.is_none() {
+                    return Ok(());
+                }
+            }
+        }
+        let Some(Served { mut response, slices }) = session.poll(broker.clock.now()) else { continue };
+        let mut slices = Slices::from_vec(slices);
+        if !slices.iter().all(Slice::is_resident) {
+            let loaded = warm(&slices).await;
+            response.responses.iter_mut().for_each(|t| loaded.refuse_unread(&mut t.partitions));
+        }
+        wire.out.push(correlation, form.answer_header(), &response, form.version, &mut slices);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fetch_speaks_only_for_who_said_hello() {
+        let (former, present) = (Uuid([1; 16]), Uuid([2; 16]));
+        let mut image = Image::default();
+        image
+            .brokers
+            .insert(BrokerId(2), raft::Broker { incarnation: present, epoch: 7, ..Default::default() });
+        let proven = |incarnation, replica_id, replica_epoch| {
+            is_proven(&image, BrokerId(2), incarnation, &ReplicaState { replica_id, replica_epoch })
+        };
+        assert!(proven(present, 2, 7));
+        assert!(!proven(present, 3, 7), "another broker");
+        assert!(!proven(former, 2, 7), "the epoch of another start");
+        assert!(proven(Uuid([3; 16]), 2, 8), "a start that the image does not show yet");
+    }
+}

@@ -1,0 +1,230 @@
+//! Kafka's frames on a connection between two brokers, for both of its ends.
+//!
+//! Invariants: what is queued is written while the next frame is waited for, so two ends never wait for each other;
+//! giving that wait up loses nothing; slices of the log are not copied.
+
+use crate::clock::Clock;
+use crate::limits;
+use crate::net::out::{Answer, Out};
+use crate::net::transport::Transport;
+use bytes::{Buf, Bytes, BytesMut};
+use protocol::Message;
+use protocol::api::{self, Api};
+use protocol::message::header::{RequestHeader, ResponseHeader};
+use protocol::primitive::{Reader, Writer};
+use std::future::poll_fn;
+use std::io;
+use std::task::{Context, Poll, ready};
+use tokio::net::TcpStream;
+
+/// Largest frame of a request: a fetch that names every partition of a cluster fits.
+const REQUEST_BYTES_MAX: usize = 64 << 20;
+/// Largest frame of an answer: the largest batch that a producer can send fits, beside a full answer of others.
+const ANSWER_BYTES_MAX: usize = 1 << 30;
+/// The buffer grows by this much at once or by what has arrived, and one that a longer frame needed is not kept.
+const BUFFER_BYTES_KEPT: usize = 16 << 20;
+
+const _: () = assert!(2 * limits::REQUEST_BYTES_CEILING < ANSWER_BYTES_MAX);
+
+/// The other end broke the protocol.
+pub fn invalid(why: impl ToString) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why.to_string())
+}
+
+/// An API in one of its versions.
+#[derive(Clone, Copy)]
+pub struct Form {
+    pub api: Api,
+    pub version: i16,
+}
+
+impl Form {
+    /// Fails if brokers do not serve it.
+    pub fn new(key: i16, version: i16) -> io::Result<Form> {
+        let api = api::served(key).filter(|a| a.supports(version));
+        let api = api.ok_or_else(|| invalid(format!("API key {key} is not served in version {version}")))?;
+        Ok(Form { api, version })
+    }
+
+    /// The whole frame of a request, with its length.
+    pub fn request(&self, correlation: i32, message: &impl Message) -> BytesMut {
+        let (mut frame, mut gaps) = (BytesMut::with_capacity(256), Vec::new());
+        let mut w = Writer::new(&mut frame, &mut gaps);
+        w.i32(0);
+        let header = RequestHeader {
+            request_api_key: self.api.key,
+            request_api_version: self.version,
+            correlation_id: correlation,
+            client_id: None,
+        };
+        header.encode(&mut w, self.api.request_header_version(self.version));
+        message.encode(&mut w, self.version);
+        if let Some((len, rest)) = frame.split_first_chunk_mut() {
+            *len = (rest.len() as i32).to_be_bytes();
+        }
+        frame
+    }
+
+    /// The correlation id and the message of a request, which must be of this form.
+    pub fn read_request<Q: Message>(&self, frame: &Bytes) -> io::Result<(i32, Q)> {
+        let mut r = Reader::new(frame);
+        let h = self.api.read_header(&mut r, self.version).map_err(invalid)?;
+        if (h.request_api_key, h.request_api_version) != (self.api.key, self.version) {
+            return Err(invalid(format!("only {} version {} is served here", self.api.name, self.version)));
+        }
+        Ok((h.correlation_id, Q::decode(&mut r, self.version).map_err(invalid)?))
+    }
+
+    /// The message of an answer, which must belong to the request `correlation`.
+    pub fn read_answer<A: Message>(&self, correlation: i32, frame: &Bytes) -> io::Result<A> {
+        let mut r = Reader::new(frame);
+        let h = ResponseHeader::decode(&mut r, self.answer_header()).map_err(invalid)?;
+        if h.correlation_id != correlation {
+            return Err(invalid("an answer belongs to no request"));
+        }
+        A::decode(&mut r, self.version).map_err(invalid)
+    }
+
+    /// The version of an answer's header.
+    pub fn answer_header(&self) -> i16 {
+        self.api.response_header_version(self.version)
+    }
+}
+
+pub struct Wire {
+    transport: Transport,
+    input: BytesMut,
+    /// What is put here leaves during `next`.
+    pub out: Out,
+    /// This end answers: it reads no further request while too much of its answers is unsent.
+    serves: bool,
+    clock: Clock,
+    heard_ms: i64,
+}
+
+impl Wire {
+    /// The end that dialled.
+    pub fn asking(socket: TcpStream, clock: Clock) -> Wire {
+        Wire {
+            transport: Transport::Plain(socket),
+            input: BytesMut::new(),
+            out: Out::default(),
+            serves: false,
+            clock,
+            heard_ms: clock.mono_ms(),
+        }
+    }
+
+    /// The end that was dialled.
+    pub fn serving(socket: TcpStream, clock: Clock) -> Wire {
+        Wire { serves: true, ..Wire::asking(socket, clock) }
+    }
+
+    /// When the last bytes came, on the monotonic clock.
+    pub fn heard_ms(&self) -> i64 {
+        self.heard_ms
+    }
+
+    /// True while so much is unsent that nothing more should be queued.
+    pub fn is_clogged(&self) -> bool {
+        self.out.len() + self.transport.unsent() >= limits::UNSENT_BYTES_MAX
+    }
+
+    /// Queues a frame that `Form::request` made.
+    pub fn send(&mut self, frame: BytesMut) {
+        self.out.append(Answer { head: frame, ..Answer::default() });
+    }
+
+    /// The next frame without its length. The end of the stream is an error.
+    pub async fn next(&mut self) -> io::Result<Bytes> {
+        poll_fn(|cx| self.poll_next(cx)).await
+    }
+
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
+        while !self.out.is_empty() && self.transport.poll_write(cx, &mut self.out)?.is_ready() {}
+        if self.serves && self.is_clogged() {
+            return Poll::Pending;
+        }
+        loop {
+            let whole = 4 + self.frame_len()?.unwrap_or(0);
+            let lacking = whole.saturating_sub(self.input.len());
+            if lacking == 0 {
+                self.input.advance(4);
+                let frame = self.input.split_to(whole - 4).freeze();
+                if whole > BUFFER_BYTES_KEPT {
+                    self.input = BytesMut::from(&*self.input);
+                }
+                return Poll::Ready(Ok(frame));
+            }
+            let most = self.input.len().max(BUFFER_BYTES_KEPT);
+            self.input.reserve(if self.input.is_empty() { limits::READ_CHUNK } else { lacking.min(most) });
+            if ready!(self.transport.poll_read(cx, &mut self.input))? == 0 {
+                let closed = io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed");
+                return Poll::Ready(Err(closed));
+            }
+            self.heard_ms = self.clock.mono_ms();
+        }
+    }
+
+    /// The length of the frame at the front, once that has arrived.
+    fn frame_len(&self) -> io::Result<Option<usize>> {
+        let most = if self.serves { REQUEST_BYTES_MAX } else { ANSWER_BYTES_MAX };
+        match self.input.first_chunk().map(|len| u32::from_be_bytes(*len) as usize) {
+            Some(len) if len > most => Err(invalid(format!("a frame has {len} bytes, {most} are allowed"))),
+            len => Ok(len),
+        }
+    }
+}
+
+#[cfg(test)]
+pub mod tests {
+    use super::*;
+    use protocol::message::k01_fetch::FetchRequest;
+
+    /// Both ends of one connection: the asking one first.
+    pub async fn pair(clock: Clock) -> (Wire, Wire) {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let dialled = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        (Wire::asking(dialled, clock), Wire::serving(listener.accept().await.unwrap().0, clock))
+    }
+
+    async fn carried(from: &mut Wire, to: &mut Wire) -> io::Result<Bytes> {
+        tokio::select! {
+            frame = to.next() => frame,
+            other = from.next() => panic!("nothing was sent this way: {other:?}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn frames_of_any_size_arrive_whole_and_in_order() {
+        let (mut asking, mut serving) = pair(Clock::new()).await;
+        let bodies = [0, 5, BUFFER_BYTES_KEPT + 3, 1, 70_000].map(|len| vec![len as u8; len]);
+        for body in &bodies {
+            asking.send(BytesMut::from(&[&(body.len() as u32).to_be_bytes()[..], body].concat()[..]));
+        }
+        for body in &bodies {
+            assert!(carried(&mut asking, &mut serving).await.unwrap() == *body, "{} bytes", body.len());
+        }
+        assert!(serving.input.capacity() < BUFFER_BYTES_KEPT);
+        drop(asking);
+        assert_eq!(serving.next().await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[tokio::test]
+    async fn a_length_above_the_bound_is_refused_before_room_is_made() {
+        let (mut asking, mut serving) = pair(Clock::new()).await;
+        asking.send(BytesMut::from(&(REQUEST_BYTES_MAX as u32 + 1).to_be_bytes()[..]));
+        assert_eq!(carried(&mut asking, &mut serving).await.unwrap_err().kind(), io::ErrorKind::InvalidData);
+        assert!(serving.input.capacity() <= limits::READ_CHUNK);
+    }
+
+    #[test]
+    fn a_request_is_read_only_in_the_expected_form() {
+        let form = Form::new(1, 17).unwrap();
+        let request = FetchRequest { max_wait_ms: 9, ..Default::default() };
+        let frame = form.request(7, &request).freeze().slice(4..);
+        assert_eq!(form.read_request(&frame).unwrap(), (7, request));
+        assert!(Form::new(1, 16).unwrap().read_request::<FetchRequest>(&frame).is_err());
+        assert!(Form::new(1, 99).is_err());
+    }
+}
