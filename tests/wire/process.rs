@@ -140,7 +140,7 @@ fn mistakes_in_configs_are_named() {
     assert!(set("listeners=PLAINTEXT://0.0.0.0:0").contains("advertised.listeners"));
     assert!(set("listeners=SASL_SSL://h:1").contains("only PLAINTEXT"));
     assert!(set("log.cleanup.policy=squash").contains("made of compact and delete"));
-    assert!(set("default.replication.factor=3").contains("one replica"));
+    assert!(set("default.replication.factor=0").contains("between 1"));
     let var = |k: &str, v: &str| message(dir.path(), &[], &[(k, v)]);
     assert!(var("LIPNO_NODE_IDD", "1").contains("did you mean 'LIPNO_NODE_ID'"));
     assert!(var("LIPNO_NODE_ID", "x").contains("node.id"));

@@ -17,10 +17,12 @@ pub fn of_log(e: &LogError) -> ErrorCode {
 
 pub fn of_metadata(e: &MetadataError) -> ErrorCode {
     match e {
-        MetadataError::NotLeader => ErrorCode::NOT_CONTROLLER,
-        MetadataError::Open { .. } | MetadataError::Lost(_) | MetadataError::Fatal(_) => {
-            ErrorCode::UNKNOWN_SERVER_ERROR
-        }
+        // Every broker forwards commands, so NOT_CONTROLLER would send the client to one that can do no better.
+        MetadataError::NotLeader | MetadataError::Unknown(_) => ErrorCode::REQUEST_TIMED_OUT,
+        MetadataError::Open { .. }
+        | MetadataError::Lost(_)
+        | MetadataError::Fatal(_)
+        | MetadataError::Refused(_) => ErrorCode::UNKNOWN_SERVER_ERROR,
     }
 }
 
@@ -28,10 +30,14 @@ pub fn of_refusal(r: &Refusal) -> ErrorCode {
     match r {
         Refusal::TopicExists(_) => ErrorCode::TOPIC_ALREADY_EXISTS,
         Refusal::NameCollides(..) => ErrorCode::INVALID_TOPIC_EXCEPTION,
-        Refusal::UnknownTopic => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        Refusal::UnknownTopic | Refusal::TopicDeleted => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         Refusal::PartitionCount(_) => ErrorCode::INVALID_PARTITIONS,
         Refusal::UnknownBroker(_) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
-        Refusal::LakeConflict { .. }
+        Refusal::StaleBrokerEpoch(_) => ErrorCode::STALE_BROKER_EPOCH,
+        Refusal::Level { .. } => ErrorCode::UNSUPPORTED_VERSION,
+        Refusal::LakeEpoch(_)
+        | Refusal::NotLakeHome(_)
+        | Refusal::LakeConflict { .. }
         | Refusal::LakeVersion { .. }
         | Refusal::LakeColumns { .. }
         | Refusal::LakePassed

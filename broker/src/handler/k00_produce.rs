@@ -3,9 +3,11 @@
 //! Like Kafka 4: acks -1, 0 and 1; exactly one batch of magic 2 per partition; idempotent producers; acks=0 has no
 //! answer and an error closes the connection. The first batch of a transaction in a partition waits until the
 //! transaction coordinator has been asked (`transactional`). Differs: compressed batches are checked by header and
-//! CRC unless `produce.validate=full`; a durable topic's acks=all waits for a sync.
+//! CRC unless `produce.validate=full`; a durable topic's acks=all waits for a sync on every in-sync replica.
+//! A batch that waits when its broker stops leading gets NOT_LEADER_OR_FOLLOWER, as in Kafka, and may be stored or not.
 
 use super::error_of::of_log;
+use super::leader_hint::Hints;
 use super::stored_batch;
 use super::transactional::{self, Check};
 use crate::broker::Broker;
@@ -16,16 +18,18 @@ use crate::limits;
 use crate::metrics;
 use crate::net::connection::Peer;
 use crate::net::out::{Out, Slices};
-use crate::replicas::{Replica, TopicEntry, is_internal};
+use crate::replicas::Replica;
+use crate::security::{Access, Op};
+use crate::topics::{TopicEntry, is_internal};
 use protocol::ids::TopicId;
 use protocol::message::k00_produce::request::{PartitionProduceData, TopicProduceData};
 use protocol::message::k00_produce::response::{
-    BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
+    BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceResponse,
 };
 use protocol::message::k00_produce::{ProduceRequest, ProduceResponse};
 use protocol::primitive::Reader;
 use protocol::records::{Invalid, Limits, validate};
-use protocol::{ErrorCode, Message, Str};
+use protocol::{ErrorCode, Message, Str, Uuid};
 use replica::partition::Produced;
 use replica::partition::wake::AckToken;
 use rules::clock::Now;
@@ -40,6 +44,8 @@ pub struct PendingProduce {
     head: Head,
     response: ProduceResponse,
     waiting: u32,
+    /// Some part was refused.
+    failed: bool,
     deadline_ms: i64,
 }
 
@@ -69,6 +75,7 @@ impl PendingProduce {
             && p.error_code == WAITING
         {
             fill(p, ack);
+            self.failed |= !matches!(ack, Ack::Stored { .. });
             self.waiting = self.waiting.saturating_sub(1);
         }
     }
@@ -87,7 +94,10 @@ impl PendingProduce {
         self.waiting = 0;
     }
 
-    pub fn write(self: Box<Self>, broker: &Broker, out: &mut Out) {
+    pub fn write(mut self: Box<Self>, broker: &Broker, out: &mut Out) {
+        if self.failed {
+            name_leaders(broker, &self.head, &mut self.response);
+        }
         self.head.started.done(broker);
         let header = self.head.header_version();
         out.push(self.head.correlation, header, &self.response, self.head.version, &mut Slices::new());
@@ -108,6 +118,11 @@ fn fill(p: &mut PartitionProduceResponse, ack: Ack) {
             refuse(p, of_refuse(&r), &r.to_string());
             p.log_start_offset = log_start;
         }
+        Ack::Moved => refuse(
+            p,
+            ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            "the leader changed; whether the batch is stored is unknown",
+        ),
         Ack::Lost => refuse(
             p,
             ErrorCode::KAFKA_STORAGE_ERROR,
@@ -152,24 +167,45 @@ fn of_invalid(e: &Invalid) -> ErrorCode {
     }
 }
 
+fn find(access: Access<'_>, version: i16, name: &Str, id: Uuid) -> Result<Arc<TopicEntry>, ErrorCode> {
+    match version {
+        13.. => access.topic_by_id(Op::Write, TopicId(id)),
+        _ => access.topic(Op::Write, name),
+    }
+}
+
 pub(super) fn topic_of(
-    broker: &Broker,
+    access: Access<'_>,
     version: i16,
     t: &TopicProduceData,
 ) -> Result<Arc<TopicEntry>, ErrorCode> {
-    if version >= 13 {
-        return broker.replicas.by_id(TopicId(t.topic_id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
+    find(access, version, &t.name, t.topic_id)
+}
+
+/// Adds the leader to each partition that this broker does not lead. Versions before 10 have no place for it.
+#[cold]
+fn name_leaders(broker: &Broker, head: &Head, response: &mut ProduceResponse) {
+    let mut hints = Hints::new(broker);
+    for t in &mut response.responses {
+        let Ok(topic) = find(head.access(broker), head.version, &t.name, t.topic_id) else { continue };
+        for p in &mut t.partition_responses {
+            if p.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER.0 {
+                let (leader_id, leader_epoch) = hints.leader(topic.id, p.index);
+                p.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            }
+        }
     }
-    broker.replicas.by_name(&t.name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    let endpoint = |(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack };
+    response.node_endpoints = hints.endpoints(broker, head.listener).map(endpoint).collect();
 }
 
 /// True if every partition of the request can take an append now; else the mailbox is woken when one can.
 fn all_ready(broker: &Broker, peer: &Peer, version: i16, r: &ProduceRequest) -> bool {
     let mut ready = true;
     for t in &r.topic_data {
-        let Ok(topic) = topic_of(broker, version, t) else { continue };
+        let Ok(topic) = topic_of(peer.access(broker), version, t) else { continue };
         for p in &t.partition_data {
-            if let Some(replica) = topic.partition(p.index) {
+            if let Some(replica) = topic.local(p.index) {
                 ready &= replica.ready_or_wake(&peer.mailbox);
             }
         }
@@ -206,8 +242,14 @@ impl Request<'_> {
         let mut part = 0;
         let mut waiting = 0;
         let mut failed = false;
+        let mut early = self.peer.early.borrow_mut();
         for t in &request.topic_data {
-            let topic = topic_of(self.broker, self.version, t);
+            let topic = topic_of(self.peer.access(self.broker), self.version, t);
+            if !early.is_empty()
+                && let Ok(topic) = &topic
+            {
+                early.tell(self.broker.clock.now(), topic);
+            }
             let mut parts = Vec::with_capacity(t.partition_data.len());
             for p in &t.partition_data {
                 let mut a =
@@ -217,11 +259,16 @@ impl Request<'_> {
                     Ok(topic) => {
                         waiting += u32::from(self.append(topic, p, part, &mut a));
                         if matches!(a.error_code, 0 | WAITING) {
-                            a.log_start_offset = topic.partition(p.index).map_or(-1, |r| r.ends().log_start);
+                            a.log_start_offset = topic.local(p.index).map_or(-1, |r| r.ends().log_start);
                         }
                     }
                 }
-                failed |= a.error_code != 0 && a.error_code != WAITING;
+                if !matches!(a.error_code, 0 | WAITING) {
+                    failed = true;
+                    if !topic.as_ref().is_ok_and(|t| t.has(p.index)) && !self.broker.metadata.is_alone() {
+                        early.note(self.broker.clock.now(), t, p);
+                    }
+                }
                 part += 1;
                 parts.push(a);
             }
@@ -261,14 +308,18 @@ impl Request<'_> {
             refuse(a, ErrorCode::INVALID_REQUIRED_ACKS, "acks must be -1, 0 or 1");
             return false;
         }
-        let Some(replica) = topic.partition(p.index) else {
-            a.error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0;
-            return false;
-        };
-        if is_internal(&topic.name) && !self.from_admin {
+        if is_internal(&topic.name) && !self.from_admin && topic.has(p.index) {
             refuse(a, ErrorCode::INVALID_TOPIC_EXCEPTION, "clients may not write to internal topics");
             return false;
         }
+        // A follower gets the batch, too: it must know what it refused, should it lead when the next one comes.
+        let replica = match topic.replica(p.index) {
+            Ok(replica) => replica,
+            Err(code) => {
+                a.error_code = code.0;
+                return false;
+            }
+        };
         let config = topic.config.load();
         let now = self.broker.clock.now();
         let records = p.records.as_ref().map(|r| r.bytes()).unwrap_or_default();
@@ -337,7 +388,7 @@ impl Request<'_> {
                     code if code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER.0 => true,
                     code if code == ErrorCode::INVALID_PRODUCER_EPOCH.0 => !h.is_transactional(),
                     code if code == ErrorCode::INVALID_TXN_STATE.0 => !h.is_transactional(),
-                    _ => false,
+                    code => code == ErrorCode::NOT_ENOUGH_REPLICAS.0,
                 };
                 if by_log {
                     a.log_start_offset = replica.ends().log_start;
@@ -398,7 +449,12 @@ pub fn handle(
     let partitions = request.topic_data.iter().map(|t| 1 + t.partition_data.len()).sum();
     check_items(&head.api, partitions, limits::PRODUCE_PARTITIONS_MAX)?;
     flow!("produce.3");
-    if !all_ready(broker, peer, head.version, &request) {
+    if let Some(id) = &request.transactional_id
+        && let Err(code) = head.access(broker).transactional_id(Op::Write, id)
+    {
+        return refuse_all(broker, head, &request, code);
+    }
+    if !broker.replicas.gate.pass_or_wake(&peer.mailbox) || !all_ready(broker, peer, head.version, &request) {
         return Ok(Step::Retry);
     }
     let from_admin = head.client_id.as_ref().is_some_and(|c| *c == "__admin_client");
@@ -418,15 +474,19 @@ pub fn handle(
         return if failed { Err("a produce with acks=0 failed".into()) } else { Ok(Step::Nothing) };
     }
     if waiting > 0 {
-        let deadline_ms = broker.clock.now().mono_ms + i64::from(request.timeout_ms.max(0));
+        let deadline_ms = broker.clock.mono_ms() + i64::from(request.timeout_ms.max(0));
         // What waits must not hold the frame, or its buffer could not be read into again.
         response.responses.iter_mut().for_each(|t| t.name = t.name.to_owned_str());
         return Ok(Step::Produce(Box::new(PendingProduce {
             head: head.kept(),
             response,
             waiting,
+            failed,
             deadline_ms,
         })));
+    }
+    if failed {
+        name_leaders(broker, head, &mut response);
     }
     head.started.done(broker);
     match out {

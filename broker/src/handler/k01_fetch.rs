@@ -2,9 +2,11 @@
 //!
 //! Like Kafka 4: partitions in the order asked, at least one whole batch, long poll until min bytes, incremental
 //! sessions (KIP-227), leader epochs and diverging epochs, records empty and never null. Differs: answers end at a
-//! batch where that is known cheaply; followers (replica id >= 0) are refused by this single-broker version.
+//! batch where that is known cheaply; only a leader serves consumers; a fetch with a replica id closes the connection,
+//! because followers fetch on the peer port (`peer::leader`).
 
 use super::error_of::of_log;
+use super::leader_hint::Hints;
 use crate::broker::Broker;
 use crate::dispatch::{Head, Step, check_items};
 use crate::flow;
@@ -12,11 +14,13 @@ use crate::limits;
 use crate::metrics;
 use crate::net::connection::Peer;
 use crate::net::out::{Answer, Out, Slices};
-use crate::replicas::{Replica, TopicEntry};
+use crate::replicas::Replica;
+use crate::security::{Access, Op};
+use crate::topics::TopicEntry;
 use protocol::ids::TopicId;
 use protocol::message::k01_fetch::request::FetchTopic;
 use protocol::message::k01_fetch::response::{
-    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, PartitionData,
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
 use protocol::primitive::Reader;
@@ -61,18 +65,54 @@ struct Reading {
     urgent: bool,
 }
 
-fn topic_of(broker: &Broker, key: &Key) -> Result<Arc<TopicEntry>, ErrorCode> {
+fn topic_of(access: Access<'_>, name: &Str, id: Uuid) -> Result<Arc<TopicEntry>, ErrorCode> {
     // Versions with ids leave the name out.
-    if key.id != Uuid::ZERO || key.name.is_empty() {
-        return broker.replicas.by_id(TopicId(key.id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID);
+    if id != Uuid::ZERO || name.is_empty() {
+        return access.topic_by_id(Op::Read, TopicId(id));
     }
-    broker.replicas.by_name(&key.name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+    access.topic(Op::Read, name)
 }
 
-fn replica_of(broker: &Broker, key: &Key) -> Result<(Arc<TopicEntry>, Arc<Replica>), ErrorCode> {
-    let topic = topic_of(broker, key)?;
-    let replica = topic.partition(key.partition).cloned().ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+fn replica_of(access: Access<'_>, key: &Key) -> Result<(Arc<TopicEntry>, Arc<Replica>), ErrorCode> {
+    let topic = topic_of(access, &key.name, key.id)?;
+    let replica = topic.replica(key.partition)?.clone();
     Ok((topic, replica))
+}
+
+/// Adds the leader to each partition of which the client knows an old one.
+#[cold]
+fn name_leaders(broker: &Broker, head: &Head, response: &mut FetchResponse) {
+    let mut hints = Hints::new(broker);
+    for t in &mut response.responses {
+        let Ok(topic) = topic_of(head.access(broker), &t.topic, t.topic_id) else { continue };
+        for p in &mut t.partitions {
+            if let ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH =
+                ErrorCode(p.error_code)
+            {
+                let (leader_id, leader_epoch) = hints.leader(topic.id, p.partition_index);
+                p.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            }
+        }
+    }
+    let endpoint = |(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack };
+    response.node_endpoints = hints.endpoints(broker, head.listener).map(endpoint).collect();
+}
+
+/// Where the client's log leaves this one, if it does (KIP-595). An offset behind the log's end is then no error: the
+/// client read records that an unclean election has lost, and is told from where on.
+fn diverging(replica: &Replica, w: &Wanted, ends: &Ends) -> Result<Option<EpochEndOffset>, ErrorCode> {
+    if w.fetch_offset < ends.log_start {
+        return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+    if w.last_fetched_epoch >= 0 {
+        // An epoch that nobody here knows says nothing about where the logs part.
+        let known = replica.epoch_end(w.last_fetched_epoch);
+        let (epoch, end_offset) = known.ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
+        if epoch < w.last_fetched_epoch || end_offset < w.fetch_offset {
+            return Ok(Some(EpochEndOffset { epoch, end_offset }));
+        }
+    }
+    if w.fetch_offset > ends.log_end { Err(ErrorCode::OFFSET_OUT_OF_RANGE) } else { Ok(None) }
 }
 
 fn failed(partition: i32, error: ErrorCode) -> PartitionData {
@@ -98,20 +138,19 @@ impl Plan {
     /// Checks one partition and reads what is there, at most `left` bytes.
     fn read(
         &self,
-        broker: &Broker,
+        access: Access<'_>,
         key: &Key,
         w: &Wanted,
         left: u32,
         first: bool,
         r: &mut Reading,
     ) -> Result<PartitionData, ErrorCode> {
-        let (_, replica) = replica_of(broker, key)?;
+        let topic = topic_of(access, &key.name, key.id)?;
+        let replica = topic.replica(key.partition)?;
         replica.check_epoch(w.leader_epoch).map_err(|e| of_refuse(&e))?;
         let ends = replica.ends();
         flow!("fetch.5");
-        if w.fetch_offset < ends.log_start || w.fetch_offset > ends.log_end {
-            return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
-        }
+        let diverging = diverging(replica, w, &ends)?;
         let mut data = PartitionData {
             partition_index: key.partition,
             high_watermark: ends.high_watermark,
@@ -121,16 +160,10 @@ impl Plan {
             records: Some(Records::default()),
             ..PartitionData::default()
         };
-        if w.last_fetched_epoch >= 0 {
-            // An epoch that nobody here knows says nothing about where the logs part.
-            let known = replica.epoch_end(w.last_fetched_epoch).ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
-            let (epoch, end_offset) = known;
-            if epoch < w.last_fetched_epoch || end_offset < w.fetch_offset {
-                // The client's log leaves ours (KIP-595's truncation detection).
-                data.diverging_epoch = EpochEndOffset { epoch, end_offset };
-                r.urgent = true;
-                return Ok(data);
-            }
+        if let Some(at) = diverging {
+            data.diverging_epoch = at;
+            r.urgent = true;
+            return Ok(data);
         }
         let max = u32::try_from(w.max_bytes).unwrap_or(0).min(left);
         if max > 0 || first {
@@ -145,7 +178,7 @@ impl Plan {
                         let slice = slice()?;
                         let aborted = match slice.is_empty() {
                             true => Vec::new(),
-                            false => aborted(&replica, w.fetch_offset, &ends, slice.len())?,
+                            false => aborted(replica, w.fetch_offset, &ends, slice.len())?,
                         };
                         Ok((slice, aborted))
                     };
@@ -167,7 +200,7 @@ impl Plan {
         Ok(data)
     }
 
-    fn read_all(&self, broker: &Broker) -> Reading {
+    fn read_all(&self, access: Access<'_>) -> Reading {
         let mut r = Reading {
             partitions: Vec::with_capacity(self.wanted.len()),
             slices: Slices::new(),
@@ -177,7 +210,7 @@ impl Plan {
         for (key, w) in &self.wanted {
             let left = u64::from(self.max_bytes).saturating_sub(r.bytes) as u32;
             let first = r.slices.is_empty();
-            let data = self.read(broker, key, w, left, first, &mut r).unwrap_or_else(|e| {
+            let data = self.read(access, key, w, left, first, &mut r).unwrap_or_else(|e| {
                 r.urgent = true;
                 failed(key.partition, e)
             });
@@ -202,11 +235,11 @@ impl Plan {
     }
 
     /// Adds what leaves to its topic's counters. A reading that is thrown away, since the fetch waits on, is not seen.
-    fn count(&self, broker: &Broker, r: &Reading) {
+    fn count(&self, access: Access<'_>, r: &Reading) {
         for ((key, w), data) in self.wanted.iter().zip(&r.partitions) {
             let Some(Records::External { len, .. }) = &data.records else { continue };
             // A topic that went away meanwhile takes its counters with it.
-            let Ok((topic, replica)) = replica_of(broker, key) else { continue };
+            let Ok((topic, replica)) = replica_of(access, key) else { continue };
             let bound = if self.read_committed { data.last_stable_offset } else { data.high_watermark };
             metrics::add(&topic.counters.bytes_out, u64::from(*len));
             match replica.reader().offsets_in(w.fetch_offset, bound, *len as usize) {
@@ -217,8 +250,8 @@ impl Plan {
     }
 
     /// The answer's message. An incremental one leaves out partitions without news.
-    fn respond(&self, broker: &Broker, r: &mut Reading) -> FetchResponse {
-        self.count(broker, r);
+    fn respond(&self, broker: &Broker, head: &Head, r: &mut Reading) -> FetchResponse {
+        self.count(head.access(broker), r);
         let session = match self.mode {
             Mode::Sessionless => 0,
             Mode::New(id) | Mode::Incremental(id) => id,
@@ -256,7 +289,12 @@ impl Plan {
                 }),
             }
         }
-        FetchResponse { session_id: session, responses, ..FetchResponse::default() }
+        drop(sessions);
+        let mut response = FetchResponse { session_id: session, responses, ..FetchResponse::default() };
+        if r.urgent && head.version >= 16 {
+            name_leaders(broker, head, &mut response);
+        }
+        response
     }
 }
 
@@ -285,13 +323,13 @@ impl ParkedFetch {
 
     /// Reads again. `None`: still too little, and the fetch stays parked.
     pub fn wake(&mut self, broker: &Broker, is_due: bool) -> Option<Answer> {
-        let mut reading = self.plan.read_all(broker);
+        let mut reading = self.plan.read_all(self.head.access(broker));
         if !is_due && !self.plan.is_enough(&reading) {
             return None;
         }
         self.leave();
         self.head.started.done(broker);
-        let response = self.plan.respond(broker, &mut reading);
+        let response = self.plan.respond(broker, &self.head, &mut reading);
         let h = &self.head;
         Some(Answer::encode(h.correlation, h.header_version(), &response, h.version, reading.slices))
     }
@@ -356,7 +394,7 @@ pub fn handle(
         return Err("a follower's fetch came from a client".into());
     }
     flow!("fetch.4");
-    let now_ms = broker.clock.now().mono_ms;
+    let now_ms = broker.clock.mono_ms();
     let fresh_id = if q.session_epoch == 0 { broker.fresh_session_id() } else { 0 };
     let epoch = if head.version >= 7 { q.session_epoch } else { -1 };
     let request = SessionRequest {
@@ -383,7 +421,7 @@ pub fn handle(
         min_bytes: u64::from(q.min_bytes.max(0) as u32).min(max_bytes.into()),
         read_committed: q.isolation_level == 1,
     };
-    let reading = plan.read_all(broker);
+    let reading = plan.read_all(head.access(broker));
     if q.max_wait_ms <= 0 || plan.wanted.is_empty() || plan.is_enough(&reading) {
         return Ok(answer(broker, head, plan, reading, out));
     }
@@ -400,22 +438,30 @@ pub fn handle(
 static COLD_READS: Semaphore = Semaphore::const_new(8);
 
 /// Brings what left memory back before it goes to the socket, so that a network thread, which serves many, does not
-/// wait for the disk with it (finding the place in an old segment still may). What cannot be read is an error of its
-/// partition.
-async fn warm(r: &mut Reading) {
-    let slices = r.slices.clone();
+/// wait for the disk with it (finding the place in an old segment still may).
+pub async fn warm(slices: &Slices) -> Loaded {
+    let slices = slices.clone();
     let _one_of_few = COLD_READS.acquire().await;
     let load = move || slices.iter().map(|s| s.populate().map_err(|e| e.to_string())).collect::<Vec<_>>();
-    let done = tokio::task::spawn_blocking(load).await.unwrap_or_default();
-    for p in &mut r.partitions {
-        let Some(Records::External { slot, .. }) = &p.records else { continue };
-        let why = match done.get(*slot as usize) {
-            Some(Ok(())) => continue,
-            Some(Err(e)) => e.as_str(),
-            None => "the read was given up",
-        };
-        tracing::error!("partition {}: records cannot be read from disk: {why}", p.partition_index);
-        *p = failed(p.partition_index, ErrorCode::KAFKA_STORAGE_ERROR);
+    Loaded(tokio::task::spawn_blocking(load).await.unwrap_or_default())
+}
+
+/// How `warm` went for each slice.
+pub struct Loaded(Vec<Result<(), String>>);
+
+impl Loaded {
+    /// Makes what could not be read an error of its partition.
+    pub fn refuse_unread(&self, partitions: &mut [PartitionData]) {
+        for p in partitions {
+            let Some(Records::External { slot, .. }) = &p.records else { continue };
+            let why = match self.0.get(*slot as usize) {
+                Some(Ok(())) => continue,
+                Some(Err(e)) => e.as_str(),
+                None => "the read was given up",
+            };
+            tracing::error!("partition {}: records cannot be read from disk: {why}", p.partition_index);
+            *p = failed(p.partition_index, ErrorCode::KAFKA_STORAGE_ERROR);
+        }
     }
 }
 
@@ -424,8 +470,8 @@ fn answer_cold(broker: &Arc<Broker>, head: &Head, mut plan: Plan, mut reading: R
     plan.own_names();
     let (broker, h) = (broker.clone(), head.kept());
     let later = async move {
-        warm(&mut reading).await;
-        let response = plan.respond(&broker, &mut reading);
+        warm(&reading.slices).await.refuse_unread(&mut reading.partitions);
+        let response = plan.respond(&broker, &h, &mut reading);
         Answer::encode(h.correlation, h.header_version(), &response, h.version, reading.slices)
     };
     Step::Slow(Box::pin(later), head.started)
@@ -443,7 +489,7 @@ fn answer(
         return answer_cold(broker, head, plan, reading);
     }
     head.started.done(broker);
-    let response = plan.respond(broker, &mut reading);
+    let response = plan.respond(broker, head, &mut reading);
     flow!("fetch.8");
     let (correlation, header) = (head.correlation, head.header_version());
     match out {
@@ -460,7 +506,7 @@ fn park(broker: &Broker, peer: &Peer, mut f: ParkedFetch, bounds: Vec<i64>) -> R
     flow!("fetch.7");
     f.plan.own_names();
     for ((key, _), read_to) in f.plan.wanted.iter().zip(bounds) {
-        let parked = replica_of(broker, key).ok().and_then(|(_, replica)| {
+        let parked = replica_of(peer.access(broker), key).ok().and_then(|(_, replica)| {
             let (at, moved) = replica.park_fetch(peer.mailbox.clone(), |e| f.plan.bound(e) > read_to)?;
             f.parked.push((replica, at));
             Some(moved)

@@ -1,13 +1,15 @@
 //! ListOffsets (2), versions 1-11. Offsets by timestamp, or by a special one.
 //!
 //! Special timestamps as Kafka 4: -1 latest, -2 earliest, -3 largest timestamp, -4 earliest local, -5 highest tiered
-//! (none), -6 earliest pending upload (none). Differs: "latest" waits up to a second for this broker's own sync
-//! round when only that holds the high watermark back, so that a client with acks=1 reads its own write.
+//! (none), -6 earliest pending upload (none). Differs: "latest" waits up to a second while this broker's own sync
+//! round holds the high watermark back, so that a client with acks=1 reads its own write; a leader that may have been
+//! replaced without knowing it answers "latest" with OFFSET_NOT_AVAILABLE, as a new leader does until it has caught up.
 
 use super::error_of::of_log;
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::replicas::Replica;
+use crate::security::Op;
 use protocol::ErrorCode;
 use protocol::message::k02_list_offsets::request::ListOffsetsPartition;
 use protocol::message::k02_list_offsets::response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -22,8 +24,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::read::FoundBatch;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
-/// How long "latest" waits for the sync in flight.
+/// How long a request for "latest" waits for the syncs in flight, whatever the number of its partitions.
 const LATEST_WAIT: Duration = Duration::from_secs(1);
 /// Searches by timestamp read from disk and decompress a batch: off the network threads, and only so many at once,
 /// since each may hold what one batch decompresses to.
@@ -142,28 +145,53 @@ impl Drop for Parked<'_> {
     }
 }
 
-/// Waits until what is in the log now can be read, or a second.
-async fn settle(replica: &Replica) {
+/// Waits until what is in the log now can be read, the leader epoch ends, or the time is up.
+async fn settle(replica: &Replica, until: Instant) {
     let target = replica.ends().log_end;
-    let until = tokio::time::Instant::now() + LATEST_WAIT;
+    let epoch = replica.leader_epoch();
     let mailbox = Arc::new(Mailbox::default());
     loop {
         let parked = replica.park_fetch(mailbox.clone(), |e| e.high_watermark >= target);
         let Some((key, is_there)) = parked else { return };
         let _parked = Parked { replica, key };
         let moved = tokio::time::timeout_at(until, poll_fn(|cx| mailbox.poll_filled(cx)));
-        if is_there || moved.await.is_err() {
+        if is_there || replica.check_epoch(epoch).is_err() || Instant::now() >= until || moved.await.is_err()
+        {
             return;
         }
     }
 }
 
+/// The leader epoch in which `offset` was written, or `current` if it is yet to be.
+fn epoch_of(replica: &Replica, offset: i64, current: i32) -> i32 {
+    let (mut low, mut high) = (0, current);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        match replica.epoch_end(middle) {
+            Some((_, end)) if end <= offset => low = middle + 1,
+            _ => high = middle,
+        }
+    }
+    low
+}
+
+/// True if neither the followers (since `heard_ms`) nor the controller were heard for as long as it takes to fence a
+/// broker. It is asked at the answer, because a process that was frozen reads its requests before any timer rings.
+fn may_be_replaced(broker: &Broker, heard_ms: Option<i64>, controller_silent_ms: u64) -> bool {
+    let most_ms = broker.config.cluster.session_timeout_ms;
+    heard_ms.is_none_or(|ms| ms <= broker.clock.mono_ms() - most_ms as i64) && controller_silent_ms >= most_ms
+}
+
+/// What is found, and its leader epoch.
 async fn look_up(
-    version: i16,
+    broker: &Broker,
+    head: &Head,
     q: &ListOffsetsRequest,
-    p: &ListOffsetsPartition,
-    replica: &Arc<Replica>,
-) -> Result<Found, ErrorCode> {
+    (topic, p): (&str, &ListOffsetsPartition),
+    until: Instant,
+) -> Result<(Found, i32), ErrorCode> {
+    let topic = head.access(broker).topic(Op::Describe, topic)?;
+    let replica = topic.replica(p.partition_index)?;
     replica.check_epoch(p.current_leader_epoch).map_err(|e| of_refuse(&e))?;
     let needs = match p.timestamp {
         -3 => 7,
@@ -173,25 +201,47 @@ async fn look_up(
         t if t < -6 => i16::MAX,
         _ => 1,
     };
-    if version < needs {
+    if head.version < needs {
         return Err(ErrorCode::UNSUPPORTED_VERSION);
     }
     if p.timestamp == -1 && replica.is_sync_pending() {
-        settle(replica).await;
+        settle(replica, until).await;
+        replica.check_epoch(p.current_leader_epoch).map_err(|e| of_refuse(&e))?;
     }
-    let ends = replica.ends();
+    // Before the role is read: a later word of the controller may be the one that ends it.
+    let silent_ms = broker.metadata.controller_silent_ms();
+    let leading = replica.leading().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+    let ends = leading.ends;
     let bound = if q.isolation_level == 1 { ends.last_stable } else { ends.high_watermark };
-    let at = |offset| Ok(Found { offset, timestamp: -1 });
-    match p.timestamp {
+    let at = |offset| Found { offset, timestamp: -1 };
+    let found = match p.timestamp {
         -1 => at(bound),
         -2 | -4 => at(ends.log_start),
-        -3 => search(replica, move |r| by_max_timestamp(r, ends.log_start, bound)).await,
-        -5 | -6 => Ok(NONE),
-        t => search(replica, move |r| by_time(r, t, bound)).await,
+        -3 => search(replica, move |r| by_max_timestamp(r, ends.log_start, bound)).await?,
+        -5 | -6 => return Ok((NONE, -1)),
+        t => search(replica, move |r| by_time(r, t, bound)).await?,
+    };
+    // These answers rest on where the committed records end, and a client may have seen a later end (KIP-207).
+    if (matches!(p.timestamp, -1 | -3) || found.offset < 0)
+        && leading.is_replicated
+        && (ends.high_watermark < leading.epoch_start || may_be_replaced(broker, leading.heard_ms, silent_ms))
+    {
+        return Err(if head.version >= 5 {
+            ErrorCode::OFFSET_NOT_AVAILABLE
+        } else {
+            ErrorCode::LEADER_NOT_AVAILABLE
+        });
     }
+    let epoch = match p.timestamp {
+        -1 => leading.epoch,
+        _ if found.offset < 0 => -1,
+        _ => epoch_of(replica, found.offset, leading.epoch),
+    };
+    Ok((found, epoch))
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: ListOffsetsRequest) -> ListOffsetsResponse {
+    let until = Instant::now() + LATEST_WAIT;
     let mut seen: BTreeSet<(&str, i32)> = BTreeSet::new();
     let mut twice: BTreeSet<(&str, i32)> = BTreeSet::new();
     for t in &q.topics {
@@ -215,22 +265,13 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: ListOffsetsRequest) -> L
             let result = if twice.contains(&(&*t.name, p.partition_index)) {
                 Err(ErrorCode::INVALID_REQUEST)
             } else {
-                match broker.replicas.partition(&t.name, p.partition_index) {
-                    None => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-                    Some(replica) => {
-                        let found = look_up(head.version, &q, p, &replica).await;
-                        a.leader_epoch = replica.leader_epoch();
-                        found
-                    }
-                }
+                look_up(&broker, &head, &q, (&t.name, p), until).await
             };
             match result {
-                Ok(f) => {
+                Ok((f, leader_epoch)) => {
                     a.offset = f.offset;
                     a.timestamp = f.timestamp;
-                    if f.offset < 0 {
-                        a.leader_epoch = -1;
-                    }
+                    a.leader_epoch = leader_epoch;
                 }
                 Err(e) => {
                     a.error_code = e.0;

@@ -1,87 +1,117 @@
-//! DeleteRecords (21), versions 0-2. Moves a partition's log start up; answered once that is on disk.
+//! DeleteRecords (21), versions 0-2. Moves a partition's log start up.
+//!
+//! The answer waits until the new start is on disk here and on every in-sync follower, so that no election brings the
+//! records back. After REQUEST_TIMED_OUT or NOT_LEADER_OR_FOLLOWER they may be deleted or not.
 
 use super::error_of::of_log;
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::replicas::{Dir, Replica, TopicEntry, is_internal};
+use crate::replicas::{Dir, Replica};
+use crate::security::Op;
+use crate::topics::{TopicEntry, is_internal};
 use protocol::ErrorCode;
-use protocol::ids::TopicPartition;
+use protocol::message::k21_delete_records::request::DeleteRecordsPartition;
 use protocol::message::k21_delete_records::response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
 };
 use protocol::message::k21_delete_records::{DeleteRecordsRequest, DeleteRecordsResponse};
+use rules::error_of::of_refuse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
-fn advance(topic: &TopicEntry, replica: &Arc<Replica>, offset: i64) -> Result<i64, ErrorCode> {
-    if replica.why_offline().is_some() {
-        return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+/// How often the followers' log starts are looked at while a request waits for them.
+const FOLLOWERS_CHECK: Duration = Duration::from_millis(10);
+
+/// A log whose start was moved in memory.
+struct Moved {
+    replica: Arc<Replica>,
+    log_start: i64,
+}
+
+fn advance(topic: &TopicEntry, p: &DeleteRecordsPartition) -> Result<Moved, ErrorCode> {
+    if topic.has(p.partition_index) && is_internal(&topic.name) {
+        return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
     }
+    let replica = topic.replica(p.partition_index)?;
+    let epoch = replica.leader_epoch();
+    replica.check_epoch(-1).map_err(|e| of_refuse(&e))?;
     let config = topic.config.load();
     if config.clean.is_some() && !config.deletes {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
-    replica.delete_records(offset).ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)
-}
-
-/// Writes the new log starts of one dir, all in one record.
-async fn save(dir: Arc<Dir>, moved: Vec<Arc<Replica>>) -> Result<(), ErrorCode> {
-    let (tx, rx) = oneshot::channel();
-    let targets: Vec<_> = moved.iter().map(storage::dir::target).collect();
-    dir.submit(move |d| d.checkpoint_logs(&targets), move |r| drop(tx.send(r)));
-    match rx.await {
-        Ok(Ok(())) => Ok(()),
-        Ok(Err(e)) => Err(of_log(&e)),
-        Err(_) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
+    // A new leader's high watermark may be below what the client has read. Admin clients repeat after this error.
+    if !replica.is_latest_known() && (p.offset == -1 || p.offset > replica.ends().high_watermark) {
+        return Err(ErrorCode::LEADER_NOT_AVAILABLE);
+    }
+    match replica.delete_records(p.offset) {
+        Some(log_start) => Ok(Moved { replica: replica.clone(), log_start }),
+        None if replica.check_epoch(epoch).is_ok() => Err(ErrorCode::OFFSET_OUT_OF_RANGE),
+        None => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
     }
 }
 
-pub async fn handle(broker: Arc<Broker>, _head: Head, q: DeleteRecordsRequest) -> DeleteRecordsResponse {
-    let mut topics = Vec::new();
-    // What is to be saved in each dir.
-    let mut dirs: Vec<(Arc<Dir>, BTreeMap<TopicPartition, Arc<Replica>>)> = Vec::new();
+/// Writes the new log starts of one dir, all in one record. What could not be saved did not happen, as far as the
+/// client may know.
+async fn save(dir: &Arc<Dir>, all: &mut [Result<Moved, ErrorCode>]) {
+    let is_here = |m: &Moved| Arc::ptr_eq(m.replica.dir(), dir);
+    let here = all.iter().flatten().filter(|m| is_here(m));
+    let once: BTreeMap<_, _> = here.map(|m| (m.replica.id, storage::dir::target(&m.replica))).collect();
+    if once.is_empty() {
+        return;
+    }
+    let (tx, rx) = oneshot::channel();
+    let targets: Vec<_> = once.into_values().collect();
+    dir.submit(move |d| d.checkpoint_logs(&targets), move |r| drop(tx.send(r)));
+    let code = match rx.await {
+        Ok(Ok(())) => return,
+        Ok(Err(e)) => of_log(&e),
+        Err(_) => ErrorCode::KAFKA_STORAGE_ERROR,
+    };
+    all.iter_mut().filter(|r| r.as_ref().is_ok_and(is_here)).for_each(|r| *r = Err(code));
+}
+
+/// Waits for the followers. Returns the least log start of the ISR, or -1, and the partition's error.
+async fn spread(moved: Moved, until: Instant) -> (i64, ErrorCode) {
+    loop {
+        match moved.replica.low_watermark() {
+            None => return (-1, ErrorCode::NOT_LEADER_OR_FOLLOWER),
+            Some(low) if low >= moved.log_start => return (low, ErrorCode::NONE),
+            Some(low) if Instant::now() >= until => return (low, ErrorCode::REQUEST_TIMED_OUT),
+            Some(_) => tokio::time::sleep(FOLLOWERS_CHECK).await,
+        }
+    }
+}
+
+pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteRecordsRequest) -> DeleteRecordsResponse {
+    let until = Instant::now() + Duration::from_millis(q.timeout_ms.max(0) as u64);
+    let mut all = Vec::new();
     for t in &q.topics {
-        let topic = broker.replicas.by_name(&t.name);
-        let mut partitions = Vec::new();
-        for p in &t.partitions {
-            let result = match topic.as_ref().and_then(|t| Some((t, t.partition(p.partition_index)?))) {
-                None => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-                Some(_) if is_internal(&t.name) => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
-                Some((topic, r)) => advance(topic, r, p.offset).map(|low| (low, r.clone())),
+        let topic = head.access(&broker).topic(Op::Delete, &t.name);
+        all.extend(t.partitions.iter().map(|p| topic.clone().and_then(|topic| advance(&topic, p))));
+    }
+    for dir in broker.replicas.dirs() {
+        save(dir, &mut all).await;
+    }
+    let mut all = all.into_iter();
+    let mut topics = Vec::with_capacity(q.topics.len());
+    for t in &q.topics {
+        let mut partitions = Vec::with_capacity(t.partitions.len());
+        for (p, moved) in t.partitions.iter().zip(&mut all) {
+            let (low_watermark, code) = match moved {
+                Ok(moved) => spread(moved, until).await,
+                Err(code) => (-1, code),
             };
-            let low_watermark = result.as_ref().map_or(-1, |(low, _)| *low);
+            let partition_index = p.partition_index;
             partitions.push(DeleteRecordsPartitionResult {
-                partition_index: p.partition_index,
+                partition_index,
                 low_watermark,
-                error_code: result.as_ref().err().copied().unwrap_or_default().0,
+                error_code: code.0,
             });
-            if let Ok((_, r)) = result {
-                match dirs.iter_mut().find(|(d, _)| Arc::ptr_eq(d, r.dir())) {
-                    Some((_, moved)) => drop(moved.insert(r.id, r)),
-                    None => dirs.push((r.dir().clone(), BTreeMap::from([(r.id, r)]))),
-                }
-            }
         }
         topics.push(DeleteRecordsTopicResult { name: t.name.clone(), partitions });
     }
-    for (dir, moved) in dirs {
-        if let Err(e) = save(dir.clone(), moved.into_values().collect()).await {
-            fail(&broker, &mut topics, &dir, e);
-        }
-    }
     DeleteRecordsResponse { topics, ..Default::default() }
-}
-
-/// What could not be saved did not happen, as far as the client may know.
-fn fail(broker: &Broker, topics: &mut [DeleteRecordsTopicResult], dir: &Arc<Dir>, e: ErrorCode) {
-    for t in topics {
-        for p in t.partitions.iter_mut().filter(|p| p.error_code == 0) {
-            let there = broker.replicas.partition(&t.name, p.partition_index);
-            if there.is_none_or(|r| Arc::ptr_eq(r.dir(), dir)) {
-                p.error_code = e.0;
-                p.low_watermark = -1;
-            }
-        }
-    }
 }

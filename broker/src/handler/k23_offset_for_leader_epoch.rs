@@ -2,7 +2,9 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::security::{Access, Op};
 use protocol::ErrorCode;
+use protocol::message::k23_offset_for_leader_epoch::request::OffsetForLeaderPartition;
 use protocol::message::k23_offset_for_leader_epoch::response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use protocol::message::k23_offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
@@ -10,37 +12,33 @@ use protocol::message::k23_offset_for_leader_epoch::{
 use rules::error_of::of_refuse;
 use std::sync::Arc;
 
+/// The largest epoch that is not above the one asked for, and its end; both are -1 if that one is yet to come.
+fn end_of(access: Access<'_>, topic: &str, p: &OffsetForLeaderPartition) -> Result<(i32, i64), ErrorCode> {
+    let topic = access.topic(Op::Describe, topic)?;
+    let replica = topic.replica(p.partition)?;
+    replica.check_epoch(p.current_leader_epoch).map_err(|e| of_refuse(&e))?;
+    let (epoch, end) = replica.epoch_end(p.leader_epoch).unwrap_or((-1, -1));
+    let leading = replica.leading().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+    // Of this leader's own records, none above the high watermark is promised. Those of former leaders all count: a
+    // consumer that has read further than the new high watermark would take them for lost, and read them twice.
+    Ok((epoch, end.min(leading.ends.high_watermark.max(leading.epoch_start))))
+}
+
 pub async fn handle(
     broker: Arc<Broker>,
-    _head: Head,
+    head: Head,
     q: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let topics = q
-        .topics
-        .iter()
-        .map(|t| {
-            let partitions = t
-                .partitions
-                .iter()
-                .map(|p| {
-                    let mut a = EpochEndOffset { partition: p.partition, ..Default::default() };
-                    match broker.replicas.partition(&t.topic, p.partition) {
-                        None => a.error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0,
-                        Some(r) => match r.check_epoch(p.current_leader_epoch) {
-                            Err(e) => a.error_code = of_refuse(&e).0,
-                            Ok(()) => {
-                                let (epoch, end) = r.epoch_end(p.leader_epoch).unwrap_or((-1, -1));
-                                a.leader_epoch = epoch;
-                                // Nothing above the high watermark is promised to a client.
-                                a.end_offset = end.min(r.ends().high_watermark);
-                            }
-                        },
-                    }
-                    a
-                })
-                .collect();
-            OffsetForLeaderTopicResult { topic: t.topic.clone(), partitions }
-        })
-        .collect();
-    OffsetForLeaderEpochResponse { topics, ..Default::default() }
+    let answer = |topic: &str, p: &OffsetForLeaderPartition| {
+        let a = EpochEndOffset { partition: p.partition, ..Default::default() };
+        match end_of(head.access(&broker), topic, p) {
+            Ok((leader_epoch, end_offset)) => EpochEndOffset { leader_epoch, end_offset, ..a },
+            Err(code) => EpochEndOffset { error_code: code.0, ..a },
+        }
+    };
+    let topics = q.topics.iter().map(|t| OffsetForLeaderTopicResult {
+        topic: t.topic.clone(),
+        partitions: t.partitions.iter().map(|p| answer(&t.topic, p)).collect(),
+    });
+    OffsetForLeaderEpochResponse { topics: topics.collect(), ..Default::default() }
 }

@@ -1,8 +1,9 @@
 //! DescribeProducers (61), version 0. Producers that a partition remembers, with the start of their open transactions:
-//! `kafka-transactions find-hanging` reads it (KIP-664).
+//! `kafka-transactions find-hanging` reads it (KIP-664). Followers answer, too, as in Kafka.
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::security::{Access, Op};
 use protocol::message::k61_describe_producers::response::{PartitionResponse, ProducerState, TopicResponse};
 use protocol::message::k61_describe_producers::{DescribeProducersRequest, DescribeProducersResponse};
 use protocol::{ErrorCode, Str};
@@ -20,10 +21,10 @@ fn state(v: ProducerView) -> ProducerState {
     }
 }
 
-fn partition(broker: &Broker, topic: &Str, index: i32) -> PartitionResponse {
+fn partition(access: Access<'_>, topic: &Str, index: i32) -> PartitionResponse {
     let mut a = PartitionResponse { partition_index: index, ..Default::default() };
-    match broker.replicas.partition(topic, index) {
-        None => {
+    match access.topic(Op::Read, topic).and_then(|t| t.replica(index).cloned()) {
+        Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
             let (code, why) = match super::topic_admin::check_name(topic) {
                 Ok(()) => (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic has no such partition".into()),
                 Err(refused) => refused,
@@ -31,7 +32,8 @@ fn partition(broker: &Broker, topic: &Str, index: i32) -> PartitionResponse {
             a.error_code = code.0;
             a.error_message = Some(Str::from(why));
         }
-        Some(replica) => match replica.why_offline() {
+        Err(code) => a.error_code = code.0,
+        Ok(replica) => match replica.why_offline() {
             Some(why) => {
                 a.error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
                 a.error_message = Some(Str::from(why));
@@ -44,7 +46,7 @@ fn partition(broker: &Broker, topic: &Str, index: i32) -> PartitionResponse {
 
 pub async fn handle(
     broker: Arc<Broker>,
-    _head: Head,
+    head: Head,
     q: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let topics = q
@@ -52,7 +54,11 @@ pub async fn handle(
         .iter()
         .map(|t| TopicResponse {
             name: t.name.clone(),
-            partitions: t.partition_indexes.iter().map(|p| partition(&broker, &t.name, *p)).collect(),
+            partitions: t
+                .partition_indexes
+                .iter()
+                .map(|p| partition(head.access(&broker), &t.name, *p))
+                .collect(),
         })
         .collect();
     DescribeProducersResponse { topics, ..Default::default() }

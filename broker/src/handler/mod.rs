@@ -2,6 +2,7 @@
 
 pub mod alter_broker;
 pub mod authorized;
+pub mod early_batches;
 pub mod error_of;
 pub mod k00_produce;
 pub mod k01_fetch;
@@ -55,6 +56,8 @@ pub mod k68_consumer_group_heartbeat;
 pub mod k69_consumer_group_describe;
 pub mod k74_list_config_resources;
 pub mod k75_describe_topic_partitions;
+mod leader_hint;
+mod shown_partition;
 mod stored_batch;
 pub mod topic_admin;
 mod transactional;

@@ -1,0 +1,34 @@
+//! Tells a client that asked the wrong broker who leads now and where that is (KIP-951), so that it need not ask for
+//! metadata first. Called by Produce and Fetch, only for answers with a refusal.
+
+use crate::broker::{Broker, Endpoint};
+use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
+use raft::Image;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The leaders that one answer names.
+pub struct Hints {
+    image: Arc<Image>,
+    named: BTreeSet<BrokerId>,
+}
+
+impl Hints {
+    pub fn new(broker: &Broker) -> Hints {
+        // A replica that stops leading answers its waiters before its topic's entry shows the new leader.
+        Hints { image: broker.metadata.image(), named: BTreeSet::new() }
+    }
+
+    /// The leader's id, or -1 without a leader, and the leader epoch. Both are -1 if the partition is gone.
+    pub fn leader(&mut self, topic: TopicId, partition: i32) -> (i32, i32) {
+        let id = TopicPartition { topic, partition: PartitionIndex(partition) };
+        let Some(p) = self.image.partition(id) else { return (-1, -1) };
+        self.named.extend(p.led_by());
+        (p.leader.0, p.leader_epoch.0)
+    }
+
+    /// The addresses of those that `leader` named, for a client of the listener with this index.
+    pub fn endpoints(&self, broker: &Broker, listener: usize) -> impl Iterator<Item = Endpoint> {
+        self.named.iter().filter_map(move |id| broker.endpoint(&self.image, *id, listener))
+    }
+}
