@@ -5,8 +5,9 @@
 //!  cut: generation u32 | offset i64 | has point u8 | point (checkpoint.rs)
 //! ```
 //! Invariants: a file of generation g counts only if its base is below the offset of every cut of a later
-//! generation; the point of a cut bounds the file that held its offset, for ever; generations only grow. A damaged
-//! file is never taken for an empty one. Written by `truncate`, read by `open`.
+//! generation; the point of a cut bounds the file that held its offset, until compaction has made the file end there;
+//! generations only grow. A damaged
+//! file is never taken for an empty one. Written by `truncate`, `reset` and `clean`, read by `open`.
 
 use crate::checkpoint::TailPoint;
 use crate::disk::{Disk, read_file, replace_file};
@@ -19,6 +20,8 @@ const MAGIC: &[u8; 4] = b"cuts";
 /// Far more than a log ever has at once.
 const FILE_MAX: u64 = 1 << 20;
 const CUT_MIN: usize = 13;
+/// The offset of a cut that leaves nothing of the log.
+const RESET: i64 = -1;
 
 /// One truncation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,6 +38,23 @@ pub struct Cut {
 pub struct Cuts(Vec<Cut>);
 
 impl Cuts {
+    /// Of a log that begins anew with this generation.
+    pub fn of_reset(generation: u32) -> Cuts {
+        Cuts(vec![Cut { generation, offset: RESET, point: None }])
+    }
+
+    /// True if the log was reset since it had `generation`.
+    pub fn is_former_life(&self, generation: u32) -> bool {
+        self.lowest_since(generation) == Some(RESET)
+    }
+
+    /// The file has no bytes behind its logical end any more.
+    pub fn forget_end(&mut self, base: i64, generation: u32) {
+        for c in &mut self.0 {
+            c.point = c.point.filter(|p| (p.base, p.generation) != (base, generation));
+        }
+    }
+
     /// Generation of new files.
     pub fn generation(&self) -> u32 {
         self.0.last().map_or(0, |c| c.generation)

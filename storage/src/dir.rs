@@ -280,6 +280,11 @@ impl<D: Disk> LogDir<D> {
         !self.journal_of(tp).list.is_empty()
     }
 
+    /// The highest generation in which an earlier run wrote something of the log to the journal.
+    pub fn generation_in_journal(&self, tp: &TopicPartition) -> u32 {
+        self.journal_of(tp).list.iter().map(|r| r.generation).max().unwrap_or(0)
+    }
+
     /// What the checkpoint says of a log; `None` if it is not listed.
     pub fn checkpoint_of(&self, tp: &TopicPartition) -> Result<Option<LogCheckpoint>, LogError> {
         self.checkpoints.lock().get(tp)
@@ -357,13 +362,11 @@ impl<D: Disk> LogDir<D> {
         for t in targets {
             let record = {
                 let _alone = t.marks().serve_alone();
-                t.checkpoint()
+                // In the same hold: after a truncation this end would speak for other records.
+                t.checkpoint().inspect(|record| t.durable(record.recovery_point))
             };
             match record {
-                Ok(record) => {
-                    t.durable(record.recovery_point);
-                    records.push((t.id(), Some(record)));
-                }
+                Ok(record) => records.push((t.id(), Some(record))),
                 Err(e) if e.is_fatal() => {
                     targets.iter().for_each(|t| t.checkpoint_failed());
                     return Err(e);
@@ -430,6 +433,12 @@ impl<D: Disk> LogDir<D> {
             self.disk.remove_dir(&gone)?;
         }
         Ok(())
+    }
+
+    /// Lets go of all logs and queued work, which hold the dir in turn: what the end of a process does, for the simulator.
+    pub fn abandon(&self) {
+        self.logs.lock().clear();
+        drop(self.queue.take());
     }
 
     /// A partition does not live here any more.

@@ -18,6 +18,8 @@ pub mod machine;
 mod next;
 pub mod open;
 pub mod read;
+pub mod replica;
+pub mod reset;
 #[cfg(test)]
 mod rig;
 pub mod segment;

@@ -227,6 +227,14 @@ impl<D: Disk> Log<D> {
     pub fn whole_from(&self) -> i64 {
         self.log_start.max(self.compacted.whole_from.min(self.end))
     }
+    /// Below this offset compaction may have taken records; `None` if the note of it is damaged.
+    pub fn compacted_to(&self) -> Option<i64> {
+        (self.compacted != Point::UNKNOWN).then_some(self.compacted.whole_from)
+    }
+    /// The lowest offset to which the log was cut since it had `generation`; negative after a reset.
+    pub fn cut_since(&self, generation: u32) -> Option<i64> {
+        self.cuts.lowest_since(generation)
+    }
     pub fn generation(&self) -> u32 {
         self.cuts.generation()
     }
@@ -264,27 +272,11 @@ impl<D: Disk> Log<D> {
         let len = batch.len() as u64;
         let (rolled, at) = self.roll_if_due(len, now_ms)?;
         self.has_rolled |= rolled;
-        let Some(active) = &self.active else { return Err(LogError::NotReady) };
-        if u64::from(at) + len > u64::from(u32::MAX) {
-            return Err(LogError::NotReady);
-        }
-        let file = active.file()?;
-        if self.has_debris {
-            file.set_len(at.into()).map_err(LogError::of_write)?;
-            self.has_debris = false;
-        }
         let base_offset = self.end;
         let head = Placement::new(base_offset, h.batch_length, epoch);
         let rest = batch.get(Placement::LEN..).unwrap_or_default();
-        active.begin_write();
-        let written = write_all_at(&*file, &[&head.0, rest], at.into());
-        if written.is_err() {
-            // What a part of the batch left must not outlive it: a later, shorter batch would not cover it.
-            self.has_debris = file.set_len(at.into()).is_err();
-            self.reserved = at.into();
-        }
-        active.end_write();
-        written.map_err(LogError::of_write)?;
+        self.write_at_end(&[&head.0, rest], at, len)?;
+        let Some(active) = &self.active else { return Err(LogError::NotReady) };
         let placed = BatchHeader { base_offset, leader_epoch: epoch, ..*h };
         let append_ms = roll::append_time(now_ms, self.last_append_ms);
         active.state.write().push(&placed, len as u32, append_ms, self.config.index_interval_bytes);
@@ -296,7 +288,30 @@ impl<D: Disk> Log<D> {
         Ok(Appended { base_offset, end_offset: self.end, rolled })
     }
 
-    /// A transaction was aborted; its marker is the last batch in the log.
+    /// Writes `len` bytes at `at`, the active segment's size, without publishing them.
+    #[inline]
+    pub(crate) fn write_at_end(&mut self, parts: &[&[u8]], at: u32, len: u64) -> Result<(), LogError> {
+        let Some(active) = &self.active else { return Err(LogError::NotReady) };
+        if u64::from(at) + len > u64::from(u32::MAX) {
+            return Err(LogError::NotReady);
+        }
+        let file = active.file()?;
+        if self.has_debris {
+            file.set_len(at.into()).map_err(LogError::of_write)?;
+            self.has_debris = false;
+        }
+        active.begin_write();
+        let written = write_all_at(&*file, parts, at.into());
+        if written.is_err() {
+            // What a part of the batch left must not outlive it: a later, shorter batch would not cover it.
+            self.has_debris = file.set_len(at.into()).is_err();
+            self.reserved = at.into();
+        }
+        active.end_write();
+        written.map_err(LogError::of_write)
+    }
+
+    /// A transaction was aborted; its marker is in the newest segment.
     pub fn note_aborted(&mut self, a: AbortedTxn) {
         let mut list = self.list.write();
         if let Some(last) = list.segments.last() {

@@ -137,6 +137,11 @@ impl<D: Disk> Opening<'_, D> {
         if names.iter().any(|n| n == cuts::FILE) {
             self.log.cuts = Cuts::read(&*disk, &dir)?;
         }
+        if self.from.is_some_and(|c| self.log.cuts.is_former_life(c.generation)) {
+            (self.from, self.recovery_point, self.replay_from) = (None, 0, i64::MIN);
+            (self.log.log_start, self.log.end) = (0, 0);
+            self.log.epochs.clear();
+        }
         if names.iter().any(|n| n == merge::POINT) {
             self.log.compacted = merge::read_point(&*disk, &dir)?;
         }
@@ -212,7 +217,9 @@ impl<D: Disk> Opening<'_, D> {
         if self.is_record_cut() {
             state = Bytes::new();
             self.replay_from = i64::MIN;
-            for f in self.files.iter().rev().filter(|f| f.base <= self.recovery_point) {
+            // An older state may have a transaction open whose marker compaction took.
+            let is_usable = |f: &&Found| f.base <= self.recovery_point && !self.log.is_compacted(f.base);
+            for f in self.files.iter().rev().filter(is_usable) {
                 let saved = read_producers(&*self.disk(), &self.log.dir, f.base, f.generation)?;
                 if let Some(s) = saved {
                     (state, self.replay_from) = (s, f.base);
@@ -504,7 +511,9 @@ impl<D: Disk> Opening<'_, D> {
         let mut list = self.log.list.write();
         for s in list.segments.iter().filter(|s| self.with_aborted.contains(&(s.base, s.generation))) {
             let was_read = self.scanned.iter().chain(&self.unread).any(|r| Arc::ptr_eq(r, s));
-            s.recover_aborted(self.recovery_point, !was_read)?;
+            // The file of a segment that was cut still has the entries behind its end.
+            let end = self.recovery_point.min(s.state.read().end_offset);
+            s.recover_aborted(end, !was_read)?;
         }
         list.has_aborted = list.segments.iter().any(|s| s.has_aborted());
         Ok(())

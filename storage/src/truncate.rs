@@ -103,6 +103,7 @@ impl<D: Disk> Log<D> {
         self.end = end;
         self.reserved = 0;
         self.has_debris = false;
+        self.has_rolled = false;
         self.wants_roll = false;
         self.must_roll = false;
         self.epochs.retain(|(_, start)| *start < end);
@@ -118,6 +119,15 @@ impl<D: Disk> Truncation<D> {
         // Whole segments in front of the cut may end in a mere seal in memory: all that stays must be durable.
         let stays: Vec<_> = self.segments.iter().filter(|s| s.base < self.to).collect();
         stays.iter().try_for_each(|s| s.sync())?;
+        // After the cut a start does without the checkpoint record, which has those that are in no file.
+        let mut unsaved = Vec::new();
+        for s in &stays {
+            s.try_save_aborted()?;
+            s.unsaved_aborted(&mut unsaved);
+        }
+        if !unsaved.is_empty() {
+            return Err(LogError::Full);
+        }
         let (offset, point) = match stays.last() {
             None => (self.to, None),
             Some(s) => self.cut_in(s)?,
@@ -230,10 +240,11 @@ impl<D: Disk> Truncation<D> {
         point: Option<&TailPoint>,
         replay: &mut dyn FnMut(Replay<'_>),
     ) -> Result<(), LogError> {
-        let below: Vec<_> = self.segments.iter().filter(|s| s.base < end).collect();
+        let below: Vec<_> = self.segments.iter().filter(|s| s.base <= end).collect();
         let mut from = 0;
         let mut state = Bytes::new();
-        for (i, s) in below.iter().enumerate().rev() {
+        // An older state may have a transaction open whose marker compaction took.
+        for (i, s) in below.iter().enumerate().rev().filter(|(_, s)| s.base >= self.compacted.whole_from) {
             if let Some(saved) = read_producers(&**self.files.disk(), &self.dir, s.base, s.generation)? {
                 from = i;
                 state = saved;
@@ -241,7 +252,7 @@ impl<D: Disk> Truncation<D> {
             }
         }
         replay(Replay::From(&state));
-        for s in below.iter().skip(from) {
+        for s in below.iter().skip(from).filter(|s| s.base < end) {
             // What lies past the cut need not be whole.
             let cut = point.filter(|p| p.base == s.base).map(|p| p.position);
             let file_len = u64::from(cut.unwrap_or_else(|| s.state.read().size));

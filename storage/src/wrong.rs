@@ -62,6 +62,66 @@ pub enum Rule {
     JournalPastTruncation,
     /// A block of producer ids is given out again.
     ProducerIdsTwice,
+    /// A follower of a new leader cuts its log back to its own high watermark.
+    TruncateToHighWatermark,
+    /// A follower asks for more before it has synced what it got.
+    UnsyncedReplicaCounted,
+    /// A leader that starts again goes on in its epoch.
+    EpochKeptOverRestart,
+    /// The same, for partitions with one replica.
+    EpochKeptWithOneReplica,
+    /// A follower joins the ISR before it has reached the start of the leader's epoch.
+    JoinBeforeEpochStart,
+    /// A follower joins the ISR by what it fetched before it started again.
+    JoinWithOldBrokerEpoch,
+    /// A leader gives up a proposed member of the ISR when the answer is late.
+    NewcomerForgotten,
+    /// The ISR shrinks below `min.insync.replicas`.
+    ShrinkBelowMinIsr,
+    /// Records are committed while the ISR is smaller than `min.insync.replicas`.
+    HighWatermarkBelowMinIsr,
+    /// A fetch of a log that diverges moves the high watermark.
+    DivergingMovesHighWatermark,
+    /// A follower applies the answer to a fetch of an earlier epoch.
+    LateResponseApplied,
+    /// After a start the high watermark is the log's end.
+    HighWatermarkIsLogEndAtStart,
+    /// A fenced broker is elected.
+    FencedBrokerElected,
+    /// A replica whose data is gone is elected.
+    EmptyDiskElected,
+    /// Recovery takes from the journal what a log had before it was reset.
+    JournalOfFormerLife,
+    /// Logs are removed by an image that is older than this start.
+    StrayRemovedByOldImage,
+    /// A coordinator takes a topic without a replica on its broker for deleted.
+    NotHereIsDeleted,
+    /// A marker gets the coordinator epoch of the moment in which it is sent.
+    MarkerStampedWhenSent,
+    /// A marker that comes while its offsets are loaded has no effect.
+    MarkerLostDuringLoad,
+    /// A coordinator serves before what it loaded is below the high watermark.
+    CoordinatorBeforeHighWatermark,
+    /// A lake commit counts as refused because its second copy was.
+    RepeatedCasIsRefusal,
+    /// A broker removes files of the lake that another one wrote.
+    OthersFilesRemoved,
+    /// A partition on another broker gets no marker.
+    RemoteMarkerSkipped,
+    /// Offsets of a topic on other brokers are refused.
+    RemoteOffsetsRefused,
+    /// A coordinator takes the number of its topic's partitions from its own config.
+    OwnInternalPartitionCount,
+    /// A late registration of a dead process replaces the living one.
+    LateRegistrationAccepted,
+    /// A late copy of a command makes a deleted topic again.
+    DeletedTopicRevived,
+    /// A replica of a lost disk starts empty and stays in the ISR.
+    LostReplicaOpensEmpty,
+    /// A follower whose log ends below the lake's offset goes offline.
+    FollowerBehindLakeOffline,
+    /// The lake takes rows from before an unclean election.
+    LakeEpochIgnored,
 }
 
 impl Rule {
@@ -89,6 +149,40 @@ impl Rule {
         Rule::AbortedRangeDropped,
         Rule::MemberEpochIgnored,
         Rule::PartitionBeforeRevoked,
+    ];
+
+    /// The rules that only several brokers can break.
+    pub const CLUSTER: [Rule; 30] = [
+        Rule::TruncateToHighWatermark,
+        Rule::UnsyncedReplicaCounted,
+        Rule::EpochKeptOverRestart,
+        Rule::EpochKeptWithOneReplica,
+        Rule::JoinBeforeEpochStart,
+        Rule::JoinWithOldBrokerEpoch,
+        Rule::NewcomerForgotten,
+        Rule::ShrinkBelowMinIsr,
+        Rule::HighWatermarkBelowMinIsr,
+        Rule::DivergingMovesHighWatermark,
+        Rule::LateResponseApplied,
+        Rule::HighWatermarkIsLogEndAtStart,
+        Rule::FencedBrokerElected,
+        Rule::EmptyDiskElected,
+        Rule::JournalOfFormerLife,
+        Rule::StrayRemovedByOldImage,
+        Rule::NotHereIsDeleted,
+        Rule::MarkerStampedWhenSent,
+        Rule::MarkerLostDuringLoad,
+        Rule::CoordinatorBeforeHighWatermark,
+        Rule::RepeatedCasIsRefusal,
+        Rule::OthersFilesRemoved,
+        Rule::RemoteMarkerSkipped,
+        Rule::RemoteOffsetsRefused,
+        Rule::OwnInternalPartitionCount,
+        Rule::LateRegistrationAccepted,
+        Rule::DeletedTopicRevived,
+        Rule::LostReplicaOpensEmpty,
+        Rule::FollowerBehindLakeOffline,
+        Rule::LakeEpochIgnored,
     ];
 }
 

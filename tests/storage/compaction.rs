@@ -119,6 +119,12 @@ fn one(seed: u64, at: u64) -> Option<()> {
     w.append(0, 5, 60);
     w.clean().unwrap();
     w.append(3, 9, 40);
+    if seed > 3 {
+        // As on a follower whose leader changed: a file with a dead end is among those that are compacted.
+        let plan = w.log.plan_truncation(w.log.end() - 2 * seed as i64).unwrap().unwrap();
+        w.log.finish_truncation(plan.run(&mut |_| {})).unwrap();
+        w.append(1, 4, 30);
+    }
     w.checkpoint().unwrap();
     let before = w.rows();
     let first = w.disk.calls();
@@ -150,10 +156,34 @@ fn one(seed: u64, at: u64) -> Option<()> {
 #[test]
 fn no_power_cut_loses_a_newest_record() {
     let mut calls = 0;
-    for seed in 1..4 {
+    for seed in 1..6 {
         calls += (1..).take_while(|at| one(seed, *at).is_some()).count();
     }
     assert!(calls > 300, "only {calls}");
+}
+
+#[test]
+fn a_reset_that_loses_power_leaves_the_old_log_or_nothing_of_it() {
+    for at in 1.. {
+        let mut w = World::new(at);
+        w.append(0, 5, 60);
+        w.clean().unwrap();
+        let before = w.rows();
+        w.disk.set_crash_at(Some(w.disk.calls() + at));
+        let done = w.log.plan_reset(40, 50).unwrap().run();
+        let is_reset = w.log.finish_reset(done).is_ok();
+        let is_over = is_reset && upkeep(&mut w.log).is_ok();
+        let mut w = open(w.disk.crash(at), w.point);
+        assert!(w.rows().is_empty() || (!is_reset && w.rows() == before), "call {at}");
+        upkeep(&mut w.log).unwrap();
+        w.append(20, 3, 20);
+        let rows = w.rows();
+        assert_eq!(open(w.disk.kill(), w.point).rows(), rows, "call {at}");
+        if is_over {
+            assert!(at > 15 && rows.keys().next() == Some(&40), "call {at}");
+            return;
+        }
+    }
 }
 
 /// The comparison finds what it is there for.

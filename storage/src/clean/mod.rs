@@ -8,7 +8,9 @@
 
 mod keys;
 pub(crate) mod merge;
+mod uncut;
 
+use crate::cuts::Cuts;
 use crate::disk::{Disk, DiskFile, write_all_at};
 use crate::error::{LogError, is_shortage};
 use crate::files::FileCache;
@@ -47,6 +49,7 @@ pub struct Cleaning<D: Disk> {
     groups: VecDeque<Segments<D>>,
     plan: Plan,
     point: merge::Point,
+    cuts: Cuts,
     keys: Keys,
     keeper: Keeper,
     done: Cleaned,
@@ -85,8 +88,7 @@ impl<D: Disk> Log<D> {
             .segments
             .iter()
             .map(|s| {
-                let is_busy =
-                    busy().any(|b| Arc::ptr_eq(b, s)) || self.cuts.end_of(s.base, s.generation).is_some();
+                let is_busy = busy().any(|b| Arc::ptr_eq(b, s));
                 let st = s.state.read();
                 SegmentFacts {
                     end_offset: st.end_offset,
@@ -111,6 +113,7 @@ impl<D: Disk> Log<D> {
             index_interval: self.config.index_interval_bytes,
             groups,
             point: self.compacted,
+            cuts: self.cuts.clone(),
             plan,
             keys: Keys::new(memory),
             keeper: Keeper::new(i.now_ms, c.delete_retention_ms, last_of_producer()),
@@ -120,6 +123,7 @@ impl<D: Disk> Log<D> {
 
     /// Readers see the compacted segment from now on.
     pub fn exchange(&mut self, e: &Exchange<D>) {
+        e.old.iter().for_each(|s| self.cuts.forget_end(s.base, s.generation));
         let mut list = self.list.write();
         let first = list.segments.iter().position(|s| e.old.first().is_some_and(|o| Arc::ptr_eq(o, s)));
         if let Some(first) = first {
@@ -220,6 +224,7 @@ impl<D: Disk> Cleaning<D> {
     /// Learns the newest offset of each key; to be called first. `go_on` as for `next_exchange`.
     pub fn read_keys(&mut self, go_on: &dyn Fn() -> bool) -> Result<(), LogError> {
         merge::save_point(&**self.files.disk(), &self.dir, self.point)?;
+        self.uncut(go_on)?;
         let (keys, end) = (&mut self.keys, &mut self.keeper.map_end);
         let first = self.plan.first_dirty;
         *end = first;

@@ -30,7 +30,7 @@ pub struct SegmentFacts {
     /// When its first record was appended, and the largest timestamp of its records; `None` if not known.
     pub oldest_ms: Option<i64>,
     pub newest_ms: Option<i64>,
-    /// Closed, complete on disk and never cut.
+    /// Closed and complete on disk.
     pub is_cleanable: bool,
 }
 

@@ -32,7 +32,10 @@ impl<D: Disk> Opening<'_, D> {
         let mut out = Vec::new();
         let mut damaged = None;
         for r in &self.journal.list {
-            if r.end <= at || (r.generation != generation && !wrong::is(Rule::JournalPastTruncation)) {
+            let counts = r.generation == generation
+                || wrong::is(Rule::JournalPastTruncation)
+                || (wrong::is(Rule::JournalOfFormerLife) && self.log.cuts.is_former_life(r.generation));
+            if r.end <= at || !counts {
                 continue;
             }
             if r.base > at {

@@ -1,0 +1,118 @@
+//! A leader's batches in a follower's log: checked, then written unchanged, many with one write.
+//!
+//! Invariants: the log takes only what a scan after a restart would keep; a write never spans two segments. Batches are
+//! checked outside the partition's lock and appended under it.
+
+use crate::disk::Disk;
+use crate::error::LogError;
+use crate::log::Log;
+use crate::machine::roll;
+use protocol::records::BatchHeader;
+use protocol::records::rewrite::filler;
+
+/// Whole batches that passed their checksums, each beginning where the one before ends.
+#[derive(Clone, Copy, Debug)]
+pub struct Batches<'a>(&'a [u8]);
+
+impl<'a> Batches<'a> {
+    /// Leaves out a last batch that came in part. `Corrupt` if one is damaged or out of order.
+    pub fn check(bytes: &'a [u8]) -> Result<Batches<'a>, LogError> {
+        let mut len = 0;
+        let mut before: Option<BatchHeader> = None;
+        while let Some(h) = bytes.get(len..).and_then(BatchHeader::read) {
+            let damaged = || LogError::Corrupt(format!("the leader's batch at {} is damaged", h.base_offset));
+            let end = len + h.total_len().ok_or_else(damaged)?;
+            let Some(batch) = bytes.get(len..end) else { break };
+            let follows =
+                before.is_none_or(|b| b.next_offset() == h.base_offset && b.leader_epoch <= h.leader_epoch);
+            let is_placed = h.base_offset >= 0 && h.leader_epoch >= 0 && h.next_offset() > h.base_offset;
+            if h.magic != 2 || !follows || !is_placed || !h.crc_matches(batch) {
+                return Err(damaged());
+            }
+            (len, before) = (end, Some(h));
+        }
+        Ok(Batches(bytes.get(..len).unwrap_or_default()))
+    }
+
+    /// Their size in bytes.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Each batch's header and bytes.
+    pub fn iter(&self) -> impl Iterator<Item = (BatchHeader, &'a [u8])> + use<'a> {
+        let mut rest = self.0;
+        std::iter::from_fn(move || {
+            let h = BatchHeader::read(rest)?;
+            let (batch, after) = rest.split_at_checked(h.total_len()?)?;
+            rest = after;
+            Some((h, batch))
+        })
+    }
+
+    fn split_at(self, len: usize) -> (Batches<'a>, Batches<'a>) {
+        let (first, rest) = self.0.split_at(len.min(self.0.len()));
+        (Batches(first), Batches(rest))
+    }
+}
+
+/// What one write took.
+#[derive(Clone, Copy, Debug)]
+pub struct Copied<'a> {
+    /// One batch at least.
+    pub taken: Batches<'a>,
+    pub rest: Batches<'a>,
+    /// They begin a new segment: tell the log the producer state as it was before them.
+    pub rolled: bool,
+}
+
+impl<D: Disk> Log<D> {
+    /// Appends as many of the batches as belong into one segment. On error nothing changed; `OutOfRange` if they do not go
+    /// on where the log ends.
+    pub fn append_run<'a>(&mut self, all: Batches<'a>, now_ms: i64) -> Result<Copied<'a>, LogError> {
+        let Some((h, first)) = all.iter().next().filter(|_| !self.truncating) else {
+            return Err(LogError::NotReady);
+        };
+        let is_gap = h.records_count == 0 && !h.has_producer();
+        if is_gap && h.base_offset < self.end && self.end <= h.last_offset() {
+            // The leader's compaction covered with one empty batch what this log has a part of.
+            let part = filler(self.end, (h.last_offset() - self.end) as i32, h.leader_epoch);
+            let rolled = self.append_run(Batches(&part), now_ms)?.rolled;
+            let (taken, rest) = all.split_at(first.len());
+            return Ok(Copied { taken, rest, rolled });
+        }
+        if h.base_offset != self.end || self.last_epoch().is_some_and(|e| e > h.leader_epoch) {
+            return Err(LogError::OutOfRange { offset: h.base_offset, start: self.end, end: self.end });
+        }
+        let (rolled, at) = self.roll_if_due(first.len() as u64, now_ms)?;
+        self.has_rolled |= rolled;
+        let mut len = first.len();
+        for (_, batch) in all.iter().skip(1) {
+            // Without the next file the segment runs on, as it does on a leader.
+            if self.has_next && u64::from(at) + (len + batch.len()) as u64 > self.config.segment_bytes {
+                break;
+            }
+            len += batch.len();
+        }
+        let (taken, rest) = all.split_at(len);
+        let active = self.active.clone().ok_or(LogError::NotReady)?;
+        self.write_at_end(&[taken.0], at, len as u64)?;
+        self.last_append_ms = roll::append_time(now_ms, self.last_append_ms);
+        let mut state = active.state.write();
+        for (h, batch) in taken.iter() {
+            state.push(&h, batch.len() as u32, self.last_append_ms, self.config.index_interval_bytes);
+            self.note_epoch(h.leader_epoch, h.base_offset);
+        }
+        self.end = state.end_offset;
+        self.appended_since_checkpoint += len as u64;
+        Ok(Copied { taken, rest, rolled: std::mem::take(&mut self.has_rolled) })
+    }
+}
+
+#[cfg(test)]
+#[path = "replica_test.rs"]
+mod tests;

@@ -1,0 +1,89 @@
+//! Emptying a log so that it begins anew at any offset: a follower that cannot go on from what it has.
+//!
+//! Invariants: one replacement of `cuts` ends the former life: files, checkpoint records and runs of the journal with a
+//! lower generation count no more; until the next checkpoint a restart may find an empty log at offset 0. Planned and
+//! finished under the partition's lock, run outside it.
+
+use crate::clean::merge::{Point, save_point};
+use crate::cuts::{self, Cuts};
+use crate::disk::Disk;
+use crate::error::LogError;
+use crate::log::Log;
+use crate::segment::parse_name;
+use std::path::Path;
+use std::sync::Arc;
+
+/// A reset in the making.
+pub struct Reset<D: Disk> {
+    disk: Arc<D>,
+    dir: Arc<Path>,
+    to: i64,
+    whole_from: i64,
+    generation: u32,
+}
+
+impl<D: Disk> Log<D> {
+    /// For the stand-in of a log that could not be opened: the highest generation that its dir knows of it.
+    pub fn set_former_generation(&mut self, generation: u32) {
+        self.cuts = Cuts::of_reset(generation);
+    }
+
+    /// Plans to drop everything and to go on at `to`. What will be appended below `whole_from` is compacted already. No
+    /// append is taken until `finish_reset`. `NotReady` while other work runs in the folder.
+    pub fn plan_reset(&mut self, to: i64, whole_from: i64) -> Result<Reset<D>, LogError> {
+        if self.truncating || self.cleaning || self.upkeep_running {
+            return Err(LogError::NotReady);
+        }
+        self.truncating = true;
+        let (disk, dir) = (self.files.disk().clone(), self.dir.clone());
+        Ok(Reset { disk, dir, to, whole_from, generation: self.generation() })
+    }
+
+    /// Makes the reset true for readers. The next append needs an upkeep, as the first one of a log does.
+    pub fn finish_reset(&mut self, done: Result<Reset<D>, LogError>) -> Result<(), LogError> {
+        self.truncating = false;
+        let done = done?;
+        let mut fresh = Log::empty(self.files.clone(), self.dir.to_path_buf(), self.config, done.to);
+        {
+            let mut list = self.list.write();
+            list.generation = done.generation;
+            list.segments.clear();
+            // Who has read records of the former life must not ask this one which of them were aborted.
+            list.exchanged += 1;
+            list.gone_below = done.to;
+        }
+        fresh.list = self.list.clone();
+        fresh.cuts = Cuts::of_reset(done.generation);
+        fresh.compacted = done.point();
+        fresh.folder_synced = true;
+        fresh.appended_since_checkpoint = 1;
+        *self = fresh;
+        Ok(())
+    }
+}
+
+impl<D: Disk> Reset<D> {
+    fn point(&self) -> Point {
+        Point { cleaned_to: 0, whole_from: self.whole_from }
+    }
+
+    /// Does the work. After an error the files may be gone: the log must not be served until another reset has worked.
+    pub fn run(mut self) -> Result<Reset<D>, LogError> {
+        let (disk, dir) = (&*self.disk, &*self.dir);
+        disk.create_dir(dir).map_err(LogError::of_write)?;
+        if let Some(parent) = dir.parent() {
+            disk.sync_dir(parent).map_err(LogError::of_dir_sync)?;
+        }
+        let in_names = disk.list(dir)?.iter().filter_map(|n| parse_name(n)).map(|(_, g)| g).max();
+        self.generation = self.generation.max(in_names.unwrap_or(0)).saturating_add(1);
+        Cuts::of_reset(self.generation).write(disk, dir)?;
+        for name in disk.list(dir)?.iter().filter(|n| *n != cuts::FILE) {
+            disk.remove_file(&dir.join(name))?;
+        }
+        disk.sync_dir(dir).map_err(LogError::of_dir_sync)?;
+        if self.whole_from > 0 {
+            save_point(disk, dir, self.point())?;
+        }
+        Ok(self)
+    }
+}
