@@ -2,13 +2,17 @@
 //!
 //! Each machine takes values in and gives values or actions out; the code around it does the effects.
 
+pub mod boot;
 pub mod clock;
+pub mod controller;
 pub mod coordinator;
 pub mod error_of;
 pub mod fetch_session;
 pub mod group;
 pub mod limits;
 pub mod partition;
+pub mod placement;
 pub mod producer;
+pub mod seat;
 pub mod transaction;
 pub mod verification;

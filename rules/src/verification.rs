@@ -144,6 +144,12 @@ impl Verifications {
         }
     }
 
+    /// The partition has another leader epoch: a marker may pass that this replica does not write itself. Which batches
+    /// must come first stays known.
+    pub fn take_back(&mut self) {
+        self.asked.values_mut().for_each(|v| (v.state, v.number) = (State::Unasked, 0));
+    }
+
     fn first_of(&self, producer_id: i64) -> Option<(i64, i16)> {
         self.asked.range((producer_id, i16::MIN)..=(producer_id, i16::MAX)).next().map(|(k, _)| *k)
     }

@@ -1,9 +1,18 @@
 //! One partition's replica: epochs, log ends, high watermark, who waits for what.
 //!
-//! Invariants: the high watermark never goes back; it is the durable end of the in-sync replicas, or with
-//! `write.caching` the log end; an ack of acks=all, a refusal and a duplicate's old answer leave only when what they
+//! Invariants: the high watermark goes back only with a cut after an unclean election; it is the least durable end of
+//! the in-sync replicas, or with `write.caching` and no other replica the log end;
+//! an ack of acks=all, a refusal and a duplicate's old answer leave only when what they
 //! rest on is below it; the last stable offset never exceeds it, nor the first record of a transaction that is open or
 //! whose marker is not below it yet. `plan` changes nothing, `commit` follows a successful append in the same lock hold. `A` and `F` are the tokens of waiting producers and fetchers.
+
+mod follower;
+mod isr;
+mod role;
+
+pub use follower::{Agreement, LeaderLacksRecords, Repair};
+pub use isr::{Fetched, FollowerState, Isr, REPEAT_MS};
+pub use role::{Peer, Role, View};
 
 use super::producer::{Ended, MarkerOf, Origin, Producers, SequenceError, Verdict};
 use super::verification::{Verifications, Verify};
@@ -36,6 +45,8 @@ pub enum Refuse {
     /// The transaction coordinator refuses the batch, or was not asked.
     #[error("the transaction coordinator does not allow it: {0}")]
     Unverified(ErrorCode),
+    #[error("fewer replicas are in sync than min.insync.replicas asks for")]
+    NotEnoughReplicas,
     #[error("the partition's log dir is offline")]
     Offline,
 }
@@ -49,6 +60,8 @@ pub enum Ack {
     Refused(Refuse),
     /// The dir failed before the data was durable: the outcome is unknown.
     Lost,
+    /// The leader epoch ended before the data was committed: the outcome is unknown.
+    Moved,
 }
 
 /// What an answer waits for.
@@ -79,8 +92,15 @@ pub struct Ends {
 
 #[derive(Debug)]
 pub struct PartitionMachine<A, F> {
-    leader_epoch: i32,
-    is_leader: bool,
+    view: View,
+    isr: Option<Box<Isr>>,
+    /// How far the other replicas let the high watermark go.
+    limit: i64,
+    /// The log's end and the monotonic time when the role began.
+    epoch_start: i64,
+    epoch_ms: i64,
+    is_cut_off: bool,
+    is_repairing: bool,
     offline: bool,
     write_caching: bool,
     ends: Ends,
@@ -95,7 +115,7 @@ pub struct PartitionMachine<A, F> {
 }
 
 impl<A, F> PartitionMachine<A, F> {
-    /// A replica whose log was opened: everything in it is synced.
+    /// A replica whose log was opened: everything in it is synced. It leads alone until it is told otherwise.
     pub fn new(
         leader_epoch: i32,
         write_caching: bool,
@@ -105,8 +125,13 @@ impl<A, F> PartitionMachine<A, F> {
     ) -> Self {
         let last_stable = producers.first_open().map_or(log_end, |at| at.max(log_start).min(log_end));
         PartitionMachine {
-            leader_epoch,
-            is_leader: true,
+            view: View::alone(leader_epoch),
+            isr: None,
+            limit: i64::MAX,
+            epoch_start: log_end,
+            epoch_ms: 0,
+            is_cut_off: false,
+            is_repairing: false,
             offline: false,
             write_caching,
             ends: Ends { log_start, log_end, durable_end: log_end, high_watermark: log_end, last_stable },
@@ -123,13 +148,17 @@ impl<A, F> PartitionMachine<A, F> {
         self.ends
     }
     pub fn leader_epoch(&self) -> i32 {
-        self.leader_epoch
+        self.view.leader_epoch
     }
     pub fn is_offline(&self) -> bool {
         self.offline
     }
+    pub fn is_repairing(&self) -> bool {
+        self.is_repairing
+    }
+    /// With other replicas it is off: a leader that lost committed records in a power cut could be elected again.
     pub fn write_caching(&self) -> bool {
-        self.write_caching
+        self.write_caching && self.view.others.is_empty()
     }
 
     /// A request's leader epoch (-1: not given) against ours.
@@ -137,14 +166,11 @@ impl<A, F> PartitionMachine<A, F> {
         if self.offline {
             return Err(Refuse::Offline);
         }
-        if !self.is_leader {
-            return Err(Refuse::NotLeader);
-        }
-        let current = self.leader_epoch;
+        let current = self.view.leader_epoch;
         match asked {
-            -1 => Ok(()),
-            e if e < current => Err(Refuse::FencedEpoch { asked, current }),
-            e if e > current => Err(Refuse::UnknownEpoch { asked, current }),
+            e if e != -1 && e < current => Err(Refuse::FencedEpoch { asked, current }),
+            e if e != -1 && e > current => Err(Refuse::UnknownEpoch { asked, current }),
+            _ if self.view.role != Role::Leader || self.is_repairing => Err(Refuse::NotLeader),
             _ => Ok(()),
         }
     }
@@ -187,13 +213,16 @@ impl<A, F> PartitionMachine<A, F> {
     /// Whether a batch needs the coordinator's word before it is planned. One that would be refused or repeated
     /// anyway needs none.
     pub fn verify(&mut self, h: &BatchHeader, origin: Origin, now_ms: i64) -> Verify {
-        if self.offline || !self.needs_permission(h) || self.producers.check(h, origin) != Ok(Verdict::New) {
+        if self.check_epoch(-1).is_err()
+            || !self.needs_permission(h)
+            || self.producers.check(h, origin) != Ok(Verdict::New)
+        {
             return Verify::Go;
         }
         self.verifications.begin(h.producer_id, h.producer_epoch, h.base_sequence, now_ms)
     }
 
-    /// A batch that was planned could not be written.
+    /// A batch was not admitted, or could not be written.
     pub fn not_appended(&mut self, h: &BatchHeader, now_ms: i64) {
         if h.has_producer() && !self.producers.is_known(h.producer_id) {
             self.verifications.missed(h.producer_id, h.producer_epoch, h.base_sequence, now_ms);
@@ -265,20 +294,16 @@ impl<A, F> PartitionMachine<A, F> {
         self.advance()
     }
 
-    pub fn set_leader_epoch(&mut self, epoch: i32) {
-        self.leader_epoch = self.leader_epoch.max(epoch);
-    }
-
     /// Returns whether readers can see more than before: what is gone holds nobody back.
     pub fn set_log_start(&mut self, offset: i64) -> bool {
         self.ends.log_start = self.ends.log_start.max(offset);
         self.advance()
     }
 
-    /// With one replica the maximal ISR is this replica: the high watermark is its durable end, or its log end.
+    /// Moves the high watermark as far as this replica and the others allow, and the last stable offset behind it.
     fn advance(&mut self) -> bool {
-        let caching = self.write_caching || wrong::is(Rule::HighWatermarkFromLogEnd);
-        let to = if caching { self.ends.log_end } else { self.ends.durable_end };
+        let caching = self.write_caching() || wrong::is(Rule::HighWatermarkFromLogEnd);
+        let to = self.limit.min(if caching { self.ends.log_end } else { self.ends.durable_end });
         let moved = to > self.ends.high_watermark;
         if moved {
             self.ends.high_watermark = to;

@@ -171,11 +171,11 @@ fn a_batch_behind_one_that_was_refused_waits_for_it() {
 #[test]
 fn epochs_are_fenced_both_ways() {
     let mut m = machine(false);
-    m.set_leader_epoch(5);
+    m.follow(View::alone(5), 0, |_, _| {});
     assert_eq!(m.check_epoch(4), Err(Refuse::FencedEpoch { asked: 4, current: 5 }));
     assert_eq!(m.check_epoch(6), Err(Refuse::UnknownEpoch { asked: 6, current: 5 }));
     assert_eq!((m.check_epoch(5), m.check_epoch(-1)), (Ok(()), Ok(())));
-    m.set_leader_epoch(4);
+    m.follow(View::alone(4), 0, |_, _| {});
     assert_eq!(m.leader_epoch(), 5, "it never goes back");
 }
 

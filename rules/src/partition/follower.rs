@@ -1,0 +1,141 @@
+//! Where a follower's log leaves its leader's, what is done about it, and what a follower makes of copied batches.
+//!
+//! Invariants: a log is cut by leader epochs, never by its high watermark, and below that only after an unclean election;
+//! a member of the ISR never gives up its whole log; the last stable offset passes no transaction whose marker may still
+//! be cut off.
+
+use super::{Ends, PartitionMachine};
+use crate::producer::Producers;
+use protocol::ids::BrokerId;
+use protocol::records::{BatchHeader, Marker};
+use storage::AbortedTxn;
+use storage::wrong::{self, Rule};
+
+/// What a leader makes of the place where a follower's log ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Agreement {
+    Agrees,
+    /// The leader's last epoch that is not above the follower's, and where it ends.
+    Diverges {
+        epoch: i32,
+        end: i64,
+    },
+    /// The leader has nothing left to compare it with: the follower must begin anew.
+    Unknown,
+}
+
+/// What a follower's log needs before it can go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Repair {
+    Cut(i64),
+    /// It is emptied and begins at `to`; what it gets below `whole_from` is compacted.
+    Reset {
+        to: i64,
+        whole_from: i64,
+    },
+}
+
+impl Repair {
+    pub const ANEW: Repair = Repair::Reset { to: 0, whole_from: 0 };
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the leader's log leaves this one at offset {at}, although records up to {committed} were committed and no election \
+     was unclean; this copy is kept as it is. To copy the leader's log instead, stop the broker and move the log's folder away"
+)]
+pub struct LeaderLacksRecords {
+    pub at: i64,
+    pub committed: i64,
+}
+
+impl<A, F> PartitionMachine<A, F> {
+    /// On the leader. `found` is its last epoch with records that is not above `last_epoch` (-1: the follower has no
+    /// record), and that epoch's end.
+    pub fn compare(
+        &self,
+        by: BrokerId,
+        offset: i64,
+        last_epoch: i32,
+        found: Option<(i32, i64)>,
+    ) -> Agreement {
+        let Ends { log_start, log_end, .. } = self.ends;
+        if last_epoch < 0 {
+            return if offset <= log_end { Agreement::Agrees } else { Agreement::Unknown };
+        }
+        // A member has what was committed, so its log agrees below the leader's start.
+        match found.or_else(|| (log_start == 0 || self.is_member(by)).then_some((last_epoch, log_start))) {
+            None => Agreement::Unknown,
+            Some((epoch, end)) if epoch < last_epoch || end < offset => Agreement::Diverges { epoch, end },
+            Some(_) => Agreement::Agrees,
+        }
+    }
+
+    /// On the follower: both logs have `epoch` up to `at` at most. Its own has every record from `whole_from` on.
+    pub fn plan_repair(&self, epoch: i32, at: i64, whole_from: i64) -> Result<Repair, LeaderLacksRecords> {
+        let committed = self.ends.high_watermark;
+        let was_unclean = self.view.unclean_epoch.is_some_and(|unclean| epoch < unclean || at == 0);
+        if at < committed && !was_unclean {
+            return Err(LeaderLacksRecords { at, committed });
+        }
+        // Compaction and retention may have acted on records that are lost now.
+        let is_spoiled = was_unclean && !self.view.is_in_isr && whole_from > 0 && at <= whole_from;
+        Ok(if is_spoiled { Repair::ANEW } else { Repair::Cut(at) })
+    }
+
+    /// The log is being cut or reset, or no longer. A replica that is elected meanwhile serves only afterwards.
+    pub fn set_repairing(&mut self, on: bool) {
+        self.is_repairing = on;
+    }
+
+    /// The log was cut to `end`, and what is left is synced. `producers` is their state there.
+    pub fn on_cut(&mut self, end: i64, producers: Producers) {
+        let Ends { log_start, high_watermark, last_stable, .. } = self.ends;
+        self.begin_at(log_start, end, last_stable, producers);
+        self.ends.high_watermark = high_watermark.min(end);
+        self.undecided.retain(|_, marker| *marker >= high_watermark);
+    }
+
+    /// The log is empty and begins at `start`. One that was offline is usable again.
+    pub fn on_reset(&mut self, start: i64) {
+        self.offline = false;
+        self.begin_at(start, start, start, Producers::default());
+    }
+
+    /// The log was opened and has no role yet. Everything below `stable` is known to be committed and decided.
+    pub fn on_open(&mut self, stable: i64) {
+        let Ends { log_start, log_end, .. } = self.ends;
+        let stable = if wrong::is(Rule::HighWatermarkIsLogEndAtStart) { log_end } else { stable };
+        let producers = std::mem::take(&mut self.producers);
+        self.view.role = super::Role::Idle;
+        self.begin_at(log_start, log_end, stable, producers);
+    }
+
+    fn begin_at(&mut self, log_start: i64, end: i64, stable: i64, producers: Producers) {
+        let high_watermark = stable.max(log_start).min(end);
+        let last_stable =
+            producers.first_open().map_or(high_watermark, |at| at.max(log_start).min(high_watermark));
+        self.ends = Ends { log_start, log_end: end, durable_end: end, high_watermark, last_stable };
+        self.undecided.clear();
+        if high_watermark < end && !producers.is_empty() {
+            // The state does not tell where transactions ended: each marker may be the log's last batch.
+            self.undecided.insert(last_stable, end - 1);
+        }
+        (self.producers, self.epoch_start, self.limit) = (producers, end, -1);
+    }
+
+    /// A leader's batch is in the log. Returns the transaction that it aborts.
+    pub fn copied(&mut self, h: &BatchHeader, batch: &[u8], now_ms: i64) -> Option<AbortedTxn> {
+        self.ends.log_end = h.next_offset();
+        self.producers.record(h, h.base_offset, now_ms);
+        let ended = self.producers.end(h, Marker::of_batch(h, batch)?, h.base_offset, now_ms)?;
+        self.undecided.insert(ended.first_offset, ended.last_offset);
+        ended.aborted
+    }
+
+    /// The leader's high watermark, from an answer that this log agrees with. Returns whether readers can see more.
+    pub fn told(&mut self, high_watermark: i64) -> bool {
+        self.limit = high_watermark.min(self.ends.log_end);
+        self.advance()
+    }
+}

@@ -1,0 +1,175 @@
+//! The role that an image gives a replica, and what a leader does about its followers.
+//!
+//! Invariants: nothing of one leader epoch counts in the next, also if the leader is the same: followers' ends, waiting
+//! answers and the coordinator's permissions end with it; one decision rests on one image.
+
+use super::isr::{Fetched, Isr};
+use super::{Ack, PartitionMachine, Refuse};
+use protocol::ids::BrokerId;
+use raft::Image;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    /// The partition has no leader, or this broker is fenced.
+    #[default]
+    Idle,
+    Leader,
+    /// Of this leader.
+    Follower(BrokerId),
+}
+
+/// Another replica of the partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Peer {
+    pub id: BrokerId,
+    /// Its broker epoch; `None` while it is fenced.
+    pub live_epoch: Option<i64>,
+    pub is_in_isr: bool,
+}
+
+/// What an image says to one replica.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct View {
+    pub role: Role,
+    pub leader_epoch: i32,
+    pub partition_epoch: i32,
+    pub is_in_isr: bool,
+    pub others: Vec<Peer>,
+    pub min_isr: usize,
+    /// The first epoch of the last leader that was elected outside the ISR.
+    pub unclean_epoch: Option<i32>,
+    /// `replica.lag.time.max.ms`.
+    pub lag_ms: i64,
+}
+
+impl View {
+    /// `has_roles`: the image shows this start of broker `me`, unfenced.
+    pub fn of(
+        image: &Image,
+        p: &raft::Partition,
+        me: BrokerId,
+        has_roles: bool,
+        min_isr: usize,
+        lag_ms: i64,
+    ) -> View {
+        let role = match p.led_by().filter(|_| has_roles && p.replicas.contains(&me)) {
+            None => Role::Idle,
+            Some(leader) if leader == me => Role::Leader,
+            Some(leader) => Role::Follower(leader),
+        };
+        let peer = |id: &BrokerId| Peer {
+            id: *id,
+            live_epoch: image.live_epoch(*id),
+            is_in_isr: p.isr.contains(id),
+        };
+        View {
+            role,
+            leader_epoch: p.leader_epoch.0,
+            partition_epoch: p.partition_epoch,
+            is_in_isr: p.isr.contains(&me),
+            others: p.replicas.iter().filter(|id| **id != me).map(peer).collect(),
+            min_isr,
+            unclean_epoch: p.unclean_epoch.map(|e| e.0),
+            lag_ms,
+        }
+    }
+
+    /// Of the only replica of a partition.
+    pub fn alone(leader_epoch: i32) -> View {
+        View { role: Role::Leader, leader_epoch, is_in_isr: true, min_isr: 1, ..View::default() }
+    }
+}
+
+impl<A, F> PartitionMachine<A, F> {
+    pub fn view(&self) -> &View {
+        &self.view
+    }
+
+    /// `None` unless this replica leads and has followers.
+    pub fn isr(&self) -> Option<&Isr> {
+        self.isr.as_deref()
+    }
+
+    /// On the leader: true for a follower that is in the ISR, or was proposed for it.
+    pub fn is_member(&self, id: BrokerId) -> bool {
+        self.isr().is_some_and(|isr| isr.members().any(|m| m.by == id))
+    }
+
+    /// The log's end when the lead began.
+    pub fn epoch_start(&self) -> i64 {
+        self.epoch_start
+    }
+
+    /// Takes over what an image says; an older one changes nothing. Returns whether role or leader epoch changed: `give`
+    /// then gets all who waited.
+    pub fn follow(&mut self, view: View, now_ms: i64, mut give: impl FnMut(A, Ack)) -> bool {
+        if view.leader_epoch < self.view.leader_epoch {
+            return false;
+        }
+        let is_new = (view.role, view.leader_epoch) != (self.view.role, self.view.leader_epoch);
+        self.view = view;
+        if is_new {
+            self.acks.drain(..).chain(self.durable_acks.drain(..)).for_each(|w| give(w.token, Ack::Moved));
+            self.verifications.take_back();
+            (self.isr, self.limit, self.is_cut_off) = (None, -1, false);
+            (self.epoch_start, self.epoch_ms) = (self.ends.log_end, now_ms);
+        }
+        match self.view.role {
+            Role::Leader if self.view.others.is_empty() => (self.isr, self.limit) = (None, i64::MAX),
+            Role::Leader => self.isr.get_or_insert_default().follow(&self.view, now_ms),
+            Role::Idle | Role::Follower(_) => {}
+        }
+        self.review(now_ms);
+        is_new
+    }
+
+    /// Whether a write is taken at all; `epoch` is -1 or the only one in which it may be. These refusals wait for nothing.
+    #[inline]
+    pub fn admit(&self, epoch: i32, wait_all: bool) -> Result<(), Refuse> {
+        self.check_epoch(-1)?;
+        if self.is_cut_off || (epoch != -1 && epoch != self.view.leader_epoch) {
+            return Err(Refuse::NotLeader);
+        }
+        match &self.isr {
+            Some(isr) if wait_all && isr.is_short() => Err(Refuse::NotEnoughReplicas),
+            _ => Ok(()),
+        }
+    }
+
+    /// A follower fetched in this epoch. Returns whether readers can see more than before.
+    pub fn fetched(&mut self, fetched: Fetched, now_ms: i64) -> bool {
+        if let Some(isr) = &mut self.isr {
+            isr.fetched(fetched, self.ends.log_end, now_ms);
+        }
+        self.review(now_ms)
+    }
+
+    /// A follower does not ask for the partition any more, or its log does not agree.
+    pub fn follower_left(&mut self, id: BrokerId) {
+        if let Some(isr) = &mut self.isr {
+            isr.left(id);
+        }
+    }
+
+    /// Judges the followers as they are now. Returns whether readers can see more than before.
+    pub fn review(&mut self, now_ms: i64) -> bool {
+        if let Some(isr) = self.isr.as_mut().filter(|_| !self.is_repairing && !self.offline) {
+            isr.review(&self.ends, self.epoch_start, now_ms);
+            self.limit = isr.limit();
+        }
+        self.advance()
+    }
+
+    /// A leader that others can replace takes no writes once it has heard nobody since `since_ms`. `heard_ms` is when it
+    /// last heard the controller or any follower.
+    pub fn check_contact(&mut self, heard_ms: Option<i64>, since_ms: i64) {
+        let is_replaceable = self.isr().is_some_and(|isr| isr.members().next().is_some());
+        self.is_cut_off = is_replaceable && heard_ms.unwrap_or(i64::MIN).max(self.epoch_ms) < since_ms;
+    }
+
+    /// The followers that the ISR should have, with their broker epochs, if that is to be proposed now.
+    pub fn proposal(&mut self, now_ms: i64) -> Option<Vec<(BrokerId, i64)>> {
+        self.check_epoch(-1).ok()?;
+        self.isr.as_mut()?.due(now_ms)
+    }
+}
