@@ -1,8 +1,17 @@
 //! A replica of a partition: the synchronous doing between `rules` and `storage`, run by the broker and by the simulator.
 //!
 //! `partition` wraps a log and its machine, `config` is what it reads of its topic's configs, `load` reads a
-//! coordinator's records back.
+//! coordinator's records back. `replicas` are those of one broker, as the image says; `session` and `fetcher` are the leader's
+//! and the follower's end of replication.
 
 pub mod config;
+pub mod fetcher;
 pub mod load;
 pub mod partition;
+pub mod replicas;
+pub mod session;
+
+#[cfg(test)]
+mod replication_test;
+#[cfg(test)]
+mod rig_test;

@@ -35,15 +35,26 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             let mut s = self.state.lock();
             let s = &mut *s;
             let ends = s.machine.ends();
-            let below = below.min(ends.last_stable).min(ends.durable_end);
+            // A follower that compaction passes must copy the log anew, so one that is on its way is waited for.
+            let copied = s.machine.isr().and_then(|isr| isr.slowest_copy()).unwrap_or(i64::MAX);
+            if copied < s.compacted_to() || s.copy.repair.is_some() {
+                return Ok(None);
+            }
+            let below = below.min(ends.last_stable).min(ends.durable_end).min(copied);
             let i = CleanInput { now_ms, below, cleaned_to: 0, log_start: ends.log_start };
-            s.log.plan_clean(&i, &config, || s.machine.producers.last_offsets(), memory)
+            let planned = s.log.plan_clean(&i, &config, || s.machine.producers.last_offsets(), memory);
+            s.cleanings = s.cleanings.wrapping_add(planned.is_some().into());
+            planned
         };
         let Some(cleaning) = planned else { return Ok(None) };
-        let done = self.run_clean(cleaning, go_on);
+        let done = self.run_clean(cleaning, &|| go_on() && self.state.lock().copy.repair.is_none());
         self.state.lock().log.end_clean(done.as_ref().ok().and_then(Option::as_ref));
         // A topic that was deleted meanwhile took its folder along.
         if done.is_err() && self.state.lock().machine.is_offline() {
+            return Ok(None);
+        }
+        if matches!(done, Err(LogError::NotReady)) && go_on() {
+            // It made way for a cut.
             return Ok(None);
         }
         self.dir.fail_if_fatal(done)

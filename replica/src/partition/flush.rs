@@ -3,7 +3,8 @@
 //! Invariants: the lock is never held over a write or a sync; an end is captured before it is made durable. Called by the
 //! dir's queue, for one partition by one thread at a time.
 
-use super::{Partition, Readable, Released, Wake};
+use super::{Partition, Readable, Released, State, Wake};
+use parking_lot::MutexGuard;
 use protocol::ids::TopicPartition;
 use rules::producer::Aborted;
 use smallvec::SmallVec;
@@ -30,7 +31,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                 if s.machine.is_offline() {
                     return Ok(());
                 }
-                let need = !s.unready.is_empty() || s.no_space;
+                let need = !s.unready.is_empty() || s.no_space || s.copy.needs_file;
                 s.log.plan_upkeep(need)
             };
             let Some(plan) = plan else { return Ok(()) };
@@ -44,7 +45,10 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                 }
                 let ready = s.log.is_ready();
                 s.no_space = !ready && result.as_ref().is_err_and(LogError::is_full);
-                let wake = if ready || s.no_space { std::mem::take(&mut s.unready) } else { Vec::new() };
+                let mut wake = if ready || s.no_space { std::mem::take(&mut s.unready) } else { Vec::new() };
+                if ready && std::mem::take(&mut s.copy.needs_file) {
+                    wake.extend(s.fetcher.take());
+                }
                 (result, wake)
             };
             unready.iter().for_each(W::readable);
@@ -90,19 +94,12 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
     }
 
     fn durable(&self, end: i64) {
-        let mut readable: Readable<W> = SmallVec::new();
-        let mut released: Released<W> = SmallVec::new();
-        {
-            let mut s = self.state.lock();
-            let end = if wrong::is(Rule::SyncEndAfterSync) { s.log.end() } else { end };
-            if s.machine.on_durable(end) {
-                readable.extend(s.machine.parked().cloned());
-            }
-            s.machine.released(|t, a| released.push((t, a)));
-            self.publish(&s.machine.ends());
-        }
-        released.into_iter().for_each(|(t, a)| W::acked(t, a));
-        readable.iter().for_each(W::readable);
+        let mut s = self.state.lock();
+        let end = if wrong::is(Rule::SyncEndAfterSync) { s.log.end() } else { end };
+        let is_more = s.machine.on_durable(end);
+        let fetcher = s.fetcher.take();
+        self.announce(s, is_more);
+        fetcher.iter().for_each(W::readable);
     }
 
     fn checkpoint(&self) -> Result<LogCheckpoint, LogError> {
@@ -115,11 +112,12 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                     // Its file will get no name any more.
                     return Err(LogError::Stale);
                 }
-                let hw = s.machine.ends().high_watermark;
+                // The next start takes it for both the high watermark and the last stable offset.
+                let stable = s.machine.ends().last_stable;
                 let aborted =
                     Aborted { saved: s.log.saved_aborted() as u32, unsaved: s.log.unsaved_aborted() };
                 let state = s.machine.producers.encode(&aborted);
-                s.log.plan_checkpoint(hw, state)
+                s.log.plan_checkpoint(stable, state)
             };
             if let Some(taken) = taken {
                 return taken.run();
@@ -136,17 +134,23 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
     }
 
     fn offline(&self, why: &str) {
+        let mut s = self.state.lock();
+        s.copy.is_damaged = false;
+        self.go_offline(s, why);
+    }
+}
+
+impl<D: Disk, W: Wake> Partition<D, W> {
+    pub(super) fn go_offline(&self, mut state: MutexGuard<'_, State<D, W>>, why: &str) {
         let mut released: Released<W> = SmallVec::new();
-        let wake = {
-            let mut s = self.state.lock();
-            let s = &mut *s;
-            s.why_offline = why.to_string();
-            s.machine.go_offline(|t, a| released.push((t, a)));
-            let mut wake: Vec<W::Fetch> = s.machine.parked().cloned().collect();
-            wake.append(&mut s.unready);
-            wake.append(&mut s.unverified);
-            wake
-        };
+        let s = &mut *state;
+        s.why_offline = why.to_string();
+        s.copy.repair = None;
+        s.machine.go_offline(|t, a| released.push((t, a)));
+        let mut wake: Readable<W> = s.machine.parked().cloned().collect();
+        wake.extend(s.unready.drain(..).chain(s.unverified.drain(..)).chain(s.fetcher.take()));
+        self.call_followers(s, &mut wake);
+        drop(state);
         released.into_iter().for_each(|(t, a)| W::acked(t, a));
         wake.iter().for_each(W::readable);
     }

@@ -6,8 +6,11 @@
 
 mod clean;
 mod flush;
+mod follower;
+mod leader;
 pub mod mailbox;
 pub mod open;
+mod repair;
 mod transactions;
 pub mod wake;
 
@@ -17,8 +20,14 @@ mod sync {
     pub use std::sync::atomic::{AtomicBool, Ordering};
 }
 
+pub(crate) use follower::{Ask, Stuck};
+pub use leader::Leading;
+pub(crate) use leader::Wish;
+
 use crate::config::PartitionConfig;
+use crate::session::Link;
 use arc_swap::ArcSwap;
+use follower::Copying;
 use parking_lot::{Mutex, MutexGuard};
 use protocol::ids::TopicPartition;
 use protocol::records::BatchHeader;
@@ -64,6 +73,14 @@ struct State<D: Disk, W: Wake> {
     unsynced_records: i64,
     unsynced_since_ms: Option<i64>,
     why_offline: String,
+    /// As a leader: the sessions of its followers, and how many compactions it began.
+    links: Vec<(Arc<Link>, W::Fetch)>,
+    cleanings: i32,
+    /// The lake has the offsets below this: none of them is given to a new record.
+    in_lake: i64,
+    /// As a follower: how the copy stands, and the fetcher while that waits for this log's disk.
+    copy: Copying,
+    fetcher: Option<W::Fetch>,
 }
 
 /// Ends that readers take without the lock.
@@ -92,7 +109,7 @@ type Released<W> = SmallVec<[(<W as Wake>::Ack, Ack); 4]>;
 type Readable<W> = SmallVec<[<W as Wake>::Fetch; 4]>;
 
 impl<D: Disk, W: Wake> Partition<D, W> {
-    /// A replica over an opened log. `producers` is its state at the log's end.
+    /// A replica over an opened log, which leads alone. `producers` is its state at the log's end.
     pub fn new(
         id: TopicPartition,
         topic: Arc<str>,
@@ -108,6 +125,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             PartitionMachine::new(leader_epoch, held.write_caching, log.log_start(), log.end(), producers);
         let reader = Reader::new(log.reader(), capacity);
         let state = State {
+            copy: Copying::new(log.log_start()),
             log,
             machine,
             unready: Vec::new(),
@@ -116,6 +134,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             unsynced_records: 0,
             unsynced_since_ms: None,
             why_offline: String::new(),
+            links: Vec::new(),
+            cleanings: 0,
+            in_lake: 0,
+            fetcher: None,
         };
         Arc::new_cyclic(|me| {
             let p = Partition {
@@ -134,7 +156,34 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         })
     }
 
-    /// Marks the replica as one whose log could not be opened.
+    /// Has a new replica wait for an image. Only what is below `stable` is known to be committed.
+    pub(crate) fn await_role(&self, stable: i64) {
+        let mut s = self.state.lock();
+        s.machine.on_open(stable);
+        self.publish(&s.machine.ends());
+    }
+
+    /// Publishes the ends, lets go of the lock and tells who waits. `is_more`: readers have something new to look at.
+    fn announce(&self, mut state: MutexGuard<'_, State<D, W>>, is_more: bool) {
+        let mut readable: Readable<W> = SmallVec::new();
+        let mut released: Released<W> = SmallVec::new();
+        let s = &mut *state;
+        let ends = s.machine.ends();
+        if is_more {
+            readable.extend(s.machine.parked().cloned());
+            s.links.iter().for_each(|(link, _)| link.note(self.id));
+        }
+        if ends.log_start != self.published.log_start.load(Ordering::Relaxed) {
+            self.call_followers(s, &mut readable);
+        }
+        s.machine.released(|t, a| released.push((t, a)));
+        self.publish(&ends);
+        drop(state);
+        released.into_iter().for_each(|(t, a)| W::acked(t, a));
+        readable.iter().for_each(W::readable);
+    }
+
+    /// Takes the replica offline until a restart.
     pub fn set_offline(&self, why: &str) {
         FlushTarget::offline(self, why);
     }
@@ -199,7 +248,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     /// True if an append can happen now; else asks for the first segment and has `token` woken when it is there.
     pub fn ready_or_wake(&self, token: &W::Fetch) -> bool {
         let mut s = self.state.lock();
-        if s.log.is_ready() || s.machine.is_offline() {
+        if s.log.is_ready() || s.machine.check_epoch(-1).is_err() {
             return true;
         }
         // Each refused request has the disk looked at again.
@@ -226,14 +275,46 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         wait_all: bool,
         token: impl FnOnce() -> W::Ack,
     ) -> Result<Produced, LogError> {
+        self.write(-1, now, batch, h, origin, wait_all, token)
+    }
+
+    /// The same with `wait_all`, for a batch that rests on what was read in leader epoch `epoch`: any other refuses it.
+    pub fn produce_in(
+        &self,
+        epoch: i32,
+        now: Now,
+        batch: &[u8],
+        h: &BatchHeader,
+        origin: Origin,
+        token: impl FnOnce() -> W::Ack,
+    ) -> Result<Produced, LogError> {
+        self.write(epoch, now, batch, h, origin, true, token)
+    }
+
+    #[inline]
+    fn write(
+        &self,
+        epoch: i32,
+        now: Now,
+        batch: &[u8],
+        h: &BatchHeader,
+        origin: Origin,
+        wait_all: bool,
+        token: impl FnOnce() -> W::Ack,
+    ) -> Result<Produced, LogError> {
         let mut readable: Readable<W> = SmallVec::new();
         let mut state = self.state.lock();
         let s = &mut *state;
+        if let Err(refuse) = s.machine.admit(epoch, wait_all) {
+            s.machine.not_appended(h, now.mono_ms);
+            return Ok(Produced::Now(Ack::Refused(refuse)));
+        }
         let plan = s.machine.plan(h, origin);
         let (ack, target) = match &plan {
             Err(r) => {
                 if let Refuse::Unverified(_) = r {
                     s.machine.forget_verdict(h.producer_id, h.producer_epoch);
+                    s.machine.not_appended(h, now.mono_ms);
                 }
                 (Ack::Refused(*r), s.machine.ends().log_end)
             }
@@ -261,7 +342,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         };
         let appended = matches!(plan, Ok(Plan::Append));
         let until = wait_all.then_some(Until::Readable);
-        Ok(self.conclude(state, (ack, target, appended), until, token, &readable))
+        Ok(self.conclude(state, (ack, target, appended), until, token, &mut readable))
+    }
+
+    /// A batch was refused before it came here. If it is a new producer's first, no later one may overtake it.
+    pub fn note_refused(&self, now: Now, h: &BatchHeader) {
+        self.state.lock().machine.not_appended(h, now.mono_ms);
     }
 
     fn append(
@@ -271,6 +357,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         batch: &[u8],
         h: &BatchHeader,
     ) -> Result<Appended, LogError> {
+        if s.log.end() < s.in_lake {
+            self.skip_lost(s, now)?;
+        }
         let done = s.log.append(batch, h, s.machine.leader_epoch(), now.wall_ms)?;
         if done.rolled {
             s.log.note_base_producers(s.machine.producers.encode(&Aborted::default()));
@@ -297,22 +386,25 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         (ack, target, appended): (Ack, i64, bool),
         until: Option<Until>,
         token: impl FnOnce() -> W::Ack,
-        readable: &Readable<W>,
+        readable: &mut Readable<W>,
     ) -> Produced {
         let waits = until.filter(|u| !state.machine.is_settled(target, *u));
         let produced = match waits {
-            Some(until) if ack != Ack::Refused(Refuse::Offline) => {
+            Some(until) => {
                 if wrong::is(Rule::WaiterOutsideLock) {
                     MutexGuard::unlocked(&mut state, wrong::gap);
                 }
                 state.machine.wait_for_ack(target, until, ack, token());
                 Produced::Waiting
             }
-            _ => Produced::Now(ack),
+            None => Produced::Now(ack),
         };
         let s = &mut *state;
         let sync = appended && (self.wants_sync(s) || until == Some(Until::Durable));
         let upkeep = appended && s.log.wants_upkeep();
+        if appended {
+            self.call_followers(s, readable);
+        }
         drop(state);
         self.after_append(sync, upkeep);
         readable.iter().for_each(W::readable);
@@ -337,12 +429,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     }
 
     /// Registers a fetcher and says whether `moved` holds already, both in one lock hold, so that no wake-up is lost:
-    /// one that finds the partition moved may still have too little, and waits for the next move. `None`: offline.
+    /// one that finds the partition moved may still have too little, and waits for the next move. `None`: it is offline,
+    /// or does not lead.
     pub fn park_fetch(&self, token: W::Fetch, moved: impl FnOnce(&Ends) -> bool) -> Option<(usize, bool)> {
         let mut s = self.state.lock();
-        if s.machine.is_offline() {
-            return None;
-        }
+        s.machine.check_epoch(-1).ok()?;
         if wrong::is(Rule::WaiterOutsideLock) {
             let moved = moved(&s.machine.ends());
             MutexGuard::unlocked(&mut s, wrong::gap);
@@ -356,7 +447,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         self.state.lock().machine.unpark_fetch(key);
     }
 
-    /// True while records are in the log that only this replica's next sync makes readable.
+    /// True while records are in the log that only the next sync of its replicas makes readable.
     pub fn is_sync_pending(&self) -> bool {
         let e = self.ends();
         e.high_watermark < e.log_end
@@ -384,41 +475,27 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     /// Takes over changed configs.
     pub fn configs_changed(&self) {
         let config = self.config.load();
-        let mut readable: Readable<W> = SmallVec::new();
-        let mut released: Released<W> = SmallVec::new();
-        {
-            let mut s = self.state.lock();
-            s.log.set_config(config.log);
-            if s.machine.set_write_caching(config.write_caching) {
-                readable.extend(s.machine.parked().cloned());
-            }
-            s.machine.released(|t, a| released.push((t, a)));
-            self.publish(&s.machine.ends());
-        }
-        released.into_iter().for_each(|(t, a)| W::acked(t, a));
-        readable.iter().for_each(W::readable);
+        let mut s = self.state.lock();
+        s.log.set_config(config.log);
+        let is_more = s.machine.set_write_caching(config.write_caching);
+        self.announce(s, is_more);
         // Topics that became durable must sync what is in the cache.
         self.request_sync();
     }
 
-    /// DeleteRecords: moves the log start up to `offset` (-1: the high watermark). `None` if that is out of range.
+    /// DeleteRecords: moves the log start up to `offset` (-1: the high watermark). `None` if that is out of range, or
+    /// if this replica does not lead.
     pub fn delete_records(&self, offset: i64) -> Option<i64> {
         let mut s = self.state.lock();
         let ends = s.machine.ends();
         let to = if offset == -1 { ends.high_watermark } else { offset };
-        if to < 0 || to > ends.high_watermark {
+        if to < 0 || to > ends.high_watermark || s.machine.check_epoch(-1).is_err() {
             return None;
         }
         s.log.advance_start(to);
-        let mut readable: Readable<W> = SmallVec::new();
-        if s.machine.set_log_start(to) {
-            readable.extend(s.machine.parked().cloned());
-        }
-        self.publish(&s.machine.ends());
-        let log_start = s.machine.ends().log_start;
-        drop(s);
-        readable.iter().for_each(W::readable);
-        Some(log_start)
+        let is_more = s.machine.set_log_start(to);
+        self.announce(s, is_more);
+        Some(to.max(ends.log_start))
     }
 
     /// Deletes whole segments that retention allows; `below` is what the lake still needs. Runs on the dir's
@@ -435,10 +512,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                 e => LogError::Corrupt(format!("ages of segments are not known: {e}")),
             })?;
         }
-        let mut readable: Readable<W> = SmallVec::new();
         let plan = {
             let mut s = self.state.lock();
-            if s.machine.is_offline() {
+            if s.machine.is_offline() || s.machine.is_repairing() || s.copy.repair.is_some() {
                 return Ok(0);
             }
             let floor = below.min(s.machine.ends().high_watermark);
@@ -447,13 +523,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                 s.log.request_roll();
             }
             s.log.advance_start(plan.log_start);
-            if s.machine.set_log_start(plan.log_start) {
-                readable.extend(s.machine.parked().cloned());
-            }
-            self.publish(&s.machine.ends());
+            let is_more = s.machine.set_log_start(plan.log_start);
+            self.announce(s, is_more);
             plan
         };
-        readable.iter().for_each(W::readable);
         if let Some(me) = self.me().filter(|_| plan.roll) {
             self.dir.queue.upkeep(&me);
         }

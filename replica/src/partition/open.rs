@@ -62,6 +62,8 @@ pub struct Opened<D: Disk> {
     pub log: Log<D>,
     /// The producer state at the log's end.
     pub producers: Producers,
+    /// Everything below this offset was committed, and its transactions were decided.
+    pub stable: i64,
     pub cut_bytes: u64,
     /// The log is empty then and must not be served.
     pub why_offline: Option<String>,
@@ -81,24 +83,65 @@ pub fn open<D: Disk>(
     lake_committed: Option<i64>,
     now: Now,
 ) -> Opened<D> {
-    let mut start = 0;
+    let (mut start, mut generation) = (0, 0);
     let opened = at.dir.checkpoint_of(tp).and_then(|from| {
-        start = from.as_ref().map_or(0, |c| c.log_start);
+        (start, generation) = from.as_ref().map_or((0, 0), |c| (c.log_start, c.generation));
         open_listed(at, tp, config, from.as_ref(), now)
     });
     let opened = opened.and_then(|o| match lake_committed {
-        Some(c) if c > o.log.end() => Err(LogError::Offline(format!(
-            "the lake holds records up to {c} but the log ends at {}: records are lost",
-            o.log.end()
-        ))),
+        Some(c) if c > o.log.end() => Err(LogError::Offline(behind_lake(c, o.log.end()))),
         _ => Ok(o),
     });
-    opened.unwrap_or_else(|e| Opened {
-        log: Log::empty(at.dir.files.clone(), at.dir.folder(tp), config, start),
-        producers: Producers::default(),
-        cut_bytes: 0,
-        why_offline: Some(e.to_string()),
+    opened.unwrap_or_else(|e| {
+        let mut log = Log::empty(at.dir.files.clone(), at.dir.folder(tp), config, start);
+        log.set_former_generation(generation.max(at.dir.generation_in_journal(tp)));
+        Opened {
+            log,
+            producers: Producers::default(),
+            stable: 0,
+            cut_bytes: 0,
+            why_offline: Some(e.to_string()),
+        }
     })
+}
+
+pub(super) fn behind_lake(in_lake: i64, end: i64) -> String {
+    format!("the lake holds records up to {in_lake} but the log ends at {end}: records are lost")
+}
+
+/// The producer state and the aborted transactions that a replay of a log gives.
+pub(super) struct Replayed {
+    producers: Option<Producers>,
+    aborted: Aborted,
+    now_ms: i64,
+}
+
+impl Replayed {
+    pub fn new(now: Now) -> Replayed {
+        Replayed { producers: Some(Producers::default()), aborted: Aborted::default(), now_ms: now.mono_ms }
+    }
+
+    pub fn take(&mut self, r: Replay<'_>) {
+        match r {
+            Replay::From(state) => {
+                let (producers, aborted) = Producers::decode(state, self.now_ms).unzip();
+                (self.producers, self.aborted) = (producers, aborted.unwrap_or_default());
+            }
+            Replay::Batch(h, batch) => {
+                let Some(p) = &mut self.producers else { return };
+                // As if it came now: neither a client's timestamp nor a jump of the wall clock may make it expire.
+                p.record(h, h.base_offset, self.now_ms);
+                if let Some(marker) = Marker::of_batch(h, batch) {
+                    let ended = p.end(h, marker, h.base_offset, self.now_ms);
+                    self.aborted.unsaved.extend(ended.and_then(|e| e.aborted));
+                }
+            }
+        }
+    }
+
+    pub fn producers(self) -> Result<Producers, LogError> {
+        self.producers.ok_or_else(|| LogError::Offline("the producer state does not parse".into()))
+    }
 }
 
 fn open_listed<D: Disk>(
@@ -111,41 +154,35 @@ fn open_listed<D: Disk>(
     let (folder, files) = (at.dir.folder(tp), at.dir.files.clone());
     if !at.has_folder {
         // What was never appended to needs no folder, whatever the checkpoint says.
-        let has_none = from.is_none_or(|c| c.recovery_point == 0) && !at.dir.is_in_journal(tp);
+        let has_none =
+            from.is_none_or(|c| c.recovery_point == 0 && c.generation == 0) && !at.dir.is_in_journal(tp);
         let is_empty = has_none || wrong::is(Rule::MissingIsEmpty);
         if !is_empty {
             let why = format!("{} is missing but had records that are durable", folder.display());
             return Err(LogError::Offline(why));
         }
         let log = Log::empty(files, folder, config, 0);
-        return Ok(Opened { log, producers: Producers::default(), cut_bytes: 0, why_offline: None });
+        return Ok(Opened {
+            log,
+            producers: Producers::default(),
+            stable: 0,
+            cut_bytes: 0,
+            why_offline: None,
+        });
     }
-    let mut producers = Some(Producers::default());
-    let mut aborted = Aborted::default();
-    let mut replay = |r: Replay<'_>| match r {
-        Replay::From(state) => {
-            producers = Producers::decode(state, now.mono_ms).map(|(p, known)| {
-                aborted = known;
-                p
-            });
-        }
-        Replay::Batch(h, batch) => {
-            if let Some(p) = &mut producers {
-                // As if it came now: neither a client's timestamp nor a jump of the wall clock may make it expire.
-                p.record(h, h.base_offset, now.mono_ms);
-                if let Some(marker) = Marker::of_batch(h, batch) {
-                    let ended = p.end(h, marker, h.base_offset, now.mono_ms);
-                    aborted.unsaved.extend(ended.and_then(|e| e.aborted));
-                }
-            }
-        }
-    };
-    let (mut log, report) = at.dir.open_log(tp, config, from, now.wall_ms, &mut replay)?;
+    let mut replayed = Replayed::new(now);
+    let (mut log, report) = at.dir.open_log(tp, config, from, now.wall_ms, &mut |r| replayed.take(r))?;
     at.dir.note_appended(report.scanned_bytes);
     if let Some(tail) = from.filter(|c| c.generation == log.generation()).and_then(|c| c.tail) {
-        log.check_aborted(tail.base, tail.generation, aborted.saved as usize)?;
+        log.check_aborted(tail.base, tail.generation, replayed.aborted.saved as usize)?;
     }
-    log.replay_aborted(&aborted.unsaved)?;
-    let producers = producers.ok_or_else(|| LogError::Offline("the producer state does not parse".into()))?;
-    Ok(Opened { log, producers, cut_bytes: report.cut_bytes, why_offline: None })
+    log.replay_aborted(&replayed.aborted.unsaved)?;
+    let stable = from.map_or(0, |c| c.high_watermark.min(log.cut_since(c.generation).unwrap_or(i64::MAX)));
+    Ok(Opened {
+        log,
+        producers: replayed.producers()?,
+        stable,
+        cut_bytes: report.cut_bytes,
+        why_offline: None,
+    })
 }

@@ -50,6 +50,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let mut readable: Readable<W> = SmallVec::new();
         let mut state = self.state.lock();
         let s = &mut *state;
+        if let Err(refuse) = s.machine.admit(-1, true) {
+            return Ok(Produced::Now(Ack::Refused(refuse)));
+        }
         let plan = s.machine.plan_marker(m);
         let (ack, target) = match &plan {
             Err(r) => (Ack::Refused(*r), s.machine.ends().log_end),
@@ -72,7 +75,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         };
         let appended = plan.is_ok();
         let until = if appended { Until::Durable } else { Until::Readable };
-        Ok(self.conclude(state, (ack, target, appended), Some(until), token, &readable))
+        Ok(self.conclude(state, (ack, target, appended), Some(until), token, &mut readable))
     }
 
     /// Producers of the partition, for DescribeProducers.

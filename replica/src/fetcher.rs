@@ -1,0 +1,227 @@
+//! A follower's end of its connection to one leader: fetch requests out, responses in, without sockets or clocks.
+//!
+//! Invariants: one request is in flight; each partition of a response is named again once it is ready for more; a
+//! partition that is stuck holds up no other, and is tried less often the longer that lasts. The other end is `session`.
+
+use crate::partition::{Ask, Partition, Stuck, Wake};
+use crate::replicas::Replicas;
+use crate::session::partition_id;
+use protocol::ErrorCode;
+use protocol::ids::{BrokerId, TopicPartition};
+use protocol::message::k01_fetch::request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
+use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
+use rules::clock::Now;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use storage::Disk;
+
+/// The version of Fetch between brokers.
+pub const VERSION: i16 = 17;
+/// How long the next request waits for the syncs of what the last response brought.
+const GATHER_MS: i64 = 50;
+/// The shortest and the longest pause of a partition that cannot go on.
+const PAUSE_MS: (i64, i64) = (5, 1_000);
+
+/// What a follower does next.
+#[derive(Debug)]
+pub enum Next {
+    Send(FetchRequest),
+    /// Ask again when the token is woken, or at this monotonic time.
+    Wait {
+        until_ms: Option<i64>,
+    },
+}
+
+struct Slot<D: Disk, W: Wake> {
+    partition: Arc<Partition<D, W>>,
+    epoch: i32,
+    /// What the leader was told last.
+    asked: Option<FetchPartition>,
+    /// Since when it has not got on, and when it is tried again.
+    stuck_ms: Option<i64>,
+    retry_ms: i64,
+    /// Its failure is in the log.
+    is_reported: bool,
+}
+
+impl<D: Disk, W: Wake> Slot<D, W> {
+    fn pause_ms(&mut self, now_ms: i64) -> i64 {
+        ((now_ms - *self.stuck_ms.get_or_insert(now_ms)) / 4).clamp(PAUSE_MS.0, PAUSE_MS.1)
+    }
+}
+
+pub struct Fetcher<D: Disk, W: Wake> {
+    replicas: Arc<Replicas<D, W>>,
+    leader: BrokerId,
+    token: W::Fetch,
+    watch: usize,
+    /// The number of changes of roles that `slots` shows.
+    changes: Option<u64>,
+    slots: BTreeMap<TopicPartition, Slot<D, W>>,
+    /// Partitions that a request must name.
+    due: BTreeSet<TopicPartition>,
+    forgotten: BTreeSet<TopicPartition>,
+    /// Those of the last response that the next request waits for, and when that came.
+    fresh: Vec<TopicPartition>,
+    applied_ms: i64,
+    is_in_flight: bool,
+}
+
+impl<D: Disk, W: Wake> Fetcher<D, W> {
+    /// For a new connection to `leader`. `token` is woken when `request` may have something.
+    pub fn new(replicas: Arc<Replicas<D, W>>, leader: BrokerId, token: W::Fetch) -> Fetcher<D, W> {
+        Fetcher {
+            watch: replicas.watch(token.clone()),
+            replicas,
+            leader,
+            token,
+            changes: None,
+            slots: BTreeMap::new(),
+            due: BTreeSet::new(),
+            forgotten: BTreeSet::new(),
+            fresh: Vec::new(),
+            applied_ms: 0,
+            is_in_flight: false,
+        }
+    }
+
+    /// The next request, if it is time for one.
+    pub fn request(&mut self, now: Now) -> Next {
+        if self.is_in_flight {
+            return Next::Wait { until_ms: None };
+        }
+        self.follow_roles();
+        if self.slots.is_empty() && self.forgotten.is_empty() {
+            return Next::Wait { until_ms: None };
+        }
+        let until_ms = self.applied_ms + GATHER_MS;
+        while let Some(id) = self.fresh.last().filter(|_| now.mono_ms < until_ms) {
+            let ask = self.slots.get(id).map(|s| s.partition.ask(now, s.epoch, &self.token));
+            if matches!(ask, Some(Ask::Busy)) {
+                return Next::Wait { until_ms: Some(until_ms) };
+            }
+            self.fresh.pop();
+        }
+        self.fresh.clear();
+        let (topics, wait_ms) = self.positions(now);
+        let mut forgotten: Vec<ForgottenTopic> = Vec::new();
+        for id in std::mem::take(&mut self.forgotten) {
+            match forgotten.last_mut().filter(|t| t.topic_id == id.topic.0) {
+                Some(t) => t.partitions.push(id.partition.0),
+                None => forgotten.push(ForgottenTopic {
+                    topic_id: id.topic.0,
+                    partitions: vec![id.partition.0],
+                    ..ForgottenTopic::default()
+                }),
+            }
+        }
+        self.is_in_flight = true;
+        let (me, replica_epoch) = self.replicas.identity();
+        Next::Send(FetchRequest {
+            replica_state: ReplicaState { replica_id: me.0, replica_epoch },
+            max_wait_ms: wait_ms as i32,
+            min_bytes: 1,
+            max_bytes: self.replicas.settings().response_max_bytes,
+            topics,
+            forgotten_topics_data: forgotten,
+            ..FetchRequest::default()
+        })
+    }
+
+    fn follow_roles(&mut self) {
+        let changes = Some(self.replicas.changes());
+        if std::mem::replace(&mut self.changes, changes) == changes {
+            return;
+        }
+        let mut old = std::mem::take(&mut self.slots);
+        for (partition, epoch) in self.replicas.led_by(self.leader) {
+            let id = partition.id;
+            let is_same = old.get(&id).is_some_and(|s| s.epoch == epoch);
+            let kept = if is_same { old.remove(&id) } else { None };
+            let slot = kept.unwrap_or_else(|| {
+                self.due.insert(id);
+                Slot { partition, epoch, asked: None, stuck_ms: None, retry_ms: i64::MIN, is_reported: false }
+            });
+            self.slots.insert(id, slot);
+        }
+        self.forgotten.extend(old.into_keys());
+    }
+
+    /// The positions of the due partitions that are ready, and how long the others let the request wait.
+    fn positions(&mut self, now: Now) -> (Vec<FetchTopic>, i64) {
+        let settings = self.replicas.settings();
+        let mut wait_ms = i64::from(settings.fetch_wait_ms);
+        let mut topics: Vec<FetchTopic> = Vec::new();
+        self.due.retain(|id| {
+            let Some(slot) = self.slots.get_mut(id) else { return false };
+            if now.mono_ms < slot.retry_ms {
+                wait_ms = wait_ms.min(slot.retry_ms - now.mono_ms);
+                return true;
+            }
+            match slot.partition.ask(now, slot.epoch, &self.token) {
+                Ask::Ready { mut position, again } => {
+                    position.partition_max_bytes = settings.fetch_max_bytes;
+                    slot.asked = Some(position.clone());
+                    match topics.last_mut().filter(|t| t.topic_id == id.topic.0) {
+                        Some(t) => t.partitions.push(position),
+                        None => topics.push(FetchTopic {
+                            topic_id: id.topic.0,
+                            partitions: vec![position],
+                            ..FetchTopic::default()
+                        }),
+                    }
+                    if !again {
+                        return false;
+                    }
+                }
+                Ask::Busy => {}
+                Ask::Away => self.forgotten.extend(slot.asked.take().map(|_| *id)),
+            }
+            wait_ms = wait_ms.min(slot.pause_ms(now.mono_ms));
+            true
+        });
+        (topics, wait_ms)
+    }
+
+    /// Takes the response to the request in flight. After an error the connection must be closed.
+    pub fn apply(&mut self, now: Now, response: &FetchResponse) -> Result<(), String> {
+        let leader = self.leader.0;
+        if !std::mem::take(&mut self.is_in_flight) {
+            return Err(format!("broker {leader} answered a fetch that was not sent"));
+        }
+        if response.error_code != 0 {
+            return Err(format!("broker {leader} refused a fetch: {}", ErrorCode(response.error_code)));
+        }
+        self.applied_ms = now.mono_ms;
+        for t in &response.responses {
+            for answer in &t.partitions {
+                let id = partition_id(t.topic_id, answer.partition_index);
+                let unasked = || format!("broker {leader} answered for {id}, which was not asked for");
+                let slot = self.slots.get_mut(&id).ok_or_else(unasked)?;
+                let asked = slot.asked.as_ref().ok_or_else(unasked)?;
+                self.due.insert(id);
+                let Err(stuck) = slot.partition.replicate(now, asked, answer) else {
+                    (slot.stuck_ms, slot.is_reported) = (None, false);
+                    self.fresh.push(id);
+                    continue;
+                };
+                slot.retry_ms = now.mono_ms + slot.pause_ms(now.mono_ms);
+                if let Stuck::Failed(why) = stuck
+                    && !std::mem::replace(&mut slot.is_reported, true)
+                {
+                    let (topic, partition) = (&slot.partition.topic, id.partition.0);
+                    tracing::warn!(
+                        "{topic}-{partition} cannot be copied from broker {leader}: {why}; trying again"
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl<D: Disk, W: Wake> Drop for Fetcher<D, W> {
+    fn drop(&mut self) {
+        self.replicas.unwatch(self.watch);
+    }
+}

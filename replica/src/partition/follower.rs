@@ -1,0 +1,239 @@
+//! A follower's side of a partition: what it asks its leader for, and what it does with the answer.
+//!
+//! Invariants: it asks only for its durable end; an answer counts only if leader epoch and log end are still those of the
+//! request; one that says "diverging" leads to a cut and to nothing else; what a leader compacted is copied from the
+//! beginning, because a tombstone or a marker may be gone whose records this log still has. Called by `fetcher`.
+
+use super::{Partition, State, Wake};
+use protocol::message::k01_fetch::request::FetchPartition;
+use protocol::message::k01_fetch::response::{PartitionData, SnapshotId};
+use protocol::{ErrorCode, Records};
+use rules::clock::Now;
+use rules::partition::{Repair, Role};
+use rules::producer::Aborted;
+use storage::replica::Batches;
+use storage::wrong::{self, Rule};
+use storage::{Disk, LogError};
+
+/// Work on the dir's thread that failed is not begun again earlier.
+const RETRY_MS: i64 = 200;
+
+/// What a replica keeps as a follower.
+#[derive(Debug, Default)]
+pub(super) struct Copying {
+    pub repair: Option<Repair>,
+    /// It is offline, and a new copy of the leader's log would cure that.
+    pub is_damaged: bool,
+    /// The dir's thread has been asked for the repair, or to save the log start.
+    pub is_submitted: bool,
+    pub retry_ms: Option<i64>,
+    /// The log start in the checkpoint; -1 after a reset.
+    pub saved_start: i64,
+    /// The leader has records and the log has no file for them.
+    pub needs_file: bool,
+    /// The leader's log start, once it has agreed with this log in this epoch.
+    leader_start: Option<i64>,
+    /// The state of the leader's compaction for which the log began anew.
+    compaction: Option<SnapshotId>,
+}
+
+impl Copying {
+    pub fn new(saved_start: i64) -> Copying {
+        Copying { saved_start, ..Copying::default() }
+    }
+
+    /// What an earlier leader said is void.
+    pub fn begin_epoch(&mut self, role: Role, high_watermark: i64) {
+        (self.repair, self.leader_start, self.compaction, self.needs_file) = (None, None, None, false);
+        if wrong::is(Rule::TruncateToHighWatermark) && matches!(role, Role::Follower(_)) {
+            self.repair = Some(Repair::Cut(high_watermark));
+        }
+    }
+}
+
+/// Whether a follower can ask for more.
+pub(crate) enum Ask {
+    /// With `again` it has more to tell soon: its log start is on the way to the disk.
+    Ready { position: FetchPartition, again: bool },
+    /// It waits for its disk; the token is woken.
+    Busy,
+    /// It is offline, or does not follow in this epoch.
+    Away,
+}
+
+/// Why an answer brought a follower no further.
+#[derive(Debug)]
+pub(crate) enum Stuck {
+    /// The two brokers have different images: that passes.
+    Early,
+    Failed(String),
+}
+
+impl<D: Disk, W: Wake> State<D, W> {
+    fn follows_in(&self, epoch: i32) -> bool {
+        matches!(self.machine.view().role, Role::Follower(_)) && self.machine.leader_epoch() == epoch
+    }
+
+    fn plan_reset(&mut self, to: i64, compaction: &SnapshotId) -> Result<(), Stuck> {
+        if to < 0 || (self.machine.view().is_in_isr && to < self.log.end()) {
+            return Err(Stuck::Early);
+        }
+        self.copy.repair = Some(Repair::Reset { to, whole_from: compaction.end_offset.max(0) });
+        (self.copy.compaction, self.copy.leader_start) = (Some(compaction.clone()), None);
+        Ok(())
+    }
+}
+
+impl<D: Disk, W: Wake> Partition<D, W> {
+    /// The leader epoch in which this log is known to agree with the leader's; `None` on a follower before its leader has
+    /// said so.
+    pub fn confirmed_epoch(&self) -> Option<i32> {
+        let s = self.state.lock();
+        let agrees = s.machine.check_epoch(-1).is_ok() || s.copy.leader_start.is_some();
+        (agrees && !s.machine.is_offline()).then(|| s.machine.leader_epoch())
+    }
+
+    /// What to ask the leader of `epoch` for. Sets going what must be done before.
+    pub(crate) fn ask(&self, now: Now, epoch: i32, token: &W::Fetch) -> Ask {
+        let mut state = self.state.lock();
+        let s = &mut *state;
+        if !s.follows_in(epoch) || self.dir.is_failed() {
+            return Ask::Away;
+        }
+        if s.machine.is_offline() {
+            if !s.copy.is_damaged || s.machine.view().is_in_isr {
+                return Ask::Away;
+            }
+            s.copy.begin_epoch(Role::Idle, 0);
+            s.copy.repair = Some(Repair::ANEW);
+        }
+        let ends = s.machine.ends();
+        let start = s.copy.leader_start.unwrap_or(0).min(ends.high_watermark);
+        if start > ends.log_start {
+            s.log.advance_start(start);
+            s.machine.set_log_start(start);
+        }
+        let again = s.copy.saved_start < s.log.log_start();
+        let may_submit = !s.copy.is_submitted && s.copy.retry_ms.is_none_or(|ms| ms <= now.mono_ms);
+        let submits = may_submit && (again || s.copy.repair.is_some());
+        if submits {
+            (s.copy.is_submitted, s.copy.retry_ms) = (true, Some(now.mono_ms + RETRY_MS));
+        }
+        let is_synced = ends.durable_end >= ends.log_end || wrong::is(Rule::UnsyncedReplicaCounted);
+        let is_repaired = s.copy.repair.is_none() && !s.machine.is_repairing();
+        let ask = if is_synced && is_repaired && !s.copy.needs_file {
+            let position = FetchPartition {
+                partition: self.id.partition.0,
+                current_leader_epoch: epoch,
+                fetch_offset: ends.log_end,
+                last_fetched_epoch: s.log.last_epoch().unwrap_or(-1),
+                log_start_offset: s.copy.saved_start,
+                ..FetchPartition::default()
+            };
+            Ask::Ready { position, again }
+        } else {
+            s.fetcher = Some(token.clone());
+            Ask::Busy
+        };
+        self.announce(state, start > ends.log_start);
+        if submits {
+            self.submit_repair(now);
+        }
+        ask
+    }
+
+    /// Takes the leader's answer to `asked`: appends its records, or plans the cut or reset that it calls for.
+    pub(crate) fn replicate(
+        &self,
+        now: Now,
+        asked: &FetchPartition,
+        answer: &PartitionData,
+    ) -> Result<(), Stuck> {
+        let batches = checked(asked, answer)?;
+        let mut s = self.state.lock();
+        let is_current = s.follows_in(asked.current_leader_epoch) || wrong::is(Rule::LateResponseApplied);
+        let is_free = s.copy.repair.is_none() && !s.machine.is_repairing() && !s.machine.is_offline();
+        if !is_current || !is_free || s.log.end() != asked.fetch_offset {
+            return Err(Stuck::Early);
+        }
+        let (diverging, compaction) = (&answer.diverging_epoch, &answer.snapshot_id);
+        let (end, is_empty) = (s.log.end(), s.log.end() == s.log.log_start());
+        if answer.error_code == ErrorCode::OFFSET_OUT_OF_RANGE.0 {
+            return s.plan_reset(answer.log_start_offset, compaction);
+        }
+        if diverging.end_offset >= 0 {
+            let own_end = s.log.epoch_end(diverging.epoch).map_or(s.log.log_start(), |(_, end)| end);
+            let plan =
+                s.machine.plan_repair(diverging.epoch, own_end.min(diverging.end_offset), s.log.whole_from());
+            (s.copy.repair, s.copy.leader_start) = (plan.ok(), None);
+            drop(s);
+            if let Err(e) = plan {
+                tracing::error!("{}-{} is offline: {e} ({})", self.topic, self.id.partition.0, self.id);
+                self.set_offline(&e.to_string());
+            }
+            return Ok(());
+        }
+        if compaction.end_offset > end && s.copy.compaction.as_ref() != Some(compaction) {
+            return s.plan_reset(if is_empty { end } else { 0 }, compaction);
+        }
+        s.copy.needs_file = !batches.is_empty() && !s.log.is_ready();
+        let needs_file = s.copy.needs_file;
+        let copied = if needs_file { Ok(()) } else { self.copy(&mut s, now, batches) };
+        if is_empty && matches!(copied, Err(LogError::OutOfRange { offset, .. }) if offset < end) {
+            // It began where an earlier leader had the start of a batch, and this one has none.
+            return s.plan_reset(0, compaction);
+        }
+        s.copy.leader_start = Some(answer.log_start_offset);
+        let is_more = s.machine.told(answer.high_watermark);
+        let (sync, upkeep) = (s.log.end() > end, needs_file || s.log.wants_upkeep());
+        self.announce(s, is_more);
+        if needs_file && let Some(me) = self.me() {
+            self.dir.register(me);
+        }
+        self.after_append(sync, upkeep);
+        self.dir.fail_if_fatal(copied).map_err(|e| Stuck::Failed(e.to_string()))
+    }
+
+    /// Appends the batches; after an error those before it stay.
+    fn copy(&self, s: &mut State<D, W>, now: Now, mut batches: Batches<'_>) -> Result<(), LogError> {
+        while !batches.is_empty() {
+            let done = s.log.append_run(batches, now.wall_ms)?;
+            if done.rolled {
+                s.log.note_base_producers(s.machine.producers.encode(&Aborted::default()));
+            }
+            for (h, batch) in done.taken.iter() {
+                if let Some(aborted) = s.machine.copied(&h, batch, now.mono_ms) {
+                    s.log.note_aborted(aborted);
+                }
+            }
+            self.dir.note_appended(done.taken.len() as u64);
+            batches = done.rest;
+        }
+        Ok(())
+    }
+}
+
+/// The batches of an answer that is no refusal.
+fn checked<'a>(asked: &FetchPartition, answer: &'a PartitionData) -> Result<Batches<'a>, Stuck> {
+    match ErrorCode(answer.error_code) {
+        ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE => {}
+        ErrorCode::NOT_LEADER_OR_FOLLOWER
+        | ErrorCode::FENCED_LEADER_EPOCH
+        | ErrorCode::UNKNOWN_LEADER_EPOCH => return Err(Stuck::Early),
+        code => return Err(Stuck::Failed(format!("the leader answers {code}"))),
+    }
+    let bytes: &[u8] = match &answer.records {
+        Some(Records::Bytes(bytes)) => bytes,
+        Some(Records::External { .. }) | None => &[],
+    };
+    let batches = Batches::check(bytes).map_err(|e| Stuck::Failed(e.to_string()))?;
+    // No checksum covers a batch's length and epoch.
+    let is_ahead = batches.iter().last().is_some_and(|(h, _)| h.leader_epoch > asked.current_leader_epoch);
+    if is_ahead || (batches.is_empty() && !bytes.is_empty()) {
+        return Err(Stuck::Failed(format!(
+            "the leader's batches from {} on are damaged",
+            asked.fetch_offset
+        )));
+    }
+    Ok(batches)
+}

@@ -1,0 +1,293 @@
+//! A partition's role, and a leader's dealings with its followers: their fetches in, records and ISR proposals out.
+//!
+//! Invariants: only a fetch in this leader epoch, of a log that agrees, counts; records leave only if the epoch is still
+//! the same after they were read; a follower is attached in the lock hold of its fetch, so that it misses no append.
+
+use super::open::behind_lake;
+use super::{Partition, Readable, Released, State, Wake};
+use crate::session::Link;
+use protocol::ErrorCode;
+use protocol::ids::{BrokerId, LeaderEpoch};
+use protocol::message::k01_fetch::request::FetchPartition;
+use protocol::message::k01_fetch::response::{EpochEndOffset, PartitionData, SnapshotId};
+use protocol::records::BatchHeader;
+use protocol::records::rewrite::filler;
+use raft::IsrChange;
+use rules::clock::Now;
+use rules::error_of::of_refuse;
+use rules::partition::{Agreement, Ends, Fetched, FollowerState, Role, View};
+use rules::producer::Aborted;
+use smallvec::SmallVec;
+use std::sync::Arc;
+use storage::wrong::{self, Rule};
+use storage::{Disk, LogError, Slice};
+
+/// A leader at one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Leading {
+    pub epoch: i32,
+    pub ends: Ends,
+    /// The log's end when the lead began.
+    pub epoch_start: i64,
+    /// The partition has other replicas.
+    pub is_replicated: bool,
+    /// All other members of the ISR followed in this epoch after this monotonic time; `i64::MAX` if there are none.
+    pub heard_ms: Option<i64>,
+}
+
+/// What a partition wants to be changed in the image.
+pub(crate) enum Wish {
+    Isr(IsrChange),
+    /// It is offline, and the ISR of this partition epoch has it and others.
+    Leave(i32),
+}
+
+impl<D: Disk, W: Wake> Partition<D, W> {
+    /// Takes over what an image says; repeating it changes nothing. `in_lake` is how far the lake has the partition.
+    pub fn follow(&self, now: Now, view: View, in_lake: Option<i64>) {
+        let end = self.ends().log_end;
+        let is_checked = view.role == Role::Leader || wrong::is(Rule::FollowerBehindLakeOffline);
+        let lacking = in_lake.filter(|rows| is_checked && *rows > end);
+        let was_unclean = view.unclean_epoch.is_some();
+        if let Some(rows) = lacking.filter(|_| !was_unclean) {
+            self.set_damaged(&behind_lake(rows, end));
+        }
+        let mut moved: Released<W> = SmallVec::new();
+        let mut wake: Readable<W> = SmallVec::new();
+        let mut state = self.state.lock();
+        let s = &mut *state;
+        let before = s.machine.ends();
+        let is_new = s.machine.follow(view, now.mono_ms, |t, a| moved.push((t, a)));
+        s.in_lake = in_lake.unwrap_or(0);
+        if is_new {
+            self.call_followers(s, &mut wake);
+            s.links.clear();
+            s.copy.begin_epoch(s.machine.view().role, before.high_watermark);
+            wake.extend(s.unready.drain(..).chain(s.unverified.drain(..)));
+        }
+        // Who waits for the followers' log start may have waited for a member that is none any more.
+        let is_more = is_new || s.machine.isr().is_some() || s.machine.ends() != before;
+        self.announce(state, is_more);
+        moved.into_iter().for_each(|(t, a)| W::acked(t, a));
+        wake.iter().for_each(W::readable);
+    }
+
+    /// After an unclean election the table can have rows that the log lacks. Their offsets stay empty, because the table would
+    /// never get new records there.
+    #[cold]
+    pub(super) fn skip_lost(&self, s: &mut State<D, W>, now: Now) -> Result<(), LogError> {
+        let (from, to) = (s.log.end(), s.in_lake);
+        while s.log.end() < to {
+            let empty = filler(0, (to - s.log.end() - 1).min(i64::from(i32::MAX - 1)) as i32, 0);
+            let h = BatchHeader::read(&empty).ok_or(LogError::NotReady)?;
+            let done = s.log.append(&empty, &h, s.machine.leader_epoch(), now.wall_ms)?;
+            if done.rolled {
+                s.log.note_base_producers(s.machine.producers.encode(&Aborted::default()));
+            }
+            s.machine.commit(&h, done.base_offset, done.end_offset, now.mono_ms);
+            // The append that follows may fail.
+            s.links.iter().for_each(|(link, _)| link.note(self.id));
+            self.request_sync();
+        }
+        let (topic, partition) = (&self.topic, self.id.partition.0);
+        tracing::warn!(
+            "{topic}-{partition}: after an unclean election only the table has the offsets {from} to {}",
+            to - 1
+        );
+        Ok(())
+    }
+
+    /// The role that the image gives it, and the leader epoch.
+    pub fn role(&self) -> (Role, i32) {
+        let s = self.state.lock();
+        (s.machine.view().role, s.machine.leader_epoch())
+    }
+
+    /// `None` if it does not lead, is offline, or a cut from its time as a follower still runs.
+    pub fn leading(&self) -> Option<Leading> {
+        let s = self.state.lock();
+        s.machine.check_epoch(-1).ok()?;
+        let heard = |m: &Fetched| s.links.iter().find(|(l, _)| l.follower == m.by)?.0.heard_ms();
+        let oldest = s.machine.isr().and_then(|isr| isr.members().map(heard).min());
+        Some(Leading {
+            epoch: s.machine.leader_epoch(),
+            ends: s.machine.ends(),
+            epoch_start: s.machine.epoch_start(),
+            is_replicated: s.machine.isr().is_some(),
+            heard_ms: oldest.unwrap_or(Some(i64::MAX)),
+        })
+    }
+
+    /// False while an earlier leader may have shown a higher high watermark than this one has (KIP-207).
+    pub fn is_latest_known(&self) -> bool {
+        self.leading().is_some_and(|l| l.ends.high_watermark >= l.epoch_start)
+    }
+
+    /// The lowest log start among this leader and the disks of the followers that could be elected; -1 while one of them
+    /// has not told its own. `None` if it does not lead.
+    pub fn low_watermark(&self) -> Option<i64> {
+        let s = self.state.lock();
+        s.machine.check_epoch(-1).ok().map(|()| s.low_watermark())
+    }
+
+    /// Empty unless it leads.
+    pub fn followers(&self) -> Vec<FollowerState> {
+        self.state.lock().machine.isr().map(|isr| isr.states().collect()).unwrap_or_default()
+    }
+
+    /// Has the followers' parked fetches look at this partition; their tokens are added to `wake`.
+    #[inline]
+    pub(super) fn call_followers(&self, s: &State<D, W>, wake: &mut Readable<W>) {
+        for (link, token) in &s.links {
+            if link.call(self.id) {
+                wake.push(token.clone());
+            }
+        }
+    }
+
+    /// Takes note of a follower's fetch. If the logs agree, `link` hears of every change from now on.
+    pub(crate) fn fetched(
+        &self,
+        now: Now,
+        (link, token): (&Arc<Link>, &W::Fetch),
+        broker_epoch: i64,
+        q: &FetchPartition,
+    ) -> Result<Agreement, ErrorCode> {
+        let by = link.follower;
+        let mut s = self.state.lock();
+        if q.current_leader_epoch < q.last_fetched_epoch.max(0) || q.fetch_offset < 0 {
+            return Err(ErrorCode::INVALID_REQUEST);
+        }
+        s.machine.check_epoch(q.current_leader_epoch).map_err(|r| of_refuse(&r))?;
+        if !s.machine.isr().is_some_and(|isr| isr.accepts(by, broker_epoch)) {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        let found = s.log.epoch_end(q.last_fetched_epoch);
+        let agreement = s.machine.compare(by, q.fetch_offset, q.last_fetched_epoch, found);
+        if agreement != Agreement::Agrees && !wrong::is(Rule::DivergingMovesHighWatermark) {
+            s.machine.follower_left(by);
+            return Ok(agreement);
+        }
+        if !s.links.iter().any(|(l, _)| Arc::ptr_eq(l, link)) {
+            s.links.retain(|(l, _)| l.follower != by);
+            s.links.push((link.clone(), token.clone()));
+        }
+        let low = s.low_watermark();
+        let fetched = Fetched { by, broker_epoch, end: q.fetch_offset, log_start: q.log_start_offset };
+        let is_more = s.machine.fetched(fetched, now.mono_ms) || s.low_watermark() > low;
+        self.announce(s, is_more);
+        Ok(agreement)
+    }
+
+    /// The follower's session does not ask for the partition any more.
+    pub(crate) fn detach(&self, link: &Arc<Link>) {
+        let mut s = self.state.lock();
+        if let Some(at) = s.links.iter().position(|(l, _)| Arc::ptr_eq(l, link)) {
+            s.links.swap_remove(at);
+            s.machine.follower_left(link.follower);
+        }
+    }
+
+    /// The answer to a follower, and its records: `None` if it lacks none, empty if they do not fit into `max` bytes.
+    pub(crate) fn offer(
+        &self,
+        to: BrokerId,
+        q: &FetchPartition,
+        agreement: Agreement,
+        max: u32,
+        whole_first: bool,
+    ) -> Result<(PartitionData, Option<Slice>), ErrorCode> {
+        let leads =
+            |s: &State<D, W>| s.machine.check_epoch(q.current_leader_epoch).map_err(|r| of_refuse(&r));
+        let ends = {
+            let s = self.state.lock();
+            leads(&s)?;
+            s.machine.ends()
+        };
+        let mut data = PartitionData {
+            partition_index: q.partition,
+            high_watermark: ends.high_watermark,
+            last_stable_offset: ends.last_stable,
+            log_start_offset: ends.log_start,
+            ..PartitionData::default()
+        };
+        let mut slice = None;
+        match agreement {
+            Agreement::Diverges { epoch, end } => {
+                data.diverging_epoch = EpochEndOffset { epoch, end_offset: end };
+                return Ok((data, None));
+            }
+            Agreement::Agrees if q.fetch_offset >= ends.log_end => return Ok((data, None)),
+            Agreement::Agrees
+                if q.fetch_offset >= ends.log_start || q.fetch_offset == self.first_batch(&ends)? =>
+            {
+                let read = self.reader.slice(q.fetch_offset, ends.log_end, max, whole_first);
+                slice = Some(read.map_err(|e| self.unreadable(&e))?);
+            }
+            Agreement::Agrees | Agreement::Unknown => {
+                data.error_code = ErrorCode::OFFSET_OUT_OF_RANGE.0;
+                data.log_start_offset = self.first_batch(&ends)?;
+            }
+        }
+        let s = self.state.lock();
+        leads(&s)?;
+        let from = if slice.is_some() { q.fetch_offset } else { data.log_start_offset };
+        if from < s.compacted_to() && !s.machine.is_member(to) {
+            data.snapshot_id = SnapshotId { end_offset: s.compacted_to(), epoch: s.cleanings };
+        }
+        Ok((data, slice))
+    }
+
+    /// Where a copy of the log begins: DeleteRecords can put the log start into the middle of a batch.
+    fn first_batch(&self, ends: &Ends) -> Result<i64, ErrorCode> {
+        let found = self.reader.batch_at(ends.log_start, ends.log_end).map_err(|e| self.unreadable(&e))?;
+        Ok(found.map_or(ends.log_start, |b| b.header.base_offset))
+    }
+
+    fn unreadable(&self, e: &LogError) -> ErrorCode {
+        if !matches!(e, LogError::Stale) {
+            tracing::error!("{}-{} cannot be read for a follower: {e}", self.topic, self.id.partition.0);
+        }
+        ErrorCode::KAFKA_STORAGE_ERROR
+    }
+
+    /// Looks at the clocks. `me` is this broker with its epoch.
+    pub(crate) fn tick(
+        &self,
+        now: Now,
+        me: (BrokerId, i64),
+        controller_heard_ms: Option<i64>,
+        cut_off_ms: i64,
+    ) -> Option<Wish> {
+        let mut s = self.state.lock();
+        let view = s.machine.view();
+        let (leader_epoch, partition_epoch) = (LeaderEpoch(view.leader_epoch), view.partition_epoch);
+        if s.machine.is_offline() || self.dir.is_failed() {
+            let may_leave = view.is_in_isr && view.others.iter().any(|p| p.is_in_isr);
+            return may_leave.then_some(Wish::Leave(partition_epoch));
+        }
+        s.machine.isr()?;
+        let heard_ms = s.links.iter().filter_map(|(l, _)| l.heard_ms()).chain(controller_heard_ms).max();
+        s.machine.check_contact(heard_ms, now.mono_ms.saturating_sub(cut_off_ms));
+        let is_more = s.machine.review(now.mono_ms);
+        let followers = s.machine.proposal(now.mono_ms);
+        if is_more {
+            self.announce(s, true);
+        }
+        let isr = std::iter::once(me).chain(followers?).collect();
+        Some(Wish::Isr(IsrChange { partition: self.id, leader_epoch, partition_epoch, isr }))
+    }
+}
+
+impl<D: Disk, W: Wake> State<D, W> {
+    fn low_watermark(&self) -> i64 {
+        let members = self.machine.isr().into_iter().flat_map(|isr| isr.members());
+        members.map(|m| m.log_start).fold(self.machine.ends().log_start, i64::min)
+    }
+
+    /// Below this offset compaction may have taken records.
+    pub(super) fn compacted_to(&self) -> i64 {
+        let to = self.log.compacted_to().unwrap_or(self.machine.epoch_start());
+        to.min(self.machine.ends().high_watermark.max(self.machine.epoch_start()))
+    }
+}

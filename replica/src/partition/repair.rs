@@ -1,0 +1,129 @@
+//! Cutting and resetting a follower's log, and saving its log start, on the thread of its dir.
+//!
+//! Invariants: no sync, upkeep or checkpoint of the log runs meanwhile, so no durable end of the longer log is reported
+//! afterwards; a compaction is waited for, and stops early; a repair that has not begun when the leader epoch ends never
+//! does; ends and producer state change in one lock hold with the log.
+
+use super::open::Replayed;
+use super::{Partition, State, Wake};
+use parking_lot::MutexGuard;
+use rules::clock::Now;
+use rules::partition::Repair;
+use rules::producer::Aborted;
+use storage::flush::FlushTarget;
+use storage::{Disk, LogError};
+
+impl<D: Disk, W: Wake> Partition<D, W> {
+    /// Takes the replica offline, unless it is. Once it follows a leader from outside the ISR, it copies that one's log.
+    pub(crate) fn set_damaged(&self, why: &str) {
+        let mut s = self.state.lock();
+        if !s.machine.is_offline() {
+            s.copy.is_damaged = true;
+            self.go_offline(s, why);
+            tracing::error!("{}-{} is offline: {why}", self.topic, self.id.partition.0);
+        }
+    }
+
+    pub(super) fn submit_repair(&self, now: Now) {
+        let Some(me) = self.me.upgrade() else { return };
+        let worker = me.clone();
+        let work = move |_: &_| worker.repair(now).and_then(|()| worker.save_start());
+        self.dir.submit(work, move |result| me.repaired(result));
+    }
+
+    fn repaired(&self, result: Result<(), LogError>) {
+        let mut s = self.state.lock();
+        s.copy.is_submitted = false;
+        if result.is_ok() {
+            s.copy.retry_ms = None;
+        }
+        let fetcher = s.fetcher.take();
+        drop(s);
+        fetcher.iter().for_each(W::readable);
+        match result {
+            Ok(()) | Err(LogError::NotReady) => {}
+            Err(e) => {
+                tracing::warn!("{}-{} cannot follow its leader yet: {e}", self.topic, self.id.partition.0)
+            }
+        }
+    }
+
+    fn repair(&self, now: Now) -> Result<(), LogError> {
+        let _alone = self.marks.serve_alone();
+        if matches!(self.state.lock().copy.repair, Some(Repair::Cut(_))) {
+            // Files get their names, and producer states are saved: a cut rests on both.
+            self.upkeep()?;
+        }
+        let mut s = self.state.lock();
+        let Some(repair) = s.copy.repair else { return Ok(()) };
+        let (name, partition, end) = (&self.topic, self.id.partition.0, s.log.end());
+        s.machine.set_repairing(true);
+        let done = match repair {
+            Repair::Cut(to) => self.cut(&mut s, now, to),
+            Repair::Reset { to, whole_from } => self.reset(&mut s, to, whole_from),
+        };
+        s.machine.set_repairing(false);
+        if let Err(e) = &done {
+            let is_intact = match repair {
+                Repair::Cut(_) => {
+                    !e.is_fatal() && !matches!(e, LogError::Corrupt(_) | LogError::OutOfRange { .. })
+                }
+                Repair::Reset { .. } => matches!(e, LogError::NotReady),
+            };
+            if !is_intact && !s.machine.is_offline() {
+                s.copy.is_damaged = true;
+                self.go_offline(s, &format!("its log could not be cut back: {e}"));
+            }
+            return done;
+        }
+        s.copy.repair = None;
+        s.machine.review(now.mono_ms);
+        self.announce(s, true);
+        self.after_append(false, true);
+        match repair {
+            Repair::Cut(to) => tracing::info!(
+                "{name}-{partition}: cut back from {end} to {to}, where the leader's log differs"
+            ),
+            Repair::Reset { to, .. } => tracing::info!(
+                "{name}-{partition}: copying the leader's log anew from {to}; this one ended at {end}"
+            ),
+        }
+        Ok(())
+    }
+
+    fn cut(&self, s: &mut MutexGuard<'_, State<D, W>>, now: Now, to: i64) -> Result<(), LogError> {
+        let Some(plan) = s.log.plan_truncation(to)? else { return Ok(()) };
+        let mut replayed = Replayed::new(now);
+        let done = MutexGuard::unlocked(s, || plan.run(&mut |r| replayed.take(r)));
+        let end = s.log.finish_truncation(done)?;
+        let producers = replayed.producers()?;
+        s.log.note_base_producers(producers.encode(&Aborted::default()));
+        s.machine.on_cut(end, producers);
+        Ok(())
+    }
+
+    fn reset(&self, s: &mut MutexGuard<'_, State<D, W>>, to: i64, whole_from: i64) -> Result<(), LogError> {
+        let plan = s.log.plan_reset(to, whole_from)?;
+        let done = MutexGuard::unlocked(s, || plan.run());
+        s.log.finish_reset(done)?;
+        // One whose topic or dir went meanwhile stays offline.
+        if std::mem::take(&mut s.copy.is_damaged) || !s.machine.is_offline() {
+            s.machine.on_reset(to);
+        }
+        s.copy.saved_start = -1;
+        Ok(())
+    }
+
+    /// Brings the log start into the checkpoint. Only then is the leader told of it.
+    fn save_start(&self) -> Result<(), LogError> {
+        let start = {
+            let s = self.state.lock();
+            Some(s.log.log_start()).filter(|start| *start > s.copy.saved_start && !s.machine.is_offline())
+        };
+        let Some((start, me)) = start.zip(self.me()) else { return Ok(()) };
+        self.dir.register(me.clone());
+        self.dir.checkpoint_logs(&[me])?;
+        self.state.lock().copy.saved_start = start;
+        Ok(())
+    }
+}

@@ -1,0 +1,300 @@
+//! The replicas on this broker: opened, given their roles and removed as the metadata image says.
+//!
+//! Invariants: an image gives roles only if it shows this start of the broker, unfenced; a replica stays the same object
+//! as long as its topic lives; what two images share is not looked at; no lock is held while a disk is used. `open` and
+//! `follow` are called by one thread.
+
+mod start;
+
+use crate::config::PartitionConfig;
+use crate::partition::open::Folders;
+use crate::partition::{Partition, Wake, Wish};
+use arc_swap::ArcSwap;
+use parking_lot::{Mutex, RwLock};
+use protocol::Uuid;
+use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
+use raft::{Command, Image, Resource, Topic};
+use rules::clock::Now;
+use rules::partition::{REPEAT_MS, Role, View};
+use slab::Slab;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use storage::Disk;
+use storage::dir::LogDir;
+
+/// How often `Replicas::tick` is to be called.
+pub const TICK_MS: i64 = 200;
+/// The most partitions in one command.
+const CHANGES_MAX: usize = 1_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Settings {
+    /// A follower that has not caught up for so long leaves the ISR.
+    pub lag_ms: i64,
+    /// A leader that has heard nobody for so long refuses writes.
+    pub cut_off_ms: i64,
+    /// How long a follower's fetch waits for records.
+    pub fetch_wait_ms: i32,
+    /// How long a leader lets it wait just after roles changed, when the follower may have more to ask for.
+    pub hurried_wait_ms: i64,
+    /// The most bytes that it gets of one partition, and of all.
+    pub fetch_max_bytes: i32,
+    pub response_max_bytes: i32,
+    /// Logs that are opened at the same time at a start; with 1 no thread is made.
+    pub openers: usize,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings {
+            lag_ms: 10_000,
+            cut_off_ms: 3_000,
+            fetch_wait_ms: 500,
+            hurried_wait_ms: 20,
+            fetch_max_bytes: 1 << 20,
+            response_max_bytes: 10 << 20,
+            openers: 8,
+        }
+    }
+}
+
+/// Gives the configs of a topic of the image. Asked for new topics, and when their own or a broker's configs changed.
+pub type ConfigOf<'a> = &'a dyn Fn(&Topic) -> PartitionConfig;
+
+pub struct Replicas<D: Disk, W: Wake> {
+    me: BrokerId,
+    incarnation: Uuid,
+    broker_epoch: AtomicI64,
+    dirs: Vec<Arc<LogDir<D>>>,
+    settings: Settings,
+    all: RwLock<BTreeMap<TopicPartition, Arc<Partition<D, W>>>>,
+    /// Those that have other replicas, with role and leader epoch.
+    shared: RwLock<BTreeMap<TopicPartition, (Arc<Partition<D, W>>, Role, i32)>>,
+    /// How often `shared` changed, and when it did last.
+    changes: AtomicU64,
+    changed_ms: AtomicI64,
+    /// Sessions and fetchers, which are woken then.
+    watchers: Mutex<Slab<W::Fetch>>,
+    /// When offline replicas were last reported.
+    reported_ms: AtomicI64,
+    /// `None` until the logs are open.
+    shown: Mutex<Option<Arc<Image>>>,
+}
+
+impl<D: Disk, W: Wake> Replicas<D, W> {
+    pub fn new(me: BrokerId, incarnation: Uuid, dirs: Vec<Arc<LogDir<D>>>, settings: Settings) -> Self {
+        Replicas {
+            me,
+            incarnation,
+            broker_epoch: AtomicI64::new(-1),
+            dirs,
+            settings,
+            all: RwLock::default(),
+            shared: RwLock::default(),
+            changes: AtomicU64::new(0),
+            changed_ms: AtomicI64::new(i64::MIN),
+            watchers: Mutex::default(),
+            reported_ms: AtomicI64::new(i64::MIN),
+            shown: Mutex::new(None),
+        }
+    }
+
+    pub fn dirs(&self) -> &[Arc<LogDir<D>>] {
+        &self.dirs
+    }
+
+    pub fn settings(&self) -> Settings {
+        self.settings
+    }
+
+    /// `None` says nothing of whether the partition exists.
+    pub fn get(&self, id: TopicPartition) -> Option<Arc<Partition<D, W>>> {
+        self.all.read().get(&id).cloned()
+    }
+
+    /// In the order of their numbers.
+    pub fn of_topic(&self, topic: TopicId) -> Vec<Arc<Partition<D, W>>> {
+        let id = |index| TopicPartition { topic, partition: PartitionIndex(index) };
+        self.all.read().range(id(0)..=id(i32::MAX)).map(|(_, p)| p.clone()).collect()
+    }
+
+    pub fn all(&self) -> Vec<Arc<Partition<D, W>>> {
+        self.all.read().values().cloned().collect()
+    }
+
+    /// The brokers that this one follows, ascending.
+    pub fn leaders(&self) -> Vec<BrokerId> {
+        let mut leaders = BTreeSet::new();
+        for (_, role, _) in self.shared.read().values() {
+            if let Role::Follower(leader) = role {
+                leaders.insert(*leader);
+            }
+        }
+        leaders.into_iter().collect()
+    }
+
+    /// True if some partition here has other replicas. Otherwise `tick` has nothing to do.
+    pub fn is_replicated(&self) -> bool {
+        !self.shared.read().is_empty()
+    }
+
+    /// The replicas that follow a broker, each with the leader epoch.
+    pub(crate) fn led_by(&self, leader: BrokerId) -> Vec<(Arc<Partition<D, W>>, i32)> {
+        let shared = self.shared.read();
+        let following = shared.values().filter(|(_, role, _)| *role == Role::Follower(leader));
+        following.map(|(p, _, epoch)| (p.clone(), *epoch)).collect()
+    }
+
+    /// This broker and its broker epoch.
+    pub(crate) fn identity(&self) -> (BrokerId, i64) {
+        (self.me, self.broker_epoch.load(Ordering::Acquire))
+    }
+
+    pub(crate) fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn changed_ms(&self) -> i64 {
+        self.changed_ms.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn watch(&self, token: W::Fetch) -> usize {
+        self.watchers.lock().insert(token)
+    }
+
+    pub(crate) fn unwatch(&self, key: usize) {
+        self.watchers.lock().try_remove(key);
+    }
+
+    /// Follows a new image: topics that came, grew and went, leaders, ISRs and configs. Does nothing before `open`.
+    pub fn follow(&self, now: Now, image: &Arc<Image>, config_of: ConfigOf<'_>) {
+        let Some(old) = self.shown.lock().clone() else { return };
+        let configs = image.configs.unshared(&old.configs).chain(old.configs.unshared(&image.configs));
+        let configs: BTreeSet<&Resource> =
+            configs.map(|(r, _)| r).filter(|r| old.configs.get(*r) != image.configs.get(*r)).collect();
+        let configured: Vec<&Arc<Topic>> = match configs.iter().any(|r| matches!(r, Resource::Broker(_))) {
+            true => image.topics.values().collect(),
+            false => configs.iter().filter_map(|r| image.topic(r.topic()?)).collect(),
+        };
+        for t in &configured {
+            self.configure(t, config_of);
+        }
+        let unshared = image.topics.unshared(&old.topics).map(|(_, t)| t);
+        let changed: Vec<&Arc<Topic>> =
+            unshared.filter(|t| !old.topics.get(&t.id).is_some_and(|o| Arc::ptr_eq(o, t))).collect();
+        for t in &changed {
+            let opened =
+                self.unopened(image, t, &Folders::new(), config_of).into_iter().map(|u| u.open(now).0);
+            self.insert(opened.collect());
+        }
+        let mut is_new = if old.brokers != image.brokers || old.defaults() != image.defaults() {
+            self.give_roles(now, image, image.topics.values())
+        } else {
+            self.give_roles(now, image, changed.into_iter().chain(configured))
+        };
+        for (id, _) in old.topics.unshared(&image.topics).filter(|(id, _)| !image.topics.contains_key(*id)) {
+            is_new |= self.remove_topic(*id);
+        }
+        self.show(now, image, is_new);
+    }
+
+    fn insert(&self, opened: Vec<Arc<Partition<D, W>>>) {
+        self.all.write().extend(opened.into_iter().map(|p| (p.id, p)));
+    }
+
+    fn show(&self, now: Now, image: &Arc<Image>, has_new_roles: bool) {
+        *self.shown.lock() = Some(image.clone());
+        if has_new_roles {
+            self.changed_ms.store(now.mono_ms, Ordering::Release);
+            self.changes.fetch_add(1, Ordering::AcqRel);
+            let watchers: Vec<W::Fetch> = self.watchers.lock().iter().map(|(_, w)| w.clone()).collect();
+            watchers.iter().for_each(W::readable);
+        }
+    }
+
+    fn configure(&self, topic: &Topic, config_of: ConfigOf<'_>) {
+        let here = self.of_topic(topic.id);
+        let Some(first) = here.first() else { return };
+        let (config, held): (_, &ArcSwap<PartitionConfig>) = (config_of(topic), &first.config);
+        if **held.load() != config {
+            held.store(Arc::new(config));
+            here.iter().for_each(|p| p.configs_changed());
+        }
+    }
+
+    /// Returns whether a partition with several replicas has another role or leader epoch now.
+    fn give_roles<'a>(&self, now: Now, image: &Image, topics: impl Iterator<Item = &'a Arc<Topic>>) -> bool {
+        if let Some(epoch) = rules::boot::epoch(image, self.me, self.incarnation) {
+            self.broker_epoch.store(epoch, Ordering::Release);
+        }
+        let has_roles = image.gives_roles(self.me, self.incarnation);
+        let mut is_new = false;
+        for t in topics {
+            let (mut policy, lake) = (None, image.lake.get(&t.id));
+            for replica in self.of_topic(t.id) {
+                let index = replica.id.partition.0;
+                let Some(p) = t.partition(index) else { continue };
+                let is_shared = p.replicas.len() > 1;
+                let min_isr =
+                    if is_shared { policy.get_or_insert_with(|| image.policy(t)).min_isr_of(p) } else { 1 };
+                let view = View::of(image, p, self.me, has_roles, min_isr, self.settings.lag_ms);
+                let (role, epoch) = (view.role, view.leader_epoch);
+                replica.follow(now, view, lake.and_then(|l| l.offsets.get(&index).copied()));
+                if is_shared {
+                    let before = self.shared.write().insert(replica.id, (replica, role, epoch));
+                    is_new |= before.is_none_or(|(_, r, e)| (r, e) != (role, epoch));
+                }
+            }
+        }
+        is_new
+    }
+
+    /// Returns whether it had partitions with several replicas here.
+    fn remove_topic(&self, topic: TopicId) -> bool {
+        let mut was_shared = false;
+        for p in self.of_topic(topic) {
+            let id = p.id;
+            self.all.write().remove(&id);
+            was_shared |= self.shared.write().remove(&id).is_some();
+            p.set_offline("the topic was deleted");
+            p.dir().unplace();
+            // A folder that cannot be removed is no reason to stop serving the others; the next start tries again.
+            let remove = move |d: &LogDir<D>| {
+                d.remove(&id).unwrap_or_else(|e| tracing::error!("removing {id}: {e}"));
+                Ok(())
+            };
+            p.dir().submit(remove, |_| {});
+        }
+        was_shared
+    }
+
+    /// Judges followers and leases by the clock, and returns what is to be proposed. Outcomes do not matter: a command comes
+    /// again until an image answers it. `controller_heard_ms` is monotonic.
+    pub fn tick(&self, now: Now, controller_heard_ms: Option<i64>) -> Vec<Command> {
+        let (id, epoch) = self.identity();
+        let shared: Vec<_> = self.shared.read().values().map(|(p, ..)| p.clone()).collect();
+        let (mut changes, mut lost) = (Vec::new(), Vec::new());
+        for p in shared {
+            match p.tick(now, (id, epoch), controller_heard_ms, self.settings.cut_off_ms) {
+                Some(Wish::Isr(change)) => changes.push(change),
+                Some(Wish::Leave(partition_epoch)) => lost.push((p.id, partition_epoch)),
+                None => {}
+            }
+        }
+        let alter =
+            changes.chunks(CHANGES_MAX).map(|c| Command::AlterPartitions { id, epoch, changes: c.to_vec() });
+        let mut commands: Vec<Command> = alter.collect();
+        if !lost.is_empty()
+            && now.mono_ms.saturating_sub(self.reported_ms.load(Ordering::Relaxed)) >= REPEAT_MS
+        {
+            self.reported_ms.store(now.mono_ms, Ordering::Relaxed);
+            commands.extend(lost.chunks(CHANGES_MAX).map(|l| Command::LoseReplicas {
+                id,
+                epoch,
+                lost: l.to_vec(),
+            }));
+        }
+        commands
+    }
+}

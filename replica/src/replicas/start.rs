@@ -1,0 +1,193 @@
+//! Opening the replicas of an image, and what becomes of logs that it does not have.
+//!
+//! Invariants: logs are judged only by an image that shows this start's registration, which lies behind every entry that
+//! made a log here; only the log of a topic that is known to be deleted is removed.
+
+use super::{ConfigOf, Replicas};
+use crate::config::PartitionConfig;
+use crate::partition::open::{self, Folders, Placement};
+use crate::partition::{Partition, Wake};
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use protocol::ids::{PartitionIndex, TopicPartition};
+use raft::{Image, Topic};
+use rules::boot::{self, Found};
+use rules::clock::Now;
+use std::sync::Arc;
+use storage::wrong::{self, Rule};
+use storage::{Disk, LogError};
+
+/// Fewer logs with data than this are not worth a thread.
+const OPENED_ALONE: usize = 16;
+/// A long start says how far it is after so many logs.
+const REPORTED_EVERY: usize = 1_000;
+
+/// A replica of the image that is not open yet.
+pub(super) struct Unopened<D: Disk> {
+    id: TopicPartition,
+    topic: Arc<str>,
+    config: Arc<ArcSwap<PartitionConfig>>,
+    at: Placement<D>,
+    /// The partition has no other replica.
+    is_only: bool,
+    in_lake: Option<i64>,
+}
+
+impl<D: Disk> Unopened<D> {
+    pub(super) fn open<W: Wake>(self, now: Now) -> (Arc<Partition<D, W>>, Found) {
+        let Unopened { id, topic, config, at, is_only, in_lake } = self;
+        // One of several replicas may be behind the lake until it is to lead.
+        let opened = open::open(&at, &id, config.load().log, in_lake.filter(|_| is_only), now);
+        if opened.cut_bytes > 0 {
+            tracing::warn!("{topic}-{}: cut {} torn bytes", id.partition.0, opened.cut_bytes);
+        }
+        let has_data = opened.has_data();
+        let stable = if is_only { opened.log.end() } else { opened.stable };
+        let p = Partition::new(id, topic, config, at.dir.clone(), opened.log, opened.producers, 0);
+        p.await_role(stable);
+        if let Some(why) = opened.why_offline {
+            p.set_damaged(&why);
+            return (p, Found::Failed);
+        }
+        if has_data {
+            at.dir.register(storage::dir::target(&p));
+        }
+        (p, if at.is_listed || at.has_folder { Found::Whole } else { Found::Nothing })
+    }
+}
+
+impl<D: Disk, W: Wake> Replicas<D, W> {
+    /// True if the image is new enough for `open`.
+    pub fn may_open(&self, image: &Image) -> bool {
+        boot::epoch(image, self.me, self.incarnation).is_some() || wrong::is(Rule::StrayRemovedByOldImage)
+    }
+
+    /// On a broker that is alone, a log of a topic that the image never heard of proves that metadata was lost. In a cluster
+    /// the image may have forgotten a topic that was deleted while this broker was away.
+    pub fn refuse_unknown(&self, image: &Image) -> Result<(), String> {
+        if !image.is_alone() || image.recoveries > 0 {
+            return Ok(());
+        }
+        let known =
+            |tp: &TopicPartition| image.topics.contains_key(&tp.topic) || image.deleted.contains(&tp.topic);
+        let folders = open::folders(&self.dirs).map_err(|e| e.to_string())?;
+        match folders.iter().find(|(tp, _)| !known(tp)) {
+            None => Ok(()),
+            Some((tp, dir)) => Err(format!(
+                "{} holds records of a topic that the metadata does not know: the metadata is older than the logs, \
+                 or damaged. Restore it from a copy, or move this folder away to go on without it",
+                dir.folder(tp).display()
+            )),
+        }
+    }
+
+    /// Opens this broker's replicas, before the threads of the dirs run, and says what it found of each. `NotReady` unless
+    /// `may_open`.
+    pub fn open(
+        &self,
+        now: Now,
+        image: &Arc<Image>,
+        config_of: ConfigOf<'_>,
+    ) -> Result<Vec<(TopicPartition, Found)>, LogError> {
+        if !self.may_open(image) {
+            return Err(LogError::NotReady);
+        }
+        self.dirs.iter().try_for_each(|dir| dir.sweep_deleted())?;
+        let folders = open::folders(&self.dirs)?;
+        let unopened = image.topics.values().flat_map(|t| self.unopened(image, t, &folders, config_of));
+        let opened = self.open_all(unopened.collect(), now)?;
+        self.insert(opened.iter().map(|(p, _)| p.clone()).collect());
+        self.remove_strays(image, &folders)?;
+        let is_new = self.give_roles(now, image, image.topics.values());
+        self.show(now, image, is_new);
+        Ok(opened.into_iter().map(|(p, found)| (p.id, found)).collect())
+    }
+
+    /// Places the replicas of a topic that belong here and are not open.
+    pub(super) fn unopened(
+        &self,
+        image: &Image,
+        t: &Topic,
+        folders: &Folders<D>,
+        config_of: ConfigOf<'_>,
+    ) -> Vec<Unopened<D>> {
+        let here = self.of_topic(t.id);
+        let mut shared = here.first().map(|p| (p.topic.clone(), p.config.clone()));
+        let lake = image.lake.get(&t.id);
+        let mut out = Vec::new();
+        for (index, p) in (0..).zip(&t.partitions).filter(|(_, p)| p.replicas.contains(&self.me)) {
+            let id = TopicPartition { topic: t.id, partition: PartitionIndex(index) };
+            if here.binary_search_by_key(&id, |p| p.id).is_ok() {
+                continue;
+            }
+            let Some(at) = open::place(&self.dirs, folders, &id) else { break };
+            at.dir.place();
+            let first = || (Arc::from(t.name.as_str()), Arc::new(ArcSwap::from_pointee(config_of(t))));
+            let (topic, config) = shared.get_or_insert_with(first).clone();
+            let in_lake =
+                lake.and_then(|l| l.offsets.get(&index).copied()).filter(|_| p.unclean_epoch.is_none());
+            out.push(Unopened { id, topic, config, at, is_only: p.replicas.len() == 1, in_lake });
+        }
+        out
+    }
+
+    /// Many are opened by several threads: mostly they wait for syncs.
+    fn open_all(
+        &self,
+        all: Vec<Unopened<D>>,
+        now: Now,
+    ) -> Result<Vec<(Arc<Partition<D, W>>, Found)>, LogError> {
+        let total = all.len();
+        if self.settings.openers <= 1 || all.iter().filter(|u| u.at.has_folder).count() < OPENED_ALONE {
+            return Ok(all.into_iter().map(|u| u.open(now)).collect());
+        }
+        let waiting = Mutex::new(all.into_iter().enumerate());
+        let opener = || {
+            let mut opened = Vec::new();
+            loop {
+                let Some((i, next)) = waiting.lock().next() else { return opened };
+                if i > 0 && i.is_multiple_of(REPORTED_EVERY) {
+                    tracing::info!("recovering logs: {i} of {total} partitions");
+                }
+                opened.push(next.open::<W>(now));
+            }
+        };
+        std::thread::scope(|scope| {
+            let threads: Vec<_> = (0..self.settings.openers).map(|_| scope.spawn(opener)).collect();
+            let mut opened = Vec::with_capacity(total);
+            for t in threads {
+                opened.extend(
+                    t.join().map_err(|_| LogError::Offline("a thread of the recovery ended badly".into()))?,
+                );
+            }
+            Ok(opened)
+        })
+    }
+
+    /// Folders and checkpoint records of logs that the image does not place here.
+    fn remove_strays(&self, image: &Image, folders: &Folders<D>) -> Result<(), LogError> {
+        let listed = self.dirs.iter().flat_map(|d| d.listed().into_iter().map(move |tp| (tp, d.clone())));
+        let all: Folders<D> = folders.iter().map(|(tp, d)| (*tp, d.clone())).chain(listed).collect();
+        for (tp, dir) in all.into_iter().filter(|(tp, _)| self.get(*tp).is_none()) {
+            let folder = dir.folder(&tp);
+            let is_deleted = image.deleted.contains(&tp.topic) || wrong::is(Rule::StrayRemovedByOldImage);
+            if !is_deleted && folders.contains_key(&tp) {
+                tracing::warn!(
+                    "{} holds records of a partition that the metadata does not place on this broker. It is kept and not \
+                     served; remove it if its topic was deleted",
+                    folder.display()
+                );
+                continue;
+            }
+            tracing::info!("{tp}: its topic is gone, removing the log");
+            match dir.remove(&tp) {
+                // It is tried again at the next start, and nobody is served from it.
+                Err(LogError::Io(e)) => {
+                    tracing::error!("{}: the log of a deleted topic stays: {e}", folder.display())
+                }
+                removed => removed?,
+            }
+        }
+        Ok(())
+    }
+}

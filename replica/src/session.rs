@@ -1,0 +1,274 @@
+//! A leader's end of one follower's connection: fetch requests in, responses out, without sockets or clocks.
+//!
+//! A request names only the partitions whose position changed, and partitions mark themselves when they have news, so a
+//! poll costs what changed. Invariants: a partition that was in a response is silent until a request names it again; a new
+//! high watermark alone ends no wait; what did not fit into a response comes first in the next.
+
+use crate::partition::{Partition, Wake};
+use crate::replicas::Replicas;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
+use protocol::message::k01_fetch::request::FetchPartition;
+use protocol::message::k01_fetch::response::{FetchableTopicResponse, PartitionData};
+use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
+use protocol::{ErrorCode, Records, Uuid};
+use rules::clock::Now;
+use rules::partition::Agreement;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use storage::{Disk, Slice};
+
+/// The longest wait of a fetch, whatever it asks for.
+const WAIT_MS_MAX: i32 = 30_000;
+/// The most bytes of records in a response, but for one batch that is larger.
+const BYTES_MAX: i32 = 64 << 20;
+/// For so long after roles changed, the follower may learn that it has more to ask for.
+const HURRY_MS: i64 = 1_000;
+
+pub(crate) fn partition_id(topic: Uuid, partition: i32) -> TopicPartition {
+    TopicPartition { topic: TopicId(topic), partition: PartitionIndex(partition) }
+}
+
+/// What the partitions of a session share with it.
+pub(crate) struct Link {
+    pub follower: BrokerId,
+    heard_ms: AtomicI64,
+    /// Partitions with news that end a wait.
+    called: Mutex<BTreeSet<TopicPartition>>,
+    /// Partitions with news for the next response.
+    noted: Mutex<BTreeSet<TopicPartition>>,
+}
+
+impl Link {
+    /// True if the session must be woken.
+    pub fn call(&self, id: TopicPartition) -> bool {
+        let mut called = self.called.lock();
+        called.insert(id) && called.len() == 1
+    }
+
+    pub fn note(&self, id: TopicPartition) {
+        self.noted.lock().insert(id);
+    }
+
+    /// A monotonic time after which the follower made a request.
+    pub fn heard_ms(&self) -> Option<i64> {
+        Some(self.heard_ms.load(Ordering::Acquire)).filter(|ms| *ms != i64::MIN)
+    }
+}
+
+/// A response whose records are `Records::External`, each with its place in `slices`.
+#[derive(Default)]
+pub struct Served {
+    pub response: FetchResponse,
+    pub slices: Vec<Slice>,
+}
+
+impl Served {
+    /// The response as the follower gets it. For tests and the simulator: it touches mapped bytes.
+    pub fn inline(mut self) -> FetchResponse {
+        for p in self.response.responses.iter_mut().flat_map(|t| &mut t.partitions) {
+            if let Some(Records::External { slot, .. }) = p.records {
+                let copy = |s: &Slice| Records::Bytes(Bytes::copy_from_slice(&s.for_writev(0)));
+                p.records = self.slices.get(slot as usize).map(copy);
+            }
+        }
+        self.response
+    }
+
+    fn push(&mut self, id: TopicPartition, mut data: PartitionData, slice: Option<Slice>) {
+        let slot = self.slices.len() as u32;
+        let external = slice.as_ref().map(|s| Records::External { len: s.len() as u32, slot });
+        data.records = Some(external.unwrap_or_default());
+        self.slices.extend(slice);
+        match self.response.responses.last_mut().filter(|t| t.topic_id == id.topic.0) {
+            Some(t) => t.partitions.push(data),
+            None => self.response.responses.push(FetchableTopicResponse {
+                topic_id: id.topic.0,
+                partitions: vec![data],
+                ..FetchableTopicResponse::default()
+            }),
+        }
+    }
+}
+
+struct Slot<D: Disk, W: Wake> {
+    partition: Arc<Partition<D, W>>,
+    asked: FetchPartition,
+    /// `None` once `asked` was answered.
+    agreement: Option<Agreement>,
+    /// The log start and high watermark that the follower knows.
+    told: Option<(i64, i64)>,
+}
+
+pub struct Session<D: Disk, W: Wake> {
+    replicas: Arc<Replicas<D, W>>,
+    link: Arc<Link>,
+    token: W::Fetch,
+    watch: usize,
+    slots: BTreeMap<TopicPartition, Slot<D, W>>,
+    /// Partitions whose records did not fit, the longest waiting first.
+    postponed: Vec<TopicPartition>,
+    /// When the open request came, and how long it may wait.
+    open: Option<(i64, i64)>,
+    /// Its response so far, and the bytes of records that still fit.
+    out: Served,
+    room: u32,
+    answered_ms: i64,
+}
+
+impl<D: Disk, W: Wake> Session<D, W> {
+    /// `follower` is the broker that the connection has proved to be. `token` is woken when a poll may have something.
+    pub fn new(replicas: Arc<Replicas<D, W>>, follower: BrokerId, token: W::Fetch) -> Session<D, W> {
+        let link = Link {
+            follower,
+            heard_ms: AtomicI64::new(i64::MIN),
+            called: Mutex::default(),
+            noted: Mutex::default(),
+        };
+        Session {
+            watch: replicas.watch(token.clone()),
+            replicas,
+            link: Arc::new(link),
+            token,
+            slots: BTreeMap::new(),
+            postponed: Vec::new(),
+            open: None,
+            out: Served::default(),
+            room: 0,
+            answered_ms: i64::MIN,
+        }
+    }
+
+    /// Takes a request; `poll` gives its response. After an error the connection must be closed.
+    pub fn begin(&mut self, now: Now, request: &FetchRequest) -> Result<(), String> {
+        let (follower, named) = (self.link.follower.0, request.replica_state.replica_id);
+        if named != follower {
+            return Err(format!("broker {follower} sent a fetch in the name of broker {named}"));
+        }
+        if self.open.is_some() {
+            return Err(format!("broker {follower} sent a fetch before its last one was answered"));
+        }
+        self.open = Some((now.mono_ms, request.max_wait_ms.clamp(0, WAIT_MS_MAX).into()));
+        self.room = request.max_bytes.clamp(1, BYTES_MAX) as u32;
+        for t in &request.forgotten_topics_data {
+            t.partitions.iter().for_each(|p| self.forget(partition_id(t.topic_id, *p)));
+        }
+        for t in &request.topics {
+            for asked in &t.partitions {
+                let id = partition_id(t.topic_id, asked.partition);
+                if let Err(code) = self.ask(now, id, request.replica_state.replica_epoch, asked) {
+                    self.refuse(id, code);
+                }
+            }
+        }
+        // The request may have lain in a socket while this process was frozen, but it was made after the last response.
+        self.link.heard_ms.store(self.answered_ms, Ordering::Release);
+        Ok(())
+    }
+
+    fn ask(
+        &mut self,
+        now: Now,
+        id: TopicPartition,
+        broker_epoch: i64,
+        asked: &FetchPartition,
+    ) -> Result<(), ErrorCode> {
+        let old = self.slots.get(&id);
+        let told =
+            old.filter(|s| s.asked.current_leader_epoch == asked.current_leader_epoch).and_then(|s| s.told);
+        let partition = old.map(|s| s.partition.clone()).or_else(|| self.replicas.get(id));
+        let partition = partition.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+        let agreement = Some(partition.fetched(now, (&self.link, &self.token), broker_epoch, asked)?);
+        self.slots.insert(id, Slot { partition, asked: asked.clone(), agreement, told });
+        self.link.call(id);
+        Ok(())
+    }
+
+    fn forget(&mut self, id: TopicPartition) {
+        if let Some(slot) = self.slots.remove(&id) {
+            slot.partition.detach(&self.link);
+        }
+    }
+
+    fn refuse(&mut self, id: TopicPartition, code: ErrorCode) {
+        self.forget(id);
+        let data = PartitionData {
+            partition_index: id.partition.0,
+            error_code: code.0,
+            high_watermark: -1,
+            ..PartitionData::default()
+        };
+        self.out.push(id, data, None);
+    }
+
+    /// The monotonic time at which the open request is answered at the latest. It can move closer with each poll.
+    pub fn deadline_ms(&self) -> Option<i64> {
+        let (came_ms, wait_ms) = self.open?;
+        let is_hurried = came_ms < self.replicas.changed_ms().saturating_add(HURRY_MS);
+        Some(
+            came_ms
+                + if is_hurried { wait_ms.min(self.replicas.settings().hurried_wait_ms) } else { wait_ms },
+        )
+    }
+
+    /// The response to the open request; `None` while it waits, or if there is none.
+    pub fn poll(&mut self, now: Now) -> Option<Served> {
+        let deadline_ms = self.deadline_ms()?;
+        let mut called = std::mem::take(&mut *self.link.called.lock());
+        for id in std::mem::take(&mut self.postponed) {
+            called.remove(&id);
+            self.look_at(id, false);
+        }
+        called.into_iter().for_each(|id| self.look_at(id, false));
+        if self.out.response.responses.is_empty() && now.mono_ms < deadline_ms {
+            return None;
+        }
+        let mut noted = std::mem::take(&mut *self.link.noted.lock());
+        for id in &self.postponed {
+            noted.remove(id);
+        }
+        noted.into_iter().for_each(|id| self.look_at(id, true));
+        (self.open, self.answered_ms) = (None, now.mono_ms);
+        Some(std::mem::take(&mut self.out))
+    }
+
+    /// Adds a partition's news to the response; its high watermark alone only if that `is_leaving` anyway.
+    fn look_at(&mut self, id: TopicPartition, is_leaving: bool) {
+        let Some(slot) = self.slots.get_mut(&id) else { return };
+        let Some(agreement) = slot.agreement else { return };
+        if self.room == 0 {
+            return self.postponed.push(id);
+        }
+        let max = self.room.min(slot.asked.partition_max_bytes.max(0) as u32);
+        let (data, slice) = match slot.partition.offer(
+            self.link.follower,
+            &slot.asked,
+            agreement,
+            max,
+            self.out.slices.is_empty(),
+        ) {
+            Ok((_, Some(slice))) if slice.is_empty() => return self.postponed.push(id),
+            Ok(offered) => offered,
+            Err(code) => return self.refuse(id, code),
+        };
+        let is_plain = agreement == Agreement::Agrees && data.error_code == 0;
+        match slot.told.filter(|(start, _)| is_plain && slice.is_none() && *start == data.log_start_offset) {
+            Some((_, high_watermark)) if high_watermark == data.high_watermark => return,
+            Some(_) if !is_leaving => return self.link.note(id),
+            _ => {}
+        }
+        slot.told = is_plain.then_some((data.log_start_offset, data.high_watermark));
+        slot.agreement = None;
+        self.room = self.room.saturating_sub(slice.as_ref().map_or(0, |s| s.len() as u32));
+        self.out.push(id, data, slice);
+    }
+}
+
+impl<D: Disk, W: Wake> Drop for Session<D, W> {
+    fn drop(&mut self) {
+        self.replicas.unwatch(self.watch);
+        self.slots.values().for_each(|s| s.partition.detach(&self.link));
+    }
+}
