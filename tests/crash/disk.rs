@@ -104,6 +104,22 @@ impl Disk {
         shutdown(&dir).map_err(|e| format!("FS_IOC_SHUTDOWN on {}: {e}", self.point.display()))
     }
 
+    /// Gives all free space to one file, whose path is returned.
+    pub fn fill(&self) -> Result<PathBuf, String> {
+        let path = self.point.join("ballast");
+        let fail = |e: std::io::Error| format!("{}: {e}", path.display());
+        let file = File::options().create(true).append(true).open(&path).map_err(fail)?;
+        let (mut end, mut step) = (file.metadata().map_err(fail)?.len(), 256 << 20);
+        while step >= 4096 {
+            match rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), end, step) {
+                Ok(()) => end += step,
+                Err(rustix::io::Errno::NOSPC) => step /= 2,
+                Err(e) => return Err(fail(e.into())),
+            }
+        }
+        Ok(path)
+    }
+
     /// Unmounts once nobody uses it any more.
     pub fn unmount(&mut self) -> Result<(), String> {
         let point = self.point.display().to_string();

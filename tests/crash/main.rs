@@ -11,14 +11,13 @@ mod history;
 mod lake;
 mod load;
 mod model;
-mod process;
 mod progress;
 mod rounds;
 mod value;
 mod verify;
-mod wait;
 mod world;
 
+use lipno_tests::harness::{process, wait};
 use progress::Progress;
 use rounds::Harness;
 use std::path::{Path, PathBuf};
@@ -27,13 +26,15 @@ use std::time::Duration;
 
 const USAGE: &str = "crash --judge FILE
 crash --broker PROGRAM --dir DIR [--kills N] [--power-cuts M] [--faults] [--sync-off] [--history SECONDS] [--wrong]
-      [--resume FILE] [--stop-after SECONDS] [--seed S]
+      [--cluster KILLS] [--only FAULTS] [--resume FILE] [--stop-after SECONDS] [--seed S]
   --kills N        kill -9 under load until N rounds are done
   --power-cuts M   power cuts until M are done, ext4 and XFS in turn
   --faults         failed syncs and a full disk
   --sync-off       power cuts of a broker whose syncs do nothing: loss must be found
   --history S      clients do everything at once under all faults for S seconds; what they saw is judged
-  --wrong          the same with brokers that are wrong on purpose: each must be found
+  --cluster N      histories of three brokers, each with every fault, until N brokers got kill -9
+  --only A,B       only the cluster's faults whose names begin so; without a kill, one history of N faults
+  --wrong          histories with brokers that are wrong on purpose: each must be found
   --judge FILE     judges a history that was kept; needs no broker
   --resume FILE    counts of earlier runs; goes on from there and keeps them up to date
   --stop-after S   ends in good order after S seconds, for a run in parts";
@@ -47,6 +48,8 @@ struct Args {
     faults: bool,
     sync_off: bool,
     history: u64,
+    cluster: u64,
+    only: String,
     wrong: bool,
     judge: Option<PathBuf>,
     resume: Option<PathBuf>,
@@ -67,6 +70,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--faults" => a.faults = true,
             "--sync-off" => a.sync_off = true,
             "--history" => a.history = number(value()?)?,
+            "--cluster" => a.cluster = number(value()?)?,
+            "--only" => a.only = value()?,
             "--wrong" => a.wrong = true,
             "--judge" => a.judge = Some(value()?.into()),
             "--resume" => a.resume = Some(value()?.into()),
@@ -98,15 +103,23 @@ fn histories(
     more: &dyn Fn() -> bool,
 ) -> Result<(), String> {
     if let Some(why) = missing {
-        skip("power cuts of histories", why)?;
+        skip("power cuts and full disks of histories", why)?;
     }
     let has_power_cuts = missing.is_none();
-    let run = history::Run { program: &a.broker, dir, seed: a.seed, has_power_cuts, env: Vec::new() };
+    let shim = if a.cluster > 0 { faults::shim(dir)? } else { None };
+    if a.cluster > 0 && shim.is_none() {
+        skip("failed and slow syncs of histories", "no C compiler")?;
+    }
+    let shim = shim.as_deref();
+    let run = history::Run { program: &a.broker, dir, seed: a.seed, has_power_cuts, shim, env: Vec::new() };
     if a.wrong {
         run.wrong()?;
     }
     if a.history > 0 {
         run.until(a.history, progress, more)?;
+    }
+    if a.cluster > 0 {
+        run.until_kills(a.cluster, &a.only, progress, more)?;
     }
     Ok(())
 }
@@ -151,7 +164,7 @@ fn run(a: &Args) -> Result<(), String> {
             None => faults::full_disk(&a.broker, &dir, a.seed)?,
         }
     }
-    if (a.history > 0 || a.wrong) && more() {
+    if (a.history > 0 || a.cluster > 0 || a.wrong) && more() {
         histories(a, &dir, missing.as_deref(), &mut progress, &more)?;
     }
     wait::check_interrupt()?;

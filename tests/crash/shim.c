@@ -1,8 +1,9 @@
-/* A preload library for the broker under test: one sync of one file or folder fails with EIO.
+/* A preload library for the broker under test: one sync of one file or folder fails with EIO, or all are slow.
  *
  * SHIM_PATH     part of the paths whose syncs are looked at
  * SHIM_TRIGGER  the failure is armed while this file exists; whoever removes it fails, so it happens once.
  *               From then on syncs "succeed" again, as they do on Linux after an error was reported.
+ * SHIM_SLOW     while this file exists, every sync begins as many milliseconds late as the file has bytes
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -11,6 +12,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 static int fails(int fd)
@@ -27,6 +29,14 @@ static int fails(int fd)
     return strstr(path, part) != NULL && unlink(trigger) == 0;
 }
 
+static void linger(void)
+{
+    const char *slow = getenv("SHIM_SLOW");
+    struct stat file;
+    for (off_t ms = 0; slow && stat(slow, &file) == 0 && ms < file.st_size; ms += 10)
+        usleep(10000);
+}
+
 static int call(const char *name, int fd)
 {
     int (*real)(int) = (int (*)(int))dlsym(RTLD_NEXT, name);
@@ -34,6 +44,7 @@ static int call(const char *name, int fd)
         errno = ENOSYS;
         return -1;
     }
+    linger();
     if (fails(fd)) {
         errno = EIO;
         return -1;

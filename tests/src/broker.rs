@@ -7,8 +7,12 @@ use std::path::Path;
 /// A broker with its data in `dir`, at ports that are free, and with what is `set`: of a key that is set twice, the last.
 pub fn config(dir: &Path, set: &[(&str, &str)]) -> BrokerConfig {
     let dir = dir.to_str().expect("a temporary folder has a plain name");
-    let own =
-        [("data.dir", dir), ("listeners", "PLAINTEXT://127.0.0.1:0"), ("http.listeners", "127.0.0.1:0")];
+    let own = [
+        ("data.dir", dir),
+        ("listeners", "PLAINTEXT://127.0.0.1:0"),
+        ("http.listeners", "127.0.0.1:0"),
+        ("peer.listener", "127.0.0.1:0"),
+    ];
     let all: BTreeMap<String, String> =
         own.iter().chain(set).map(|(k, v)| (k.to_string(), v.to_string())).collect();
     BrokerConfig::from_values(all).expect("a valid config")

@@ -2,6 +2,7 @@
 
 pub mod broker;
 pub mod client;
+pub mod harness;
 pub mod history;
 pub mod wait;
 pub mod wire;

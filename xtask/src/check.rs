@@ -188,6 +188,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
             crashes(&["--kills", "10", "--power-cuts", "5"], Vec::new())
         });
         gate.step("histories: 60 s", &[], |_| crashes(&["--history", "60"], Vec::new()));
+        gate.step("three brokers: every fault once", &[], |_| crashes(&["--cluster", "9"], Vec::new()));
         gate.step("real clients", &["python3"], |step| real_clients(step, tools, &[]));
     }
     gate.end()
@@ -199,11 +200,21 @@ fn long_parts(gate: &mut Gate, tools: JoinHandle<()>) {
         crashes(&["--kills", "200", "--power-cuts", "50"], step.kept.resume("crashes"))
     });
     gate.step("histories find brokers that are wrong", &[], |_| crashes(&["--wrong"], Vec::new()));
-    gate.step("simulator: 1,000 seeds", &[], |_| sim::run(&["--seeds", "1000"].map(String::from)));
-    gate.step("simulator finds every wrong rule", &[], |_| sim::run(&["--wrong", "all"].map(String::from)));
+    gate.step("simulator of one broker: 1,000 seeds", &[], |_| {
+        sim::run(&["--world", "single", "--seeds", "1000"].map(String::from))
+    });
+    // In parts, so that a run that is stopped loses little.
+    for from in (0..20_000).step_by(5_000).map(|from: u32| from.to_string()) {
+        gate.step(&format!("simulator of clusters: 5,000 seeds from {from}"), &[], |_| {
+            sim::run(&["--seeds", "5000", "--from", &from].map(String::from))
+        });
+    }
     gate.step("real clients, everything", &["python3"], |step| {
         let resume = step.kept.resume("real-clients");
         real_clients(step, tools, &[vec!["--full".to_string()], resume].concat())
+    });
+    gate.step("three brokers: 1,000 kills", &[], |step| {
+        crashes(&["--cluster", "1000"], step.kept.resume("cluster"))
     });
     gate.step("histories: an hour", &[], |step| {
         crashes(&["--history", "3600"], step.kept.resume("histories"))

@@ -1,5 +1,5 @@
 //! `xtask crash`: kill -9, power cuts, failed syncs and a full disk under load, and histories under all of it that are
-//! judged, by tests/crash with a real broker.
+//! judged, by tests/crash with one real broker or three.
 //!
 //! Power cuts and the full disk need root, loop devices, mkfs.ext4 and mkfs.xfs (Debian: xfsprogs); failed syncs
 //! need a C compiler. What cannot run is skipped by name, and fails under CI. Called by `check` and by people.
@@ -14,6 +14,7 @@ const POWER_CUTS: u64 = 5;
 const USAGE: &str = "usage: cargo xtask crash [--kills N] [--power-cuts M] [--resume FILE] [--seed S]
       [--stop-after SECONDS] [--no-faults] [--sync-off]
    or: cargo xtask crash --history SECONDS [--resume FILE] [--seed S] [--stop-after SECONDS]
+   or: cargo xtask crash --cluster KILLS [--only FAULTS] [--resume FILE] [--seed S] [--stop-after SECONDS]
    or: cargo xtask crash --wrong
    or: cargo xtask crash --judge FILE
   without numbers: 10 kills and 5 power cuts, as `check` does
@@ -22,6 +23,8 @@ const USAGE: &str = "usage: cargo xtask crash [--kills N] [--power-cuts M] [--re
   --no-faults     leaves failed syncs and the full disk out
   --sync-off      only shows that power cuts find a broker whose syncs do nothing
   --history       only judges what clients see while everything goes wrong
+  --cluster       the same with three brokers, until so many got kill -9; each history has every fault
+  --only          of the cluster's faults only those whose names begin so: kill,power,stop,freeze,net,disk
   --wrong         only shows that this finds brokers that are wrong on purpose
   --judge         only judges a history that an earlier run kept";
 
@@ -42,7 +45,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
 fn harness_args(args: &[String]) -> Vec<String> {
     let given = |name: &str| args.iter().any(|a| a == name);
     let mut out: Vec<String> = args.iter().filter(|a| *a != "--no-faults").cloned().collect();
-    if ["--sync-off", "--history", "--wrong", "--judge"].into_iter().any(given) {
+    if ["--sync-off", "--history", "--cluster", "--wrong", "--judge"].into_iter().any(given) {
         return out;
     }
     if !given("--kills") && !given("--power-cuts") {
@@ -70,6 +73,7 @@ mod tests {
         assert_eq!(of(&[]), "--kills 10 --power-cuts 5 --sync-off --faults");
         assert_eq!(of(&["--sync-off"]), "--sync-off");
         assert_eq!(of(&["--history", "60"]), "--history 60");
+        assert_eq!(of(&["--cluster", "9"]), "--cluster 9");
         assert_eq!(of(&["--kills", "3", "--no-faults"]), "--kills 3");
         assert_eq!(of(&["--power-cuts", "3"]), "--power-cuts 3 --sync-off --faults");
     }

@@ -28,6 +28,8 @@ const USAGE: &str = "usage: cargo xtask <task>
                       kill -9 and power cuts under load
   crash --history SECONDS
                       what clients see meanwhile, judged in the manner of Jepsen
+  crash --cluster KILLS [--resume FILE]
+                      the same with three brokers, and faults of disks and network
   bench [OPTIONS]     load on one broker; `bench --help` lists them
   compare [OPTIONS]   the same load on Apache Kafka, side by side
   dist [--binary FILE] [--version VERSION] [--try]

@@ -1,4 +1,4 @@
-//! What the clients of one history share: where the broker is, which keys there are, and the history itself.
+//! What the clients of one history share: where the brokers are, which keys there are, and the history itself.
 //!
 //! Invariants: every value and every process has its own number; an operation is written down once, when it has ended.
 //! Used by all of this folder.
@@ -6,8 +6,10 @@
 use crate::value::Value;
 use crate::wait;
 use lipno_sim::rng::Rng;
-use lipno_tests::history::{History, Key, Mode, Op};
+use lipno_tests::harness::router::{self, To};
+use lipno_tests::history::{End, History, Key, Mode, Op};
 use parking_lot::Mutex;
+use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -40,10 +42,16 @@ struct Topics {
     /// All below it are there, the last ones are active.
     next: u32,
     reached: BTreeMap<Key, Reached>,
+    /// The highest offset that was told in each leader epoch.
+    told: BTreeMap<(Key, End), BTreeMap<i32, i64>>,
+    /// Batches that were acknowledged.
+    acked: u64,
 }
 
 pub struct Board {
     pub mode: Mode,
+    /// The brokers of a cluster; empty with one broker, which is at `place`.
+    pub seeds: Vec<SocketAddr>,
     began: Instant,
     place: Mutex<Option<Place>>,
     topics: Mutex<Topics>,
@@ -57,15 +65,31 @@ pub fn topic_name(number: u32) -> String {
     format!("history-{number}")
 }
 
+pub fn leader(key: Key) -> To {
+    To::Leader(topic_name(key.topic), key.partition as i32)
+}
+
+pub fn group() -> To {
+    To::Group(GROUP_NAME.into())
+}
+
+/// The request to which a partition's offset was told.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum By {
+    Fetch,
+    ListOffsets,
+}
+
 /// A value as a history has it.
 pub fn number_of(v: Value) -> u64 {
     u64::from(v.producer) << 32 | u64::from(v.counter)
 }
 
 impl Board {
-    pub fn new(mode: Mode) -> Board {
+    pub fn new(mode: Mode, seeds: Vec<SocketAddr>) -> Board {
         Board {
             mode,
+            seeds,
             began: wait::now(),
             place: Mutex::default(),
             topics: Mutex::default(),
@@ -74,6 +98,36 @@ impl Board {
             processes: AtomicU32::new(0),
             stop: AtomicBool::new(false),
         }
+    }
+
+    pub fn is_cluster(&self) -> bool {
+        !self.seeds.is_empty()
+    }
+
+    /// One broker has fewer reasons to say "later" than a cluster has.
+    pub fn is_retriable(&self, code: ErrorCode) -> bool {
+        if self.is_cluster() { router::is_retriable(code) } else { crate::load::is_retriable(code) }
+    }
+
+    /// Notes an offset that the leader of `epoch` told, and says whether it is for the judge. As in Kafka, two leaders may
+    /// be behind another one: one that was replaced and does not know it, and a new one in its answers to Fetch.
+    pub fn counts(&self, key: Key, end: End, offset: i64, epoch: i32, by: By) -> bool {
+        let mut t = self.topics.lock();
+        let told = t.told.entry((key, end)).or_default();
+        told.entry(epoch).and_modify(|o| *o = offset.max(*o)).or_insert(offset);
+        let may_be_ahead = |other: i32| other > epoch || other < epoch && by == By::Fetch;
+        offset < 0 || !told.iter().any(|(other, highest)| may_be_ahead(*other) && *highest > offset)
+    }
+
+    /// True if somebody has read from a leader of a later epoch.
+    pub fn is_replaced(&self, key: Key, epoch: i32) -> bool {
+        let t = self.topics.lock();
+        t.told.get(&(key, End::HighWatermark)).is_some_and(|told| told.keys().any(|other| *other > epoch))
+    }
+
+    /// How many batches were acknowledged.
+    pub fn acked(&self) -> u64 {
+        self.topics.lock().acked
     }
 
     /// Microseconds since the history began.
@@ -163,6 +217,7 @@ impl Board {
         let mut t = self.topics.lock();
         let r = t.reached.entry(key).or_default();
         r.sent = r.sent.max(next);
+        t.acked += 1;
     }
 
     pub fn read(&self, key: Key, next: i64) {
@@ -184,8 +239,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn only_a_change_of_leader_excuses_a_lower_offset() {
+        let board = Board::new(Mode { idempotent: true, read_committed: true }, Vec::new());
+        let key = Key { topic: 0, partition: 0 };
+        let counts = |offset, epoch, by| board.counts(key, End::HighWatermark, offset, epoch, by);
+        assert!(counts(10, 5, By::Fetch));
+        assert!(counts(9, 5, By::Fetch), "one leader never goes back");
+        assert!(!counts(9, 4, By::ListOffsets));
+        assert!(!counts(9, 6, By::Fetch));
+        assert!(counts(9, 6, By::ListOffsets), "a new leader waits until it knows");
+    }
+
+    #[test]
     fn retired_keys_are_read_until_nothing_is_unseen() {
-        let board = Board::new(Mode { idempotent: true, read_committed: true });
+        let board = Board::new(Mode { idempotent: true, read_committed: true }, Vec::new());
         (0..4).for_each(|n| board.topic_made(n));
         let old = Key { topic: 0, partition: 1 };
         let topics = |unseen| board.keys(unseen).iter().map(|k| k.topic).collect::<BTreeSet<_>>();

@@ -4,11 +4,15 @@
 //! the main thread.
 
 use super::board::{Board, Place};
+use super::{Stage, note};
 use crate::disk::{Disk, FileSystem};
 use crate::process::{Broker, Spec};
+use crate::progress::Progress;
 use crate::wait;
 use lipno_sim::rng::Rng;
-use std::path::Path;
+use lipno_tests::history::Kind;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -20,11 +24,13 @@ pub struct Host {
     disk: Option<Disk>,
     spec: Spec,
     place: Option<Place>,
+    /// For how long there are faults.
+    seconds: u64,
 }
 
 impl Host {
     /// A broker on a file system of its own, or in a folder if there can be no such.
-    pub fn new(program: &Path, dir: &Path, fs: Option<FileSystem>) -> Result<Host, String> {
+    pub fn new(program: &Path, dir: &Path, fs: Option<FileSystem>, seconds: u64) -> Result<Host, String> {
         let disk = fs.map(|fs| Disk::create(dir, "history", fs, IMAGE_BYTES)).transpose()?;
         let data = disk.as_ref().map_or_else(|| dir.join("history"), |d| d.path().join("data"));
         crate::rounds::remove_dir(&data)?;
@@ -32,7 +38,7 @@ impl Host {
         drop(std::fs::remove_file(&log));
         // Crashed members go quickly.
         let spec = Spec::new(program, &data, &log).set("group.min.session.timeout.ms=100");
-        Ok(Host { broker: None, disk, spec, place: None })
+        Ok(Host { broker: None, disk, spec, place: None, seconds })
     }
 
     pub fn with_env(mut self, env: &[(&'static str, String)]) -> Host {
@@ -42,16 +48,8 @@ impl Host {
         self
     }
 
-    pub fn data(&self) -> &Path {
-        &self.spec.data
-    }
-
-    pub fn log(&self) -> &Path {
-        &self.spec.log
-    }
-
     /// Starts the broker and tells the clients where it is; how long it took.
-    pub fn start(&mut self, board: &Board) -> Result<Duration, String> {
+    fn start(&mut self, board: &Board) -> Result<Duration, String> {
         let broker = self.spec.start_and_wait()?;
         let took = broker.started_in;
         let place = Place { address: broker.address, powerless: Default::default() };
@@ -61,7 +59,7 @@ impl Host {
     }
 
     /// Something goes wrong, and the broker comes back; says what it was, and its kind.
-    pub fn strike(&mut self, board: &Board, rng: &mut Rng) -> Result<(&'static str, String), String> {
+    fn strike(&mut self, board: &Board, rng: &mut Rng) -> Result<(&'static str, String), String> {
         match rng.within(0, 99) {
             0..45 => {
                 self.kill(board)?;
@@ -112,9 +110,42 @@ impl Host {
         self.kill(board)?;
         self.disk.as_mut().ok_or("no disk")?.restore()
     }
+}
 
-    /// The last check: the broker lives and has not panicked.
-    pub fn end(&mut self) -> Result<(), String> {
+impl Stage for Host {
+    fn seeds(&self) -> Vec<SocketAddr> {
+        Vec::new()
+    }
+
+    fn open(&mut self, board: &Board) -> Result<(), String> {
+        self.start(board).map(drop)
+    }
+
+    fn faults(&mut self, board: &Board, rng: &mut Rng, progress: &mut Progress) -> Result<(), String> {
+        loop {
+            wait::pass(Duration::from_millis(rng.within(200, 1_500)))?;
+            if board.now() >= self.seconds * 1_000_000 {
+                return Ok(());
+            }
+            let (at, ops) = (board.now() / 100_000, board.ops());
+            let begun = board.now();
+            let (kind, what) = self.strike(board, rng)?;
+            note(board, Kind::Down, begun, Vec::new());
+            progress.add(&format!("{kind} in histories"), 1);
+            println!("  {:>3}.{} s, {ops:>6} operations: {what}", at / 10, at % 10);
+        }
+    }
+
+    fn data(&self) -> &Path {
+        &self.spec.data
+    }
+
+    fn logs(&self) -> Vec<PathBuf> {
+        vec![self.spec.log.clone()]
+    }
+
+    /// The broker lives and has not panicked.
+    fn end(&mut self, _: &mut Progress) -> Result<(), String> {
         let mut broker = self.broker.take().ok_or("no broker")?;
         match broker.process.exited()? {
             None => broker.process.kill(),

@@ -1,25 +1,31 @@
-//! A client's connection, made anew as often as it takes, and requests that are sent until their fate is known.
+//! A client's connections, made anew as often as it takes, and requests that are sent until their fate is known.
 //!
 //! Invariant: a request that may have left is unknown until an answer says otherwise; one that found nobody is not a try.
 //! Used by `producer` and `reader`.
 
-use super::board::Board;
-use crate::load::is_retriable;
+use super::board::{Board, leader};
 use crate::wait;
 use lipno_tests::client::{CallError, Client, Request};
-use lipno_tests::history::Outcome;
+use lipno_tests::harness::router::{Router, To};
 use lipno_tests::history::outcome::Asked;
+use lipno_tests::history::{Key, Outcome};
 use protocol::ErrorCode;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Shorter than the longest time for which a broker is frozen, so that answers get lost.
 const ANSWER_BOUND: Duration = Duration::from_secs(3);
+/// Shorter than a broker's session, so that clients have left a silent broker when the cluster does.
+const CLUSTER_ANSWER_BOUND: Duration = Duration::from_millis(1_500);
 /// After this a patient client gives a request up, as after `delivery.timeout.ms`.
 const DELIVERY_BOUND: Duration = Duration::from_secs(8);
 
 pub struct Link<'a> {
     pub board: &'a Board,
+    /// To the only broker.
     client: Option<Client>,
+    /// To a cluster.
+    router: Option<Router>,
     /// One without gives a request up when it is not answered.
     is_patient: bool,
     /// After so many more requests one is sent whose answer nobody waits for.
@@ -46,7 +52,8 @@ impl<T> Settled<T> {
 
 impl<'a> Link<'a> {
     pub fn new(board: &'a Board, is_patient: bool) -> Link<'a> {
-        Link { board, client: None, is_patient, vanishes_in: None }
+        let router = board.is_cluster().then(|| Router::new(board.seeds.clone(), CLUSTER_ANSWER_BOUND));
+        Link { board, client: None, router, is_patient, vanishes_in: None }
     }
 
     fn connected(&mut self) -> Option<&mut Client> {
@@ -58,16 +65,38 @@ impl<'a> Link<'a> {
         self.client.as_mut()
     }
 
+    /// Partitions with their leader epochs, by leader. Those without a leader are left out.
+    pub fn by_leader(&mut self, keys: impl Iterator<Item = Key>) -> BTreeMap<To, BTreeMap<Key, i32>> {
+        let Some(router) = &mut self.router else {
+            return BTreeMap::from([(To::Any, keys.map(|key| (key, -1)).collect())]);
+        };
+        let mut all: BTreeMap<To, BTreeMap<Key, i32>> = BTreeMap::new();
+        for (key, route) in keys.filter_map(|key| Some((key, router.find(&leader(key))?))) {
+            all.entry(To::At(route.address)).or_default().insert(key, route.epoch);
+        }
+        all
+    }
+
+    /// After an answer that says "not here" or "later".
+    pub fn back_off(&mut self, to: &To) {
+        self.router.iter_mut().for_each(|r| r.forget(to));
+        wait::pause(Duration::from_millis(if self.router.is_some() { 15 } else { 5 }));
+    }
+
     /// One conversation; `None` if there is no broker to talk to.
     pub fn with<T>(
         &mut self,
+        to: &To,
         f: impl FnOnce(&mut Client) -> Result<T, CallError>,
     ) -> Option<Result<T, CallError>> {
-        let Some(client) = self.connected() else {
+        let result = match &mut self.router {
+            Some(router) => router.with(to, f),
+            None => self.connected().map(f),
+        };
+        let Some(result) = result else {
             wait::pause(Duration::from_millis(10));
             return None;
         };
-        let result = f(client);
         if let Err(e @ (CallError::Unknown(_) | CallError::Broken(_))) = &result {
             if matches!(e, CallError::Broken(_)) {
                 self.board.problem(e.to_string());
@@ -78,9 +107,10 @@ impl<'a> Link<'a> {
     }
 
     /// Sends a request and hangs up.
-    fn vanish<R: Request, T>(&mut self, request: &R, version: i16) -> Settled<T> {
-        let is_loose = self.with(|c| c.submit_version(request, version)).is_some();
+    fn vanish<R: Request, T>(&mut self, to: &To, request: &R, version: i16) -> Settled<T> {
+        let is_loose = self.with(to, |c| c.submit_version(request, version)).is_some();
         self.client = None;
+        self.router.iter_mut().for_each(Router::hang_up);
         let outcome = if is_loose { Outcome::Info } else { Outcome::Fail };
         Settled { outcome, is_loose, ..Settled::nothing() }
     }
@@ -89,19 +119,20 @@ impl<'a> Link<'a> {
     /// asked for out of an answer.
     pub fn settle<R: Request, T>(
         &mut self,
+        to: &To,
         asked: Asked,
         request: &R,
         version: i16,
         read: impl Fn(R::Response) -> (i16, T),
     ) -> Settled<T> {
         match self.vanishes_in.take() {
-            Some(0) => return self.vanish(request, version),
+            Some(0) => return self.vanish(to, request, version),
             more => self.vanishes_in = more.map(|n| n - 1),
         }
         let began = wait::now();
         let mut all = Settled::nothing();
         while began.elapsed() < DELIVERY_BOUND && !wait::interrupted() {
-            let Some(result) = self.with(|c| c.ask_version(request, version)) else { continue };
+            let Some(result) = self.with(to, |c| c.ask_version(request, version)) else { continue };
             let Ok(answer) = result else {
                 all.is_loose = true;
                 all.outcome = Outcome::Info;
@@ -118,11 +149,13 @@ impl<'a> Link<'a> {
                 all.answer = Some(answer);
                 break;
             }
-            if !is_retriable(code) && code != ErrorCode::CONCURRENT_TRANSACTIONS {
+            if !self.board.is_retriable(code) && code != ErrorCode::CONCURRENT_TRANSACTIONS {
                 break;
             }
-            wait::pause(Duration::from_millis(5));
+            self.back_off(to);
         }
+        // What a broker has appended without knowing whether it stays is as good as on its way.
+        all.is_loose |= all.outcome == Outcome::Info;
         all
     }
 }

@@ -1,15 +1,17 @@
-//! Histories: clients that do everything at once while the broker is killed, frozen and loses its power, judged in the
-//! manner of Jepsen's Kafka workload.
+//! Histories: clients that do everything at once while one broker (`host`) or three (`trio`) are killed, frozen and lose
+//! their power, judged in the manner of Jepsen's Kafka workload.
 //!
 //! Invariants: a history has its own data folder and seed; after its last fault everything is read again, and only then is
 //! it judged. One with a broken promise is kept as text, for `crash --judge`. The judge is `lipno_tests::history`.
 
 mod board;
+mod fault;
 mod host;
 mod link;
 mod producer;
 mod reader;
 mod report;
+mod trio;
 mod visible;
 mod worker;
 mod wrong;
@@ -19,24 +21,45 @@ use crate::lake;
 use crate::progress::Progress;
 use crate::wait;
 use board::{Board, number_of, topic_name};
+use fault::Fault;
 use host::Host;
 use link::Link;
 use lipno_sim::rng::Rng;
 use lipno_tests::history::{End, History, Key, Kind, Mode, Op, Outcome, Record, Step, judge};
 use reader::Reader;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use trio::Trio;
 use worker::Worker;
 
 const CLIENTS: usize = 8;
 /// A longer run is done in histories of this length, without their last reads.
 const HISTORY_S: u64 = 60;
+/// The same for a cluster, in kills.
+const HISTORY_KILLS: u64 = 63;
+/// The count that `--cluster` goes by.
+const CLUSTER_KILLS: &str = "kills in clusters";
 /// Transactions that are open at the heal end by their time-out.
 const STABLE_BOUND: Duration = Duration::from_secs(20);
 /// The tables get nothing new for so long: what is missing now stays away.
 const LAKE_STALL: Duration = Duration::from_secs(30);
 const LAKE_BOUND: Duration = Duration::from_secs(300);
+
+/// The brokers of a history.
+trait Stage {
+    /// Where the brokers of a cluster listen. One broker alone has none, and tells the board at each start.
+    fn seeds(&self) -> Vec<SocketAddr>;
+    fn open(&mut self, board: &Board) -> Result<(), String>;
+    /// One fault after the other; afterwards everything works.
+    fn faults(&mut self, board: &Board, rng: &mut Rng, progress: &mut Progress) -> Result<(), String>;
+    /// The data folder with the lake.
+    fn data(&self) -> &Path;
+    fn logs(&self) -> Vec<PathBuf>;
+    /// The last checks, when no client is left.
+    fn end(&mut self, progress: &mut Progress) -> Result<(), String>;
+}
 
 pub struct Run<'a> {
     pub program: &'a Path,
@@ -44,6 +67,8 @@ pub struct Run<'a> {
     pub seed: u64,
     /// Power can be cut here.
     pub has_power_cuts: bool,
+    /// The preload library that makes syncs fail and slow.
+    pub shim: Option<&'a Path>,
     /// Makes the broker wrong.
     pub env: Vec<(&'static str, String)>,
 }
@@ -70,16 +95,61 @@ impl Run<'_> {
         result
     }
 
-    /// One history: faults for so many seconds, heal, last reads, judgement.
+    /// Histories of three brokers until `kills` are done. Only those that passed are saved, so a run that goes on
+    /// begins with the seed that failed.
+    pub fn until_kills(
+        &self,
+        kills: u64,
+        only: &str,
+        progress: &mut Progress,
+        more: &dyn Fn() -> bool,
+    ) -> Result<(), String> {
+        let mut faults = fault::named(only)?;
+        faults.retain(|f| {
+            (self.has_power_cuts || !f.needs_own_disks()) && (self.shim.is_some() || !f.needs_shim())
+        });
+        while progress.get(CLUSTER_KILLS) < kills && more() {
+            let seed = self.seed + progress.get("histories of clusters");
+            self.three(seed, &faults, HISTORY_KILLS.min(kills - progress.get(CLUSTER_KILLS)), progress)?;
+            progress.add("histories of clusters", 1);
+            progress.save()?;
+            if faults.iter().all(|f| f.kills() == 0) {
+                break;
+            }
+        }
+        println!("{}", report::table(progress));
+        Ok(())
+    }
+
+    /// A history of one broker, with faults for so many seconds.
     pub fn one(&self, seed: u64, seconds: u64, progress: &mut Progress) -> Result<(), String> {
         let mut rng = Rng::new(seed);
-        let mode = Mode { idempotent: seed % 5 != 3, read_committed: seed % 5 != 4 };
         let fs = if rng.chance(500) { FileSystem::Ext4 } else { FileSystem::Xfs };
-        let host = Host::new(self.program, self.dir, self.has_power_cuts.then_some(fs))?;
-        let mut host = host.with_env(&self.env);
-        println!("history {seed}: {seconds} s, {mode:?}");
-        let board = Board::new(mode);
-        let lived = live(&board, &mut host, &mut rng, seconds, progress);
+        let host = Host::new(self.program, self.dir, self.has_power_cuts.then_some(fs), seconds)?;
+        self.judged(seed, &format!("{seconds} s"), &mut host.with_env(&self.env), rng, progress)
+    }
+
+    /// A history of three brokers.
+    fn three(&self, seed: u64, faults: &[Fault], kills: u64, progress: &mut Progress) -> Result<(), String> {
+        let mut rng = Rng::new(seed);
+        let faults = fault::deal(faults, kills, &mut rng);
+        let what = format!("three brokers, {} faults", faults.len());
+        self.judged(seed, &what, &mut Trio::new(self, faults, &mut rng)?, rng, progress)
+    }
+
+    /// Faults, heal, last reads, judgement.
+    fn judged(
+        &self,
+        seed: u64,
+        what: &str,
+        stage: &mut dyn Stage,
+        mut rng: Rng,
+        progress: &mut Progress,
+    ) -> Result<(), String> {
+        let mode = Mode { idempotent: seed % 5 != 3, read_committed: seed % 5 != 4 };
+        println!("history {seed}: {what}, {mode:?}");
+        let board = Board::new(mode, stage.seeds());
+        let lived = live(&board, stage, &mut rng, progress);
         let (history, mut problems) = board.finish();
         let judgement = judge(&history);
         report::count(progress, &history, &judgement);
@@ -100,10 +170,13 @@ impl Run<'_> {
         // What a broker does that is wrong on purpose is of no further use.
         if self.env.is_empty() {
             let kept = self.keep(seed, &history)?;
-            // The next history writes to the same file.
-            let log = kept.with_extension("log");
-            std::fs::copy(host.log(), &log).map_err(|e| format!("{}: {e}", log.display()))?;
-            text += &format!("kept: {} (judge it again with --judge) and {}", kept.display(), log.display());
+            text += &format!("kept: {} (judge it again with --judge)", kept.display());
+            // The next history writes to the same files.
+            for (log, n) in stage.logs().iter().zip(1..).filter(|(log, _)| log.exists()) {
+                let copy = kept.with_extension(format!("{n}.log"));
+                std::fs::copy(log, &copy).map_err(|e| format!("{}: {e}", copy.display()))?;
+                text += &format!(", {}", copy.display());
+            }
         }
         Err(text)
     }
@@ -129,14 +202,8 @@ pub fn judge_file(path: &Path) -> Result<(), String> {
     }
 }
 
-fn live(
-    board: &Board,
-    host: &mut Host,
-    rng: &mut Rng,
-    seconds: u64,
-    progress: &mut Progress,
-) -> Result<(), String> {
-    host.start(board)?;
+fn live(board: &Board, stage: &mut dyn Stage, rng: &mut Rng, progress: &mut Progress) -> Result<(), String> {
+    stage.open(board)?;
     let mut link = Link::new(board, true);
     wait::until("the first topics", Duration::from_secs(10), || {
         producer::make_topic(&mut link);
@@ -147,7 +214,7 @@ fn live(
         for w in &mut workers {
             s.spawn(|| w.run());
         }
-        let struck = strike(board, host, rng, seconds, progress);
+        let struck = stage.faults(board, rng, progress);
         board.stop();
         struck
     });
@@ -161,31 +228,9 @@ fn live(
     });
     last_ends(board, &mut link)?;
     if board.mode.read_committed {
-        last_rows(board, host.data(), healed)?;
+        last_rows(board, stage.data(), healed)?;
     }
-    host.end()
-}
-
-/// One fault after the other while time lasts.
-fn strike(
-    board: &Board,
-    host: &mut Host,
-    rng: &mut Rng,
-    seconds: u64,
-    progress: &mut Progress,
-) -> Result<(), String> {
-    loop {
-        wait::pass(Duration::from_millis(rng.within(200, 1_500)))?;
-        if board.now() >= seconds * 1_000_000 {
-            return Ok(());
-        }
-        let (at, ops) = (board.now() / 100_000, board.ops());
-        let begun = board.now();
-        let (kind, what) = host.strike(board, rng)?;
-        note(board, Kind::Down, begun, Vec::new());
-        progress.add(&format!("{kind} in histories"), 1);
-        println!("  {:>3}.{} s, {ops:>6} operations: {what}", at / 10, at % 10);
-    }
+    stage.end(progress)
 }
 
 /// An operation of the harness itself.

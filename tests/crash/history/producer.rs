@@ -5,12 +5,12 @@
 //! request of one may still be on its way the producer is given up: the next one's epoch keeps the late request out.
 //! Driven by `worker`.
 
-use super::board::{GROUP_NAME, PARTITIONS, topic_name};
+use super::board::{GROUP_NAME, PARTITIONS, group, leader, topic_name};
 use super::link::{Link, Settled};
-use crate::load::is_retriable;
 use crate::value::{self, Value};
 use crate::wait;
 use lipno_tests::client::{Membership, by_topic, produce_request};
+use lipno_tests::harness::router::To;
 use lipno_tests::history::outcome::Asked;
 use lipno_tests::history::{Key, Outcome};
 use protocol::message::k22_init_producer_id::InitProducerIdRequest;
@@ -43,6 +43,7 @@ pub enum Generation {
 pub struct Producer {
     /// Of a transactional producer.
     id: Option<Str>,
+    coordinator: To,
     generation: Generation,
     pid: i64,
     epoch: i16,
@@ -57,6 +58,7 @@ pub struct Producer {
 impl Producer {
     /// Asks for an id and an epoch; `None` if no broker gives them in time.
     pub fn start(link: &mut Link<'_>, id: Option<String>, generation: Generation) -> Option<Producer> {
+        let coordinator = id.clone().map_or(To::Any, To::Txn);
         let id = id.map(Str::from);
         let request = InitProducerIdRequest {
             transactional_id: id.clone(),
@@ -66,10 +68,13 @@ impl Producer {
             ..Default::default()
         };
         let result = wait::until("a producer id", Duration::from_secs(5), || {
-            let Some(Ok(a)) = link.with(|c| c.ask(&request)) else { return Ok(None) };
+            let Some(Ok(a)) = link.with(&coordinator, |c| c.ask(&request)) else { return Ok(None) };
             match ErrorCode(a.error_code) {
                 ErrorCode::NONE => Ok(Some((a.producer_id, a.producer_epoch))),
-                c if is_retriable(c) || c == ErrorCode::CONCURRENT_TRANSACTIONS => Ok(None),
+                c if link.board.is_retriable(c) || c == ErrorCode::CONCURRENT_TRANSACTIONS => {
+                    link.back_off(&coordinator);
+                    Ok(None)
+                }
                 c => {
                     link.board.problem(format!("InitProducerId is refused with {}", c.0));
                     Err(String::new())
@@ -79,6 +84,7 @@ impl Producer {
         let (pid, epoch) = result.ok()?;
         Some(Producer {
             id,
+            coordinator,
             generation,
             pid,
             epoch,
@@ -124,7 +130,7 @@ impl Producer {
         let mut request = produce_request(-1, PRODUCE_TIMEOUT_MS, to);
         request.transactional_id = self.id.clone();
         let version = if self.generation == Generation::New { 12 } else { 11 };
-        let sent = link.settle(Asked::Produce, &request, version, |a| {
+        let sent = link.settle(&leader(key), Asked::Produce, &request, version, |a| {
             let p = a.responses.first().and_then(|t| t.partition_responses.first());
             p.map_or((ErrorCode::UNKNOWN_SERVER_ERROR.0, None), |p| {
                 (p.error_code, (p.error_code == 0).then_some(p.base_offset))
@@ -152,7 +158,7 @@ impl Producer {
             }],
             ..Default::default()
         };
-        let added = link.settle(Asked::AddPartitionsToTxn, &request, 3, |a| {
+        let added = link.settle(&self.coordinator, Asked::AddPartitionsToTxn, &request, 3, |a| {
             let p = a.results_by_topic_v3_and_below.first().and_then(|t| t.results_by_partition.first());
             (p.map_or(ErrorCode::UNKNOWN_SERVER_ERROR.0, |p| p.partition_error_code), ())
         });
@@ -167,16 +173,17 @@ impl Producer {
         me: &Membership,
         offsets: &[(Key, i64)],
     ) -> Outcome {
-        let (id, group) = (self.id.clone().unwrap_or_default(), Str::from_static(GROUP_NAME));
+        let (id, group_id) = (self.id.clone().unwrap_or_default(), Str::from_static(GROUP_NAME));
         self.has_offsets = true;
         if self.generation == Generation::Old {
             let request = AddOffsetsToTxnRequest {
                 transactional_id: id.clone(),
                 producer_id: self.pid,
                 producer_epoch: self.epoch,
-                group_id: group.clone(),
+                group_id: group_id.clone(),
             };
-            let added = link.settle(Asked::AddOffsetsToTxn, &request, 4, |a| (a.error_code, ()));
+            let added =
+                link.settle(&self.coordinator, Asked::AddOffsetsToTxn, &request, 4, |a| (a.error_code, ()));
             self.is_loose |= added.is_loose;
             if added.outcome != Outcome::Ok {
                 return added.outcome;
@@ -196,7 +203,7 @@ impl Producer {
         });
         let request = TxnOffsetCommitRequest {
             transactional_id: id,
-            group_id: group,
+            group_id,
             producer_id: self.pid,
             producer_epoch: self.epoch,
             generation_id: me.generation,
@@ -205,7 +212,7 @@ impl Producer {
             ..Default::default()
         };
         let version = if self.generation == Generation::New { 5 } else { 4 };
-        let done = link.settle(Asked::TxnOffsetCommit, &request, version, |a| {
+        let done = link.settle(&group(), Asked::TxnOffsetCommit, &request, version, |a| {
             let mut codes = a.topics.iter().flat_map(|t| &t.partitions).map(|p| p.error_code);
             (codes.find(|c| *c != 0).unwrap_or(0), ())
         });
@@ -229,8 +236,9 @@ impl Producer {
             if committed { Asked::Commit } else { Asked::Abort },
             if self.generation == Generation::New { 5 } else { 4 },
         );
-        let ended =
-            link.settle(asked, &request, version, |a| (a.error_code, (a.producer_id, a.producer_epoch)));
+        let ended = link.settle(&self.coordinator, asked, &request, version, |a| {
+            (a.error_code, (a.producer_id, a.producer_epoch))
+        });
         if let Some((pid, epoch)) = ended.answer.filter(|_| self.generation == Generation::New) {
             (self.pid, self.epoch) = (pid, epoch);
             self.sequences.clear();
@@ -251,7 +259,7 @@ impl Producer {
 /// Makes the next topic; another client may be doing the same.
 pub fn make_topic(link: &mut Link<'_>) {
     let number = link.board.next_topic();
-    match link.with(|c| c.create_topic(&topic_name(number), PARTITIONS as i32, &[])) {
+    match link.with(&To::Any, |c| c.create_topic(&topic_name(number), PARTITIONS as i32, &[])) {
         Some(Ok(_)) => link.board.topic_made(number),
         Some(Err(e)) if e.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => link.board.topic_made(number),
         // Unknown: whoever comes next tries again.

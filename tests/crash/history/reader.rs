@@ -3,13 +3,13 @@
 //! Invariants: it goes on behind whatever was in an answer, also behind what it may not see; offsets that the broker tells
 //! are written down when they have changed. Driven by `worker`.
 
-use super::board::{GROUP, GROUP_NAME, topic_name};
+use super::board::{By, GROUP, GROUP_NAME, group, leader, topic_name};
 use super::link::Link;
 use super::visible::visible;
-use crate::load::is_retriable;
 use crate::wait;
 use bytes::Bytes;
-use lipno_tests::client::{CallError, Membership, by_topic, fetch_request};
+use lipno_tests::client::{CallError, Membership, PerPartition, by_topic, fetch_request};
+use lipno_tests::harness::router::To;
 use lipno_tests::history::{End, Key, Step};
 use protocol::message::k01_fetch::FetchRequest;
 use protocol::message::k01_fetch::response::PartitionData;
@@ -39,26 +39,47 @@ fn number_in(topic: &str) -> Option<u32> {
     topic.strip_prefix("history-")?.parse().ok()
 }
 
+/// The offsets of an answer, each with its key.
+pub fn by_key(found: PerPartition<i64>) -> impl Iterator<Item = (Key, i64)> {
+    found.into_iter().flat_map(|(t, ps)| {
+        let topic = number_in(&t).unwrap_or(u32::MAX);
+        ps.into_iter().map(move |(p, offset)| (Key { topic, partition: p as u32 }, offset))
+    })
+}
+
 impl Reader {
-    fn tell(&mut self, key: Key, end: End, offset: i64, steps: &mut Vec<Step>) {
-        if self.told.insert((key, end), offset) != Some(offset) {
-            steps.push(Step::Told { key, end, offset });
+    /// One fetch from each leader of what is assigned; false if none answered.
+    pub fn poll(&mut self, link: &mut Link<'_>, steps: &mut Vec<Step>) -> bool {
+        let leaders = link.by_leader(self.positions.keys().copied());
+        let mut is_answered = false;
+        for (to, epochs) in &leaders {
+            is_answered |= self.fetch(link, to, epochs, FETCH_WAIT_MS / leaders.len() as i32, steps);
         }
+        is_answered
     }
 
-    /// One fetch of everything that is assigned; false if there was no answer.
-    pub fn poll(&mut self, link: &mut Link<'_>, steps: &mut Vec<Step>) -> bool {
-        let from = self.positions.iter().map(|(k, o)| (topic_name(k.topic), k.partition as i32, *o));
+    fn fetch(
+        &mut self,
+        link: &mut Link<'_>,
+        to: &To,
+        epochs: &BTreeMap<Key, i32>,
+        wait_ms: i32,
+        steps: &mut Vec<Step>,
+    ) -> bool {
+        let from = epochs.keys().map(|k| (topic_name(k.topic), k.partition as i32, self.positions[k]));
         let isolation_level = i8::from(link.board.mode.read_committed);
-        let request =
-            FetchRequest { isolation_level, ..fetch_request(FETCH_WAIT_MS, FETCH_BYTES, by_topic(from)) };
-        let Some(Ok(answer)) = link.with(|c| c.ask(&request)) else { return false };
+        let mut request =
+            FetchRequest { isolation_level, ..fetch_request(wait_ms, FETCH_BYTES, by_topic(from)) };
+        for (p, epoch) in request.topics.iter_mut().flat_map(|t| &mut t.partitions).zip(epochs.values()) {
+            p.current_leader_epoch = *epoch;
+        }
+        let Some(Ok(answer)) = link.with(to, |c| c.ask(&request)) else { return false };
         for t in answer.responses {
             for p in t.partitions {
                 let topic = number_in(&t.topic).unwrap_or(u32::MAX);
                 let key = Key { topic, partition: p.partition_index as u32 };
-                match self.positions.get(&key).copied() {
-                    Some(from) => self.take(link, key, from, p, steps),
+                match epochs.get(&key) {
+                    Some(epoch) => self.take(link, key, *epoch, p, steps),
                     None => link.board.problem(format!("{key} is in the answer to a fetch without it")),
                 }
             }
@@ -66,10 +87,15 @@ impl Reader {
         true
     }
 
-    fn take(&mut self, link: &Link<'_>, key: Key, from: i64, p: PartitionData, steps: &mut Vec<Step>) {
+    fn take(&mut self, link: &mut Link<'_>, key: Key, epoch: i32, p: PartitionData, steps: &mut Vec<Step>) {
+        let from = self.positions[&key];
         match ErrorCode(p.error_code) {
             ErrorCode::NONE => {}
-            c if is_retriable(c) => return,
+            c if link.board.is_retriable(c) => return link.back_off(&leader(key)),
+            // A real consumer has a leader epoch with its position, and does not ask an older leader.
+            ErrorCode::OFFSET_OUT_OF_RANGE if link.board.is_replaced(key, epoch) => {
+                return link.back_off(&leader(key));
+            }
             c => return link.board.problem(format!("fetch of {key} from {from} is refused with {}", c.0)),
         }
         let bytes = p.records.as_ref().map(|r| r.bytes()).unwrap_or_default();
@@ -78,12 +104,20 @@ impl Reader {
         if let Err(e) = walked {
             link.board.problem(format!("fetch of {key} from {from}: {e}"));
         }
-        link.board.read(key, next);
         self.positions.insert(key, next);
         steps.push(Step::Read { key, from, records });
-        self.tell(key, End::HighWatermark, p.high_watermark, steps);
-        self.tell(key, End::LastStable, p.last_stable_offset, steps);
-        self.tell(key, End::Start, p.log_start_offset, steps);
+        for (end, offset) in [
+            (End::HighWatermark, p.high_watermark),
+            (End::LastStable, p.last_stable_offset),
+            (End::Start, p.log_start_offset),
+        ] {
+            if link.board.counts(key, end, offset, epoch, By::Fetch)
+                && self.told.insert((key, end), offset) != Some(offset)
+            {
+                steps.push(Step::Told { key, end, offset });
+            }
+        }
+        link.board.read(key, next);
     }
 
     /// Chooses partitions; those that it had keep their positions.
@@ -95,7 +129,7 @@ impl Reader {
     ) {
         if let Some(me) = self.member.take() {
             // Else the others wait until it is missed.
-            drop(link.with(|c| c.leave(GROUP_NAME, &me)));
+            drop(link.with(&group(), |c| c.leave(GROUP_NAME, &me)));
         }
         let before = std::mem::take(&mut self.positions);
         for (key, start) in keys {
@@ -120,7 +154,7 @@ impl Reader {
             return false;
         }
         self.beat = Some(wait::now());
-        matches!(link.with(|c| c.heartbeat(GROUP_NAME, me)), Some(Err(CallError::Refused(..))))
+        matches!(link.with(&group(), |c| c.heartbeat(GROUP_NAME, me)), Some(Err(CallError::Refused(..))))
     }
 
     /// Joins the group, as its leader deals `keys` out to the members, and goes on from the committed offsets.
@@ -134,7 +168,7 @@ impl Reader {
                 |i: usize| keys.iter().skip(i).step_by(members.len()).map(Key::to_string).collect::<Vec<_>>();
             members.iter().enumerate().map(|(i, m)| (m.clone(), Bytes::from(share(i).join(" ")))).collect()
         };
-        let (me, assignment) = match link.with(|c| c.join(GROUP_NAME, &before, SESSION_MS, deal)) {
+        let (me, assignment) = match link.with(&group(), |c| c.join(GROUP_NAME, &before, SESSION_MS, deal)) {
             Some(Ok(joined)) => joined,
             Some(Err(e)) => {
                 if e.code() == Some(ErrorCode::UNKNOWN_MEMBER_ID) {
@@ -166,21 +200,28 @@ impl Reader {
 
     /// Start, high watermark and last stable offset, as ListOffsets tells them.
     pub fn ask_ends(&mut self, link: &mut Link<'_>, keys: &[Key], steps: &mut Vec<Step>) -> bool {
-        let asked = by_topic(keys.iter().map(|k| (topic_name(k.topic), k.partition as i32, ())));
+        let leaders = link.by_leader(keys.iter().copied());
         for (end, timestamp, isolation) in
             [(End::LastStable, -1, 1), (End::HighWatermark, -1, 0), (End::Start, -2, 0)]
         {
-            let Some(Ok(found)) = link.with(|c| c.list_offsets(timestamp, isolation, &asked)) else {
-                return false;
-            };
-            for (topic, ps) in found {
-                for (partition, offset) in ps {
-                    let topic = number_in(&topic).unwrap_or(u32::MAX);
-                    steps.push(Step::Told { key: Key { topic, partition: partition as u32 }, end, offset });
+            for (to, epochs) in &leaders {
+                let asked =
+                    by_topic(epochs.iter().map(|(k, e)| (topic_name(k.topic), k.partition as i32, *e)));
+                let Some(Ok(found)) = link.with(to, |c| c.list_offsets_in(timestamp, isolation, &asked))
+                else {
+                    return false;
+                };
+                for (key, offset) in by_key(found) {
+                    if epochs
+                        .get(&key)
+                        .is_none_or(|e| link.board.counts(key, end, offset, *e, By::ListOffsets))
+                    {
+                        steps.push(Step::Told { key, end, offset });
+                    }
                 }
             }
         }
-        true
+        leaders.values().map(BTreeMap::len).sum::<usize>() == keys.len()
     }
 }
 
@@ -188,11 +229,7 @@ impl Reader {
 pub fn committed(link: &mut Link<'_>, of: Option<&[Key]>) -> Option<BTreeMap<Key, i64>> {
     let of = of.map(|keys| by_topic(keys.iter().map(|k| (topic_name(k.topic), k.partition as i32, ()))));
     let found = wait::until("the group's offsets", Duration::from_secs(3), || {
-        Ok(link.with(|c| c.committed(GROUP_NAME, of.as_ref())).and_then(Result::ok))
+        Ok(link.with(&group(), |c| c.committed(GROUP_NAME, of.as_ref())).and_then(Result::ok))
     });
-    let flat = found.ok()?.into_iter().flat_map(|(t, ps)| {
-        let topic = number_in(&t).unwrap_or(u32::MAX);
-        ps.into_iter().map(move |(p, offset)| (Key { topic, partition: p as u32 }, offset))
-    });
-    Some(flat.collect())
+    Some(by_key(found.ok()?).collect())
 }

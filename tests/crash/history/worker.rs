@@ -3,7 +3,7 @@
 //! Invariants: an operation that may or may not have happened is the last of its process; the thread goes on as a new
 //! one. A transaction fails for certain if nobody asked to commit it. One thread each, run by `run`.
 
-use super::board::{Board, GROUP, GROUP_NAME, number_of, topic_name};
+use super::board::{Board, GROUP, GROUP_NAME, group, number_of, topic_name};
 use super::link::Link;
 use super::producer::{Generation, Producer, make_topic};
 use super::reader::Reader;
@@ -13,6 +13,7 @@ use lipno_sim::rng::Rng;
 use lipno_tests::client::by_topic;
 use lipno_tests::history::outcome::Asked;
 use lipno_tests::history::{Key, Kind, Op, Outcome, Step};
+use protocol::ErrorCode;
 use protocol::records::Codec;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -100,7 +101,7 @@ impl<'a> Worker<'a> {
     }
 
     fn turn(&mut self) {
-        if self.board.place().is_none() {
+        if !self.board.is_cluster() && self.board.place().is_none() {
             return;
         }
         if self.reader.must_join(&mut self.link) {
@@ -115,6 +116,8 @@ impl<'a> Worker<'a> {
             }
             // Every few seconds.
             20..23 => self.crash(),
+            // In a cluster a topic is to live through several changes of its leader.
+            24..29 if self.board.is_cluster() => self.send(),
             23..29 => make_topic(&mut self.link),
             29..60 => self.debug(),
             60..250 => self.send(),
@@ -195,7 +198,12 @@ impl<'a> Worker<'a> {
         if let Some(base) = base {
             self.board.sent(key, base + values.len() as i64);
         }
-        if !is_txn && let Some(code) = sent.code.filter(|_| sent.outcome == Outcome::Fail) {
+        let is_refusal = |code: &ErrorCode| match sent.outcome {
+            Outcome::Ok => false,
+            Outcome::Fail if !self.board.is_cluster() => true,
+            _ => !self.board.is_retriable(*code),
+        };
+        if !is_txn && let Some(code) = sent.code.filter(is_refusal) {
             self.board.problem(format!("a correct producer is refused with {} by {key}", code.0));
         }
         sent.outcome
@@ -233,7 +241,7 @@ impl<'a> Worker<'a> {
         let commits =
             positions.iter().map(|(key, offset)| Step::Commit { group: GROUP, key: *key, offset: *offset });
         self.steps.extend(commits);
-        let outcome = match self.link.with(|c| c.commit(GROUP_NAME, Some(&me), &offsets)) {
+        let outcome = match self.link.with(&group(), |c| c.commit(GROUP_NAME, Some(&me), &offsets)) {
             None => Outcome::Fail,
             Some(Ok(())) => Outcome::Ok,
             Some(Err(e)) => Outcome::of(Asked::OffsetCommit, e.code()),

@@ -3,7 +3,7 @@
 //! Each rule is switched wrong in the whole process by `storage::wrong`, or its syncs by `storage::disk`; only debug
 //! builds can. Called by `crash --wrong`.
 
-use super::Run;
+use super::{Run, fault};
 use crate::progress::Progress;
 use crate::wait;
 use lipno_tests::history::Name;
@@ -21,32 +21,53 @@ const RULES: &[(&str, &str, &str)] = &[
     ("rows of aborted transactions", "CRASH_TEST_WRONG", "AbortedRowsInLake"),
 ];
 
+/// The same for three brokers, with the faults that show it.
+const CLUSTER_RULES: &[(&str, &str, &str)] = &[
+    ("markers for other brokers are not sent", "RemoteMarkerSkipped", "kill-leader"),
+    ("followers cut their logs at the high watermark", "TruncateToHighWatermark", "kill-two,kill-all"),
+];
+const CLUSTER_KILLS: u64 = 15;
+
 impl Run<'_> {
     /// Switches one rule after the other wrong; each must be found.
     pub fn wrong(&self) -> Result<(), String> {
         for (what, variable, value) in RULES {
-            let names = self.find(variable, value)?;
-            let names = names.ok_or_else(|| format!("{what}: not found in {HISTORIES_MAX} histories"))?;
-            println!("WRONG ON PURPOSE, {what}: found, {names}");
+            self.find(what, (variable, value), |run, seed, counts| run.one(seed, SECONDS, counts))?;
+        }
+        for (what, rule, faults) in CLUSTER_RULES {
+            let faults = fault::named(faults)?;
+            self.find(what, ("CRASH_TEST_WRONG", rule), |run, seed, counts| {
+                run.three(seed, &faults, CLUSTER_KILLS, counts)
+            })?;
         }
         Ok(())
     }
 
-    /// The names under which a wrong broker was found, and when.
-    fn find(&self, variable: &'static str, value: &str) -> Result<Option<String>, String> {
+    /// Prints the names under which a wrong broker was found, and when.
+    fn find(
+        &self,
+        what: &str,
+        (variable, value): (&'static str, &str),
+        history: impl Fn(&Run<'_>, u64, &mut Progress) -> Result<(), String>,
+    ) -> Result<(), String> {
         let run = Run { env: vec![(variable, value.to_string())], ..*self };
         for i in 0..HISTORIES_MAX {
             let mut counts = Progress::open(None)?;
             // Every fifth seed reads uncommitted records, every fifth has no sequence numbers.
-            let found = run.one((self.seed + i) * 5, SECONDS, &mut counts);
+            let found = history(&run, (self.seed + i) * 5, &mut counts);
             wait::check_interrupt()?;
             if let Err(e) = found {
                 let is_bad = |n: &&Name| counts.get(&format!(":{} bad", n.text())) > 0;
                 let names: Vec<&str> = Name::ALL.iter().filter(is_bad).map(|n| n.text()).collect();
                 let problem = e.lines().nth(1).filter(|_| names.is_empty()).unwrap_or_default();
-                return Ok(Some(format!("in history {}: {}{problem}", i + 1, names.join(", "))));
+                println!(
+                    "WRONG ON PURPOSE, {what}: found, in history {}: {}{problem}",
+                    i + 1,
+                    names.join(", ")
+                );
+                return Ok(());
             }
         }
-        Ok(None)
+        Err(format!("{what}: not found in {HISTORIES_MAX} histories"))
     }
 }

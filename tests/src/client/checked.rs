@@ -24,6 +24,9 @@ use protocol::message::k24_add_partitions_to_txn::{AddPartitionsToTxnRequest, Ad
 use protocol::message::k25_add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use protocol::message::k26_end_txn::{EndTxnRequest, EndTxnResponse};
 use protocol::message::k28_txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
+use protocol::message::k68_consumer_group_heartbeat::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+};
 use protocol::primitive::Records;
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::{BatchHeader, Codec, HEADER_LEN, Record, RecordIter};
@@ -115,6 +118,7 @@ requests! {
     25 v 4: AddOffsetsToTxnRequest => AddOffsetsToTxnResponse;
     26 v 5: EndTxnRequest => EndTxnResponse;
     28 v 5: TxnOffsetCommitRequest => TxnOffsetCommitResponse;
+    68 v 1: ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse;
 }
 
 /// Zero is fine, anything else a refusal.
@@ -308,16 +312,43 @@ impl Client {
         partitions: i32,
         configs: &[(&str, &str)],
     ) -> Result<Uuid, CallError> {
-        use k19_create_topics::request::{CreatableTopic, CreatableTopicConfig};
+        self.create_topic_on(name, partitions, &[], configs)
+    }
+
+    /// Creates a topic unless it exists, so that the call can be repeated. Each partition has its replicas `on` these
+    /// brokers, or where the cluster likes if none is named.
+    pub fn ensure_topic(
+        &mut self,
+        name: &str,
+        partitions: i32,
+        on: &[i32],
+        configs: &[(&str, &str)],
+    ) -> Result<(), CallError> {
+        match self.create_topic_on(name, partitions, on, configs) {
+            Err(e) if e.code() != Some(ErrorCode::TOPIC_ALREADY_EXISTS) => Err(e),
+            _ => Ok(()),
+        }
+    }
+
+    fn create_topic_on(
+        &mut self,
+        name: &str,
+        partitions: i32,
+        on: &[i32],
+        configs: &[(&str, &str)],
+    ) -> Result<Uuid, CallError> {
+        use k19_create_topics::request::{CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig};
+        let placed =
+            |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: on.to_vec() };
         let topic = CreatableTopic {
             name: Str::from(name),
-            num_partitions: partitions,
+            num_partitions: if on.is_empty() { partitions } else { -1 },
+            assignments: if on.is_empty() { Vec::new() } else { (0..partitions).map(placed).collect() },
             replication_factor: -1,
             configs: configs
                 .iter()
                 .map(|(k, v)| CreatableTopicConfig { name: Str::from(*k), value: Some(Str::from(*v)) })
                 .collect(),
-            ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
         let answer = self.ask(&request)?;
@@ -368,6 +399,18 @@ impl Client {
         isolation_level: i8,
         partitions: &PerPartition<()>,
     ) -> Result<PerPartition<i64>, CallError> {
+        let all =
+            partitions.iter().map(|(name, ps)| (name.clone(), ps.iter().map(|(p, ())| (*p, -1)).collect()));
+        self.list_offsets_in(timestamp, isolation_level, &all.collect())
+    }
+
+    /// The same, refused unless each partition is led in the given epoch; -1 is any.
+    pub fn list_offsets_in(
+        &mut self,
+        timestamp: i64,
+        isolation_level: i8,
+        partitions: &PerPartition<i32>,
+    ) -> Result<PerPartition<i64>, CallError> {
         use k02_list_offsets::request::{ListOffsetsPartition, ListOffsetsTopic};
         let topics = partitions
             .iter()
@@ -375,10 +418,10 @@ impl Client {
                 name: Str::from(name),
                 partitions: ps
                     .iter()
-                    .map(|(partition_index, ())| ListOffsetsPartition {
+                    .map(|(partition_index, epoch)| ListOffsetsPartition {
                         partition_index: *partition_index,
+                        current_leader_epoch: *epoch,
                         timestamp,
-                        ..Default::default()
                     })
                     .collect(),
             })

@@ -3,7 +3,7 @@
 //! Invariants: no broker outlives the harness (`Drop`, and the kernel's parent-death signal where `setpriv` is
 //! there); `ready` has a bound and shows the log's end when it is missed.
 
-use crate::wait;
+use super::wait;
 use rustix::process::Signal;
 use std::ffi::OsString;
 use std::fs::File;
@@ -22,9 +22,11 @@ const EXIT_BOUND: Duration = Duration::from_secs(20);
 pub struct Spec {
     pub program: PathBuf,
     pub data: PathBuf,
-    /// Its stdout goes here, one run after the other.
+    /// Its stderr goes here, one run after the other.
     pub log: PathBuf,
     pub sets: Vec<String>,
+    /// The value of `--join`.
+    pub join: Option<String>,
     pub env: Vec<(&'static str, OsString)>,
 }
 
@@ -33,6 +35,7 @@ impl Spec {
         let sets = [
             "listeners=PLAINTEXT://127.0.0.1:0",
             "http.listeners=127.0.0.1:0",
+            "peer.listener=127.0.0.1:0",
             // The smallest there is, so that segments roll all the time.
             "log.segment.bytes=1048576",
             "log.retention.ms=-1",
@@ -45,12 +48,16 @@ impl Spec {
             data: data.to_path_buf(),
             log: log.to_path_buf(),
             sets: sets.map(String::from).to_vec(),
+            join: None,
             env: Vec::new(),
         }
     }
 
+    /// Replaces what was set for the same key.
     pub fn set(mut self, key_value: impl Into<String>) -> Spec {
-        self.sets.push(key_value.into());
+        let new: String = key_value.into();
+        self.sets.retain(|old| old.split('=').next() != new.split('=').next());
+        self.sets.push(new);
         self
     }
 
@@ -75,6 +82,7 @@ impl Spec {
         self.sets.iter().for_each(|s| {
             c.args(["--set", s]);
         });
+        c.args(self.join.iter().flat_map(|to| ["--join", to]));
         c.env("NO_COLOR", "1");
         let ours = std::env::vars_os().map(|(k, _)| k).filter(|k| k.to_string_lossy().starts_with("LIPNO_"));
         for k in ours {
@@ -93,7 +101,7 @@ impl Spec {
             }
         });
         let process = Process { child, log: self.log.clone(), said };
-        Ok(Starting { process, lines, began: wait::now() })
+        Ok(Starting { process, lines, line: String::new(), began: wait::now() })
     }
 
     pub fn start_and_wait(&self) -> Result<Broker, String> {
@@ -141,7 +149,7 @@ impl Process {
         wait::until("the broker's exit", EXIT_BOUND, || self.exited())
     }
 
-    fn signal(&self, signal: Signal) -> Result<(), String> {
+    pub fn signal(&self, signal: Signal) -> Result<(), String> {
         let pid = rustix::process::Pid::from_child(&self.child);
         rustix::process::kill_process(pid, signal).map_err(|e| format!("kill: {e}"))
     }
@@ -163,12 +171,13 @@ impl Process {
     }
 
     /// What this broker said so far.
-    fn words(&self) -> String {
+    pub fn words(&self) -> String {
         let bytes = std::fs::read(&self.log).unwrap_or_default();
         String::from_utf8_lossy(bytes.get(self.said as usize..).unwrap_or_default()).into_owned()
     }
 
-    fn log_end(&self) -> String {
+    /// The last lines of `words`.
+    pub fn log_end(&self) -> String {
         let text = self.words();
         let lines: Vec<&str> = text.lines().collect();
         lines.get(lines.len().saturating_sub(8)..).unwrap_or_default().join("\n")
@@ -187,18 +196,27 @@ impl Drop for Process {
 pub struct Starting {
     pub process: Process,
     lines: mpsc::Receiver<String>,
+    /// Its last line on stdout.
+    pub line: String,
     began: Instant,
 }
 
 impl Starting {
-    /// Waits for the line that says where it listens.
     pub fn ready(mut self) -> Result<Broker, String> {
-        let address = loop {
+        let address = self.wait_ready()?;
+        Ok(Broker { process: self.process, address, started_in: self.began.elapsed() })
+    }
+
+    /// Waits for the line that says where it listens, unless that has come.
+    pub fn wait_ready(&mut self) -> Result<SocketAddr, String> {
+        loop {
+            if let Some(address) = address_in(&self.line) {
+                return Ok(address);
+            }
             match self.lines.recv_timeout(Duration::from_millis(20)) {
                 Ok(line) => {
-                    if let Some(a) = address_in(&line) {
-                        break a;
-                    }
+                    self.line = line;
+                    continue;
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => {
@@ -212,8 +230,7 @@ impl Starting {
                 let log = self.process.log_end();
                 return Err(format!("the broker was not ready in {} s:\n{log}", READY_BOUND.as_secs()));
             }
-        };
-        Ok(Broker { process: self.process, address, started_in: self.began.elapsed() })
+        }
     }
 }
 

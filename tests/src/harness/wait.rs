@@ -1,6 +1,6 @@
 //! Time for the harness: waiting for a condition with a bound, and pauses that are part of the load.
 //!
-//! The only place of this binary that reads a clock or sleeps; Ctrl-C and SIGTERM end every wait.
+//! The only place of the harness that reads a clock or sleeps; Ctrl-C and SIGTERM end every wait.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -44,6 +44,23 @@ pub fn until<T>(
         }
         pause(Duration::from_millis(2));
     }
+}
+
+/// Asks brokers until `f` succeeds, slowly enough to leave them the processors. After `bound` its last error is given.
+pub fn settled<T>(
+    what: &str,
+    bound: Duration,
+    mut f: impl FnMut() -> Result<T, String>,
+) -> Result<T, String> {
+    let mut last = String::new();
+    let done = until(what, bound, || {
+        Ok(f().map(Some).unwrap_or_else(|e| {
+            last = e;
+            pause(Duration::from_millis(25));
+            None
+        }))
+    });
+    done.map_err(|e| format!("{e}: {last}"))
 }
 
 /// Lets `d` pass, or less when interrupted.

@@ -1,0 +1,391 @@
+//! The three brokers of a history, and everything that is done to them, their disks and the network between them.
+//!
+//! Invariants: two brokers must go on without the third; after each fault every partition of the probe takes a write and
+//! the clients get acknowledgements again, so that each fault meets load. Rounds wait for such events, not for times. At
+//! the end all replicas are in sync and equal. Driven by the main thread.
+
+use super::board::{Board, GROUP, GROUP_NAME, group, leader};
+use super::fault::Fault;
+use super::{Run, Stage, note, reader};
+use crate::disk::{Disk, FileSystem};
+use crate::process::Spec;
+use crate::progress::Progress;
+use crate::rounds::remove_dir;
+use crate::wait;
+use bytes::Bytes;
+use lipno_sim::rng::Rng;
+use lipno_tests::harness::cluster::Cluster;
+use lipno_tests::harness::proxy::{Proxy, Trouble};
+use lipno_tests::harness::router::{PATIENCE, Router, To};
+use lipno_tests::history::{Kind, Op, Outcome, Step};
+use protocol::records::{BatchBuilder, Codec, NewRecord};
+use rustix::process::Signal;
+use std::fs::File;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+const ALL: [i32; 3] = [1, 2, 3];
+const IMAGE_BYTES: u64 = 1 << 30;
+/// A topic beside the history, to which the harness itself writes.
+const PROBE: &str = "probe";
+const PROBE_PARTITIONS: i32 = 3;
+/// So many batches of the clients are acknowledged before the next thing happens.
+const LOAD_BATCHES: u64 = 10;
+
+pub struct Trio {
+    // Before the disks: the brokers must be gone when those are unmounted.
+    cluster: Cluster,
+    proxy: Proxy,
+    /// Empty where the brokers have plain folders.
+    disks: Vec<Disk>,
+    faults: Vec<Fault>,
+}
+
+fn ms(rng: &mut Rng, from: u64, to: u64) -> Duration {
+    Duration::from_millis(rng.within(from, to))
+}
+
+fn others(id: i32) -> Vec<i32> {
+    ALL.into_iter().filter(|other| *other != id).collect()
+}
+
+fn batch(len: usize) -> Result<Bytes, String> {
+    let mut b = BatchBuilder::new(Codec::None);
+    b.push(NewRecord { value: Some(&vec![1; len]), ..Default::default() });
+    b.finish().map_err(|e| e.to_string())
+}
+
+fn at(path: &Path) -> impl Fn(std::io::Error) -> String {
+    move |e| format!("{}: {e}", path.display())
+}
+
+impl Trio {
+    pub fn new(run: &Run<'_>, faults: Vec<Fault>, rng: &mut Rng) -> Result<Trio, String> {
+        let mut trio =
+            Trio { cluster: Cluster::default(), proxy: Proxy::default(), disks: Vec::new(), faults };
+        for id in ALL {
+            let name = format!("broker-{id}");
+            let mut data = run.dir.join(&name);
+            remove_dir(&data)?;
+            if trio.faults.iter().any(|f| f.needs_own_disks()) {
+                let fs = if rng.chance(500) { FileSystem::Ext4 } else { FileSystem::Xfs };
+                let disk = Disk::create(run.dir, &name, fs, IMAGE_BYTES)?;
+                data = disk.path().join("data");
+                trio.disks.push(disk);
+            }
+            let [log, fail, slow] = ["log", "fail", "slow"].map(|e| run.dir.join(&name).with_extension(e));
+            for old in [&log, &fail, &slow].into_iter().filter(|f| f.exists()) {
+                std::fs::remove_file(old).map_err(at(old))?;
+            }
+            // Crashed members and followers that are behind go quickly.
+            let mut spec = Spec::new(run.program, &data, &log)
+                .set("group.min.session.timeout.ms=100")
+                .set("replica.lag.time.max.ms=2000");
+            if let Some(shim) = run.shim {
+                let failing = data.join(if rng.chance(650) { "logs" } else { "raft" });
+                spec = spec.env("LD_PRELOAD", shim).env("SHIM_PATH", failing);
+                spec = spec.env("SHIM_TRIGGER", fail).env("SHIM_SLOW", slow);
+            }
+            let spec = run.env.iter().fold(spec, |spec, (k, v)| spec.env(k, v));
+            trio.cluster.add(spec, Some(&trio.proxy))?;
+        }
+        Ok(trio)
+    }
+
+    /// Writes a line into every broker's log, so that logs and history can be read side by side.
+    fn mark(&self, line: &str) -> Result<(), String> {
+        self.cluster.logs().into_iter().try_for_each(|log| {
+            let file = File::options().append(true).open(log);
+            file.and_then(|mut f| f.write_all(format!("-- {line}\n").as_bytes())).map_err(at(log))
+        })
+    }
+
+    fn router(&self, ids: &[i32]) -> Router {
+        Router::new(ids.iter().map(|id| self.cluster[*id].ports.kafka).collect(), Duration::from_secs(2))
+    }
+
+    /// These brokers make progress.
+    fn goes_on(&self, board: &Board, ids: &[i32]) -> Result<(), String> {
+        let (mut router, batch, before) = (self.router(ids), batch(10)?, board.acked());
+        for p in 0..PROBE_PARTITIONS {
+            let written = router.insist(&To::Leader(PROBE.into(), p), |c| c.produce(PROBE, p, batch.clone()));
+            written.map_err(|e| format!("brokers {ids:?} take no writes: {e}"))?;
+        }
+        wait::until(&format!("acknowledgements for the clients of brokers {ids:?}"), PATIENCE, || {
+            Ok((board.acked() >= before + LOAD_BATCHES).then_some(()))
+        })
+    }
+
+    /// The others give a broker up and make progress without it.
+    fn goes_on_without(&self, board: &Board, id: i32) -> Result<(), String> {
+        for other in others(id) {
+            self.cluster.until(other, &format!("broker {id} is fenced"), |s| {
+                s["brokers"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .any(|b| b["id"] == id && b["state"] != "live" && b["state"] != "silent")
+            })?;
+        }
+        self.goes_on(board, &others(id))
+    }
+
+    fn victims(&self, fault: Fault, board: &Board, rng: &mut Rng) -> Result<Vec<i32>, String> {
+        let key = board.some_key(rng).ok_or("no topic")?;
+        let mut all = ALL.to_vec();
+        rng.shuffle(&mut all);
+        let one = match fault {
+            Fault::Kill(n) | Fault::PowerCut(n) => return Ok(all[..n].to_vec()),
+            Fault::KillLeader => self.router(&all).id_of(&leader(key))?,
+            Fault::KillFollower => others(self.router(&all).id_of(&leader(key))?)[rng.index(2)],
+            Fault::KillRaftLeader => self.cluster.controller()?,
+            Fault::KillCoordinator => self.router(&all).id_of(&group())?,
+            // The first one has the only copy of the lake.
+            Fault::WipedDisk => rng.within(2, 3),
+            _ => {
+                let roles =
+                    [Fault::KillLeader, Fault::KillFollower, Fault::KillRaftLeader, Fault::KillCoordinator];
+                return self.victims(roles[rng.index(roles.len())], board, rng);
+            }
+        };
+        Ok(vec![one])
+    }
+
+    /// One fault from its beginning until the cluster makes progress again.
+    fn round(&mut self, fault: Fault, ids: &[i32], board: &Board, rng: &mut Rng) -> Result<(), String> {
+        let id = ids[0];
+        match fault {
+            Fault::KillLeader
+            | Fault::KillFollower
+            | Fault::KillRaftLeader
+            | Fault::KillCoordinator
+            | Fault::Kill(_) => {
+                self.cluster.kill(ids)?;
+            }
+            Fault::PowerCut(_) => self.cut_power(ids)?,
+            Fault::Stop => self.cluster.take(id)?.terminate()?,
+            Fault::Freeze => {
+                self.cluster.process(id)?.signal(Signal::STOP)?;
+                self.goes_on_without(board, id)?;
+                wait::pass(ms(rng, 0, 1_000))?;
+                self.cluster.process(id)?.signal(Signal::CONT)?;
+            }
+            Fault::Isolate => self.isolate(id, board, rng)?,
+            Fault::CutOneWay => {
+                let mut ends = [id, others(id)[rng.index(2)]];
+                rng.shuffle(&mut ends);
+                self.mark(&format!("nothing from {} reaches {}", ends[0], ends[1]))?;
+                self.proxy.trouble(ends[0], ends[1], Trouble::Cut);
+                wait::pass(ms(rng, 1_000, 5_000))?;
+            }
+            Fault::Delay => {
+                for (from, to) in others(id).into_iter().flat_map(|o| [(id, o), (o, id)]) {
+                    let longest = if rng.chance(250) { 1_000 } else { 100 };
+                    self.proxy.trouble(from, to, Trouble::Delay(ms(rng, 1, longest)));
+                }
+                wait::pass(ms(rng, 1_000, 2_500))?;
+            }
+            Fault::Reset => self.reset(id, board, rng)?,
+            Fault::FullDisk => self.fill(id, rng)?,
+            Fault::FailedSync => self.fail_sync(id)?,
+            Fault::SlowSync => {
+                let slow = self.cluster[id].spec.log.with_extension("slow");
+                let each = if rng.chance(250) { 6_000 } else { rng.within(50, 1_000) };
+                self.mark(&format!("each sync takes {each} ms"))?;
+                File::create(&slow).and_then(|f| f.set_len(each)).map_err(at(&slow))?;
+                wait::pass(Duration::from_millis(each + 1_000))?;
+                std::fs::remove_file(&slow).map_err(at(&slow))?;
+            }
+            Fault::WipedDisk => {
+                self.cluster.whole()?;
+                self.cluster.kill(ids)?;
+                remove_dir(&self.cluster[id].spec.data)?;
+            }
+        }
+        if self.proxy.heal() == 0 && fault.name().starts_with("net-") {
+            return Err("nothing went through the proxy".into());
+        }
+        self.bring_back(ids, board, rng)?;
+        self.mark("healed")?;
+        // Otherwise the next fault meets followers that are catching up. A new disk must be a voter before it.
+        if fault == Fault::WipedDisk || rng.chance(700) {
+            self.cluster.whole()?;
+        }
+        self.goes_on(board, &ALL)
+    }
+
+    /// Starts whoever is down: at once, or one of them only after the others have gone on without it.
+    fn bring_back(&mut self, ids: &[i32], board: &Board, rng: &mut Rng) -> Result<(), String> {
+        let last = ids[0];
+        if self.cluster.up().contains(&last) {
+            return Ok(());
+        }
+        // A broker that never spoke to the others is fenced only after its session, which makes a long round.
+        if rng.chance(if ids.len() == 1 { 650 } else { 300 }) {
+            self.cluster.start(&others(last))?;
+            self.goes_on_without(board, last)?;
+        }
+        if rng.chance(200) {
+            self.cluster.spawn(last)?;
+            wait::pass(ms(rng, 0, 300))?;
+            self.cluster.kill(&[last])?;
+            self.mark(&format!("broker {last} was killed at its start"))?;
+        }
+        self.cluster.start(&ALL)
+    }
+
+    /// The brokers die first, so that none tells another of a sync that a disk without power seemed to do.
+    fn cut_power(&mut self, ids: &[i32]) -> Result<(), String> {
+        let disks = &mut self.disks;
+        self.cluster.kill_and(ids, || ids.iter().try_for_each(|id| disks[*id as usize - 1].cut_power()))?;
+        ids.iter().try_for_each(|id| disks[*id as usize - 1].restore())
+    }
+
+    fn isolate(&self, id: i32, board: &Board, rng: &mut Rng) -> Result<(), String> {
+        let (is_mute, is_deaf) = [(true, true), (true, false), (false, true)][rng.index(3)];
+        self.mark(&format!("mute: {is_mute}, deaf: {is_deaf}"))?;
+        for other in others(id) {
+            if is_mute {
+                self.proxy.trouble(id, other, Trouble::Cut);
+            }
+            if is_deaf {
+                self.proxy.trouble(other, id, Trouble::Cut);
+            }
+        }
+        self.goes_on_without(board, id)?;
+        wait::pass(ms(rng, 0, 1_000))
+    }
+
+    /// Connections break again and again; then new ones are rejected, so that a living broker looks dead.
+    fn reset(&self, id: i32, board: &Board, rng: &mut Rng) -> Result<(), String> {
+        for _ in 0..8 {
+            self.proxy.reset(id, others(id)[rng.index(2)]);
+            wait::pass(ms(rng, 0, 200))?;
+        }
+        self.mark("connections are rejected")?;
+        for other in others(id) {
+            self.proxy.trouble(id, other, Trouble::Rejected);
+            self.proxy.trouble(other, id, Trouble::Rejected);
+            self.proxy.reset(id, other);
+        }
+        self.goes_on_without(board, id)
+    }
+
+    /// The disk is full until the broker has felt it, and a while longer. It must heal without a restart.
+    fn fill(&self, id: i32, rng: &mut Rng) -> Result<(), String> {
+        self.cluster.whole()?;
+        let (disk, large) = (&self.disks[id as usize - 1], batch(500_000)?);
+        let mut router = self.router(&ALL);
+        let ballast = wait::until("a write that the full disk stops", PATIENCE, || {
+            let ballast = disk.fill()?;
+            let written = router.with(&To::Leader(PROBE.into(), 0), |c| c.produce(PROBE, 0, large.clone()));
+            let has_left = self.cluster.status(others(id)[0])?["partitions"]["under_replicated"] != 0;
+            Ok((has_left || matches!(written, Some(Err(_)))).then_some(ballast))
+        })?;
+        wait::pass(ms(rng, 300, 1_500))?;
+        std::fs::remove_file(&ballast).map_err(at(&ballast))
+    }
+
+    /// One sync fails, of the logs or of Raft, and the broker must end with an error.
+    fn fail_sync(&mut self, id: i32) -> Result<(), String> {
+        let trigger = self.cluster[id].spec.log.with_extension("fail");
+        std::fs::write(&trigger, "").map_err(at(&trigger))?;
+        wait::until("a sync", PATIENCE, || Ok((!trigger.exists()).then_some(())))?;
+        let mut process = self.cluster.take(id)?;
+        if process.wait_exit()?.success() {
+            return Err("the broker ended as if nothing had happened".into());
+        }
+        process.no_panic()
+    }
+
+    fn rounds(&mut self, board: &Board, rng: &mut Rng, progress: &mut Progress) -> Result<(), String> {
+        self.goes_on(board, &ALL)?;
+        for fault in std::mem::take(&mut self.faults) {
+            wait::pass(ms(rng, 0, 200))?;
+            let ids = self.victims(fault, board, rng)?;
+            let (begun, ops) = (board.now(), board.ops());
+            let what =
+                format!("{:>7.3} s, {ops:>6} operations: {} {ids:?}", begun as f64 / 1e6, fault.name());
+            self.mark(&what)?;
+            let done = self.round(fault, &ids, board, rng);
+            note(board, Kind::Down, begun, Vec::new());
+            self.cluster.all_live().and(done).map_err(|e| format!("{what}: {e}"))?;
+            println!("  {what}, {} ms", (board.now() - begun) / 1000);
+            progress.add(fault.name(), 1);
+            progress.add(super::CLUSTER_KILLS, fault.kills());
+        }
+        self.cluster.whole()
+    }
+}
+
+/// Asks one broker for the group's offsets whether or not it coordinates, as a client does that has missed a move. It
+/// asks anew so often that a frozen broker finds a recent question when it wakes.
+fn straggle(board: &Board, address: SocketAddr) {
+    let mut router = Router::new(vec![address], Duration::from_millis(300));
+    let process = board.new_process();
+    while !board.stopped() {
+        let begun = board.now();
+        if let Some(Ok(found)) = router.with(&To::Any, |c| c.committed(GROUP_NAME, None)) {
+            let told = |(key, offset)| Step::Committed { group: GROUP, key, offset };
+            let steps = reader::by_key(found).map(told).collect();
+            board.write(Op {
+                process,
+                begun,
+                ended: board.now(),
+                kind: Kind::Debug,
+                outcome: Outcome::Ok,
+                steps,
+            });
+        }
+        wait::pause(Duration::from_millis(50));
+    }
+}
+
+impl Stage for Trio {
+    fn seeds(&self) -> Vec<SocketAddr> {
+        self.cluster.seeds()
+    }
+
+    fn open(&mut self, _: &Board) -> Result<(), String> {
+        self.cluster.start(&[1])?;
+        self.cluster.start(&ALL)?;
+        self.cluster.whole()?;
+        let mut router = self.cluster.router();
+        router.insist(&To::Any, |c| c.ensure_topic(PROBE, PROBE_PARTITIONS, &[], &[("lake.mode", "off")]))
+    }
+
+    fn faults(&mut self, board: &Board, rng: &mut Rng, progress: &mut Progress) -> Result<(), String> {
+        std::thread::scope(|s| {
+            for address in self.seeds() {
+                s.spawn(move || straggle(board, address));
+            }
+            let done = self.rounds(board, rng, progress);
+            board.stop();
+            done
+        })
+    }
+
+    fn data(&self) -> &Path {
+        &self.cluster[1].spec.data
+    }
+
+    fn logs(&self) -> Vec<PathBuf> {
+        self.cluster.logs().into_iter().map(Path::to_path_buf).collect()
+    }
+
+    fn end(&mut self, progress: &mut Progress) -> Result<(), String> {
+        self.cluster.whole()?;
+        let topics = self.cluster.metadata(1)?.topics;
+        if let Some(t) =
+            topics.iter().find(|t| t.partitions.iter().any(|p| p.replica_nodes.len() != ALL.len()))
+        {
+            return Err(format!("{:?} does not have three replicas", t.name));
+        }
+        progress.add("batches equal on three brokers", self.cluster.equal_replicas()?);
+        self.cluster.equal_metadata()?;
+        self.cluster.kill(&ALL)?;
+        ALL.iter().try_for_each(|id| remove_dir(&self.cluster[*id].spec.data))
+    }
+}
