@@ -1,12 +1,16 @@
-//! Reads the records of a coordinator's partition back, at start.
+//! Reads the records of a coordinator's partition back, when its broker begins to lead it.
 //!
 //! Invariants: a record that does not parse is skipped and named in the log, since refusing all groups for it would
 //! be worse; a partition that cannot be read to its end is an error, since its groups would show old offsets.
 
+use crate::partition::{Partition, Wake};
 use bytes::Bytes;
 use protocol::records::codec::DECOMPRESSED_MAX;
-use protocol::records::{Codec, HEADER_LEN, Marker, RecordIter};
+use protocol::records::{Codec, HEADER_LEN, Marker, Record, RecordIter};
 use rules::coordinator::{Loaded, records as of_groups};
+use rules::seat::{Standing, Unread};
+use rules::transaction::{Txn, records as of_txns};
+use std::collections::BTreeMap;
 use storage::LogError;
 use storage::disk::Disk;
 use storage::read::{FoundBatch, Reader};
@@ -24,6 +28,15 @@ pub fn records<D: Disk>(
     end: i64,
     each: &mut dyn FnMut(&FoundBatch, &Bytes, Option<&Bytes>),
 ) -> Result<(), LogError> {
+    walk(reader, start, end, &mut |batch, _, key, value| each(batch, key, value))
+}
+
+fn walk<D: Disk>(
+    reader: &Reader<D>,
+    start: i64,
+    end: i64,
+    each: &mut dyn FnMut(&FoundBatch, &Record<'_>, &Bytes, Option<&Bytes>),
+) -> Result<(), LogError> {
     let mut at = start;
     while at < end {
         let Some(batch) = reader.batch_at(at, end)? else { break };
@@ -38,7 +51,7 @@ pub fn records<D: Disk>(
             };
             let key = Bytes::copy_from_slice(r.key.unwrap_or_default());
             let value = r.value.map(Bytes::copy_from_slice);
-            each(&batch, &key, value.as_ref());
+            each(&batch, &r, &key, value.as_ref());
         }
     }
     Ok(())
@@ -63,4 +76,56 @@ pub fn entries<D: Disk>(reader: &Reader<D>, start: i64, end: i64) -> Result<Vec<
         }
     })?;
     Ok(out)
+}
+
+/// Where a replica stands for its coordinator; `None` if it does not lead. Times are monotonic milliseconds.
+pub fn standing<D: Disk, W: Wake>(p: &Partition<D, W>, controller_heard_ms: Option<i64>) -> Option<Standing> {
+    let l = p.leading()?;
+    Some(Standing {
+        epoch: l.epoch,
+        high_watermark: l.ends.high_watermark,
+        heard_ms: l.heard_ms.max(controller_heard_ms),
+    })
+}
+
+/// The log end of a partition of the offsets topic that leads in `epoch`, and all its records below that.
+pub fn groups<D: Disk, W: Wake>(p: &Partition<D, W>, epoch: i32) -> Result<(i64, Vec<Loaded>), Unread> {
+    whole(p, epoch, "groups", |start, end| entries(p.reader(), start, end))
+}
+
+/// The log end of a partition of the transaction log that leads in `epoch`, and the last record of each id below that.
+pub fn transactions<D: Disk, W: Wake>(
+    p: &Partition<D, W>,
+    epoch: i32,
+) -> Result<(i64, BTreeMap<String, Txn>), Unread> {
+    whole(p, epoch, "transactions", |start, end| {
+        let mut ids = BTreeMap::new();
+        walk(p.reader(), start, end, &mut |_, record, key, value| match of_txns::parse(key, value) {
+            Ok(Some((id, Some(txn)))) => {
+                drop(ids.insert(id, Txn { last_epoch: of_txns::last_epoch(record), ..txn }))
+            }
+            Ok(Some((id, None))) => drop(ids.remove(&id)),
+            Ok(None) => {}
+            Err(e) => tracing::error!("a record of {} is skipped: {e}", p.topic),
+        })?;
+        Ok(ids)
+    })
+}
+
+/// Up to the log end and not to the high watermark: a new leader's may lie below what its predecessor has answered.
+fn whole<D: Disk, W: Wake, R>(
+    p: &Partition<D, W>,
+    epoch: i32,
+    what: &str,
+    read: impl FnOnce(i64, i64) -> Result<R, LogError>,
+) -> Result<(i64, R), Unread> {
+    let ends = || p.leading().filter(|l| l.epoch == epoch).map(|l| l.ends);
+    let failure = match ends().map(|e| (e.log_end, read(e.log_start, e.log_end))) {
+        Some((end, Ok(records))) => return Ok((end, records)),
+        Some((_, Err(e))) if !matches!(e, LogError::Stale) && ends().is_some() => e,
+        // A log that was cut or cleaned under the reader is not damaged.
+        _ => LogError::Offline(p.why_offline().ok_or(Unread::NotYet)?),
+    };
+    tracing::error!("{}-{}: its {what} are not available: {failure}", p.topic, p.id.partition.0);
+    Err(Unread::Failed)
 }

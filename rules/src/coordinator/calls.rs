@@ -232,9 +232,13 @@ pub enum Outcome {
 pub fn outcome_of(ack: Ack) -> Outcome {
     match ack {
         Ack::Stored { base_offset } => Outcome::Stored { base_offset },
+        // The partition has no word on the transaction, as after an election. Only Produce is tried again on that code.
+        Ack::Refused(Refuse::Unverified(ErrorCode::NOT_ENOUGH_REPLICAS)) => {
+            Outcome::Refused(ErrorCode::NOT_COORDINATOR)
+        }
         // A transaction's records can be refused for its producer's sake.
         Ack::Refused(r @ (Refuse::Sequence(_) | Refuse::Unverified(_))) => Outcome::Refused(of_refuse(&r)),
         Ack::Refused(_) => Outcome::Refused(ErrorCode::NOT_COORDINATOR),
-        Ack::Lost => Outcome::Unknown,
+        Ack::Lost | Ack::Moved => Outcome::Unknown,
     }
 }

@@ -526,16 +526,14 @@ fn sessions_begin_when_everything_was_read() {
     };
     let entry = Entry::Group { group: "g".into(), state: Some(state) };
     let mut c = machine();
-    c.load(NOW, 0, vec![Loaded::Record { at: 0, producer_id: -1, entry: entry.clone() }]);
-    // The other partitions took a minute.
+    // Reading took a minute.
     let later = Now { mono_ms: NOW.mono_ms + 60_000, ..NOW };
-    c.begin(later);
+    c.load(later, 0, vec![Loaded::Record { at: 0, producer_id: -1, entry: entry.clone() }]);
     assert_eq!(c.next_deadline(), Some(later.mono_ms + 10_000));
     // So does the time to join of a group that rebalances.
     let gone = Entry::Consumer { group: "g".into(), change: Change::Epoch(None) };
     let mut c = machine();
-    c.load(NOW, 0, [entry, gone].map(|entry| Loaded::Record { at: 0, producer_id: -1, entry }).into());
-    c.begin(later);
+    c.load(later, 0, [entry, gone].map(|entry| Loaded::Record { at: 0, producer_id: -1, entry }).into());
     assert_eq!(c.next_deadline(), Some(later.mono_ms + 10_000));
 }
 

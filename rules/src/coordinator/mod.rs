@@ -2,9 +2,9 @@
 //!
 //! Invariants: a change is answered and visible only once its record is below the high watermark of the offsets
 //! topic; a failed append changes nothing, and after an append nothing is rolled back: if its fate is unknown, all
-//! groups of its partition are given up and answered "not available" until a restart has read them back. Appends of
+//! groups of its partition are given up and answered "not available" until they were read back. Appends of
 //! one group take effect in the order in which they were asked for, whatever order their outcomes come in. Driven by
-//! the broker's `groups::task` and by the simulator; `T` is the token of a request.
+//! the broker's its `seat` and by the simulator; `T` is the token of a request.
 
 pub mod calls;
 mod consumer;
@@ -12,6 +12,7 @@ mod consumer_records;
 pub mod records;
 mod removal;
 mod replay;
+mod seated;
 pub mod txn;
 
 use super::group::consumer::Topics;
@@ -89,7 +90,7 @@ pub struct Coordinator<T> {
     bytes_of: BTreeMap<String, usize>,
     bytes: usize,
     bytes_max: usize,
-    /// Partitions of the offsets topic that cannot be read or written until a restart.
+    /// Partitions of the offsets topic that were given up and not loaded since.
     lost: BTreeSet<i32>,
 }
 
@@ -135,11 +136,12 @@ impl<T> Coordinator<T> {
         self.groups.get(name)
     }
 
-    /// A partition of the offsets topic is gone until a restart: its groups are given up.
+    /// A partition of the offsets topic is gone until it is loaded again: its groups are given up.
     pub fn lose(&mut self, partition: i32, out: &mut Effects<T>) {
         self.lost.insert(partition);
         self.lose_txns(partition, out);
         let all = self.groups.keys().chain(self.appends.keys()).chain(self.modern.keys());
+        let all = all.chain(self.pending.groups());
         let names: BTreeSet<String> =
             all.filter(|g| partition_of(g, self.partitions) == partition).cloned().collect();
         for name in names {

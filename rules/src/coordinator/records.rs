@@ -23,6 +23,8 @@ const GROUP_METADATA: i16 = 2;
 const OFFSET_VALUE_VERSION: i16 = 3;
 const OFFSET_VALUE_WITH_EXPIRY: i16 = 1;
 const GROUP_VALUE_VERSION: i16 = 3;
+/// No topic has this partition.
+const PROOF_PARTITION: i32 = -1;
 
 /// A record's key and value; no value is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,6 +108,9 @@ pub fn parse(key: &Bytes, value: Option<&Bytes>) -> Result<Entry, DecodeError> {
     match r.i16()? {
         0 | OFFSET_COMMIT => {
             let k = OffsetCommitKey::decode(&mut r, 0)?;
+            if k.partition == PROOF_PARTITION {
+                return Ok(Entry::Other);
+            }
             let offset = value.map(|v| decode::<OffsetCommitValue>(v, 4)).transpose()?.map(|(v, version)| {
                 CommittedOffset {
                     offset: v.offset,
@@ -196,6 +201,12 @@ pub fn batch(
     let batch = b.finish().map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
     let h = BatchHeader::read(&batch).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
     Ok((batch, h))
+}
+
+/// A batch that changes nothing, also for Kafka's tools: the tombstone of an offset that nobody can commit.
+pub fn proof(now_ms: i64) -> Result<(Bytes, BatchHeader), ErrorCode> {
+    let (group, topic) = (String::new(), String::new());
+    batch(&[Entry::Offset { group, topic, partition: PROOF_PARTITION, offset: None }], None, now_ms)
 }
 
 #[cfg(test)]

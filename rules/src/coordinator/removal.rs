@@ -134,9 +134,12 @@ impl<T> Coordinator<T> {
         }
     }
 
-    /// Topics that some group has offsets of.
+    /// Topics that some group has offsets of, also in an open transaction.
     pub fn topics(&self) -> BTreeSet<String> {
-        self.groups.values().flat_map(|g| g.offsets.all()).map(|(t, _, _)| t.to_string()).collect()
+        let shown: BTreeSet<&str> =
+            self.groups.values().flat_map(|g| g.offsets.all()).map(|(t, _, _)| t).collect();
+        let pending = self.pending.groups().flat_map(|g| self.pending.keys(g)).map(|(t, _)| t);
+        shown.into_iter().map(str::to_string).chain(pending).collect()
     }
 
     /// The offsets of a deleted topic go, also those on their way and those of open transactions: a topic of the same name

@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 
 impl<T> Coordinator<T> {
     /// Takes the records of one partition, in order: later ones win, tombstones remove, transactions count when they end.
-    /// When all partitions are read, `begin` must be told.
+    /// The sessions of their members begin at `now`.
     pub fn load(&mut self, now: Now, partition: i32, records: Vec<Loaded>) {
+        self.lost.remove(&partition);
         let mut names = BTreeSet::new();
         // Groups that went back to the classic protocol and have stored no generation since. What the last member of the new
         // protocol had is nobody's until they rebalance.
@@ -64,13 +65,5 @@ impl<T> Coordinator<T> {
             // Nobody waits for an answer yet.
             self.feed(now, name, &mut Vec::new(), |g, actions| g.prepare_rebalance(now, actions));
         }
-    }
-
-    /// Everything was read: what members have time for begins now, however long that took.
-    pub fn begin(&mut self, now: Now) {
-        self.groups.values_mut().for_each(|g| g.begin(now));
-        let names: BTreeSet<String> = self.groups.keys().chain(self.modern.keys()).cloned().collect();
-        self.resume_modern(now, &names);
-        names.iter().for_each(|name| self.settle(name));
     }
 }

@@ -244,15 +244,6 @@ impl<T> Group<T> {
         }
     }
 
-    /// It was read back, and so was all else: sessions begin now, and the time to join if it rebalances.
-    pub fn begin(&mut self, now: Now) {
-        for m in self.members.values_mut() {
-            m.session_deadline = session_clock(now) + i64::from(m.session_timeout_ms);
-        }
-        let longest = self.longest_rebalance_ms();
-        self.rebalance_deadline = self.rebalance_deadline.map(|_| now.mono_ms + longest);
-    }
-
     fn longest_rebalance_ms(&self) -> i64 {
         self.members.values().map(|m| i64::from(m.rebalance_timeout_ms)).max().unwrap_or(0)
     }

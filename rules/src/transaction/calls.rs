@@ -73,6 +73,14 @@ impl Request {
         }
     }
 
+    /// The request as it comes again after `Effect::NeedId`.
+    pub fn with_fresh_id(mut self, id: i64) -> Request {
+        if let Request::Init { fresh_id, .. } | Request::End { fresh_id, .. } = &mut self {
+            *fresh_id = Some(id);
+        }
+        self
+    }
+
     /// True for the broker's own questions, which come back when the change under way is done. Clients try again by
     /// themselves.
     pub(super) fn may_wait(&self) -> bool {

@@ -3,13 +3,14 @@
 //!
 //! Invariants: a change is answered and acted upon only once its record is below the high watermark of
 //! `__transaction_state`; one record of a transactional id is on its way at a time; an append whose fate is unknown
-//! makes its whole partition unavailable until a restart has read it back; a transaction that is decided on gets its marker
+//! makes its whole partition unavailable until it was read back; a transaction that is decided on gets its marker
 //! into every partition before it is complete, whatever fails meanwhile. `T` is the token of a request. Driven by
-//! the broker's `transactions::task` and by the simulator.
+//! the broker's its `seat` and by the simulator.
 
 pub mod calls;
 pub mod markers;
 pub mod records;
+mod seated;
 pub mod state;
 pub mod verify;
 
@@ -115,7 +116,7 @@ pub struct Transactions<T> {
     /// The transactional id of each append under way.
     id_of: BTreeMap<u64, String>,
     next_number: u64,
-    /// Partitions of the transaction log that cannot be read or written until a restart.
+    /// Partitions of the transaction log that were given up and not loaded since.
     lost: BTreeSet<i32>,
 }
 
@@ -158,7 +159,7 @@ impl<T> Transactions<T> {
         self.ids.is_empty()
     }
 
-    /// A partition of the log is gone until a restart.
+    /// A partition of the log is gone until it is loaded again.
     pub fn lose(&mut self, partition: i32, out: &mut Effects<T>) {
         self.lost.insert(partition);
         let of = |id: &String| partition_of(id, self.config.partitions) == partition;
@@ -359,8 +360,8 @@ impl<T> Transactions<T> {
 
     fn stored(&mut self, now: Now, id: &str, p: Pending<T>, out: &mut Effects<T>) {
         let Some(next) = p.next else {
-            self.ids.remove(id);
-            return;
+            let parked = self.ids.remove(id).into_iter().flat_map(|e| e.parked);
+            return out.extend(parked.map(|p| Effect::Reply(p.token, Reply::Unavailable)));
         };
         let Some(e) = self.ids.get_mut(id) else { return };
         e.txn = *next;

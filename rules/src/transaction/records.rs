@@ -1,17 +1,21 @@
 //! Records of `__transaction_state` in Kafka's formats: key and value start with an int16 version.
 //!
 //! Written: key 0, value 1 (transaction.version 1 and above). Read: values 0 and 1; a tombstone forgets the id.
+//! Kafka's value has no room for the epoch before the last bump, so a header keeps it. Without it, a producer whose answer was lost
+//! with its coordinator would be fenced by the next one.
 
 use super::state::{Txn, TxnState};
 use bytes::{BufMut, Bytes, BytesMut};
 use protocol::message::transaction_log::transaction_log_value::PartitionsSchema;
 use protocol::message::transaction_log::{TransactionLogKey, TransactionLogValue};
 use protocol::primitive::{DecodeError, Reader, Writer};
-use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
+use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord, Record};
 use protocol::{ErrorCode, Message, Str};
 use std::collections::{BTreeMap, BTreeSet};
 
 const VALUE_VERSION: i16 = 1;
+/// Its value is an int16.
+const LAST_EPOCH_HEADER: &str = "lipno.last.epoch";
 
 fn versioned<M: Message>(m: &M, version: i16) -> Bytes {
     let mut b = BytesMut::new();
@@ -53,11 +57,24 @@ fn value(t: &Txn) -> Bytes {
 /// An id's record as a batch; no `txn` is a tombstone.
 pub fn batch(id: &str, txn: Option<&Txn>, now_ms: i64) -> Result<(Bytes, BatchHeader), ErrorCode> {
     let (key, value) = (key(id), txn.map(value));
+    let last_epoch = txn.filter(|t| t.last_epoch >= 0).map(|t| t.last_epoch.to_be_bytes());
+    let header = last_epoch.as_ref().map(|e| (LAST_EPOCH_HEADER, Some(e.as_slice())));
     let mut b = BatchBuilder::new(Codec::None);
-    b.push(NewRecord { timestamp: now_ms, key: Some(&key), value: value.as_deref(), headers: &[] });
+    b.push(NewRecord {
+        timestamp: now_ms,
+        key: Some(&key),
+        value: value.as_deref(),
+        headers: header.as_slice(),
+    });
     let batch = b.finish().map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
     let h = BatchHeader::read(&batch).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
     Ok((batch, h))
+}
+
+/// The epoch before the last bump, which `parse` leaves at -1; -1 if the record does not tell.
+pub fn last_epoch(record: &Record<'_>) -> i16 {
+    let found = record.headers().map_while(Result::ok).find(|(name, _)| name == LAST_EPOCH_HEADER);
+    found.and_then(|(_, value)| value?.try_into().ok()).map_or(-1, i16::from_be_bytes)
 }
 
 /// Reads a record back; `None` for a key of another kind, which is not ours to touch.

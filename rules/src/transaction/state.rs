@@ -83,7 +83,7 @@ pub struct Txn {
     /// Takes over when the transaction is complete, since the epochs of this one are used up; -1 otherwise.
     pub next_producer_id: i64,
     pub epoch: i16,
-    /// Before the last bump; -1 if unknown. Not in the record.
+    /// Before the last bump; -1 if unknown. A header of the record has it.
     pub last_epoch: i16,
     pub timeout_ms: i32,
     pub state: TxnState,

@@ -13,6 +13,18 @@ pub struct Generation {
     pub is_produce: bool,
 }
 
+/// Whether a code says nothing of the transaction: the coordinator moves or loads, or its image lacks the partition yet.
+pub fn is_unanswered(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::COORDINATOR_NOT_AVAILABLE
+            | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+            | ErrorCode::NOT_COORDINATOR
+            | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            | ErrorCode::OPERATION_NOT_ATTEMPTED
+    )
+}
+
 impl Generation {
     pub fn of_produce(version: i16) -> Generation {
         Generation { adds: version >= 12, knows_abortable: version >= 11, is_produce: true }
@@ -24,13 +36,7 @@ impl Generation {
 
     /// What the client hears for the coordinator's code.
     pub fn told(self, code: ErrorCode) -> Result<(), ErrorCode> {
-        let is_transient = matches!(
-            code,
-            ErrorCode::CONCURRENT_TRANSACTIONS
-                | ErrorCode::COORDINATOR_NOT_AVAILABLE
-                | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
-                | ErrorCode::NOT_COORDINATOR
-        );
+        let is_transient = code == ErrorCode::CONCURRENT_TRANSACTIONS || is_unanswered(code);
         match code {
             ErrorCode::NONE => Ok(()),
             ErrorCode::PRODUCER_FENCED => Err(ErrorCode::INVALID_PRODUCER_EPOCH),
@@ -39,6 +45,7 @@ impl Generation {
             ErrorCode::CONCURRENT_TRANSACTIONS if self.adds => Err(code),
             // Retriable for every producer, and it does not make it look for another leader.
             _ if is_transient && self.is_produce => Err(ErrorCode::NOT_ENOUGH_REPLICAS),
+            _ if is_transient => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
             e => Err(e),
         }
     }
@@ -57,7 +64,13 @@ mod tests {
             let told = |code| Generation::of_produce(version).told(code);
             assert_eq!(told(E::NONE), Ok(()));
             assert_eq!(told(E::PRODUCER_FENCED), Err(E::INVALID_PRODUCER_EPOCH));
-            for code in [E::COORDINATOR_NOT_AVAILABLE, E::COORDINATOR_LOAD_IN_PROGRESS, E::NOT_COORDINATOR] {
+            for code in [
+                E::COORDINATOR_NOT_AVAILABLE,
+                E::COORDINATOR_LOAD_IN_PROGRESS,
+                E::NOT_COORDINATOR,
+                E::UNKNOWN_TOPIC_OR_PARTITION,
+                E::OPERATION_NOT_ATTEMPTED,
+            ] {
                 assert_eq!(told(code), Err(E::NOT_ENOUGH_REPLICAS), "{code:?}, version {version}");
             }
         }
@@ -68,6 +81,8 @@ mod tests {
         assert_eq!(told(12, E::CONCURRENT_TRANSACTIONS), Err(E::CONCURRENT_TRANSACTIONS));
         // Who commits offsets looks for the coordinator anew.
         let of_offsets = Generation::of_offset_commit(3);
-        assert_eq!(of_offsets.told(E::COORDINATOR_NOT_AVAILABLE), Err(E::COORDINATOR_NOT_AVAILABLE));
+        for code in [E::COORDINATOR_NOT_AVAILABLE, E::CONCURRENT_TRANSACTIONS, E::OPERATION_NOT_ATTEMPTED] {
+            assert_eq!(of_offsets.told(code), Err(E::COORDINATOR_NOT_AVAILABLE), "{code:?}");
+        }
     }
 }

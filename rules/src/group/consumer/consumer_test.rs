@@ -23,14 +23,7 @@ fn id(n: u8) -> Uuid {
 fn topics(all: &[(&str, u8, usize)], version: u64) -> Topics {
     let mut image = Image { version, ..Image::default() };
     for (name, n, partitions) in all {
-        let partition = raft::Partition {
-            replicas: vec![],
-            isr: vec![],
-            elr: vec![],
-            leader: protocol::ids::BrokerId(1),
-            leader_epoch: protocol::ids::LeaderEpoch(0),
-            partition_epoch: 0,
-        };
+        let partition = raft::Partition::new(&[protocol::ids::BrokerId(1)]);
         let topic = raft::Topic {
             id: TopicId(id(*n)),
             name: name.to_string(),

@@ -1,0 +1,460 @@
+//! A coordinator's seat on one broker: which partitions of its topic it answers for, from when and until when.
+//!
+//! Invariants: a partition is served only in the leader epoch in which it was read, and only once all that was read is below
+//! the high watermark; what an earlier load began counts for nothing; an append whose fate is unknown is never rolled back:
+//! the partition is read again; no request waits without end for a load or an append. The image is followed before each
+//! event. So a coordinator writes only of topics that were made before its successor was elected, and a topic that the
+//! successor's image lacks was deleted. Driven by the broker's `coordinator_log` and by the simulator.
+
+mod calls;
+pub mod route;
+
+pub use crate::coordinator::calls::{Outcome, outcome_of};
+use crate::coordinator::{Coordinator, partition_of};
+use crate::transaction::Transactions;
+pub use calls::{
+    Around, Asker, Batch, Effect, Event, Input, Machine, Output, Scope, Standing, State, Term, Unread,
+};
+use protocol::ErrorCode;
+use protocol::ids::{BrokerId, TopicId};
+use raft::Image;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use storage::wrong::{self, Rule};
+
+/// How long a coordinator answers after it last heard the controller or a follower: less than the 3 s after which a silent
+/// broker is fenced.
+pub const LEASE_MS: i64 = 2_000;
+/// How long an append may take: more than the 10 s after which a follower leaves the ISR, less than clients wait.
+pub const APPEND_MS_MAX: i64 = 15_000;
+/// How long a request waits for a load in a cluster, and on a broker that has nobody to send its client to.
+pub const PARK_MS: i64 = 5_000;
+const PARK_ALONE_MS: i64 = 60_000;
+const PARKED_MAX: usize = 10_000;
+/// A load that waits for its replica looks again after a quarter of the time that it has taken, within these bounds.
+const LOOK_MS_MIN: i64 = 2;
+const LOOK_MS_MAX: i64 = 250;
+/// After this a partition that could not be read is tried again, if its replica still leads.
+const LOST_MS: i64 = 30_000;
+
+pub type GroupSeat<T> = Seat<Coordinator<Asker<T>>, T>;
+pub type TxnSeat<T> = Seat<Transactions<Asker<T>>, T>;
+
+enum Phase<R> {
+    /// The replica did not lead yet.
+    Early,
+    Reading,
+    /// The records below `end` wait for the high watermark.
+    Uncommitted {
+        end: i64,
+        records: R,
+    },
+    Serving,
+    Lost,
+}
+
+/// A partition that the image gives to this broker.
+struct Led<R> {
+    term: Term,
+    phase: Phase<R>,
+    began_ms: i64,
+    /// It has other replicas, so another broker can be elected without this one knowing.
+    is_shared: bool,
+}
+
+/// A request that waits for a load.
+struct Parked<Q, T> {
+    request: Q,
+    token: T,
+    until_ms: i64,
+}
+
+enum Purpose<A, T> {
+    /// The coordinator's append with this number.
+    Records(u64),
+    /// The answer leaves when this broker has proved that it still leads.
+    Proof(Asker<T>, A),
+}
+
+struct Appending<A, T> {
+    partition: i32,
+    until_ms: i64,
+    purpose: Purpose<A, T>,
+}
+
+/// A coordinator `M` with the states of its partitions. `T` is the token of a request.
+pub struct Seat<M: Machine<T>, T> {
+    me: BrokerId,
+    machine: M,
+    image: Arc<Image>,
+    /// The topic's id and its number of partitions.
+    topic: Option<(TopicId, usize)>,
+    led: BTreeMap<i32, Led<M::Records>>,
+    /// When a partition that is not served is looked at again.
+    looks: BTreeMap<i32, i64>,
+    parked: VecDeque<Parked<M::Request, T>>,
+    /// Markers that were stored while their partition loads. They have no deadline: the load may have ended before them.
+    markers: Vec<(M::Request, T)>,
+    /// By number, which is also the order of their deadlines.
+    appends: BTreeMap<u64, Appending<M::Reply, T>>,
+    last_number: u64,
+    /// A partition changed its state during this event.
+    has_changed: bool,
+    is_stopping: bool,
+}
+
+type Effects<M, T> = Vec<Effect<M, T>>;
+
+impl<M: Machine<T>, T> Seat<M, T> {
+    /// A seat without partitions, around a coordinator that has loaded none.
+    pub fn new(me: BrokerId, machine: M) -> Seat<M, T> {
+        Seat {
+            me,
+            machine,
+            image: Arc::default(),
+            topic: None,
+            led: BTreeMap::new(),
+            looks: BTreeMap::new(),
+            parked: VecDeque::new(),
+            markers: Vec::new(),
+            appends: BTreeMap::new(),
+            last_number: 0,
+            has_changed: false,
+            is_stopping: false,
+        }
+    }
+
+    pub fn machine(&self) -> &M {
+        &self.machine
+    }
+
+    pub fn state(&self, partition: i32) -> State {
+        self.led.get(&partition).map_or(State::Absent, |l| match l.phase {
+            Phase::Early | Phase::Reading | Phase::Uncommitted { .. } => State::Loading,
+            Phase::Serving => State::Serving(l.term.epoch),
+            Phase::Lost => State::Lost,
+        })
+    }
+
+    /// Whether an append is still wanted. One that is not must not be begun: a load may have read the log without it.
+    pub fn awaits(&self, number: u64) -> bool {
+        self.appends.contains_key(&number)
+    }
+
+    /// Drops requests that wait for a load and that nobody wants any more.
+    pub fn forget_parked(&mut self, is_over: impl Fn(&M::Request, &T) -> bool) {
+        self.parked.retain(|p| !is_over(&p.request, &p.token));
+    }
+
+    /// When `Event::Tick` is due, in monotonic milliseconds.
+    pub fn next_deadline(&self) -> Option<i64> {
+        let append = self.appends.values().next().map(|x| x.until_ms);
+        let parked = self.parked.front().map(|p| p.until_ms);
+        let look = self.looks.values().min().copied();
+        [self.machine.deadline(), append, parked, look].into_iter().flatten().min()
+    }
+
+    /// Follows the image, then takes the event.
+    pub fn on(&mut self, a: &Around<'_>, event: Event<M, T>, out: &mut Effects<M, T>) {
+        self.follow(a, out);
+        match event {
+            Event::Image => {}
+            Event::Request(request, token) => {
+                let until_ms = a.now.mono_ms + if self.is_alone() { PARK_ALONE_MS } else { PARK_MS };
+                self.admit(a, Parked { request, token, until_ms }, out);
+            }
+            Event::Read(term, result) => self.read(a, term, result, out),
+            Event::Appended(number, outcome) => self.appended(a, number, outcome, out),
+            Event::Marked { term, marking, part, is_done } => {
+                if self.serving(term.partition) == Some(term) {
+                    self.feed(a, Input::Marked { marking, part, is_done }, out);
+                }
+            }
+            Event::Tick => self.tick(a, out),
+            Event::Expire => self.feed(a, Input::Expire, out),
+            Event::Drain => {
+                (self.is_stopping, self.has_changed) = (true, true);
+                self.feed(a, Input::Drain, out);
+            }
+        }
+        if std::mem::take(&mut self.has_changed) {
+            for (request, token) in std::mem::take(&mut self.markers) {
+                self.admit(a, Parked { request, token, until_ms: i64::MAX }, out);
+            }
+            for parked in std::mem::take(&mut self.parked) {
+                self.admit(a, parked, out);
+            }
+        }
+    }
+
+    fn is_alone(&self) -> bool {
+        self.image.brokers.len() <= 1
+    }
+
+    /// What a client hears that cannot be answered here and now. NOT_COORDINATOR is the one code that client libraries try
+    /// again on in every API: Java's consumer gives up on a heartbeat that is answered COORDINATOR_LOAD_IN_PROGRESS.
+    fn elsewhere(&self) -> ErrorCode {
+        if self.is_alone() { ErrorCode::COORDINATOR_NOT_AVAILABLE } else { ErrorCode::NOT_COORDINATOR }
+    }
+
+    fn serving(&self, partition: i32) -> Option<Term> {
+        self.led.get(&partition).filter(|l| matches!(l.phase, Phase::Serving)).map(|l| l.term)
+    }
+
+    fn follow(&mut self, a: &Around<'_>, out: &mut Effects<M, T>) {
+        if Arc::ptr_eq(&self.image, a.image) {
+            return;
+        }
+        let before = std::mem::replace(&mut self.image, a.image.clone());
+        let (topic, me) = (a.image.topic(M::TOPIC), self.me);
+        let shape = topic.map(|t| (t.id, t.partitions.len()));
+        let all = (0..).zip(topic.into_iter().flat_map(|t| &t.partitions));
+        let mine: BTreeMap<i32, &raft::Partition> = all.filter(|(_, p)| p.leader == me).collect();
+        let stays = |t: &Term| {
+            shape == self.topic && mine.get(&t.partition).is_some_and(|p| p.leader_epoch.0 == t.epoch)
+        };
+        let over: Vec<Term> = self.led.values().map(|l| l.term).filter(|t| !stays(t)).collect();
+        for term in over {
+            self.leave(a, term.partition, out);
+        }
+        self.topic = shape;
+        if let Some((_, count)) = shape.filter(|_| !wrong::is(Rule::OwnInternalPartitionCount)) {
+            *self.machine.partitions() = count;
+        }
+        for (index, p) in mine {
+            let is_shared = p.replicas.len() > 1;
+            match self.led.get_mut(&index) {
+                Some(l) => l.is_shared = is_shared,
+                None => self.lead(a, index, p.leader_epoch.0, is_shared, out),
+            }
+        }
+        self.feed(a, Input::Image(before), out);
+    }
+
+    fn lead(&mut self, a: &Around<'_>, partition: i32, epoch: i32, is_shared: bool, out: &mut Effects<M, T>) {
+        self.last_number += 1;
+        let term = Term { partition, epoch, number: self.last_number };
+        self.led.insert(partition, Led { term, phase: Phase::Reading, began_ms: a.now.mono_ms, is_shared });
+        out.push(Effect::Read(term));
+    }
+
+    /// Forgets all of a partition. Who waits for an append to it is sent away without knowing what became of it.
+    fn leave(&mut self, a: &Around<'_>, partition: i32, out: &mut Effects<M, T>) {
+        self.led.remove(&partition);
+        self.looks.remove(&partition);
+        self.has_changed = true;
+        for (number, x) in std::mem::take(&mut self.appends) {
+            if x.partition != partition {
+                self.appends.insert(number, x);
+            } else if let Purpose::Proof(asker, _) = x.purpose {
+                self.reply(a, asker, None, out);
+            }
+        }
+        self.feed(a, Input::Unload(partition), out);
+    }
+
+    /// Only the log can tell what the partition's state is.
+    fn load_again(&mut self, a: &Around<'_>, partition: i32, out: &mut Effects<M, T>) {
+        let led = self.led.get(&partition).map(|l| (l.term.epoch, l.is_shared));
+        self.leave(a, partition, out);
+        if let Some((epoch, is_shared)) = led {
+            self.lead(a, partition, epoch, is_shared, out);
+        }
+    }
+
+    fn read(
+        &mut self,
+        a: &Around<'_>,
+        term: Term,
+        result: Result<(i64, M::Records), Unread>,
+        out: &mut Effects<M, T>,
+    ) {
+        let Some(l) = self.led.get_mut(&term.partition) else { return };
+        if l.term != term || !matches!(l.phase, Phase::Reading) {
+            return;
+        }
+        match result {
+            Ok((end, records)) => {
+                l.phase = Phase::Uncommitted { end, records };
+                self.look(a, term.partition, out);
+            }
+            Err(Unread::NotYet) => {
+                l.phase = Phase::Early;
+                self.looks.insert(term.partition, l.next_look(a));
+            }
+            Err(Unread::Failed) => {
+                l.phase = Phase::Lost;
+                self.looks.insert(term.partition, a.now.mono_ms + LOST_MS);
+                self.has_changed = true;
+            }
+        }
+    }
+
+    /// Takes a partition that is not served one step further, if its replica allows that.
+    fn look(&mut self, a: &Around<'_>, partition: i32, out: &mut Effects<M, T>) {
+        self.looks.remove(&partition);
+        let Some(l) = self.led.get_mut(&partition) else { return };
+        let standing = (a.standing)(partition).filter(|s| s.epoch == l.term.epoch);
+        match (std::mem::replace(&mut l.phase, Phase::Reading), standing) {
+            (Phase::Uncommitted { end, records }, Some(s)) => {
+                if s.high_watermark >= end || wrong::is(Rule::CoordinatorBeforeHighWatermark) {
+                    l.phase = Phase::Serving;
+                    self.has_changed = true;
+                    self.feed(a, Input::Load(partition, records), out);
+                } else {
+                    l.phase = Phase::Uncommitted { end, records };
+                    self.looks.insert(partition, l.next_look(a));
+                }
+            }
+            (Phase::Uncommitted { .. }, None) => {
+                l.phase = Phase::Early;
+                self.looks.insert(partition, l.next_look(a));
+            }
+            (Phase::Early, _) | (Phase::Lost, Some(_)) => out.push(Effect::Read(l.term)),
+            (phase, _) => l.phase = phase,
+        }
+    }
+
+    fn tick(&mut self, a: &Around<'_>, out: &mut Effects<M, T>) {
+        let now_ms = a.now.mono_ms;
+        while let Some(late) =
+            self.appends.values().next().filter(|x| x.until_ms <= now_ms).map(|x| x.partition)
+        {
+            self.load_again(a, late, out);
+        }
+        let due: Vec<i32> = self.looks.iter().filter(|(_, at)| **at <= now_ms).map(|(p, _)| *p).collect();
+        for partition in due {
+            self.look(a, partition, out);
+        }
+        while self.parked.front().is_some_and(|p| p.until_ms <= now_ms)
+            && let Some(late) = self.parked.pop_front()
+        {
+            self.admit(a, late, out);
+        }
+        self.feed(a, Input::Tick, out);
+    }
+
+    /// Gives a request to the coordinator, lets it wait for a load, or refuses it.
+    fn admit(&mut self, a: &Around<'_>, p: Parked<M::Request, T>, out: &mut Effects<M, T>) {
+        let scope = M::scope(&p.request);
+        let is_marker = matches!(scope, Scope::Marker(_));
+        let may_skip = scope == Scope::AtHand && !self.is_alone();
+        let partition = match scope {
+            Scope::Key(key) => Some(partition_of(key, *self.machine.partitions())),
+            Scope::Marker(partition) => Some(partition),
+            Scope::Led | Scope::AtHand => None,
+        };
+        let state = match partition {
+            Some(partition) => Some(self.state(partition)),
+            None => self.led.keys().map(|p| self.state(*p)).find(|s| *s == State::Loading && !may_skip),
+        };
+        let may_wait = a.now.mono_ms < p.until_ms && self.parked.len() < PARKED_MAX && !self.is_stopping;
+        let code = match state {
+            Some(State::Serving(_)) if self.is_stopping && !is_marker => self.elsewhere(),
+            Some(State::Serving(_)) | None => {
+                return self.feed(a, Input::Request(p.request, Asker { token: p.token, partition }), out);
+            }
+            Some(State::Loading) if is_marker && !wrong::is(Rule::MarkerLostDuringLoad) => {
+                return self.markers.push((p.request, p.token));
+            }
+            Some(State::Loading) if !is_marker && may_wait => return self.parked.push_back(p),
+            Some(State::Loading) if partition.is_none() => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+            Some(State::Loading | State::Absent) => self.elsewhere(),
+            Some(State::Lost) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        };
+        out.push(Effect::Reply(p.token, Err(code)));
+    }
+
+    fn feed(&mut self, a: &Around<'_>, input: Input<M, T>, out: &mut Effects<M, T>) {
+        let is_asked = matches!(input, Input::Request(..));
+        let sends_away = matches!(input, Input::Unload(_) | Input::Drain);
+        let mut refused = Vec::new();
+        for output in self.machine.step(self.me, a, input) {
+            match output {
+                // An answer that follows an append has that append for its proof.
+                Output::Reply(asker, Some(reply)) if is_asked && M::needs_proof(&reply) => {
+                    self.prove(a, asker, reply, out)
+                }
+                Output::Reply(asker, reply) => self.reply(a, asker, reply.filter(|_| !sends_away), out),
+                Output::Append { partition, number, batch } => match (self.serving(partition), batch) {
+                    (Some(term), Ok(batch)) => self.append(a, term, batch, Purpose::Records(number), out),
+                    (None, _) => refused.push((number, self.elsewhere())),
+                    (_, Err(code)) => refused.push((number, code)),
+                },
+                Output::NeedId(request, asker) => out.push(Effect::NeedId(request, asker.token)),
+                Output::Mark(partition, m) => {
+                    out.extend(self.serving(partition).map(|term| Effect::Mark(term, m)))
+                }
+            }
+        }
+        // Only now: what follows from a refusal must not overtake appends that were decided before it.
+        for (number, code) in refused {
+            self.feed(a, Input::Appended(number, Outcome::Refused(code)), out);
+        }
+    }
+
+    fn append(
+        &mut self,
+        a: &Around<'_>,
+        term: Term,
+        (batch, header): (bytes::Bytes, protocol::records::BatchHeader),
+        purpose: Purpose<M::Reply, T>,
+        out: &mut Effects<M, T>,
+    ) {
+        self.last_number += 1;
+        let (number, until_ms) = (self.last_number, a.now.mono_ms + APPEND_MS_MAX);
+        self.appends.insert(number, Appending { partition: term.partition, until_ms, purpose });
+        out.push(Effect::Append { term, number, batch, header });
+    }
+
+    fn appended(&mut self, a: &Around<'_>, number: u64, outcome: Outcome, out: &mut Effects<M, T>) {
+        let Some(partition) = self.appends.get(&number).map(|x| x.partition) else { return };
+        let outcome = match outcome {
+            Outcome::Unknown => return self.load_again(a, partition, out),
+            Outcome::Refused(ErrorCode::COORDINATOR_NOT_AVAILABLE) => Outcome::Refused(self.elsewhere()),
+            other => other,
+        };
+        match self.appends.remove(&number).map(|x| x.purpose) {
+            Some(Purpose::Records(number)) => self.feed(a, Input::Appended(number, outcome), out),
+            Some(Purpose::Proof(asker, reply)) => {
+                let is_proved = matches!(outcome, Outcome::Stored { .. });
+                self.reply(a, asker, is_proved.then_some(reply), out);
+            }
+            None => {}
+        }
+    }
+
+    /// Holds an answer back until a record that is appended now is below the high watermark. That needs every in-sync replica
+    /// in this epoch, and a successor would be one of them. The lease alone does not cover an election that needs no silence.
+    fn prove(&mut self, a: &Around<'_>, asker: Asker<T>, reply: M::Reply, out: &mut Effects<M, T>) {
+        let shared = asker.partition.and_then(|p| self.led.get(&p)).filter(|l| l.is_shared && l.has_lease(a));
+        match shared.map(|l| l.term).filter(|_| !wrong::is(Rule::CoordinatorBeforeHighWatermark)) {
+            None => self.reply(a, asker, Some(reply), out),
+            Some(term) => match M::proof(a.now) {
+                Ok(batch) => self.append(a, term, batch, Purpose::Proof(asker, reply), out),
+                Err(code) => out.push(Effect::Reply(asker.token, Err(code))),
+            },
+        }
+    }
+
+    /// The lease is checked here and not by a timer: a process that was frozen answers before any timer fires. The request was
+    /// heard all the same, so a lease that comes back finds the members of a group still in it.
+    fn reply(&self, a: &Around<'_>, asker: Asker<T>, reply: Option<M::Reply>, out: &mut Effects<M, T>) {
+        let may_answer = asker.partition.is_none_or(|p| self.led.get(&p).is_some_and(|l| l.has_lease(a)));
+        out.push(Effect::Reply(asker.token, reply.filter(|_| may_answer).ok_or(self.elsewhere())));
+    }
+}
+
+impl<R> Led<R> {
+    fn next_look(&self, a: &Around<'_>) -> i64 {
+        a.now.mono_ms + ((a.now.mono_ms - self.began_ms) / 4).clamp(LOOK_MS_MIN, LOOK_MS_MAX)
+    }
+
+    fn has_lease(&self, a: &Around<'_>) -> bool {
+        let heard_ms = || (a.standing)(self.term.partition).filter(|s| s.epoch == self.term.epoch)?.heard_ms;
+        !self.is_shared || heard_ms().is_some_and(|at| a.now.mono_ms.saturating_sub(at) < LEASE_MS)
+    }
+}
+
+#[cfg(test)]
+mod seat_test;

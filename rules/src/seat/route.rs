@@ -1,0 +1,80 @@
+//! Where things are, by the image: a key's coordinator, a partition's marker.
+//!
+//! Invariant: whether a partition exists never depends on where its replicas are. Called by handlers, by who writes markers and
+//! by the simulator.
+
+use super::Term;
+use crate::coordinator::partition_of;
+use crate::producer::MarkerOf;
+use crate::transaction::Marking;
+pub use crate::transaction::markers::is_done;
+use crate::transaction::state::Part;
+use protocol::ids::{BrokerId, TopicId};
+use protocol::records::Marker;
+use raft::Image;
+use storage::wrong::{self, Rule};
+
+pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
+
+/// Where a partition's marker goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Route {
+    /// The topic was deleted and needs none.
+    Deleted,
+    /// The partition has no leader now.
+    Nowhere,
+    To(BrokerId),
+}
+
+fn find<'a>(image: &'a Image, topic: &str, partition: i32) -> Option<&'a raft::Partition> {
+    image.topic(topic)?.partition(partition)
+}
+
+/// The partition of a coordinator's topic that keeps a key, and its leader; `None` without the topic or without a leader.
+pub fn coordinator_of(image: &Image, topic: &str, key: &str) -> Option<(i32, BrokerId)> {
+    let topic = image.topic(topic)?;
+    let index = partition_of(key, topic.partitions.len());
+    Some((index, topic.partition(index)?.led_by()?))
+}
+
+/// Whether the coordinator on `me` takes offsets and transactions of a partition.
+pub fn exists(image: &Image, me: BrokerId, topic: &str, partition: i32) -> bool {
+    find(image, topic, partition)
+        .is_some_and(|p| !wrong::is(Rule::RemoteOffsetsRefused) || p.replicas.contains(&me))
+}
+
+/// Whether the topic with this id has the partition.
+pub fn exists_by_id(image: &Image, topic: TopicId, partition: i32) -> bool {
+    image.topics.get(&topic).is_some_and(|t| t.partition(partition).is_some())
+}
+
+/// Whether a topic that the coordinator on `me` has offsets of was deleted.
+pub fn is_deleted(image: &Image, me: BrokerId, topic: &str) -> bool {
+    image.topic(topic).is_none_or(|t| {
+        wrong::is(Rule::NotHereIsDeleted) && !t.partitions.iter().any(|p| p.replicas.contains(&me))
+    })
+}
+
+/// Where the coordinator on `me` sends a partition's marker. Only its own image can say that a topic was deleted.
+pub fn route(image: &Image, me: BrokerId, (topic, partition): &Part) -> Route {
+    match find(image, topic, *partition) {
+        None => Route::Deleted,
+        Some(p) if wrong::is(Rule::RemoteMarkerSkipped) && !p.replicas.contains(&me) => Route::Deleted,
+        Some(p) => p.led_by().map_or(Route::Nowhere, Route::To),
+    }
+}
+
+/// The marker of a decision, with the epoch in which that was loaded. With the epoch of the moment, an old coordinator's late
+/// marker would pass for its successor's and end the producer's next transaction.
+pub fn marker(image: &Image, term: Term, m: &Marking) -> MarkerOf {
+    let when_sent =
+        wrong::is(Rule::MarkerStampedWhenSent).then(|| find(image, TRANSACTIONS_TOPIC, term.partition));
+    let coordinator_epoch = when_sent.flatten().map_or(term.epoch, |p| p.leader_epoch.0);
+    MarkerOf {
+        producer_id: m.producer_id,
+        producer_epoch: m.producer_epoch,
+        marker: Marker { is_commit: m.is_commit, coordinator_epoch },
+        moves_epoch: m.moves_epoch,
+    }
+}
