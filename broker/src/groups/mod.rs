@@ -1,159 +1,67 @@
-//! The group coordinator: one task owns all groups; others hold a handle.
+//! The group coordinator: one task owns the groups of the partitions that this broker leads; others hold a handle.
 //!
-//! What it decides is in `rules::coordinator`. Invariant: records of one group lie in one partition in the order
-//! in which they were decided. `replica::load` reads them back, `task` is the loop; `crate::transactions`
-//! is the other coordinator.
+//! What it decides is in `rules::coordinator`, its loop is `coordinator_log`, and `transactions` is its twin.
 
-mod task;
-mod turn;
+mod forward;
 
+use crate::broker::Broker;
+use crate::coordinator_log::{self, Caller, Handle, Twin, mismatch};
+use crate::limits;
+use crate::replicas::Replica;
+pub use forward::commit_anywhere;
 use protocol::ErrorCode;
-pub use rules::coordinator::{CommitItem, CommitRequest, EndedTxn, GroupView, OffsetList, SyncRequest};
-use rules::group::consumer::{ConsumerGroupView, HeartbeatAnswer, HeartbeatRequest};
+pub use rules::coordinator::{
+    CommitItem, CommitRequest, EndedTxn, GroupView, OffsetList, Reply, Request, SyncRequest,
+};
+use rules::coordinator::{Coordinator, Loaded};
 pub use rules::group::in_flight::Key;
-use rules::group::{JoinAnswer, JoinRequest, SyncAnswer};
-use std::collections::BTreeSet;
-use tokio::sync::{mpsc, oneshot};
+use rules::seat::{Asker, Unread};
+use std::time::Duration;
 
-pub use task::{ready, run, sleep_until};
-pub use turn::Turn;
+/// A cheap handle on the coordinator's task.
+pub type Groups = Handle<Request, Reply>;
+pub type Inbox = coordinator_log::Inbox<Request, Reply>;
+pub type Machine = Coordinator<Asker<Caller<Reply>>>;
 
-/// Calls that wait for the task; more callers wait at the door.
-const CALLS_MAX: usize = 4096;
+impl Twin<Request, Reply> for Machine {
+    fn make(broker: &Broker) -> (Machine, Duration) {
+        let c = &broker.config;
+        let bytes_max = crate::memory::memory_bytes() / limits::GROUP_MEMORY_SHARE;
+        let machine = Coordinator::new(c.group, c.offsets_topic_partitions as usize, bytes_max);
+        (machine, Duration::from_millis(c.offsets_retention_check_ms))
+    }
 
-pub enum Call {
-    Join {
-        group: String,
-        request: Box<JoinRequest>,
-        reply: oneshot::Sender<JoinAnswer>,
-    },
-    Sync {
-        group: String,
-        request: SyncRequest,
-        reply: oneshot::Sender<SyncAnswer>,
-    },
-    /// A heartbeat of the consumer protocol; a refusal has words for the client.
-    Consumer {
-        group: String,
-        request: Box<HeartbeatRequest>,
-        reply: oneshot::Sender<Result<HeartbeatAnswer, (ErrorCode, String)>>,
-    },
-    DescribeConsumer {
-        group: String,
-        reply: oneshot::Sender<Option<Box<ConsumerGroupView>>>,
-    },
-    /// One code for each.
-    DeleteOffsets {
-        group: String,
-        keys: Vec<Key>,
-        reply: oneshot::Sender<Result<Vec<ErrorCode>, ErrorCode>>,
-    },
-    Heartbeat {
-        group: String,
-        member: String,
-        instance: Option<String>,
-        generation: i32,
-        reply: oneshot::Sender<ErrorCode>,
-    },
-    /// Member id and instance id of each leaver; one code each.
-    Leave {
-        group: String,
-        members: Vec<(String, Option<String>)>,
-        reply: oneshot::Sender<Vec<ErrorCode>>,
-    },
-    Commit {
-        group: String,
-        request: CommitRequest,
-        reply: oneshot::Sender<ErrorCode>,
-    },
-    /// Within a transaction, by its producer id and epoch.
-    TxnCommit {
-        group: String,
-        request: CommitRequest,
-        producer: (i64, i16),
-        reply: oneshot::Sender<ErrorCode>,
-    },
-    /// A transaction's marker is in a partition of the offsets topic.
-    TxnEnded {
-        ended: EndedTxn,
-        reply: oneshot::Sender<ErrorCode>,
-    },
-    /// With those that an open transaction may still change.
-    Offsets {
-        group: String,
-        /// A member of the consumer protocol says who it is, and its epoch.
-        member: Option<(String, i32)>,
-        reply: oneshot::Sender<Result<(OffsetList, BTreeSet<Key>), ErrorCode>>,
-    },
-    Describe {
-        group: String,
-        reply: oneshot::Sender<Option<GroupView>>,
-    },
-    List {
-        reply: oneshot::Sender<Vec<GroupView>>,
-    },
-    Delete {
-        group: String,
-        reply: oneshot::Sender<ErrorCode>,
-    },
-    /// All committed offsets by group, for the lag metric.
-    AllOffsets {
-        reply: oneshot::Sender<Vec<(String, OffsetList)>>,
-    },
-    TopicDeleted {
-        topic: String,
-    },
-    /// The broker stops: who waits for a rebalance is sent away.
-    Drain,
+    fn read(replica: &Replica, epoch: i32) -> Result<(i64, Vec<Loaded>), Unread> {
+        replica::load::groups(replica, epoch)
+    }
+
+    /// Its group would wait for a member that nobody is.
+    fn needs_client(request: &Request) -> bool {
+        matches!(request, Request::Join { .. })
+    }
 }
 
-impl Call {
-    /// The group that the call is about.
-    pub fn group(&self) -> Option<&str> {
-        match self {
-            Call::Join { group, .. }
-            | Call::Sync { group, .. }
-            | Call::Consumer { group, .. }
-            | Call::DescribeConsumer { group, .. }
-            | Call::DeleteOffsets { group, .. }
-            | Call::Heartbeat { group, .. }
-            | Call::Leave { group, .. }
-            | Call::Commit { group, .. }
-            | Call::TxnCommit { group, .. }
-            | Call::Offsets { group, .. }
-            | Call::Describe { group, .. }
-            | Call::Delete { group, .. } => Some(group),
-            Call::TxnEnded { .. }
-            | Call::List { .. }
-            | Call::AllOffsets { .. }
-            | Call::TopicDeleted { .. }
-            | Call::Drain => None,
+impl Groups {
+    /// The committed offsets of all groups that this broker answers for.
+    pub async fn all_offsets(&self) -> Result<Vec<(String, OffsetList)>, ErrorCode> {
+        match self.ask(Request::AllOffsets).await? {
+            Reply::AllOffsets(all) => Ok(all),
+            other => mismatch(other),
         }
     }
 }
 
-/// A cheap handle on the coordinator's task.
-#[derive(Clone)]
-pub struct Groups {
-    calls: mpsc::Sender<Call>,
+/// Asks about one group. The offsets topic is made first if there is none: until then nobody is the group's coordinator.
+pub async fn ask(broker: &Broker, request: Request) -> Result<Reply, ErrorCode> {
+    broker.offsets_topic().await?;
+    broker.groups.ask(request).await
 }
 
-impl Groups {
-    pub fn channel() -> (Groups, mpsc::Receiver<Call>) {
-        let (calls, rx) = mpsc::channel(CALLS_MAX);
-        (Groups { calls }, rx)
-    }
-
-    /// Sends a call and waits, also while the coordinator is still loading; 15 if it is gone.
-    pub async fn ask<T>(&self, make: impl FnOnce(oneshot::Sender<T>) -> Call) -> Result<T, ErrorCode> {
-        let (tx, rx) = oneshot::channel();
-        let gone = |_| ErrorCode::COORDINATOR_NOT_AVAILABLE;
-        self.calls.send(make(tx)).await.map_err(|_| gone(()))?;
-        rx.await.map_err(|_| gone(()))
-    }
-
-    /// Tells without waiting; dropped if the coordinator is overloaded (the next expiry check catches up).
-    pub fn tell(&self, call: Call) {
-        drop(self.calls.try_send(call));
-    }
+/// As `ask`, for a request whose answer is one code.
+pub async fn code(broker: &Broker, request: Request) -> ErrorCode {
+    let answer = ask(broker, request).await.and_then(|reply| match reply {
+        Reply::Code(code) => Ok(code),
+        other => mismatch(other),
+    });
+    answer.unwrap_or_else(|e| e)
 }

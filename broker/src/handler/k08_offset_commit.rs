@@ -1,34 +1,49 @@
 //! OffsetCommit (8), versions 2-10. Stores a group's positions; answered once they are durable.
 
 use crate::broker::Broker;
+use crate::coordinator_log::catch_up;
 use crate::dispatch::Head;
-use crate::groups::{Call, CommitItem, CommitRequest};
+use crate::groups::{self, CommitItem, CommitRequest, Request};
 use crate::limits;
+use crate::security::Op;
 use protocol::ErrorCode;
 use protocol::ids::TopicId;
 use protocol::message::k08_offset_commit::response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use protocol::message::k08_offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
+use raft::Image;
 use rules::coordinator::records::is_too_long;
+use rules::seat::route::{exists, exists_by_id};
 use std::sync::Arc;
 
+/// A topic comes with its name or with its id.
+fn knows_all(broker: &Broker, image: &Image, q: &OffsetCommitRequest) -> bool {
+    let mut all = q.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t, p.partition_index)));
+    all.all(|(t, p)| exists(image, broker.me, &t.name, p) || exists_by_id(image, TopicId(t.topic_id), p))
+}
+
 pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> OffsetCommitResponse {
-    let too_long = q.group_id.len() > limits::GROUP_ID_MAX;
+    let access = head.access(&broker);
+    let allowed = access.group(Op::Read, &q.group_id);
+    catch_up(&broker, |image| allowed.is_err() || knows_all(&broker, image, &q)).await;
+    let image = broker.metadata.image();
     let mut items = Vec::new();
     let mut topics: Vec<OffsetCommitResponseTopic> = Vec::with_capacity(q.topics.len());
     for t in &q.topics {
         let entry = if head.version >= 10 {
-            broker.replicas.by_id(TopicId(t.topic_id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)
+            allowed.and_then(|()| access.topic_by_id(Op::Read, TopicId(t.topic_id)))
         } else {
-            broker.replicas.by_name(&t.name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+            allowed.and_then(|()| access.topic(Op::Read, &t.name))
         };
         let mut partitions = Vec::with_capacity(t.partitions.len());
         for p in &t.partitions {
             let metadata = p.committed_metadata.as_ref().map(|m| m.to_string()).unwrap_or_default();
             let code = match &entry {
                 Err(e) => *e,
-                Ok(e) if e.partition(p.partition_index).is_none() => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                Ok(e) if !exists(&image, broker.me, &e.name, p.partition_index) => {
+                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                }
                 Ok(_) if is_too_long(&metadata, broker.config.offset_metadata_max_bytes) => {
                     ErrorCode::OFFSET_METADATA_TOO_LARGE
                 }
@@ -59,10 +74,10 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> 
         items,
     };
     let group = q.group_id.to_string();
-    let code = if too_long {
-        ErrorCode::INVALID_GROUP_ID
-    } else {
-        broker.groups.ask(|reply| Call::Commit { group, request, reply }).await.unwrap_or_else(|e| e)
+    let code = match allowed {
+        Err(e) => e,
+        Ok(()) if group.len() > limits::GROUP_ID_MAX => ErrorCode::INVALID_GROUP_ID,
+        Ok(()) => groups::code(&broker, Request::Commit { group, request }).await,
     };
     if !code.is_ok() {
         let all = topics.iter_mut().flat_map(|t| t.partitions.iter_mut());

@@ -4,8 +4,10 @@
 //! that an open transaction may still change is 88.
 
 use crate::broker::Broker;
+use crate::coordinator_log::{catch_up, mismatch};
 use crate::dispatch::Head;
-use crate::groups::{Call, Key, OffsetList};
+use crate::groups::{self, Key, OffsetList, Reply, Request};
+use crate::security::{Access, Op};
 use protocol::ids::TopicId;
 use protocol::message::k09_offset_fetch::request::OffsetFetchRequestGroup;
 use protocol::message::k09_offset_fetch::response::{
@@ -15,6 +17,7 @@ use protocol::message::k09_offset_fetch::response::{
 use protocol::message::k09_offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use rules::group::CommittedOffset;
+use rules::seat::route::exists_by_id;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -77,14 +80,15 @@ fn partition(
     }
 }
 
-/// Topics of a list, each once, with their partitions.
-fn all(broker: &Broker, list: &OffsetList) -> Vec<(String, Uuid, Vec<i32>)> {
+/// Topics of a list that the client may see, each once, with their partitions.
+fn all(access: Access<'_>, list: &OffsetList) -> Vec<(String, Uuid, Vec<i32>)> {
     let mut out: Vec<(String, Uuid, Vec<i32>)> = Vec::new();
     for (t, p, _) in list {
         match out.last_mut() {
             Some((name, _, ps)) if name == t => ps.push(*p),
+            _ if access.topic_name(Op::Describe, t).is_err() => {}
             _ => {
-                let id = broker.replicas.by_name(t).map_or(Uuid::ZERO, |e| e.id.0);
+                let id = access.topic(Op::Describe, t).map_or(Uuid::ZERO, |e| e.id.0);
                 out.push((t.clone(), id, vec![*p]));
             }
         }
@@ -92,26 +96,44 @@ fn all(broker: &Broker, list: &OffsetList) -> Vec<(String, Uuid, Vec<i32>)> {
     out
 }
 
-async fn group(
+/// The group's offsets, and those that an open transaction may still change.
+async fn offsets(
     broker: &Broker,
-    version: i16,
+    head: &Head,
     g: &OffsetFetchRequestGroup,
-    require_stable: bool,
-) -> OffsetFetchResponseGroup {
-    let name = g.group_id.to_string();
-    let mut a = OffsetFetchResponseGroup { group_id: g.group_id.clone(), ..Default::default() };
+) -> Result<(OffsetList, BTreeSet<Key>), ErrorCode> {
+    head.access(broker).group(Op::Describe, &g.group_id)?;
+    if head.version >= 10 {
+        catch_up(broker, |image| {
+            g.topics.iter().flatten().all(|t| exists_by_id(image, TopicId(t.topic_id), 0))
+        })
+        .await;
+    }
     // A member of the consumer protocol is told only what its epoch may know.
     let id = g.member_id.as_ref().map(|m| m.to_string());
     let member = id.filter(|id| !id.is_empty() || g.member_epoch >= 0).map(|id| (id, g.member_epoch));
-    let answer = broker.groups.ask(|reply| Call::Offsets { group: name, member, reply }).await;
-    let (list, unstable) = match answer.unwrap_or_else(Err) {
+    match groups::ask(broker, Request::Offsets { group: g.group_id.to_string(), member }).await? {
+        Reply::Offsets(answer) => answer,
+        other => mismatch(other),
+    }
+}
+
+async fn group(
+    broker: &Broker,
+    head: &Head,
+    g: &OffsetFetchRequestGroup,
+    require_stable: bool,
+) -> OffsetFetchResponseGroup {
+    let (access, version) = (head.access(broker), head.version);
+    let mut a = OffsetFetchResponseGroup { group_id: g.group_id.clone(), ..Default::default() };
+    let (list, unstable) = match offsets(broker, head, g).await {
         Ok((list, unstable)) => (list, if require_stable { unstable } else { BTreeSet::new() }),
         Err(e) => return failed(version, g, e),
     };
     let mut seen: BTreeSet<(Uuid, Str, i32)> = BTreeSet::new();
     let known: Known<'_> = list.iter().map(|(t, p, o)| ((t.as_str(), *p), o)).collect();
     a.topics = match &g.topics {
-        None => all(broker, &list)
+        None => all(access, &list)
             .into_iter()
             // Version 10 names topics by id: one that is gone has none.
             .filter(|(_, id, _)| version < 10 || !id.is_zero())
@@ -124,17 +146,16 @@ async fn group(
         Some(topics) => topics
             .iter()
             .map(|t| {
-                let entry = if version >= 10 { broker.replicas.by_id(TopicId(t.topic_id)) } else { None };
-                let name = entry.as_ref().map_or_else(|| t.name.to_string(), |e| e.name.to_string());
+                let name = match version >= 10 {
+                    true => access.topic_by_id(Op::Describe, TopicId(t.topic_id)).map(|e| e.name.to_string()),
+                    false => access.topic_name(Op::Describe, &t.name).map(|()| t.name.to_string()),
+                };
                 // Each partition once: its metadata may be long, its number is not.
                 let fresh =
                     t.partition_indexes.iter().filter(|p| seen.insert((t.topic_id, t.name.clone(), **p)));
-                let partitions = fresh.map(|p| {
-                    let mut x = partition(&known, &unstable, &name, *p);
-                    if version >= 10 && entry.is_none() {
-                        x.error_code = ErrorCode::UNKNOWN_TOPIC_ID.0;
-                    }
-                    x
+                let partitions = fresh.map(|p| match &name {
+                    Ok(name) => partition(&known, &unstable, name, *p),
+                    Err(e) => without_offset(*p, *e),
                 });
                 OffsetFetchResponseTopics {
                     name: t.name.clone(),
@@ -175,7 +196,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetFetchRequest) -> O
         let mut groups = Vec::with_capacity(q.groups.len());
         let mut seen = BTreeSet::new();
         for g in q.groups.iter().filter(|g| seen.insert(&g.group_id)) {
-            groups.push(group(&broker, head.version, g, q.require_stable).await);
+            groups.push(group(&broker, &head, g, q.require_stable).await);
         }
         return OffsetFetchResponse { groups, ..Default::default() };
     }
@@ -190,7 +211,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetFetchRequest) -> O
             .collect()
     });
     let g = OffsetFetchRequestGroup { group_id: q.group_id, topics, ..Default::default() };
-    single(group(&broker, head.version, &g, q.require_stable).await)
+    single(group(&broker, &head, &g, q.require_stable).await)
 }
 
 #[cfg(test)]

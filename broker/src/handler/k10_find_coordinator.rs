@@ -1,59 +1,66 @@
-//! FindCoordinator (10), versions 0-6. This broker, for groups and transactional ids.
+//! FindCoordinator (10), versions 0-6. The leader of the partition that keeps a group or a transactional id.
 //!
 //! Differs: share groups (key type 2) answer 42.
 
 use crate::broker::Broker;
+use crate::coordinator_log;
 use crate::dispatch::Head;
+use crate::security::Op;
 use protocol::message::k10_find_coordinator::response::Coordinator;
 use protocol::message::k10_find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use protocol::{ErrorCode, Str};
+use rules::seat::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of};
 use std::sync::Arc;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 
-async fn find(broker: &Broker, kind: i8) -> Result<(), (ErrorCode, &'static str)> {
-    match kind {
-        GROUP => {
-            broker.offsets_topic().await.map(|_| ()).map_err(|e| (e, "the offsets topic is not available"))
-        }
-        TRANSACTION => broker
-            .transactions_topic()
-            .await
-            .map(|_| ())
-            .map_err(|e| (e, "the transaction log is not available")),
-        _ => Err((ErrorCode::INVALID_REQUEST, "this coordinator type is not supported")),
-    }
+type Failure = (ErrorCode, &'static str);
+
+/// The topic that keeps the key, if the client may know of the key.
+fn topic_of(broker: &Broker, head: &Head, kind: i8, key: &str) -> Result<&'static str, Failure> {
+    let access = head.access(broker);
+    let allowed = match kind {
+        GROUP => access.group(Op::Describe, key).map(|()| OFFSETS_TOPIC),
+        TRANSACTION => access.transactional_id(Op::Describe, key).map(|()| TRANSACTIONS_TOPIC),
+        _ => return Err((ErrorCode::INVALID_REQUEST, "this coordinator type is not supported")),
+    };
+    allowed.map_err(|e| (e, "the client may not describe this key"))
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: FindCoordinatorRequest) -> FindCoordinatorResponse {
-    let found = find(&broker, q.key_type).await;
+    let keys = if head.version >= 4 { &q.coordinator_keys[..] } else { std::slice::from_ref(&q.key) };
+    let wanted = keys.iter().find_map(|key| topic_of(&broker, &head, q.key_type, key).ok());
+    let made = match wanted {
+        Some(topic) => coordinator_log::topic(&broker, topic).await.map(drop),
+        None => Ok(()),
+    };
     let image = broker.metadata.image();
-    let me = broker.endpoints(&image, head.listener).find(|(id, ..)| *id == broker.me.0);
-    let mut one = Coordinator { node_id: -1, port: -1, ..Default::default() };
-    match (found, me) {
-        (Ok(()), Some((id, host, port, _))) => {
-            one.node_id = id;
-            one.host = host;
-            one.port = port;
+    let find = |key: &Str| -> Result<_, Failure> {
+        let topic = topic_of(&broker, &head, q.key_type, key)?;
+        made.map_err(|e| (e, "the coordinators' topic could not be created yet"))?;
+        let unavailable = |why| (ErrorCode::COORDINATOR_NOT_AVAILABLE, why);
+        let (_, leader) = coordinator_of(&image, topic, key)
+            .ok_or(unavailable("the coordinator's partition has no leader"))?;
+        broker
+            .endpoint(&image, leader, head.listener)
+            .ok_or(unavailable("the coordinator has no listener of this name"))
+    };
+    let answer = |key: &Str| {
+        let none = Coordinator { key: key.clone(), node_id: -1, port: -1, ..Default::default() };
+        match find(key) {
+            Ok((node_id, host, port, _)) => Coordinator { node_id, host, port, ..none },
+            Err((e, why)) => {
+                Coordinator { error_code: e.0, error_message: Some(Str::from_static(why)), ..none }
+            }
         }
-        (Ok(()), None) => one.error_code = ErrorCode::COORDINATOR_NOT_AVAILABLE.0,
-        (Err((e, why)), _) => {
-            one.error_code = e.0;
-            one.error_message = Some(Str::from_static(why));
-        }
-    }
+    };
     if head.version >= 4 {
-        let coordinators =
-            q.coordinator_keys.iter().map(|k| Coordinator { key: k.clone(), ..one.clone() }).collect();
-        return FindCoordinatorResponse { coordinators, ..Default::default() };
+        return FindCoordinatorResponse {
+            coordinators: keys.iter().map(answer).collect(),
+            ..Default::default()
+        };
     }
-    FindCoordinatorResponse {
-        error_code: one.error_code,
-        error_message: one.error_message,
-        node_id: one.node_id,
-        host: one.host,
-        port: one.port,
-        ..Default::default()
-    }
+    let Coordinator { error_code, error_message, node_id, host, port, .. } = answer(&q.key);
+    FindCoordinatorResponse { error_code, error_message, node_id, host, port, ..Default::default() }
 }

@@ -1,9 +1,11 @@
 //! JoinGroup (11), versions 0-9. Classic groups: eager and cooperative rebalancing, static members.
 
 use crate::broker::Broker;
+use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
-use crate::groups::Call;
+use crate::groups::{self, Reply, Request};
 use crate::limits;
+use crate::security::Op;
 use protocol::message::k11_join_group::response::JoinGroupResponseMember;
 use protocol::message::k11_join_group::{JoinGroupRequest, JoinGroupResponse};
 use protocol::{ErrorCode, Str};
@@ -29,6 +31,9 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: JoinGroupRequest) -> Joi
 }
 
 async fn join(broker: Arc<Broker>, head: &Head, q: JoinGroupRequest) -> JoinGroupResponse {
+    if let Err(e) = head.access(&broker).group(Op::Read, &q.group_id) {
+        return failed(e, &q.member_id);
+    }
     if q.group_id.is_empty() || q.group_id.len() > limits::GROUP_ID_MAX {
         return failed(ErrorCode::INVALID_GROUP_ID, &q.member_id);
     }
@@ -69,7 +74,10 @@ async fn join(broker: Arc<Broker>, head: &Head, q: JoinGroupRequest) -> JoinGrou
     };
     let group = q.group_id.to_string();
     let request = Box::new(request);
-    let answer = broker.groups.ask(|reply| Call::Join { group, request, reply }).await;
+    let answer = groups::ask(&broker, Request::Join { group, request }).await.and_then(|reply| match reply {
+        Reply::Join(answer) => Ok(answer),
+        other => mismatch(other),
+    });
     match answer {
         Ok(a) => response(a),
         Err(e) => failed(e, &q.member_id),

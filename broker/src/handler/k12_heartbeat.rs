@@ -2,25 +2,25 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::groups::Call;
+use crate::groups::{self, Request};
+use crate::security::Op;
 use protocol::ErrorCode;
 use protocol::message::k12_heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use std::sync::Arc;
 
-pub async fn handle(broker: Arc<Broker>, _head: Head, q: HeartbeatRequest) -> HeartbeatResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: HeartbeatRequest) -> HeartbeatResponse {
+    if let Err(e) = head.access(&broker).group(Op::Read, &q.group_id) {
+        return HeartbeatResponse { error_code: e.0, ..Default::default() };
+    }
     if q.group_id.is_empty() {
         return HeartbeatResponse { error_code: ErrorCode::INVALID_GROUP_ID.0, ..Default::default() };
     }
-    let code = broker
-        .groups
-        .ask(|reply| Call::Heartbeat {
-            group: q.group_id.to_string(),
-            member: q.member_id.to_string(),
-            instance: q.group_instance_id.as_ref().map(|i| i.to_string()),
-            generation: q.generation_id,
-            reply,
-        })
-        .await
-        .unwrap_or_else(|e| e);
+    let request = Request::Heartbeat {
+        group: q.group_id.to_string(),
+        member: q.member_id.to_string(),
+        instance: q.group_instance_id.as_ref().map(|i| i.to_string()),
+        generation: q.generation_id,
+    };
+    let code = groups::code(&broker, request).await;
     HeartbeatResponse { error_code: code.0, ..Default::default() }
 }

@@ -1,14 +1,19 @@
 //! LeaveGroup (13), versions 0-5. One member, or from version 3 a batch, also by instance id.
 
 use crate::broker::Broker;
+use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
-use crate::groups::Call;
+use crate::groups::{self, Reply, Request};
+use crate::security::Op;
 use protocol::ErrorCode;
 use protocol::message::k13_leave_group::response::MemberResponse;
 use protocol::message::k13_leave_group::{LeaveGroupRequest, LeaveGroupResponse};
 use std::sync::Arc;
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: LeaveGroupRequest) -> LeaveGroupResponse {
+    if let Err(e) = head.access(&broker).group(Op::Read, &q.group_id) {
+        return LeaveGroupResponse { error_code: e.0, ..Default::default() };
+    }
     if q.group_id.is_empty() {
         return LeaveGroupResponse { error_code: ErrorCode::INVALID_GROUP_ID.0, ..Default::default() };
     }
@@ -21,7 +26,12 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: LeaveGroupRequest) -> Le
         vec![(q.member_id.to_string(), None)]
     };
     let group = q.group_id.to_string();
-    let codes = match broker.groups.ask(|reply| Call::Leave { group, members, reply }).await {
+    let answer =
+        groups::ask(&broker, Request::Leave { group, members }).await.and_then(|reply| match reply {
+            Reply::Codes(answer) => Ok(answer),
+            other => mismatch(other),
+        });
+    let codes = match answer {
         Ok(c) => c,
         Err(e) => return LeaveGroupResponse { error_code: e.0, ..Default::default() },
     };

@@ -1,14 +1,19 @@
 //! SyncGroup (14), versions 0-5. The leader hands in the assignment, everybody gets theirs once it is stored.
 
 use crate::broker::Broker;
+use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
-use crate::groups::{Call, SyncRequest};
+use crate::groups::{self, Reply, Request, SyncRequest};
 use crate::limits;
+use crate::security::Op;
 use protocol::message::k14_sync_group::{SyncGroupRequest, SyncGroupResponse};
 use protocol::{ErrorCode, Str};
 use std::sync::Arc;
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: SyncGroupRequest) -> SyncGroupResponse {
+    if let Err(e) = head.access(&broker).group(Op::Read, &q.group_id) {
+        return SyncGroupResponse { error_code: e.0, ..Default::default() };
+    }
     if q.group_id.is_empty() {
         return SyncGroupResponse { error_code: ErrorCode::INVALID_GROUP_ID.0, ..Default::default() };
     }
@@ -33,7 +38,11 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: SyncGroupRequest) -> Syn
             .map(|a| (a.member_id.to_string(), bytes::Bytes::copy_from_slice(&a.assignment)))
             .collect(),
     };
-    match broker.groups.ask(|reply| Call::Sync { group, request, reply }).await {
+    let answer = groups::ask(&broker, Request::Sync { group, request }).await.and_then(|reply| match reply {
+        Reply::Sync(answer) => Ok(answer),
+        other => mismatch(other),
+    });
+    match answer {
         Ok(a) => SyncGroupResponse {
             error_code: a.error.0,
             protocol_type: a.protocol_type.map(Str::from),

@@ -2,23 +2,32 @@
 
 use super::authorized;
 use crate::broker::Broker;
+use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
-use crate::groups::Call;
+use crate::groups::{self, GroupView, Reply, Request};
 use crate::limits;
+use crate::security::Op;
 use protocol::message::k15_describe_groups::response::{DescribedGroup, DescribedGroupMember};
 use protocol::message::k15_describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use protocol::{ErrorCode, Str};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+async fn describe(broker: &Broker, head: &Head, group: &str) -> Result<Option<GroupView>, ErrorCode> {
+    head.access(broker).group(Op::Describe, group)?;
+    match groups::ask(broker, Request::Describe { group: group.to_string() }).await? {
+        Reply::Described(view) => Ok(view),
+        other => mismatch(other),
+    }
+}
+
 pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeGroupsRequest) -> DescribeGroupsResponse {
     let mut groups = Vec::with_capacity(q.groups.len());
     let mut seen = BTreeSet::new();
     let mut bytes = 0;
     for name in q.groups.iter().filter(|g| seen.insert(*g)) {
-        let group = name.to_string();
         let mut a = DescribedGroup { group_id: name.clone(), ..Default::default() };
-        match broker.groups.ask(|reply| Call::Describe { group, reply }).await {
+        match describe(&broker, &head, name).await {
             Err(e) => a.error_code = e.0,
             Ok(Some(_)) if bytes > limits::ANSWER_BYTES_MAX => {
                 a.error_code = ErrorCode::INVALID_REQUEST.0;

@@ -1,26 +1,37 @@
 //! ListGroups (16), versions 0-5. With filters on state (4) and type (5), both ignoring case as Kafka does.
+//!
+//! Each broker lists the groups that it coordinates; clients ask all of them.
 
 use crate::broker::Broker;
+use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
-use crate::groups::Call;
+use crate::groups::{Reply, Request};
+use crate::security::Op;
 use protocol::Str;
 use protocol::message::k16_list_groups::response::ListedGroup;
 use protocol::message::k16_list_groups::{ListGroupsRequest, ListGroupsResponse};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub async fn handle(broker: Arc<Broker>, _head: Head, q: ListGroupsRequest) -> ListGroupsResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: ListGroupsRequest) -> ListGroupsResponse {
     let folded = |f: &[Str]| f.iter().map(|s| s.to_ascii_lowercase()).collect::<BTreeSet<String>>();
     let (states, types) = (folded(&q.states_filter), folded(&q.types_filter));
     let passes = |filter: &BTreeSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
-    match broker.groups.ask(|reply| Call::List { reply }).await {
+    let access = head.access(&broker);
+    let sees_all = access.cluster(Op::Describe).is_ok();
+    let answer = broker.groups.ask(Request::List).await.and_then(|reply| match reply {
+        Reply::Listed(all) => Ok(all),
+        other => mismatch(other),
+    });
+    match answer {
         Err(e) => ListGroupsResponse { error_code: e.0, ..Default::default() },
         Ok(all) => {
             let groups = all
                 .into_iter()
                 .filter(|g| passes(&states, g.state) && passes(&types, g.kind))
+                .filter(|g| sees_all || access.group(Op::Describe, &g.group).is_ok())
                 .map(|g| ListedGroup {
                     group_id: Str::from(g.group),
                     protocol_type: Str::from(g.protocol_type),

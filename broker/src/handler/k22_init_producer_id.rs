@@ -7,6 +7,8 @@
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::limits;
+use crate::security::Op;
+use crate::transactions;
 use protocol::ErrorCode;
 use protocol::message::k22_init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use std::sync::Arc;
@@ -16,15 +18,25 @@ fn failed(e: ErrorCode) -> InitProducerIdResponse {
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: InitProducerIdRequest) -> InitProducerIdResponse {
+    let access = head.access(&broker);
+    let allowed = match &q.transactional_id {
+        Some(id) => access.transactional_id(Op::Write, id),
+        None => access
+            .cluster(Op::IdempotentWrite)
+            .or_else(|e| access.topics(Op::Write).next().map(drop).ok_or(e)),
+    };
+    if let Err(e) = allowed {
+        return failed(e);
+    }
     let expected = match (q.producer_id, q.producer_epoch) {
         (-1, -1) => None,
         (id, epoch) if id >= 0 && epoch >= 0 => Some((id, epoch)),
         _ => return failed(ErrorCode::INVALID_REQUEST),
     };
     let Some(id) = &q.transactional_id else {
-        return match broker.next_producer_id().await {
+        return match transactions::producer_id(&broker).await {
             Ok(id) => InitProducerIdResponse { producer_id: id, producer_epoch: 0, ..Default::default() },
-            Err(e) => failed(super::error_of::of_metadata(&e)),
+            Err(e) => failed(e),
         };
     };
     // The answer has no room for a text: the log has it.
@@ -42,7 +54,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: InitProducerIdRequest) -
         let why = "its timeout is not above 0, or longer than transaction.max.timeout.ms";
         return refused(ErrorCode::INVALID_TRANSACTION_TIMEOUT, why);
     }
-    match broker.txns.init(id.to_string(), q.transaction_timeout_ms, expected).await {
+    match transactions::init(&broker, id.to_string(), q.transaction_timeout_ms, expected).await {
         Ok((producer_id, producer_epoch)) => {
             InitProducerIdResponse { producer_id, producer_epoch, ..Default::default() }
         }

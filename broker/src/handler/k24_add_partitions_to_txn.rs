@@ -4,14 +4,17 @@
 //! one partition that does not exist refuses all, the others with 55.
 
 use crate::broker::Broker;
+use crate::coordinator_log::catch_up;
 use crate::dispatch::Head;
-use crate::transactions::{Added, Part};
+use crate::security::Op;
+use crate::transactions::{self, Added, Part};
 use protocol::message::k24_add_partitions_to_txn::request::AddPartitionsToTxnTopic;
 use protocol::message::k24_add_partitions_to_txn::response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use protocol::message::k24_add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::{ErrorCode, Str};
+use rules::seat::route::exists;
 use std::sync::Arc;
 
 type Topics = Vec<AddPartitionsToTxnTopicResult>;
@@ -39,25 +42,37 @@ fn results(topics: &[AddPartitionsToTxnTopic], mut code_of: impl FnMut(&Str, i32
 
 async fn add(
     broker: &Broker,
+    head: &Head,
     id: &Str,
     who: (i64, i16),
     topics: &[AddPartitionsToTxnTopic],
     how: Added,
     fenced: ErrorCode,
 ) -> Topics {
+    let access = head.access(broker);
+    // A broker has asked for its client's rights already.
+    let is_client = how == Added::Client;
+    if is_client && let Err(e) = access.transactional_id(Op::Write, id) {
+        return results(topics, |_, _| e);
+    }
     if id.is_empty() {
         return results(topics, |_, _| ErrorCode::INVALID_REQUEST);
     }
-    let is_there = |t: &Str, p: i32| broker.replicas.partition(t, p).is_some();
     let parts: Vec<Part> =
         topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name.to_string(), *p))).collect();
-    if how != Added::Verify && !parts.iter().all(|(t, p)| is_there(&Str::from(t.as_str()), *p)) {
-        return results(topics, |t, p| match is_there(t, p) {
-            true => ErrorCode::OPERATION_NOT_ATTEMPTED,
-            false => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-        });
+    if how != Added::Verify {
+        catch_up(broker, |image| parts.iter().all(|(t, p)| exists(image, broker.me, t, *p))).await;
+        // A partition that this image lacks must not come in: its topic would pass for deleted, and it would get no marker.
+        let image = broker.metadata.image();
+        let refusal = |t: &str, p: i32| {
+            let denied = if is_client { access.topic_name(Op::Write, t).err() } else { None };
+            denied.or((!exists(&image, broker.me, t, p)).then_some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
+        };
+        if parts.iter().any(|(t, p)| refusal(t, *p).is_some()) {
+            return results(topics, |t, p| refusal(t, p).unwrap_or(ErrorCode::OPERATION_NOT_ATTEMPTED));
+        }
     }
-    let codes = broker.txns.add(id.to_string(), who, parts, how).await;
+    let codes = transactions::add(broker, id.to_string(), who, parts, how).await;
     let mut codes = codes.into_iter();
     results(topics, |_, _| match codes.next() {
         Some(ErrorCode::PRODUCER_FENCED) => fenced,
@@ -78,9 +93,12 @@ pub async fn handle(
         let who = (q.v3_and_below_producer_id, q.v3_and_below_producer_epoch);
         let (id, topics) = (&q.v3_and_below_transactional_id, &q.v3_and_below_topics);
         return AddPartitionsToTxnResponse {
-            results_by_topic_v3_and_below: add(&broker, id, who, topics, Added::Client, fenced).await,
+            results_by_topic_v3_and_below: add(&broker, &head, id, who, topics, Added::Client, fenced).await,
             ..Default::default()
         };
+    }
+    if let Err(e) = head.access(&broker).cluster(Op::ClusterAction) {
+        return AddPartitionsToTxnResponse { error_code: e.0, ..Default::default() };
     }
     let mut all = Vec::with_capacity(q.transactions.len());
     for t in &q.transactions {
@@ -88,8 +106,16 @@ pub async fn handle(
         let how = if t.verify_only { Added::Verify } else { Added::Implicit };
         all.push(AddPartitionsToTxnResult {
             transactional_id: t.transactional_id.clone(),
-            topic_results: add(&broker, &t.transactional_id, who, &t.topics, how, ErrorCode::PRODUCER_FENCED)
-                .await,
+            topic_results: add(
+                &broker,
+                &head,
+                &t.transactional_id,
+                who,
+                &t.topics,
+                how,
+                ErrorCode::PRODUCER_FENCED,
+            )
+            .await,
         });
     }
     AddPartitionsToTxnResponse { results_by_transaction: all, ..Default::default() }

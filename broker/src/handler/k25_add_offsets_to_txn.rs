@@ -4,14 +4,18 @@
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::limits;
-use crate::replicas::OFFSETS_TOPIC;
-use crate::transactions::Added;
+use crate::security::Op;
+use crate::topics::OFFSETS_TOPIC;
+use crate::transactions::{self, Added};
 use protocol::ErrorCode;
 use protocol::message::k25_add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 use rules::coordinator::partition_of;
 use std::sync::Arc;
 
-async fn add(broker: &Broker, q: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
+async fn add(broker: &Broker, head: &Head, q: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
+    let access = head.access(broker);
+    access.transactional_id(Op::Write, &q.transactional_id)?;
+    access.group(Op::Read, &q.group_id)?;
     if q.transactional_id.is_empty() {
         return Err(ErrorCode::INVALID_REQUEST);
     }
@@ -19,9 +23,10 @@ async fn add(broker: &Broker, q: &AddOffsetsToTxnRequest) -> Result<(), ErrorCod
         return Err(ErrorCode::INVALID_GROUP_ID);
     }
     let topic = broker.offsets_topic().await?;
-    let part = (OFFSETS_TOPIC.to_string(), partition_of(&q.group_id, topic.partitions.len()));
+    let part = (OFFSETS_TOPIC.to_string(), partition_of(&q.group_id, topic.count() as usize));
     let who = (q.producer_id, q.producer_epoch);
-    let codes = broker.txns.add(q.transactional_id.to_string(), who, vec![part], Added::Client).await;
+    let codes =
+        transactions::add(broker, q.transactional_id.to_string(), who, vec![part], Added::Client).await;
     match codes.first() {
         Some(&ErrorCode::NONE) => Ok(()),
         Some(&e) => Err(e),
@@ -30,7 +35,7 @@ async fn add(broker: &Broker, q: &AddOffsetsToTxnRequest) -> Result<(), ErrorCod
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
-    let code = match add(&broker, &q).await {
+    let code = match add(&broker, &head, &q).await {
         Ok(()) => ErrorCode::NONE,
         // Clients before KIP-588 know the older name.
         Err(ErrorCode::PRODUCER_FENCED) if head.version < 2 => ErrorCode::INVALID_PRODUCER_EPOCH,

@@ -4,7 +4,8 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::transactions::MOVES_EPOCH;
+use crate::security::Op;
+use crate::transactions::{self, MOVES_EPOCH};
 use protocol::ErrorCode;
 use protocol::message::k26_end_txn::{EndTxnRequest, EndTxnResponse};
 use std::sync::Arc;
@@ -17,12 +18,15 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: EndTxnRequest) -> EndTxn
         producer_epoch: -1,
         ..Default::default()
     };
+    if let Err(e) = head.access(&broker).transactional_id(Op::Write, &q.transactional_id) {
+        return failed(e);
+    }
     if q.transactional_id.is_empty() {
         return failed(ErrorCode::INVALID_REQUEST);
     }
     let who = (q.producer_id, q.producer_epoch);
     let client_version = if moves_epoch { MOVES_EPOCH } else { 0 };
-    match broker.txns.end(q.transactional_id.to_string(), who, q.committed, client_version).await {
+    match transactions::end(&broker, q.transactional_id.to_string(), who, q.committed, client_version).await {
         Ok((producer_id, producer_epoch)) => {
             EndTxnResponse { producer_id, producer_epoch, ..Default::default() }
         }

@@ -1,8 +1,10 @@
-//! WriteTxnMarkers (27), versions 1-2. Ends a producer's transaction in partitions, whatever its coordinator thinks:
-//! `kafka-transactions abort` ends hanging ones with it (KIP-664).
+//! WriteTxnMarkers (27), versions 1-2. Ends a producer's transaction in partitions that this broker leads.
+//!
+//! Coordinators on other brokers send it, and `kafka-transactions abort` ends hanging ones with it (KIP-664).
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::security::Op;
 use crate::transactions::{Part, markers};
 use protocol::ErrorCode;
 use protocol::message::k27_write_txn_markers::request::WritableTxnMarker;
@@ -19,7 +21,11 @@ pub fn items(q: &WriteTxnMarkersRequest) -> usize {
     q.markers.iter().map(|m| 1 + m.topics.iter().map(|t| 1 + t.partition_indexes.len()).sum::<usize>()).sum()
 }
 
-async fn write(broker: &Arc<Broker>, m: &WritableTxnMarker) -> WritableTxnMarkerResult {
+async fn write(
+    broker: &Arc<Broker>,
+    allowed: Result<(), ErrorCode>,
+    m: &WritableTxnMarker,
+) -> WritableTxnMarkerResult {
     let parts: Vec<Part> =
         m.topics.iter().flat_map(|t| t.partition_indexes.iter().map(|p| (t.name.to_string(), *p))).collect();
     let marker = MarkerOf {
@@ -29,9 +35,10 @@ async fn write(broker: &Arc<Broker>, m: &WritableTxnMarker) -> WritableTxnMarker
         moves_epoch: m.transaction_version >= 2,
     };
     let is_valid = m.producer_id >= 0 && m.producer_epoch >= 0;
-    let results = match is_valid {
-        true => markers::write(broker, marker, &parts).await,
-        false => vec![Err(ErrorCode::INVALID_REQUEST); parts.len()],
+    let results = match allowed {
+        Ok(()) if is_valid => markers::write(broker, marker, &parts).await,
+        Err(e) => vec![Err(e); parts.len()],
+        Ok(()) => vec![Err(ErrorCode::INVALID_REQUEST); parts.len()],
     };
     let mut codes = results.into_iter().map(|r| r.err().unwrap_or_default());
     let topics = m
@@ -52,10 +59,12 @@ async fn write(broker: &Arc<Broker>, m: &WritableTxnMarker) -> WritableTxnMarker
     WritableTxnMarkerResult { producer_id: m.producer_id, topics }
 }
 
-pub async fn handle(broker: Arc<Broker>, _head: Head, q: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
+    let access = head.access(&broker);
+    let allowed = access.cluster(Op::Alter).or_else(|_| access.cluster(Op::ClusterAction));
     let mut markers = Vec::with_capacity(q.markers.len());
     for m in &q.markers {
-        markers.push(write(&broker, m).await);
+        markers.push(write(&broker, allowed, m).await);
     }
     WriteTxnMarkersResponse { markers }
 }

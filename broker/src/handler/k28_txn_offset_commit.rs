@@ -3,10 +3,13 @@
 //! The group's partition of the offsets topic must be part of the transaction; from version 5 on it joins by itself.
 
 use crate::broker::Broker;
+use crate::coordinator_log::append::ready;
+use crate::coordinator_log::catch_up;
 use crate::dispatch::Head;
-use crate::groups::{Call, CommitItem, CommitRequest, ready};
+use crate::groups::{self, CommitItem, CommitRequest, Request};
 use crate::limits;
-use crate::replicas::OFFSETS_TOPIC;
+use crate::security::Op;
+use crate::topics::OFFSETS_TOPIC;
 use crate::transactions::verify;
 use protocol::ErrorCode;
 use protocol::message::k28_txn_offset_commit::response::{
@@ -18,6 +21,7 @@ use replica::partition::wake::Mailbox;
 use rules::coordinator::partition_of;
 use rules::coordinator::records::is_too_long;
 use rules::producer::Origin;
+use rules::seat::route::exists;
 use rules::transaction::verify::Generation;
 use rules::verification::Verify;
 use std::future::poll_fn;
@@ -33,8 +37,8 @@ fn header_of(q: &TxnOffsetCommitRequest) -> Option<BatchHeader> {
 /// Waits until the group's partition is part of the transaction, or is known not to be: the append says which.
 async fn join(broker: &Arc<Broker>, version: i16, q: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
     let topic = broker.offsets_topic().await?;
-    let index = partition_of(&q.group_id, topic.partitions.len());
-    let replica = topic.partition(index).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
+    let index = partition_of(&q.group_id, topic.count() as usize);
+    let replica = topic.led(index).map_err(|_| ErrorCode::NOT_COORDINATOR)?;
     ready(replica).await;
     let h = header_of(q).ok_or(ErrorCode::INVALID_REQUEST)?;
     let mailbox = Arc::new(Mailbox::default());
@@ -45,7 +49,7 @@ async fn join(broker: &Arc<Broker>, version: i16, q: &TxnOffsetCommitRequest) ->
                 let asked = vec![((OFFSETS_TOPIC.to_string(), index), replica.clone(), number)];
                 let who = (q.producer_id, q.producer_epoch);
                 let g = Generation::of_offset_commit(version);
-                verify::ask(broker.clone(), q.transactional_id.to_string(), who, asked, g).await;
+                tokio::spawn(verify::ask(broker.clone(), q.transactional_id.to_string(), who, asked, g));
             }
             Verify::Wait => poll_fn(|cx| mailbox.poll_filled(cx)).await,
         }
@@ -79,19 +83,31 @@ async fn commit(
         items,
     };
     let (group, producer) = (q.group_id.to_string(), (q.producer_id, q.producer_epoch));
-    broker.groups.ask(|reply| Call::TxnCommit { group, request, producer, reply }).await.unwrap_or_else(|e| e)
+    groups::code(broker, Request::TxnCommit { group, request, producer }).await
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+    let access = head.access(&broker);
+    let allowed = access
+        .transactional_id(Op::Write, &q.transactional_id)
+        .and_then(|()| access.group(Op::Read, &q.group_id));
+    catch_up(&broker, |image| {
+        q.topics
+            .iter()
+            .all(|t| t.partitions.iter().all(|p| exists(image, broker.me, &t.name, p.partition_index)))
+    })
+    .await;
+    let image = broker.metadata.image();
     let mut items = Vec::new();
     let mut topics: Vec<TxnOffsetCommitResponseTopic> = Vec::with_capacity(q.topics.len());
     for t in &q.topics {
-        let entry = broker.replicas.by_name(&t.name);
+        let allowed = allowed.and_then(|()| access.topic_name(Op::Read, &t.name));
         let mut partitions = Vec::with_capacity(t.partitions.len());
         for p in &t.partitions {
             let metadata = p.committed_metadata.as_ref().map(|m| m.to_string()).unwrap_or_default();
-            let is_there = entry.as_ref().is_some_and(|e| e.partition(p.partition_index).is_some());
-            let code = if !is_there {
+            let code = if let Err(e) = allowed {
+                e
+            } else if !exists(&image, broker.me, &t.name, p.partition_index) {
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             } else if is_too_long(&metadata, broker.config.offset_metadata_max_bytes) {
                 ErrorCode::OFFSET_METADATA_TOO_LARGE

@@ -1,33 +1,48 @@
 //! OffsetDelete (47), version 0. Forgets positions of a group in topics that none of its members reads.
 
 use crate::broker::Broker;
+use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
-use crate::groups::{Call, Key};
+use crate::groups::{self, Key, Reply, Request};
+use crate::security::Op;
 use protocol::ErrorCode;
 use protocol::message::k47_offset_delete::response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use protocol::message::k47_offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
+use rules::seat::route::exists;
 use std::sync::Arc;
 
-pub async fn handle(broker: Arc<Broker>, _head: Head, q: OffsetDeleteRequest) -> OffsetDeleteResponse {
-    let is_there = |(topic, partition): &Key| broker.replicas.partition(topic, *partition).is_some();
+pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetDeleteRequest) -> OffsetDeleteResponse {
+    let access = head.access(&broker);
+    if let Err(e) = access.group(Op::Delete, &q.group_id) {
+        return OffsetDeleteResponse { error_code: e.0, ..Default::default() };
+    }
+    let image = broker.metadata.image();
+    let refusal = |(topic, partition): &Key| {
+        let unknown =
+            (!exists(&image, broker.me, topic, *partition)).then_some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        access.topic_name(Op::Read, topic).err().or(unknown)
+    };
     let asked = q.topics.iter().flat_map(|t| {
         t.partitions.iter().map(|p| (t.name.to_string(), p.partition_index)).collect::<Vec<Key>>()
     });
-    let (known, unknown): (Vec<Key>, Vec<Key>) = asked.partition(is_there);
+    let (known, unknown): (Vec<Key>, Vec<Key>) = asked.partition(|k| refusal(k).is_none());
     let (group, keys) = (q.group_id.to_string(), known.clone());
     let answer = match q.group_id.is_empty() {
         true => Err(ErrorCode::INVALID_GROUP_ID),
         false => {
-            broker.groups.ask(|reply| Call::DeleteOffsets { group, keys, reply }).await.unwrap_or_else(Err)
+            groups::ask(&broker, Request::DeleteOffsets { group, keys }).await.and_then(|reply| match reply {
+                Reply::Deleted(answer) => answer,
+                other => mismatch(other),
+            })
         }
     };
     let codes = match answer {
         Ok(codes) => codes,
         Err(e) => return OffsetDeleteResponse { error_code: e.0, ..Default::default() },
     };
-    let missing = unknown.into_iter().map(|k| (k, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+    let missing = unknown.into_iter().filter_map(|k| refusal(&k).map(|code| (k, code)));
     let mut topics: Vec<OffsetDeleteResponseTopic> = Vec::new();
     for ((name, partition_index), code) in known.into_iter().zip(codes).chain(missing) {
         let partition = OffsetDeleteResponsePartition { partition_index, error_code: code.0 };

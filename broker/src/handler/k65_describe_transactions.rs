@@ -2,7 +2,8 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::transactions::TxnView;
+use crate::security::Op;
+use crate::transactions::{self, TxnView};
 use protocol::message::k65_describe_transactions::response::{TopicData, TransactionState};
 use protocol::message::k65_describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse,
@@ -37,19 +38,25 @@ fn state(id: &Str, found: Result<TxnView, ErrorCode>) -> TransactionState {
     }
 }
 
-fn known(id: &Str, found: Result<TxnView, ErrorCode>) -> TransactionState {
-    state(id, if id.is_empty() { Err(ErrorCode::INVALID_REQUEST) } else { found })
+async fn describe(broker: &Broker, head: &Head, id: &str) -> Result<TxnView, ErrorCode> {
+    let access = head.access(broker);
+    access.transactional_id(Op::Describe, id)?;
+    if id.is_empty() {
+        return Err(ErrorCode::INVALID_REQUEST);
+    }
+    let mut view = transactions::describe(broker, id.to_string()).await?;
+    view.txn.partitions.retain(|(topic, _)| access.topic_name(Op::Describe, topic).is_ok());
+    Ok(view)
 }
 
 pub async fn handle(
     broker: Arc<Broker>,
-    _head: Head,
+    head: Head,
     q: DescribeTransactionsRequest,
 ) -> DescribeTransactionsResponse {
-    let ids = q.transactional_ids.iter().map(|id| id.to_string()).collect();
-    let found = broker.txns.describe(ids).await;
-    DescribeTransactionsResponse {
-        transaction_states: q.transactional_ids.iter().zip(found).map(|(id, f)| known(id, f)).collect(),
-        ..Default::default()
+    let mut transaction_states = Vec::with_capacity(q.transactional_ids.len());
+    for id in &q.transactional_ids {
+        transaction_states.push(state(id, describe(&broker, &head, id).await));
     }
+    DescribeTransactionsResponse { transaction_states, ..Default::default() }
 }

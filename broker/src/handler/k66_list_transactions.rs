@@ -5,7 +5,8 @@
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::limits;
-use crate::transactions::{TxnFilter, TxnState};
+use crate::security::Op;
+use crate::transactions::{self, TxnFilter, TxnState};
 use protocol::message::k66_list_transactions::response::TransactionState;
 use protocol::message::k66_list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 use protocol::{ErrorCode, Str};
@@ -23,11 +24,7 @@ fn pattern(text: Option<&Str>) -> Result<Option<regex::Regex>, ErrorCode> {
     built.map(Some).map_err(|_| ErrorCode::INVALID_REGULAR_EXPRESSION)
 }
 
-pub async fn handle(
-    broker: Arc<Broker>,
-    _head: Head,
-    q: ListTransactionsRequest,
-) -> ListTransactionsResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: ListTransactionsRequest) -> ListTransactionsResponse {
     let state_of = |name: &Str| TxnState::ALL.into_iter().find(|s| *name == s.name());
     let known: Vec<TxnState> = q.state_filters.iter().filter_map(state_of).collect();
     let unknown_state_filters: Vec<Str> =
@@ -47,9 +44,11 @@ pub async fn handle(
         older_than_ms: q.duration_filter,
         id_pattern,
     };
-    match broker.txns.list(filter).await {
-        Ok(all) => {
-            let state = |v: crate::transactions::TxnView| TransactionState {
+    match transactions::list(&broker, filter).await {
+        Ok(mut all) => {
+            let access = head.access(&broker);
+            all.retain(|v| access.transactional_id(Op::Describe, &v.id).is_ok());
+            let state = |v: transactions::TxnView| TransactionState {
                 producer_id: v.txn.producer_id,
                 transaction_state: Str::from_static(v.txn.state.name()),
                 transactional_id: Str::from(v.id),

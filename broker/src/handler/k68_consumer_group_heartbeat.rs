@@ -1,9 +1,11 @@
 //! ConsumerGroupHeartbeat (68), versions 0-1. A member of a consumer group joins, stays or leaves (KIP-848).
 
 use crate::broker::Broker;
+use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
-use crate::groups::Call;
+use crate::groups::{self, Reply, Request};
 use crate::limits;
+use crate::security::Op;
 use protocol::message::k68_consumer_group_heartbeat::response::{Assignment, TopicPartitions};
 use protocol::message::k68_consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
@@ -24,6 +26,12 @@ fn failed(code: ErrorCode, why: impl Into<String>) -> ConsumerGroupHeartbeatResp
         error_message: Some(Str::from(why)),
         ..Default::default()
     }
+}
+
+fn allowed(broker: &Broker, head: &Head, q: &ConsumerGroupHeartbeatRequest) -> Result<(), ErrorCode> {
+    let access = head.access(broker);
+    access.group(Op::Read, &q.group_id)?;
+    q.subscribed_topic_names.iter().flatten().try_for_each(|t| access.topic_name(Op::Describe, t))
 }
 
 /// What Kafka refuses before it looks at the group.
@@ -58,6 +66,9 @@ pub async fn handle(
     head: Head,
     q: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
+    if let Err(e) = allowed(&broker, &head, &q) {
+        return failed(e, "the client may not read this group, or not describe one of its topics");
+    }
     if let Err(why) = check(head.version, &q) {
         return failed(ErrorCode::INVALID_REQUEST, why);
     }
@@ -90,8 +101,13 @@ pub async fn handle(
         owned: q.topic_partitions.map(|ts| Parts::new(ts.into_iter().map(|t| (t.topic_id, t.partitions)))),
     };
     let (group, request) = (q.group_id.to_string(), Box::new(request));
-    match broker.groups.ask(|reply| Call::Consumer { group, request, reply }).await {
-        Err(e) => failed(e, "the group's coordinator is not available"),
+    let answer =
+        groups::ask(&broker, Request::Consumer { group, request }).await.and_then(|reply| match reply {
+            Reply::Heartbeat(answer) => Ok(answer),
+            other => mismatch(other),
+        });
+    match answer {
+        Err(e) => failed(e, "this broker does not coordinate the group now"),
         Ok(Err((code, why))) => failed(code, why),
         Ok(Ok(a)) => ConsumerGroupHeartbeatResponse {
             member_id: Some(Str::from(a.member_id)),

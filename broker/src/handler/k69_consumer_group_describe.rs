@@ -2,9 +2,11 @@
 
 use super::authorized;
 use crate::broker::Broker;
+use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
-use crate::groups::Call;
+use crate::groups::{self, Reply, Request};
 use crate::limits;
+use crate::security::{Access, Op};
 use protocol::ids::TopicId;
 use protocol::message::k69_consumer_group_describe::response::{
     Assignment, DescribedGroup, Member, TopicPartitions,
@@ -13,23 +15,25 @@ use protocol::message::k69_consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
 use protocol::{ErrorCode, Str};
-use raft::Image;
 use rules::group::consumer::{ConsumerMemberView, Parts};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Topics that are gone are left out.
-fn assignment(image: &Image, parts: &Parts) -> Assignment {
-    let of = |(id, partitions): (&protocol::Uuid, &Vec<i32>)| {
-        let topic = image.topics.get(&TopicId(*id))?;
-        let topic_name = Str::from(&topic.name);
-        Some(TopicPartitions { topic_id: *id, topic_name, partitions: partitions.clone() })
-    };
-    Assignment { topic_partitions: parts.topics().filter_map(of).collect() }
+/// Topics that are gone are left out; one that the client may not see is an error.
+fn assignment(access: Access<'_>, parts: &Parts) -> Result<Assignment, ErrorCode> {
+    let mut topic_partitions = Vec::new();
+    for (id, partitions) in parts.topics() {
+        let topic_name = match access.topic_by_id(Op::Describe, TopicId(*id)) {
+            Err(ErrorCode::UNKNOWN_TOPIC_ID) => continue,
+            topic => Str::from(topic?.name.to_string()),
+        };
+        topic_partitions.push(TopicPartitions { topic_id: *id, topic_name, partitions: partitions.clone() });
+    }
+    Ok(Assignment { topic_partitions })
 }
 
-fn member(image: &Image, m: ConsumerMemberView) -> Member {
-    Member {
+fn member(access: Access<'_>, m: ConsumerMemberView) -> Result<Member, ErrorCode> {
+    Ok(Member {
         member_id: Str::from(m.id),
         instance_id: m.facts.instance_id.map(Str::from),
         rack_id: m.facts.rack_id.map(Str::from),
@@ -38,39 +42,49 @@ fn member(image: &Image, m: ConsumerMemberView) -> Member {
         client_host: Str::from(m.facts.client_host),
         subscribed_topic_names: m.facts.topics.iter().map(Str::from).collect(),
         subscribed_topic_regex: Some(m.facts.regex.map_or_else(Str::default, Str::from)),
-        assignment: assignment(image, &m.assigned),
-        target_assignment: assignment(image, &m.target),
+        assignment: assignment(access, &m.assigned)?,
+        target_assignment: assignment(access, &m.target)?,
         member_type: i8::from(m.facts.classic.is_none()),
+    })
+}
+
+async fn describe(broker: &Broker, head: &Head, name: &str) -> Result<DescribedGroup, ErrorCode> {
+    let access = head.access(broker);
+    access.group(Op::Describe, name)?;
+    if name.is_empty() {
+        return Err(ErrorCode::INVALID_GROUP_ID);
     }
+    let g = match groups::ask(broker, Request::DescribeConsumer { group: name.to_string() }).await? {
+        Reply::Consumer(view) => view.ok_or(ErrorCode::GROUP_ID_NOT_FOUND)?,
+        other => return mismatch(other),
+    };
+    Ok(DescribedGroup {
+        group_state: Str::from_static(g.state.name()),
+        group_epoch: g.epoch,
+        assignment_epoch: g.target_epoch,
+        assignor_name: Str::from_static(g.assignor),
+        members: g.members.into_iter().map(|m| member(access, m)).collect::<Result<_, _>>()?,
+        ..Default::default()
+    })
 }
 
 pub async fn handle(
     broker: Arc<Broker>,
-    _head: Head,
+    head: Head,
     q: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
-    let image = broker.metadata.image();
+    let authorized_operations = authorized::if_asked(authorized::GROUP, q.include_authorized_operations);
     let (mut groups, mut seen) = (Vec::with_capacity(q.group_ids.len()), BTreeSet::new());
     for name in q.group_ids.iter().filter(|g| seen.insert(*g)) {
-        let group = name.to_string();
-        let mut a = DescribedGroup { group_id: name.clone(), ..Default::default() };
-        match broker.groups.ask(|reply| Call::DescribeConsumer { group, reply }).await {
-            _ if name.is_empty() => a.error_code = ErrorCode::INVALID_GROUP_ID.0,
-            Err(e) => a.error_code = e.0,
-            Ok(None) => {
-                a.error_code = ErrorCode::GROUP_ID_NOT_FOUND.0;
-                a.error_message = Some(Str::from(format!("Group {} not found.", limits::logged(name))));
+        let group_id = name.clone();
+        groups.push(match describe(&broker, &head, name).await {
+            Ok(a) => DescribedGroup { group_id, authorized_operations, ..a },
+            Err(e) => {
+                let text = || Str::from(format!("Group {} not found.", limits::logged(name)));
+                let error_message = (e == ErrorCode::GROUP_ID_NOT_FOUND).then(text);
+                DescribedGroup { group_id, error_code: e.0, error_message, ..Default::default() }
             }
-            Ok(Some(g)) => {
-                a.group_state = Str::from_static(g.state.name());
-                (a.group_epoch, a.assignment_epoch) = (g.epoch, g.target_epoch);
-                a.assignor_name = Str::from_static(g.assignor);
-                a.members = g.members.into_iter().map(|m| member(&image, m)).collect();
-                a.authorized_operations =
-                    authorized::if_asked(authorized::GROUP, q.include_authorized_operations);
-            }
-        }
-        groups.push(a);
+        });
     }
     ConsumerGroupDescribeResponse { groups, ..Default::default() }
 }

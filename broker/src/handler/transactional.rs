@@ -57,11 +57,11 @@ pub fn check(
     let mut asked: Vec<Asked> = Vec::new();
     let mut waits = false;
     for t in &request.topic_data {
-        let Ok(topic) = topic_of(broker, version, t) else { continue };
+        let Ok(topic) = topic_of(peer.access(broker), version, t) else { continue };
         for p in &t.partition_data {
             let header = p.records.as_ref().and_then(|r| BatchHeader::read(&r.bytes()));
             let Some(h) = header.filter(BatchHeader::is_transactional) else { continue };
-            let Some(replica) = topic.partition(p.index) else { continue };
+            let Some(replica) = topic.local(p.index) else { continue };
             match replica.verify(now, &h, origin, &peer.mailbox) {
                 Verify::Go => {}
                 Verify::Wait => waits = true,

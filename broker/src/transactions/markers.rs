@@ -1,95 +1,158 @@
-//! Writes the markers that end a transaction into its partitions, and tells the group coordinator of those in its own.
+//! Brings the markers that end a transaction to the leaders of its partitions, and writes those of this broker.
 //!
-//! Invariant: a partition counts as done only when its marker is below the high watermark, or can never be needed: its
-//! topic is gone, or the partition has heard of a newer epoch. Called by the coordinator's task and by WriteTxnMarkers.
+//! Invariant: a partition counts as done only when its marker is below the high watermark, or can never be needed: the
+//! coordinator's image lacks its topic, or the partition has heard of a newer epoch. Called by the coordinator's loop and by
+//! WriteTxnMarkers.
 
-use super::Part;
+use super::{Part, by_topic, codes_of};
 use crate::broker::Broker;
-use crate::groups::{Call, EndedTxn};
+use crate::coordinator_log::append::{Begun, ready};
+use crate::coordinator_log::until;
+use crate::groups::{EndedTxn, Request};
 use crate::handler::error_of::of_log;
-use crate::replicas::{OFFSETS_TOPIC, Replica};
+use crate::limits;
 use protocol::ErrorCode;
-use replica::partition::Produced;
-use replica::partition::wake::AckToken;
+use protocol::ids::BrokerId;
+use protocol::message::k27_write_txn_markers::request::{WritableTxnMarker, WritableTxnMarkerTopic};
+use protocol::message::k27_write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use rules::error_of::of_refuse;
-use rules::partition::{Ack, Refuse};
+use rules::partition::Ack;
 use rules::producer::MarkerOf;
+use rules::seat::Term;
+use rules::seat::route::{self, OFFSETS_TOPIC, Route};
+use rules::transaction::Marking;
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::oneshot;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 
-/// Appends the marker to each partition, all at once, and waits for all. One result for each.
-pub async fn write(broker: &Arc<Broker>, m: MarkerOf, parts: &[Part]) -> Vec<Result<(), ErrorCode>> {
-    attempt(broker, m, parts, 1).await
-}
+/// WriteTxnMarkers, in the version that tells whether epochs move.
+const KEY: i16 = 27;
+const VERSION: i16 = 2;
+/// A leader answers before its caller gives up, so that the partitions that have their marker do not get it again.
+const WRITE_WAIT: Duration = Duration::from_millis(limits::COORDINATOR_CALL_MS - 2_000);
+
+type Results = Vec<Result<(), ErrorCode>>;
 
 /// Whether the log of the broker tells of a failure: of the first, then ever more seldom. A full disk may last for days, and every
 /// partition is tried again twice a second.
-pub fn is_told(attempt: u32) -> bool {
+fn is_told(attempt: u32) -> bool {
     attempt.is_power_of_two()
 }
 
-/// As `write`, after `number - 1` attempts that failed.
-pub async fn attempt(
+/// Begins one attempt at each partition; no leader waits for another. `tell` hears of each whether it is done.
+pub fn send(
     broker: &Arc<Broker>,
-    m: MarkerOf,
-    parts: &[Part],
-    number: u32,
-) -> Vec<Result<(), ErrorCode>> {
-    let mut begun = Vec::with_capacity(parts.len());
-    for (topic, partition) in parts {
-        begun.push(match broker.replicas.partition(topic, *partition) {
-            None => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-            Some(replica) => append(broker, &replica, &m, number).await,
+    term: Term,
+    marking: Marking,
+    tell: impl Fn(Arc<Marking>, Part, bool) + Clone + Send + 'static,
+) {
+    let image = broker.metadata.image();
+    let (m, version) = (route::marker(&image, term, &marking), image.version);
+    let mut routes: BTreeMap<Route, Vec<Part>> = BTreeMap::new();
+    for part in &marking.partitions {
+        routes.entry(route::route(&image, broker.me, part)).or_default().push(part.clone());
+    }
+    let marking = Arc::new(marking);
+    for (way, parts) in routes {
+        let (broker, marking, tell) = (broker.clone(), marking.clone(), tell.clone());
+        tokio::spawn(async move {
+            let results = match way {
+                Route::Deleted => vec![Ok(()); parts.len()],
+                Route::Nowhere => vec![Err(ErrorCode::LEADER_NOT_AVAILABLE); parts.len()],
+                Route::To(to) if to == broker.me => write(&broker, m, &parts).await,
+                Route::To(to) => call(&broker, to, version, m, &parts).await,
+            };
+            for (part, result) in parts.into_iter().zip(results) {
+                if let Err(e) = result
+                    && is_told(marking.attempt)
+                {
+                    let id = limits::logged(&marking.id);
+                    tracing::warn!("{}-{}: no marker for transactional id {id}: {e}", part.0, part.1);
+                }
+                tell(marking.clone(), part, route::is_done(result));
+            }
         });
     }
+}
+
+/// Asks the broker that leads the partitions in the image of this version. A frozen one is not waited for once it is replaced.
+async fn call(broker: &Broker, to: BrokerId, version: u64, m: MarkerOf, parts: &[Part]) -> Results {
+    let marker = WritableTxnMarker {
+        producer_id: m.producer_id,
+        producer_epoch: m.producer_epoch,
+        transaction_result: m.marker.is_commit,
+        topics: by_topic(parts)
+            .map(|(name, partition_indexes)| WritableTxnMarkerTopic { name, partition_indexes })
+            .collect(),
+        coordinator_epoch: m.marker.coordinator_epoch,
+        transaction_version: if m.moves_epoch { 2 } else { 0 },
+    };
+    let q = WriteTxnMarkersRequest { markers: vec![marker] };
+    let wait = Duration::from_millis(limits::COORDINATOR_CALL_MS);
+    let answer = tokio::select! {
+        answer = broker.calls.call::<_, WriteTxnMarkersResponse>(to, KEY, VERSION, &q, wait) => {
+            answer.inspect_err(|e| tracing::debug!("broker {} did not answer for markers: {e}", to.0)).ok()
+        }
+        () = until(broker, |image| image.version > version && !image.is_live(to)) => None,
+    };
+    let topics = answer.iter().flat_map(|a| &a.markers).flat_map(|m| &m.topics);
+    let told = topics.flat_map(|t| t.partitions.iter().map(|p| (&t.name, p.partition_index, p.error_code)));
+    let codes = codes_of(parts, told, ErrorCode::NETWORK_EXCEPTION);
+    codes.into_iter().map(|code| if code.is_ok() { Ok(()) } else { Err(code) }).collect()
+}
+
+/// Appends the marker to partitions that this broker leads, all at once, and waits for all. One result for each.
+pub async fn write(broker: &Arc<Broker>, m: MarkerOf, parts: &[Part]) -> Results {
+    let deadline = Instant::now() + WRITE_WAIT;
+    let mut settling = Vec::with_capacity(parts.len());
+    for part in parts {
+        let begun =
+            timeout_at(deadline, append(broker, &m, part)).await.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
+        // A task of its own: the groups must hear of a marker also when nobody waits for it any more.
+        settling.push(begun.map(|begun| tokio::spawn(settle(broker.clone(), m, part.clone(), begun))));
+    }
     let mut out = Vec::with_capacity(parts.len());
-    for (waiting, part) in begun.into_iter().zip(parts) {
-        out.push(match waiting {
-            Ok(rx) => settle(broker, &m, part, rx.await.unwrap_or(Ack::Lost)).await,
+    for task in settling {
+        out.push(match task {
+            Ok(task) => match timeout_at(deadline, task).await {
+                Ok(Ok(result)) => result,
+                Ok(Err(_)) | Err(_) => Err(ErrorCode::REQUEST_TIMED_OUT),
+            },
             Err(e) => Err(e),
         });
     }
     out
 }
 
-async fn append(
-    broker: &Broker,
-    replica: &Arc<Replica>,
-    m: &MarkerOf,
-    attempt: u32,
-) -> Result<oneshot::Receiver<Ack>, ErrorCode> {
-    crate::groups::ready(replica).await;
-    let (tx, rx) = oneshot::channel();
-    let mut tx = Some(tx);
-    let token = || AckToken::Task(tx.take().unwrap_or_else(|| oneshot::channel().0));
-    let produced = replica.end_transaction(broker.clock.now(), m, token).map_err(|e| {
-        if is_told(attempt) {
-            tracing::warn!("{}-{}: no marker: {e}", replica.topic, replica.id.partition.0);
-        }
+async fn append(broker: &Broker, m: &MarkerOf, (topic, partition): &Part) -> Result<Begun, ErrorCode> {
+    let entry = broker.topics.by_name(topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    let replica = entry.led(*partition)?;
+    ready(replica).await;
+    Begun::new(|token| replica.end_transaction(broker.clock.now(), m, || token)).map_err(|e| {
+        // The coordinator warns: it knows how often this was tried.
+        tracing::debug!("{topic}-{partition}: no marker: {e}");
         of_log(&e)
-    })?;
-    if let (Produced::Now(ack), Some(tx)) = (produced, tx) {
-        // The receiver is in our hands.
-        let _ = tx.send(ack);
-    }
-    Ok(rx)
+    })
 }
 
-async fn settle(broker: &Broker, m: &MarkerOf, (topic, partition): &Part, ack: Ack) -> Result<(), ErrorCode> {
-    let at = match ack {
+async fn settle(
+    broker: Arc<Broker>,
+    m: MarkerOf,
+    (topic, partition): Part,
+    begun: Begun,
+) -> Result<(), ErrorCode> {
+    let at = match begun.ack().await {
         Ack::Stored { base_offset } => base_offset,
         Ack::Refused(r) => return Err(of_refuse(&r)),
-        Ack::Lost => return Err(of_refuse(&Refuse::Offline)),
+        Ack::Lost => return Err(ErrorCode::KAFKA_STORAGE_ERROR),
+        Ack::Moved => return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
     };
     if topic == OFFSETS_TOPIC {
-        let ended =
-            EndedTxn { partition: *partition, producer_id: m.producer_id, is_commit: m.marker.is_commit, at };
-        // Groups that are not available read the marker back at the next start.
-        let told = broker.groups.ask(|reply| Call::TxnEnded { ended, reply }).await;
-        told.map_or_else(
-            |e| tracing::warn!("{OFFSETS_TOPIC}-{partition}: a marker was not applied: {e}"),
-            drop,
-        );
+        let ended = EndedTxn { partition, producer_id: m.producer_id, is_commit: m.marker.is_commit, at };
+        if let Err(e) = broker.groups.ask(Request::TxnEnded(ended)).await {
+            tracing::debug!("{topic}-{partition}: a marker is left to the next load: {e}");
+        }
     }
     Ok(())
 }

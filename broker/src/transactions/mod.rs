@@ -1,94 +1,141 @@
-//! The transaction coordinator: one task owns all transactional ids; others hold a handle.
+//! The transaction coordinator: one task owns the transactional ids of the partitions that this broker leads; others hold a handle.
 //!
-//! What it decides is in `rules::transaction`. `task` is the loop, `markers` writes the ends of
-//! transactions into their partitions.
+//! What it decides is in `rules::transaction`, its loop is `coordinator_log`, and `groups` is its twin. `markers` writes the ends of
+//! transactions into their partitions, `verify` asks a coordinator before a transaction begins in one.
 
 pub mod markers;
-mod task;
 pub mod verify;
 
-use protocol::ErrorCode;
+use crate::broker::Broker;
+use crate::coordinator_log::{self, Caller, Handle, Twin, mismatch};
+use crate::limits;
+use crate::replicas::Replica;
+use protocol::{ErrorCode, Str};
+use rules::seat::{Asker, Unread};
 pub use rules::transaction::calls::Added;
 pub use rules::transaction::state::{Identity, MOVES_EPOCH, Part, Txn, TxnState};
+use rules::transaction::{Config, Transactions};
 pub use rules::transaction::{Reply, Request, TxnFilter, TxnView};
-use tokio::sync::{mpsc, oneshot};
-
-pub use task::run;
-
-/// Calls that wait for the task; more callers wait at the door.
-const CALLS_MAX: usize = 4096;
-
-pub struct Call {
-    request: Request,
-    reply: oneshot::Sender<Reply>,
-}
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// A cheap handle on the coordinator's task.
-#[derive(Clone)]
-pub struct Txns {
-    calls: mpsc::Sender<Call>,
+pub type Txns = Handle<Request, Reply>;
+pub type Inbox = coordinator_log::Inbox<Request, Reply>;
+pub type Machine = Transactions<Asker<Caller<Reply>>>;
+
+impl Twin<Request, Reply> for Machine {
+    fn make(broker: &Broker) -> (Machine, Duration) {
+        let c = &broker.config.transactions;
+        let machine = Transactions::new(Config {
+            partitions: c.topic_partitions as usize,
+            expiration_ms: c.expiration_ms,
+            ids_max: limits::TRANSACTIONAL_IDS_MAX,
+            park_ms: limits::TXN_PARK_MS,
+            parked_max: limits::TXN_PARKED_MAX,
+            retry_ms: limits::TXN_RETRY_MS,
+        });
+        (machine, Duration::from_millis(c.expiration_check_ms))
+    }
+
+    fn read(replica: &Replica, epoch: i32) -> Result<(i64, BTreeMap<String, Txn>), Unread> {
+        replica::load::transactions(replica, epoch)
+    }
+
+    fn with_id(request: Request, producer_id: i64) -> Request {
+        request.with_fresh_id(producer_id)
+    }
 }
 
-impl Txns {
-    pub fn channel() -> (Txns, mpsc::Receiver<Call>) {
-        let (calls, rx) = mpsc::channel(CALLS_MAX);
-        (Txns { calls }, rx)
+/// A producer id that nobody has. While the cluster gives none, the answer is Kafka's, which every producer tries again on.
+pub async fn producer_id(broker: &Broker) -> Result<i64, ErrorCode> {
+    // Callers take turns, and without a quorum each turn lasts seconds.
+    let wait = Duration::from_millis(limits::COORDINATOR_CALL_MS);
+    match tokio::time::timeout(wait, broker.next_producer_id()).await {
+        Ok(Ok(id)) => return Ok(id),
+        Ok(Err(e)) => tracing::warn!("no producer id can be given now: {e}"),
+        Err(_) => tracing::debug!("a producer waited for its id in vain"),
     }
+    Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+}
 
-    async fn ask(&self, request: Request) -> Reply {
-        let (reply, rx) = oneshot::channel();
-        if self.calls.send(Call { request, reply }).await.is_err() {
-            return Reply::Unavailable;
-        }
-        rx.await.unwrap_or(Reply::Unavailable)
-    }
+/// Asks about one id. The transaction log is made first if there is none: until then nobody is the id's coordinator.
+async fn ask(broker: &Broker, request: Request) -> Result<Reply, ErrorCode> {
+    broker.transactions_topic().await?;
+    broker.txns.ask(request).await
+}
 
-    pub async fn init(
-        &self,
-        id: String,
-        timeout_ms: i32,
-        expected: Option<Identity>,
-    ) -> Result<Identity, ErrorCode> {
-        match self.ask(Request::Init { id, timeout_ms, expected, fresh_id: None }).await {
-            Reply::Init(r) => r,
-            _ => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
-        }
+/// Gives the id a new epoch, and fences the producer that had it.
+pub async fn init(
+    broker: &Broker,
+    id: String,
+    timeout_ms: i32,
+    expected: Option<Identity>,
+) -> Result<Identity, ErrorCode> {
+    match ask(broker, Request::Init { id, timeout_ms, expected, fresh_id: None }).await? {
+        Reply::Init(result) => result,
+        other => mismatch(other),
     }
+}
 
-    /// One code for each partition.
-    pub async fn add(&self, id: String, who: Identity, partitions: Vec<Part>, how: Added) -> Vec<ErrorCode> {
-        let n = partitions.len();
-        match self.ask(Request::Add { id, who, partitions, how }).await {
-            Reply::Added(codes) => codes,
-            _ => vec![ErrorCode::COORDINATOR_NOT_AVAILABLE; n],
-        }
-    }
+/// One code for each partition. The caller has found those that are to be added in this broker's image.
+pub async fn add(
+    broker: &Broker,
+    id: String,
+    who: Identity,
+    partitions: Vec<Part>,
+    how: Added,
+) -> Vec<ErrorCode> {
+    let count = partitions.len();
+    let answer = ask(broker, Request::Add { id, who, partitions, how }).await.and_then(|reply| match reply {
+        Reply::Added(codes) => Ok(codes),
+        other => mismatch(other),
+    });
+    answer.unwrap_or_else(|e| vec![e; count])
+}
 
-    pub async fn end(
-        &self,
-        id: String,
-        who: Identity,
-        is_commit: bool,
-        client_version: i16,
-    ) -> Result<Identity, ErrorCode> {
-        match self.ask(Request::End { id, who, is_commit, client_version, fresh_id: None }).await {
-            Reply::Ended(r) => r,
-            _ => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
-        }
+/// Commits or aborts. Returns the identity that the producer goes on with.
+pub async fn end(
+    broker: &Broker,
+    id: String,
+    who: Identity,
+    is_commit: bool,
+    client_version: i16,
+) -> Result<Identity, ErrorCode> {
+    match ask(broker, Request::End { id, who, is_commit, client_version, fresh_id: None }).await? {
+        Reply::Ended(result) => result,
+        other => mismatch(other),
     }
+}
 
-    pub async fn describe(&self, ids: Vec<String>) -> Vec<Result<TxnView, ErrorCode>> {
-        let n = ids.len();
-        match self.ask(Request::Describe { ids }).await {
-            Reply::Described(all) => all,
-            _ => (0..n).map(|_| Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)).collect(),
-        }
+pub async fn describe(broker: &Broker, id: String) -> Result<TxnView, ErrorCode> {
+    match ask(broker, Request::Describe { ids: vec![id] }).await? {
+        Reply::Described(mut one) if one.len() == 1 => one.remove(0),
+        other => mismatch(other),
     }
+}
 
-    pub async fn list(&self, filter: TxnFilter) -> Result<Vec<TxnView>, ErrorCode> {
-        match self.ask(Request::List { filter }).await {
-            Reply::Listed(all) => Ok(all),
-            _ => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
-        }
+/// The ids that this broker answers for.
+pub async fn list(broker: &Broker, filter: TxnFilter) -> Result<Vec<TxnView>, ErrorCode> {
+    match broker.txns.ask(Request::List { filter }).await? {
+        Reply::Listed(all) => Ok(all),
+        other => mismatch(other),
     }
+}
+
+/// Partitions as requests name them: neighbours of one topic together, in the same order.
+fn by_topic(parts: &[Part]) -> impl Iterator<Item = (Str, Vec<i32>)> {
+    let runs = parts.chunk_by(|a, b| a.0 == b.0);
+    runs.filter_map(|run| Some((Str::from(&run.first()?.0), run.iter().map(|(_, p)| *p).collect())))
+}
+
+/// The code that another broker gave for each partition; `missing` for one that its answer leaves out.
+fn codes_of<'a>(
+    parts: &[Part],
+    told: impl Iterator<Item = (&'a Str, i32, i16)>,
+    missing: ErrorCode,
+) -> Vec<ErrorCode> {
+    let told: BTreeMap<Part, i16> =
+        told.map(|(topic, partition, code)| ((topic.to_string(), partition), code)).collect();
+    parts.iter().map(|part| told.get(part).map_or(missing, |code| ErrorCode(*code))).collect()
 }

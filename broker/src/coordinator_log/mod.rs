@@ -1,0 +1,144 @@
+//! What the two coordinators share: their thread, their loop, and the reading and writing of their partitions.
+//!
+//! What they decide is in `rules::seat`. Invariant: the records of a partition are appended in the order in which they were
+//! decided, and only in the leader epoch in which the partition was loaded. `task` is the loop, `append` the writing.
+
+pub mod append;
+mod task;
+mod turn;
+
+use crate::broker::Broker;
+use crate::topics::{OFFSETS_TOPIC, TopicEntry};
+use crate::{groups, transactions};
+use protocol::ErrorCode;
+use raft::Image;
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+pub use task::Twin;
+use tokio::runtime::Builder;
+use tokio::sync::{Notify, mpsc, oneshot};
+
+/// Calls that wait for the loop; more callers wait at the door.
+const CALLS_MAX: usize = 4096;
+/// Partitions that are read at the same time.
+const READERS: usize = 2;
+/// How long a request waits for a topic that its client may know from a broker with a newer image.
+const IMAGE_WAIT: Duration = Duration::from_millis(500);
+
+/// Who waits for an answer `A`.
+pub type Caller<A> = oneshot::Sender<Result<A, ErrorCode>>;
+
+struct Call<Q, A> {
+    request: Q,
+    reply: Caller<A>,
+}
+
+/// The callers' end of a coordinator's loop.
+pub struct Handle<Q, A> {
+    calls: mpsc::Sender<Call<Q, A>>,
+    drain: Arc<Notify>,
+}
+
+/// The loop's end.
+pub struct Inbox<Q, A> {
+    calls: mpsc::Receiver<Call<Q, A>>,
+    drain: Arc<Notify>,
+}
+
+impl<Q, A> Clone for Handle<Q, A> {
+    fn clone(&self) -> Self {
+        Handle { calls: self.calls.clone(), drain: self.drain.clone() }
+    }
+}
+
+impl<Q, A> Handle<Q, A> {
+    pub fn channel() -> (Handle<Q, A>, Inbox<Q, A>) {
+        let ((tx, rx), drain) = (mpsc::channel(CALLS_MAX), Arc::new(Notify::new()));
+        (Handle { calls: tx, drain: drain.clone() }, Inbox { calls: rx, drain })
+    }
+
+    /// Asks and waits, also while the partition loads. Clients try again on each error, and none of them says whether the
+    /// request took effect.
+    pub async fn ask(&self, request: Q) -> Result<A, ErrorCode> {
+        let (reply, answer) = oneshot::channel();
+        let gone = ErrorCode::COORDINATOR_NOT_AVAILABLE;
+        self.calls.send(Call { request, reply }).await.map_err(|_| gone)?;
+        answer.await.unwrap_or(Err(gone))
+    }
+
+    /// The broker stops: who waits for others is sent away. This does not wait.
+    pub fn drain(&self) {
+        self.drain.notify_one();
+    }
+}
+
+/// What a client hears if a coordinator gave an answer of the wrong kind, which is a mistake of ours.
+pub fn mismatch<V>(reply: impl std::fmt::Debug) -> Result<V, ErrorCode> {
+    tracing::error!("a coordinator gave the answer to another request: {reply:?}");
+    Err(ErrorCode::UNKNOWN_SERVER_ERROR)
+}
+
+/// The topic of a coordinator, made on first use.
+pub async fn topic(broker: &Broker, name: &str) -> Result<Arc<TopicEntry>, ErrorCode> {
+    if name == OFFSETS_TOPIC { broker.offsets_topic().await } else { broker.transactions_topic().await }
+}
+
+/// Waits until this broker has followed an image for which `holds` is true.
+pub async fn until(broker: &Broker, holds: impl Fn(&Image) -> bool) {
+    let mut images = broker.metadata.images();
+    loop {
+        let image = images.borrow_and_update().clone();
+        // Without a sender the broker stops.
+        if holds(&image) || images.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Gives the image a moment to learn of topics that were just made through another broker.
+pub async fn catch_up(broker: &Broker, knows_all: impl Fn(&Image) -> bool) {
+    if !broker.metadata.is_alone() {
+        // The caller looks for itself, and refuses what is still unknown.
+        let _ = tokio::time::timeout(IMAGE_WAIT, until(broker, knows_all)).await;
+    }
+}
+
+/// The thread of both coordinators: nothing else delays the heartbeats of groups.
+pub struct Coordinators {
+    stop: oneshot::Sender<()>,
+    thread: JoinHandle<()>,
+}
+
+impl Coordinators {
+    pub fn start(
+        broker: Arc<Broker>,
+        of_groups: groups::Inbox,
+        of_txns: transactions::Inbox,
+    ) -> io::Result<Coordinators> {
+        let runtime = Builder::new_current_thread()
+            .enable_all()
+            .max_blocking_threads(READERS)
+            .thread_name("coordinator-load")
+            .build()?;
+        let (stop, stopped) = oneshot::channel();
+        let run = move || {
+            runtime.spawn(task::run::<groups::Machine, _, _>(broker.clone(), of_groups));
+            runtime.spawn(task::run::<transactions::Machine, _, _>(broker, of_txns));
+            // Whoever stops it only lets go of its end.
+            let _ = runtime.block_on(stopped);
+            runtime.shutdown_background();
+        };
+        let thread = std::thread::Builder::new().name("coordinators".into()).spawn(run)?;
+        Ok(Coordinators { stop, thread })
+    }
+
+    /// Blocks until the coordinators append nothing any more.
+    pub fn stop(self) {
+        drop(self.stop);
+        if self.thread.join().is_err() {
+            tracing::error!("the coordinators' thread ended badly");
+        }
+    }
+}
