@@ -1,4 +1,5 @@
-//! What the simulator shares with other tests: a disk that fails, and numbers from a seed.
+//! What the simulator shares with other tests: a disk that fails, numbers from a seed, and virtual time.
 
 pub mod disk;
 pub mod rng;
+pub mod timeline;

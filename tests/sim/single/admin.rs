@@ -1,10 +1,10 @@
 //! Somebody who looks at the groups all the time, commits without being a member, deletes groups and topics, and
 //! changes a config.
 
-use crate::clients::Client;
-use crate::groups::{COPIED, GROUPS, SIMPLE};
-use crate::options::SECOND;
-use crate::world::{Answer, Event, Request, World};
+use super::clients::Client;
+use super::groups::{COPIED, GROUPS, SIMPLE};
+use super::options::SECOND;
+use super::world::{Answer, Event, Request, World};
 use rules::coordinator::{self as c, CommitItem, CommitRequest};
 
 const AGAIN: u64 = 1;

@@ -1,9 +1,9 @@
 //! Members of a consumer group: they join, share partitions out, commit, leave, fall silent and come back.
 
-use crate::clients::Client;
-use crate::groups::GROUPS;
-use crate::options::{DATA, MILLI, SECOND};
-use crate::world::{Answer, Event, Request, World};
+use super::clients::Client;
+use super::groups::GROUPS;
+use super::options::{DATA, MILLI, SECOND};
+use super::world::{Answer, Event, Request, World};
 use bytes::Bytes;
 use protocol::ErrorCode;
 use rules::coordinator::{self as c, CommitItem, CommitRequest, Reply, SyncRequest};
@@ -327,7 +327,7 @@ impl Client for Member {
             } else {
                 self.commit = None;
             }
-            match crate::node::code_of(&reply) {
+            match super::node::code_of(&reply) {
                 ErrorCode::NONE => {}
                 e if self.state == State::Active => self.on_error(w, e),
                 _ => {}

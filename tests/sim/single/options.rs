@@ -1,9 +1,7 @@
 //! What a seed stands for: sizes, rates and faults of one run, all drawn from it.
 
 use lipno_sim::rng::Rng;
-
-pub const SECOND: u64 = 1_000_000;
-pub const MILLI: u64 = 1_000;
+pub use lipno_sim::timeline::{MILLI, SECOND};
 
 /// Partitions with data: 0 and 1 durable, 2 with `write.caching`, 3 durable with retention and DeleteRecords.
 pub const DATA: usize = 4;

@@ -1,9 +1,9 @@
 //! Transactional producers: they write to several partitions and commit offsets, all or nothing. Some share an id.
 
-use crate::clients::Client;
-use crate::groups::COPIED;
-use crate::options::{MILLI, SECOND};
-use crate::world::{Answer, Batch, Event, Request, World};
+use super::clients::Client;
+use super::groups::COPIED;
+use super::options::{MILLI, SECOND};
+use super::world::{Answer, Batch, Event, Request, World};
 use protocol::ErrorCode;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use rules::coordinator::{self as c, CommitItem, CommitRequest};

@@ -1,9 +1,9 @@
 //! Producers and readers: they send, wait, give up, connect again and retry, as real clients do.
 
-use crate::node::is_cached;
-use crate::options::{MILLI, SECOND, TRIMMED};
-use crate::world::Event;
-use crate::world::{Answer, Batch, Fetch, Request, World, is_out_of_order};
+use super::node::is_cached;
+use super::options::{MILLI, SECOND, TRIMMED};
+use super::world::Event;
+use super::world::{Answer, Batch, Fetch, Request, World, is_out_of_order};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use rules::partition::Ack;
 use std::collections::VecDeque;

@@ -1,10 +1,10 @@
 //! Members of a group of the consumer protocol (KIP-848): they take and give back partitions step by step, lose answers, fall
 //! silent, leave and come back. The rule: who gets a partition gets it from nobody who is still in the group and has it.
 
-use crate::clients::Client;
-use crate::node::{Node, id_of};
-use crate::options::{DATA, MILLI, SECOND};
-use crate::world::{Answer, Event, Request, World};
+use super::clients::Client;
+use super::node::{Node, id_of};
+use super::options::{DATA, MILLI, SECOND};
+use super::world::{Answer, Event, Request, World};
 use protocol::{ErrorCode, Uuid};
 use rules::coordinator::{self as c, Reply};
 use rules::group::consumer::{ConsumerState, HeartbeatRequest, Parts};

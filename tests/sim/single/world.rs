@@ -1,25 +1,25 @@
-//! One seed, one heap of events, one clock: the loop of the simulation and the network between clients and broker.
+//! The loop of the simulation and the network between clients and broker.
 //!
 //! Everything runs on one thread. The dir's thread of the broker is an event like any other, but each of its disk
 //! calls lets time pass and other events run, as they would beside a real thread; so a produce can fall into the
 //! middle of a sync, and a crash between any two calls. Invariant: nothing reads a clock, an address or a hash order,
 //! so a seed gives the same trace every time.
 
-use crate::clients::Client;
-use crate::faults::Fault;
-use crate::model::Model;
-use crate::node::Node;
-use crate::options::{ALL, Options, SECOND};
-use crate::txns::News;
+use super::clients::Client;
+use super::faults::Fault;
+use super::model::Model;
+use super::node::Node;
+use super::options::{ALL, Options};
+use super::txns::News;
 use lipno_sim::disk::{Call, Op, SimDisk, Verdict};
 use lipno_sim::rng::Rng;
+use lipno_sim::timeline::Timeline;
 use protocol::records::BatchHeader;
 use rules::clock::Now;
 use rules::coordinator::{self, Outcome};
 use rules::partition::{Ack, Refuse};
 use rules::transaction;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -189,9 +189,6 @@ impl Event {
     }
 }
 
-/// Hundreds are usual, thousands come with a busy dir's thread.
-const EVENTS_PER_SECOND_MAX: u64 = 100_000;
-
 /// A client's connection.
 #[derive(Debug, Default)]
 struct Conn {
@@ -206,7 +203,7 @@ struct Conn {
 
 pub struct World {
     pub options: Options,
-    pub rng: RefCell<Rng>,
+    time: Timeline<Event>,
     pub disk: RefCell<SimDisk>,
     pub node: RefCell<Option<Rc<Node>>>,
     pub model: RefCell<Model>,
@@ -216,25 +213,23 @@ pub struct World {
     pub hidden: Cell<Option<usize>>,
     /// In this life of the broker a sync may have failed.
     pub has_lied: Cell<bool>,
-    pub is_verbose: bool,
     pub incarnations: Cell<u64>,
     /// The machine stops after so many more actions.
     pub actions_left: Cell<Option<u64>>,
     clients: Vec<RefCell<Box<dyn Client>>>,
     conns: RefCell<Vec<Conn>>,
-    now: Cell<u64>,
-    heap: RefCell<BTreeMap<(u64, u64), Event>>,
-    events: Cell<u64>,
-    /// The running second of virtual time, and the events in it.
-    second: Cell<(u64, u64)>,
-    numbers: Cell<u64>,
-    trace: Cell<u64>,
     /// The dir's thread is inside a turn.
     pub is_turning: Cell<bool>,
     may_yield: Cell<bool>,
     turn_at: Cell<Option<u64>>,
-    failure: RefCell<Option<String>>,
-    pub stop: Cell<bool>,
+}
+
+impl std::ops::Deref for World {
+    type Target = Timeline<Event>;
+
+    fn deref(&self) -> &Timeline<Event> {
+        &self.time
+    }
 }
 
 thread_local! {
@@ -255,7 +250,7 @@ pub fn enter<R>(w: &Rc<World>, f: impl FnOnce() -> R) -> R {
 }
 
 impl World {
-    pub fn new(options: Options, clients: Vec<Box<dyn Client>>, is_verbose: bool) -> Rc<World> {
+    pub fn new(options: Options, clients: Vec<Box<dyn Client>>, keeps_log: bool) -> Rc<World> {
         let mut rng = Rng::new(options.seed ^ 0xabcd);
         let disk = SimDisk::new(rng.next());
         disk.set_short_writes(options.short_writes);
@@ -265,34 +260,21 @@ impl World {
         Rc::new(World {
             model: RefCell::new(Model::new(ALL)),
             options,
-            rng: RefCell::new(rng),
+            time: Timeline::new(rng, keeps_log),
             disk: RefCell::new(disk),
             node: RefCell::new(None),
             wall_offset_ms: Cell::new(1_700_000_000_000),
             is_healing: Cell::new(false),
             hidden: Cell::new(None),
             has_lied: Cell::new(false),
-            is_verbose,
             incarnations: Cell::new(0),
             actions_left: Cell::new(None),
             clients: clients.into_iter().map(RefCell::new).collect(),
             conns: RefCell::new(conns),
-            now: Cell::new(SECOND),
-            heap: RefCell::default(),
-            events: Cell::new(0),
-            second: Cell::new((0, 0)),
-            numbers: Cell::new(100),
-            trace: Cell::new(0xcbf2_9ce4_8422_2325),
             is_turning: Cell::new(false),
             may_yield: Cell::new(true),
             turn_at: Cell::new(None),
-            failure: RefCell::new(None),
-            stop: Cell::new(false),
         })
-    }
-
-    pub fn now_us(&self) -> u64 {
-        self.now.get()
     }
 
     /// Time as the broker reads it: the monotonic clock starts with the process.
@@ -300,88 +282,6 @@ impl World {
         Now {
             mono_ms: ((self.now_us() - started_us) / 1000) as i64,
             wall_ms: (self.now_us() / 1000) as i64 + self.wall_offset_ms.get(),
-        }
-    }
-
-    pub fn fresh(&self) -> u64 {
-        self.numbers.set(self.numbers.get() + 1);
-        self.numbers.get()
-    }
-
-    pub fn chance(&self, per_mille: u32) -> bool {
-        self.rng.borrow_mut().chance(per_mille)
-    }
-
-    pub fn within(&self, from: u64, to: u64) -> u64 {
-        self.rng.borrow_mut().within(from as i64, to as i64) as u64
-    }
-
-    /// Mixes numbers into the trace.
-    pub fn note(&self, numbers: &[u64]) {
-        let mut h = self.trace.get();
-        for n in numbers {
-            h = (h ^ n).wrapping_mul(0x0000_0100_0000_01b3).rotate_left(23);
-        }
-        self.trace.set(h);
-    }
-
-    pub fn trace(&self) -> u64 {
-        self.trace.get()
-    }
-
-    pub fn events(&self) -> u64 {
-        self.events.get()
-    }
-
-    pub fn log(&self, line: impl FnOnce() -> String) {
-        if self.is_verbose {
-            println!("{:>11.6} {}", self.now_us() as f64 / SECOND as f64, line());
-        }
-    }
-
-    /// A rule was broken. The first one counts.
-    pub fn fail(&self, why: impl Into<String>) {
-        let why = why.into();
-        self.log(|| format!("BROKEN: {why}"));
-        let at = self.now_us() as f64 / SECOND as f64;
-        self.failure.borrow_mut().get_or_insert_with(|| format!("at {at:.6} s: {why}"));
-        self.stop.set(true);
-    }
-
-    pub fn failure(&self) -> Option<String> {
-        self.failure.borrow().clone()
-    }
-
-    pub fn at(&self, at: u64, event: Event) {
-        let n = self.events.get() + 1;
-        self.events.set(n);
-        self.heap.borrow_mut().insert((at.max(self.now_us()), n), event);
-    }
-
-    pub fn after(&self, us: u64, event: Event) {
-        self.at(self.now_us().saturating_add(us), event);
-    }
-
-    fn pop(&self, until: u64) -> Option<Event> {
-        let mut heap = self.heap.borrow_mut();
-        let (key, _) = heap.first_key_value()?;
-        if key.0 > until {
-            return None;
-        }
-        let ((at, _), event) = heap.pop_first()?;
-        self.now.set(at.max(self.now_us()));
-        self.count(&event);
-        Some(event)
-    }
-
-    /// Time must go on: so many events in one second are a circle of them.
-    fn count(&self, event: &Event) {
-        let now = self.now_us() / SECOND;
-        let (second, n) = self.second.get();
-        let n = if second == now { n + 1 } else { 1 };
-        self.second.set((now, n));
-        if n > EVENTS_PER_SECOND_MAX {
-            self.fail(format!("a livelock: {n} events within a second, the last is {event:?}"));
         }
     }
 
@@ -406,7 +306,7 @@ impl World {
             self.dispatch(event);
         }
         self.may_yield.set(true);
-        self.now.set(self.now_us().max(until));
+        self.advance(until);
     }
 
     fn on_disk_call(&self, c: &Call<'_>) -> Verdict {
@@ -621,8 +521,8 @@ pub fn is_out_of_order(ack: &Ack) -> bool {
 pub struct Waiters;
 
 impl replica::partition::Wake for Waiters {
-    type Ack = crate::node::AckToken;
-    type Fetch = crate::node::FetchToken;
+    type Ack = super::node::AckToken;
+    type Fetch = super::node::FetchToken;
 
     fn acked(token: Self::Ack, ack: Ack) {
         let w = world();

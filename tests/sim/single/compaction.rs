@@ -1,9 +1,9 @@
 //! Compaction of the coordinators' logs, and what a consumer of a compacted log must find in it afterwards.
 
-use crate::model::Commit;
-use crate::node::Node;
-use crate::options::{DATA, MILLI, OFFSETS, SECOND};
-use crate::world::{Replica, World, world};
+use super::model::Commit;
+use super::node::Node;
+use super::options::{DATA, MILLI, OFFSETS, SECOND};
+use super::world::{Replica, World, world};
 use replica::load;
 use rules::coordinator::{Entry, records};
 use std::collections::BTreeSet;

@@ -1,10 +1,10 @@
 //! Rules of groups: one owner of a partition in a generation, committed offsets that never go back, members that are
 //! put out only when their time is over.
 
-use crate::model::Commit;
-use crate::node::{CallInfo, Node, code_of};
-use crate::options::{DATA, MILLI, OFFSETS, SECOND};
-use crate::world::World;
+use super::model::Commit;
+use super::node::{CallInfo, Node, code_of};
+use super::options::{DATA, MILLI, OFFSETS, SECOND};
+use super::world::World;
 use protocol::ErrorCode;
 use rules::coordinator::{Effect, Reply, partition_of};
 use std::collections::{BTreeMap, BTreeSet};

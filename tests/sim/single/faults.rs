@@ -1,8 +1,8 @@
 //! What goes wrong, and starting again afterwards.
 
-use crate::node::{LOGS, Node, id_of};
-use crate::options::{ALL, DATA, MILLI, SECOND};
-use crate::world::{Event, World};
+use super::node::{LOGS, Node, id_of};
+use super::options::{ALL, DATA, MILLI, SECOND};
+use super::world::{Event, World};
 use lipno_sim::disk::{Fault as DiskFault, Op};
 use std::cell::Cell;
 use std::io;

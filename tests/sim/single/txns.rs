@@ -3,9 +3,9 @@
 //! Appends, markers and fresh producer ids come back as events of their own, late and in any order, as they do from
 //! production's tasks. Invariant: as in `node`, no `RefCell` stays borrowed over a call into the broker's code.
 
-use crate::node::{AckToken, CallInfo, FetchToken, Node};
-use crate::options::{DATA, MILLI, OFFSETS, SECOND, TXNS};
-use crate::world::{Answer, Batch, Event, From, World};
+use super::node::{AckToken, CallInfo, FetchToken, Node};
+use super::options::{DATA, MILLI, OFFSETS, SECOND, TXNS};
+use super::world::{Answer, Batch, Event, From, World};
 use protocol::ErrorCode;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, Marker, NewRecord};
 use replica::load;
@@ -351,7 +351,7 @@ impl Node {
                 let is_done = markers::is_done(Err(of_refuse(&r)));
                 return self.later(w, News::Marked { marking, part, is_done });
             }
-            Ack::Lost => return self.later(w, News::Marked { marking, part, is_done: false }),
+            Ack::Lost | Ack::Moved => return self.later(w, News::Marked { marking, part, is_done: false }),
         };
         if index < DATA {
             return self.later(w, News::Marked { marking, part, is_done: true });

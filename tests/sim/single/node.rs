@@ -5,15 +5,15 @@
 //! coordinator decide is the same code. Invariant: no `RefCell` stays borrowed over a call into that code, since a
 //! disk call may let any other event run.
 
-use crate::compaction::DELETE_RETENTION_MS;
-use crate::model::Commit;
-use crate::options::{ALL, CACHED, DATA, MILLI, OFFSETS, Options, SECOND, TRIMMED, TXNS};
-use crate::txns::{self, Txns};
-use crate::world::{Answer, Dir, Event, Fetch, From, Replica, Request, World, world};
+use super::compaction::DELETE_RETENTION_MS;
+use super::model::Commit;
+use super::options::{ALL, CACHED, DATA, MILLI, OFFSETS, Options, SECOND, TRIMMED, TXNS};
+use super::txns::{self, Txns};
+use super::world::{Answer, Dir, Event, Fetch, From, Replica, Request, World, world};
 use arc_swap::ArcSwap;
 use lipno_sim::disk::SimDisk;
 use protocol::ErrorCode;
-use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId, TopicPartition, Uuid};
+use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition, Uuid};
 use protocol::records::BatchHeader;
 use raft::Image;
 use replica::config::PartitionConfig;
@@ -129,6 +129,13 @@ pub struct Node {
     listed: RefCell<Vec<usize>>,
 }
 
+impl Drop for Node {
+    fn drop(&mut self) {
+        // Partitions and their log dir hold each other: thousands of seeds would fill the memory.
+        self.dir.abandon();
+    }
+}
+
 pub fn id_of(part: usize) -> TopicPartition {
     let (topic, index) = match part {
         TXNS => (11, 0),
@@ -140,14 +147,7 @@ pub fn id_of(part: usize) -> TopicPartition {
 
 /// The metadata with the data's topic.
 fn image() -> Arc<Image> {
-    let partition = raft::Partition {
-        replicas: vec![],
-        isr: vec![],
-        elr: vec![],
-        leader: BrokerId(1),
-        leader_epoch: LeaderEpoch(0),
-        partition_epoch: 0,
-    };
+    let partition = raft::Partition::new(&[BrokerId(1)]);
     let topic =
         raft::Topic { id: id_of(0).topic, name: "t".into(), partitions: vec![partition; DATA], number: 1 };
     let mut image = Image { version: 1, ..Image::default() };
@@ -178,7 +178,7 @@ fn config_of(part: usize, o: &Options) -> PartitionConfig {
     }
 }
 
-fn origin_of(batch: &crate::world::Batch) -> Origin {
+fn origin_of(batch: &super::world::Batch) -> Origin {
     Origin::Client { moves_epoch: batch.txn.is_some() }
 }
 
@@ -404,7 +404,7 @@ impl Node {
         }
     }
 
-    fn produce(&self, w: &World, from: From, part: usize, batch: &crate::world::Batch, acks: i16) {
+    fn produce(&self, w: &World, from: From, part: usize, batch: &super::world::Batch, acks: i16) {
         let p = &self.parts[part];
         let before = p.ends().log_end;
         let h = &batch.header;
@@ -711,7 +711,7 @@ impl Node {
         let token = || AckToken::Coordinator { number: a.number, id, part, end };
         let produced = p.produce(now, &bytes, &h, Origin::Coordinator, true, token);
         if p.ends().log_end > before {
-            let batch = crate::world::Batch {
+            let batch = super::world::Batch {
                 bytes,
                 header: h,
                 client: usize::MAX,

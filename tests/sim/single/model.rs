@@ -4,11 +4,11 @@
 //! The model hears of an append when the log has it, so it knows which bytes stand at which offset. A recovery may
 //! keep any prefix of it that is not shorter than what was promised, and nothing else.
 
-use crate::consumers::Owners;
-use crate::groups::Groups;
-use crate::node::is_cached;
-use crate::options::DATA;
-use crate::world::{Batch, Replica, World};
+use super::consumers::Owners;
+use super::groups::Groups;
+use super::node::is_cached;
+use super::options::DATA;
+use super::world::{Batch, Replica, World};
 use protocol::records::{BatchHeader, Marker};
 use rules::partition::Ends;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,0 +1,80 @@
+//! The world of a cluster: three or five brokers, the network between them, and a metadata log that loses answers.
+//!
+//! `tasks` runs everything, `net` and `metadata` carry messages, `faults` breaks things. A broker is a `process` with its
+//! `copying`, `handlers`, `seats` and `lake`. `ledger`, `images`, `story` and `end` judge.
+
+mod clients;
+mod copying;
+mod end;
+mod faults;
+mod groups;
+mod handlers;
+mod images;
+mod lake;
+mod ledger;
+mod metadata;
+mod net;
+mod options;
+mod process;
+mod seats;
+mod story;
+mod tasks;
+mod transactors;
+mod world;
+
+use crate::seeds::{Ran, Report, Simulation, caught};
+use lipno_sim::timeline::SECOND;
+use options::Options;
+use std::rc::Rc;
+use storage::wrong::Rule;
+use world::World;
+
+const CLUSTER: Simulation =
+    Simulation { name: "cluster", run: simulate, concerns, in_gaps: None, wrong_rules: &Rule::CLUSTER };
+
+/// Lines and failures that are about one partition or client name it in brackets. Lines about others are left out.
+fn concerns(line: &str, why: &str) -> bool {
+    let subject = line.trim_start().split(' ').nth(1).filter(|word| word.starts_with('['));
+    subject.is_none_or(|s| why.contains(s))
+}
+
+/// Runs one seed for so many virtual seconds, then heals everything and judges.
+fn simulate(seed: u64, seconds: u64, keeps_log: bool) -> Ran {
+    let w = World::new(Options::new(seed), keeps_log);
+    w.log(|| format!("{:?}", w.options));
+    let result = w.enter(|| caught(|| run(&w, seconds)));
+    assert_eq!(Rc::strong_count(&w), 1, "seed {seed} leaves its world in memory");
+    (result, w.take_log())
+}
+
+fn run(w: &Rc<World>, seconds: u64) -> Result<Report, String> {
+    (0..w.machines.len()).for_each(|m| w.start_after(m, w.within(0, SECOND / 5)));
+    w.spawn(w.clone().control());
+    w.spawn(clients::operate(w.clone()));
+    w.spawn(w.clone().disturb());
+    w.pass(seconds * SECOND);
+    w.heal();
+    w.settle()?;
+    // What was reached by now must be there after a power cut of all.
+    (0..w.machines.len()).for_each(|m| w.take_down(m, true, SECOND / 10));
+    w.settle()?;
+    w.compare_replicas()?;
+    w.replay_metadata()?;
+    let batches = w.ledgers.borrow().values().map(|l| l.borrow().batches()).sum();
+    Ok(Report { trace: w.trace(), events: w.events(), batches, lives: w.lives.get() })
+}
+
+#[test]
+fn seeds_hold_all_rules() {
+    CLUSTER.hold_all_rules(200);
+}
+
+#[test]
+fn a_seed_gives_the_same_run_twice() {
+    CLUSTER.repeat(60);
+}
+
+#[test]
+fn every_wrong_rule_is_found() {
+    CLUSTER.find_wrong_rules(1_000, 60);
+}

@@ -1,0 +1,389 @@
+//! One start of a broker: production's replicas, log dir and coordinators, with tasks for its threads.
+//!
+//! It registers, opens its logs and follows images as the broker does. What is left out decides nothing: sockets, the
+//! encoding of messages, and the threads themselves.
+
+use super::ledger::Ledger;
+use super::seats::Seats;
+use super::tasks::{NEVER, TaskId, Waiters};
+use super::world::{BROKERS_MAX, Machine, World, machine_of, uuid, world};
+use lipno_sim::disk::SimDisk;
+use lipno_sim::timeline::{MILLI, SECOND};
+use protocol::ids::{BrokerId, Uuid};
+use raft::{Broker, BrokerState, Image};
+use replica::replicas::Replicas;
+use rules::boot;
+use rules::clock::Now;
+use rules::partition::Ends;
+use std::cell::{Cell, RefCell};
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::dir::{LogDir, Pace};
+use storage::journal::Settings;
+
+pub type Replica = replica::partition::Partition<SimDisk, Waiters>;
+
+/// A replica with its ends when it was last judged.
+struct Watched {
+    replica: Arc<Replica>,
+    ledger: Rc<RefCell<Ledger>>,
+    ends: Cell<Option<Ends>>,
+}
+
+/// What changes while a process runs.
+#[derive(Default)]
+pub struct Running {
+    image: RefCell<Arc<Image>>,
+    /// Tasks that wait for the next image.
+    followers: RefCell<Vec<TaskId>>,
+    watched: RefCell<Vec<Watched>>,
+    pub image_thread: Cell<TaskId>,
+    /// While it waits for work.
+    idle_dir_thread: Cell<Option<TaskId>>,
+    /// The dir's thread is inside a sync, and holds locks.
+    is_turning: Cell<bool>,
+    is_open: Cell<bool>,
+    pub is_serving: Cell<bool>,
+    pub is_dead: Cell<bool>,
+    /// It is dead and its connections were reset.
+    pub was_killed: Cell<bool>,
+    /// Tasks of others that notice that, each with a number.
+    pub listeners: RefCell<Vec<(u64, TaskId)>>,
+    /// Its disk was full, or calls were made to fail.
+    pub had_disk_fault: Cell<bool>,
+    pub frozen_until: Cell<u64>,
+    pub controller_heard_ms: Cell<Option<i64>>,
+    /// For each other machine: when its newest request was sent, its newest connection for fetches, and whether
+    /// this process fetches from it.
+    pub newest_calls: [Cell<u64>; BROKERS_MAX],
+    pub newest_sessions: [Cell<(u64, TaskId)>; BROKERS_MAX],
+    has_fetcher: [Cell<bool>; BROKERS_MAX],
+}
+
+pub struct Process {
+    pub w: Rc<World>,
+    pub machine: usize,
+    pub id: BrokerId,
+    pub incarnation: Uuid,
+    started_us: u64,
+    pub disk: SimDisk,
+    pub dir: Arc<LogDir<SimDisk>>,
+    pub replicas: Arc<Replicas<SimDisk, Waiters>>,
+    pub seats: Seats,
+    running: Running,
+}
+
+impl std::ops::Deref for Process {
+    type Target = Running;
+
+    fn deref(&self) -> &Running {
+        &self.running
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.dir.abandon();
+    }
+}
+
+impl World {
+    pub fn start_after(self: &Rc<World>, machine: usize, us: u64) {
+        let w = self.clone();
+        self.spawn_at(self.now_us() + us, None, Box::pin(async move { w.start(machine) }));
+    }
+
+    fn new_disk(&self) -> (SimDisk, u64) {
+        let disk = SimDisk::new(self.rng.borrow_mut().next());
+        disk.set_on_sync(|_, _| {
+            let w = world();
+            if let Some(p) = w.syncing.take() {
+                p.observe();
+                w.pass(w.within(w.options.sync_us / 4, w.options.sync_us * 2));
+                w.syncing.set(Some(p));
+            }
+        });
+        (disk, self.fresh())
+    }
+
+    /// Starts a broker, unless the machine has one.
+    pub fn start(self: &Rc<World>, machine: usize) {
+        let m = &self.machines[machine];
+        if m.process.borrow().is_some() {
+            return;
+        }
+        self.log(|| format!("broker {machine} starts"));
+        let (disk, disk_id) = m.disk.borrow_mut().get_or_insert_with(|| self.new_disk()).clone();
+        let dir = match LogDir::open(Arc::new(disk.clone()), Path::new("/logs"), |_| {}, |_| {}) {
+            Ok(dir) => Arc::new(dir),
+            Err(e) => return self.fail(format!("broker {machine} does not start: {e}")),
+        };
+        dir.set_journal(Settings { file: self.options.journal_bytes, ahead: 1_000, salt: 5 });
+        self.lives.set(self.lives.get() + 1);
+        let (id, incarnation) = (BrokerId(machine as i32), uuid(self.lives.get()));
+        let p = Rc::new(Process {
+            w: self.clone(),
+            machine,
+            id,
+            incarnation,
+            started_us: self.now_us(),
+            disk,
+            replicas: Arc::new(Replicas::new(id, incarnation, vec![dir.clone()], self.options.replication)),
+            dir,
+            seats: Seats::new(id),
+            running: Running { image: RefCell::new(self.older_image()), ..Running::default() },
+        });
+        m.refuses_since.set(None);
+        m.process.replace(Some(p.clone()));
+        self.disturb_start(&p);
+        p.image_thread.set(p.spawn(p.clone().follow_images()));
+        p.spawn(p.clone().boot(disk_id));
+    }
+}
+
+impl Process {
+    pub fn host(&self) -> &Machine {
+        &self.w.machines[self.machine]
+    }
+
+    pub fn runs(&self) -> bool {
+        !self.is_dead.get() && self.frozen_until.get() <= self.w.now_us()
+    }
+
+    /// The monotonic clock starts with the process.
+    pub fn mono_ms(&self, us: u64) -> i64 {
+        (us.saturating_sub(self.started_us) / MILLI) as i64
+    }
+
+    /// When the monotonic clock shows this.
+    pub fn time_of(&self, mono_ms: Option<i64>) -> u64 {
+        mono_ms.map_or(NEVER, |ms| (ms.max(0) as u64).saturating_mul(MILLI).saturating_add(self.started_us))
+    }
+
+    /// The wall clocks of the machines differ.
+    pub fn now(&self) -> Now {
+        let us = self.w.now_us();
+        Now {
+            mono_ms: self.mono_ms(us),
+            wall_ms: 1_700_000_000_000 + (us / MILLI) as i64 + 700 * self.machine as i64,
+        }
+    }
+
+    #[track_caller]
+    pub fn spawn(self: &Rc<Process>, future: impl Future<Output = ()> + 'static) -> TaskId {
+        self.spawn_at(0, future)
+    }
+
+    #[track_caller]
+    pub fn spawn_at(self: &Rc<Process>, at: u64, future: impl Future<Output = ()> + 'static) -> TaskId {
+        self.w.spawn_at(at, Some(self.clone()), Box::pin(future))
+    }
+
+    pub fn image(&self) -> Arc<Image> {
+        self.image.borrow().clone()
+    }
+
+    pub async fn next_image(&self) {
+        self.followers.borrow_mut().push(self.w.task());
+        self.w.nap(NEVER).await;
+    }
+
+    /// The broker epoch, once the own image has the registration.
+    pub fn epoch(&self) -> Option<i64> {
+        boot::epoch(&self.image(), self.id, self.incarnation)
+    }
+
+    async fn boot(self: Rc<Process>, disk_id: u64) {
+        let (w, incarnation) = (&self.w, self.incarnation);
+        let me =
+            Broker { incarnation, log_dirs: vec![uuid(disk_id)], raft_node: disk_id, ..Broker::default() };
+        while !self.replicas.may_open(&self.image()) {
+            self.propose(boot::register(&self.image(), self.id, &me)).await;
+        }
+        let found = match self.replicas.open(self.now(), &self.image(), &|t| w.options.config_of(t)) {
+            _ if self.disk.is_crashed() => return,
+            Ok(found) => found,
+            Err(e) => return w.fail(format!("broker {} does not open its logs: {e}", self.machine)),
+        };
+        self.is_open.set(true);
+        self.watch();
+        self.spawn(self.clone().serve_dir());
+        w.sleep(w.latency()).await;
+        self.host().had_power_cut.set(false);
+        let epoch = loop {
+            match self.epoch() {
+                Some(epoch) => break epoch,
+                None => drop(self.propose(boot::register(&self.image(), self.id, &me)).await),
+            }
+        };
+        let ready = boot::ready(&self.image(), self.id, epoch, found);
+        while self.image().brokers[&self.id].state == BrokerState::Starting {
+            self.propose(ready.clone()).await;
+        }
+        self.is_serving.set(true);
+        self.take_seats();
+        self.take_roles();
+        self.spawn(self.clone().keep_house());
+        self.spawn(self.clone().keep_lake(epoch));
+        loop {
+            w.sleep(w.within(200 * MILLI, 600 * MILLI)).await;
+            self.tick();
+        }
+    }
+
+    /// Waits until the locks of the dir's thread are free, which on one stack nobody can do by taking them.
+    async fn between_turns(&self) {
+        while self.is_turning.get() {
+            self.w.sleep(self.w.options.sync_us * 2).await;
+        }
+    }
+
+    async fn follow_images(self: Rc<Process>) {
+        let w = &self.w;
+        loop {
+            let image = w.image();
+            let is_told = w.has_controller(self.machine) && self.host().blind_until.get() <= w.now_us();
+            if !is_told || image.version == self.image().version {
+                w.nap(NEVER).await;
+                continue;
+            }
+            if w.mishap(w.options.unsure / 2) {
+                w.sleep(w.within(0, SECOND)).await;
+            }
+            if image.made != self.image().made {
+                self.between_turns().await;
+            }
+            self.image.replace(image.clone());
+            self.followers.take().into_iter().for_each(|task| w.wake(task));
+            if self.is_open.get() {
+                self.replicas.follow(self.now(), &image, &|t| w.options.config_of(t));
+                self.watch();
+            }
+            if self.is_serving.get() {
+                self.take_roles();
+            }
+        }
+    }
+
+    fn take_roles(self: &Rc<Process>) {
+        for leader in self.replicas.leaders() {
+            if !self.has_fetcher[machine_of(leader)].replace(true) {
+                self.spawn(self.clone().fetch_from(leader));
+            }
+        }
+        self.show_seats();
+        self.tick();
+    }
+
+    fn tick(&self) {
+        for command in self.replicas.tick(self.now(), self.controller_heard_ms.get()) {
+            self.w.aim_at_newcomer(self.machine, &command);
+            self.w.send(self.machine, command);
+        }
+    }
+
+    /// The dir's thread. Other tasks run during each of its syncs.
+    async fn serve_dir(self: Rc<Process>) {
+        let (w, queue) = (&self.w, &self.dir.queue);
+        let mut pace = Pace::new(Duration::from_micros(w.options.checkpoint_us), 64 << 20);
+        loop {
+            self.is_turning.set(true);
+            w.syncing.set(Some(self.clone()));
+            let now = || Duration::from_micros(w.now_us() - self.started_us);
+            let has_stopped = self.dir.step(&mut pace, &now, queue.take());
+            w.syncing.set(None);
+            self.is_turning.set(false);
+            if has_stopped {
+                return self.end(false);
+            }
+            if queue.is_refused() {
+                w.sleep(200 * MILLI).await;
+            }
+            self.idle_dir_thread.set(Some(w.task()));
+            w.nap(NEVER).await;
+            w.sleep(self.host().stalled_until.get().saturating_sub(w.now_us())).await;
+        }
+    }
+
+    /// Retention, and the cleaner's thread. Other tasks run whenever the cleaner asks whether to go on.
+    async fn keep_house(self: Rc<Process>) {
+        let w = &self.w;
+        while !w.is_healing.get() {
+            w.sleep(w.within(SECOND / 2, 5 * SECOND)).await;
+            for replica in self.replicas.all() {
+                let (topic, now_ms) = (w.options.topic(&replica.topic), self.now().wall_ms);
+                if topic.has_retention {
+                    let below = if topic.has_table {
+                        super::lake::offset(&self.image(), replica.id)
+                    } else {
+                        i64::MAX
+                    };
+                    self.dir.submit(move |_| replica.enforce_retention(now_ms, below).map(drop), |_| {});
+                } else if topic.is_compacted {
+                    self.between_turns().await;
+                    let go_on = || {
+                        self.after_step();
+                        w.pass(w.within(0, 20 * MILLI));
+                        !self.is_dead.get()
+                    };
+                    if let Some(cleaned) = replica.clean(now_ms, i64::MAX, 1 << 20, &go_on).transpose() {
+                        let name = w.ledger(replica.id).borrow().name.clone();
+                        w.log(|| format!("{name} broker {} compacted: {cleaned:?}", self.machine));
+                    }
+                    if self.is_dead.get() {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Judges all replicas anew, because roles change without ends.
+    fn watch(&self) {
+        let watch = |replica: Arc<Replica>| Watched {
+            ledger: self.w.ledger(replica.id),
+            replica,
+            ends: Cell::new(None),
+        };
+        self.watched.replace(self.replicas.all().into_iter().map(watch).collect());
+        self.observe();
+    }
+
+    /// Judges the replicas whose ends have changed.
+    pub fn observe(&self) {
+        for x in self.watched.borrow().iter() {
+            let ends = Some(x.replica.ends());
+            if x.ends.replace(ends) != ends && !self.has_failed() {
+                self.w.judge(&x.ledger, |l| l.observe(self, &x.replica));
+            }
+        }
+    }
+
+    pub fn has_failed(&self) -> bool {
+        self.disk.is_crashed() || self.dir.is_failed()
+    }
+
+    fn end(&self, is_power_cut: bool) {
+        if !self.is_dead.get() {
+            self.w.take_down(self.machine, is_power_cut, self.w.fault_us());
+        }
+    }
+
+    pub fn after_step(&self) {
+        self.observe();
+        if self.has_failed() {
+            if !self.disk.is_crashed() && !self.had_disk_fault.get() {
+                let why = self.replicas.all().iter().find_map(|r| r.why_offline());
+                self.w.fail(format!("broker {} gives up a disk that works: {why:?}", self.machine));
+            }
+            // After a failed sync the page cache and the disk differ; the machine goes with the process.
+            return self.end(self.had_disk_fault.get() || self.w.chance(600));
+        }
+        if let Some(task) = self.idle_dir_thread.get().filter(|_| !self.dir.queue.is_empty()) {
+            self.idle_dir_thread.set(None);
+            self.w.wake_at(task, self.w.now_us() + self.w.within(1, self.w.options.sync_us));
+        }
+    }
+}

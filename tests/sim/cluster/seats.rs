@@ -1,0 +1,213 @@
+//! Both coordinators of a broker: production's seats, with tasks that load, append and carry markers for them.
+
+use super::handlers::Batch;
+use super::net::NOBODY;
+use super::process::{Process, Replica};
+use super::tasks::{NEVER, Pipe, TaskId};
+use super::world::machine_of;
+use lipno_sim::timeline::MILLI;
+use protocol::ErrorCode;
+use protocol::ids::BrokerId;
+use replica::load;
+use rules::coordinator::Coordinator;
+use rules::group::GroupConfig;
+use rules::producer::Origin;
+use rules::seat::route::{self, Route};
+use rules::seat::{Around, Asker, Effect, Event, Machine, Outcome, Seat, Term, Unread, outcome_of};
+use rules::transaction::state::Part;
+use rules::transaction::{Config, Marking, Transactions};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+pub type Groups = Coordinator<Asker<u64>>;
+pub type Txns = Transactions<Asker<u64>>;
+
+/// A seat with those who wait for it.
+pub struct Desk<M: Machine<u64>> {
+    seat: RefCell<Seat<M, u64>>,
+    askers: RefCell<BTreeMap<u64, Pipe<Result<M::Reply, ErrorCode>>>>,
+    appends: Pipe<(Term, u64, Batch)>,
+    timer: Cell<TaskId>,
+}
+
+pub struct Seats {
+    groups: Desk<Groups>,
+    txns: Desk<Txns>,
+}
+
+/// Where the two coordinators differ.
+pub trait Seated: Machine<u64> + 'static {
+    fn desk(seats: &Seats) -> &Desk<Self>;
+    fn read(replica: &Replica, epoch: i32) -> Result<(i64, Self::Records), Unread>;
+    fn with_producer_id(request: Self::Request, _id: i64) -> Self::Request {
+        request
+    }
+}
+
+impl Seated for Groups {
+    fn desk(seats: &Seats) -> &Desk<Groups> {
+        &seats.groups
+    }
+    fn read(replica: &Replica, epoch: i32) -> Result<(i64, Self::Records), Unread> {
+        load::groups(replica, epoch)
+    }
+}
+
+impl Seated for Txns {
+    fn desk(seats: &Seats) -> &Desk<Txns> {
+        &seats.txns
+    }
+    fn read(replica: &Replica, epoch: i32) -> Result<(i64, Self::Records), Unread> {
+        load::transactions(replica, epoch)
+    }
+    fn with_producer_id(request: Self::Request, id: i64) -> Self::Request {
+        request.with_fresh_id(id)
+    }
+}
+
+fn desk<M: Seated>(me: BrokerId, machine: M) -> Desk<M> {
+    let (askers, appends, timer) = Default::default();
+    Desk { seat: RefCell::new(Seat::new(me, machine)), askers, appends, timer }
+}
+
+impl Seats {
+    /// The brokers' configs differ in the number of partitions of internal topics.
+    pub fn new(me: BrokerId) -> Seats {
+        let partitions = machine_of(me) + 1;
+        let groups = GroupConfig { initial_rebalance_delay_ms: 0, ..GroupConfig::default() };
+        let txns = Config {
+            partitions,
+            expiration_ms: 7 * 86_400_000,
+            ids_max: 100,
+            park_ms: 1_500,
+            parked_max: 10,
+            retry_ms: 300,
+        };
+        Seats {
+            groups: desk(me, Coordinator::new(groups, partitions, 1 << 30)),
+            txns: desk(me, Transactions::new(txns)),
+        }
+    }
+}
+
+impl Process {
+    pub fn take_seats(self: &Rc<Process>) {
+        self.seats.groups.timer.set(self.spawn(self.clone().time_seat::<Groups>()));
+        self.seats.txns.timer.set(self.spawn(self.clone().time_seat::<Txns>()));
+        self.spawn(self.clone().append_for::<Groups>());
+        self.spawn(self.clone().append_for::<Txns>());
+    }
+
+    /// There is a new image.
+    pub fn show_seats(self: &Rc<Process>) {
+        self.tell::<Groups>(Event::Image);
+        self.tell::<Txns>(Event::Image);
+    }
+
+    pub async fn ask<M: Seated>(self: Rc<Process>, request: M::Request) -> Result<M::Reply, ErrorCode> {
+        let (token, reply) = (self.w.fresh(), Pipe::default());
+        M::desk(&self.seats).askers.borrow_mut().insert(token, reply.clone());
+        self.tell::<M>(Event::Request(request, token));
+        reply.take(&self.w, NEVER).await.unwrap_or(Err(NOBODY))
+    }
+
+    fn seat_deadline<M: Seated>(&self) -> u64 {
+        self.time_of(M::desk(&self.seats).seat.borrow().next_deadline()).max(self.w.now_us() + 10 * MILLI)
+    }
+
+    async fn time_seat<M: Seated>(self: Rc<Process>) {
+        loop {
+            self.w.nap(self.seat_deadline::<M>()).await;
+            self.tell::<M>(Event::Tick);
+        }
+    }
+
+    fn tell<M: Seated>(self: &Rc<Process>, event: Event<M, u64>) {
+        let (w, desk, mut out) = (&self.w, M::desk(&self.seats), Vec::new());
+        let standing =
+            |index| load::standing(&*self.local(M::TOPIC, index).ok()?, self.controller_heard_ms.get());
+        desk.seat.borrow_mut().on(
+            &Around { now: self.now(), image: &self.image(), standing: &standing },
+            event,
+            &mut out,
+        );
+        for effect in out {
+            match effect {
+                Effect::Reply(token, reply) => match desk.askers.borrow_mut().remove(&token) {
+                    Some(asker) => asker.put(w, 0, reply),
+                    None => w.fail(format!("the coordinator of {} answers a request twice", M::TOPIC)),
+                },
+                Effect::Read(term) => _ = self.spawn(self.clone().load::<M>(term)),
+                Effect::Append { term, number, batch, header } => {
+                    desk.appends.put(w, 0, (term, number, (batch, header)))
+                }
+                Effect::NeedId(request, token) => {
+                    let (p, request) = (self.clone(), M::with_producer_id(request, w.fresh() as i64));
+                    self.spawn_at(w.now_us() + w.latency(), async move {
+                        p.tell::<M>(Event::Request(request, token))
+                    });
+                }
+                Effect::Mark(term, marking) => {
+                    let (marking, at) = (Arc::new(marking), w.aim_at_coordinator(self.machine));
+                    for part in &marking.partitions {
+                        self.spawn_at(at, self.clone().mark(term, marking.clone(), part.clone()));
+                    }
+                }
+            }
+        }
+        w.wake_at(desk.timer.get(), self.seat_deadline::<M>());
+    }
+
+    async fn load<M: Seated>(self: Rc<Process>, term: Term) {
+        let w = &self.w;
+        let read =
+            self.local(M::TOPIC, term.partition).map_or(Err(Unread::NotYet), |r| M::read(&r, term.epoch));
+        w.sleep(w.within(0, w.options.load_us)).await;
+        let end = read.as_ref().map(|(end, _)| *end);
+        w.log(|| {
+            format!("[{}-{}] broker {} has loaded up to {end:?}", M::TOPIC, term.partition, self.machine)
+        });
+        self.tell::<M>(Event::Read(term, read));
+    }
+
+    /// Begins appends in their order. Their outcomes may overtake each other.
+    async fn append_for<M: Seated>(self: Rc<Process>) {
+        let desk = M::desk(&self.seats);
+        while let Some((term, number, (bytes, h))) = desk.appends.take(&self.w, NEVER).await {
+            let replica = self.local(M::TOPIC, term.partition).expect("a coordinator has its replica");
+            self.ready(&replica).await;
+            if !desk.seat.borrow().awaits(number) {
+                continue;
+            }
+            let (p, now) = (self.clone(), self.now());
+            let begun = self.begin_append(&replica, |token| {
+                replica.produce_in(term.epoch, now, &bytes, &h, Origin::Coordinator, token)
+            });
+            self.spawn(async move {
+                let outcome = match begun {
+                    Ok(appending) => outcome_of(p.end_append(appending, |found| found.crc == h.crc).await),
+                    Err(_) => Outcome::Refused(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+                };
+                p.tell::<M>(Event::Appended(number, outcome));
+            });
+        }
+    }
+
+    async fn mark(self: Rc<Process>, term: Term, marking: Arc<Marking>, part: Part) {
+        let image = self.image();
+        let (marker, there) = (route::marker(&image, term, &marking), part.clone());
+        let written = match route::route(&image, self.id, &part) {
+            Route::Deleted => Ok(()),
+            Route::Nowhere => Err(NOBODY),
+            Route::To(leader) => {
+                let write = move |p: Rc<Process>| p.write_marker(there, marker);
+                self.w.call(Some(self.machine), machine_of(leader), write).await
+            }
+        };
+        self.w
+            .log(|| format!("[{}-{}] broker {} sent {marker:?}: {written:?}", part.0, part.1, self.machine));
+        self.tell::<Txns>(Event::Marked { term, marking, part, is_done: route::is_done(written) });
+    }
+}
