@@ -8,14 +8,18 @@ pub use super::definition::Definition;
 pub use super::definitions::BROKER_DEFINITIONS;
 use super::source::Values;
 use super::topic::{DEFINITIONS, TopicDefaults};
-use super::{ConfigError, LakeConfig, ListenerAddress, NetConfig, TransactionConfig, kafka, listeners};
+use super::{
+    ClusterConfig, ConfigError, LakeConfig, ListenerAddress, NetConfig, TransactionConfig, kafka, listeners,
+};
 use rules::group::GroupConfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
+    /// In a running broker the one that its cluster knows it by, which need not be set.
     pub node_id: i32,
+    pub cluster: ClusterConfig,
     /// For a cluster that is made by this start.
     pub cluster_id: Option<String>,
     pub data_dir: PathBuf,
@@ -31,7 +35,8 @@ pub struct BrokerConfig {
     pub http_hosts: Vec<String>,
     pub auto_create_topics: bool,
     pub num_partitions: i32,
-    pub default_replication_factor: i16,
+    /// `None`: by the size of the cluster, see `Broker::replication_factor`.
+    pub default_replication_factor: Option<i16>,
     pub offsets_topic_partitions: i32,
     pub fetch_max_bytes: i32,
     pub group: GroupConfig,
@@ -119,6 +124,15 @@ impl Reader<'_> {
         let text = self.text(key);
         let wrong = |_| ConfigError::invalid(key, text, "must be true or false");
         text.to_ascii_lowercase().parse().map_err(wrong)
+    }
+
+    /// `None` if the config is empty.
+    pub fn optional_number<T: TryFrom<i64>>(&self, key: &str) -> Result<Option<T>, ConfigError> {
+        self.optional(key).map(|_| self.number(key)).transpose()
+    }
+
+    pub fn is_set(&self, key: &str) -> bool {
+        self.0.contains_key(key)
     }
 
     pub fn optional(&self, key: &str) -> Option<String> {
@@ -216,7 +230,7 @@ pub fn check_quotes(key: &str, text: &str) -> Result<(), ConfigError> {
 }
 
 /// Folders are named absolutely, in messages too: who reads them may be elsewhere.
-fn absolute(key: &str, text: &str) -> Result<PathBuf, ConfigError> {
+pub(super) fn absolute(key: &str, text: &str) -> Result<PathBuf, ConfigError> {
     check_quotes(key, text)?;
     std::path::absolute(text.trim()).map_err(|e| ConfigError::invalid(key, text, e.to_string()))
 }
@@ -287,9 +301,22 @@ fn other_names(r: &Reader<'_>) -> Vec<(String, Option<String>)> {
     set.chain([("broker.id".to_string(), r.optional("node.id"))]).collect()
 }
 
+fn without_secret(mut values: Values) -> Values {
+    values.entry("cluster.secret".into()).and_modify(|text| *text = super::secret::HIDDEN.into());
+    values
+}
+
 impl BrokerConfig {
     pub fn from_values(values: Values) -> Result<BrokerConfig, ConfigError> {
         BrokerConfig::read(values, &BTreeSet::new())
+    }
+
+    /// Takes the id that a cluster gave as if it had been set, so that DescribeConfigs tells it.
+    pub fn take_node_id(&mut self, node_id: i32) {
+        if std::mem::replace(&mut self.node_id, node_id) != node_id {
+            self.set.insert("node.id".into(), node_id.to_string());
+            self.shown.insert("broker.id".into(), Some(node_id.to_string()));
+        }
     }
 
     /// Logs what the operator should know of the configs.
@@ -308,20 +335,18 @@ impl BrokerConfig {
             refused.push(e);
             Default::default()
         });
-        if r.number("default.replication.factor").is_ok_and(|n: i16| n != 1) {
-            let (key, why) =
-                ("default.replication.factor", "this version runs one broker, so a topic has one replica");
-            refused.push(ConfigError::invalid(key, r.text(key), why));
-        }
+        let member = ClusterConfig::read(&r, &cluster);
+        refused.extend(member.as_ref().err().cloned());
         refused.extend(mistakes(&values));
         if let Some(refused) = ConfigError::all(refused) {
             return Err(refused);
         }
         let (data_dir, log_dirs, metadata_log_dir) = folders(&r)?;
-        remarks.extend(listeners::other_voter(&cluster, r.number("node.id")?));
+        remarks.extend(super::cluster::other_voter(&r, r.number("node.id")?));
         shown.extend(other_names(&r));
         Ok(BrokerConfig {
             node_id: r.number("node.id")?,
+            cluster: member?,
             cluster_id: cluster_id(r.text("cluster.id"))?,
             log_dirs,
             log_dirs_forget: r
@@ -336,7 +361,7 @@ impl BrokerConfig {
             http_hosts: hosts(r.text("http.hosts"))?,
             auto_create_topics: r.flag("auto.create.topics.enable")?,
             num_partitions: r.number("num.partitions")?,
-            default_replication_factor: r.number("default.replication.factor")?,
+            default_replication_factor: r.optional_number("default.replication.factor")?,
             offsets_topic_partitions: r.number("offsets.topic.num.partitions")?,
             fetch_max_bytes: r.number("fetch.max.bytes")?,
             group: group_config(&r)?,
@@ -356,7 +381,7 @@ impl BrokerConfig {
             data_dir,
             remarks,
             shown,
-            set: values,
+            set: without_secret(values),
         })
     }
 }
@@ -433,7 +458,7 @@ mod tests {
             ("http.listeners", "8181"),
             ("listeners", "h:70000"),
             ("auto.create.topics.enable", "perhaps"),
-            ("default.replication.factor", "3"),
+            ("default.replication.factor", "0"),
             ("log.dirs", "/a,"),
             ("max.connections", "0"),
         ];

@@ -10,6 +10,7 @@ use crate::limits;
 
 const MAX: i64 = i64::MAX;
 const INT: i64 = i32::MAX as i64;
+const REPLICAS: Allowed = Range(1, i16::MAX as i64);
 
 const fn def(
     name: &'static str,
@@ -56,16 +57,64 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
         "",
         "Addresses that clients are told to connect to. Empty: those of `listeners`.",
     ),
+    text(
+        "advertised.peer.listener",
+        "",
+        "host:port that other brokers connect to. Empty: this broker's entry in controller.quorum.voters, or \
+         peer.listener.",
+    ),
     flag(
         "auto.create.topics.enable",
         "true",
         "Create a topic when a client asks for one that does not exist.",
     ),
-    text("broker.rack", "", "Rack or availability zone of this broker."),
+    flag(
+        "auto.leader.rebalance.enable",
+        "true",
+        "Give partitions back to their preferred leaders once those are in sync.",
+    ),
+    int(
+        "broker.heartbeat.interval.ms",
+        "500",
+        Range(1, INT),
+        "How often a broker tells the others that it is alive. More than 500 counts as 500.",
+    ),
+    text("broker.rack", "", "Rack or availability zone of this broker. Replicas are spread over racks."),
+    int(
+        "broker.session.timeout.ms",
+        "3000",
+        // Coordinators trust a heartbeat for two seconds.
+        Range(3000, INT),
+        "A broker that is silent for this long is fenced: others lead its partitions.",
+    ),
     text(
         "cluster.id",
         "",
         "Id for a new cluster. Empty: a random one. A data folder that has an id keeps it.",
+    ),
+    text(
+        "cluster.join",
+        "",
+        "The cluster that a broker without data joins: the data folder of a broker on this machine, or host:port of \
+         peer listeners, with commas between them.",
+    ),
+    password(
+        "cluster.secret",
+        "What brokers prove to each other, 16 characters at least. Empty: the file cluster.secret in the metadata's \
+         folder, which the first broker makes.",
+    ),
+    text("cluster.secret.file", "", "File with the cluster's secret, instead of cluster.secret."),
+    long(
+        "controller.quorum.voter.replace.ms",
+        "600000",
+        Range(1, limits::INTERVAL_MS_MAX),
+        "A voter that is away for this long is replaced, if a live broker is not a voter.",
+    ),
+    list(
+        "controller.quorum.voters",
+        "",
+        "The brokers that begin a cluster together, each as id@host:port of its peer listener. Later it only says \
+         where to find the cluster.",
     ),
     long(
         "connections.max.idle.ms",
@@ -80,9 +129,9 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
     ),
     int(
         "default.replication.factor",
-        "1",
-        Range(1, i16::MAX as i64),
-        "Replicas of a topic that is created automatically. Must be 1, because this version runs one broker.",
+        "",
+        REPLICAS,
+        "Replicas of a new topic whose creator names no number. Empty: as many as the cluster has brokers, 3 at most.",
     ),
     int("fetch.max.bytes", "57671680", Range(1024, INT), "Largest response to a fetch request."),
     int(
@@ -166,7 +215,8 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
     text(
         "http.listeners",
         "127.0.0.1:8181",
-        "Address of the HTTP port: metrics, health, the tables' catalog and the lake's API.",
+        "Address of the HTTP port: metrics, health, the tables' catalog and the lake's API. Unless it is set, a \
+         port that is taken moves on to a free one.",
     ),
     word(
         "lake.catalog.client.config",
@@ -237,6 +287,12 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
         "",
         "Where the lake is: s3://bucket/prefix, a folder or a file:// URL. Empty: lake/ in data.dir.",
     ),
+    long(
+        "leader.imbalance.check.interval.seconds",
+        "60",
+        Range(1, INT),
+        "How often partitions are given back to their preferred leaders.",
+    ),
     list(
         "listeners",
         "PLAINTEXT://127.0.0.1:9092,PLAINTEXT://[::1]:9092",
@@ -292,7 +348,12 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
         "Most incremental fetch sessions that are kept.",
     ),
     text("metadata.log.dir", "", "Folder for cluster metadata. Empty: raft/ in data.dir."),
-    int("node.id", "1", Range(0, INT), "Number of this broker in the cluster."),
+    int(
+        "node.id",
+        "1",
+        Range(0, INT),
+        "Number of this broker in the cluster. A broker that joins without one is given one.",
+    ),
     int("num.network.threads", "0", Range(0, 256), "Threads that serve connections. 0: one for each core."),
     int(
         "num.partitions",
@@ -325,6 +386,19 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
         "Partitions of __consumer_offsets. Has an effect only before the topic exists.",
     ),
     int(
+        "offsets.topic.replication.factor",
+        "",
+        REPLICAS,
+        "Replicas of __consumer_offsets, which is not created before so many brokers have joined. Empty: as many as the \
+         cluster has brokers, 3 at most.",
+    ),
+    text(
+        "peer.listener",
+        "127.0.0.1:9192",
+        "Address on which other brokers are accepted. Unless it is set, Kafka's controller listener counts in a \
+         cluster, and otherwise a port that is taken moves on to a free one.",
+    ),
+    int(
         "producer.id.expiration.ms",
         "86400000",
         Range(1, MAX),
@@ -336,6 +410,30 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
         MinusOneOr(1024, MAX),
         "Memory for requests that are being read or handled. When it is full, large ones are read one \
          at a time; at a quarter more (32 MiB at least), no new ones. -1: a quarter of the memory.",
+    ),
+    int(
+        "replica.fetch.max.bytes",
+        "1048576",
+        Range(1, 256 << 20),
+        "Bytes of one partition that a follower fetches at once. A larger batch is fetched whole.",
+    ),
+    int(
+        "replica.fetch.response.max.bytes",
+        "10485760",
+        Range(1, 256 << 20),
+        "Bytes that a follower fetches from one leader at once.",
+    ),
+    int(
+        "replica.fetch.wait.max.ms",
+        "500",
+        Range(1, INT),
+        "How long a follower's fetch waits for new records.",
+    ),
+    long(
+        "replica.lag.time.max.ms",
+        "10000",
+        Range(1, limits::INTERVAL_MS_MAX),
+        "A follower that has not caught up for this long leaves the in-sync replicas.",
     ),
     int(
         "socket.receive.buffer.bytes",
@@ -386,6 +484,19 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
         "3600000",
         Range(1, limits::INTERVAL_MS_MAX),
         "How often the broker looks for expired transactional ids.",
+    ),
+    int(
+        "transaction.state.log.min.isr",
+        "",
+        Range(1, INT),
+        "min.insync.replicas with which __transaction_state is created. Empty: as for other topics.",
+    ),
+    int(
+        "transaction.state.log.replication.factor",
+        "",
+        REPLICAS,
+        "Replicas of __transaction_state, which is not created before so many brokers have joined. Empty: as many as the \
+         cluster has brokers, 3 at most.",
     ),
     int(
         "transaction.state.log.num.partitions",

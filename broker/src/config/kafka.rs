@@ -19,7 +19,7 @@ enum Fate {
     Refused(&'static str),
     /// A list with these words, whatever else it has.
     With(&'static [&'static str], &'static str),
-    /// Read by `cluster` and `listeners`.
+    /// Describes the cluster, and is taken without a remark. `cluster` and `listeners` read what concerns them.
     Cluster,
     /// Has nothing to act on here.
     Tuning,
@@ -27,7 +27,6 @@ enum Fate {
 
 use Fate::{Cluster, Only, Refused, Tuning, With};
 
-const ONE_BROKER: &str = "this version runs one broker, so there is one replica";
 const NO_RULES: &str = "classes cannot be loaded: Lipno has no JVM";
 const NO_TIER: &str = "there is no remote tier of segments: the lake has what was written";
 
@@ -41,11 +40,8 @@ static FATES: &[(&str, Fate)] = &[
     ("alter.log.dirs.", Tuning),
     ("authorizer.class.name", Refused("there is no authorization in this version")),
     ("auto.include.jmx.reporter", Tuning),
-    ("auto.leader.rebalance.enable", Tuning),
     ("background.threads", Tuning),
-    ("broker.heartbeat.interval.ms", Tuning),
     ("broker.id.generation.enable", Tuning),
-    ("broker.session.timeout.ms", Tuning),
     ("client.quota.callback.class", Refused(NO_RULES)),
     ("config.providers", Refused(NO_RULES)),
     ("connection.failed.authentication.delay.ms", Tuning),
@@ -55,7 +51,6 @@ static FATES: &[(&str, Fate)] = &[
     ("controller.", Tuning),
     ("controller.listener.names", Cluster),
     ("controller.quorum.bootstrap.servers", Cluster),
-    ("controller.quorum.voters", Cluster),
     ("cordoned.log.dirs", Refused("log dirs cannot be closed to new partitions in this version")),
     ("create.topic.policy.class.name", Refused(NO_RULES)),
     ("delegation.token.", Tuning),
@@ -104,7 +99,6 @@ static FATES: &[(&str, Fate)] = &[
     ("num.recovery.threads.per.data.dir", Tuning),
     ("num.replica.", Tuning),
     ("offsets.", Tuning),
-    ("offsets.topic.replication.factor", Only("1", ONE_BROKER)),
     ("password.encoder.", Tuning),
     ("principal.builder.class", Tuning),
     ("process.roles", Cluster),
@@ -123,8 +117,8 @@ static FATES: &[(&str, Fate)] = &[
     ("security.providers", Tuning),
     ("server.max.startup.time.ms", Tuning),
     ("share.", Tuning),
-    ("share.coordinator.state.topic.min.isr", Only("1", ONE_BROKER)),
-    ("share.coordinator.state.topic.replication.factor", Only("1", ONE_BROKER)),
+    ("share.coordinator.state.topic.min.isr", Cluster),
+    ("share.coordinator.state.topic.replication.factor", Cluster),
     ("socket.connection.setup.", Tuning),
     ("socket.listen.backlog.size", Tuning),
     ("ssl.", Tuning),
@@ -132,14 +126,12 @@ static FATES: &[(&str, Fate)] = &[
     ("telemetry.max.bytes", Tuning),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", Tuning),
     ("transaction.state.log.", Tuning),
-    ("transaction.state.log.min.isr", Only("1", ONE_BROKER)),
-    ("transaction.state.log.replication.factor", Only("1", ONE_BROKER)),
     ("transaction.two.phase.commit.enable", Only("false", "transactions of two phases are not supported")),
     ("unclean.leader.election.interval.ms", Tuning),
     ("unstable.", Tuning),
     (
         "zookeeper.",
-        Refused("Lipno has no ZooKeeper, and each of its brokers is a cluster of its own: remove it"),
+        Refused("Lipno has no ZooKeeper: remove it, and name the brokers in controller.quorum.voters"),
     ),
 ];
 
@@ -189,6 +181,10 @@ fn nearest_number(key: &str, n: i64) -> Option<i64> {
         | "log.retention.check.interval.ms"
         | "offsets.retention.check.interval.ms"
         | "fetch.max.bytes"
+        | "replica.fetch.max.bytes"
+        | "replica.fetch.response.max.bytes"
+        | "broker.session.timeout.ms"
+        | "leader.imbalance.check.interval.seconds"
             if n > 0 || (n == 0 && key == "log.cleaner.backoff.ms") =>
         {
             match definition(key)?.allowed {
@@ -285,7 +281,7 @@ mod tests {
     #[test]
     fn what_is_true_here_is_taken() {
         let mut v = values(&[
-            ("offsets.topic.replication.factor", "1"),
+            ("delete.topic.enable", "true"),
             ("log.cleaner.enable", "True"),
             ("authorizer.class.name", ""),
             ("group.coordinator.rebalance.protocols", "classic,consumer,streams"),
@@ -305,7 +301,7 @@ mod tests {
     #[test]
     fn what_would_change_behaviour_is_refused_at_once() {
         let pairs = [
-            ("offsets.topic.replication.factor", "3"),
+            ("delete.topic.enable", "false"),
             ("authorizer.class.name", "a.b.C"),
             ("zookeeper.connect", "z:2181"),
             ("group.coordinator.rebalance.protocols", "classic"),

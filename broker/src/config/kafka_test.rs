@@ -116,11 +116,28 @@ fn spellings_that_kafka_takes() {
 
 #[test]
 fn what_cannot_be_done_is_said_at_once() {
-    let text = "listeners=SASL_SSL://:9092\nadvertised.listeners=SASL_SSL://h:9092\ndefault.replication.factor=3\n\
-                controller.quorum.voters=1@a:1,2@b:1\nauthorizer.class.name=a.B\nsasl.enabled.mechanisms=PLAIN";
+    let text = "listeners=SASL_SSL://:9092\nadvertised.listeners=SASL_SSL://h:9092\ndefault.replication.factor=0\n\
+                controller.quorum.voters=1@a:1,b:1\nauthorizer.class.name=a.B\nsasl.enabled.mechanisms=PLAIN";
     let message = config(Some(("server.properties", text)), &[]).unwrap_err().to_string();
-    for key in ["listeners=", "default.replication.factor=3", "controller.quorum.voters=", "authorizer.class"]
+    for key in ["listeners=", "default.replication.factor=0", "controller.quorum.voters=", "authorizer.class"]
     {
         assert!(message.contains(&format!("\n  {key}")), "{key} in {message}");
     }
+}
+
+#[test]
+fn the_compose_file_of_three_brokers() {
+    let text = include_str!("../../../examples/compose/cluster.yaml");
+    let pairs = text.lines().filter_map(|line| line.trim().split_once(": "));
+    // Of variables that each broker has, the last broker's count.
+    let mut vars: Vec<(&str, &str)> = pairs.filter(|(name, _)| name.starts_with("KAFKA_")).collect();
+    vars.extend([
+        ("KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR", "3"),
+        ("KAFKA_TRANSACTION_STATE_LOG_MIN_ISR", "2"),
+        ("KAFKA_SHARE_COORDINATOR_STATE_TOPIC_REPLICATION_FACTOR", "3"),
+    ]);
+    let c = config(None, &vars).unwrap();
+    assert_eq!((c.node_id, c.listeners.len(), c.cluster.voters.len(), c.remarks), (3, 2, 3, vec![]));
+    assert_eq!((c.cluster.offsets_replication_factor, c.cluster.transactions_min_isr), (Some(3), Some(2)));
+    assert_eq!(c.cluster.advertised_peer.unwrap().authority(), "lipno-3:9093");
 }

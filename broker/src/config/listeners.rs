@@ -1,8 +1,8 @@
 //! Listeners: their names, protocols, and the addresses that clients are told.
 //!
 //! Invariants: a listener's name is Kafka's, its protocol is what `listener.security.protocol.map` gives it; addresses in
-//! `advertised.listeners` belong to listeners by name; the controllers' listeners have no counterpart, because metadata is in
-//! the broker's own process. Read by `broker`, bound by `run`.
+//! `advertised.listeners` belong to listeners by name; the controllers' listener is not for clients, but may be the peer
+//! listener (`cluster`). Read by `broker`, bound by `run`.
 
 use super::ConfigError;
 use super::broker::Reader;
@@ -22,12 +22,21 @@ pub struct ListenerAddress {
 
 impl std::fmt::Display for ListenerAddress {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let brackets = if self.host.contains(':') { ("[", "]") } else { ("", "") };
-        write!(f, "{}://{}{}{}:{}", self.name, brackets.0, self.host, brackets.1, self.port)
+        write!(f, "{}://{}", self.name, self.authority())
     }
 }
 
+/// `host:port`, with an address of IPv6 in brackets.
+pub fn authority(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
+
 impl ListenerAddress {
+    /// `host:port`
+    pub fn authority(&self) -> String {
+        authority(&self.host, self.port)
+    }
+
     /// Where a client on this machine finds the HTTP port; `None` if the system chooses the port at the start.
     pub fn url(&self) -> Option<String> {
         let host = if is_unspecified(&self.host) { "127.0.0.1" } else { &self.host };
@@ -54,8 +63,11 @@ fn parse(key: &str, text: &str) -> Result<Vec<ListenerAddress>, ConfigError> {
 
 /// The address of the HTTP port: one, read like those of `listeners`.
 pub fn http(r: &Reader<'_>) -> Result<ListenerAddress, ConfigError> {
-    let key = "http.listeners";
-    let text = r.text(key);
+    single("http.listeners", r.text("http.listeners"))
+}
+
+/// One `host:port`, as the value of this config.
+pub fn single(key: &str, text: &str) -> Result<ListenerAddress, ConfigError> {
     let wrong = || ConfigError::invalid(key, text, "must be host:port");
     let address = text.strip_prefix("http://").unwrap_or(text).trim_end_matches('/');
     if address.contains(['/', ',']) || !address.contains(':') {
@@ -162,7 +174,7 @@ pub fn advertised_for<'a>(
     named().nth(place).or_else(|| named().next())
 }
 
-/// The process is broker and controller in one, and the cluster is this broker.
+/// The process is broker and controller in one.
 pub fn check_cluster(cluster: &Values, refused: &mut Vec<ConfigError>) {
     let text = |key: &str| cluster.get(key).map_or("", |v| v.trim());
     let roles = text("process.roles");
@@ -170,21 +182,22 @@ pub fn check_cluster(cluster: &Values, refused: &mut Vec<ConfigError>) {
         let why = "one process is both: broker,controller";
         refused.push(ConfigError::invalid("process.roles", roles, why));
     }
-    for key in ["controller.quorum.voters", "controller.quorum.bootstrap.servers"] {
-        if words(text(key)).count() > 1 {
-            let why = "this version runs one broker, so the quorum is that broker";
-            refused.push(ConfigError::invalid(key, text(key), why));
-        }
-    }
 }
 
-/// A warning if the quorum is another node: that controller is never asked.
-pub fn other_voter(cluster: &Values, node_id: i32) -> Option<String> {
-    let (voter, _) = cluster.get("controller.quorum.voters")?.split_once('@')?;
-    let voter: i32 = voter.trim().parse().ok()?;
-    (voter != node_id).then(|| {
-        format!("controller.quorum.voters names node {voter}, but node.id={node_id} is a cluster of its own")
-    })
+/// The controllers' entry in `listeners` or `advertised.listeners`. One that should be encrypted is refused.
+pub fn controller(
+    r: &Reader<'_>,
+    cluster: &Values,
+    key: &str,
+) -> Result<Option<ListenerAddress>, ConfigError> {
+    let names = Names::read(cluster)?;
+    match parse(key, r.text(key))?.into_iter().find(|l| names.controllers.first() == Some(&l.name)) {
+        Some(l) if names.protocol(&l.name).is_some_and(|protocol| protocol != "PLAINTEXT") => {
+            let why = "only PLAINTEXT listeners are supported by this version";
+            Err(ConfigError::invalid(key, &l.to_string(), why))
+        }
+        found => Ok(found),
+    }
 }
 
 #[cfg(test)]
@@ -262,8 +275,8 @@ mod tests {
         let all = message(&[
             ("listeners", "SSL://a:1"),
             ("process.roles", "broker"),
-            ("controller.quorum.voters", "1@a:1,2@b:1"),
-            ("default.replication.factor", "3"),
+            ("controller.quorum.voters", "1@a:1,b:1"),
+            ("default.replication.factor", "0"),
         ]);
         for key in ["listeners=SSL", "process.roles=", "controller.quorum.voters=", "default.replication"] {
             assert!(all.contains(key), "{key} in {all}");

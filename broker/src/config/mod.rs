@@ -5,9 +5,10 @@
 //! every topic config is also a broker config that is its default.
 //! `definition` is one config of a table. `source` and `properties` read values, `image` has those of a container's image, `layers` lays
 //! them over one another, `kafka` takes out what only Kafka has. `broker` has the process's configs, `listeners` and `net` those of
-//! connections, `topic` a topic's.
+//! connections, `cluster` those of a member, `topic` a topic's.
 
 pub mod broker;
+pub mod cluster;
 pub mod definition;
 #[cfg(test)]
 mod definition_test;
@@ -25,6 +26,7 @@ pub mod net;
 mod properties;
 #[cfg(test)]
 mod released_test;
+pub mod secret;
 pub mod source;
 pub mod topic;
 mod topic_definitions;
@@ -33,9 +35,11 @@ mod topic_test;
 pub mod transaction;
 
 pub use broker::BrokerConfig;
+pub use cluster::ClusterConfig;
 pub use lake::LakeConfig;
 pub use listeners::ListenerAddress;
 pub use net::NetConfig;
+pub use secret::Secret;
 pub use topic::{TopicConfig, TopicDefaults};
 pub use transaction::TransactionConfig;
 
@@ -83,7 +87,7 @@ pub enum ConfigError {
 impl ConfigError {
     // Keys and values may come from a client: escaped and cut. Messages end up in logs, where no password belongs.
     pub fn invalid(key: &str, value: &str, why: impl Into<String>) -> ConfigError {
-        let value = if is_secret(key) { "[hidden]".into() } else { logged(value) };
+        let value = if is_secret(key) { secret::HIDDEN.into() } else { logged(value) };
         ConfigError::Invalid { key: logged(key), value, why: why.into() }
     }
 

@@ -264,7 +264,8 @@ pub static DEFINITIONS: &[Definition] = &[
         "1",
         "min.insync.replicas",
         Allowed::Range(1, i32::MAX as i64),
-        "In-sync replicas that acks=all needs. A partition never needs more than it has replicas.",
+        "In-sync replicas that acks=all needs; unless it is set, 2 for a partition with three replicas or more. A \
+         partition never needs more than it has replicas.",
     ),
     own(
         "produce.validate",
@@ -319,7 +320,7 @@ pub static DEFINITIONS: &[Definition] = &[
         "false",
         Allowed::Bool,
         "When a record is acknowledged. false: after it was synced to disk. true: once it is in the page cache, as in Kafka; \
-         a power cut can then lose it.",
+         a power cut can then lose it. Partitions with several replicas always sync.",
     ),
     def(
         "compression.gzip.level",
@@ -365,14 +366,14 @@ pub static DEFINITIONS: &[Definition] = &[
         Kind::List,
         "",
         "follower.replication.throttled.replicas",
-        "No effect, because this version runs one broker.",
+        "No effect, because replication is not throttled in this version.",
     ),
     hint(
         "leader.replication.throttled.replicas",
         Kind::List,
         "",
         "leader.replication.throttled.replicas",
-        "No effect, because this version runs one broker.",
+        "No effect, because replication is not throttled in this version.",
     ),
     def(
         "local.retention.bytes",
