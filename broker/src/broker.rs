@@ -3,6 +3,7 @@
 //! Invariant: immutable after start but for what guards itself. Made by `run`.
 
 use crate::clock::Clock;
+use crate::cluster::member::Member;
 use crate::config::BrokerConfig;
 use crate::config::dynamic::Live;
 use crate::groups::Groups;
@@ -10,17 +11,23 @@ use crate::handler::k01_fetch::Key;
 use crate::lake::farewell::Hurry;
 use crate::limits;
 use crate::metrics::Metrics;
-use crate::replicas::{OFFSETS_TOPIC, Replicas, TRANSACTIONS_TOPIC, TopicEntry};
+use crate::peer::Calls;
+use crate::replicas::Replicas;
+use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicEntry, Topics};
 use crate::transactions::Txns;
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str, Uuid};
-use raft::{Command, Image, Metadata, MetadataError, Outcome};
+use raft::{Command, Image, Listener, Metadata, MetadataError, Outcome};
 use rules::fetch_session::FetchSessions;
 use std::sync::Arc;
 
 /// Producer ids taken from the cluster at once.
 const PRODUCER_ID_BLOCK: i64 = 1_000;
+/// Replicas of a topic for which nobody names a number, if there are so many brokers.
+const USUAL_REPLICAS: usize = 3;
+/// Between two lines that say why an internal topic cannot be made; clients ask many times a second.
+const UNMADE_TOLD_MS: i64 = 10 * 1000;
 
 pub struct Broker {
     /// As the broker was started.
@@ -28,9 +35,15 @@ pub struct Broker {
     /// What of it can change since.
     pub live: Arc<Live>,
     pub me: BrokerId,
+    /// Of this start, like the broker epoch.
+    pub incarnation: Uuid,
+    pub epoch: i64,
     pub clock: Clock,
     pub metadata: Metadata,
     pub replicas: Arc<Replicas>,
+    pub topics: Arc<Topics>,
+    /// Requests to other brokers.
+    pub calls: Calls,
     pub groups: Groups,
     pub txns: Txns,
     pub fetch_sessions: Mutex<FetchSessions<Key>>,
@@ -39,18 +52,28 @@ pub struct Broker {
     pub hurry: Hurry,
     /// Next id and end of the block in hand.
     producer_ids: tokio::sync::Mutex<(i64, i64)>,
-    internal_topics_lock: tokio::sync::Mutex<()>,
+    /// Held while an internal topic is made: the time before which a failure is not logged again.
+    internal_topics_lock: tokio::sync::Mutex<i64>,
 }
 
 /// Id, host, port and rack of a broker, as a client on one listener sees it.
 pub type Endpoint = (i32, Str, i32, Option<Str>);
 
+/// Another broker's listener for the clients of `own[index]`: of the same name, and of several with it the one at the same place.
+fn counterpart<'a>(own: &[Listener], index: usize, theirs: &'a [Listener]) -> Option<&'a Listener> {
+    let name = &own.get(index).or(own.first())?.name;
+    let place = own.iter().take(index).filter(|l| l.name == *name).count();
+    let named = || theirs.iter().filter(|l| l.name == *name);
+    named().nth(place).or_else(|| named().next())
+}
+
 impl Broker {
-    pub fn new(
+    pub(crate) fn new(
         config: BrokerConfig,
         live: Arc<Live>,
         clock: Clock,
-        metadata: Metadata,
+        member: &Member,
+        epoch: i64,
         replicas: Arc<Replicas>,
         groups: Groups,
         txns: Txns,
@@ -59,7 +82,11 @@ impl Broker {
             me: BrokerId(config.node_id),
             live,
             clock,
-            metadata,
+            incarnation: member.incarnation,
+            epoch,
+            metadata: member.metadata.clone(),
+            topics: replicas.topics().clone(),
+            calls: Calls::default(),
             replicas,
             groups,
             txns,
@@ -71,7 +98,7 @@ impl Broker {
             hurry: Hurry::default(),
             config,
             producer_ids: tokio::sync::Mutex::new((0, 0)),
-            internal_topics_lock: tokio::sync::Mutex::new(()),
+            internal_topics_lock: tokio::sync::Mutex::new(0),
         }
     }
 
@@ -84,16 +111,31 @@ impl Broker {
         (u128::from_be_bytes(*uuid::Uuid::new_v4().as_bytes()) as i32 & i32::MAX).max(1)
     }
 
-    /// Addresses of all brokers for clients of the listener with this index.
-    pub fn endpoints<'a>(
-        &self,
-        image: &'a Image,
-        listener: usize,
-    ) -> impl Iterator<Item = Endpoint> + use<'a> {
-        image.brokers.iter().filter_map(move |(id, b)| {
-            let l = b.listeners.get(listener).or_else(|| b.listeners.first())?;
-            Some((id.0, Str::from(&l.host), i32::from(l.port), b.rack.as_ref().map(Str::from)))
-        })
+    /// Addresses of the live brokers and of this one, for clients of the listener with this index. One that has handed its
+    /// partitions over no longer names itself.
+    pub fn endpoints<'a>(&'a self, image: &'a Image, listener: usize) -> impl Iterator<Item = Endpoint> + 'a {
+        let is_last = !image.brokers.values().any(raft::Broker::is_live);
+        let shown = image.brokers.iter().filter(move |(id, b)| {
+            b.is_live() || (**id == self.me && (is_last || b.state != raft::BrokerState::Retired))
+        });
+        shown.filter_map(move |(id, _)| self.endpoint(image, *id, listener))
+    }
+
+    /// The address of one broker, live or not; `None` if it has no listener of that name.
+    pub fn endpoint(&self, image: &Image, id: BrokerId, listener: usize) -> Option<Endpoint> {
+        let b = image.brokers.get(&id)?;
+        let l = counterpart(&image.brokers.get(&self.me)?.listeners, listener, &b.listeners)?;
+        Some((id.0, Str::from(&l.host), i32::from(l.port), b.rack.as_ref().map(Str::from)))
+    }
+
+    /// Replicas of a new topic whose creator names no number.
+    pub fn replication_factor(&self, image: &Image) -> i16 {
+        self.config.default_replication_factor.unwrap_or_else(|| self.usual_replicas(image))
+    }
+
+    /// Voters of the configs count before they have joined, or the first client would get topics without copies.
+    fn usual_replicas(&self, image: &Image) -> i16 {
+        image.registered().count().max(self.config.cluster.voters.len()).clamp(1, USUAL_REPLICAS) as i16
     }
 
     /// The next producer id; ids of a block that was not used up are lost with the process, never given twice.
@@ -111,39 +153,100 @@ impl Broker {
 
     /// The offsets topic, made on first use.
     pub async fn offsets_topic(&self) -> Result<Arc<TopicEntry>, ErrorCode> {
-        self.internal_topic(OFFSETS_TOPIC, self.config.offsets_topic_partitions).await
+        let factor = self.config.cluster.offsets_replication_factor;
+        self.internal_topic(OFFSETS_TOPIC, self.config.offsets_topic_partitions, factor, None).await
     }
 
     /// The transaction log, made on first use.
     pub async fn transactions_topic(&self) -> Result<Arc<TopicEntry>, ErrorCode> {
-        self.internal_topic(TRANSACTIONS_TOPIC, self.config.transactions.topic_partitions).await
+        let (c, partitions) = (&self.config.cluster, self.config.transactions.topic_partitions);
+        self.internal_topic(
+            TRANSACTIONS_TOPIC,
+            partitions,
+            c.transactions_replication_factor,
+            c.transactions_min_isr,
+        )
+        .await
     }
 
-    async fn internal_topic(&self, name: &str, partitions: i32) -> Result<Arc<TopicEntry>, ErrorCode> {
-        if let Some(t) = self.replicas.by_name(name) {
+    async fn internal_topic(
+        &self,
+        name: &str,
+        partitions: i32,
+        factor: Option<i16>,
+        min_isr: Option<i32>,
+    ) -> Result<Arc<TopicEntry>, ErrorCode> {
+        if let Some(t) = self.topics.by_name(name) {
             return Ok(t);
         }
-        let _one_at_a_time = self.internal_topics_lock.lock().await;
-        if self.replicas.by_name(name).is_none() {
-            let command = Command::CreateTopic {
-                name: name.to_string(),
-                id: TopicId(self.fresh_uuid()),
-                assignment: vec![vec![self.me]; partitions as usize],
-                // Never deleted by age; durable unless set otherwise, whatever the broker's default says.
-                configs: [
-                    ("cleanup.policy", "compact"),
-                    ("compression.type", "producer"),
-                    ("segment.bytes", "104857600"),
-                    ("lake.mode", "off"),
-                    ("write.caching", "false"),
-                ]
-                .map(|(k, v)| (k.to_string(), v.to_string()))
-                .to_vec(),
-            };
-            if let Err(e) = self.metadata.propose(command).await {
-                tracing::warn!("{name} could not be created: {e}");
-            }
+        let mut untold_ms = self.internal_topics_lock.lock().await;
+        if self.topics.by_name(name).is_none()
+            && let Err(why) = self.create_internal(name, partitions, factor, min_isr).await
+            && self.topics.by_name(name).is_none()
+            && self.clock.mono_ms() >= *untold_ms
+        {
+            *untold_ms = self.clock.mono_ms() + UNMADE_TOLD_MS;
+            tracing::warn!("{name} could not be created, so its clients wait: {why}");
         }
-        self.replicas.by_name(name).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+        self.topics.by_name(name).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+    }
+
+    async fn create_internal(
+        &self,
+        name: &str,
+        partitions: i32,
+        factor: Option<i16>,
+        min_isr: Option<i32>,
+    ) -> Result<(), String> {
+        // Otherwise each waiting client would wait for a time-out of its own, one after the other.
+        if !self.metadata.quorum().has_quorum {
+            return Err("the metadata quorum has no leader".into());
+        }
+        let image = self.metadata.image();
+        let factor = factor.unwrap_or_else(|| self.usual_replicas(&image));
+        let assignment = rules::placement::place(&image, partitions as usize, factor as usize, false)
+            .map_err(|e| e.to_string())?;
+        // Never deleted by age; durable unless set otherwise, whatever the broker's default says.
+        let mut configs = [
+            ("cleanup.policy", "compact"),
+            ("compression.type", "producer"),
+            ("segment.bytes", "104857600"),
+            ("lake.mode", "off"),
+            ("write.caching", "false"),
+        ]
+        .map(|(k, v)| (k.to_string(), v.to_string()))
+        .to_vec();
+        configs.extend(min_isr.map(|n| ("min.insync.replicas".into(), n.to_string())));
+        // Nor may a default for other topics take back a commit or a transaction's outcome.
+        configs.extend((factor > 1).then(|| ("unclean.leader.election.enable".into(), "false".into())));
+        let command = Command::CreateTopic {
+            name: name.to_string(),
+            id: TopicId(self.fresh_uuid()),
+            assignment,
+            configs,
+        };
+        match self.metadata.propose(command).await.map_err(|e| e.to_string())? {
+            Outcome::Refused(why) => Err(why.to_string()),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listeners_of_brokers_match_by_name() {
+        let listeners = |names: &[&str]| -> Vec<Listener> {
+            (0..)
+                .zip(names)
+                .map(|(port, name)| Listener { name: name.to_string(), host: "h".into(), port })
+                .collect()
+        };
+        let own = listeners(&["IN", "OUT", "OUT", "ONLY_HERE"]);
+        let ports = |theirs: &[Listener]| [0, 1, 2, 3].map(|i| counterpart(&own, i, theirs).map(|l| l.port));
+        assert_eq!(ports(&own), [0, 1, 2, 3].map(Some));
+        assert_eq!(ports(&listeners(&["OUT", "IN"])), [Some(1), Some(0), Some(0), None]);
     }
 }

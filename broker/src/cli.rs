@@ -1,5 +1,6 @@
 //! The command line: where configs come from, and what is printed.
 
+use crate::cli_cluster::ClusterArgs;
 use crate::cli_health::HealthArgs;
 use crate::cli_lake::LakeArgs;
 use crate::config::broker::known_keys;
@@ -33,6 +34,9 @@ pub struct Args {
     /// Folder for all data: raft/, logs/ and lake/ [default: ./lipno-data]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
+    /// Join a cluster: the data folder of a broker on this machine, or the address of a broker's peer listener
+    #[arg(long, value_name = "DIR|HOST:PORT")]
+    pub join: Option<String>,
     /// Set one config, overriding file and environment; can be repeated
     #[arg(long, value_name = "KEY=VALUE")]
     pub set: Vec<String>,
@@ -43,12 +47,43 @@ pub struct Args {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     Lake(LakeArgs),
+    Cluster(ClusterArgs),
     Health(HealthArgs),
     /// Print a page of docs/reference
     #[command(hide = true)]
     Reference {
         page: Page,
     },
+}
+
+// The flags by which a subcommand finds its broker. Clap would show a doc comment as the subcommand's text.
+#[derive(Debug, clap::Args)]
+pub struct SameConfigs {
+    /// As for the broker
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// As for the broker
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// As for the broker
+    #[arg(long, value_name = "DIR|HOST:PORT")]
+    join: Option<String>,
+    /// As for the broker
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+}
+
+impl SameConfigs {
+    /// Together with the flags that stood before the subcommand.
+    pub fn after(self, before: Args) -> Args {
+        Args {
+            config: self.config.or(before.config),
+            data_dir: self.data_dir.or(before.data_dir),
+            join: self.join.or(before.join),
+            set: [before.set, self.set].concat(),
+            command: None,
+        }
+    }
 }
 
 impl Args {
@@ -78,11 +113,23 @@ impl Args {
                 .ok_or_else(|| ConfigError::invalid("data.dir", &dir.to_string_lossy(), "is not UTF-8"))?;
             own.push(Values::from([("data.dir".into(), text.to_string())]));
         }
-        own.push(self.set.iter().map(|s| source::from_flag(s)).collect::<Result<Values, _>>()?);
+        if let Some(join) = &self.join {
+            // A variable of the shell that is not set must not begin a second cluster.
+            if join.trim().is_empty() {
+                return Err(ConfigError::invalid("--join", "", "must name a data folder or host:port"));
+            }
+            own.push(Values::from([("cluster.join".into(), join.clone())]));
+        }
+        let flags = self.set.iter().map(|s| source::from_flag(s)).collect::<Result<Values, _>>()?;
+        let is_secret_seen = flags.contains_key("cluster.secret");
+        own.push(flags);
         let variables = source::from_kafkas_environment(vars.iter());
         let merged = layers::merge(layers::Sources { defaults, file, variables, own }, has_data);
         let mut config = BrokerConfig::read(merged.values, &merged.of_kafka)?;
         config.remarks.extend(merged.remarks);
+        let seen =
+            "every user of this machine sees flags: give cluster.secret in LIPNO_CLUSTER_SECRET or a file";
+        config.remarks.extend(is_secret_seen.then(|| seen.into()));
         Ok(config)
     }
 }

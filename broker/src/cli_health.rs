@@ -1,12 +1,12 @@
 //! `lipno health`: asks the broker of the same configuration whether it is ready. For the probes of containers, and for people.
 //!
-//! Invariants: one line says how it is; exit code 0: ready; 1: not ready, or no answer within `ANSWER`. Called by `main`.
+//! Invariants: one line says how it is; exit code 0: ready; 1: not ready, or no answer within `ANSWER`. Called by `program`.
 
-use crate::cli::Args;
+use crate::cli::{Args, SameConfigs};
+use crate::cluster::notes::Addresses;
 use crate::config::ListenerAddress;
 use crate::limits;
 use reqwest::redirect::Policy;
-use std::path::PathBuf;
 use std::time::Duration;
 
 /// Connecting included. Probes that wait for less end this process themselves.
@@ -17,27 +17,14 @@ const ANSWER_BYTES_MAX: usize = 4096;
 /// Asks the broker of the same flags, file and environment whether it is ready; exit code 0: it is, 1: it is not
 #[derive(Debug, clap::Args)]
 pub struct HealthArgs {
-    /// As for the broker
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// As for the broker
-    #[arg(long, value_name = "DIR")]
-    data_dir: Option<PathBuf>,
-    /// As for the broker
-    #[arg(long, value_name = "KEY=VALUE")]
-    set: Vec<String>,
+    #[command(flatten)]
+    configs: SameConfigs,
 }
 
 impl HealthArgs {
     /// Asks and says; returns the exit code. `before` are the flags that stood before the subcommand.
     pub async fn run(self, before: Args) -> u8 {
-        let args = Args {
-            config: self.config.or(before.config),
-            data_dir: self.data_dir.or(before.data_dir),
-            set: [before.set, self.set].concat(),
-            command: None,
-        };
-        let answer = match url(&args) {
+        let answer = match url(&self.configs.after(before)) {
             Ok(url) => ask(&url).await,
             Err(e) => Err(e),
         };
@@ -59,7 +46,10 @@ pub fn url(args: &Args) -> Result<String, String> {
     // As the broker does: bounds on connections follow from it.
     limits::raise_files_max();
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
-    url_of(&config.http_listeners)
+    let asked = config.http_listeners.port;
+    let may_move = asked == 0 || !config.set.contains_key("http.listeners");
+    let moved = Addresses::read(&config.metadata_log_dir).http_port.instead_of(asked).filter(|_| may_move);
+    url_of(&ListenerAddress { port: moved.unwrap_or(asked), ..config.http_listeners })
 }
 
 fn url_of(address: &ListenerAddress) -> Result<String, String> {
@@ -80,9 +70,10 @@ async fn ask(broker: &str) -> Result<(), String> {
         }
     }
     let text = String::from_utf8_lossy(&body);
-    match text.trim() {
-        "ready" if answer.status().is_success() => Ok(()),
-        why => Err(format!("not ready: {why} ({url}: {})", answer.status())),
+    // Further lines name other brokers that are missing.
+    match text.lines().next() {
+        Some("ready") if answer.status().is_success() => Ok(()),
+        _ => Err(format!("not ready: {} ({url}: {})", text.trim().replace('\n', "; "), answer.status())),
     }
 }
 
@@ -116,6 +107,7 @@ mod tests {
     #[tokio::test]
     async fn only_a_ready_broker_is_healthy() {
         assert_eq!(said("200 OK", "ready\n").await, Ok(()));
+        assert_eq!(said("200 OK", "ready\nbroker 3 is missing\n").await, Ok(()));
         let why = said("503 Service Unavailable", "log dir /data failed\n").await.unwrap_err();
         assert!(why.starts_with("not ready: log dir /data failed (http://127.0.0.1:"), "{why}");
         let other = said("200 OK", "<html>").await.unwrap_err();

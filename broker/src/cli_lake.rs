@@ -1,7 +1,7 @@
 //! `lipno lake ...`: asks a running broker over HTTP and shows the answer to people, or with `--json` to programs.
 //!
 //! Invariants: with `--json` the last line of stdout is one object, whatever happens; what is only progress goes to
-//! stderr; exit code 0: done, or equal; 1: different; 2: could not tell. Called by `main`.
+//! stderr; exit code 0: done, or equal; 1: different; 2: could not tell. Called by `program`.
 
 use crate::cli;
 use crate::cli_health;
@@ -86,10 +86,27 @@ enum What {
 }
 
 /// What was found out, and the exit code that says so.
-struct Answer {
-    value: Value,
-    text: String,
-    code: u8,
+pub(crate) struct Answer {
+    pub value: Value,
+    pub text: String,
+    pub code: u8,
+}
+
+impl Answer {
+    /// Prints an answer, or why there is none; returns the exit code.
+    pub fn show(answer: Result<Answer, String>, as_json: bool) -> u8 {
+        let answer = match answer {
+            Ok(answer) => answer,
+            Err(why) => {
+                eprintln!("lipno: {why}");
+                Answer { value: json!({ "error": why }), text: String::new(), code: 2 }
+            }
+        };
+        let shown = if as_json { format!("{}\n", answer.value) } else { answer.text };
+        // Nobody need read it.
+        drop(std::io::stdout().write_all(shown.as_bytes()));
+        answer.code
+    }
 }
 
 impl LakeArgs {
@@ -105,22 +122,12 @@ impl LakeArgs {
             Ok(url) => Broker { url }.ask(&self.what).await,
             Err(why) => Err(why),
         };
-        let answer = match answer {
-            Ok(answer) => answer,
-            Err(why) => {
-                eprintln!("lipno: {why}");
-                Answer { value: json!({ "error": why }), text: String::new(), code: 2 }
-            }
-        };
-        let shown = if self.json { format!("{}\n", answer.value) } else { answer.text };
-        // Nobody need read it.
-        drop(std::io::stdout().write_all(shown.as_bytes()));
-        answer.code
+        Answer::show(answer, self.json)
     }
 }
 
 /// An address as people write it, also one of a proxy.
-fn url(address: &str) -> String {
+pub(crate) fn url(address: &str) -> String {
     let scheme = if address.contains("://") { "" } else { "http://" };
     format!("{scheme}{}", address.trim_end_matches('/'))
 }
@@ -254,7 +261,7 @@ async fn sent(request: reqwest::RequestBuilder) -> Result<reqwest::Response, Str
     })
 }
 
-async fn whole(request: reqwest::RequestBuilder) -> Result<Value, String> {
+pub(crate) async fn whole(request: reqwest::RequestBuilder) -> Result<Value, String> {
     let mut answer = sent(request).await?;
     let mut body = Vec::new();
     while let Some(bytes) = answer.chunk().await.map_err(|e| told(&e))? {
@@ -270,7 +277,7 @@ async fn whole(request: reqwest::RequestBuilder) -> Result<Value, String> {
 const NAME_WIDTH_MAX: usize = 40;
 
 /// Rows as a table, numbers to the right.
-fn table(head: &[&str], rows: &[Vec<String>]) -> String {
+pub(crate) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
     let width = |i: usize| {
         let cells = rows.iter().filter_map(|r| r.get(i)).map(|c| c.chars().count());
         let cells = cells.filter(|width| *width <= NAME_WIDTH_MAX);

@@ -58,36 +58,55 @@ pub fn random_uuid() -> Uuid {
     Uuid(*uuid::Uuid::new_v4().as_bytes())
 }
 
-/// Reads the folders' meta files, or writes them where everything is empty.
-pub fn identify(config: &BrokerConfig) -> Result<Identity, StartError> {
-    let disk = RealDisk;
-    let found = Meta::read(&disk, &config.metadata_log_dir)?;
-    let is_new = found.is_none();
-    let mut logs = Vec::new();
+/// What a metadata folder that was used before says of itself.
+pub struct Found {
+    pub meta: Meta,
+    /// It began by joining others.
+    pub has_joined: bool,
+}
+
+/// Reads the folders' meta files and refuses those that do not go together; `None` where everything is empty.
+pub fn look(config: &BrokerConfig) -> Result<Option<Found>, StartError> {
+    let home = &config.metadata_log_dir;
+    let found = Meta::read(&RealDisk, home)?;
+    let has_joined = raft::has_joined(&RealDisk, home)
+        .map_err(|e| StartError::Other(format!("{}: {e}", home.display())))?;
+    // The id that a cluster gave need not be set.
+    if let Some(meta) = found.as_ref().filter(|_| !has_joined || config.set.contains_key("node.id")) {
+        meta.check(home, &meta.cluster_id, config.node_id)?;
+    }
     for dir in &config.log_dirs {
-        logs.push(Meta::read(&disk, dir)?);
+        let Some(m) = Meta::read(&RealDisk, dir)? else { continue };
+        let Some(meta) = &found else {
+            return Err(StartError::Other(format!(
+                "{} holds logs of cluster {} but {} has no metadata: point metadata.log.dir at that cluster's folder",
+                dir.display(),
+                m.cluster_id,
+                home.display()
+            )));
+        };
+        m.check(dir, &meta.cluster_id, meta.node_id)?;
     }
-    if let (true, Some((dir, m))) =
-        (is_new, config.log_dirs.iter().zip(&logs).find_map(|(d, m)| Some((d, m.as_ref()?))))
-    {
-        return Err(StartError::Other(format!(
-            "{} holds logs of cluster {} but {} has no metadata: point metadata.log.dir at that cluster's folder",
-            dir.display(),
-            m.cluster_id,
-            config.metadata_log_dir.display()
-        )));
+    Ok(found.map(|meta| Found { meta, has_joined }))
+}
+
+/// The first broker of a new cluster.
+pub fn founder(config: &BrokerConfig) -> Meta {
+    if let Some(dir) = named_folder(config) {
+        tracing::info!("{} has no data: a new cluster begins there", dir.display());
     }
-    let meta = found.unwrap_or_else(|| Meta {
+    Meta {
         cluster_id: config.cluster_id.clone().unwrap_or_else(|| random_uuid().to_base64()),
         node_id: config.node_id,
         directory_id: random_uuid(),
-    });
-    meta.check(&config.metadata_log_dir, &meta.cluster_id, config.node_id)?;
+    }
+}
+
+/// Writes the meta files that are missing. `meta` is the metadata folder's, and `look` has checked the others against it.
+pub fn identify(config: &BrokerConfig, meta: Meta) -> Result<Identity, StartError> {
+    let disk = RealDisk;
     // First the metadata folder: a format that was cut short goes on with the same cluster id.
-    if is_new {
-        if let Some(dir) = named_folder(config) {
-            tracing::info!("{} has no data: a new cluster begins there", dir.display());
-        }
+    if Meta::read(&disk, &config.metadata_log_dir)?.is_none() {
         meta.write(&disk, &config.metadata_log_dir)?;
     }
     // Also if the meta file was found: a start that was killed may not have synced its name.
@@ -96,12 +115,9 @@ pub fn identify(config: &BrokerConfig) -> Result<Identity, StartError> {
     };
     sync(&config.metadata_log_dir)?;
     let mut log_dirs = Vec::new();
-    for (dir, m) in config.log_dirs.iter().zip(logs) {
-        let m = match m {
-            Some(m) => {
-                m.check(dir, &meta.cluster_id, config.node_id)?;
-                m
-            }
+    for dir in &config.log_dirs {
+        let m = match Meta::read(&disk, dir)? {
+            Some(m) => m,
             None => {
                 let m = Meta { directory_id: random_uuid(), ..meta.clone() };
                 m.write(&disk, dir)?;
@@ -111,7 +127,7 @@ pub fn identify(config: &BrokerConfig) -> Result<Identity, StartError> {
         sync(dir)?;
         log_dirs.push(m.directory_id);
     }
-    let raft_node = u64::from_be_bytes(*meta.directory_id.0.first_chunk().unwrap_or(&[0; 8]));
+    let raft_node = raft::raft_node(meta.directory_id);
     let mut has_logs = false;
     for dir in &config.log_dirs {
         let names = disk.list(dir).map_err(|e| StartError::Other(format!("{}: {e}", dir.display())))?;

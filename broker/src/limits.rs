@@ -57,6 +57,8 @@ pub const TXN_PARK_MS: i64 = 100;
 pub const TXN_PARKED_MAX: usize = 1_000;
 /// After this a marker or a record of the coordinator that could not be written is tried again.
 pub const TXN_RETRY_MS: i64 = 500;
+/// How long a coordinator waits for another broker, and a broker for a coordinator elsewhere.
+pub const COORDINATOR_CALL_MS: u64 = 15_000;
 /// A transactional id.
 pub const TRANSACTIONAL_ID_MAX: usize = 4 * 1024;
 /// What one member tells its group: names and metadata of its protocols.
@@ -114,6 +116,8 @@ pub const LAKE_STOP_MS_MAX: u64 = 2 * 1000;
 /// A stop waits this long for requests in flight and for clients that read their last answers. Docker kills after 10 s, and
 /// checkpoints come after this.
 pub const DRAIN_MS_MAX: u64 = 4 * 1000;
+/// Of that time, a broker of a cluster waits this long for others to take its partitions.
+pub const RETIRE_MS_MAX: u64 = 1500;
 
 const _: () = assert!(SMALL_REQUEST_BYTES_MAX < REQUEST_BYTES_MAX);
 const _: () = assert!(REQUEST_BYTES_MAX <= REQUEST_BYTES_CEILING);
@@ -135,6 +139,7 @@ const _: () = assert!(3 * HEADER_BYTES_MAX + 64 < i16::MAX as usize);
 const _: () = assert!(GROUP_ID_MAX + 64 < i16::MAX as usize);
 const _: () = assert!(FRAME_MS_MAX < IDLE_MS_MAX && FETCH_WAIT_MS_MAX <= IDLE_MS_MAX);
 const _: () = assert!(HTTP_ANSWER_MS_MAX < HTTP_SILENCE_MS_MAX);
+const _: () = assert!(RETIRE_MS_MAX + (LINGER_MS as u64) < DRAIN_MS_MAX);
 const _: () = assert!(LINGER_MS < CLOSE_MS_MAX && (LINGER_MS as u64) < DRAIN_MS_MAX);
 
 /// Connections in all and from one address.

@@ -1,11 +1,12 @@
 //! Binds the listeners, and says which address clients of each are told.
 //!
 //! Invariants: a name is bound at all its addresses, at one port; an empty host and 0.0.0.0 mean all interfaces, of IPv4 and IPv6,
-//! as they do in Java. Used by `run`.
+//! as they do in Java; a port that somebody set never moves. Used by `run`.
 
-use crate::config::listeners::{advertised_for, is_unspecified};
+use crate::cluster::notes::{Addresses, Port};
+use crate::config::listeners::{advertised_for, authority, is_unspecified};
 use crate::config::{BrokerConfig, ListenerAddress, NetConfig};
-use crate::run::StartError;
+use crate::run::{StartError, other};
 use rustix::net::sockopt;
 use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind};
@@ -18,9 +19,8 @@ pub type Bound = Vec<(ListenerAddress, TcpListener)>;
 /// Connections that wait to be accepted.
 const BACKLOG: u32 = 1024;
 
-fn other(e: impl std::fmt::Display) -> StartError {
-    StartError::Other(e.to_string())
-}
+/// Ports behind a taken one that are tried before the system chooses.
+const NEXT_PORTS: u16 = 100;
 
 pub async fn bind(config: &BrokerConfig) -> Result<Bound, StartError> {
     let mut out = Vec::new();
@@ -61,10 +61,71 @@ fn has_port(bound: &Bound, l: &ListenerAddress) -> bool {
     bound.iter().any(|(b, _)| b.port == l.port && (b.host == l.host || is_all(&b.host) || is_all(&l.host)))
 }
 
-/// The sockets of the HTTP port.
-pub async fn bind_http(l: &ListenerAddress) -> Result<Vec<TcpListener>, StartError> {
-    let refusal = |e| other(format!("cannot listen on {}:{} (http.listeners): {e}", l.host, l.port));
-    bind_all(l).await.map_err(refusal)
+/// The ports that are not for Kafka's clients. Their sockets are served by other threads.
+pub struct Ports {
+    pub http: Vec<std::net::TcpListener>,
+    pub http_address: SocketAddr,
+    pub peer: std::net::TcpListener,
+    /// `host:port` of each, as others are told.
+    pub advertised_http: String,
+    pub advertised_peer: String,
+}
+
+/// Binds the HTTP port and the peer port, and notes them in the metadata's folder.
+pub async fn bind_ports(config: &BrokerConfig) -> Result<Ports, StartError> {
+    let (dir, cluster) = (&config.metadata_log_dir, &config.cluster);
+    let (h, p, before) = (&config.http_listeners, &cluster.peer_listener, Addresses::read(dir));
+    let may_move = !config.set.contains_key("http.listeners");
+    let http = bind_moving("http.listeners", h, may_move, before.http_port).await?;
+    let first = http.first().ok_or_else(|| other("http.listeners: the name has no address"))?;
+    let http_address = address(h, first).map_err(other)?;
+    let peer = bind_moving("peer.listener", p, cluster.peer_port_may_move, before.peer_port).await?;
+    // One address of a name is enough, because brokers try all. Others cannot reach the loopback address.
+    let peer = peer.into_iter().min_by_key(|s| s.local_addr().is_ok_and(|a| a.ip().is_loopback()));
+    let peer = peer.ok_or_else(|| other("peer.listener: the name has no address"))?;
+    let port = peer.local_addr().map_err(other)?.port();
+    let (host, told_port) = cluster.advertised_peer.as_ref().map_or((&p.host, port), |a| (&a.host, a.port));
+    let host = if is_unspecified(host) { host_name().map_err(other)? } else { host.clone() };
+    let now = Addresses {
+        peer: authority(&host, told_port),
+        peer_port: Port { asked: p.port, bound: port },
+        http_port: Port { asked: h.port, bound: http_address.port() },
+    };
+    // A broker must start on a full disk, too.
+    if let Err(e) = now.write(dir, &before) {
+        tracing::warn!("the ports cannot be noted in {}, so --join does not find them: {e}", dir.display());
+    }
+    Ok(Ports {
+        http: http.into_iter().map(TcpListener::into_std).collect::<Result<_, _>>().map_err(other)?,
+        http_address,
+        peer: peer.into_std().map_err(other)?,
+        advertised_http: authority(
+            if is_unspecified(&h.host) { &host } else { &h.host },
+            http_address.port(),
+        ),
+        advertised_peer: now.peer,
+    })
+}
+
+/// Binds the listener of the config `key`. Where any port will do, the one of the last start comes first.
+async fn bind_moving(
+    key: &str,
+    l: &ListenerAddress,
+    may_move: bool,
+    last: Port,
+) -> Result<Vec<TcpListener>, StartError> {
+    let last = last.instead_of(l.port).filter(|_| may_move || l.port == 0);
+    let next = (l.port..=l.port.saturating_add(NEXT_PORTS)).filter(|_| may_move);
+    let mut ports = last.into_iter().chain(next);
+    loop {
+        let tried = ports.next();
+        let port = tried.unwrap_or(if may_move { 0 } else { l.port });
+        match bind_all(&ListenerAddress { port, ..l.clone() }).await {
+            Ok(sockets) => return Ok(sockets),
+            Err(_) if tried.is_some() => {}
+            Err(e) => return Err(other(format!("cannot listen on {}:{port} ({key}): {e}", l.host))),
+        }
+    }
 }
 
 /// The address of a listener's socket: what the config has stays as it is there.
@@ -203,7 +264,7 @@ mod tests {
     async fn all_interfaces_are_of_both_families() {
         let l = |host: &str| ListenerAddress { name: "PLAINTEXT".into(), host: host.into(), port: 0 };
         for host in ["", "0.0.0.0", "::"] {
-            let sockets = bind_http(&l(host)).await.unwrap();
+            let sockets = bind_all(&l(host)).await.unwrap();
             let port = sockets[0].local_addr().unwrap().port();
             tokio::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await.unwrap();
             if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).await.is_ok() {
@@ -213,6 +274,22 @@ mod tests {
             assert!(shown.ip().is_unspecified() && shown.port() == port);
             assert_eq!(shown.is_ipv4(), host == "0.0.0.0" || sockets[0].local_addr().unwrap().is_ipv4());
         }
+    }
+
+    #[tokio::test]
+    async fn a_taken_port_moves_on_and_stays_there() {
+        let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let asked = taken.local_addr().unwrap().port();
+        let l = ListenerAddress { name: "PLAINTEXT".into(), host: "127.0.0.1".into(), port: asked };
+        let port = async |may_move, last| {
+            bind_moving("peer.listener", &l, may_move, last).await.map(|s| s[0].local_addr().unwrap().port())
+        };
+        let bound = port(true, Port::default()).await.unwrap();
+        assert_ne!(bound, asked);
+        let why = port(false, Port { asked, bound }).await.unwrap_err().to_string();
+        assert!(why.contains(&format!("{asked} (peer.listener)")), "{why}");
+        drop(taken);
+        assert_eq!(port(true, Port { asked, bound }).await.unwrap(), bound);
     }
 
     #[tokio::test]

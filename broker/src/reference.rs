@@ -206,11 +206,11 @@ fn cli() -> String {
 
 What `--help` prints for each command.
 
-| exit code | `lipno` | `lipno lake` |
-|---|---|---|
-| 0 | stopped in order | done; for `verify`: table and log are equal |
-| 1 | could not start, or failed; the reason is on stderr | for `verify`: table and log differ |
-| 2 | wrong options | wrong options, or no answer could be had |
+| exit code | `lipno` | `lipno lake` | `lipno cluster` |
+|---|---|---|---|
+| 0 | stopped in order | done; for `verify`: table and log are equal | healthy, or done |
+| 1 | could not start, or failed; the reason is on stderr | for `verify`: table and log differ | the cluster has problems |
+| 2 | wrong options | wrong options, or no answer could be had | wrong options, no answer, or not done |
 ",
     );
     let mut command = Args::command();

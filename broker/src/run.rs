@@ -1,33 +1,32 @@
-//! Starting and stopping a broker: folders, metadata, logs, threads, listeners, in this order.
+//! Starting and stopping a broker: folders, ports, metadata, registration, logs, threads, roles, clients, in this order.
 //!
 //! Invariants: nothing is served before every log is recovered; a folder in use, or of another cluster or node, is
-//! refused before anything in it changes; stopping writes checkpoints.
+//! refused before anything in it changes; stopping hands partitions over and writes checkpoints.
 
 use crate::broker::Broker;
 use crate::cleaner::Cleaner;
 use crate::clock::Clock;
+use crate::cluster::entry::{Entry, WaitsFor};
+use crate::cluster::member::{self, Member};
 use crate::config::BrokerConfig;
 use crate::config::dynamic::Live;
-use crate::groups::{self, Call, Groups};
-use crate::http::{self, HttpThread};
-use crate::identity::{self, Identity, random_uuid};
+use crate::coordinator_log::Coordinators;
+use crate::groups::Groups;
+use crate::http::{self, HttpThread, Starting};
 use crate::listen::{self, Bound};
 use crate::net::admission::Net;
-use crate::net::listener::{self, Accepted};
+use crate::net::listener::{self, NetworkThread};
 use crate::replicas::{Dir, Replicas};
-use crate::transactions::{self, Txns};
-use crate::{housekeeping, limits, metrics, tier_link};
-use protocol::Uuid;
+use crate::transactions::Txns;
+use crate::{cluster, housekeeping, identity, limits, metrics, peer, tier_link};
 use protocol::ids::BrokerId;
-use raft::{Command, Image, Metadata, Start};
+use raft::Command;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::OnceLock;
 use std::time::Duration;
 use storage::RealDisk;
-use storage::dir::{DirLock, LogDir, Meta};
+use storage::dir::{DirLock, LogDir};
 use storage::journal::Settings;
-use tokio::sync::mpsc;
 
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -41,7 +40,7 @@ pub enum StartError {
     Other(String),
 }
 
-fn other(e: impl std::fmt::Display) -> StartError {
+pub(crate) fn other(e: impl std::fmt::Display) -> StartError {
     StartError::Other(e.to_string())
 }
 
@@ -53,63 +52,15 @@ pub struct Running {
     pub net: Arc<Net>,
     lake: Arc<crate::lake::Lake>,
     /// The network threads live as long as these.
-    threads: Vec<mpsc::Sender<Accepted>>,
+    threads: Vec<NetworkThread>,
     dirs: Vec<(Arc<Dir>, std::thread::JoinHandle<()>)>,
     cleaner: Cleaner,
+    coordinators: Coordinators,
     accepting: Vec<tokio::task::JoinHandle<()>>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
     http_thread: HttpThread,
     _locks: Vec<DirLock>,
-    _raft: RaftThread,
-}
-
-/// Raft's own thread: it touches no log of a partition.
-struct RaftThread(
-    #[expect(dead_code, reason = "dropping it ends the thread")] tokio::sync::oneshot::Sender<()>,
-);
-
-type OnImage = Arc<OnceLock<Box<dyn Fn(&Arc<Image>) + Send + Sync>>>;
-
-async fn start_metadata(
-    config: &BrokerConfig,
-    identity: &Identity,
-    on_image: OnImage,
-) -> Result<(Metadata, RaftThread), StartError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(other)?;
-    let listener: Arc<dyn Fn(&Arc<Image>) + Send + Sync> = Arc::new(move |image| {
-        if let Some(f) = on_image.get() {
-            f(image);
-        }
-    });
-    let dir = config.metadata_log_dir.clone();
-    let raft_node = identity.raft_node;
-    let start = Start { disk: Arc::new(RealDisk), dir, raft_node, listener, may_form: !identity.has_logs };
-    let (tx, rx) = tokio::sync::oneshot::channel();
-    let (keep, kept) = tokio::sync::oneshot::channel::<()>();
-    std::thread::Builder::new()
-        .name("raft".into())
-        .spawn(move || {
-            runtime.block_on(async move {
-                let started = Metadata::start(start).await;
-                let metadata = started.as_ref().ok().cloned();
-                if tx.send(started).is_ok()
-                    && let Some(metadata) = metadata
-                {
-                    tokio::select! {
-                        // The broker lets go of its end.
-                        _ = kept => {}
-                        why = metadata.failed() => {
-                            // What was proposed last may or may not be on disk: only a restart can tell.
-                            tracing::error!("cluster metadata failed: {why}; stopping");
-                            std::process::exit(1);
-                        }
-                    }
-                }
-            });
-        })
-        .map_err(other)?;
-    let metadata = rx.await.map_err(|_| StartError::Other("the Raft thread ended early".into()))??;
-    Ok((metadata, RaftThread(keep)))
+    _member: Member,
 }
 
 fn open_dirs(config: &BrokerConfig) -> Result<Vec<Arc<Dir>>, StartError> {
@@ -132,88 +83,64 @@ fn open_dirs(config: &BrokerConfig) -> Result<Vec<Arc<Dir>>, StartError> {
         .collect()
 }
 
-/// A log dir of the last start that is not here is a disk that is not mounted: its partitions must not start empty.
-fn check_dirs(config: &BrokerConfig, identity: &Identity, image: &Image) -> Result<(), StartError> {
-    let before =
-        image.brokers.get(&BrokerId(config.node_id)).map(|b| b.log_dirs.as_slice()).unwrap_or_default();
-    let is_lost =
-        |id: &&Uuid| !identity.log_dirs.contains(id) && !config.log_dirs_forget.contains(&id.to_string());
-    let Some(id) = before.iter().find(is_lost).filter(|_| !image.topics.is_empty()) else { return Ok(()) };
-    // Nobody must be told to forget data that is only in the folder's other layout.
-    let near = [config.data_dir.clone(), config.data_dir.join("logs")];
-    let found =
-        near.iter().find(|dir| matches!(Meta::read(&RealDisk, dir), Ok(Some(m)) if m.directory_id == *id));
-    let advice = match found {
-        Some(dir) => format!("it is {}: add that to log.dirs. Only to give up", dir.display()),
-        None => "is a disk not mounted? To go on without".to_string(),
-    };
-    Err(StartError::Other(format!(
-        "the log dir with directory.id={id} of the last start is not among log.dirs ({}): {advice} what was in it, \
-         set log.dirs.forget={id}",
-        config.log_dirs.iter().map(|d| d.display().to_string()).collect::<Vec<_>>().join(", ")
-    )))
+/// Opens the logs of a registered broker. The command says what was found, and makes the broker live.
+fn open_logs(
+    config: &BrokerConfig,
+    live: &Arc<Live>,
+    member: &Member,
+    epoch: i64,
+    clock: Clock,
+) -> Result<(Arc<Replicas>, Command), StartError> {
+    let (me, dirs) = (BrokerId(config.node_id), open_dirs(config)?);
+    let replicas = Arc::new(Replicas::new(me, member.incarnation, &config.cluster, live.clone(), dirs));
+    // Every new image reaches the partitions before the proposer of the change hears of it.
+    let following = replicas.clone();
+    let set = member.on_image.set(Box::new(move |image| following.follow(image, clock.now())));
+    debug_assert!(set.is_ok());
+    let image = member.metadata.image();
+    replicas.refuse_unknown(&image).map_err(StartError::Other)?;
+    let found = replicas.recover(&image, clock.now())?;
+    Ok((replicas, rules::boot::ready(&image, me, epoch, found)))
 }
 
-/// Another id than the folder's may mean that the wrong volume is mounted.
-fn tell_other_cluster(config: &BrokerConfig, identity: &Identity) {
-    if let Some(id) = config.cluster_id.as_ref().filter(|id| **id != identity.cluster_id) {
-        let (dir, found) = (config.metadata_log_dir.display(), &identity.cluster_id);
-        tracing::warn!("configs: cluster.id={id} is ignored, because {dir} belongs to cluster {found}");
-    }
-}
-
-/// Starts a broker; returns once it serves.
-pub async fn start(config: BrokerConfig) -> Result<Running, StartError> {
+/// Starts a broker; returns once it serves. A member of a cluster waits for a quorum, however long that takes.
+pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     config.tell_remarks();
     let clock = Clock::new();
     let recorder = metrics::install().map_err(other)?;
-    let locks = identity::hold(&config)?;
+    let _locks = identity::hold(&config)?;
+    let found = identity::look(&config)?;
+    // Before the ports: of brokers that start together, the one that the others join gets the usual ones.
+    let entry = Entry::find(&config, found.as_ref()).await.map_err(StartError::Other)?;
     let bound = listen::bind(&config).await?;
-    let http_sockets = listen::bind_http(&config.http_listeners).await?;
-    let first = http_sockets.first().ok_or_else(|| other("http.listeners: the name has no address"))?;
-    let http = listen::address(&config.http_listeners, first).map_err(other)?;
-    // After what may still end the start: a new cluster is told once.
-    let identity = identity::identify(&config)?;
-    tell_other_cluster(&config, &identity);
-    let on_image: OnImage = Arc::default();
-    let (metadata, raft_thread) = start_metadata(&config, &identity, on_image.clone()).await?;
-    // Changes nothing in a formatted cluster; after it the image has everything that was committed before.
-    metadata.propose(Command::FormatCluster { cluster_id: identity.cluster_id.clone() }).await?;
-    check_dirs(&config, &identity, &metadata.image())?;
-    let registration = raft::Broker {
-        incarnation: random_uuid(),
-        epoch: 0,
-        listeners: listen::advertised(&config, &bound)?,
-        rack: config.rack.clone(),
-        log_dirs: identity.log_dirs.clone(),
-        raft_node: identity.raft_node,
-    };
-    // Committed last of all that is in the log: after it the image is complete.
-    metadata.propose(Command::RegisterBroker { id: BrokerId(config.node_id), broker: registration }).await?;
-    let dirs = open_dirs(&config)?;
+    let ports = listen::bind_ports(&config).await?;
+    let (waits_for, http) = (WaitsFor::default(), ports.http_address);
+    let mut starting = Starting::new(&config, ports.http, waits_for.clone());
+    let port = entry.port(&config, ports.peer, ports.advertised_peer.clone());
+    let member = starting.during(Member::start(&mut config, found, entry, port, clock, waits_for)).await?;
+    let listeners = listen::advertised(&config, &bound)?;
+    let epoch = starting.during(member.register(&config, listeners, ports.advertised_http)).await?;
+    let (node, cluster_id) = (config.node_id, member.metadata.image().cluster_id.clone());
+    tracing::info!("node {node} of cluster {cluster_id}: peers {}, http {http}", ports.advertised_peer);
     let live = Arc::new(Live::new(&config));
-    let replicas = Arc::new(Replicas::new(BrokerId(config.node_id), live.clone(), dirs.clone()));
-    let (groups, calls) = Groups::channel();
-    let (txns, txn_calls) = Txns::channel();
-    follow_images(&on_image, &replicas, &groups, clock);
-    replicas.refuse_unknown(&metadata.image()).map_err(StartError::Other)?;
-    replicas.recover(&metadata.image(), clock.now())?;
-    let broker = Arc::new(Broker::new(config, live.clone(), clock, metadata, replicas, groups, txns));
+    let (replicas, ready) = open_logs(&config, &live, &member, epoch, clock)?;
+    let ((groups, group_calls), (txns, txn_calls)) = (Groups::channel(), Txns::channel());
+    let broker = Arc::new(Broker::new(config, live.clone(), clock, &member, epoch, replicas, groups, txns));
     let lake = crate::lake::prepare(&broker).await.map_err(other)?;
-    let dir_threads = dirs.into_iter().map(dir_thread).collect::<Result<Vec<_>, _>>()?;
+    let dirs = broker.replicas.dirs().iter().cloned().map(dir_thread).collect::<Result<Vec<_>, _>>()?;
+    let threads = network_threads(&broker)?;
+    let mut tasks = vec![peer::start(&broker, &threads), tokio::spawn(cluster::watch::run(broker.clone()))];
+    starting.during(member.ready(broker.me, ready)).await?;
+    let coordinators = Coordinators::start(broker.clone(), group_calls, txn_calls).map_err(other)?;
     let cleaner = Cleaner::start(broker.clone()).map_err(other)?;
-    let tasks = vec![
-        tokio::spawn(groups::run(broker.clone(), calls)),
-        tokio::spawn(transactions::run(broker.clone(), txn_calls)),
+    tasks.extend([
         tokio::spawn(housekeeping::run(broker.clone())),
         tokio::spawn(tier_link::run(broker.clone(), lake.clone())),
         tokio::spawn(crate::lake::upkeep::run(broker.clone(), lake.clone())),
-    ];
+    ]);
     let net = Net::new(live, broker.metrics.connections.clone());
-    let (addresses, accepting, threads) = serve(&broker, &net, bound)?;
-    let service = http::service(broker.clone(), lake.clone(), recorder);
-    let http_thread = HttpThread::start(http_sockets, service).map_err(other)?;
-    let (dirs, _raft, _locks) = (dir_threads, raft_thread, locks);
+    let (addresses, accepting) = serve(&broker, &net, bound, &threads)?;
+    let http_thread = starting.serve(http::service(broker.clone(), lake.clone(), recorder)).map_err(other)?;
     Ok(Running {
         broker,
         addresses,
@@ -223,24 +150,13 @@ pub async fn start(config: BrokerConfig) -> Result<Running, StartError> {
         threads,
         dirs,
         cleaner,
+        coordinators,
         accepting,
         tasks,
         http_thread,
         _locks,
-        _raft,
+        _member: member,
     })
-}
-
-/// Every new image reaches the partitions before the proposer of the change hears of it.
-fn follow_images(on_image: &OnImage, replicas: &Arc<Replicas>, groups: &Groups, clock: Clock) {
-    let (replicas, groups) = (replicas.clone(), groups.clone());
-    let set = on_image.set(Box::new(move |image| {
-        let gone = replicas.apply(image, clock.now());
-        for topic in gone {
-            groups.tell(Call::TopicDeleted { topic });
-        }
-    }));
-    debug_assert!(set.is_ok());
 }
 
 fn dir_thread(dir: Arc<Dir>) -> Result<(Arc<Dir>, std::thread::JoinHandle<()>), StartError> {
@@ -250,34 +166,42 @@ fn dir_thread(dir: Arc<Dir>) -> Result<(Arc<Dir>, std::thread::JoinHandle<()>), 
     Ok((dir, handle))
 }
 
-type Serving = (Vec<SocketAddr>, Vec<tokio::task::JoinHandle<()>>, Vec<mpsc::Sender<Accepted>>);
-
-fn serve(broker: &Arc<Broker>, net: &Arc<Net>, bound: Bound) -> Result<Serving, StartError> {
+fn network_threads(broker: &Arc<Broker>) -> Result<Vec<NetworkThread>, StartError> {
     let cores = std::thread::available_parallelism().map_or(1, |n| n.get());
     let n = if broker.config.num_network_threads == 0 { cores } else { broker.config.num_network_threads };
-    let threads = (0..n)
-        .map(|i| listener::network_thread(broker.clone(), i))
-        .collect::<std::io::Result<Vec<_>>>()
-        .map_err(other)?;
+    (0..n).map(|i| listener::network_thread(broker.clone(), i).map_err(other)).collect()
+}
+
+type Serving = (Vec<SocketAddr>, Vec<tokio::task::JoinHandle<()>>);
+
+fn serve(
+    broker: &Arc<Broker>,
+    net: &Arc<Net>,
+    bound: Bound,
+    threads: &[NetworkThread],
+) -> Result<Serving, StartError> {
     let mut addresses = Vec::new();
     let mut accepting = Vec::new();
     for (index, (listener, l)) in bound.into_iter().enumerate() {
         addresses.push(listen::address(&listener, &l).map_err(other)?);
-        let task = listener::accept(broker.clone(), net.clone(), l, index, threads.clone());
+        let task = listener::accept(broker.clone(), net.clone(), l, index, threads.to_vec());
         accepting.push(tokio::spawn(task));
     }
-    Ok((addresses, accepting, threads))
+    Ok((addresses, accepting))
 }
 
 impl Running {
-    /// Takes no more connections and requests, answers those in flight, writes checkpoints, leaves Raft.
+    /// Hands partitions over, takes no more connections and requests, answers those in flight, writes checkpoints, leaves Raft.
     pub async fn stop(self) {
+        let began = self.broker.clock.instant_now();
+        member::hand_over(&self.broker).await;
         for t in &self.accepting {
             t.abort();
         }
         // Not waited for: a coordinator that is stuck must not hold the stop up.
-        self.broker.groups.tell(Call::Drain);
-        let left = self.net.drain(Duration::from_millis(limits::DRAIN_MS_MAX)).await;
+        self.broker.groups.drain();
+        let left =
+            self.net.drain(Duration::from_millis(limits::DRAIN_MS_MAX).saturating_sub(began.elapsed())).await;
         if left > 0 {
             tracing::warn!("{left} connections did not end in time and are cut off");
         }
@@ -293,9 +217,10 @@ impl Running {
         for t in &self.tasks {
             t.abort();
         }
-        let (cleaner, http) = (self.cleaner, self.http_thread);
+        let (cleaner, http, coordinators) = (self.cleaner, self.http_thread, self.coordinators);
         let stop = move || {
             http.stop();
+            coordinators.stop();
             cleaner.stop();
         };
         if tokio::task::spawn_blocking(stop).await.is_err() {

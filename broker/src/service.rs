@@ -1,7 +1,7 @@
 //! Tells the service manager how far the broker is: systemd's `Type=notify`.
 //!
 //! Whoever is ordered after the broker then starts when it serves, not when its process is there. Without `NOTIFY_SOCKET` in the
-//! environment nothing happens. Called by `main`.
+//! environment nothing happens. Called by `program`.
 
 use std::ffi::OsStr;
 use std::io;

@@ -1,7 +1,7 @@
 //! The signals that stop a broker: SIGTERM, SIGINT and SIGHUP, on which Kafka stops in order, too.
 //!
 //! Invariant: SIGHUP is left alone if it was ignored when the process began, as `nohup` has it: then the end of the terminal is no
-//! reason to stop. Used by `main`.
+//! reason to stop. Used by `program`.
 
 use std::future::poll_fn;
 use std::io;

@@ -1,4 +1,4 @@
-//! The HTTP listener: /metrics, /healthz, /readyz, the catalog under /v1 and the lake's own
+//! The HTTP listener: /metrics, /healthz, /readyz, /cluster/v1, the catalog under /v1 and the lake's own
 //! answers under /lake/v1. `routes()` lists all but the catalog's.
 //!
 //! Gauges that would cost something to keep (log sizes, lags) are computed when somebody asks, in `series`.
@@ -9,20 +9,23 @@ mod guard;
 #[cfg(test)]
 mod http_test;
 mod lake_api;
+mod lake_home;
 mod lake_tables;
 mod routes;
 mod series;
+mod starting;
 mod thread;
 
 pub use bounded::Bounded;
 pub use catalog::documented as catalog_routes;
 pub use routes::Doc;
+pub use starting::Starting;
 pub use thread::HttpThread;
 
 use crate::broker::Broker;
+use crate::cluster::status::{self, Status};
 use crate::lake::Lake;
 use crate::limits;
-use axum::Router;
 use axum::extract::connect_info::IntoMakeServiceWithConnectInfo;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
@@ -30,6 +33,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use axum::{Json, Router};
 use metrics_exporter_prometheus::PrometheusHandle;
 use routes::{Route, route};
 use std::sync::Arc;
@@ -42,15 +46,23 @@ struct Http {
     metrics: PrometheusHandle,
 }
 
-static ROUTES: [Route<Http>; 3] = [
+static ROUTES: [Route<Http>; 4] = [
     route("GET", "/metrics", "", "all metrics as Prometheus text", || get(render)),
     route("GET", "/healthz", "", "200 `ok` while the process runs", || get(|| async { "ok\n" })),
     route(
         "GET",
         "/readyz",
         "",
-        "200 `ready`, or 503 with the reason: metadata without a leader, a failed log dir, an offline partition",
+        "200 `ready`, or 503 with the reason: starting, no quorum, fenced, a failed log dir, an offline replica. Further \
+         lines name brokers that are missing",
         || get(ready),
+    ),
+    route(
+        "GET",
+        "/cluster/v1/status",
+        "",
+        "brokers, voters and problems as JSON, as `lipno cluster status --json` prints them",
+        || get(|State(h): State<Http>| async move { Json(Status::at(&h.broker)) }),
     ),
 ];
 
@@ -67,9 +79,10 @@ pub fn service(broker: Arc<Broker>, lake: Arc<Lake>, metrics: PrometheusHandle) 
     let tables = lake_tables::LakeTables::new(broker.clone(), lake.clone());
     let api = lake_api::router(broker.clone(), lake.clone()).layer(axum::middleware::from_fn(in_time));
     let all = routes::router(&ROUTES)
-        .with_state(Http { broker, lake, metrics })
+        .with_state(Http { broker: broker.clone(), lake, metrics })
         .merge(catalog::router(Arc::new(tables)))
         .merge(api)
+        .layer(axum::middleware::from_fn_with_state(broker, lake_home::point))
         .layer(axum::middleware::from_fn_with_state(names, guard::check));
     all.into_make_service_with_connect_info()
 }
@@ -93,7 +106,9 @@ async fn render(State(h): State<Http>) -> impl IntoResponse {
     h.metrics.run_upkeep();
     let mut text = h.metrics.render();
     h.broker.metrics.render(&mut text);
-    let topics = h.broker.replicas.all();
+    let topics = h.broker.topics.all();
+    series::cluster(&mut text, &h.broker);
+    series::followers(&mut text, &topics);
     series::topics(&mut text, &topics);
     series::partitions(&mut text, &h.broker, &topics);
     series::columns(&mut text, &h.broker, &h.lake, &topics);
@@ -101,21 +116,28 @@ async fn render(State(h): State<Http>) -> impl IntoResponse {
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
 }
 
-/// Ready when the metadata has a leader and no partition is offline.
+/// What has failed on this broker's own disks.
+fn failure(broker: &Broker) -> Option<String> {
+    if let Some(dir) = broker.replicas.dirs().iter().find(|dir| dir.is_failed()) {
+        return Some(format!("log dir {} failed", dir.path.display()));
+    }
+    broker.topics.all().iter().find_map(|t| {
+        t.locals().find_map(|p| {
+            p.why_offline().map(|why| format!("{}-{} is offline: {why}", t.name, p.id.partition.0))
+        })
+    })
+}
+
+/// Another broker that is missing is named, but is no reason to take clients away from this one.
 async fn ready(State(h): State<Http>) -> (StatusCode, String) {
-    if h.broker.metadata.quorum().leader.is_none() {
-        return (StatusCode::SERVICE_UNAVAILABLE, "the metadata quorum has no leader\n".into());
-    }
-    for dir in h.broker.replicas.dirs() {
-        if dir.is_failed() {
-            return (StatusCode::SERVICE_UNAVAILABLE, format!("log dir {} failed\n", dir.path.display()));
+    let broker = &h.broker;
+    let (image, quorum) = (broker.metadata.image(), broker.metadata.quorum());
+    let failure = failure(broker);
+    let (code, first) = match failure {
+        None if quorum.has_quorum && image.gives_roles(broker.me, broker.incarnation) => {
+            (StatusCode::OK, Some("ready".into()))
         }
-    }
-    for t in h.broker.replicas.all() {
-        if let Some((p, why)) = t.partitions.iter().find_map(|p| Some((p, p.why_offline()?))) {
-            let partition = p.id.partition.0;
-            return (StatusCode::SERVICE_UNAVAILABLE, format!("{}-{partition} is offline: {why}\n", t.name));
-        }
-    }
-    (StatusCode::OK, "ready\n".into())
+        _ => (StatusCode::SERVICE_UNAVAILABLE, failure),
+    };
+    (code, first.into_iter().chain(status::missing(&image, &quorum)).map(|line| line + "\n").collect())
 }

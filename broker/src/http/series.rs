@@ -4,12 +4,12 @@
 //! Invariant: the lines of one metric stand together. Called by the HTTP listener.
 
 use crate::broker::Broker;
-use crate::groups::Call;
+use crate::cluster::status::Status;
 use crate::lake::Lake;
 use crate::lake::columns::of_table;
 use crate::lake::status::crowded;
 use crate::metrics::table::{self, Metric};
-use crate::replicas::TopicEntry;
+use crate::topics::TopicEntry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tiering::typed::Columns;
@@ -22,6 +22,41 @@ const TOPIC_COUNTERS: [(&Metric, Pick); 4] = [
     (&table::TOPIC_BYTES_OUT, |t| &t.counters.bytes_out),
     (&table::TOPIC_RECORDS_OUT, |t| &t.counters.records_out),
 ];
+
+/// Brokers, partitions and the quorum.
+pub fn cluster(out: &mut String, broker: &Broker) {
+    let image = broker.metadata.image();
+    let s = Status::of(broker.me, &image, &broker.metadata.quorum());
+    let live = s.brokers.iter().filter(|m| m.state == "live").count();
+    table::PARTITIONS_UNDER_REPLICATED.single(out, s.partitions.under_replicated);
+    table::PARTITIONS_UNDER_MIN_ISR.single(out, s.partitions.under_min_isr);
+    table::PARTITIONS_OFFLINE.single(out, s.partitions.offline);
+    table::PARTITIONS_LED.single(out, s.brokers.iter().find(|m| m.id == s.node_id).map_or(0, |m| m.leaders));
+    table::REPLICAS_OFFLINE
+        .single(out, broker.replicas.locals().iter().filter_map(|r| r.why_offline()).count());
+    table::CONTROLLER.single(out, u8::from(s.controller == Some(s.node_id)));
+    table::BROKERS_LIVE.single(out, live);
+    table::BROKERS_MISSING.single(out, s.brokers.len() - live);
+    table::METADATA_QUORUM.single(out, u8::from(s.is_current));
+    table::METADATA_TERM.single(out, s.term);
+    table::METADATA_VERSION.single(out, s.metadata_version);
+    table::METADATA_CHECKSUM.single(out, if image.is_alone() { 0 } else { image.checksum() });
+}
+
+/// How far the followers of what this broker leads are behind.
+pub fn followers(out: &mut String, all: &[Arc<TopicEntry>]) {
+    table::FOLLOWER_LAG.begin(out);
+    for t in all {
+        for p in t.locals() {
+            for follower in p.followers() {
+                let ends = p.ends();
+                let lag = (ends.log_end - follower.end.max(ends.log_start)).max(0);
+                let labels = [&*t.name, &p.id.partition.0.to_string(), &follower.id.0.to_string()];
+                table::FOLLOWER_LAG.line(out, &labels, lag);
+            }
+        }
+    }
+}
 
 /// What went through each topic.
 pub fn topics(out: &mut String, all: &[Arc<TopicEntry>]) {
@@ -37,14 +72,14 @@ pub fn topics(out: &mut String, all: &[Arc<TopicEntry>]) {
 pub fn partitions(out: &mut String, broker: &Broker, all: &[Arc<TopicEntry>]) {
     table::LOG_SIZE.begin(out);
     for t in all {
-        for p in &t.partitions {
+        for p in t.locals() {
             table::LOG_SIZE.line(out, &[&t.name, &p.id.partition.0.to_string()], p.reader().size());
         }
     }
     table::LAKE_LAG.begin(out);
     let image = broker.metadata.image();
     for t in all {
-        for p in &t.partitions {
+        for p in t.locals() {
             let Some(n) = crate::lake::view::lag(&image, t, p) else { continue };
             table::LAKE_LAG.line(out, &[&t.name, &p.id.partition.0.to_string()], n);
         }
@@ -69,14 +104,14 @@ pub fn columns(out: &mut String, broker: &Broker, lake: &Lake, all: &[Arc<TopicE
     }
 }
 
-/// How far each group is behind.
+/// How far the groups that are coordinated here are behind, in the partitions that have a replica here.
 pub async fn groups(out: &mut String, broker: &Broker) {
-    let Ok(all) = broker.groups.ask(|reply| Call::AllOffsets { reply }).await else { return };
+    let Ok(all) = broker.groups.all_offsets().await else { return };
     let metric = &table::CONSUMER_LAG;
     metric.begin(out);
     for (group, offsets) in all {
         for (topic, partition, o) in offsets {
-            let Some(replica) = broker.replicas.partition(&topic, partition) else { continue };
+            let Some(replica) = broker.replicas.local(&topic, partition) else { continue };
             let ends = replica.ends();
             // Some clients commit what ListOffsets takes: -1 for the end, -2 for the beginning.
             let next = if o.offset == -1 { ends.high_watermark } else { o.offset.max(ends.log_start) };

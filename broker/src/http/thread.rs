@@ -19,9 +19,8 @@ pub struct HttpThread {
 }
 
 impl HttpThread {
-    /// Serves the listeners, which were bound in another runtime.
-    pub fn start(listeners: Vec<TcpListener>, service: Service) -> io::Result<HttpThread> {
-        let listeners = listeners.into_iter().map(TcpListener::into_std).collect::<io::Result<Vec<_>>>()?;
+    /// Serves the listeners, which must be non-blocking.
+    pub fn start(listeners: Vec<std::net::TcpListener>, service: Service) -> io::Result<HttpThread> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (stop, stopped) = oneshot::channel();
         let run = move || {

@@ -51,6 +51,15 @@ pub struct Metrics {
     pub connections: Gauge,
     pub refused: Counter,
     pub lake: LakeMetrics,
+    pub cluster: ClusterMetrics,
+}
+
+/// What happened to the partitions that this broker leads.
+pub struct ClusterMetrics {
+    pub isr_shrinks: Counter,
+    pub isr_expands: Counter,
+    pub elections: Counter,
+    pub unclean_elections: Counter,
 }
 
 /// What the lake does.
@@ -107,6 +116,12 @@ impl Metrics {
             connections: table::CONNECTIONS.gauge(&[]),
             refused: table::CONNECTIONS_REFUSED.counter(&[]),
             lake: LakeMetrics::default(),
+            cluster: ClusterMetrics {
+                isr_shrinks: table::ISR_SHRINKS.counter(&[]),
+                isr_expands: table::ISR_EXPANDS.counter(&[]),
+                elections: table::ELECTIONS.counter(&[]),
+                unclean_elections: table::UNCLEAN_ELECTIONS.counter(&[]),
+            },
         }
     }
 

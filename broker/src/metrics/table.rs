@@ -63,6 +63,40 @@ table! {
         "Records fetched from a topic; each fetch counts";
     LOG_SIZE: Gauge "lipno_log_size_bytes" ["topic" "partition"]
         "Size of a partition's log";
+    PARTITIONS_UNDER_REPLICATED: Gauge "lipno_partitions_under_replicated" []
+        "Partitions of the cluster with a replica that is not in sync; every broker reports all";
+    PARTITIONS_UNDER_MIN_ISR: Gauge "lipno_partitions_under_min_isr" []
+        "Partitions of the cluster with fewer live replicas in sync than acks=all needs; every broker reports all";
+    PARTITIONS_OFFLINE: Gauge "lipno_partitions_offline" []
+        "Partitions of the cluster without a leader; every broker reports all";
+    PARTITIONS_LED: Gauge "lipno_partitions_led" []
+        "Partitions that this broker leads";
+    REPLICAS_OFFLINE: Gauge "lipno_replicas_offline" []
+        "Replicas on this broker whose log has failed";
+    FOLLOWER_LAG: Gauge "lipno_follower_lag" ["topic" "partition" "follower"]
+        "Records of a partition that this broker leads which a follower has not confirmed as synced";
+    ISR_SHRINKS: Counter "lipno_isr_shrinks_total" []
+        "Replicas that left the in-sync replicas of partitions that this broker leads";
+    ISR_EXPANDS: Counter "lipno_isr_expands_total" []
+        "Replicas that joined the in-sync replicas of partitions that this broker leads";
+    ELECTIONS: Counter "lipno_leader_elections_total" []
+        "Partitions whose leader this broker of a cluster became";
+    UNCLEAN_ELECTIONS: Counter "lipno_unclean_leader_elections_total" []
+        "Partitions whose leader this broker became although it may lack acknowledged records";
+    CONTROLLER: Gauge "lipno_controller" []
+        "1 on the broker that leads the metadata quorum, 0 on the others";
+    BROKERS_LIVE: Gauge "lipno_brokers_live" []
+        "Brokers of the cluster that serve";
+    BROKERS_MISSING: Gauge "lipno_brokers_missing" []
+        "Brokers of the cluster that are stopped, starting or not heard";
+    METADATA_QUORUM: Gauge "lipno_metadata_quorum" []
+        "1 while this broker is in contact with a majority's leader, 0 while its metadata may be old";
+    METADATA_TERM: Gauge "lipno_metadata_term" []
+        "Raft's term; it grows with each election of a controller";
+    METADATA_VERSION: Gauge "lipno_metadata_version" []
+        "Changes of the metadata that this broker has applied";
+    METADATA_CHECKSUM: Gauge "lipno_metadata_checksum" []
+        "Checksum of the metadata; brokers at the same version have the same, and a single broker has 0";
     LAKE_LAG: Gauge "lipno_lake_lag" ["topic" "partition"]
         "Records below the high watermark that are not in the topic's table yet";
     LAKE_ERRORS: Counter "lipno_lake_errors_total" []
@@ -127,6 +161,12 @@ impl Metric {
         let pairs =
             self.labels.iter().zip(values).map(|(name, value)| format!("{name}=\"{}\"", escaped(value)));
         pairs.collect::<Vec<_>>().join(",")
+    }
+
+    /// The whole of a metric without labels.
+    pub fn single(&self, out: &mut String, n: impl Display) {
+        self.begin(out);
+        let _ = writeln!(out, "{} {n}", self.name);
     }
 
     /// One line, with a value for each label.

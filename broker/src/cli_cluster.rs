@@ -1,0 +1,127 @@
+//! `lipno cluster ...`: how the cluster is, and the way out when its quorum is lost.
+//!
+//! Invariants: with `--json` stdout is one object, whatever happens; exit code 0: healthy, or done; 1: the cluster has problems; 2:
+//! could not tell, or not done. Called by `program`.
+
+use crate::cli::{self, SameConfigs};
+use crate::cli_health;
+use crate::cli_lake::{Answer, table, url, whole};
+use crate::cluster::recover::{self, Report};
+use crate::cluster::status::Status;
+use crate::limits;
+use clap::{Args, Subcommand};
+use serde_json::json;
+use std::time::Duration;
+
+/// Connecting included.
+const ANSWER: Duration = Duration::from_secs(10);
+
+/// Show how the cluster is, or recover it from one broker
+#[derive(Debug, Args)]
+pub struct ClusterArgs {
+    #[command(subcommand)]
+    what: What,
+    /// Print one JSON object
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum What {
+    /// Show brokers, voters and what is wrong, as one broker sees it; exit code 0: healthy, 1: not, 2: no answer
+    Status {
+        /// Address of a broker's HTTP port [default: that of the broker with these configs]
+        #[arg(long, value_name = "HOST:PORT")]
+        http: Option<String>,
+        #[command(flatten)]
+        configs: SameConfigs,
+    },
+    /// Make a stopped broker a cluster of its own, after most voters were lost for good; records may be lost
+    Recover {
+        /// Do it; without this, nothing is changed
+        #[arg(long)]
+        yes: bool,
+        #[command(flatten)]
+        configs: SameConfigs,
+    },
+}
+
+impl ClusterArgs {
+    /// Does and shows; returns the exit code. `before` are the flags that stood before the subcommand.
+    pub async fn run(self, before: cli::Args) -> u8 {
+        let answer = match self.what {
+            What::Status { http, configs } => status(http.as_deref(), &configs.after(before)).await,
+            What::Recover { yes, configs } => recover(yes, &configs.after(before)).await,
+        };
+        Answer::show(answer, self.json)
+    }
+}
+
+async fn status(http: Option<&str>, args: &cli::Args) -> Result<Answer, String> {
+    let broker = match http {
+        Some(address) => url(address),
+        None => {
+            cli_health::url(args).map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too"))?
+        }
+    };
+    let client = reqwest::Client::builder().timeout(ANSWER).no_proxy().build().map_err(|e| e.to_string())?;
+    let value = whole(client.get(format!("{broker}/cluster/v1/status"))).await?;
+    let status: Status = serde_json::from_value(value.clone())
+        .map_err(|e| format!("what answers at {broker} is not Lipno: {e}"))?;
+    Ok(Answer { value, text: status_text(&status), code: u8::from(!status.is_healthy) })
+}
+
+fn status_text(s: &Status) -> String {
+    let rows = s.brokers.iter().map(|m| {
+        let cells: [&dyn ToString; 7] =
+            [&m.id, &m.state, &m.role, &m.kafka, &m.peer, &m.replicas, &m.leaders];
+        cells.map(ToString::to_string).to_vec()
+    });
+    let head = ["broker", "state", "raft", "kafka", "peer", "replicas", "leads"];
+    let age = if s.is_current { "" } else { ", whose metadata may be old" };
+    let p = s.partitions;
+    let mut lines = vec![
+        format!("cluster {}, seen from broker {}{age}", s.cluster_id, s.node_id),
+        table(&head, &rows.collect::<Vec<_>>()),
+        format!(
+            "partitions: {}, under-replicated: {}, below min.insync.replicas: {}, offline: {}",
+            p.total, p.under_replicated, p.under_min_isr, p.offline
+        ),
+    ];
+    lines.extend(s.notes.iter().map(|note| format!("note: {note}")));
+    lines.extend(s.problems.iter().map(|problem| format!("problem: {problem}")));
+    lines.extend(s.is_healthy.then(|| "healthy".into()));
+    lines.join("\n") + "\n"
+}
+
+async fn recover(is_confirmed: bool, args: &cli::Args) -> Result<Answer, String> {
+    // As the broker does: bounds on connections follow from it.
+    limits::raise_files_max();
+    let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
+    let report = recover::run(&config, is_confirmed).await?;
+    Ok(Answer { value: json!(report), text: report_text(&report), code: 0 })
+}
+
+fn report_text(r: &Report) -> String {
+    let mut lines = vec![format!("node {} is the only broker now; removed: {:?}", r.node_id, r.removed)];
+    let kinds = [
+        ("in sync when this broker last heard of them; newer records are lost", &r.in_sync),
+        ("behind, so acknowledged records are probably lost", &r.behind),
+        ("without a replica here, so they are offline and their records are lost", &r.lost),
+    ];
+    for (how, names) in kinds.into_iter().filter(|(_, names)| !names.is_empty()) {
+        lines.push(format!("partitions {how}:\n  {}", names.join(" ")));
+    }
+    lines.push(match &r.secret_file {
+        Some(file) => format!("The new secret is in {file}."),
+        None => {
+            "Change the secret in the configs, so that no broker of the old cluster is heard again.".into()
+        }
+    });
+    lines.push(
+        "Start this broker without --join and with the old cluster's lake in lake.url, run `lipno lake verify` for each \
+         table, and let brokers with empty folders and the removed ids join it."
+            .into(),
+    );
+    lines.join("\n") + "\n"
+}

@@ -1,0 +1,11 @@
+//! A broker as a member of its cluster.
+//!
+//! `notes` are the files that say how to reach it, `entry` finds the cluster, `member` registers there and takes leave. `status`
+//! says how the cluster is, `watch` logs that, and `recover` makes a cluster of one from what is left of a lost one.
+
+pub(crate) mod entry;
+pub(crate) mod member;
+pub(crate) mod notes;
+pub(crate) mod recover;
+pub mod status;
+pub(crate) mod watch;

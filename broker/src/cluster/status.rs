@@ -1,0 +1,305 @@
+//! How the cluster is, as one broker sees it.
+//!
+//! Invariant: it follows from an image and a view of the quorum alone, and `/readyz`, the metrics, the log and `lipno cluster
+//! status` all say the same. Field names are those of the JSON.
+
+use crate::broker::Broker;
+use crate::config::listeners::authority;
+use protocol::ids::BrokerId;
+use raft::{BrokerState, Image, QuorumView};
+use serde::{Deserialize, Serialize};
+
+/// Partitions that are listed by name.
+const TROUBLED_MAX: usize = 100;
+/// Names in a sentence.
+const NAMED_MAX: usize = 5;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Status {
+    pub cluster_id: String,
+    /// Of the broker that says this.
+    pub node_id: i32,
+    pub controller: Option<i32>,
+    /// False without a quorum: all the rest may be old then.
+    pub is_current: bool,
+    /// There are no `problems`.
+    pub is_healthy: bool,
+    pub term: u64,
+    pub metadata_version: u64,
+    pub voters: usize,
+    pub brokers: Vec<Member>,
+    pub partitions: Partitions,
+    /// Partitions that lack a leader or a replica in sync, the worst first; 100 at most.
+    pub troubled: Vec<Troubled>,
+    /// What has failed, in sentences.
+    pub problems: Vec<String>,
+    /// What works, but would not outlast a failure.
+    pub notes: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    pub id: i32,
+    /// `live`, `starting`, `fenced`, `stopped`, or `silent`: live in the metadata, but not heard here.
+    pub state: String,
+    /// In Raft: `leader`, `voter`, `learner` or `none`.
+    pub role: String,
+    pub epoch: i64,
+    /// `host:port` of its first listener.
+    pub kafka: String,
+    pub peer: String,
+    pub rack: Option<String>,
+    pub replicas: usize,
+    pub leaders: usize,
+}
+
+/// Counts; a partition may be in several.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Partitions {
+    pub total: usize,
+    pub under_replicated: usize,
+    pub under_min_isr: usize,
+    pub offline: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Troubled {
+    pub topic: String,
+    pub partition: i32,
+    pub leader: Option<i32>,
+    pub replicas: Vec<i32>,
+    /// Live members only.
+    pub isr: Vec<i32>,
+}
+
+/// The brokers, without their counts of partitions.
+fn members(image: &Image, quorum: &QuorumView) -> Vec<Member> {
+    let one = |(id, b): (BrokerId, &raft::Broker)| {
+        let view = quorum.members.iter().find(|m| m.raft_node == b.raft_node);
+        let state = match b.state {
+            BrokerState::Live if view.is_some_and(|m| !m.is_alive) => "silent",
+            BrokerState::Live => "live",
+            BrokerState::Starting => "starting",
+            BrokerState::Fenced => "fenced",
+            BrokerState::Retired | BrokerState::Vacant => "stopped",
+        };
+        let role = match view {
+            Some(m) if m.is_leader && quorum.has_quorum => "leader",
+            Some(m) if m.is_voter => "voter",
+            Some(_) => "learner",
+            None => "none",
+        };
+        Member {
+            id: id.0,
+            state: state.into(),
+            role: role.into(),
+            epoch: b.epoch,
+            kafka: b.listeners.first().map(|l| authority(&l.host, l.port)).unwrap_or_default(),
+            peer: view.map(|m| m.address.clone()).unwrap_or_default(),
+            rack: b.rack.clone(),
+            replicas: 0,
+            leaders: 0,
+        }
+    };
+    image.registered().map(one).collect()
+}
+
+/// Sentences on the quorum and on each broker that does not serve. It walks no partitions.
+pub fn missing(image: &Image, quorum: &QuorumView) -> Vec<String> {
+    let mut out = Vec::new();
+    let voters = quorum.voters.len();
+    let heard = quorum.members.iter().filter(|m| m.is_voter && m.is_alive).count();
+    if !quorum.has_quorum {
+        out.push(format!(
+            "the metadata quorum has no leader ({heard} of {voters} voters are heard): no leaders are elected and no \
+             topics change"
+        ));
+    }
+    for m in members(image, quorum) {
+        let how = match m.state.as_str() {
+            "live" => continue,
+            "starting" => "it has not opened its logs yet",
+            "stopped" => "it was stopped",
+            "fenced" => "the controller does not hear it",
+            _ => "this broker does not hear it",
+        };
+        out.push(format!("broker {} ({}) is missing: {how}", m.id, m.kafka));
+    }
+    for m in quorum.members.iter().filter(|m| image.registered().all(|(id, _)| id != m.broker)) {
+        out.push(format!(
+            "broker {} ({}) is missing: it has joined, but not registered",
+            m.broker.0, m.address
+        ));
+    }
+    if quorum.has_quorum && heard < voters && heard <= voters / 2 + 1 {
+        out.push(format!(
+            "{heard} of {voters} voters are heard: one more loss stops elections and changes of topics"
+        ));
+    }
+    out
+}
+
+/// "a, b and 7 more"
+fn named(names: impl Iterator<Item = String>, count: usize) -> String {
+    let first = names.take(NAMED_MAX).collect::<Vec<_>>().join(", ");
+    if count > NAMED_MAX { format!("{first} and {} more", count - NAMED_MAX) } else { first }
+}
+
+/// What can be wrong with a partition, the worst first. Each partition is named under one of them.
+const TROUBLES: [&str; 4] = [
+    "offline, because every replica that was in sync lost its data (only an unclean election helps)",
+    "offline until a broker that was in sync is back",
+    "below min.insync.replicas, so that acks=all is refused",
+    "under-replicated",
+];
+
+impl Status {
+    /// As this broker sees it now.
+    pub fn at(broker: &Broker) -> Status {
+        Status::of(broker.me, &broker.metadata.image(), &broker.metadata.quorum())
+    }
+
+    /// Walks all partitions.
+    pub fn of(me: BrokerId, image: &Image, quorum: &QuorumView) -> Status {
+        let brokers = members(image, quorum);
+        let mut status = Status {
+            cluster_id: image.cluster_id.clone(),
+            node_id: me.0,
+            controller: brokers.iter().find(|m| m.role == "leader").map(|m| m.id),
+            is_current: quorum.has_quorum,
+            term: quorum.term,
+            metadata_version: image.version,
+            voters: quorum.voters.len(),
+            brokers,
+            problems: missing(image, quorum),
+            ..Status::default()
+        };
+        status.count_partitions(image);
+        status.note_single_copies(image);
+        status.is_healthy = status.problems.is_empty();
+        status
+    }
+
+    fn count_partitions(&mut self, image: &Image) {
+        let mut troubles: [(usize, Vec<Troubled>); 4] = Default::default();
+        for topic in image.names.values().filter_map(|id| image.topics.get(id)) {
+            let policy = image.policy(topic);
+            for (partition, p) in (0..).zip(&topic.partitions) {
+                for m in &mut self.brokers {
+                    m.replicas += usize::from(p.replicas.contains(&BrokerId(m.id)));
+                    m.leaders += usize::from(p.leader.0 == m.id);
+                }
+                let (in_sync, is_offline) = (image.in_sync(p).count(), p.led_by().is_none());
+                let (is_below_min, is_short) = (in_sync < policy.min_isr_of(p), in_sync < p.replicas.len());
+                self.partitions.total += 1;
+                self.partitions.offline += usize::from(is_offline);
+                self.partitions.under_min_isr += usize::from(is_below_min);
+                self.partitions.under_replicated += usize::from(is_short);
+                let has = [p.isr.is_empty(), is_offline, is_below_min, is_short];
+                let Some(((count, listed), _)) = troubles.iter_mut().zip(has).find(|(_, has)| *has) else {
+                    continue;
+                };
+                *count += 1;
+                if listed.len() < TROUBLED_MAX {
+                    listed.push(Troubled {
+                        topic: topic.name.clone(),
+                        partition,
+                        leader: p.led_by().map(|id| id.0),
+                        replicas: p.replicas.iter().map(|id| id.0).collect(),
+                        isr: image.in_sync(p).map(|id| id.0).collect(),
+                    });
+                }
+            }
+        }
+        for (what, (count, listed)) in TROUBLES.into_iter().zip(troubles).filter(|(_, (count, _))| *count > 0)
+        {
+            let names = named(listed.iter().map(|t| format!("{}-{}", t.topic, t.partition)), count);
+            self.problems.push(format!("partitions are {what}: {names}"));
+            self.troubled.extend(listed);
+        }
+        self.troubled.truncate(TROUBLED_MAX);
+    }
+
+    fn note_single_copies(&mut self, image: &Image) {
+        if self.brokers.len() < 2 {
+            return;
+        }
+        if self.voters == 1 {
+            self.notes.push(
+                "the metadata has one copy that counts: three brokers are needed to outlast a failure".into(),
+            );
+        }
+        let single = || image.topics.values().filter(|t| t.partitions.iter().any(|p| p.replicas.len() == 1));
+        if single().next().is_some() {
+            let names = named(single().map(|t| t.name.clone()), single().count());
+            self.notes.push(format!("topics with one replica stop with its broker: {names}"));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use protocol::ids::TopicId;
+    use raft::{Command, MemberView};
+
+    /// Three brokers, of which those above `alive` are fenced, with a topic on all and one on the last.
+    fn status(alive: i32) -> Status {
+        let mut image = Image::default();
+        let mut quorum = QuorumView { voters: vec![1, 2, 3], has_quorum: alive > 1, ..QuorumView::default() };
+        let all = [1, 2, 3].map(BrokerId);
+        for id in all {
+            let (raft_node, incarnation) = (id.0 as u64, protocol::Uuid([id.0 as u8; 16]));
+            let broker = raft::Broker { raft_node, incarnation, ..raft::Broker::default() };
+            let register = rules::boot::register(&image, id, &broker);
+            raft::machine::apply(&mut image, &register);
+            let ready = rules::boot::ready(&image, id, image.brokers[&id].epoch, []);
+            raft::machine::apply(&mut image, &ready);
+            quorum.members.push(MemberView {
+                raft_node,
+                broker: id,
+                address: String::new(),
+                is_voter: true,
+                is_leader: id.0 == 1,
+                is_alive: id.0 <= alive,
+                silent_ms: 0,
+                applied_index: 0,
+            });
+        }
+        for (n, name, assignment) in [(1, "all", vec![all.to_vec(); 200]), (2, "last", vec![vec![all[2]]])] {
+            let id = TopicId(protocol::Uuid([n; 16]));
+            let create = Command::CreateTopic { name: name.into(), id, assignment, configs: Vec::new() };
+            raft::machine::apply(&mut image, &create);
+        }
+        for id in all.into_iter().filter(|id| id.0 > alive) {
+            let fence = Command::FenceBroker { id, epoch: image.brokers[&id].epoch };
+            raft::machine::apply(&mut image, &fence);
+        }
+        Status::of(all[0], &image, &quorum)
+    }
+
+    #[test]
+    fn a_whole_cluster_has_no_problems() {
+        let s = status(3);
+        assert_eq!((s.is_healthy, s.controller, s.problems), (true, Some(1), vec![]));
+        assert_eq!((s.brokers[2].replicas, s.brokers[2].leaders), (201, 1));
+        assert_eq!(s.notes, ["topics with one replica stop with its broker: last"]);
+    }
+
+    #[test]
+    fn who_is_missing_is_named_with_what_follows_from_it() {
+        let s = status(2);
+        assert_eq!(
+            s.partitions,
+            Partitions { total: 201, under_replicated: 201, under_min_isr: 1, offline: 1 }
+        );
+        assert_eq!((s.is_healthy, s.troubled.len(), s.troubled[0].topic.as_str()), (false, 100, "last"));
+        let said = s.problems.join("\n");
+        for words in ["broker 3 () is missing", "one more loss", "is back: last-0", "all-4 and 195 more"] {
+            assert!(said.contains(words), "{said}");
+        }
+        let s = status(1);
+        assert_eq!((s.is_current, s.controller, s.partitions.under_min_isr), (false, None, 201));
+        assert!(s.problems[0].contains("1 of 3 voters"), "{:?}", s.problems);
+    }
+}

@@ -1,0 +1,71 @@
+//! The loop around `rules::controller`: tells it who was heard, and proposes what it decides.
+//!
+//! Invariants: it runs on Raft's thread, also while the broker still opens its logs; a command is proposed in the term in which it
+//! was decided, or not at all; only the leader of several brokers sets a timer. Spawned by `cluster::member`.
+
+use crate::clock::Clock;
+use crate::config::ClusterConfig;
+use protocol::ids::BrokerId;
+use raft::{Command, Liveness, Metadata, Outcome};
+use rules::controller::{Contact, Controller, Settings};
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+const TICK: Duration = Duration::from_millis(50);
+/// Proposals without an answer. Further ones are dropped, because the controller repeats what the image does not show.
+const PROPOSED_MAX: usize = 64;
+
+pub fn settings(config: &ClusterConfig) -> Settings {
+    Settings {
+        session_timeout_ms: config.session_timeout_ms as i64,
+        balance_ms: config.balance_ms,
+        ..Settings::default()
+    }
+}
+
+fn contact(all: &[Liveness], id: BrokerId, now_ms: i64) -> Contact {
+    let ago = |ms: u64| now_ms.saturating_sub_unsigned(ms);
+    all.iter().find(|l| l.broker == id).map_or_else(Contact::default, |l| Contact {
+        heard: l.incarnation.map(|incarnation| (incarnation, ago(l.silent_ms))),
+        refused_since_ms: l.refused_ms.map(ago),
+    })
+}
+
+async fn propose(metadata: Metadata, term: u64, command: Command) {
+    let what = match &command {
+        Command::FenceBroker { id, .. } => format!("fencing broker {}, which does not answer", id.0),
+        Command::UnfenceBroker { id, .. } => format!("unfencing broker {}, which is heard again", id.0),
+        _ => "giving partitions back to their preferred leaders".into(),
+    };
+    match metadata.propose_here(term, command).await {
+        Ok(Outcome::Refused(why)) => tracing::debug!("controller: {what}: {why}"),
+        Ok(_) => tracing::info!("controller: {what}"),
+        Err(e) => tracing::debug!("controller: {what}: {e}"),
+    }
+}
+
+/// Runs until Raft ends.
+pub async fn run(metadata: Metadata, mut controller: Controller, clock: Clock) {
+    let mut changes = metadata.changes();
+    let (mut led, mut proposed) = (None, JoinSet::new());
+    loop {
+        let image = metadata.newest_image();
+        let leads = metadata.leads().filter(|_| !image.is_alone());
+        if std::mem::replace(&mut led, leads) != leads {
+            controller.resign();
+        }
+        let Some(term) = leads else {
+            match changes.changed().await {
+                Ok(()) => continue,
+                Err(_) => return,
+            }
+        };
+        while proposed.try_join_next().is_some() {}
+        let (all, now_ms) = (metadata.liveness(), clock.mono_ms());
+        let commands = controller.tick(now_ms, &image, |id| contact(&all, id, now_ms));
+        for command in commands.into_iter().take(PROPOSED_MAX.saturating_sub(proposed.len())) {
+            proposed.spawn(propose(metadata.clone(), term, command));
+        }
+        tokio::time::sleep(TICK).await;
+    }
+}

@@ -1,0 +1,73 @@
+//! The HTTP port of a broker that does not serve yet: it is alive, and says what it waits for.
+//!
+//! Invariant: a quick start costs no thread, and its first requests wait for their real answers. Used by `run`.
+
+use super::{HttpThread, Service, guard};
+use crate::cluster::entry::WaitsFor;
+use crate::config::BrokerConfig;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::routing::get;
+use axum::{Json, Router};
+use serde_json::json;
+use std::io;
+use std::net::TcpListener;
+use std::time::Duration;
+
+/// A step of a start that takes longer is most likely waiting for other brokers.
+const QUICK: Duration = Duration::from_millis(500);
+
+pub struct Starting {
+    sockets: Vec<TcpListener>,
+    names: guard::Names,
+    waits_for: WaitsFor,
+    thread: Option<HttpThread>,
+}
+
+fn why(State(waits_for): State<WaitsFor>) -> String {
+    match waits_for.lock().as_str() {
+        "" => "the broker is starting".into(),
+        what => format!("the broker is starting: {what}"),
+    }
+}
+
+impl Starting {
+    pub fn new(config: &BrokerConfig, sockets: Vec<TcpListener>, waits_for: WaitsFor) -> Starting {
+        Starting { sockets, names: guard::Names::of(config), waits_for, thread: None }
+    }
+
+    /// Does a step of the start. If it takes long, the port answers from then on.
+    pub async fn during<T>(&mut self, step: impl Future<Output = T>) -> T {
+        let mut step = Box::pin(step);
+        if self.thread.is_none() {
+            if let Ok(done) = tokio::time::timeout(QUICK, &mut step).await {
+                return done;
+            }
+            match self.answer() {
+                Ok(thread) => self.thread = Some(thread),
+                Err(e) => tracing::warn!("the HTTP port does not answer before the broker is ready: {e}"),
+            }
+        }
+        step.await
+    }
+
+    fn answer(&self) -> io::Result<HttpThread> {
+        const NOT_YET: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
+        let router = Router::new()
+            .route("/healthz", get(|| async { "ok\n" }))
+            .route("/readyz", get(|w: State<WaitsFor>| async { (NOT_YET, format!("{}\n", why(w))) }))
+            .fallback(|w: State<WaitsFor>| async { (NOT_YET, Json(json!({ "error": why(w) }))) })
+            .with_state(self.waits_for.clone())
+            .layer(axum::middleware::from_fn_with_state(self.names.clone(), guard::check));
+        let sockets = self.sockets.iter().map(TcpListener::try_clone).collect::<io::Result<_>>()?;
+        HttpThread::start(sockets, router.into_make_service_with_connect_info())
+    }
+
+    /// Gives the port to the broker that serves.
+    pub fn serve(self, service: Service) -> io::Result<HttpThread> {
+        if let Some(thread) = self.thread {
+            thread.stop();
+        }
+        HttpThread::start(self.sockets, service)
+    }
+}

@@ -1,0 +1,140 @@
+//! `lipno`: args -> config -> run until SIGTERM or SIGINT.
+
+use crate::cli::{Args, Command};
+use crate::signals::Signals;
+use crate::{limits, run, service};
+use clap::Parser;
+use std::io::{IsTerminal, Write};
+use std::process::ExitCode;
+use tiering::steps;
+use tracing_subscriber::EnvFilter;
+
+/// openraft logs each message to a broker that is away as an error; what ends it is logged here.
+/// Who wants its remarks says `openraft=info`, which counts more.
+const QUIET: &str = "openraft=off";
+
+/// A name in `RUST_LOG`, and a target outside of it that it stands for, too. Later rows count more.
+const LOG_ALIASES: &[(&str, &str)] = &[
+    ("lipno", "replica"),
+    ("lipno::coordinator", "replica::load"),
+    ("lipno::coordinator", "lipno::groups"),
+    ("lipno::coordinator", "lipno::transactions"),
+    ("lipno::coordinator::transactions", "lipno::transactions"),
+];
+
+/// Does what the command line says, and gives the exit code.
+pub fn main() -> ExitCode {
+    let mut args = Args::parse();
+    match args.command.take() {
+        Some(Command::Lake(lake)) => return ask(lake.run(args)),
+        Some(Command::Cluster(cluster)) => return ask(cluster.run(args)),
+        Some(Command::Health(health)) => return ask(health.run(args)),
+        Some(Command::Reference { page }) => {
+            print!("{}", page.text());
+            return ExitCode::SUCCESS;
+        }
+        None => {}
+    }
+    match logging().and_then(|()| serve(&args)) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(e) => {
+            eprintln!("lipno: {e}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// A command that runs no broker, and gives its exit code.
+fn ask(question: impl Future<Output = u8>) -> ExitCode {
+    match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+        Ok(runtime) => ExitCode::from(runtime.block_on(question)),
+        Err(e) => {
+            eprintln!("lipno: {e}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+/// The filter for a value of `RUST_LOG`. What that says itself comes last, and so counts most.
+fn log_filter(text: &str) -> String {
+    let mut filter = QUIET.to_string();
+    for (name, target) in LOG_ALIASES {
+        let rests = text.split(',').filter_map(|directive| directive.strip_prefix(*name));
+        for level in rests.filter(|rest| rest.is_empty() || rest.starts_with('=')) {
+            filter.push_str(&format!(",{target}{level}"));
+        }
+    }
+    format!("{filter},{text}")
+}
+
+fn logging() -> Result<(), String> {
+    let filter = match std::env::var("RUST_LOG") {
+        Ok(text) if !text.is_empty() => {
+            EnvFilter::try_new(log_filter(&text)).map_err(|e| format!("RUST_LOG={text}: {e}"))?
+        }
+        _ => EnvFilter::new(format!("{QUIET},info")),
+    };
+    let colours = std::io::stderr().is_terminal();
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        .with_ansi(colours)
+        .with_target(false)
+        .init();
+    Ok(())
+}
+
+fn serve(args: &Args) -> Result<(), String> {
+    if let Ok(order) = std::env::var(steps::ORDER) {
+        steps::crash_at(&order)?;
+    }
+    // Before the config, whose bounds on connections follow from it.
+    limits::raise_files_max();
+    let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|e| e.to_string())?;
+    runtime.block_on(run_until_told(config))
+}
+
+async fn run_until_told(config: crate::config::BrokerConfig) -> Result<(), String> {
+    let mut signals = Signals::new().map_err(|e| e.to_string())?;
+    let data = config.data_dir.display().to_string();
+    let running = tokio::select! {
+        biased;
+        started = run::start(config) => started.map_err(|e| e.to_string())?,
+        // A start may wait for other brokers without end. What it leaves behind is what a crash would.
+        () = signals.told() => {
+            tracing::info!("stopping before the broker was ready");
+            return Ok(());
+        }
+    };
+    let kafka: Vec<String> = running.addresses.iter().map(ToString::to_string).collect();
+    let line = format!("lipno is ready: kafka {} http {} data {data}", kafka.join(","), running.http);
+    // An error means that stdout is closed, which is fine.
+    drop(writeln!(std::io::stdout(), "{line}"));
+    service::tell(service::READY);
+    signals.told().await;
+    service::tell(service::STOPPING);
+    tracing::info!("stopping: requests in flight are finished first");
+    tokio::select! {
+        () = running.stop() => Ok(()),
+        () = signals.told() => Err("stopped at once, as asked twice".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_in_rust_log_stands_for_its_aliases() {
+        assert_eq!(log_filter("lipno::net=debug,info"), "openraft=off,lipno::net=debug,info");
+        assert_eq!(
+            log_filter("lipno=debug,replica=warn"),
+            "openraft=off,replica=debug,lipno=debug,replica=warn"
+        );
+        let filter = log_filter("lipno::coordinator::transactions=trace,lipno::coordinator=debug");
+        assert!(filter.contains("lipno::groups=debug,lipno::transactions=debug,lipno::transactions=trace"));
+        assert!(EnvFilter::try_new(filter).is_ok());
+    }
+}
