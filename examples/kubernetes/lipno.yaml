@@ -33,7 +33,7 @@ metadata:
   labels: { app.kubernetes.io/name: lipno }
 spec:
   serviceName: lipno-brokers
-  # More would be clusters of their own: this version runs one broker.
+  # More would be clusters of their own: cluster.yaml has a cluster of three.
   replicas: 1
   selector:
     matchLabels: { app.kubernetes.io/name: lipno }
