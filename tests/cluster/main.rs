@@ -1,0 +1,15 @@
+//! Clusters of real processes, one scenario a test: how they form, how members come and go, and what clients and operators
+//! see when a broker is lost.
+//!
+//! Invariant: tests wait for events, never for times. One that fails prints the ends of its brokers' logs. Faults under
+//! load are in `tests/crash`.
+
+mod admin;
+mod answers;
+mod clients;
+mod coordinators;
+mod failover;
+mod forming;
+mod lake;
+mod members;
+mod rig;
