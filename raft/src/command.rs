@@ -4,15 +4,40 @@
 //! the same state everywhere. Stored in the Raft log as JSON: fields may be added with a default, never renamed.
 
 use crate::image::{Broker, DeadLetters, LakeRole, Resource};
-use protocol::ids::{BrokerId, TopicId};
+use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
     /// Once, by the node that formats the cluster. Later ones change nothing.
     FormatCluster { cluster_id: String },
-    /// A broker started: its address, its log dirs, a fresh incarnation.
+    /// The registration that logs of level 0 hold: the broker is live at once and keeps its epochs. Refused from level 1 on.
     RegisterBroker { id: BrokerId, broker: Broker },
+    /// A broker started: its addresses, its log dirs, a fresh incarnation. Its leaderships end; its places in ISRs stay.
+    /// Accepted only in the place of the broker epoch that the proposer saw (CAS).
+    StartBroker { id: BrokerId, broker: Broker, replaces: Option<i64> },
+    /// A starting broker has opened its logs and becomes live. Replicas whose data is gone leave their ISRs.
+    /// Only the first copy has an effect.
+    ReadyBroker { id: BrokerId, epoch: i64, gone: Vec<TopicPartition> },
+    /// The controller does not hear a live broker: others lead, and ISRs shrink as far as they may.
+    FenceBroker { id: BrokerId, epoch: i64 },
+    /// The controller hears a fenced broker again.
+    UnfenceBroker { id: BrokerId, epoch: i64 },
+    /// A broker stops: like `FenceBroker`, but for the rest of this epoch.
+    RetireBroker { id: BrokerId, epoch: i64 },
+    /// Logs failed while their broker ran. Each leaves its ISR if the partition epoch is still this one, unless it is the last member.
+    LoseReplicas { id: BrokerId, epoch: i64, lost: Vec<(TopicPartition, i32)> },
+    /// New ISRs, from their leader. Each is judged by itself, and the image has the answers.
+    AlterPartitions { id: BrokerId, epoch: i64, changes: Vec<IsrChange> },
+    /// Preferred leaders lead again; with `unclean`, partitions without a leader get any live replica. Each only if its
+    /// leader epoch is still this one.
+    ElectLeaders { unclean: bool, partitions: Vec<(TopicPartition, LeaderEpoch)> },
+    /// Switches newer rules on, if every registered broker knows them.
+    RaiseLevel { level: u32 },
+    /// A command that names files of the lake. Refused once the home has started again, because a start removes files.
+    FromLakeHome { id: BrokerId, epoch: i64, command: Box<Command> },
+    /// A table was found to equal its log, so it is no longer in doubt.
+    TrustLakeTable { topic: TopicId },
     CreateTopic {
         name: String,
         id: TopicId,
@@ -120,10 +145,26 @@ impl Command {
             Command::CommitLakeTable { moves, .. } => 1 + moves.len(),
             Command::CommitLakeRebuild { more, .. } => 1 + more.len(),
             Command::AddLakeColumns { columns, passed, .. } => 1 + columns.len() + passed.len() / 8,
+            Command::ReadyBroker { gone, .. } => 1 + gone.len(),
+            Command::LoseReplicas { lost, .. } => 1 + lost.len(),
+            Command::AlterPartitions { changes, .. } => 1 + changes.len(),
+            Command::ElectLeaders { partitions, .. } => 1 + partitions.len(),
+            Command::FromLakeHome { command, .. } => command.weight(),
             Command::Many(all) => all.iter().map(Command::weight).sum(),
             _ => 1,
         }
     }
+}
+
+/// A proposed ISR. It is ignored unless both epochs are the partition's. Otherwise the partition epoch grows, whether the ISR is
+/// taken or not, so that no other copy or proposal of that epoch can follow.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IsrChange {
+    pub partition: TopicPartition,
+    pub leader_epoch: LeaderEpoch,
+    pub partition_epoch: i32,
+    /// All members, each with the broker epoch in which it fetched. Only those of newcomers are checked.
+    pub isr: Vec<(BrokerId, i64)>,
 }
 
 /// How far a rebuild is with a partition.
@@ -144,6 +185,9 @@ pub struct LakeMove {
     /// First offset of these rows: above `from` if the log had lost what is between.
     pub start: i64,
     pub to: i64,
+    /// The partition's leader epoch before the rows were read; none in logs of level 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 /// A typed column before it has an id; the fields mean what those of `LakeColumn` do.
@@ -191,6 +235,16 @@ pub enum Refusal {
     LakeTableInUse,
     #[error("this rebuild of the lake's table is not under way any more")]
     LakeRebuildGone,
+    #[error("partition {0} had an unclean election after these rows were read")]
+    LakeEpoch(i32),
+    #[error("broker {0} is not the lake's home")]
+    NotLakeHome(i32),
+    #[error("broker {0} has started again meanwhile")]
+    StaleBrokerEpoch(i32),
+    #[error("this topic was deleted")]
+    TopicDeleted,
+    #[error("broker {broker} knows metadata level {knows}, but level {needed} is needed: upgrade it")]
+    Level { broker: i32, knows: u32, needed: u32 },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -1,14 +1,20 @@
 //! The metadata image: what all brokers agree on, immutable once published.
 //!
-//! Invariants: ids are never reused; a topic's partitions are numbered without gaps; leader epochs only grow.
+//! Invariants: ids are never reused; a topic's partitions are numbered without gaps; leader epochs only grow; a leader
+//! is a live member of its ISR.
 //! A new image shares with the one before what did not change. Read by every handler.
 
 use crate::map::Map;
 use crate::sums::Sums;
-use protocol::ids::{BrokerId, LeaderEpoch, TopicId, Uuid};
+use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The newest rules of `machine::apply` that this release knows. Level 0 is that of the releases with one broker.
+pub const LEVEL: u32 = 1;
+/// The leader of a partition that has none, as Kafka's protocol writes it.
+pub const NO_LEADER: BrokerId = BrokerId(-1);
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Image {
@@ -32,6 +38,15 @@ pub struct Image {
     /// Topics made so far.
     #[serde(default)]
     pub made: u64,
+    /// The rules by which commands are applied; see `LEVEL`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub level: u32,
+    /// The broker that alone writes and cleans the lake: the first one that registered.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lake_home: Option<BrokerId>,
+    /// How often the cluster was recovered from one folder. Logs of unknown topics are to be expected then.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub recoveries: u32,
     /// Made of the above, so that a new topic need not be held against every other.
     #[serde(skip)]
     pub sums: Sums,
@@ -48,6 +63,83 @@ pub struct Broker {
     pub log_dirs: Vec<Uuid>,
     /// The Raft node that runs in this broker.
     pub raft_node: u64,
+    /// `host:port` of its HTTP listener, as clients reach it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub http: String,
+    /// What its own files, variables and flags say.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub defaults: Policy,
+    /// The highest level that its release knows.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub level: u32,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub state: BrokerState,
+    /// A disk that it had when it was last ready is gone. Until it is ready again, a log that it lacks may have had records.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_lost_dirs: bool,
+}
+
+impl Broker {
+    /// It may lead and join ISRs.
+    pub fn is_live(&self) -> bool {
+        self.state == BrokerState::Live
+    }
+
+    /// Any state but `Live`, as Kafka's tools use the word.
+    pub fn is_fenced(&self) -> bool {
+        !self.is_live()
+    }
+}
+
+/// Where one start of a broker stands.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BrokerState {
+    #[default]
+    Live,
+    /// It has registered and opens its logs.
+    Starting,
+    /// The controller does not hear it.
+    Fenced,
+    /// It has stopped cleanly; only a new start makes it live.
+    Retired,
+    /// A recovery gave it up. Its replicas wait for a new broker with this id.
+    Vacant,
+}
+
+/// The two configs that decide ISRs and elections; `None` where nobody set one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Policy {
+    pub min_isr: Option<i32>,
+    pub unclean: Option<bool>,
+}
+
+impl Policy {
+    /// The names of the two configs, for topics and brokers alike.
+    pub const MIN_ISR: &str = "min.insync.replicas";
+    pub const UNCLEAN: &str = "unclean.leader.election.enable";
+
+    /// What these configs set. Values were checked when they were set.
+    pub fn of(configs: &BTreeMap<String, String>) -> Policy {
+        Policy {
+            min_isr: configs.get(Policy::MIN_ISR).and_then(|v| v.trim().parse().ok()),
+            unclean: configs.get(Policy::UNCLEAN).map(|v| v.trim().eq_ignore_ascii_case("true")),
+        }
+    }
+
+    /// `min.insync.replicas` of a topic with so many replicas.
+    pub fn min_isr_for(&self, replicas: usize) -> usize {
+        self.min_isr.map_or(if replicas >= 3 { 2 } else { 1 }, |n| n.max(1) as usize)
+    }
+
+    /// The copies that `acks=all` needs: at least 1, at most the replicas that are not being added.
+    pub fn min_isr_of(&self, p: &Partition) -> usize {
+        self.min_isr_for(p.replicas.len()).min(p.replicas.len().saturating_sub(p.adding.len())).max(1)
+    }
+
+    /// Whether a replica outside the ISR leads when no member can.
+    pub fn allows_unclean(&self) -> bool {
+        self.unclean == Some(true)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,14 +159,45 @@ pub struct Topic {
     pub number: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+impl Topic {
+    pub fn partition(&self, index: i32) -> Option<&Partition> {
+        self.partitions.get(usize::try_from(index).ok()?)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partition {
+    /// The preferred leader first.
     pub replicas: Vec<BrokerId>,
+    /// The replicas that have every committed record, live or not. Empty if all such copies are gone.
     pub isr: Vec<BrokerId>,
-    pub elr: Vec<BrokerId>,
+    /// A live member of the ISR, or `NO_LEADER`.
     pub leader: BrokerId,
     pub leader_epoch: LeaderEpoch,
+    /// Grows with every change of the partition, and with every answer to a proposed ISR.
     pub partition_epoch: i32,
+    /// Committed records of the epochs before this one may have been lost in an election.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unclean_epoch: Option<LeaderEpoch>,
+    /// Replicas that do not count for the min ISR until they have joined the ISR.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub adding: Vec<BrokerId>,
+    /// Replicas that lost their data and have not joined the ISR since. Only an operator can make one lead.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub gone: Vec<BrokerId>,
+}
+
+impl Partition {
+    /// All replicas are in sync, and the first one leads.
+    pub fn new(replicas: &[BrokerId]) -> Partition {
+        let leader = replicas.first().copied().unwrap_or(NO_LEADER);
+        Partition { replicas: replicas.to_vec(), isr: replicas.to_vec(), leader, ..Partition::default() }
+    }
+
+    /// The leader, if there is one.
+    pub fn led_by(&self) -> Option<BrokerId> {
+        (self.leader != NO_LEADER).then_some(self.leader)
+    }
 }
 
 /// What a config belongs to. An empty broker name is the default for all brokers.
@@ -128,6 +251,9 @@ pub struct LakeTable {
     /// A rebuild that was begun and has not taken the table's place yet.
     #[serde(default)]
     pub rebuild: Option<LakeRebuild>,
+    /// A recovery may have lost newer versions of this record: no file is removed until the table was verified.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_in_doubt: bool,
 }
 
 /// New files for rows that a table has, as far as they are: a table of their own that nobody sees.
@@ -182,21 +308,21 @@ pub struct LakeColumn {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<i32>,
     /// It gets that one's name once all files have it.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub takes_name: bool,
     /// Any row may have values for it that its file lacks.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub late: bool,
     /// Some files may still lack it.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub open: bool,
     /// Its name went to another column.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub retired: bool,
 }
 
-fn is_false(v: &bool) -> bool {
-    !v
+fn is_default<T: Default + PartialEq>(v: &T) -> bool {
+    *v == T::default()
 }
 
 impl Image {
@@ -205,6 +331,7 @@ impl Image {
         self.sums = Sums::default();
         self.topics.values().for_each(|t| self.sums.add(t));
         self.lake.values().for_each(|t| self.sums.add_table(t));
+        self.renew_defaults();
         self
     }
 
@@ -215,6 +342,79 @@ impl Image {
     /// Config values set for a topic.
     pub fn topic_configs(&self, name: &str) -> Option<&Arc<BTreeMap<String, String>>> {
         self.configs.get(&Resource::Topic(name.to_string()))
+    }
+
+    pub fn partition(&self, id: TopicPartition) -> Option<&Partition> {
+        self.topics.get(&id.topic)?.partition(id.partition.0)
+    }
+
+    /// What counts for topics that set nothing. If it changes, so may the min ISR of any partition.
+    pub fn defaults(&self) -> Policy {
+        self.sums.defaults
+    }
+
+    /// A topic's own configs over the defaults. It allocates.
+    pub fn policy(&self, t: &Topic) -> Policy {
+        self.laid_over(&Resource::Topic(t.name.clone()), self.defaults())
+    }
+
+    /// See `Policy::min_isr_of`. It allocates.
+    pub fn min_isr(&self, t: &Topic, p: &Partition) -> usize {
+        self.policy(t).min_isr_of(p)
+    }
+
+    fn laid_over(&self, resource: &Resource, below: Policy) -> Policy {
+        let set = self.configs.get(resource).map(|c| Policy::of(c)).unwrap_or_default();
+        Policy { min_isr: set.min_isr.or(below.min_isr), unclean: set.unclean.or(below.unclean) }
+    }
+
+    /// Where brokers disagree, the value that loses less counts.
+    pub(crate) fn renew_defaults(&mut self) {
+        let own = |(id, b): (BrokerId, &Broker)| {
+            let of_all = self.laid_over(&Resource::Broker(String::new()), b.defaults);
+            self.laid_over(&Resource::Broker(id.0.to_string()), of_all)
+        };
+        let all: Vec<Policy> = self.registered().map(own).collect();
+        self.sums.defaults = Policy {
+            min_isr: all.iter().filter_map(|p| p.min_isr).max(),
+            unclean: all.iter().filter_map(|p| p.unclean).min(),
+        };
+    }
+
+    /// The cluster's brokers, live or not, without those that a recovery gave up.
+    pub fn registered(&self) -> impl Iterator<Item = (BrokerId, &Broker)> {
+        self.brokers.iter().filter(|(_, b)| b.state != BrokerState::Vacant).map(|(id, b)| (*id, b))
+    }
+
+    /// No second broker has ever registered.
+    pub fn is_alone(&self) -> bool {
+        self.brokers.len() <= 1
+    }
+
+    pub fn is_live(&self, id: BrokerId) -> bool {
+        self.live_epoch(id).is_some()
+    }
+
+    /// The broker epoch of a live broker.
+    pub fn live_epoch(&self, id: BrokerId) -> Option<i64> {
+        self.brokers.get(&id).filter(|b| b.is_live()).map(|b| b.epoch)
+    }
+
+    /// Whether this start of a broker may lead and follow by this image.
+    pub fn gives_roles(&self, id: BrokerId, incarnation: Uuid) -> bool {
+        self.brokers.get(&id).is_some_and(|b| b.is_live() && b.incarnation == incarnation)
+    }
+
+    /// The live members of the ISR, which is what Kafka's tools call the ISR.
+    pub fn in_sync<'a>(&'a self, p: &'a Partition) -> impl Iterator<Item = BrokerId> + 'a {
+        p.isr.iter().copied().filter(|b| self.is_live(*b))
+    }
+
+    /// CRC-32C of the stored form, equal on all brokers at one version. It walks the whole image.
+    pub fn checksum(&self) -> u32 {
+        let mut sum = crc32c::Crc32cWriter::new(std::io::sink());
+        // Neither the sink nor the types of an image can fail.
+        serde_json::to_writer(&mut sum, self).map_or(0, |()| sum.crc32c())
     }
 }
 

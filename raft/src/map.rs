@@ -119,6 +119,13 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
         }
     }
 
+    /// A value to change. Its chunk is no longer shared afterwards.
+    pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
+        let at = self.chunk_of(key);
+        let found = self.chunks.get(at)?.binary_search_by(|(k, _)| k.cmp(key)).ok()?;
+        Arc::make_mut(Arc::make_mut(&mut self.chunks).get_mut(at)?).get_mut(found).map(|(_, v)| v)
+    }
+
     /// Removes a key; returns its value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where

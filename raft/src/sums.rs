@@ -3,13 +3,18 @@
 //! Invariant: an image's sums follow from the rest of it, which is what is stored. Changed by the rules of `machine` together
 //! with what they are of.
 
-use crate::image::{LakeTable, Topic};
+use crate::image::{LakeTable, Policy, Topic};
 use crate::map::Map;
+use protocol::ids::BrokerId;
+use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sums {
     /// Partitions of all topics.
     pub partitions: usize,
+    pub(crate) defaults: Policy,
+    /// Replicas of each broker that has some, and how many of them are preferred leaders.
+    loads: BTreeMap<BrokerId, (usize, usize)>,
     /// Names that have a '.' or '_', by what metrics make of them; no two are alike.
     folded: Map<String, String>,
     /// Names of tables, of their dead letters, and where tables are.
@@ -51,8 +56,21 @@ impl Sums {
         self.folded.get(&Sums::fold(name)?)
     }
 
+    /// The replicas that a broker has, and how many of them are preferred leaders.
+    pub fn load(&self, id: BrokerId) -> (usize, usize) {
+        self.loads.get(&id).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn add_partition(&mut self, replicas: &[BrokerId]) {
+        self.partitions += 1;
+        for (place, id) in replicas.iter().enumerate() {
+            let (all, first) = self.load(*id);
+            self.loads.insert(*id, (all + 1, first + usize::from(place == 0)));
+        }
+    }
+
     pub(crate) fn add(&mut self, t: &Topic) {
-        self.partitions += t.partitions.len();
+        t.partitions.iter().for_each(|p| self.add_partition(&p.replicas));
         if let Some(folded) = Sums::fold(&t.name) {
             self.folded.insert(folded, t.name.clone());
         }
@@ -60,6 +78,11 @@ impl Sums {
 
     pub(crate) fn remove(&mut self, t: &Topic) {
         self.partitions -= t.partitions.len();
+        for (place, id) in t.partitions.iter().flat_map(|p| p.replicas.iter().enumerate()) {
+            let (all, first) = self.load(*id);
+            self.loads.insert(*id, (all.saturating_sub(1), first.saturating_sub(usize::from(place == 0))));
+        }
+        self.loads.retain(|_, (all, _)| *all > 0);
         if let Some(folded) = Sums::fold(&t.name) {
             self.folded.remove(&folded);
         }

@@ -7,6 +7,7 @@ use crate::command::{LakeMove, NewLakeColumn, Outcome, Refusal};
 use crate::image::{DeadLetters, Image, LakeColumn, LakeTable};
 use protocol::ids::TopicId;
 use std::sync::Arc;
+use storage::wrong::{self, Rule};
 
 /// `name`, or with the first 8 digits of the topic's id if that is taken, or with more of them (somebody may have
 /// named a topic like that).
@@ -74,6 +75,13 @@ pub(super) fn forget(image: &mut Image, topic: TopicId) -> Result<Outcome, Refus
     }
 }
 
+pub(super) fn trust(image: &mut Image, topic: TopicId) -> Result<Outcome, Refusal> {
+    let old = image.lake.get(&topic).ok_or(Refusal::UnknownTopic)?;
+    let table = LakeTable { is_in_doubt: false, ..(**old).clone() };
+    put(image, topic, table);
+    Ok(Outcome::Done)
+}
+
 pub(super) fn commit(
     image: &mut Image,
     topic: TopicId,
@@ -121,6 +129,11 @@ pub(super) fn commit_table(
         let committed = table.offsets.get(&m.partition).copied();
         if committed != m.from || committed.is_some_and(|c| m.start < c) || m.to < m.start {
             return Err(Refusal::LakeConflict { committed, expected: m.from });
+        }
+        // Committed records outlast clean elections. After another one, these rows could hide the records that replaced them.
+        let unclean = image.topics.get(&topic).and_then(|t| t.partition(m.partition)?.unclean_epoch);
+        if m.leader_epoch < unclean && !wrong::is(Rule::LakeEpochIgnored) {
+            return Err(Refusal::LakeEpoch(m.partition));
         }
         if let Some(from) = committed.filter(|c| *c < m.start) {
             add_gap(table.gaps.entry(m.partition).or_default(), from, m.start);

@@ -3,30 +3,47 @@
 //! Invariant: a refused command leaves the image as it was. Called by the state machine store for each committed
 //! entry, on every broker alike.
 
+mod brokers;
+pub mod home;
 mod lake;
+mod partitions;
 mod rebuild;
 mod topics;
 
 use crate::command::{Command, Outcome, RebuildStep, Refusal};
-use crate::image::{Image, Resource};
+use crate::image::{Image, Policy, Resource};
 use protocol::ids::TopicId;
 use std::sync::Arc;
 use storage::wrong::{self, Rule};
 
+pub use brokers::recover;
+pub use partitions::{NoElection, candidate};
+
 pub fn apply(image: &mut Image, command: &Command) -> Outcome {
-    let result = match command {
-        Command::Many(all) => return Outcome::Many(all.iter().map(|c| apply(image, c)).collect()),
-        Command::FormatCluster { cluster_id } => {
-            if image.cluster_id.is_empty() {
-                image.cluster_id = cluster_id.clone();
-            }
-            Ok(Outcome::Done)
+    let result = change(image, command);
+    // The parts of `Many` have counted themselves.
+    image.version += u64::from(!matches!(result, Err(_) | Ok(Outcome::Many(_))));
+    result.unwrap_or_else(Outcome::Refused)
+}
+
+fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
+    match command {
+        Command::Many(all) => Ok(Outcome::Many(all.iter().map(|c| apply(image, c)).collect())),
+        Command::FromLakeHome { id, epoch, command } => {
+            home::check(image, *id, *epoch).and_then(|()| change(image, command))
         }
-        Command::RegisterBroker { id, broker } => {
-            let epoch = image.version as i64 + 1;
-            image.brokers.insert(*id, crate::image::Broker { epoch, ..broker.clone() });
-            Ok(Outcome::Done)
-        }
+        Command::FormatCluster { cluster_id } => Ok(format_cluster(image, cluster_id)),
+        Command::RegisterBroker { id, broker } => brokers::register_at_level_0(image, *id, broker),
+        Command::StartBroker { id, broker, replaces } => brokers::start(image, *id, broker, *replaces),
+        Command::ReadyBroker { id, epoch, gone } => brokers::ready(image, *id, *epoch, gone),
+        Command::FenceBroker { id, epoch } => brokers::fence(image, *id, *epoch),
+        Command::UnfenceBroker { id, epoch } => brokers::unfence(image, *id, *epoch),
+        Command::RetireBroker { id, epoch } => brokers::retire(image, *id, *epoch),
+        Command::RaiseLevel { level } => brokers::raise_level(image, *level),
+        Command::LoseReplicas { id, epoch, lost } => partitions::lose(image, *id, *epoch, lost),
+        Command::AlterPartitions { id, epoch, changes } => partitions::alter(image, *id, *epoch, changes),
+        Command::ElectLeaders { unclean, partitions } => Ok(partitions::elect(image, *unclean, partitions)),
+        Command::TrustLakeTable { topic } => lake::trust(image, *topic),
         Command::CreateTopic { name, id, assignment, configs } => {
             topics::create(image, name, *id, assignment, configs)
         }
@@ -49,16 +66,8 @@ pub fn apply(image: &mut Image, command: &Command) -> Outcome {
             passed_to,
             settled,
         } => {
-            let (dead_letters, rebuild) = (dead_letters.as_ref(), rebuild.as_deref());
-            lake::commit_table(
-                image,
-                *topic,
-                *base,
-                metadata,
-                moves,
-                dead_letters,
-                (rebuild, *passed_to, settled),
-            )
+            let ends = (rebuild.as_deref(), *passed_to, settled.as_slice());
+            lake::commit_table(image, *topic, *base, metadata, moves, dead_letters.as_ref(), ends)
         }
         Command::StartLakeRebuild { topic, location, format } => {
             rebuild::start(image, *topic, location, format)
@@ -71,14 +80,14 @@ pub fn apply(image: &mut Image, command: &Command) -> Outcome {
         Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed } => {
             lake::add_columns(image, *topic, *have, columns, (passed, *knows_passed), left_out)
         }
-    };
-    match result {
-        Ok(outcome) => {
-            image.version += 1;
-            outcome
-        }
-        Err(refusal) => Outcome::Refused(refusal),
     }
+}
+
+fn format_cluster(image: &mut Image, cluster_id: &str) -> Outcome {
+    if image.cluster_id.is_empty() {
+        image.cluster_id = cluster_id.to_string();
+    }
+    Outcome::Done
 }
 
 fn allocate_ids(image: &mut Image, count: i64) -> Outcome {
@@ -113,6 +122,12 @@ fn alter_configs(
     } else {
         image.configs.insert(resource.clone(), Arc::new(values));
     }
+    if matches!(resource, Resource::Broker(_)) {
+        image.renew_defaults();
+    }
+    if changes.iter().any(|(key, _)| key == Policy::UNCLEAN) {
+        partitions::lead_the_leaderless(image);
+    }
     Ok(Outcome::Done)
 }
 
@@ -126,3 +141,6 @@ fn known_brokers(image: &Image, assignment: &[Vec<protocol::ids::BrokerId>]) -> 
 #[cfg(test)]
 #[path = "machine_test.rs"]
 mod tests;
+
+#[cfg(test)]
+mod cluster_test;

@@ -2,22 +2,22 @@
 
 use super::known_brokers;
 use crate::command::{Outcome, Refusal};
-use crate::image::{Image, Partition, Resource, Topic};
-use protocol::ids::{BrokerId, LeaderEpoch, TopicId};
+use crate::image::{Image, NO_LEADER, Partition, Resource, Topic};
+use protocol::ids::{BrokerId, TopicId};
 use std::sync::Arc;
+use storage::wrong::{self, Rule};
 
 /// Deleted topics that are remembered: brokers remove the logs at once, or at their next start.
 const DELETED_MAX: usize = 1_000;
 
-fn partition(replicas: &[BrokerId]) -> Partition {
-    Partition {
-        replicas: replicas.to_vec(),
-        isr: replicas.to_vec(),
-        elr: Vec::new(),
-        leader: replicas.first().copied().unwrap_or(BrokerId(-1)),
-        leader_epoch: LeaderEpoch(0),
-        partition_epoch: 0,
+/// The live replicas are in sync. If there is none, all are, and the first that comes back leads.
+fn partition(image: &Image, replicas: &[BrokerId]) -> Partition {
+    let mut p = Partition::new(replicas);
+    p.leader = replicas.iter().copied().find(|b| image.is_live(*b)).unwrap_or(NO_LEADER);
+    if p.leader != NO_LEADER {
+        p.isr.retain(|b| image.is_live(*b));
     }
+    p
 }
 
 pub(super) fn create(
@@ -30,11 +30,15 @@ pub(super) fn create(
     if image.names.contains_key(name) {
         return Err(Refusal::TopicExists(name.to_string()));
     }
+    // A late copy of the command would bring the topic back while its logs are being removed.
+    if image.level >= 1 && image.deleted.contains(&id) && !wrong::is(Rule::DeletedTopicRevived) {
+        return Err(Refusal::TopicDeleted);
+    }
     if let Some(other) = image.sums.like(name) {
         return Err(Refusal::NameCollides(name.to_string(), other.clone()));
     }
     known_brokers(image, assignment)?;
-    let partitions = assignment.iter().map(|r| partition(r)).collect();
+    let partitions = assignment.iter().map(|r| partition(image, r)).collect();
     image.made += 1;
     let topic = Topic { id, name: name.to_string(), partitions, number: image.made };
     image.sums.add(&topic);
@@ -73,8 +77,8 @@ pub(super) fn add_partitions(
         return Err(Refusal::PartitionCount(old.partitions.len()));
     }
     let mut topic = (**old).clone();
-    topic.partitions.extend(added.iter().map(|r| partition(r)));
-    image.sums.partitions += added.len();
+    topic.partitions.extend(added.iter().map(|r| partition(image, r)));
+    added.iter().for_each(|replicas| image.sums.add_partition(replicas));
     image.topics.insert(id, Arc::new(topic));
     Ok(Outcome::Done)
 }

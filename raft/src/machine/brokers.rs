@@ -1,0 +1,152 @@
+//! The life of a broker in the image, the level of the rules, and what a recovery does.
+//!
+//! ```text
+//!  any state ─ start ─► Starting ─ ready ─► Live ◄─ unfence, fence ─► Fenced        any state ─ retire ─► Retired
+//! ```
+//! Invariants: every start has a new broker epoch and ends the broker's leader epochs; a command of another broker epoch is
+//! refused; a start becomes live only through `ready`, which says what it has lost. Called by `apply`.
+
+use super::{lake, partitions};
+use crate::command::{Outcome, Refusal};
+use crate::image::{Broker, BrokerState, Image, LakeTable, NO_LEADER};
+use protocol::ids::{BrokerId, TopicPartition};
+use storage::wrong::{self, Rule};
+
+/// What a recovery skips, because entries that its folder never had may have used it.
+const EPOCHS_SKIPPED: i32 = 1_000;
+const PRODUCER_IDS_SKIPPED: i64 = 1_000_000;
+
+/// The state of a broker, if this is its present start.
+pub(super) fn state(image: &Image, id: BrokerId, epoch: i64) -> Result<BrokerState, Refusal> {
+    let broker = image.brokers.get(&id).ok_or(Refusal::UnknownBroker(id.0))?;
+    let is_present = broker.epoch == epoch && broker.state != BrokerState::Vacant;
+    is_present.then_some(broker.state).ok_or(Refusal::StaleBrokerEpoch(id.0))
+}
+
+fn set_state(image: &mut Image, id: BrokerId, state: BrokerState) {
+    if let Some(broker) = image.brokers.get_mut(&id) {
+        broker.state = state;
+        broker.has_lost_dirs &= state != BrokerState::Live;
+    }
+}
+
+fn knows(id: BrokerId, level: u32, needed: u32) -> Result<(), Refusal> {
+    (level >= needed).then_some(()).ok_or(Refusal::Level { broker: id.0, knows: level, needed })
+}
+
+fn put(image: &mut Image, id: BrokerId, broker: Broker) {
+    let epoch = image.version as i64 + 1;
+    image.brokers.insert(id, Broker { epoch, ..broker });
+    image.renew_defaults();
+}
+
+pub(super) fn register_at_level_0(
+    image: &mut Image,
+    id: BrokerId,
+    broker: &Broker,
+) -> Result<Outcome, Refusal> {
+    knows(id, 0, image.level)?;
+    put(image, id, broker.clone());
+    Ok(Outcome::Done)
+}
+
+pub(super) fn start(
+    image: &mut Image,
+    id: BrokerId,
+    broker: &Broker,
+    replaces: Option<i64>,
+) -> Result<Outcome, Refusal> {
+    knows(id, broker.level, image.level)?;
+    let old = image.brokers.get(&id);
+    if old.is_some_and(|o| o.incarnation == broker.incarnation) {
+        return Ok(Outcome::Done);
+    }
+    if old.map(|o| o.epoch) != replaces && !wrong::is(Rule::LateRegistrationAccepted) {
+        return Err(Refusal::StaleBrokerEpoch(id.0));
+    }
+    let has_lost_dirs = old.is_some_and(|o| {
+        o.has_lost_dirs
+            || o.raft_node != broker.raft_node
+            || o.log_dirs.iter().any(|d| !broker.log_dirs.contains(d))
+    });
+    // The broker of a folder of level 0 has the lake, even if another one registers before it.
+    image.lake_home.get_or_insert(image.brokers.keys().next().copied().unwrap_or(id));
+    put(image, id, Broker { state: BrokerState::Starting, has_lost_dirs, ..broker.clone() });
+    partitions::end_epochs(image, id);
+    Ok(Outcome::Done)
+}
+
+pub(super) fn ready(
+    image: &mut Image,
+    id: BrokerId,
+    epoch: i64,
+    gone: &[TopicPartition],
+) -> Result<Outcome, Refusal> {
+    if state(image, id, epoch)? == BrokerState::Starting {
+        set_state(image, id, BrokerState::Live);
+        // A lone broker has no better copy to wait for. It keeps failed logs offline itself, and forgets a dir only when told to.
+        if !image.is_alone() && !wrong::is(Rule::EmptyDiskElected) {
+            gone.iter().for_each(|p| partitions::mark_gone(image, id, *p));
+        }
+        partitions::lead_the_leaderless(image);
+    }
+    Ok(Outcome::Done)
+}
+
+pub(super) fn fence(image: &mut Image, id: BrokerId, epoch: i64) -> Result<Outcome, Refusal> {
+    if state(image, id, epoch)? == BrokerState::Live {
+        set_state(image, id, BrokerState::Fenced);
+        partitions::go_on_without(image, id);
+    }
+    Ok(Outcome::Done)
+}
+
+pub(super) fn unfence(image: &mut Image, id: BrokerId, epoch: i64) -> Result<Outcome, Refusal> {
+    if state(image, id, epoch)? == BrokerState::Fenced {
+        set_state(image, id, BrokerState::Live);
+        partitions::lead_the_leaderless(image);
+    }
+    Ok(Outcome::Done)
+}
+
+pub(super) fn retire(image: &mut Image, id: BrokerId, epoch: i64) -> Result<Outcome, Refusal> {
+    if state(image, id, epoch)? != BrokerState::Retired {
+        set_state(image, id, BrokerState::Retired);
+        partitions::go_on_without(image, id);
+    }
+    Ok(Outcome::Done)
+}
+
+pub(super) fn raise_level(image: &mut Image, level: u32) -> Result<Outcome, Refusal> {
+    image.registered().try_for_each(|(id, b)| knows(id, b.level, level))?;
+    image.level = image.level.max(level);
+    Ok(Outcome::Done)
+}
+
+/// Makes `survivor` the only broker, after the quorum was lost for good. At its next start it leads all that it has a replica
+/// of, as after an unclean election. The other ids keep their replicas, for the brokers that join next.
+pub fn recover(image: &mut Image, survivor: BrokerId) {
+    for (id, broker) in &mut image.brokers {
+        broker.state = if *id == survivor { BrokerState::Retired } else { BrokerState::Vacant };
+    }
+    image.renew_defaults();
+    partitions::change_all(
+        image,
+        |_| true,
+        |_, _, p| {
+            (p.isr, p.adding) = p.replicas.iter().copied().partition(|b| *b == survivor);
+            p.gone.clone_from(&p.adding);
+            p.leader = NO_LEADER;
+            p.leader_epoch.0 = p.leader_epoch.0.saturating_add(EPOCHS_SKIPPED);
+            p.partition_epoch = p.partition_epoch.saturating_add(EPOCHS_SKIPPED);
+            p.unclean_epoch = Some(p.leader_epoch);
+        },
+    );
+    for (topic, table) in image.lake.clone().iter().filter(|(_, t)| !t.dropped) {
+        lake::put(image, *topic, LakeTable { is_in_doubt: true, ..(**table).clone() });
+    }
+    image.lake_home = Some(survivor);
+    image.next_producer_id = image.next_producer_id.saturating_add(PRODUCER_IDS_SKIPPED);
+    image.recoveries = image.recoveries.saturating_add(1);
+    image.version += 1;
+}

@@ -1,0 +1,217 @@
+//! Leaders and ISRs: elections, and who leaves or joins.
+//!
+//! Invariants: every member of an ISR has every committed record; an ISR goes below min ISR only when a member's data is lost;
+//! an election that may lose committed records is noted in `unclean_epoch`; every change raises the partition epoch, and
+//! every change of leader the leader epoch. Only topics that change are copied, each once an entry. Called by `apply`.
+
+use super::brokers;
+use crate::command::{IsrChange, Outcome, Refusal};
+use crate::image::{Image, NO_LEADER, Partition, Policy};
+use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
+use std::sync::Arc;
+use storage::wrong::{self, Rule};
+
+/// Stores a partition's next state, in a higher partition epoch.
+fn put(image: &mut Image, id: TopicPartition, new: Partition) {
+    let topic = image.topics.get_mut(&id.topic).map(Arc::make_mut);
+    if let Some(p) = topic.and_then(|t| t.partitions.get_mut(id.partition.0 as usize)) {
+        *p = Partition {
+            partition_epoch: new.partition_epoch.max(p.partition_epoch.saturating_add(1)),
+            ..new
+        };
+    }
+}
+
+/// Changes one partition, if it exists and `is_meant`. Its partition epoch grows even if `how` leaves it as it is.
+fn change(
+    image: &mut Image,
+    id: TopicPartition,
+    is_meant: impl FnOnce(&Partition) -> bool,
+    how: impl FnOnce(&Image, Policy, &mut Partition),
+) {
+    let Some(topic) = image.topics.get(&id.topic) else { return };
+    let Some(mut p) = topic.partition(id.partition.0).filter(|p| is_meant(p)).cloned() else { return };
+    how(image, image.policy(topic), &mut p);
+    put(image, id, p);
+}
+
+/// Changes every partition that `is_meant`. One that `how` leaves as it is keeps its epoch.
+pub(super) fn change_all(
+    image: &mut Image,
+    is_meant: impl Fn(&Partition) -> bool,
+    how: impl Fn(&Image, Policy, &mut Partition),
+) {
+    let mut changed = Vec::new();
+    for topic in image.topics.values() {
+        let mut policy = None;
+        for (old, index) in topic.partitions.iter().zip(0..).filter(|(p, _)| is_meant(p)) {
+            let mut new = old.clone();
+            how(image, *policy.get_or_insert_with(|| image.policy(topic)), &mut new);
+            if new != *old {
+                changed.push((TopicPartition { topic: topic.id, partition: PartitionIndex(index) }, new));
+            }
+        }
+    }
+    changed.into_iter().for_each(|(id, new)| put(image, id, new));
+}
+
+fn set_isr(p: &mut Partition, isr: Vec<BrokerId>) {
+    p.adding.retain(|b| !isr.contains(b));
+    p.gone.retain(|b| !isr.contains(b));
+    p.isr = isr;
+}
+
+fn set_leader(p: &mut Partition, leader: BrokerId) {
+    if leader == p.leader {
+        return;
+    }
+    p.leader = leader;
+    p.leader_epoch.0 = p.leader_epoch.0.saturating_add(1);
+    if leader != NO_LEADER && !p.isr.contains(&leader) {
+        set_isr(p, vec![leader]);
+        p.unclean_epoch = Some(p.leader_epoch);
+    }
+}
+
+/// The first live replica that has not lost its data.
+fn best_outsider(image: &Image, p: &Partition) -> Option<BrokerId> {
+    p.replicas.iter().copied().find(|b| image.is_live(*b) && !p.gone.contains(b))
+}
+
+/// Keeps a leader that can go on, else finds the next.
+fn find_leader(image: &Image, policy: Policy, p: &mut Partition) {
+    let is_live = |b: BrokerId| image.is_live(b) || (b != p.leader && wrong::is(Rule::FencedBrokerElected));
+    let member = [p.leader].iter().chain(&p.replicas).copied().find(|b| p.isr.contains(b) && is_live(*b));
+    let leader = member.or_else(|| best_outsider(image, p).filter(|_| policy.allows_unclean()));
+    set_leader(p, leader.unwrap_or(NO_LEADER));
+}
+
+pub(super) fn lead_the_leaderless(image: &mut Image) {
+    change_all(image, |p| p.leader == NO_LEADER, find_leader);
+}
+
+/// A broker starts again. It stays in its ISRs, because after a power cut of all the others only seem to be live.
+pub(super) fn end_epochs(image: &mut Image, id: BrokerId) {
+    let is_kept = |p: &Partition| {
+        wrong::is(Rule::EpochKeptOverRestart)
+            || (p.replicas.len() == 1 && wrong::is(Rule::EpochKeptWithOneReplica))
+    };
+    change_all(image, |p| p.leader == id && !is_kept(p), find_leader);
+}
+
+/// A broker is no longer live. Where nobody leads it stays in the ISR, because it may be the first to come back.
+pub(super) fn go_on_without(image: &mut Image, id: BrokerId) {
+    change_all(
+        image,
+        |p| p.isr.contains(&id),
+        |image, policy, p| {
+            find_leader(image, policy, p);
+            if p.leader != NO_LEADER
+                && (p.isr.len() > policy.min_isr_of(p) || wrong::is(Rule::ShrinkBelowMinIsr))
+            {
+                p.isr.retain(|b| *b != id);
+            }
+        },
+    );
+}
+
+pub(super) fn mark_gone(image: &mut Image, id: BrokerId, partition: TopicPartition) {
+    change(
+        image,
+        partition,
+        |p| p.replicas.contains(&id),
+        |image, policy, p| {
+            p.isr.retain(|b| *b != id);
+            if !p.gone.contains(&id) {
+                p.gone.push(id);
+            }
+            find_leader(image, policy, p);
+        },
+    );
+}
+
+/// The last member stays, because its log may open again at the next start.
+pub(super) fn lose(
+    image: &mut Image,
+    id: BrokerId,
+    epoch: i64,
+    lost: &[(TopicPartition, i32)],
+) -> Result<Outcome, Refusal> {
+    brokers::state(image, id, epoch)?;
+    for (partition, seen) in lost {
+        if image.partition(*partition).is_some_and(|p| p.partition_epoch == *seen && p.isr != [id]) {
+            mark_gone(image, id, *partition);
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+pub(super) fn alter(
+    image: &mut Image,
+    id: BrokerId,
+    epoch: i64,
+    changes: &[IsrChange],
+) -> Result<Outcome, Refusal> {
+    brokers::state(image, id, epoch)?;
+    for c in changes {
+        let is_current = |p: &Partition| {
+            (p.leader, p.leader_epoch, p.partition_epoch) == (id, c.leader_epoch, c.partition_epoch)
+        };
+        change(image, c.partition, is_current, |image, policy, p| {
+            if let Some(isr) = allowed_isr(image, policy, p, &c.isr) {
+                set_isr(p, isr);
+            }
+        });
+    }
+    Ok(Outcome::Done)
+}
+
+/// The proposed members in the order of the assignment, unless they are turned down.
+fn allowed_isr(
+    image: &Image,
+    policy: Policy,
+    p: &Partition,
+    proposed: &[(BrokerId, i64)],
+) -> Option<Vec<BrokerId>> {
+    let may_be_in = |(b, epoch): &(BrokerId, i64)| {
+        let is_same_start = |now: i64| now == *epoch || wrong::is(Rule::JoinWithOldBrokerEpoch);
+        p.isr.contains(b) || image.live_epoch(*b).is_some_and(is_same_start)
+    };
+    let isr: Vec<BrokerId> =
+        p.replicas.iter().copied().filter(|r| proposed.iter().any(|(b, _)| b == r)).collect();
+    let is_enough = isr.len() >= policy.min_isr_of(p).min(p.isr.len()) || wrong::is(Rule::ShrinkBelowMinIsr);
+    let is_sound = isr.len() == proposed.len() && isr.contains(&p.leader);
+    (is_sound && is_enough && proposed.iter().all(may_be_in)).then_some(isr)
+}
+
+/// Why `ElectLeaders` leaves a partition as it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoElection {
+    NotNeeded,
+    NobodyAvailable,
+}
+
+/// Whom `ElectLeaders` makes the leader. An unclean one takes a replica that lost its data only if no other is live.
+pub fn candidate(image: &Image, p: &Partition, unclean: bool) -> Result<BrokerId, NoElection> {
+    let preferred = p.replicas.first().copied();
+    let found = match unclean {
+        true if p.leader != NO_LEADER => return Err(NoElection::NotNeeded),
+        true => best_outsider(image, p).or_else(|| p.replicas.iter().copied().find(|b| image.is_live(*b))),
+        false if preferred == Some(p.leader) => return Err(NoElection::NotNeeded),
+        false => preferred.filter(|b| p.isr.contains(b) && image.is_live(*b)),
+    };
+    found.ok_or(NoElection::NobodyAvailable)
+}
+
+pub(super) fn elect(
+    image: &mut Image,
+    unclean: bool,
+    partitions: &[(TopicPartition, LeaderEpoch)],
+) -> Outcome {
+    for (id, seen) in partitions {
+        if let Some(Ok(leader)) = image.partition(*id).map(|p| candidate(image, p, unclean)) {
+            change(image, *id, |p| p.leader_epoch == *seen, |_, _, p| set_leader(p, leader));
+        }
+    }
+    Outcome::Done
+}
