@@ -1,0 +1,104 @@
+//! What a broker proposes when it starts: `register` until the image shows it, then, with its logs open, `ready`.
+//!
+//! Invariants: the image that shows this incarnation has all that was committed before the start; a replica that may have lost
+//! records is named before the broker gets any role. Called by the broker's start and by the simulator.
+
+use protocol::ids::{BrokerId, TopicPartition, Uuid};
+use raft::{Broker, Command, Image, LEVEL, Outcome, Refusal};
+use storage::wrong::{self, Rule};
+
+/// The registration, in the place of the one that `image` shows. If that image was old it is refused: make it anew then.
+pub fn register(image: &Image, id: BrokerId, broker: &Broker) -> Command {
+    let replaces = image.brokers.get(&id).map(|b| b.epoch);
+    let start = Command::StartBroker { id, broker: Broker { level: LEVEL, ..broker.clone() }, replaces };
+    // The last broker of an upgrade raises the level; for the others this part is refused.
+    let raise = (image.level < LEVEL).then_some(Command::RaiseLevel { level: LEVEL });
+    Command::Many([start].into_iter().chain(raise).collect())
+}
+
+/// A refusal of the registration that no further attempt cures.
+pub fn refusal(outcome: &Outcome) -> Option<&Refusal> {
+    match outcome {
+        Outcome::Many(all) => all.iter().find_map(refusal),
+        Outcome::Refused(why @ Refusal::Level { needed, .. }) if *needed > LEVEL => Some(why),
+        _ => None,
+    }
+}
+
+/// The broker epoch of this start, once the image has its registration.
+pub fn epoch(image: &Image, id: BrokerId, incarnation: Uuid) -> Option<i64> {
+    image.brokers.get(&id).filter(|b| b.incarnation == incarnation).map(|b| b.epoch)
+}
+
+/// What a start found of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Found {
+    Whole,
+    /// No log dir knows of it. That is normal for a log that never had a record, unless a log dir was lost.
+    Nothing,
+    /// The log is offline.
+    Failed,
+}
+
+/// The command that makes the broker live. `image` must show this start; repeat the command until the broker has left `Starting`.
+pub fn ready(
+    image: &Image,
+    id: BrokerId,
+    epoch: i64,
+    found: impl IntoIterator<Item = (TopicPartition, Found)>,
+) -> Command {
+    let has_lost_dirs =
+        image.brokers.get(&id).is_some_and(|b| b.has_lost_dirs) && !wrong::is(Rule::LostReplicaOpensEmpty);
+    let gone =
+        found.into_iter().filter(|(_, f)| *f == Found::Failed || (*f == Found::Nothing && has_lost_dirs));
+    Command::ReadyBroker { id, epoch, gone: gone.map(|(partition, _)| partition).collect() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raft::machine::apply;
+
+    const ME: BrokerId = BrokerId(1);
+
+    fn broker(start: u8, dir: u8) -> Broker {
+        Broker { incarnation: Uuid([start; 16]), log_dirs: vec![Uuid([dir; 16])], ..Broker::default() }
+    }
+
+    /// Registers, and returns the command of a start that found nothing of one replica.
+    fn start(image: &mut Image, b: Broker) -> Command {
+        let command = register(image, ME, &b);
+        apply(image, &command);
+        ready(
+            image,
+            ME,
+            epoch(image, ME, b.incarnation).unwrap(),
+            [(TopicPartition::default(), Found::Nothing)],
+        )
+    }
+
+    #[test]
+    fn a_missing_log_is_gone_from_the_loss_of_a_dir_until_that_was_reported() {
+        let names_it = |c: &Command| matches!(c, Command::ReadyBroker { gone, .. } if !gone.is_empty());
+        let mut image = Image::default();
+        assert!(!names_it(&start(&mut image, broker(1, 1))));
+        assert!(!names_it(&start(&mut image, broker(2, 1))), "it never had a record");
+        assert!(names_it(&start(&mut image, broker(3, 2))));
+        let again = start(&mut image, broker(4, 2));
+        assert!(names_it(&again), "the start before was killed before it was ready");
+        apply(&mut image, &again);
+        assert!(!names_it(&start(&mut image, broker(5, 2))));
+    }
+
+    #[test]
+    fn an_old_image_is_tried_again_and_an_old_release_is_not() {
+        let mut image = Image::default();
+        start(&mut image, broker(1, 1));
+        assert_eq!(image.level, LEVEL);
+        let stale = register(&Image::default(), ME, &broker(2, 1));
+        assert_eq!(refusal(&apply(&mut image, &stale)), None);
+        assert_eq!(epoch(&image, ME, Uuid([2; 16])), None);
+        image.level = LEVEL + 1;
+        assert!(matches!(refusal(&apply(&mut image, &stale)), Some(Refusal::Level { broker: 1, .. })));
+    }
+}

@@ -1,0 +1,47 @@
+//! Preferred leaders return to their partitions.
+//!
+//! Invariant: a leadership moves only if its partition did not change between two looks, so a broker that comes and goes gets
+//! none. Called by the controller.
+
+use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
+use raft::machine::candidate;
+use raft::{Command, Image};
+use std::collections::BTreeSet;
+
+/// Leaderships that move in one entry.
+const MOVES_MAX: usize = 500;
+
+#[derive(Default)]
+pub(super) struct Balance {
+    looked_ms: Option<i64>,
+    /// Partitions whose preferred leader could have led at the last look, with their partition epochs.
+    seen: BTreeSet<(TopicPartition, i32)>,
+    due: Vec<(TopicPartition, LeaderEpoch)>,
+}
+
+impl Balance {
+    pub(super) fn tick(&mut self, now_ms: i64, every_ms: i64, image: &Image) -> Option<Command> {
+        if self.looked_ms.is_none_or(|ms| now_ms.saturating_sub(ms) >= every_ms) {
+            self.looked_ms = Some(now_ms);
+            self.look(image);
+        }
+        let partitions: Vec<_> = self.due.drain(..self.due.len().min(MOVES_MAX)).collect();
+        (!partitions.is_empty()).then_some(Command::ElectLeaders { unclean: false, partitions })
+    }
+
+    fn look(&mut self, image: &Image) {
+        let before = std::mem::take(&mut self.seen);
+        self.due.clear();
+        for topic in image.topics.values() {
+            for (p, index) in
+                topic.partitions.iter().zip(0..).filter(|(p, _)| candidate(image, p, false).is_ok())
+            {
+                let id = TopicPartition { topic: topic.id, partition: PartitionIndex(index) };
+                self.seen.insert((id, p.partition_epoch));
+                if before.contains(&(id, p.partition_epoch)) {
+                    self.due.push((id, p.leader_epoch));
+                }
+            }
+        }
+    }
+}
