@@ -3,54 +3,58 @@
 //! Like Kafka 4: null (or in version 0 an empty list) means all topics; ids from version 12; a missing topic is
 //! created if both the broker and the request allow it. Differs: the created topic is in the same answer.
 
+use super::shown_partition::Sight;
 use super::{authorized, topic_admin};
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::limits;
-use crate::replicas::{METADATA_TOPIC, is_internal};
+use crate::security::{Access, Op};
+use crate::topics::{METADATA_TOPIC, TopicEntry, is_internal};
 use protocol::ids::TopicId;
 use protocol::message::k03_metadata::response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use protocol::message::k03_metadata::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Str, Uuid};
-use raft::{Image, Topic};
+use raft::{Image, Partition};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-fn topic(broker: &Broker, t: &Topic) -> MetadataResponseTopic {
-    let entry = broker.replicas.by_id(t.id);
-    let partitions = t
-        .partitions
-        .iter()
-        .enumerate()
-        .map(|(i, p)| {
-            let replica = entry.as_ref().and_then(|e| e.partition(i as i32));
-            // A topic that is being made is in the image a moment before its logs are open.
-            let error = match replica {
-                None => ErrorCode::LEADER_NOT_AVAILABLE,
-                Some(r) if r.why_offline().is_some() => ErrorCode::KAFKA_STORAGE_ERROR,
-                Some(_) => ErrorCode::NONE,
-            };
-            let offline = error == ErrorCode::KAFKA_STORAGE_ERROR;
-            let nodes = |ids: &[protocol::ids::BrokerId]| ids.iter().map(|b| b.0).collect::<Vec<_>>();
-            MetadataResponsePartition {
-                error_code: error.0,
-                partition_index: i as i32,
-                leader_id: if error == ErrorCode::LEADER_NOT_AVAILABLE { -1 } else { p.leader.0 },
-                leader_epoch: p.leader_epoch.0,
-                replica_nodes: nodes(&p.replicas),
-                isr_nodes: nodes(&p.isr),
-                offline_replicas: if offline { nodes(&p.replicas) } else { Vec::new() },
-            }
-        })
-        .collect();
+/// A topic that was asked for, or the answer that stands for it.
+type Found = Result<Arc<TopicEntry>, MetadataResponseTopic>;
+
+/// The first version whose clients know LISTENER_NOT_FOUND.
+const KNOWS_LISTENERS: i16 = 6;
+
+fn topic(sight: &Sight<'_>, version: i16, t: &TopicEntry) -> MetadataResponseTopic {
+    let partition = |(p, partition_index): (&Partition, i32)| {
+        let mut s = sight.show(t, partition_index, p);
+        // Clients of version 0 need an address for every replica that is named.
+        if version == 0 {
+            s.replicas.retain(|b| sight.listed.contains(b));
+            s.isr.retain(|b| sight.listed.contains(b));
+        }
+        let error = match s.error {
+            ErrorCode::LISTENER_NOT_FOUND if version < KNOWS_LISTENERS => ErrorCode::LEADER_NOT_AVAILABLE,
+            ErrorCode::NONE if s.replicas.len() < p.replicas.len() => ErrorCode::REPLICA_NOT_AVAILABLE,
+            error => error,
+        };
+        MetadataResponsePartition {
+            error_code: error.0,
+            partition_index,
+            leader_id: s.leader,
+            leader_epoch: p.leader_epoch.0,
+            replica_nodes: s.replicas,
+            isr_nodes: s.isr,
+            offline_replicas: s.offline,
+        }
+    };
     MetadataResponseTopic {
         error_code: 0,
-        name: Some(Str::from(&t.name)),
+        name: Some(Str::from(&*t.name)),
         topic_id: t.id.0,
         is_internal: is_internal(&t.name),
-        partitions,
+        partitions: t.state.partitions.iter().zip(0..).map(partition).collect(),
         ..Default::default()
     }
 }
@@ -59,86 +63,98 @@ fn missing(name: Option<Str>, id: Uuid, error: ErrorCode) -> MetadataResponseTop
     MetadataResponseTopic { error_code: error.0, name, topic_id: id, ..Default::default() }
 }
 
+async fn create(broker: &Broker, name: &str) -> Result<TopicId, topic_admin::Failed> {
+    let has_table = topic_admin::gets_table(broker, None);
+    let assignment = topic_admin::assignment(broker, broker.config.num_partitions, -1, has_table)?;
+    let mut left = limits::CREATED_PARTITIONS_MAX;
+    topic_admin::take_partitions(broker, assignment.len(), &mut left)?;
+    topic_admin::create(broker, name, assignment, Vec::new()).await
+}
+
 async fn named(
-    broker: &Arc<Broker>,
-    image: &mut Arc<Image>,
-    name: &Str,
+    broker: &Broker,
+    access: Access<'_>,
+    name: &str,
     may_make: &mut usize,
-) -> MetadataResponseTopic {
-    if let Some(t) = image.topic(name) {
-        return topic(broker, t);
-    }
-    if let Err((e, _)) = topic_admin::check_name(name) {
-        return missing(Some(name.clone()), Uuid::ZERO, e);
+) -> Result<Arc<TopicEntry>, ErrorCode> {
+    match access.topic(Op::Describe, name) {
+        Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => topic_admin::check_name(name).map_err(|(e, _)| e)?,
+        found => return found,
     }
     // A request makes only so many; the client asks again for the rest.
-    if *may_make == 0 || is_internal(name) || **name == *METADATA_TOPIC {
-        return missing(Some(name.clone()), Uuid::ZERO, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    if *may_make == 0 || is_internal(name) || name == METADATA_TOPIC {
+        return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    }
+    access.cluster(Op::Create).or_else(|_| access.topic_name(Op::Create, name))?;
+    // The leaders of the other topics must not wait for a quorum.
+    if !broker.metadata.is_alone() && !broker.metadata.quorum().has_quorum {
+        return Err(ErrorCode::LEADER_NOT_AVAILABLE);
     }
     *may_make -= 1;
-    let c = &broker.config;
-    let mut left = limits::CREATED_PARTITIONS_MAX;
-    let planned = topic_admin::assignment(broker, c.num_partitions, c.default_replication_factor)
-        .and_then(|a| topic_admin::take_partitions(broker, a.len(), &mut left).map(|()| a));
-    let made = match planned {
-        Ok(a) => topic_admin::create(broker, name, a, Vec::new()).await.map(|_| ()),
-        Err(e) => Err(e),
-    };
-    *image = broker.metadata.image();
-    match (image.topic(name), made) {
-        // Another client may have created it meanwhile: what counts is that it is there.
-        (Some(t), _) => topic(broker, t),
-        (None, Err((e, why))) => {
+    let made = create(broker, name).await;
+    // Another client may have created it meanwhile: what counts is that it is there.
+    access.topic(Op::Describe, name).map_err(|_| match made {
+        Ok(_) | Err((ErrorCode::REQUEST_TIMED_OUT, _)) => ErrorCode::LEADER_NOT_AVAILABLE,
+        Err((e, why)) => {
             tracing::info!("topic {} could not be created: {why}", limits::logged(name));
-            missing(Some(name.clone()), Uuid::ZERO, e)
+            // The default counts brokers that the config names and that are still to come, so the client should ask again.
+            let is_early = e == ErrorCode::INVALID_REPLICATION_FACTOR
+                && broker.config.default_replication_factor.is_none();
+            if is_early { ErrorCode::LEADER_NOT_AVAILABLE } else { e }
         }
-        (None, Ok(())) => missing(Some(name.clone()), Uuid::ZERO, ErrorCode::LEADER_NOT_AVAILABLE),
-    }
+    })
+}
+
+/// The broker to which clients send admin requests. Any broker can serve them, so it is this one while no other is known.
+pub fn controller(broker: &Broker, image: &Image, listener: usize) -> i32 {
+    let is_listed = |id: &_| image.is_live(*id) && broker.endpoint(image, *id, listener).is_some();
+    broker.metadata.controller().filter(is_listed).unwrap_or(broker.me).0
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> MetadataResponse {
-    let mut image = broker.metadata.image();
-    let v = head.version;
-    let all = match &q.topics {
-        None => true,
-        Some(t) => v == 0 && t.is_empty(),
-    };
-    let asked = q.topics.unwrap_or_default();
-    let mut topics = Vec::new();
-    if all {
-        topics.extend(image.topics.values().map(|t| topic(&broker, t)));
-    } else {
-        let by_id = asked.iter().any(|t| !t.topic_id.is_zero());
-        let may_create = broker.config.auto_create_topics && q.allow_auto_topic_creation;
-        // Each topic once, as often as it was asked for.
-        let mut seen = BTreeSet::new();
-        let mut may_make = if may_create { limits::AUTO_CREATED_TOPICS_MAX } else { 0 };
-        for t in asked.iter().filter(|t| seen.insert((&t.name, t.topic_id))) {
-            topics.push(match &t.name {
-                _ if by_id => match image.topics.get(&TopicId(t.topic_id)) {
-                    Some(found) => topic(&broker, found),
-                    None => missing(None, t.topic_id, ErrorCode::UNKNOWN_TOPIC_ID),
-                },
-                Some(name) => named(&broker, &mut image, name, &mut may_make).await,
-                None => missing(None, Uuid::ZERO, ErrorCode::INVALID_REQUEST),
-            });
-        }
+    let access = head.access(&broker);
+    let mut found: Vec<Found> = Vec::new();
+    if q.topics.as_ref().is_none_or(|t| head.version == 0 && t.is_empty()) {
+        found.extend(access.topics(Op::Describe).map(Ok));
     }
-    let brokers = broker
+    let asked = q.topics.unwrap_or_default();
+    let by_id = asked.iter().any(|t| !t.topic_id.is_zero());
+    let may_create = broker.config.auto_create_topics && q.allow_auto_topic_creation;
+    // Each topic once, as often as it was asked for.
+    let mut seen = BTreeSet::new();
+    let mut may_make = if may_create { limits::AUTO_CREATED_TOPICS_MAX } else { 0 };
+    for t in asked.iter().filter(|t| seen.insert((&t.name, t.topic_id))) {
+        found.push(match &t.name {
+            _ if by_id => access
+                .topic_by_id(Op::Describe, TopicId(t.topic_id))
+                .map_err(|e| missing(None, t.topic_id, e)),
+            Some(name) => named(&broker, access, name, &mut may_make)
+                .await
+                .map_err(|e| missing(Some(name.clone()), Uuid::ZERO, e)),
+            None => Err(missing(None, Uuid::ZERO, ErrorCode::INVALID_REQUEST)),
+        });
+    }
+    // After the topics, so that it knows every broker that they name.
+    let image = broker.metadata.image();
+    let brokers: Vec<_> = broker
         .endpoints(&image, head.listener)
         .map(|(id, host, port, rack)| MetadataResponseBroker { node_id: id, host, port, rack })
         .collect();
-    for t in topics.iter_mut().filter(|t| t.error_code == 0) {
-        t.topic_authorized_operations =
-            authorized::if_asked(authorized::TOPIC, q.include_topic_authorized_operations);
-    }
+    let sight = Sight { image: &image, me: broker.me, listed: brokers.iter().map(|b| b.node_id).collect() };
+    let topic_authorized_operations =
+        authorized::if_asked(authorized::TOPIC, q.include_topic_authorized_operations);
+    let answer = |found: Found| match found {
+        Ok(t) => MetadataResponseTopic { topic_authorized_operations, ..topic(&sight, head.version, &t) },
+        Err(missing) => missing,
+    };
+    let of_cluster = access.cluster(Op::Describe).map_or(0, |()| authorized::CLUSTER);
     MetadataResponse {
         brokers,
         cluster_id: Some(Str::from(&image.cluster_id)),
-        controller_id: broker.me.0,
-        topics,
+        controller_id: controller(&broker, &image, head.listener),
+        topics: found.into_iter().map(answer).collect(),
         cluster_authorized_operations: authorized::if_asked(
-            authorized::CLUSTER,
+            of_cluster,
             q.include_cluster_authorized_operations,
         ),
         ..Default::default()

@@ -3,12 +3,14 @@
 //! Like Kafka 4: -1 for partitions or replication is the broker's default; configs are checked before anything is
 //! created and a value without effect is refused with 40; a name that stands twice in a request is refused.
 
+use super::k32_describe_configs::default_sources;
 use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::config::topic;
 use crate::dispatch::Head;
 use crate::limits;
-use crate::replicas::{METADATA_TOPIC, is_internal};
+use crate::security::{Access, Op};
+use crate::topics::{METADATA_TOPIC, is_internal};
 use protocol::ids::{BrokerId, TopicId};
 use protocol::message::k19_create_topics::request::CreatableTopic;
 use protocol::message::k19_create_topics::response::{CreatableTopicConfigs, CreatableTopicResult};
@@ -32,15 +34,18 @@ fn plan(broker: &Broker, t: &CreatableTopic) -> Result<Plan, Failed> {
         let why = format!("{METADATA_TOPIC} is the metadata quorum, not a topic");
         return Err((ErrorCode::TOPIC_AUTHORIZATION_FAILED, why));
     }
+    let configs = configs(t);
     let assignment = if t.assignments.is_empty() {
-        let c = &broker.config;
-        let count = if t.num_partitions == -1 { c.num_partitions } else { t.num_partitions };
-        let replication =
-            if t.replication_factor == -1 { c.default_replication_factor } else { t.replication_factor };
-        topic_admin::assignment(broker, count, replication)?
+        let count = if t.num_partitions == -1 { broker.config.num_partitions } else { t.num_partitions };
+        let has_table = topic_admin::gets_table(broker, configs.as_ref().ok());
+        topic_admin::assignment(broker, count, t.replication_factor, has_table)?
     } else {
-        manual(t)?
+        manual(&broker.metadata.image(), t)?
     };
+    Ok(Plan { assignment, configs: configs?.into_iter().collect() })
+}
+
+fn configs(t: &CreatableTopic) -> Result<BTreeMap<String, String>, Failed> {
     let mut configs: BTreeMap<String, String> = BTreeMap::new();
     for c in &t.configs {
         let bad = |why: String| (ErrorCode::INVALID_CONFIG, why);
@@ -51,25 +56,22 @@ fn plan(broker: &Broker, t: &CreatableTopic) -> Result<Plan, Failed> {
             return Err(bad(format!("{} stands twice", named())));
         }
     }
-    let configs = configs.into_iter().collect();
-    Ok(Plan { assignment, configs })
+    Ok(configs)
 }
 
-fn manual(t: &CreatableTopic) -> Result<Vec<Vec<BrokerId>>, Failed> {
+fn manual(image: &Image, t: &CreatableTopic) -> Result<Vec<Vec<BrokerId>>, Failed> {
     let bad = |why: &str| Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why.to_string()));
     if t.num_partitions != -1 || t.replication_factor != -1 {
         return Err((ErrorCode::INVALID_REQUEST, "either an assignment or counts, not both".into()));
     }
     topic_admin::check_partition_count(t.assignments.len() as i32)?;
+    let factor = t.assignments.first().map_or(0, |a| a.broker_ids.len());
     let mut out = vec![Vec::new(); t.assignments.len()];
     for a in &t.assignments {
         let slot = usize::try_from(a.partition_index).ok().and_then(|i| out.get_mut(i));
         match slot {
-            Some(s) if s.is_empty() && a.broker_ids.len() == 1 => {
-                *s = a.broker_ids.iter().map(|b| BrokerId(*b)).collect()
-            }
-            Some(s) if !s.is_empty() => return bad("a partition is assigned twice"),
-            Some(_) => return bad("each partition needs exactly one replica: there is one broker"),
+            Some(s) if s.is_empty() => *s = topic_admin::named_replicas(image, &a.broker_ids, factor)?,
+            Some(_) => return bad("a partition is assigned twice"),
             None => return bad("partitions must be numbered from 0 without gaps"),
         }
     }
@@ -77,13 +79,14 @@ fn manual(t: &CreatableTopic) -> Result<Vec<Vec<BrokerId>>, Failed> {
 }
 
 /// Effective configs for the answer (version 5 and later).
-fn described(broker: &Broker, set: &[(String, String)]) -> Vec<CreatableTopicConfigs> {
-    let live = broker.live.load();
+fn described(broker: &Broker, set: &[(String, String)], replicas: usize) -> Vec<CreatableTopicConfigs> {
+    let (live, image) = (broker.live.load(), broker.metadata.image());
     topic::DEFINITIONS
         .iter()
         .map(|d| {
             let own = set.iter().find(|(k, _)| k == d.name).map(|(_, v)| v.as_str());
-            let of_broker = live.topic_sources(d).next().map(|(source, v)| (source as i8, v));
+            let defaults = default_sources(&live, &image, d, replicas);
+            let of_broker = defaults.first().map(|(source, v)| (*source as i8, v.as_str()));
             let (config_source, value) = own.map(|v| (1, v)).or(of_broker).unwrap_or_default();
             CreatableTopicConfigs {
                 name: Str::from_static(d.name),
@@ -97,12 +100,13 @@ fn described(broker: &Broker, set: &[(String, String)]) -> Vec<CreatableTopicCon
 
 async fn create(
     broker: &Broker,
+    access: Access<'_>,
     t: &CreatableTopic,
     rehearsal: Option<&mut Image>,
     partitions_left: &mut usize,
 ) -> Result<(TopicId, Plan), Failed> {
     let p = plan(broker, t)?;
-    if broker.metadata.image().topic(&t.name).is_some() {
+    if access.topic(Op::Create, &t.name).is_ok() {
         let why = format!("topic '{}' already exists", t.name.as_str());
         return Err((ErrorCode::TOPIC_ALREADY_EXISTS, why));
     }
@@ -117,7 +121,8 @@ async fn create(
     Ok((id, p))
 }
 
-pub async fn handle(broker: Arc<Broker>, _head: Head, q: CreateTopicsRequest) -> CreateTopicsResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: CreateTopicsRequest) -> CreateTopicsResponse {
+    let (access, caught_up) = (head.access(&broker), topic_admin::catch_up(&broker).await);
     let mut topics = Vec::with_capacity(q.topics.len());
     let twice = topic_admin::repeated(q.topics.iter().map(|t| &t.name));
     let mut partitions_left = limits::CREATED_PARTITIONS_MAX;
@@ -127,17 +132,23 @@ pub async fn handle(broker: Arc<Broker>, _head: Head, q: CreateTopicsRequest) ->
     for t in q.topics.iter().filter(|t| answered.insert(&t.name)) {
         let mut a =
             CreatableTopicResult { name: t.name.clone(), configs: Some(Vec::new()), ..Default::default() };
-        let result = if twice.contains(&t.name) {
+        let right = access.cluster(Op::Create).or_else(|_| access.topic_name(Op::Create, &t.name));
+        let result = if let Err(e) = right.map_err(topic_admin::refused).and(caught_up.clone()) {
+            Err(e)
+        } else if twice.contains(&t.name) {
             Err((ErrorCode::INVALID_REQUEST, "the topic stands twice in the request".to_string()))
         } else {
-            create(&broker, t, rehearsal.as_mut(), &mut partitions_left).await
+            create(&broker, access, t, rehearsal.as_mut(), &mut partitions_left).await
         };
         match result {
             Ok((id, p)) => {
                 a.topic_id = id.0;
                 a.num_partitions = p.assignment.len() as i32;
                 a.replication_factor = p.assignment.first().map_or(-1, |r| r.len() as i16);
-                a.configs = Some(described(&broker, &p.configs));
+                match access.topic_name(Op::DescribeConfigs, &t.name) {
+                    Ok(()) => a.configs = Some(described(&broker, &p.configs, a.replication_factor as usize)),
+                    Err(e) => a.topic_config_error_code = e.0,
+                }
             }
             Err((e, why)) => {
                 a.error_code = e.0;

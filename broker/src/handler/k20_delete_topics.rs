@@ -1,69 +1,113 @@
 //! DeleteTopics (20), versions 1-6. By name, or from version 6 by id. A table that stays gets the topic's last rows first.
+//!
+//! Only the lake's home can write those, so other brokers hand such topics to it.
 
-use super::topic_admin;
+use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::lake::farewell;
+use crate::lake::{self, farewell};
 use crate::limits;
-use crate::replicas::{TopicEntry, is_internal};
+use crate::peer::CallError;
+use crate::security::{Access, Op};
+use crate::topics::{TopicEntry, is_internal};
 use futures::future::join_all;
-use protocol::ids::TopicId;
+use protocol::ids::{BrokerId, TopicId};
+use protocol::message::k20_delete_topics::request::DeleteTopicState;
 use protocol::message::k20_delete_topics::response::DeletableTopicResult;
 use protocol::message::k20_delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::{ErrorCode, Str, Uuid};
-use raft::{Command, Image};
+use raft::Command;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-async fn delete(broker: &Broker, at_first: &Image, name: Option<&Str>, id: Uuid) -> DeletableTopicResult {
-    let image = broker.metadata.image();
-    let mut a = DeletableTopicResult { name: name.cloned(), topic_id: id, ..Default::default() };
+/// This API's key, and its first version with ids.
+const KEY: i16 = 20;
+const BY_ID: i16 = 6;
+/// How long the home may take beyond its wait for the last rows.
+const HOME_WAIT: Duration = Duration::from_secs(15);
+
+type Outcomes = BTreeMap<TopicId, Result<(), Failed>>;
+
+fn find(access: Access<'_>, name: Option<&Str>, id: Uuid) -> Result<Arc<TopicEntry>, Failed> {
+    let op = if access.cluster(Op::Delete).is_ok() { Op::Describe } else { Op::Delete };
     let found = match name {
-        Some(_) if !id.is_zero() => Err(ErrorCode::INVALID_REQUEST),
-        Some(n) => topic_admin::meant(at_first, &image, n).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-        None if id.is_zero() => Err(ErrorCode::INVALID_REQUEST),
-        None => image.topics.get(&TopicId(id)).ok_or(ErrorCode::UNKNOWN_TOPIC_ID),
+        Some(name) if id.is_zero() => access.topic(op, name),
+        None if !id.is_zero() => access.topic_by_id(op, TopicId(id)),
+        _ => Err(ErrorCode::INVALID_REQUEST),
     };
-    let result = match found {
-        Err(e) => Err((e, String::new())),
-        Ok(t) if is_internal(&t.name) => {
+    match found.map_err(|e| (e, String::new()))? {
+        t if is_internal(&t.name) => {
             Err((ErrorCode::INVALID_TOPIC_EXCEPTION, "internal topics cannot be deleted".to_string()))
         }
-        Ok(t) => {
-            a.name = Some(Str::from(&t.name));
-            a.topic_id = t.id.0;
-            let drop_table = broker.replicas.by_id(t.id).is_some_and(|t| t.config.load().lake_drop_on_delete);
-            topic_admin::propose(broker, Command::DeleteTopic { id: t.id, drop_table }).await.map(|_| ())
-        }
-    };
-    if let Err((e, why)) = result {
-        a.error_code = e.0;
-        a.error_message = (!why.is_empty()).then(|| Str::from(why));
+        t => Ok(t),
     }
-    a
 }
 
-/// Brings the last rows of all these topics into their tables, if they stay.
+/// Has the home delete these topics. Those without an outcome did not reach it.
+async fn delete_at(
+    broker: &Broker,
+    home: BrokerId,
+    topics: &[&Arc<TopicEntry>],
+    patience: Duration,
+) -> Outcomes {
+    let request = DeleteTopicsRequest {
+        topics: topics.iter().map(|t| DeleteTopicState { name: None, topic_id: t.id.0 }).collect(),
+        timeout_ms: 2 * patience.as_millis() as i32,
+        ..Default::default()
+    };
+    let unknown = |why: String| {
+        topics.iter().map(|t| (t.id, Err((ErrorCode::REQUEST_TIMED_OUT, why.clone())))).collect()
+    };
+    let answer: DeleteTopicsResponse =
+        match broker.calls.call(home, KEY, BY_ID, &request, patience + HOME_WAIT).await {
+            Ok(answer) => answer,
+            Err(CallError::NotSent(_)) => return Outcomes::new(),
+            Err(e) => return unknown(format!("broker {}, which has the lake, did not answer: {e}", home.0)),
+        };
+    // The client's next request to this broker must not find the topics.
+    if let Err((_, why)) = topic_admin::catch_up(broker).await {
+        return unknown(why);
+    }
+    let outcome = |r: &DeletableTopicResult| match ErrorCode(r.error_code) {
+        ErrorCode::NONE => Ok(()),
+        ErrorCode::UNKNOWN_TOPIC_ID => Err(topic_admin::refused(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)),
+        code => Err((code, r.error_message.as_deref().unwrap_or_default().to_string())),
+    };
+    answer.responses.iter().map(|r| (TopicId(r.topic_id), outcome(r))).collect()
+}
+
+/// Brings the last rows of these topics into their tables, if they stay. Returns the deletions that the home did with that.
 async fn last_rows(
     broker: &Broker,
-    at_first: &Image,
-    asked: impl Iterator<Item = (Option<&Str>, Uuid)>,
+    head: &Head,
+    mut topics: Vec<&Arc<TopicEntry>>,
     patience: Duration,
-) {
-    let id = |(name, id): (Option<&Str>, Uuid)| match name {
-        Some(name) => at_first.topic(name).map(|t| t.id),
-        None => Some(TopicId(id)),
+) -> Outcomes {
+    topics.retain(|t| lake::wants(t) && !t.config.load().lake_drop_on_delete);
+    let image = broker.metadata.image();
+    let home =
+        image.lake_home.filter(|home| *home != broker.me && image.is_live(*home) && head.from.is_none());
+    let done = match home {
+        Some(home) if !topics.is_empty() => delete_at(broker, home, &topics, patience).await,
+        _ => Outcomes::new(),
     };
-    let stays = |t: &Arc<TopicEntry>| !is_internal(&t.name) && !t.config.load().lake_drop_on_delete;
-    let topics = asked.filter_map(id).filter_map(|id| broker.replicas.by_id(id)).filter(stays);
-    let topics: Vec<Arc<TopicEntry>> = topics.collect();
+    topics.retain(|t| !done.contains_key(&t.id));
     join_all(topics.iter().map(|t| farewell::last_rows(broker, t, patience))).await;
+    done
+}
+
+async fn delete(broker: &Broker, t: &TopicEntry, at_home: &mut Outcomes) -> Result<(), Failed> {
+    if let Some(outcome) = at_home.remove(&t.id) {
+        return outcome;
+    }
+    let drop_table = t.config.load().lake_drop_on_delete;
+    topic_admin::propose(broker, Command::DeleteTopic { id: t.id, drop_table }).await.map(drop)
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let asked: Vec<(Option<&Str>, Uuid)> = match head.version {
-        6.. => q.topics.iter().map(|t| (t.name.as_ref(), t.topic_id)).collect(),
+        BY_ID.. => q.topics.iter().map(|t| (t.name.as_ref(), t.topic_id)).collect(),
         _ => q.topic_names.iter().map(|name| (Some(name), Uuid::ZERO)).collect(),
     };
     let mut times = BTreeMap::new();
@@ -73,21 +117,27 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteTopicsRequest) -> 
     // Half of what the client waits is for the deletions themselves.
     let ms = u64::try_from(q.timeout_ms).unwrap_or(0) / 2;
     let patience = Duration::from_millis(ms.min(limits::LAST_ROWS_MS_MAX));
-    let at_first = broker.metadata.image();
-    last_rows(&broker, &at_first, times.iter().filter(|(_, n)| **n == 1).map(|(one, _)| *one), patience)
-        .await;
-    let mut responses = Vec::new();
-    // What stands twice is refused once, like in Kafka.
-    for ((name, id), n) in times {
-        responses.push(match n {
-            1 => delete(&broker, &at_first, name, id).await,
-            _ => DeletableTopicResult {
-                name: name.cloned(),
-                topic_id: id,
-                error_code: ErrorCode::INVALID_REQUEST.0,
-                error_message: Some(Str::from_static("the topic stands twice in the request")),
-            },
+    let (access, caught_up) = (head.access(&broker), topic_admin::catch_up(&broker).await);
+    // All are looked up first: a topic that takes a name while the request waits is not meant.
+    let mut found = Vec::with_capacity(times.len());
+    for ((name, id), n) in &times {
+        found.push(match n {
+            1 => caught_up.clone().and_then(|()| find(access, *name, *id)),
+            // It is refused once, like in Kafka.
+            _ => Err((ErrorCode::INVALID_REQUEST, "the topic stands twice in the request".to_string())),
         });
+    }
+    let topics = found.iter().flatten().collect();
+    let mut at_home = last_rows(&broker, &head, topics, patience).await;
+    let mut responses = Vec::with_capacity(found.len());
+    for ((name, id), found) in times.into_keys().zip(found) {
+        let (name, topic_id, result) = match found {
+            Ok(t) => (Some(Str::from(&*t.name)), t.id.0, delete(&broker, &t, &mut at_home).await),
+            Err(e) => (name.cloned(), id, Err(e)),
+        };
+        let (code, why) = result.err().unwrap_or_default();
+        let error_message = (!why.is_empty()).then(|| Str::from(why));
+        responses.push(DeletableTopicResult { name, topic_id, error_code: code.0, error_message });
     }
     DeleteTopicsResponse { responses, ..Default::default() }
 }

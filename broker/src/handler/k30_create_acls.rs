@@ -3,12 +3,13 @@
 use super::k29_describe_acls::refusal;
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::security::Op;
 use protocol::message::k30_create_acls::response::AclCreationResult;
 use protocol::message::k30_create_acls::{CreateAclsRequest, CreateAclsResponse};
 use std::sync::Arc;
 
-pub async fn handle(_broker: Arc<Broker>, _head: Head, q: CreateAclsRequest) -> CreateAclsResponse {
-    let (error_code, error_message) = refusal();
+pub async fn handle(broker: Arc<Broker>, head: Head, q: CreateAclsRequest) -> CreateAclsResponse {
+    let (error_code, error_message) = refusal(head.access(&broker).cluster(Op::Alter));
     let results = vec![AclCreationResult { error_code, error_message }; q.creations.len()];
     CreateAclsResponse { results, ..Default::default() }
 }

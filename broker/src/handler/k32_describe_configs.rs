@@ -1,20 +1,22 @@
 //! DescribeConfigs (32), versions 1-4. Topics, brokers and groups; sources and types as Kafka numbers them.
 
-use super::topic_admin::check_name;
+use super::topic_admin::{Failed, check_name, refused};
 use crate::broker::Broker;
 use crate::config::Kind;
 use crate::config::broker::BROKER_DEFINITIONS;
-use crate::config::dynamic::{KEPT, Source, is_dynamic};
+use crate::config::dynamic::{Dynamic, KEPT, Source, is_dynamic};
 use crate::config::group::{GROUP_DEFINITIONS, GroupDefinition};
-use crate::config::topic::DEFINITIONS;
+use crate::config::topic::{DEFINITIONS, Definition};
 use crate::dispatch::Head;
+use crate::security::{Access, Op};
+use crate::topics::TopicEntry;
 use protocol::message::k32_describe_configs::request::DescribeConfigsResource;
 use protocol::message::k32_describe_configs::response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use protocol::message::k32_describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
 use protocol::{ErrorCode, Str};
-use raft::Resource;
+use raft::{Image, Policy, Resource};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -37,9 +39,34 @@ struct Entry<'a> {
     sources: Vec<(i8, &'a str, String)>,
 }
 
-fn topic_entries(broker: &Broker, name: &str) -> Vec<Entry<'static>> {
+/// The defaults of a config for a topic with so many replicas, the nearest first. Those that decide elections are the cluster's,
+/// whatever this broker's own configs say.
+pub fn default_sources(
+    live: &Dynamic,
+    image: &Image,
+    d: &'static Definition,
+    replicas: usize,
+) -> Vec<(Source, String)> {
+    let mut sources: Vec<(Source, String)> = live.topic_sources(d).map(|(s, v)| (s, v.to_string())).collect();
+    let policy = image.defaults();
+    let (is_set, value) = match d.name {
+        Policy::MIN_ISR => (policy.min_isr.is_some(), policy.min_isr_for(replicas).to_string()),
+        Policy::UNCLEAN => (policy.unclean.is_some(), policy.allows_unclean().to_string()),
+        _ => return sources,
+    };
+    if !is_set {
+        return vec![(Source::Default, value)];
+    }
+    if sources.first().is_none_or(|(_, own)| !own.trim().eq_ignore_ascii_case(&value)) {
+        sources.insert(0, (Source::Static, value));
+    }
+    sources
+}
+
+fn topic_entries(broker: &Broker, t: &TopicEntry) -> Vec<Entry<'static>> {
     let image = broker.metadata.image();
-    let own = image.topic_configs(name);
+    let own = image.topic_configs(&t.name);
+    let replicas = t.state.partitions.first().map_or(1, |p| p.replicas.len());
     let live = broker.live.load();
     DEFINITIONS
         .iter()
@@ -48,7 +75,8 @@ fn topic_entries(broker: &Broker, name: &str) -> Vec<Entry<'static>> {
             if let Some(v) = own.and_then(|o| o.get(d.name)) {
                 sources.push((SOURCE_TOPIC, d.name, v.clone()));
             }
-            sources.extend(live.topic_sources(d).map(|(s, v)| (s as i8, d.broker_name, v.to_string())));
+            let defaults = default_sources(&live, &image, d, replicas);
+            sources.extend(defaults.into_iter().map(|(s, v)| (s as i8, d.broker_name, v)));
             Entry {
                 name: d.name,
                 kind: d.kind as i8,
@@ -143,8 +171,41 @@ fn cluster_entries(broker: &Broker) -> Vec<Entry<'_>> {
     entries
 }
 
+fn entries<'a>(
+    broker: &'a Broker,
+    access: Access<'_>,
+    r: &DescribeConfigsResource,
+) -> Result<Vec<Entry<'a>>, Failed> {
+    let name = r.resource_name.as_str();
+    let invalid = |why: &str| Err((ErrorCode::INVALID_REQUEST, why.to_string()));
+    right(access, Op::DescribeConfigs, r.resource_type, name)?;
+    match r.resource_type {
+        TOPIC if check_name(name).is_err() => {
+            Err((ErrorCode::INVALID_TOPIC_EXCEPTION, "this cannot be a topic's name".into()))
+        }
+        TOPIC => access.topic(Op::DescribeConfigs, name).map(|t| topic_entries(broker, &t)).map_err(refused),
+        BROKER if name.is_empty() => Ok(cluster_entries(broker)),
+        BROKER if name == broker.me.0.to_string() => Ok(broker_entries(broker)),
+        BROKER => invalid("this is not the broker that was asked for"),
+        GROUP if name.is_empty() => invalid("a group's name is needed"),
+        GROUP => Ok(group_entries(broker, name)),
+        _ => invalid("this version describes topics, brokers and groups"),
+    }
+}
+
+/// Whether the client may do this with the configs of a resource. Those of brokers belong to the cluster.
+pub fn right(access: Access<'_>, op: Op, resource_type: i8, name: &str) -> Result<(), Failed> {
+    let right = match resource_type {
+        TOPIC => access.topic_name(op, name),
+        GROUP => access.group(op, name),
+        _ => access.cluster(op),
+    };
+    right.map_err(refused)
+}
+
 fn describe(
     broker: &Broker,
+    access: Access<'_>,
     q: &DescribeConfigsRequest,
     r: &DescribeConfigsResource,
 ) -> DescribeConfigsResult {
@@ -153,34 +214,10 @@ fn describe(
         resource_name: r.resource_name.clone(),
         ..Default::default()
     };
-    let mut fail = |e: ErrorCode, why: &str| {
-        a.error_code = e.0;
-        a.error_message = Some(Str::from(why));
-    };
-    let entries = match r.resource_type {
-        TOPIC if check_name(&r.resource_name).is_err() => {
-            fail(ErrorCode::INVALID_TOPIC_EXCEPTION, "this cannot be a topic's name");
-            return a;
-        }
-        TOPIC if broker.metadata.image().topic(&r.resource_name).is_none() => {
-            fail(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "this topic does not exist");
-            return a;
-        }
-        TOPIC => topic_entries(broker, &r.resource_name),
-        BROKER if r.resource_name.is_empty() => cluster_entries(broker),
-        BROKER if r.resource_name == broker.me.0.to_string().as_str() => broker_entries(broker),
-        BROKER => {
-            fail(ErrorCode::INVALID_REQUEST, "this is not the broker that was asked for");
-            return a;
-        }
-        GROUP if r.resource_name.is_empty() => {
-            fail(ErrorCode::INVALID_REQUEST, "a group's name is needed");
-            return a;
-        }
-        GROUP => group_entries(broker, &r.resource_name),
-        _ => {
-            fail(ErrorCode::INVALID_REQUEST, "this version describes topics, brokers and groups");
-            return a;
+    let entries = match entries(broker, access, r) {
+        Ok(entries) => entries,
+        Err((e, why)) => {
+            return DescribeConfigsResult { error_code: e.0, error_message: Some(Str::from(why)), ..a };
         }
     };
     let keys = r.configuration_keys.as_ref().filter(|k| !k.is_empty());
@@ -219,10 +256,10 @@ fn entry(e: Entry<'_>, q: &DescribeConfigsRequest) -> DescribeConfigsResourceRes
     }
 }
 
-pub async fn handle(broker: Arc<Broker>, _head: Head, q: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeConfigsRequest) -> DescribeConfigsResponse {
     // Each once, however often it is asked for: an answer is some hundred times as long as its question.
     let mut seen = BTreeSet::new();
     let asked = q.resources.iter().filter(|r| seen.insert((r.resource_type, &r.resource_name)));
-    let results = asked.map(|r| describe(&broker, &q, r)).collect();
+    let results = asked.map(|r| describe(&broker, head.access(&broker), &q, r)).collect();
     DescribeConfigsResponse { results, ..Default::default() }
 }

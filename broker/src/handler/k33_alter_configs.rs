@@ -7,6 +7,7 @@ use crate::config::dynamic;
 use crate::config::group::GROUP_DEFINITIONS;
 use crate::config::topic::DEFINITIONS;
 use crate::dispatch::Head;
+use crate::security::Op;
 use protocol::Str;
 use protocol::message::k33_alter_configs::request::AlterConfigsResource;
 use protocol::message::k33_alter_configs::response::AlterConfigsResourceResponse;
@@ -39,9 +40,10 @@ fn changes(r: &AlterConfigsResource) -> incremental::AlterConfigsResource {
     }
 }
 
-pub async fn handle(broker: Arc<Broker>, _head: Head, q: AlterConfigsRequest) -> AlterConfigsResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: AlterConfigsRequest) -> AlterConfigsResponse {
     let resources: Vec<_> = q.resources.iter().map(changes).collect();
-    let done = alter_all(&broker, &resources, q.validate_only).await;
+    let done =
+        alter_all(&broker, (head.access(&broker), Op::AlterConfigs), &resources, q.validate_only).await;
     let responses =
         q.resources.iter().zip(done).map(|(r, (code, error_message))| AlterConfigsResourceResponse {
             error_code: code.0,

@@ -4,6 +4,7 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::security::{Access, Op};
 use protocol::ErrorCode;
 use protocol::message::k34_alter_replica_log_dirs::response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
@@ -14,11 +15,19 @@ use protocol::message::k34_alter_replica_log_dirs::{
 use std::path::Path;
 use std::sync::Arc;
 
-fn place(broker: &Broker, dir: &Path, topic: &str, partition: i32) -> ErrorCode {
+fn place(broker: &Broker, access: Access<'_>, dir: &Path, topic: &str, partition: i32) -> ErrorCode {
+    if let Err(e) = access.cluster(Op::Alter) {
+        return e;
+    }
     let Some(dir) = broker.replicas.dirs().iter().find(|d| d.path == dir) else {
         return ErrorCode::LOG_DIR_NOT_FOUND;
     };
-    match broker.replicas.partition(topic, partition) {
+    let topic = match access.topic(Op::Describe, topic) {
+        Ok(topic) => topic,
+        Err(e) => return e,
+    };
+    match topic.local(partition) {
+        None if topic.has(partition) => ErrorCode::REPLICA_NOT_AVAILABLE,
         None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
         Some(p) if Arc::ptr_eq(p.dir(), dir) => ErrorCode::NONE,
         Some(_) => ErrorCode::INVALID_REQUEST,
@@ -27,7 +36,7 @@ fn place(broker: &Broker, dir: &Path, topic: &str, partition: i32) -> ErrorCode 
 
 pub async fn handle(
     broker: Arc<Broker>,
-    _head: Head,
+    head: Head,
     q: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let mut results = Vec::new();
@@ -35,7 +44,7 @@ pub async fn handle(
         for t in &d.topics {
             let partition = |p: &i32| AlterReplicaLogDirPartitionResult {
                 partition_index: *p,
-                error_code: place(&broker, Path::new(d.path.as_str()), &t.name, *p).0,
+                error_code: place(&broker, head.access(&broker), Path::new(d.path.as_str()), &t.name, *p).0,
             };
             results.push(AlterReplicaLogDirTopicResult {
                 topic_name: t.name.clone(),

@@ -2,7 +2,9 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::replicas::{Dir, Replica, TopicEntry};
+use crate::replicas::{Dir, Replica};
+use crate::security::Op;
+use crate::topics::TopicEntry;
 use protocol::message::k35_describe_log_dirs::request::DescribableLogDirTopic;
 use protocol::message::k35_describe_log_dirs::response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -20,7 +22,7 @@ fn partition(p: &Arc<Replica>) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition {
         partition_index: p.id.partition.0,
         partition_size: p.reader().size() as i64,
-        // The only replica never lags.
+        // Kafka counts how far a log ends below its own high watermark, which no log here does.
         offset_lag: 0,
         is_future_key: false,
     }
@@ -38,7 +40,7 @@ fn describe(dir: &Arc<Dir>, all: &[Arc<TopicEntry>], asked: &Asked<'_>) -> Descr
         (out.usable_bytes, out.total_bytes) = (usable as i64, total as i64);
     }
     for t in all {
-        let here = t.partitions.iter().filter(|p| Arc::ptr_eq(p.dir(), dir));
+        let here = t.locals().filter(|p| Arc::ptr_eq(p.dir(), dir));
         let here = here.filter(|p| asked.as_ref().is_none_or(|a| a.contains(&(&*t.name, p.id.partition.0))));
         let partitions: Vec<_> = here.map(partition).collect();
         if !partitions.is_empty() {
@@ -48,8 +50,11 @@ fn describe(dir: &Arc<Dir>, all: &[Arc<TopicEntry>], asked: &Asked<'_>) -> Descr
     out
 }
 
-pub async fn handle(broker: Arc<Broker>, _head: Head, q: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
-    let all = broker.replicas.all();
+pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+    if let Err(e) = head.access(&broker).cluster(Op::Describe) {
+        return DescribeLogDirsResponse { error_code: e.0, ..Default::default() };
+    }
+    let all: Vec<_> = head.access(&broker).topics(Op::Describe).collect();
     let pairs = |t: &DescribableLogDirTopic| -> Vec<(String, i32)> {
         t.partitions.iter().map(|p| (t.topic.to_string(), *p)).collect()
     };

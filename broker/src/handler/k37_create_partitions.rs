@@ -4,42 +4,44 @@ use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::limits;
-use crate::replicas::is_internal;
+use crate::security::Op;
+use crate::topics::{TopicEntry, is_internal};
 use protocol::ids::BrokerId;
 use protocol::message::k37_create_partitions::request::CreatePartitionsTopic;
 use protocol::message::k37_create_partitions::response::CreatePartitionsTopicResult;
 use protocol::message::k37_create_partitions::{CreatePartitionsRequest, CreatePartitionsResponse};
 use protocol::{ErrorCode, Str};
-use raft::{Command, Image};
+use raft::Command;
 use std::sync::Arc;
 
 async fn grow(
     broker: &Broker,
-    at_first: &Image,
+    topic: &TopicEntry,
     t: &CreatePartitionsTopic,
     validate_only: bool,
     partitions_left: &mut usize,
 ) -> Result<(), Failed> {
-    let image = broker.metadata.image();
-    let unknown = (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "this topic does not exist".to_string());
-    let topic = topic_admin::meant(at_first, &image, &t.name).ok_or(unknown)?;
     if is_internal(&t.name) {
         return Err((ErrorCode::INVALID_TOPIC_EXCEPTION, "internal topics cannot grow".into()));
     }
     topic_admin::check_partition_count(t.count)?;
-    let have = topic.partitions.len();
+    let have = topic.state.partitions.len();
     let added = (t.count as usize).checked_sub(have).filter(|n| *n > 0);
     let Some(added) = added else {
         return Err((ErrorCode::INVALID_PARTITIONS, format!("the topic has {have} partitions already")));
     };
     topic_admin::take_partitions(broker, added, partitions_left)?;
+    let factor = topic.state.partitions.first().map_or(1, |p| p.replicas.len());
     let assignment: Vec<Vec<BrokerId>> = match &t.assignments {
-        None => vec![vec![broker.me]; added],
-        Some(a) if a.len() == added && a.iter().all(|x| x.broker_ids == [broker.me.0]) => {
-            vec![vec![broker.me]; added]
+        None => topic_admin::assignment(broker, added as i32, factor as i16, crate::lake::wants(topic))?,
+        Some(a) if a.len() == added => {
+            let image = broker.metadata.image();
+            a.iter()
+                .map(|x| topic_admin::named_replicas(&image, &x.broker_ids, factor))
+                .collect::<Result<_, _>>()?
         }
-        Some(_) => {
-            let why = format!("each of the {added} new partitions needs exactly this broker");
+        Some(a) => {
+            let why = format!("{added} partitions are new, but {} are assigned", a.len());
             return Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why));
         }
     };
@@ -50,20 +52,20 @@ async fn grow(
     Ok(())
 }
 
-pub async fn handle(
-    broker: Arc<Broker>,
-    _head: Head,
-    q: CreatePartitionsRequest,
-) -> CreatePartitionsResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let mut results = Vec::new();
     let twice = topic_admin::repeated(q.topics.iter().map(|t| &t.name));
     let mut partitions_left = limits::CREATED_PARTITIONS_MAX;
-    let at_first = broker.metadata.image();
-    for t in &q.topics {
-        let result = if twice.contains(&t.name) {
-            Err((ErrorCode::INVALID_REQUEST, "the topic stands twice in the request".to_string()))
-        } else {
-            grow(&broker, &at_first, t, q.validate_only, &mut partitions_left).await
+    let (access, caught_up) = (head.access(&broker), topic_admin::catch_up(&broker).await);
+    // A request waits between its topics, and one that takes a name meanwhile is not meant.
+    let found: Vec<_> = q.topics.iter().map(|t| access.topic(Op::Alter, &t.name)).collect();
+    for (t, found) in q.topics.iter().zip(found) {
+        let result = match caught_up.clone().and(found.map_err(topic_admin::refused)) {
+            _ if twice.contains(&t.name) => {
+                Err((ErrorCode::INVALID_REQUEST, "the topic stands twice in the request".to_string()))
+            }
+            Ok(topic) => grow(&broker, &topic, t, q.validate_only, &mut partitions_left).await,
+            Err(e) => Err(e),
         };
         let (code, why) = result.err().unzip();
         results.push(CreatePartitionsTopicResult {

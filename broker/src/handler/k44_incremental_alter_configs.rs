@@ -5,20 +5,23 @@
 //! Kafka. AlterConfigs (33) comes here, too.
 
 use super::alter_broker;
+use super::k32_describe_configs::right;
 use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::config::broker::Reader;
 use crate::config::{Kind, group, topic};
 use crate::dispatch::Head;
 use crate::limits;
-use crate::replicas::is_internal;
+use crate::security::{Access, Op};
+use crate::topics::is_internal;
+use protocol::ids::TopicId;
 use protocol::message::k44_incremental_alter_configs::request::AlterConfigsResource;
 use protocol::message::k44_incremental_alter_configs::response::AlterConfigsResourceResponse;
 use protocol::message::k44_incremental_alter_configs::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use protocol::{ErrorCode, Str};
-use raft::{Command, Image, Resource};
+use raft::{Command, Resource};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -53,7 +56,7 @@ pub fn changed_list(now: &str, words: &str, is_added: bool) -> Option<String> {
 
 async fn alter(
     broker: &Broker,
-    at_first: &Image,
+    found: Result<TopicId, ErrorCode>,
     r: &AlterConfigsResource,
     validate_only: bool,
 ) -> Result<(), Failed> {
@@ -67,8 +70,7 @@ async fn alter(
         }
     }
     let image = broker.metadata.image();
-    let unknown = (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "this topic does not exist".to_string());
-    let topic = Some(topic_admin::meant(at_first, &image, &r.resource_name).ok_or(unknown)?.id);
+    let topic = Some(found.map_err(topic_admin::refused)?);
     if is_internal(&r.resource_name) {
         return Err((ErrorCode::INVALID_REQUEST, "configs of internal topics cannot be altered".into()));
     }
@@ -134,9 +136,10 @@ async fn alter_group(broker: &Broker, r: &AlterConfigsResource, validate_only: b
     Ok(())
 }
 
-/// What became of each resource.
+/// What became of each resource. The client needs `op` on it.
 pub async fn alter_all(
     broker: &Broker,
+    (access, op): (Access<'_>, Op),
     resources: &[AlterConfigsResource],
     validate_only: bool,
 ) -> Vec<(ErrorCode, Option<Str>)> {
@@ -144,13 +147,16 @@ pub async fn alter_all(
     for r in resources {
         *seen.entry((r.resource_type, &r.resource_name)).or_insert(0) += 1;
     }
-    let at_first = broker.metadata.image();
+    let caught_up = topic_admin::catch_up(broker).await;
+    // A request waits between its topics, and one that takes a name meanwhile is not meant.
+    let found: Vec<_> = resources.iter().map(|r| access.topic(op, &r.resource_name).map(|t| t.id)).collect();
     let mut out = Vec::with_capacity(resources.len());
-    for r in resources {
+    for (r, found) in resources.iter().zip(found) {
         let is_once = seen.get(&(r.resource_type, &r.resource_name)) == Some(&1);
-        let result = match is_once {
-            true => alter(broker, &at_first, r, validate_only).await,
-            false => Err((ErrorCode::INVALID_REQUEST, "the resource stands twice in the request".into())),
+        let result = match right(access, op, r.resource_type, &r.resource_name).and(caught_up.clone()) {
+            Err(e) => Err(e),
+            Ok(()) if is_once => alter(broker, found, r, validate_only).await,
+            Ok(()) => Err((ErrorCode::INVALID_REQUEST, "the resource stands twice in the request".into())),
         };
         let (code, why) = result.err().unzip();
         out.push((code.unwrap_or_default(), why.map(Str::from)));
@@ -160,10 +166,11 @@ pub async fn alter_all(
 
 pub async fn handle(
     broker: Arc<Broker>,
-    _head: Head,
+    head: Head,
     q: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let done = alter_all(&broker, &q.resources, q.validate_only).await;
+    let done =
+        alter_all(&broker, (head.access(&broker), Op::AlterConfigs), &q.resources, q.validate_only).await;
     let response = |(r, (code, error_message)): (&AlterConfigsResource, (ErrorCode, Option<Str>))| {
         let (resource_type, resource_name) = (r.resource_type, r.resource_name.clone());
         AlterConfigsResourceResponse { error_code: code.0, error_message, resource_type, resource_name }

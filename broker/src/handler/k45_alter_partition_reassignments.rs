@@ -1,8 +1,11 @@
-//! AlterPartitionReassignments (45), versions 0-1. With one broker only the assignment that is there can be asked for.
+//! AlterPartitionReassignments (45), versions 0-1. Only the assignment that is there can be asked for.
+//!
+//! Differs: any other is refused with INVALID_REPLICA_ASSIGNMENT (39), because this version does not move replicas.
 
-use super::topic_admin::Failed;
+use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::security::{Access, Op};
 use protocol::message::k45_alter_partition_reassignments::request::ReassignablePartition;
 use protocol::message::k45_alter_partition_reassignments::response::{
     ReassignablePartitionResponse, ReassignableTopicResponse,
@@ -13,30 +16,33 @@ use protocol::message::k45_alter_partition_reassignments::{
 use protocol::{ErrorCode, Str};
 use std::sync::Arc;
 
-fn check(broker: &Broker, topic: &str, p: &ReassignablePartition) -> Result<(), Failed> {
-    if broker.replicas.partition(topic, p.partition_index).is_none() {
+fn check(broker: &Broker, access: Access<'_>, topic: &str, p: &ReassignablePartition) -> Result<(), Failed> {
+    let topic = access.topic(Op::Describe, topic).map_err(topic_admin::refused)?;
+    let Some(now) = topic.state.partition(p.partition_index) else {
         return Err((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic has no such partition".into()));
-    }
+    };
     let Some(replicas) = &p.replicas else {
         return Err((ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, "nothing is being reassigned".into()));
     };
-    let bad = |why: String| Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why));
-    match replicas.iter().find(|id| **id != broker.me.0) {
-        Some(id) => bad(format!("there is no broker {id}")),
-        None if replicas.len() == 1 => Ok(()),
-        None => bad("each partition needs exactly one replica: there is one broker".into()),
+    if now.replicas.iter().map(|b| &b.0).eq(replicas) {
+        return Ok(());
     }
+    topic_admin::named_replicas(&broker.metadata.image(), replicas, replicas.len())?;
+    Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, "this version does not move, add or reorder replicas".into()))
 }
 
 pub async fn handle(
     broker: Arc<Broker>,
-    _head: Head,
+    head: Head,
     q: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
+    if let Err(e) = head.access(&broker).cluster(Op::Alter) {
+        return AlterPartitionReassignmentsResponse { error_code: e.0, ..Default::default() };
+    }
     let mut responses = Vec::with_capacity(q.topics.len());
     for t in &q.topics {
         let partition = |p: &ReassignablePartition| {
-            let (code, why) = check(&broker, &t.name, p).err().unzip();
+            let (code, why) = check(&broker, head.access(&broker), &t.name, p).err().unzip();
             ReassignablePartitionResponse {
                 partition_index: p.partition_index,
                 error_code: code.unwrap_or_default().0,

@@ -2,15 +2,19 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::security::Op;
 use protocol::message::k48_describe_client_quotas::{
     DescribeClientQuotasRequest, DescribeClientQuotasResponse,
 };
 use std::sync::Arc;
 
 pub async fn handle(
-    _broker: Arc<Broker>,
-    _head: Head,
+    broker: Arc<Broker>,
+    head: Head,
     _q: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
+    if let Err(e) = head.access(&broker).cluster(Op::DescribeConfigs) {
+        return DescribeClientQuotasResponse { error_code: e.0, ..Default::default() };
+    }
     DescribeClientQuotasResponse { error_message: None, ..Default::default() }
 }

@@ -2,6 +2,7 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::security::Op;
 use protocol::message::k50_describe_user_scram_credentials::request::UserName;
 use protocol::message::k50_describe_user_scram_credentials::response::DescribeUserScramCredentialsResult;
 use protocol::message::k50_describe_user_scram_credentials::{
@@ -11,10 +12,13 @@ use protocol::{ErrorCode, Str};
 use std::sync::Arc;
 
 pub async fn handle(
-    _broker: Arc<Broker>,
-    _head: Head,
+    broker: Arc<Broker>,
+    head: Head,
     q: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
+    if let Err(e) = head.access(&broker).cluster(Op::Describe) {
+        return DescribeUserScramCredentialsResponse { error_code: e.0, ..Default::default() };
+    }
     let unknown = |u: &UserName| {
         let why = format!("Attempt to describe a user credential that does not exist: {}", u.name);
         DescribeUserScramCredentialsResult {

@@ -1,30 +1,50 @@
 //! DescribeQuorum (55), versions 0-2. The metadata quorum, in the shape of Kafka's `__cluster_metadata`.
 //!
-//! Differs: offsets are indexes of the Raft log.
+//! Differs: offsets are indexes of the Raft log, and each broker answers with what it has heard itself.
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::replicas::METADATA_TOPIC;
+use crate::security::Op;
+use crate::topics::METADATA_TOPIC;
 use protocol::message::k55_describe_quorum::response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
 use protocol::message::k55_describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
 use protocol::{ErrorCode, Str};
+use raft::{MemberView, QuorumView};
 use std::sync::Arc;
 
-pub async fn handle(broker: Arc<Broker>, _head: Head, q: DescribeQuorumRequest) -> DescribeQuorumResponse {
+fn member(quorum: &QuorumView, node: u64) -> Option<&MemberView> {
+    quorum.members.iter().find(|m| m.raft_node == node)
+}
+
+/// What is not known is -1.
+fn replica_state(quorum: &QuorumView, node: u64, now_ms: i64) -> ReplicaState {
+    let member = member(quorum, node);
+    let heard = member.filter(|m| m.applied_index >= 0);
+    let heard_ms = |m: &MemberView| now_ms.saturating_sub_unsigned(m.silent_ms).max(-1);
+    // The leader has all that is committed, even if its last heartbeat is older.
+    let index = |m: &MemberView| {
+        if m.is_leader { m.applied_index.max(quorum.committed_index) } else { m.applied_index }
+    };
+    ReplicaState {
+        replica_id: member.map_or(-1, |m| m.broker.0),
+        log_end_offset: heard.map_or(-1, |m| index(m) + 1),
+        last_fetch_timestamp: heard.map_or(-1, heard_ms),
+        last_caught_up_timestamp: heard.filter(|m| index(m) >= quorum.committed_index).map_or(-1, heard_ms),
+        ..Default::default()
+    }
+}
+
+pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeQuorumRequest) -> DescribeQuorumResponse {
+    if let Err(e) = head.access(&broker).cluster(Op::Describe) {
+        return DescribeQuorumResponse { error_code: e.0, ..Default::default() };
+    }
     let image = broker.metadata.image();
     let quorum = broker.metadata.quorum();
-    let broker_of =
-        |node: u64| image.brokers.iter().find(|(_, b)| b.raft_node == node).map_or(-1, |(id, _)| id.0);
+    let broker_of = |node: u64| member(&quorum, node).map_or(-1, |m| m.broker.0);
     let now = broker.clock.now().wall_ms;
-    let state = |node: &u64| ReplicaState {
-        replica_id: broker_of(*node),
-        log_end_offset: quorum.last_log_index + 1,
-        last_fetch_timestamp: now,
-        last_caught_up_timestamp: now,
-        ..Default::default()
-    };
+    let state = |node: &u64| replica_state(&quorum, *node, now);
     let topics = q
         .topics
         .iter()
@@ -51,8 +71,7 @@ pub async fn handle(broker: Arc<Broker>, _head: Head, q: DescribeQuorumRequest) 
         })
         .collect();
     let nodes = image
-        .brokers
-        .iter()
+        .registered()
         .map(|(id, b)| Node {
             node_id: id.0,
             listeners: b

@@ -3,6 +3,7 @@
 use super::k18_api_versions::level_of;
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::security::Op;
 use protocol::message::k57_update_features::request::FeatureUpdateKey;
 use protocol::message::k57_update_features::response::UpdatableFeatureResult;
 use protocol::message::k57_update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -19,7 +20,10 @@ fn refusal(u: &FeatureUpdateKey) -> Option<String> {
     }
 }
 
-pub async fn handle(_broker: Arc<Broker>, head: Head, q: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
+    if let Err(e) = head.access(&broker).cluster(Op::Alter) {
+        return UpdateFeaturesResponse { error_code: e.0, ..Default::default() };
+    }
     let all: Vec<(Str, Option<String>)> =
         q.feature_updates.iter().map(|u| (u.feature.clone(), refusal(u))).collect();
     // All updates succeed or fail together. Before version 2 success is told of each.

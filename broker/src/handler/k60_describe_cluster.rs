@@ -1,8 +1,9 @@
-//! DescribeCluster (60), versions 0-2. Cluster id, controller, brokers.
+//! DescribeCluster (60), versions 0-2. Cluster id, controller, brokers; fenced ones if they are asked for.
 
 use super::authorized;
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::security::Op;
 use protocol::message::k60_describe_cluster::response::DescribeClusterBroker;
 use protocol::message::k60_describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 use protocol::{ErrorCode, Str};
@@ -22,23 +23,21 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeClusterRequest) 
             ..Default::default()
         };
     }
-    let brokers = broker
-        .endpoints(&image, head.listener)
-        .map(|(id, host, port, rack)| DescribeClusterBroker {
-            broker_id: id,
-            host,
-            port,
-            rack,
-            ..Default::default()
+    let shown =
+        image.registered().filter(|(id, b)| b.is_live() || *id == broker.me || q.include_fenced_brokers);
+    let brokers = shown
+        .filter_map(|(id, b)| {
+            let (broker_id, host, port, rack) = broker.endpoint(&image, id, head.listener)?;
+            Some(DescribeClusterBroker { broker_id, host, port, rack, is_fenced: b.is_fenced() })
         })
         .collect();
     DescribeClusterResponse {
         endpoint_type: 1,
         cluster_id: Str::from(&image.cluster_id),
-        controller_id: broker.me.0,
+        controller_id: super::k03_metadata::controller(&broker, &image, head.listener),
         brokers,
         cluster_authorized_operations: authorized::if_asked(
-            authorized::CLUSTER,
+            head.access(&broker).cluster(Op::Describe).map_or(0, |()| authorized::CLUSTER),
             q.include_cluster_authorized_operations,
         ),
         ..Default::default()

@@ -3,6 +3,7 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::security::Op;
 use protocol::message::k74_list_config_resources::response::ConfigResource;
 use protocol::message::k74_list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use protocol::{ErrorCode, Str};
@@ -20,6 +21,9 @@ pub async fn handle(
     head: Head,
     q: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
+    if let Err(e) = head.access(&broker).cluster(Op::DescribeConfigs) {
+        return ListConfigResourcesResponse { error_code: e.0, ..Default::default() };
+    }
     let is_known = |t: &i8| matches!(*t, TOPIC | BROKER | BROKER_LOGGER | CLIENT_METRICS | GROUP);
     if !q.resource_types.iter().all(is_known) {
         return ListConfigResourcesResponse {
@@ -34,10 +38,10 @@ pub async fn handle(
         config_resources.push(ConfigResource { resource_name: Str::from(name), resource_type });
     };
     if is_asked(TOPIC) {
-        image.topics.values().for_each(|t| add(TOPIC, &t.name));
+        head.access(&broker).topics(Op::Describe).for_each(|t| add(TOPIC, &t.name));
     }
     if is_asked(BROKER) {
-        image.brokers.keys().for_each(|b| add(BROKER, &b.0.to_string()));
+        image.registered().filter(|(_, b)| b.is_live()).for_each(|(b, _)| add(BROKER, &b.0.to_string()));
     }
     if is_asked(GROUP) {
         for r in image.configs.keys() {

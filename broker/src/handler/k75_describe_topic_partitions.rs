@@ -2,9 +2,11 @@
 //!
 //! The ELR lists are never null: Java's admin client cannot read that.
 
+use super::shown_partition::Sight;
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::replicas::is_internal;
+use crate::security::Op;
+use crate::topics::{TopicEntry, is_internal};
 use protocol::message::k75_describe_topic_partitions::response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
@@ -12,46 +14,60 @@ use protocol::message::k75_describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
 };
 use protocol::{ErrorCode, Str};
-use raft::{Partition, Topic};
+use raft::Partition;
 use std::sync::Arc;
 
 /// Kafka's `max.request.partition.size.limit`.
 const PARTITIONS_MAX: usize = 2000;
 
 fn described(
-    broker: &Broker,
-    t: &Topic,
+    sight: &Sight<'_>,
+    t: &TopicEntry,
     skip: usize,
     most: usize,
 ) -> Vec<DescribeTopicPartitionsResponsePartition> {
-    let ids = |v: &[protocol::ids::BrokerId]| v.iter().map(|b| b.0).collect::<Vec<_>>();
-    let entry = broker.replicas.by_id(t.id);
-    let one = |(i, p): (usize, &Partition)| {
-        let replica = entry.as_ref().and_then(|e| e.partition(i as i32));
-        let is_offline = replica.is_some_and(|r| r.why_offline().is_some());
+    let one = |(p, partition_index): (&Partition, i32)| {
+        let s = sight.show(t, partition_index, p);
         DescribeTopicPartitionsResponsePartition {
-            error_code: if is_offline { ErrorCode::KAFKA_STORAGE_ERROR.0 } else { 0 },
-            offline_replicas: if is_offline { ids(&p.replicas) } else { Vec::new() },
-            partition_index: i as i32,
-            leader_id: p.leader.0,
+            // Unlike Metadata, Kafka has no error here for a partition without a leader.
+            error_code: if s.leader < 0 { 0 } else { s.error.0 },
+            offline_replicas: s.offline,
+            partition_index,
+            leader_id: s.leader,
             leader_epoch: p.leader_epoch.0,
-            replica_nodes: ids(&p.replicas),
-            isr_nodes: ids(&p.isr),
-            eligible_leader_replicas: Some(ids(&p.elr)),
+            replica_nodes: s.replicas,
+            isr_nodes: s.isr,
+            eligible_leader_replicas: Some(s.eligible),
             last_known_elr: Some(Vec::new()),
         }
     };
-    t.partitions.iter().enumerate().skip(skip).take(most).map(one).collect()
+    t.state.partitions.iter().zip(0..).skip(skip).take(most).map(one).collect()
+}
+
+/// Kafka tells the operations of topics that are not there, too.
+fn missing(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+    let mut a = DescribeTopicPartitionsResponseTopic {
+        name: Some(Str::from(name)),
+        error_code: error.0,
+        ..Default::default()
+    };
+    if error == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+        a.topic_authorized_operations = super::authorized::TOPIC;
+        a.error_code = super::topic_admin::check_name(name).map_or_else(|(e, _)| e.0, |()| error.0);
+    }
+    a
 }
 
 pub async fn handle(
     broker: Arc<Broker>,
-    _head: Head,
+    head: Head,
     q: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
-    let image = broker.metadata.image();
+    let (access, image) = (head.access(&broker), broker.metadata.image());
+    let listed = broker.endpoints(&image, head.listener).map(|(id, ..)| id).collect();
+    let sight = Sight { image: &image, me: broker.me, listed };
     let mut names: Vec<String> = if q.topics.is_empty() {
-        image.names.keys().cloned().collect()
+        access.topics(Op::Describe).map(|t| t.name.to_string()).collect()
     } else {
         q.topics.iter().map(|t| t.name.to_string()).collect()
     };
@@ -77,15 +93,12 @@ pub async fn handle(
         let skip = if name == from_name { from_partition } else { 0 };
         let mut a =
             DescribeTopicPartitionsResponseTopic { name: Some(Str::from(&name)), ..Default::default() };
-        let Some(t) = image.topic(&name) else {
-            // Kafka answers so for topics that are not there, too.
-            a.topic_authorized_operations = super::authorized::TOPIC;
-            a.error_code = match super::topic_admin::check_name(&name) {
-                Ok(()) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0,
-                Err((e, _)) => e.0,
-            };
-            response.topics.push(a);
-            continue;
+        let t = match access.topic(Op::Describe, &name) {
+            Ok(t) => t,
+            Err(e) => {
+                response.topics.push(missing(&name, e));
+                continue;
+            }
         };
         if left == 0 {
             response.next_cursor =
@@ -96,11 +109,11 @@ pub async fn handle(
         // There is no flag for it.
         a.topic_authorized_operations = super::authorized::TOPIC;
         a.is_internal = is_internal(&name);
-        a.partitions = described(&broker, t, skip, left);
+        a.partitions = described(&sight, &t, skip, left);
         let next = skip + a.partitions.len();
         left -= a.partitions.len();
         response.topics.push(a);
-        if next < t.partitions.len() {
+        if next < t.state.partitions.len() {
             response.next_cursor =
                 Some(Cursor { topic_name: Str::from(&name), partition_index: next as i32 });
             break;

@@ -2,15 +2,25 @@
 
 use super::error_of::{of_metadata, of_refusal};
 use crate::broker::Broker;
+use crate::config::topic::{self, LakeMode};
 use crate::limits;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str};
-use raft::{Command, Image, Outcome, Topic};
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use raft::{Command, Image, Outcome};
+use rules::placement;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// An error for one topic: code and text.
 pub type Failed = (ErrorCode, String);
+
+/// Without a quorum for so long, proposals fail at once. Otherwise a request would wait anew for each of its topics.
+const NO_QUORUM_MS: u64 = 10_000;
+
+/// An error of `Access`, with its text.
+pub fn refused(code: ErrorCode) -> Failed {
+    let is_unknown = matches!(code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID);
+    (code, if is_unknown { "this topic does not exist" } else { "this is not allowed" }.to_string())
+}
 
 /// Kafka's rule for topic names.
 pub fn check_name(name: &str) -> Result<(), Failed> {
@@ -35,14 +45,47 @@ pub fn check_partition_count(n: i32) -> Result<(), Failed> {
     Err((ErrorCode::INVALID_PARTITIONS, why))
 }
 
-/// Every partition on this broker: the only one of this version.
-pub fn assignment(broker: &Broker, count: i32, replication: i16) -> Result<Vec<Vec<BrokerId>>, Failed> {
+/// Whether a new topic with these configs gets a table.
+pub fn gets_table(broker: &Broker, configs: Option<&BTreeMap<String, String>>) -> bool {
+    topic::effective(&broker.live.load().topic_defaults, configs).lake_mode == LakeMode::Copy
+}
+
+/// Replicas for `count` new partitions. A `factor` of -1 is the cluster's default.
+pub fn assignment(
+    broker: &Broker,
+    count: i32,
+    factor: i16,
+    has_table: bool,
+) -> Result<Vec<Vec<BrokerId>>, Failed> {
     check_partition_count(count)?;
-    if replication != 1 {
-        let why = format!("replication factor {replication}: there is 1 broker, so it must be 1");
-        return Err((ErrorCode::INVALID_REPLICATION_FACTOR, why));
+    let image = broker.metadata.image();
+    let factor = if factor == -1 { broker.replication_factor(&image) } else { factor };
+    let bad = |why: String| (ErrorCode::INVALID_REPLICATION_FACTOR, why);
+    let factor = usize::try_from(factor)
+        .map_err(|_| bad(format!("replication factor {factor}: it must be at least 1")))?;
+    placement::place(&image, count as usize, factor, has_table).map_err(|e| bad(e.to_string()))
+}
+
+/// The replicas that a client names for one partition: `factor` different brokers of the cluster, one of them live.
+pub fn named_replicas(image: &Image, named: &[i32], factor: usize) -> Result<Vec<BrokerId>, Failed> {
+    let bad = |why: String| Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why));
+    let mut replicas = Vec::new();
+    for id in named.iter().map(|id| BrokerId(*id)) {
+        if !image.registered().any(|(known, _)| known == id) {
+            return bad(format!("there is no broker {}", id.0));
+        }
+        if replicas.contains(&id) {
+            return bad(format!("broker {} is named twice for one partition", id.0));
+        }
+        replicas.push(id);
     }
-    Ok(vec![vec![broker.me]; count as usize])
+    if !replicas.iter().any(|id| image.is_live(*id)) {
+        return bad("each partition needs a replica on a live broker".into());
+    }
+    if replicas.len() != factor {
+        return bad(format!("each partition of this topic needs {factor} replicas, not {}", replicas.len()));
+    }
+    Ok(replicas)
 }
 
 /// Counts new partitions against what one request may make (Kafka's bound) and what the cluster may have.
@@ -65,14 +108,23 @@ pub fn repeated<'a>(names: impl Iterator<Item = &'a Str>) -> BTreeSet<&'a Str> {
     names.filter(|n| !seen.insert(*n)).collect()
 }
 
-/// The topic that had this name when the request came, as it is `now`. A request waits between its topics, and one that took
-/// the name meanwhile was not meant.
-pub fn meant<'a>(at_first: &Image, now: &'a Image, name: &str) -> Option<&'a Arc<Topic>> {
-    now.topics.get(&at_first.topic(name)?.id)
+/// Waits until this broker knows every change that another one has confirmed. Kafka's controller judges admin requests, so
+/// clients expect that a topic which they created through one broker can be changed through the next.
+pub async fn catch_up(broker: &Broker) -> Result<(), Failed> {
+    match broker.metadata.is_alone() {
+        true => Ok(()),
+        false => propose(broker, Command::Many(Vec::new())).await.map(drop),
+    }
 }
 
-/// Runs a command; a refusal becomes an error with its text.
+/// Runs a command; a refusal becomes an error with its text. After REQUEST_TIMED_OUT it may still take effect.
 pub async fn propose(broker: &Broker, command: Command) -> Result<Outcome, Failed> {
+    if broker.metadata.controller_silent_ms() > NO_QUORUM_MS && !broker.metadata.quorum().has_quorum {
+        return Err((
+            ErrorCode::REQUEST_TIMED_OUT,
+            "the metadata has no quorum: see lipno cluster status".into(),
+        ));
+    }
     match broker.metadata.propose(command).await {
         Ok(Outcome::Refused(r)) => Err((of_refusal(&r), r.to_string())),
         Ok(o) => Ok(o),
@@ -103,6 +155,20 @@ pub async fn create(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn named_replicas_are_different_known_and_one_is_live() {
+        let fenced = raft::Broker { state: raft::BrokerState::Fenced, ..raft::Broker::default() };
+        let brokers = [(BrokerId(1), raft::Broker::default()), (BrokerId(2), fenced)].into();
+        let image = Image { brokers, ..Image::default() };
+        assert_eq!(named_replicas(&image, &[2, 1], 2), Ok(vec![BrokerId(2), BrokerId(1)]));
+        for (named, factor) in [(&[][..], 0), (&[2], 1), (&[1, 1], 2), (&[1, 3], 2), (&[1], 2)] {
+            assert_eq!(
+                named_replicas(&image, named, factor).unwrap_err().0,
+                ErrorCode::INVALID_REPLICA_ASSIGNMENT
+            );
+        }
+    }
 
     #[test]
     fn names_follow_kafka() {
