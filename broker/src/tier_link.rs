@@ -8,20 +8,21 @@ use crate::broker::Broker;
 use crate::lake::commit::TableCommits;
 use crate::lake::conversions::{Job, Order, Report, send};
 use crate::lake::held::TABLE;
+use crate::lake::part::{Part, wait_ms};
 use crate::lake::view::{committed, has_new, view};
 use crate::lake::watch::Watch;
 use crate::lake::{self, Lake, ready_table, wants};
-use crate::replicas::{Replica, TopicEntry};
+use crate::replicas::Replica;
+use crate::topics::TopicEntry;
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use raft::Image;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tiering::convert::Converted;
-use tiering::iceberg::manifest::DataFile;
 use tiering::layout::table_name;
 use tiering::machine::commit::{self, Piece};
-use tiering::machine::upload::{Action, Event, Proposal, UploadMachine, Uploaded, View};
+use tiering::machine::upload::{Action, Event, Proposal, Uploaded, View};
 use tiering::steps;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -29,8 +30,6 @@ use tokio::task::JoinSet;
 /// How often partitions are looked at: a tenth of the shortest `lake.commit.interval.ms`, within these.
 const POLL_MS_MIN: i64 = 50;
 const POLL_MS_MAX: i64 = 1_000;
-/// The first rows of a table wait no longer than this: somebody may be looking for them.
-const FIRST_MS: i64 = 5_000;
 /// Wait before a table that could not be made or cleaned is tried again.
 const TABLE_RETRY_MS: i64 = 2_000;
 /// Tables that are made at once.
@@ -45,16 +44,6 @@ const KNOWN_MS: i64 = 5_000;
 const KNOWN_MAX: usize = 1_000;
 /// Finished work that waits for the task.
 const REPORTS_MAX: usize = 4_096;
-
-struct Part {
-    machine: UploadMachine,
-    replica: Arc<Replica>,
-    /// Append time of the last row, once one was converted.
-    append_floor_ms: Option<i64>,
-    began: Instant,
-    /// Where the converted range starts, its files, and those of its dead letters.
-    converted: (i64, Vec<DataFile>, Vec<DataFile>),
-}
 
 /// A range [start, to) that is due.
 struct Cut {
@@ -97,7 +86,11 @@ struct Link {
     effects: JoinSet<()>,
 }
 
+/// Runs until the lake stops; returns at once on a broker that is not the lake's home.
 pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
+    if lake::home::other(&broker).is_some() {
+        return;
+    }
     let _running = lake.running.lock().await;
     let (reports, mut arrived) = mpsc::channel(REPORTS_MAX);
     let mut link = Link {
@@ -140,20 +133,12 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
     link.effects.shutdown().await;
 }
 
-/// How long rows of a topic may wait for more of them.
-fn wait_ms(image: &Image, topic: TopicId, view: &View) -> i64 {
-    match image.lake.get(&topic).is_none_or(|l| l.offsets.is_empty()) {
-        true => view.interval_ms.min(FIRST_MS),
-        false => view.interval_ms,
-    }
-}
-
 impl Link {
     /// Looks at partitions that have something to do; returns when to look again, in milliseconds.
     fn observe_all(&mut self) -> i64 {
         let image = self.broker.metadata.image();
-        if self.watch.follow(&image, &self.broker.replicas) {
-            self.tables.retain(|id, _| self.broker.replicas.by_id(*id).is_some());
+        if self.watch.follow(&image, &self.broker.topics) {
+            self.tables.retain(|id, _| self.broker.topics.by_id(*id).is_some());
         }
         let shortest = self.watch.interval_ms().unwrap_or(i64::MAX).min(POLL_MS_MAX * 10);
         for p in self.watch.news() {
@@ -163,7 +148,8 @@ impl Link {
         let (mut waiting, mut due) = (BTreeSet::new(), BTreeSet::new());
         let parts: Vec<TopicPartition> = self.parts.keys().copied().collect();
         for id in parts {
-            let Some(part) = self.parts.get(&id) else { continue };
+            let Some(part) = self.parts.get_mut(&id) else { continue };
+            part.follow(&image, self.broker.me);
             let Some(t) = self.watch.topic(id.topic) else {
                 // Partitions of topics that are gone, or switched off, finish what is on its way.
                 self.on(id, Event::Observe(View::default()));
@@ -172,7 +158,7 @@ impl Link {
             let committed = committed(&image, id);
             // One that has nothing to do is forgotten.
             if has_new(&part.replica, committed) || !part.machine.is_idle() {
-                let mut view = view(t, &part.replica, true, committed);
+                let mut view = view(t, &part.replica, part.epoch.is_some(), committed);
                 let since_ms = match part.machine.is_idle() {
                     true => {
                         waiting.insert(id.topic);
@@ -270,10 +256,7 @@ impl Link {
     fn begin(&mut self, image: &Image, replica: Arc<Replica>) {
         let committed = committed(image, replica.id);
         if has_new(&replica, committed) && !self.parts.contains_key(&replica.id) {
-            let (id, machine, began) =
-                (replica.id, UploadMachine::new(committed), self.broker.clock.instant_now());
-            let converted = (0, vec![], vec![]);
-            self.parts.insert(id, Part { machine, replica, append_floor_ms: None, began, converted });
+            self.parts.insert(replica.id, Part::new(replica, committed, self.broker.clock.instant_now()));
         }
     }
 
@@ -321,7 +304,7 @@ impl Link {
         let (start, files, dead) = part.converted.clone();
         let (partition, name) = (id.partition.0, part.replica.topic.clone());
         let table = self.commits.entry(id.topic).or_insert_with(|| TableCommits::new(name));
-        table.hold(partition, files, dead);
+        table.hold(partition, part.epoch, files, dead);
         let piece = Piece { partition, from, start, to, with: partition };
         match &mut self.shared {
             Some(all) => all.push(piece),
@@ -395,10 +378,12 @@ impl Link {
             }
             commit::Action::Propose { base, metadata, pieces } => {
                 let (dead, settled) = table.beside(&metadata);
+                let (lake, moves) = (self.lake.clone(), table.moves(&pieces));
                 self.effects.spawn(async move {
-                    let answer =
-                        lake::commit::propose(&broker, topic, base, metadata, pieces, dead, None, settled)
-                            .await;
+                    let answer = lake::commit::propose(
+                        &broker, &lake, topic, base, metadata, moves, dead, None, settled,
+                    )
+                    .await;
                     send(&reports, Report::Commit(topic, commit::Event::Proposed(answer))).await;
                 });
             }
@@ -494,7 +479,7 @@ impl Link {
                 self.tables.insert(topic, TableState::Ready);
                 self.waiting.extend(self.tableless.remove(&topic).into_iter().flatten());
                 if !self.has_rows(topic) {
-                    self.missing.extend(self.broker.replicas.by_id(topic));
+                    self.missing.extend(self.broker.topics.by_id(topic));
                 }
             }
             // Deleted while its table was being made: nothing failed.
@@ -525,7 +510,7 @@ impl Link {
     fn ask_again(&mut self) {
         let topics: Vec<TopicId> = self.tableless.keys().copied().collect();
         for topic in topics {
-            if self.broker.replicas.by_id(topic).is_some() {
+            if self.broker.topics.by_id(topic).is_some() {
                 self.ask_for_table(topic);
                 continue;
             }
@@ -559,7 +544,7 @@ impl Link {
             while let Some(cut) = self.waiting.pop_front() {
                 let Cut { id, start, to } = cut;
                 let Some(part) = self.parts.get(&id) else { continue };
-                if self.broker.replicas.by_id(id.topic).is_none() {
+                if self.broker.topics.by_id(id.topic).is_none() {
                     self.on(id, Event::ConvertFailed { leftovers: vec![] });
                     continue;
                 }

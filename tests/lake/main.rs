@@ -242,9 +242,10 @@ fn internal_topics_are_no_tables_even_if_asked_to() {
         changes: vec![("lake.mode".into(), Some("copy".into()))],
     };
     home.rt.block_on(broker.broker.metadata.propose(copy)).unwrap();
-    let offsets = broker.broker.replicas.by_name(topic).unwrap();
+    let offsets = broker.broker.topics.by_name(topic).unwrap();
     assert!(
-        offsets.partitions[0].ends().high_watermark > 0 && offsets.config.load().lake_mode == LakeMode::Copy
+        offsets.local(0).unwrap().ends().high_watermark > 0
+            && offsets.config.load().lake_mode == LakeMode::Copy
     );
     // One range of a table of the same settings, and then one more: this one would have come in between.
     for end in [1, 2] {

@@ -191,7 +191,7 @@ fn a_full_disk_makes_retention_go_on_without_the_lake() {
         b.push(NewRecord { value: Some(&value), ..NewRecord::default() });
         c.produce("t", 0, b.finish().unwrap()).unwrap();
     }
-    let log_start = |broker: &Running| broker.broker.replicas.partition("t", 0).unwrap().ends().log_start;
+    let log_start = |broker: &Running| broker.broker.replicas.local("t", 0).unwrap().ends().log_start;
     assert_eq!(log_start(&broker), 0, "nothing goes that the lake does not have");
     home.stop(broker);
     // Every disk has less than 101 % free.
@@ -349,7 +349,7 @@ fn compaction_waits_for_the_lake() {
         b.push(NewRecord { key: Some(b"k"), value: Some(&value), ..NewRecord::default() });
         c.produce("t", 0, b.finish().unwrap()).unwrap();
     }
-    let whole_from = || broker.broker.replicas.partition("t", 0).unwrap().whole_from();
+    let whole_from = || broker.broker.replicas.local("t", 0).unwrap().whole_from();
     let mut looks = 0;
     until("it had time to go wrong", || {
         looks += 1;

@@ -1,14 +1,14 @@
 //! `/lake/v1`: what `lipno lake` asks, for people and programs. `ROUTES` lists it.
 //!
-//! Invariants: errors are `{"error": text}` with a status that fits; only `seek` and `rebuild` change anything. Mounted by the
-//! listener.
+//! Invariants: errors are `{"error": text}` with a status that fits; only `seek` and `rebuild` change anything, and a
+//! `verify` that ends the doubt after a recovery. Mounted by the listener; other brokers point to the lake's home.
 
 use super::routes::{self, Doc, Route, route};
 use crate::broker::Broker;
 use crate::lake::snapshots::{self, NoAnswer, SnapshotEnd};
 use crate::lake::verify::Progress;
 use crate::lake::{Lake, rebuild, status, verify};
-use crate::replicas::TopicEntry;
+use crate::topics::TopicEntry;
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, Query, State};
@@ -135,7 +135,7 @@ fn unavailable(why: String) -> Failure {
 impl Api {
     fn topic(&self, name: &str) -> Result<Arc<TopicEntry>, Failure> {
         let none = || Failure(StatusCode::NOT_FOUND, format!("there is no topic {name}"));
-        self.broker.replicas.by_name(name).ok_or_else(none)
+        self.broker.topics.by_name(name).ok_or_else(none)
     }
 
     /// The topic of this name, or the one, deleted perhaps, whose table has it.
@@ -195,7 +195,7 @@ async fn snapshot(
 ) -> Result<Response, Failure> {
     let entry = api.topic(&topic)?;
     let partition: i32 = needed("partition", number(&q, "partition")?)?;
-    entry.partition(partition).ok_or_else(|| snapshots::no_partition(&entry, partition))?;
+    entry.place(partition).ok_or_else(|| snapshots::no_partition(&entry, partition))?;
     let offset = match (number(&q, "offset")?, number(&q, "time")?) {
         (Some(offset), None) => offset,
         (None, Some(time)) => snapshots::offset_of_time(&entry, partition, time).await?,

@@ -225,7 +225,7 @@ impl ColumnSource for TableColumns {
             seen.crowded = (keys, columns);
         }
         if is_news {
-            let name = self.broker.replicas.by_id(self.topic).map(|t| t.name.to_string()).unwrap_or_default();
+            let name = self.broker.topics.by_id(self.topic).map(|t| t.name.to_string()).unwrap_or_default();
             tracing::warn!(
                 "lake: topic {name}: {keys} fields of one batch have no column, because the table has as many columns as \
                  lake.columns.max allows. Raise lake.columns.max, or name the columns that you need in lake.columns"

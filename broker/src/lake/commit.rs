@@ -6,8 +6,9 @@
 //! commit machines decide.
 
 use crate::broker::Broker;
-use crate::lake::{Lake, columns, read, widen};
-use protocol::ids::TopicId;
+use crate::lake::{Lake, columns, home, read, widen};
+use protocol::ids::{LeaderEpoch, TopicId};
+use raft::machine::home::{Fate, fate};
 use raft::{Command, DeadLetters, Image, LakeMove, LakeTable, Outcome, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,6 +50,8 @@ pub struct TableCommits {
     stored: Option<Stored>,
     /// Data files of each partition's range, and of its dead letters.
     files: BTreeMap<i32, (Vec<DataFile>, Vec<DataFile>)>,
+    /// The leader epoch in which each range was cut.
+    epochs: BTreeMap<i32, Option<LeaderEpoch>>,
 }
 
 impl TableCommits {
@@ -61,17 +64,38 @@ impl TableCommits {
             known: None,
             stored: None,
             files: BTreeMap::new(),
+            epochs: BTreeMap::new(),
         }
     }
 
     /// Takes the files of a range that is about to be added.
-    pub fn hold(&mut self, partition: i32, files: Vec<DataFile>, dead: Vec<DataFile>) {
+    pub fn hold(
+        &mut self,
+        partition: i32,
+        epoch: Option<LeaderEpoch>,
+        files: Vec<DataFile>,
+        dead: Vec<DataFile>,
+    ) {
         self.files.insert(partition, (files, dead));
+        self.epochs.insert(partition, epoch);
         self.had_rows = true;
     }
 
     pub fn release(&mut self, partition: i32) {
         self.files.remove(&partition);
+        self.epochs.remove(&partition);
+    }
+
+    /// Ranges that are held, as a commit names them.
+    pub fn moves(&self, pieces: &[Piece]) -> Vec<LakeMove> {
+        let one = |&Piece { partition, from, start, to, .. }: &Piece| LakeMove {
+            partition,
+            from,
+            start,
+            to,
+            leader_epoch: self.epochs.get(&partition).copied().flatten(),
+        };
+        pieces.iter().map(one).collect()
     }
 
     pub fn write(
@@ -233,7 +257,7 @@ pub async fn write(w: Write) -> Result<Stored, String> {
     offsets.extend(w.pieces.iter().map(|p| (p.partition, p.to)));
     let id = w.broker.fresh_uuid().0;
     let snapshot_id = i64::from_be_bytes(*id.first_chunk().unwrap_or(&[0; 8])) & i64::MAX;
-    let keep = w.broker.replicas.by_id(w.topic).map(|t| t.config.load().lake_snapshots);
+    let keep = w.broker.topics.by_id(w.topic).map(|t| t.config.load().lake_snapshots);
     let addition = Addition {
         location: table.location.clone(),
         location_uri: w.store.uri(&table.location),
@@ -414,28 +438,35 @@ pub struct Ended {
     pub saw_all: bool,
 }
 
-/// Takes a stored version to Raft.
+/// Takes a stored version to Raft. After `Unknown` it may count already, but it does not begin to count while this broker runs on.
 pub async fn propose(
     broker: &Broker,
+    lake: &Lake,
     topic: TopicId,
     base: u64,
     metadata: String,
-    pieces: Vec<Piece>,
+    moves: Vec<LakeMove>,
     dead_letters: Option<DeadLetters>,
     rebuild: Option<Ended>,
     settled: Vec<i32>,
 ) -> Answer {
-    let one = |p: Piece| LakeMove { partition: p.partition, from: p.from, start: p.start, to: p.to };
-    let moves = pieces.into_iter().map(one).collect();
     steps::reached(steps::PROPOSED);
     let passed_to = rebuild.as_ref().and_then(|r| r.saw_all.then_some(ALL));
     let rebuild = rebuild.map(|r| r.location);
+    let file = metadata.clone();
     let commit =
         Command::CommitLakeTable { topic, base, metadata, moves, dead_letters, rebuild, passed_to, settled };
-    let answer = broker.metadata.propose(commit).await;
+    let answer = home::propose(broker, lake, commit).await;
     steps::reached(steps::APPLIED);
     let name = || super::name_of(&broker.metadata.image(), topic);
-    match answer {
+    if let Ok(home::Answered { outcome, is_repeated: true }) = &answer {
+        match fate(&broker.metadata.image(), topic, base, &file, Some(outcome)) {
+            Fate::Committed => return Answer::Done,
+            Fate::Open => return Answer::Unknown,
+            Fate::Lost => {}
+        }
+    }
+    match answer.map(|a| a.outcome) {
         Ok(Outcome::Refused(e @ (Refusal::LakeVersion { .. } | Refusal::LakeConflict { .. }))) => {
             tracing::info!("lake: table of {}: a commit is repeated, because {e}", name());
             Answer::Conflict

@@ -162,7 +162,7 @@ async fn share(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> Vec<
 /// Whether a topic's partitions share files: records that are dropped or set aside are counted for a partition's file as a
 /// whole.
 pub fn may_share(broker: &Broker, topic: TopicId) -> bool {
-    let entry = broker.replicas.by_id(topic);
+    let entry = broker.topics.by_id(topic);
     entry.is_some_and(|t| t.config.load().lake_format.bad == BadRecords::Raw)
 }
 
@@ -202,7 +202,7 @@ async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> 
 }
 
 fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Shaper<TableColumns> {
-    let format = broker.replicas.by_id(topic).map(|t| t.config.load().lake_format.clone());
+    let format = broker.topics.by_id(topic).map(|t| t.config.load().lake_format.clone());
     let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
     Shaper::new(format.unwrap_or_default(), source)
 }

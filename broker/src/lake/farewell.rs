@@ -3,9 +3,9 @@
 //! Invariants: the deletion waits for a bounded time, whatever the store does; what did not make it is said, with its
 //! number. Called by DeleteTopics; the tier link asks who is in a hurry.
 
-use super::wants;
+use super::{home, view, wants};
 use crate::broker::Broker;
-use crate::replicas::TopicEntry;
+use crate::topics::TopicEntry;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use std::collections::BTreeSet;
@@ -41,14 +41,27 @@ fn behind(broker: &Broker, topic: &TopicEntry) -> i64 {
         let ends = p.ends();
         let committed = offsets.and_then(|o| o.get(&p.id.partition.0).copied());
         let from = committed.unwrap_or(ends.log_start).max(ends.log_start);
-        (ends.high_watermark.min(ends.last_stable) - from).max(0)
+        // An open transaction is not waited for, unless its marker may be among what a follower has not heard to count.
+        let end = match view::acknowledged(p) {
+            end if end > ends.high_watermark => end,
+            end => end.min(ends.last_stable),
+        };
+        (end - from).max(0)
     };
-    topic.partitions.iter().map(of).sum()
+    topic.locals().map(of).sum()
 }
 
 /// Waits until the table has what the topic has, for `patience` at most.
 pub async fn last_rows(broker: &Broker, topic: &TopicEntry, patience: Duration) {
-    if !wants(topic) || behind(broker, topic) == 0 {
+    if !wants(topic) {
+        return;
+    }
+    let away = home::other(broker)
+        .map(|home| format!("broker {}, which writes the lake, cannot be reached", home.0));
+    if let Some(why) = away.clone().or_else(|| home::unread(&broker.metadata.image(), topic.id)) {
+        tracing::warn!("topic {} is deleted, and its table may lack its last records: {why}", topic.name);
+    }
+    if away.is_some() || behind(broker, topic) == 0 {
         return;
     }
     broker.hurry.topics.lock().insert(topic.id);

@@ -10,6 +10,8 @@ pub(crate) mod copies;
 pub(crate) mod failures;
 pub(crate) mod farewell;
 pub(crate) mod held;
+pub(crate) mod home;
+pub(crate) mod part;
 pub(crate) mod read;
 pub(crate) mod rebuild;
 pub(crate) mod snapshots;
@@ -26,7 +28,8 @@ use crate::broker::Broker;
 use crate::config::BrokerConfig;
 use crate::config::source::Values;
 use crate::config::topic::LakeMode;
-use crate::replicas::{Replica, TopicEntry};
+use crate::replicas::Replica;
+use crate::topics::TopicEntry;
 use protocol::ids::TopicId;
 use raft::{Command, Image, LakeTable, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
@@ -213,7 +216,7 @@ fn name_of(image: &Image, topic: TopicId) -> String {
 
 /// Whether a topic is to have a table.
 pub(crate) fn wants(t: &TopicEntry) -> bool {
-    !crate::replicas::is_internal(&t.name) && t.config.load().lake_mode == LakeMode::Copy
+    !crate::topics::is_internal(&t.name) && t.config.load().lake_mode == LakeMode::Copy
 }
 
 /// `lake.s3.*` that somebody set although the lake is in a folder: the broker starts, but not as they meant.
@@ -241,7 +244,8 @@ fn odd_path(folder: &Path) -> Option<String> {
     })
 }
 
-/// Checks the lake's configs, and removes files that the Raft record does not count. Before anything is served.
+/// Checks the lake's configs, and removes files that the Raft record does not count. Before anything is served, and after
+/// the registration, which makes late commits of the last start void.
 pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
     let c = &broker.config;
     let place = Place::of(c)?;
@@ -305,6 +309,9 @@ async fn ask_bucket(broker: &Broker, lake: &Lake) -> Result<(), String> {
 /// Cleans the tables of a lake in a folder, and notices if it was moved.
 async fn look_into_folder(broker: &Broker, lake: &Lake) {
     let image = broker.metadata.image();
+    if !raft::machine::home::may_remove_files(&image, broker.me) {
+        return;
+    }
     for (topic, table) in image.lake.iter() {
         // A table that cannot be cleaned now is cleaned before the first write into it.
         if let Err(e) = clean(lake, &image, table).await {
@@ -330,7 +337,7 @@ async fn find_moved(lake: &Lake, image: &Image) -> Result<(), String> {
 /// folder, where globs may look: in S3 a list of all files would hold the first commit up, and the sweep has them later.
 async fn clean(lake: &Lake, image: &Image, table: &LakeTable) -> Result<(), String> {
     let store = lake.store_of(image, layout::namespace(&table.location)).await?;
-    if !store.is_folder() {
+    if !store.is_folder() || table.is_in_doubt {
         return Ok(());
     }
     let text = |e: tiering::store::StoreError| e.to_string();
@@ -374,7 +381,7 @@ async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(
     if let Some(table) = image.lake.get(&topic) {
         return clean(lake, &image, table).await;
     }
-    let Some(entry) = broker.replicas.by_id(topic) else { return Err("the topic was deleted".into()) };
+    let Some(entry) = broker.topics.by_id(topic) else { return Err("the topic was deleted".into()) };
     let table = layout::table_name(&entry.name);
     let mut location = layout::location(&lake.namespace, &table);
     // Something lies there already, and no table of ours is known to: never merged with it.

@@ -4,9 +4,9 @@
 
 use super::{Lake, read};
 use crate::broker::Broker;
-use crate::groups::{Call, CommitItem, CommitRequest};
+use crate::groups::{self, CommitItem, CommitRequest};
 use crate::handler::k02_list_offsets;
-use crate::replicas::TopicEntry;
+use crate::topics::TopicEntry;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -129,7 +129,10 @@ impl History {
 
 /// The offset of the first record at or after a time.
 pub async fn offset_of_time(topic: &TopicEntry, partition: i32, time_ms: i64) -> Result<i64, NoAnswer> {
-    let replica = topic.partition(partition).ok_or_else(|| no_partition(topic, partition))?;
+    let absent = || {
+        NoAnswer::NotFound(format!("the broker that writes the lake has no replica of partition {partition}"))
+    };
+    let replica = topic.local(partition).ok_or_else(absent)?;
     let log_start = replica.ends().log_start;
     match k02_list_offsets::offset_of_time(replica, time_ms).await {
         // What the log has no more may be as young.
@@ -173,7 +176,7 @@ pub async fn seek(
         ..CommitRequest::default()
     };
     let name = group.clone();
-    let code = broker.groups.ask(|reply| Call::Commit { group, request, reply }).await.unwrap_or_else(|e| e);
+    let code = groups::commit_anywhere(broker, group, request).await;
     if code.is_ok() {
         return Ok(());
     }

@@ -2,10 +2,11 @@
 //!
 //! Invariant: what is told is of one moment of the record; a lag is never negative. Called by the HTTP listener.
 
-use super::{Lake, columns, read, view};
+use super::{Lake, columns, home, read, view};
 use crate::broker::Broker;
 use crate::config::topic::LakeMode;
-use crate::replicas::{Replica, TopicEntry};
+use crate::replicas::Replica;
+use crate::topics::TopicEntry;
 use protocol::ids::TopicId;
 use raft::{Image, LakeTable};
 use serde::Serialize;
@@ -92,10 +93,11 @@ pub fn obstacle(lake: &Lake, image: &Image, t: &TopicEntry) -> Option<String> {
     }
     let suspended = || {
         let table = image.lake.get(&t.id)?;
-        t.partitions.iter().find_map(|p| view::suspended(t, table, p))
+        t.locals().find_map(|p| view::suspended(t, table, p))
     };
-    let open = || t.partitions.iter().find_map(|p| view::transaction(p));
-    lake.failures.of(image, t.id).or_else(|| lake.trouble()).or_else(suspended).or_else(open)
+    let open = || t.locals().find_map(|p| view::transaction(p));
+    let failed = lake.failures.of(image, t.id).or_else(|| lake.trouble());
+    failed.or_else(|| home::unread(image, t.id)).or_else(suspended).or_else(open)
 }
 
 /// Whether a table may get more columns by itself.
@@ -111,6 +113,9 @@ pub fn crowded(lake: &Lake, t: &TopicEntry, columns: &Columns) -> usize {
     }
 }
 
+const IN_DOUBT: &str =
+    "the cluster was recovered, so unused files stay until lipno lake verify has passed for this topic";
+
 fn of_topic(broker: &Broker, lake: &Lake, image: &Image, id: TopicId) -> Status {
     let mut s = Status { topic_id: id.to_string(), mode: "off", ..Status::default() };
     let table = image.lake.get(&id);
@@ -122,24 +127,27 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, id: TopicId) -> Status 
         s.columns_incomplete = incomplete(&columns);
         s.gaps = t.gaps.values().map(Vec::len).sum();
     }
-    let Some(entry) = broker.replicas.by_id(id) else {
+    let Some(entry) = broker.topics.by_id(id) else {
         s.error = lake.failures.of(image, id);
         return s;
     };
     s.keys_without_column = crowded(lake, &entry, &columns);
     if let Some(t) = table {
-        s.gaps = entry.partitions.iter().map(|p| super::gaps(t, p).len()).sum();
+        s.gaps = entry.locals().map(|p| super::gaps(t, p).len()).sum();
     }
     let format = entry.config.load().lake_format.clone();
     s.columns_max = format.columns_max;
-    s.warning = warning(&format, &columns, s.version > 0);
+    s.warning = table
+        .filter(|t| t.is_in_doubt)
+        .map(|_| IN_DOUBT)
+        .or_else(|| warning(&format, &columns, s.version > 0));
     s.topic = Some(entry.name.to_string());
-    s.partitions = entry.partitions.len();
+    s.partitions = entry.count() as usize;
     if entry.config.load().lake_mode == LakeMode::Copy {
         s.mode = "copy";
     }
     let now_ms = broker.clock.now().wall_ms;
-    for p in &entry.partitions {
+    for p in entry.locals() {
         let committed = table.and_then(|t| t.offsets.get(&p.id.partition.0).copied());
         let (offsets, age_ms, bytes) = lag(p, committed, now_ms);
         s.lag_offsets += offsets;
@@ -148,7 +156,7 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, id: TopicId) -> Status 
     }
     if super::wants(&entry) {
         s.error = match s.lag_offsets {
-            0 => lake.failures.of(image, id),
+            0 => lake.failures.of(image, id).or_else(|| home::unread(image, id)),
             _ => obstacle(lake, image, &entry),
         };
     }
@@ -238,7 +246,7 @@ pub async fn status(
     let found = tokio::task::spawn_blocking(move || {
         let is_wanted = |id: &TopicId| match only {
             Some(only) => *id == only,
-            None => i.lake.contains_key(id) || b.replicas.by_id(*id).is_some_and(|t| super::wants(&t)),
+            None => i.lake.contains_key(id) || b.topics.by_id(*id).is_some_and(|t| super::wants(&t)),
         };
         let topics = i.topics.values().map(|t| t.id).chain(i.lake.keys().copied());
         let ids: std::collections::BTreeSet<TopicId> = topics.filter(is_wanted).collect();

@@ -8,7 +8,7 @@ use super::commit::{self, Stored, Write};
 use super::conversions::may_share;
 use super::{Lake, columns, read};
 use crate::broker::Broker;
-use crate::replicas::TopicEntry;
+use crate::topics::TopicEntry;
 use protocol::ids::TopicId;
 use raft::LakeTable;
 use std::collections::{BTreeMap, BTreeSet};
@@ -358,7 +358,7 @@ impl Tidying<'_> {
 
     /// None while a rebuild goes on: it would begin anew for each row that goes.
     fn retention_ms(&self) -> Option<i64> {
-        let entry: Arc<TopicEntry> = self.broker.replicas.by_id(self.topic)?;
+        let entry: Arc<TopicEntry> = self.broker.topics.by_id(self.topic)?;
         Some(entry.config.load().lake_retention_ms)
             .filter(|ms| *ms >= 0 && !self.lake.held.is_rebuilt(self.topic))
     }
@@ -405,7 +405,8 @@ impl Tidying<'_> {
             let (letters, letter_bytes) = dead_letters.unzip();
             let (at, of) = (metadata.clone(), letters.clone());
             let answer =
-                commit::propose(self.broker, self.topic, base, at, Vec::new(), of, None, settled).await;
+                commit::propose(self.broker, self.lake, self.topic, base, at, Vec::new(), of, None, settled)
+                    .await;
             let image = self.broker.metadata.image();
             let record = image.lake.get(&self.topic);
             match answer {

@@ -7,7 +7,7 @@
 
 use crate::broker::Broker;
 use crate::lake::tidy::{Tidied, tidy};
-use crate::lake::{Lake, read, rebuild, verify, widen};
+use crate::lake::{Lake, home, read, rebuild, verify, widen};
 use protocol::ids::TopicId;
 use raft::{Command, LakeTable, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +42,14 @@ struct Look {
     is_done: bool,
 }
 
+/// Runs until the broker stops; returns at once on a broker that is not the lake's home.
 pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
+    if raft::machine::home::may_remove_files(&broker.metadata.image(), broker.me) {
+        look_after_all(broker, lake).await;
+    }
+}
+
+async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
     let every = Duration::from_millis(broker.config.lake.upkeep_interval_ms);
     let mut looked: BTreeMap<TopicId, Looked> = BTreeMap::new();
     // A table of very many objects takes long to remove, others need not wait for it.
@@ -77,7 +84,7 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
         }
         for (id, table) in image.lake.iter().filter(|(_, t)| !t.metadata.is_empty() && !t.dropped) {
             let now_ms = broker.clock.now().mono_ms;
-            let expires = broker.replicas.by_id(*id).is_some_and(|t| t.config.load().lake_retention_ms >= 0);
+            let expires = broker.topics.by_id(*id).is_some_and(|t| t.config.load().lake_retention_ms >= 0);
             let is_due =
                 expires || looked.get(id).is_none_or(|l| l.version != table.version || now_ms >= l.again_ms);
             // A setting may have left columns out, and wants them again.
@@ -128,12 +135,16 @@ fn count_swept(broker: &Broker, table: &LakeTable, swept: Swept) {
 async fn look_closely(broker: &Arc<Broker>, lake: &Arc<Lake>) -> bool {
     let (rows, id) = (broker.config.lake.sample_rows, broker.fresh_uuid().0);
     let [a, b] = [id.first_chunk(), id.last_chunk()].map(|c| u64::from_be_bytes(*c.unwrap_or(&[0; 8])));
-    let topics = broker.replicas.all();
+    let topics = broker.topics.all();
     let image = broker.metadata.image();
     let with_rows: Vec<_> =
         topics.iter().filter(|t| image.lake.get(&t.id).is_some_and(|l| !l.offsets.is_empty())).collect();
     let topic = a.checked_rem(with_rows.len() as u64).and_then(|at| with_rows.get(at as usize));
-    let Some(topic) = topic.filter(|_| rows > 0).map(|t| Arc::clone(t)) else { return true };
+    let Some(topic) =
+        topic.filter(|t| rows > 0 && home::unread(&image, t.id).is_none()).map(|t| Arc::clone(t))
+    else {
+        return true;
+    };
     let (stop, name) = (lake.pool.stop_flag(), topic.name.clone());
     let job = {
         let (broker, lake, stop) = (broker.clone(), lake.clone(), stop.clone());
@@ -202,7 +213,8 @@ async fn remove_files(broker: &Broker, lake: &Lake, topic: TopicId, table: &Lake
         let removed = store.remove_all(location).await.map_err(|e| e.to_string())?;
         tracing::info!("lake: deleted {removed} files of the dropped table at {location}");
     }
-    match broker.metadata.propose(Command::ForgetLakeTable { topic }).await {
+    // A late copy would free the place for another table while the next attempt empties it.
+    match home::propose(broker, lake, Command::ForgetLakeTable { topic }).await.map(|a| a.outcome) {
         Ok(Outcome::Refused(e)) => Err(e.to_string()),
         Ok(_) => Ok(()),
         Err(e) => Err(e.to_string()),
@@ -245,8 +257,12 @@ async fn sweep_and_tidy(
     stop: &StopFlag,
 ) -> Result<Look, Option<String>> {
     let store = lake.store().map_err(Some)?;
-    let swept = match sweep_both(broker, lake, topic, location, stop).await {
-        Ok(swept) => Some(swept),
+    let swept = match home::may_sweep(broker, topic) {
+        true => sweep_both(broker, lake, topic, location, stop).await.map(Some),
+        false => Ok(None),
+    };
+    let swept = match swept {
+        Ok(swept) => swept,
         Err(Some(why)) => {
             broker.metrics.lake.failed(&format!("deleting unused files of the table at {location}: {why}"));
             None

@@ -5,10 +5,11 @@
 //! upkeep.
 
 use super::view::lacking;
-use super::{Lake, columns, read, status};
+use super::{Lake, columns, home, read, status};
 use crate::broker::Broker;
-use crate::replicas::{Replica, TopicEntry};
-use raft::{DeadLetters, LakeTable};
+use crate::replicas::Replica;
+use crate::topics::TopicEntry;
+use raft::{Command, DeadLetters, LakeTable};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -109,6 +110,11 @@ pub async fn prove(
     is_stopped: impl Fn() -> bool,
     mut progress: impl FnMut(Progress),
 ) -> Result<Verdict, String> {
+    if let Some(why) = home::unread(&broker.metadata.image(), topic.id)
+        .filter(|_| broker.metadata.image().lake.contains_key(&topic.id))
+    {
+        return Err(format!("the table of topic {} cannot be compared with its log: {why}", topic.name));
+    }
     let obstacle = || status::obstacle(lake, &broker.metadata.image(), topic);
     if !broker.metadata.image().lake.contains_key(&topic.id)
         && let Some(why) = obstacle()
@@ -119,8 +125,8 @@ pub async fn prove(
     let mut seen = view(broker, &store, topic).await?;
     let mut reports = Vec::new();
     let mut rows = 0;
-    for (n, replica) in topic.partitions.iter().enumerate() {
-        let at = |rows| Progress { partition: n + 1, partitions: topic.partitions.len(), rows };
+    for (n, replica) in topic.locals().enumerate() {
+        let at = |rows| Progress { partition: n + 1, partitions: topic.count() as usize, rows };
         progress(at(rows));
         let one = async |v: &View| {
             let partition = replica.id.partition.0;
@@ -135,7 +141,7 @@ pub async fn prove(
         rows += report.rows;
         reports.push(report);
     }
-    let known = |p: &&i32| topic.partitions.iter().any(|r| r.id.partition.0 == **p);
+    let known = |p: &&i32| topic.locals().any(|r| r.id.partition.0 == **p);
     if let Some(other) = seen.files.keys().find(|p| !known(p)) {
         return Err(format!("the table has files of partition {other}, which the topic does not have"));
     }
@@ -143,7 +149,13 @@ pub async fn prove(
         let (from, end) = lacking(p, Some(r.end));
         end - from
     };
-    let lag_offsets = topic.partitions.iter().zip(&reports).map(lag).sum();
+    let lag_offsets = topic.locals().zip(&reports).map(lag).sum();
+    if seen.table.is_in_doubt && reports.iter().all(Report::is_ok) {
+        let trusted = broker.metadata.propose(Command::TrustLakeTable { topic: topic.id }).await;
+        trusted.map_err(|e| {
+            format!("the table equals its log, but that could not be noted: {e}. Run it again")
+        })?;
+    }
     Ok(Verdict {
         lag_offsets,
         lag_reason: (lag_offsets > 0).then(obstacle).flatten(),
@@ -199,7 +211,7 @@ async fn choose<'a>(
     random: u64,
 ) -> Result<Option<Chosen<'a>>, String> {
     let mut candidates = Vec::new();
-    for replica in &topic.partitions {
+    for replica in topic.locals() {
         let files = seen.files.get(&replica.id.partition.0).map_or(&[][..], Vec::as_slice);
         for file in files.iter().filter(|f| f.bytes <= SAMPLED_BYTES_MAX) {
             let name = store.path_of(&file.path).and_then(|path| FileName::parse(&path));
@@ -216,7 +228,7 @@ async fn choose<'a>(
         let spans = shared.spans(store).await.map_err(|e| e.to_string())?;
         candidates.clear();
         for s in spans.iter().flatten() {
-            let replica = topic.partitions.iter().find(|r| r.id.partition.0 == s.partition);
+            let replica = topic.locals().find(|r| r.id.partition.0 == s.partition);
             let replica = replica.filter(|r| s.base.max(r.whole_from()) < s.end);
             candidates.extend(replica.map(|r| (r, None, s.base, s.end)));
         }

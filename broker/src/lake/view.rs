@@ -2,10 +2,12 @@
 //! tells people.
 
 use super::{columns, wants};
-use crate::replicas::{Replica, TopicEntry};
+use crate::replicas::Replica;
+use crate::topics::TopicEntry;
 use protocol::ids::TopicPartition;
 use protocol::records::BatchHeader;
 use raft::{Image, LakeTable};
+use rules::partition::Role;
 use storage::read::Chunk;
 use tiering::convert::CHUNK_BYTES;
 use tiering::machine::upload::{UploadMachine, View};
@@ -77,7 +79,15 @@ pub fn behind(p: &Replica, committed: Option<i64>) -> (i64, i64) {
 /// The same with those that wait for a transaction to end.
 pub fn lacking(p: &Replica, committed: Option<i64>) -> (i64, i64) {
     let (from, end) = behind(p, committed);
-    (from, end.max(p.ends().high_watermark))
+    (from, end.max(acknowledged(p)))
+}
+
+/// No record from here on was acknowledged with `acks=all`. A follower in the ISR has records before it hears that they count.
+pub fn acknowledged(p: &Replica) -> i64 {
+    match p.role() {
+        (Role::Follower(_), _) => p.ends().log_end,
+        _ => p.ends().high_watermark,
+    }
 }
 
 /// Why records of a partition cannot be in its table yet, if a transaction is open among them.

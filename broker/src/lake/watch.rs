@@ -5,7 +5,8 @@
 //! when they have changed, by comparing images. Called by the tier link at each look.
 
 use super::wants;
-use crate::replicas::{Replica, Replicas, TopicEntry};
+use crate::replicas::Replica;
+use crate::topics::{TopicEntry, Topics};
 use protocol::ids::TopicId;
 use raft::Image;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,10 +43,10 @@ fn readable_end(p: &Replica) -> i64 {
 
 impl Watch {
     /// Takes over what has changed since the last time; true if topics came or went. `now` is the newest image.
-    pub fn follow(&mut self, now: &Image, replicas: &Replicas) -> bool {
+    pub fn follow(&mut self, now: &Image, topics: &Topics) -> bool {
         self.missing.retain(|id| now.lake.get(id).is_none_or(|t| t.metadata.is_empty()));
         // Not the newest one: its topics and configs may not have reached the replicas yet.
-        let shown = replicas.shown();
+        let shown = topics.shown();
         let Some(image) = &shown else { return false };
         let old = std::mem::replace(&mut self.shown, image.clone());
         let both = image.topics.unshared(&old.topics).chain(old.topics.unshared(&image.topics));
@@ -60,19 +61,19 @@ impl Watch {
             both.filter(|(r, _)| image.configs.get(r) != old.configs.get(r)).filter_map(|(r, _)| r.topic());
         changed.extend(names.filter_map(|name| image.names.get(name)));
         if !changed.is_empty() {
-            self.renew(now, replicas, &changed);
+            self.renew(now, topics, &changed);
         }
         topics_moved
     }
 
-    fn renew(&mut self, now: &Image, replicas: &Replicas, changed: &BTreeSet<TopicId>) {
+    fn renew(&mut self, now: &Image, topics: &Topics, changed: &BTreeSet<TopicId>) {
         self.partitions.retain(|w| !changed.contains(&w.topic));
         for id in changed {
             self.topics.remove(id);
             self.missing.remove(id);
-            let Some(entry) = replicas.by_id(*id).filter(|t| wants(t)) else { continue };
+            let Some(entry) = topics.by_id(*id).filter(|t| wants(t)) else { continue };
             let one = |p: &Arc<Replica>| Watched { topic: *id, replica: p.clone(), told: i64::MIN };
-            self.partitions.extend(entry.partitions.iter().map(one));
+            self.partitions.extend(entry.locals().map(one));
             if now.lake.get(id).is_none_or(|t| t.metadata.is_empty()) {
                 self.missing.insert(*id);
             }

@@ -38,7 +38,7 @@ pub fn lacking(all: &Columns, f: &DataFile) -> Vec<Column> {
 
 /// How a topic's values become columns today.
 pub fn format_of(broker: &Broker, topic: TopicId) -> Arc<Format> {
-    broker.replicas.by_id(topic).map(|t| t.config.load().lake_format.clone()).unwrap_or_default()
+    broker.topics.by_id(topic).map(|t| t.config.load().lake_format.clone()).unwrap_or_default()
 }
 
 /// The same of those columns that the topic's format fills.
@@ -54,7 +54,7 @@ fn to_fill(format: &Format, all: &Columns, f: &DataFile) -> Vec<Column> {
 /// Whether some files may lack a column that they should have. The table of a deleted topic stays as it is: how its values
 /// became columns is known no more.
 pub fn is_due(broker: &Broker, topic: TopicId, t: &LakeTable) -> bool {
-    if broker.replicas.by_id(topic).is_none() {
+    if broker.topics.by_id(topic).is_none() {
         return false;
     }
     if t.metadata.is_empty() || t.dropped || !t.columns.iter().any(|c| c.open && !c.retired) {
@@ -218,7 +218,7 @@ pub async fn complete(
     files: Vec<DataFile>,
     attempts: &tiering::convert::Attempts,
 ) -> Result<Vec<DataFile>, String> {
-    if broker.replicas.by_id(topic).is_none() {
+    if broker.topics.by_id(topic).is_none() {
         return Ok(files);
     }
     let format = format_of(broker, topic);

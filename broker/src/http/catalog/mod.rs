@@ -78,6 +78,11 @@ pub fn router<T: Tables>(tables: Arc<T>) -> Router {
         .with_state(tables)
 }
 
+/// The catalog's form of the answer that it cannot serve here and now.
+pub fn unavailable(why: String) -> Response {
+    Failure::unavailable(why).into_response()
+}
+
 async fn serve<T: Tables>(State(tables): State<Arc<T>>, request: Request) -> Response {
     answer(&*tables, request).await.unwrap_or_else(Failure::into_response)
 }

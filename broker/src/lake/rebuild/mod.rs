@@ -17,7 +17,8 @@ use crate::broker::Broker;
 use crate::lake::columns::TableColumns;
 use crate::lake::verify::Progress;
 use crate::lake::view::append_ms_before;
-use crate::replicas::{Replica, TopicEntry};
+use crate::replicas::Replica;
+use crate::topics::TopicEntry;
 use next::{Exchange, Known, Next, Unfit};
 use raft::{Command, LakeRebuild, LakeTable, Outcome, RebuildStep};
 use serde::Serialize;
@@ -236,7 +237,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         self.outlived(&seen, &self.files().await?).await?;
         self.quiet(&seen, is_stopped).await?;
         let mut tries = 0;
-        for (n, replica) in self.topic.partitions.iter().enumerate() {
+        for (n, replica) in self.topic.locals().enumerate() {
             loop {
                 self.may_go_on(is_stopped)?;
                 self.tell(n + 1);
@@ -258,6 +259,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         if self.stop.is_set() || is_stopped() {
             return Err("the rebuild was interrupted. Run it again to continue".into());
         }
+        super::home::unread(&self.broker.metadata.image(), self.topic.id).map_or(Ok(()), Err)?;
         // Else new rows and this would give each other's columns new names in turns.
         match self.topic.config.load().lake_format == self.format {
             true => Ok(()),
@@ -267,7 +269,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
 
     /// Says at which partition it is, from 1.
     fn tell(&mut self, partition: usize) {
-        let (partitions, rows) = (self.topic.partitions.len(), self.rows);
+        let (partitions, rows) = (self.topic.count() as usize, self.rows);
         (self.progress)(Progress { partition, partitions, rows });
     }
 
@@ -288,7 +290,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         let (files, shared) = self.parted(files).await?;
         let (mut files, mut dead) = (by_partition(files), by_partition(dead));
         let mut partitions = BTreeMap::new();
-        for replica in &self.topic.partitions {
+        for replica in self.topic.locals() {
             let p = replica.id.partition.0;
             let known = Known {
                 files: files.remove(&p).unwrap_or_default(),
@@ -542,18 +544,9 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         let (letters, letter_bytes) = dead_letters.unzip();
         let saw_all = read_all && self.format.sees_all();
         let ends = Some(commit::Ended { location: self.shadow.location.clone(), saw_all });
-        let topic = self.topic.id;
-        let answer = commit::propose(
-            self.broker,
-            topic,
-            base,
-            metadata.clone(),
-            vec![],
-            letters.clone(),
-            ends,
-            settled,
-        )
-        .await;
+        let (topic, at, of) = (self.topic.id, metadata.clone(), letters.clone());
+        let answer =
+            commit::propose(self.broker, self.lake, topic, base, at, vec![], of, ends, settled).await;
         let record = self.record()?;
         match answer {
             Answer::Conflict => return Ok(false),

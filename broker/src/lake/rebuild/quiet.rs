@@ -32,7 +32,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         }
         let topic = self.topic.clone();
         let mut small: Vec<Small<'_>> =
-            topic.partitions.iter().filter_map(|replica| self.small(seen, replica)).collect();
+            topic.locals().filter_map(|replica| self.small(seen, replica)).collect();
         while small.len() >= RANGES_MIN {
             self.may_go_on(is_stopped)?;
             let rest = small.split_off(small.len().min(RANGES_MAX));

@@ -8,7 +8,7 @@ use crate::broker::Broker;
 use crate::lake::columns::{TableColumns, files};
 use crate::lake::verify::Progress;
 use crate::lake::{Lake, widen};
-use crate::replicas::TopicEntry;
+use crate::topics::TopicEntry;
 use bytes::Bytes;
 use std::sync::Arc;
 use tiering::compact::INPUT_BYTES_MAX;
@@ -33,6 +33,7 @@ pub async fn rebuild(
     is_stopped: impl Fn() -> bool,
     progress: impl FnMut(Progress),
 ) -> Result<Rebuilt, String> {
+    crate::lake::home::unread(&broker.metadata.image(), topic.id).map_or(Ok(()), Err)?;
     let table = TableColumns { broker: broker.clone(), lake: lake.clone(), topic: topic.id };
     let format = widen::format_of(broker, topic.id);
     // If the table cannot be read, the rebuild says why.

@@ -1,0 +1,52 @@
+//! What the tier link keeps of a partition that has something new for its table.
+//!
+//! Invariant: a range is committed with a leader epoch that was read before the high watermark at which it was cut.
+
+use super::view::committed;
+use crate::replicas::Replica;
+use protocol::ids::{BrokerId, LeaderEpoch, TopicId};
+use raft::Image;
+use std::sync::Arc;
+use std::time::Instant;
+use tiering::iceberg::manifest::DataFile;
+use tiering::machine::upload::{UploadMachine, View};
+
+/// The first rows of a table wait no longer than this: somebody may be looking for them.
+const FIRST_MS: i64 = 5_000;
+
+pub struct Part {
+    pub machine: UploadMachine,
+    pub replica: Arc<Replica>,
+    /// The leader epoch in which the machine cuts its ranges; none while this broker is not in sync.
+    pub epoch: Option<LeaderEpoch>,
+    /// Append time of the last row, once one was converted.
+    pub append_floor_ms: Option<i64>,
+    pub began: Instant,
+    /// Where the converted range starts, its files, and those of its dead letters.
+    pub converted: (i64, Vec<DataFile>, Vec<DataFile>),
+}
+
+impl Part {
+    pub fn new(replica: Arc<Replica>, committed: Option<i64>, began: Instant) -> Part {
+        let machine = UploadMachine::new(committed);
+        Part { machine, replica, epoch: None, append_floor_ms: None, began, converted: (0, vec![], vec![]) }
+    }
+
+    /// Between two ranges, takes over a new epoch and forgets an end that was chosen in the old one.
+    pub fn follow(&mut self, image: &Image, me: BrokerId) {
+        let epoch = raft::machine::home::converts(image, me, self.replica.id);
+        // The replica takes an image over a moment later, and may be cutting its log until then.
+        let epoch = epoch.filter(|e| self.replica.confirmed_epoch() == Some(e.0));
+        if epoch != self.epoch && self.machine.is_idle() {
+            (self.machine, self.epoch) = (UploadMachine::new(committed(image, self.replica.id)), epoch);
+        }
+    }
+}
+
+/// How long rows of a topic may wait for more of them.
+pub fn wait_ms(image: &Image, topic: TopicId, view: &View) -> i64 {
+    match image.lake.get(&topic).is_none_or(|l| l.offsets.is_empty()) {
+        true => view.interval_ms.min(FIRST_MS),
+        false => view.interval_ms,
+    }
+}
