@@ -24,7 +24,7 @@ use protocol::message::k75_describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
 };
 
-fn creatable(name: &str, partitions: i32, configs: &[(&str, &str)]) -> CreatableTopic {
+pub fn creatable(name: &str, partitions: i32, configs: &[(&str, &str)]) -> CreatableTopic {
     CreatableTopic {
         name: name.into(),
         num_partitions: partitions,
@@ -37,11 +37,11 @@ fn creatable(name: &str, partitions: i32, configs: &[(&str, &str)]) -> Creatable
     }
 }
 
-fn create(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
+pub fn create(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
     CreateTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() }
 }
 
-fn metadata(name: &str) -> MetadataRequest {
+pub fn metadata(name: &str) -> MetadataRequest {
     MetadataRequest {
         topics: Some(vec![MetadataRequestTopic { name: Some(name.into()), ..Default::default() }]),
         ..Default::default()

@@ -12,7 +12,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub struct Side {
-    address: String,
+    /// Of brokers 1, 2 and so on.
+    addresses: Vec<String>,
+    /// The one that is asked.
+    pub address: String,
     client: Client,
     pub numbers: BTreeMap<&'static str, i64>,
     pub texts: BTreeMap<&'static str, String>,
@@ -44,6 +47,8 @@ const MASKED: &[&str] = &[
     "topicid",
     "host",
     "clusterid",
+    // Kafka names any broker that lives.
+    "controllerid",
     "sessionid",
     "clienthost",
     "errormessage",
@@ -76,6 +81,11 @@ fn mask(t: Tree) -> Tree {
                         // Texts for people are free.
                         Tree::Null if name.ends_with("message") => Tree::Text("unset".into()),
                         Tree::Bytes(b) if name == "records" => records(&b),
+                        // A set, which Kafka lists in the order of joining.
+                        Tree::List(mut all) if name == "isrnodes" => {
+                            all.sort_by_cached_key(|t| format!("{t:?}"));
+                            Tree::List(all)
+                        }
                         t => mask(t),
                     };
                     let t = if name.ends_with("message") { Tree::Text("free".into()) } else { t };
@@ -134,14 +144,22 @@ pub fn codes(t: &Tree) -> Vec<i16> {
 }
 
 impl Side {
-    fn connect(address: &str) -> Side {
+    fn connect(addresses: &str) -> Side {
+        let address = addresses.split(',').next().unwrap_or_default();
         Side {
+            addresses: addresses.split(',').map(String::from).collect(),
             address: address.to_string(),
             client: Client::connect(address),
             numbers: BTreeMap::new(),
             texts: BTreeMap::new(),
             ids: BTreeMap::new(),
         }
+    }
+
+    /// From now on the broker with this id is asked.
+    pub fn turn_to(&mut self, id: i32) {
+        self.address = self.addresses[id as usize - 1].clone();
+        self.client = Client::connect(&self.address);
     }
 
     pub fn number(&self, name: &str) -> i64 {
@@ -196,6 +214,10 @@ const TRANSIENT: &[i16] = &[3, 5, 14, 15, 16, 51, 100];
 impl Both {
     pub fn connect(kafka: &str, lipno: &str) -> Both {
         Both { kafka: Side::connect(kafka), lipno: Side::connect(lipno), done: Vec::new() }
+    }
+
+    pub fn turn_to(&mut self, id: i32) {
+        self.sides().into_iter().for_each(|s| s.turn_to(id));
     }
 
     pub fn sides(&mut self) -> [&mut Side; 2] {

@@ -44,7 +44,11 @@ pub const ALL: &[Deviation] = &[
         "an unknown operation in IncrementalAlterConfigs",
     ),
     of("Metadata", "of an unknown topic", "errorcode", "auto-created topics in Metadata"),
+    of("Fetch", AT_A_FOLLOWER, "", "a consumer's fetch at a follower"),
 ];
+
+/// Only a cluster has exchanges with this label.
+pub const AT_A_FOLLOWER: &str = "at a follower";
 
 pub fn find(x: &Exchange, difference: &str) -> Option<usize> {
     ALL.iter().position(|d| d.api == x.api && x.label.starts_with(d.label) && difference.contains(d.shows))

@@ -23,7 +23,7 @@ use protocol::message::k42_delete_groups::{DeleteGroupsRequest, DeleteGroupsResp
 
 const G: &str = "classic";
 
-fn join(group: &str, member: &str, protocols: &[&str]) -> JoinGroupRequest {
+pub fn join(group: &str, member: &str, protocols: &[&str]) -> JoinGroupRequest {
     JoinGroupRequest {
         group_id: group.into(),
         session_timeout_ms: 30_000,
@@ -38,7 +38,7 @@ fn join(group: &str, member: &str, protocols: &[&str]) -> JoinGroupRequest {
     }
 }
 
-fn heartbeat(group: &str, member: &str, generation: i32) -> HeartbeatRequest {
+pub fn heartbeat(group: &str, member: &str, generation: i32) -> HeartbeatRequest {
     HeartbeatRequest {
         group_id: group.into(),
         generation_id: generation,
@@ -247,7 +247,7 @@ fn commit(
     }
 }
 
-fn fetch(s: &Side, v: i16, group: &str, all: bool) -> OffsetFetchRequest {
+pub fn fetch(s: &Side, v: i16, group: &str, all: bool) -> OffsetFetchRequest {
     let partition_indexes = vec![0, 1, 7];
     if v < 8 {
         return OffsetFetchRequest {

@@ -3,10 +3,11 @@
 //! `beside KAFKA LIPNO` takes the addresses of two fresh brokers and prints a table of what was compared. Ids, times, hosts and
 //! texts are masked: whether there is one is compared, not which. A difference must be listed in `deviations` with the words
 //! of docs/DEVIATIONS.md that give the reason; a listed one that does not show fails the run, as does an unlisted one.
-//! Started by the ring (tests/conform).
+//! With three addresses on each side, separated by commas, it compares what only a cluster shows. Started by the ring (tests/conform).
 
 mod admin;
 mod both;
+mod cluster;
 mod deviations;
 mod groups;
 mod modern;
@@ -30,6 +31,10 @@ fn main() -> ExitCode {
     };
     let only = args.next();
     let mut b = Both::connect(&kafka, &lipno);
+    if kafka.contains(',') {
+        cluster::run(&mut b);
+        return report(&b, false);
+    }
     let areas: [(&str, fn(&mut Both)); 7] = [
         ("produce", produce::run),
         ("fetch", produce::fetch),
@@ -61,7 +66,8 @@ fn report(b: &Both, whole: bool) -> ExitCode {
         }
     }
     if whole {
-        for (i, d) in deviations::ALL.iter().enumerate().filter(|(i, _)| !used.contains_key(i)) {
+        let due = deviations::ALL.iter().enumerate().filter(|(_, d)| d.label != deviations::AT_A_FOLLOWER);
+        for (i, d) in due.filter(|(i, _)| !used.contains_key(i)) {
             bad += 1;
             println!("GONE     deviation {i} ({}, {}) does not show any more: take it out", d.api, d.label);
         }

@@ -31,7 +31,7 @@ fn beat(group: &str, member: &str, member_epoch: i32) -> ConsumerGroupHeartbeatR
     }
 }
 
-fn join(group: &str, member: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
+pub fn join(group: &str, member: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         rebalance_timeout_ms: 30_000,
         subscribed_topic_names: Some(topics.iter().map(|t| (*t).into()).collect()),

@@ -314,7 +314,7 @@ fn sessions(b: &mut Both) {
     b.ask::<_, F>(1, &[13], "the end of it", |s, v| in_session(s, v, -1, true));
 }
 
-fn list(topic: &str, partition: i32, epoch: i32, timestamp: i64) -> ListOffsetsRequest {
+pub fn list(topic: &str, partition: i32, epoch: i32, timestamp: i64) -> ListOffsetsRequest {
     let p = ListOffsetsPartition { partition_index: partition, current_leader_epoch: epoch, timestamp };
     ListOffsetsRequest {
         replica_id: -1,
@@ -351,14 +351,23 @@ fn list_offsets(b: &mut Both) {
     });
 }
 
-fn leader_epochs(b: &mut Both) {
-    let q = |topic: &str, partition, current_leader_epoch, leader_epoch| OffsetForLeaderEpochRequest {
+pub fn epoch_end(
+    topic: &str,
+    partition: i32,
+    current_leader_epoch: i32,
+    leader_epoch: i32,
+) -> OffsetForLeaderEpochRequest {
+    OffsetForLeaderEpochRequest {
         replica_id: -1,
         topics: vec![OffsetForLeaderTopic {
             topic: topic.into(),
             partitions: vec![OffsetForLeaderPartition { partition, current_leader_epoch, leader_epoch }],
         }],
-    };
+    }
+}
+
+fn leader_epochs(b: &mut Both) {
+    let q = epoch_end;
     type E = OffsetForLeaderEpochResponse;
     b.ask::<_, E>(23, &[2, 3, 4], "epoch 0", |_, _| q("fetch", 0, -1, 0));
     b.ask::<_, E>(23, &[2, 4], "a later epoch", |_, _| q("fetch", 0, -1, 7));
@@ -368,14 +377,18 @@ fn leader_epochs(b: &mut Both) {
     b.ask::<_, E>(23, &[4], "unknown topic", |_, _| q("nowhere", 0, -1, 0));
 }
 
-fn delete_records(b: &mut Both) {
-    let q = |topic: &str, partition_index, offset| DeleteRecordsRequest {
+pub fn deletion(topic: &str, partition_index: i32, offset: i64) -> DeleteRecordsRequest {
+    DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
             name: topic.into(),
             partitions: vec![DeleteRecordsPartition { partition_index, offset }],
         }],
         timeout_ms: 10_000,
-    };
+    }
+}
+
+fn delete_records(b: &mut Both) {
+    let q = deletion;
     type D = DeleteRecordsResponse;
     b.ask::<_, D>(21, &[0, 2], "some", |_, _| q("fetch", 0, 5));
     b.ask::<_, D>(21, &[0, 2], "fewer", |_, _| q("fetch", 0, 3));

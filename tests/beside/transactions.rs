@@ -79,7 +79,7 @@ fn add(s: &Side, id: &str, epoch: i64, topic: &str, partitions: &[i32]) -> AddPa
     }
 }
 
-fn end(s: &Side, id: &str, epoch: i64, committed: bool) -> EndTxnRequest {
+pub fn end(s: &Side, id: &str, epoch: i64, committed: bool) -> EndTxnRequest {
     EndTxnRequest {
         transactional_id: id.into(),
         producer_id: s.number("id"),

@@ -4,13 +4,22 @@ Both brokers are fresh. A difference that docs/DEVIATIONS.md does not give a rea
 difference.
 """
 
+import contextlib
 import subprocess
-import uuid
 from pathlib import Path
 
 from .broker import Broker, wait_for
 from .case import case
+from .cluster import Cluster
 from .programs import Program, free_port
+
+CLUSTER_ID = "BesideApacheKafka0000A"
+# Leaders move only when the comparison says so.
+IN_A_CLUSTER = {
+    "auto.leader.rebalance.enable": "false",
+    "offsets.topic.num.partitions": 3,
+    "transaction.state.log.num.partitions": 3,
+}
 
 
 def answers(port):
@@ -25,14 +34,15 @@ def answers(port):
         return False
 
 
-def kafka(context, port, java="java_command"):
-    """A Kafka node, broker and controller in one, of the version that this command has."""
-    folder = context.work / "kafka"
+def kafka(context, port, java="java_command", node=1, voters=()):
+    """A Kafka node, broker and controller in one, of the version that this command has. `voters`: the controllers' ports of
+    nodes 1, 2 and so on, if there are several."""
+    folder = context.work / f"kafka-{node}"
     folder.mkdir()
-    controller = free_port()
+    controller = voters[node - 1] if voters else free_port()
     settings = {
         "process.roles": "broker,controller",
-        "node.id": 1,
+        "node.id": node,
         "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}",
         "advertised.listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}",
         "controller.listener.names": "CONTROLLER",
@@ -44,11 +54,14 @@ def kafka(context, port, java="java_command"):
         "transaction.state.log.min.isr": 1,
         "group.initial.rebalance.delay.ms": 0,
     }
+    if voters:
+        del settings["controller.quorum.bootstrap.servers"]
+        settings["controller.quorum.voters"] = ",".join(f"{n}@127.0.0.1:{p}" for n, p in enumerate(voters, 1))
+        settings.update(IN_A_CLUSTER)
     properties = folder / "server.properties"
     properties.write_text("".join(f"{k}={v}\n" for k, v in settings.items()))
-    cluster = "AAAAAAAAAAA" + uuid.uuid4().hex[:11]
-    command = [*context.values[java], "kafka.tools.StorageTool", "format", "--standalone"]
-    done = subprocess.run([*command, "-t", cluster, "-c", properties], capture_output=True, text=True, timeout=60)
+    command = [*context.values[java], "kafka.tools.StorageTool", "format", *([] if voters else ["--standalone"])]
+    done = subprocess.run([*command, "-t", CLUSTER_ID, "-c", properties], capture_output=True, text=True, timeout=60)
     assert done.returncode == 0, done.stdout + done.stderr
     return Program(context, "kafka.Kafka", properties, java=java)
 
@@ -61,6 +74,34 @@ def beside(context):
         command = [str(Path(context.binary).parent / "beside"), f"127.0.0.1:{port}", broker.bootstrap]
         done = subprocess.run(command, capture_output=True, text=True, timeout=200)
         peer.kill()
-        shown = done.stdout.splitlines()
-        assert done.returncode == 0, "\n".join(line[:600] for line in shown if not line.startswith("|"))
-        context.note(next(line for line in shown if "exchanges," in line))
+        judge(context, done.returncode, done.stdout.splitlines())
+
+
+def judge(context, code, shown):
+    assert code == 0, "\n".join(line[:600] for line in shown if not line.startswith("|"))
+    context.note(next(line for line in shown if "exchanges," in line))
+
+
+@case("beside: three brokers answer as three of Apache Kafka do", needs=["java"], limit=300, alone=True, full=True)
+def beside_three(context):
+    with contextlib.ExitStack() as stack:
+        cluster = stack.enter_context(Cluster(context.binary, context.work, [f"{k}={v}" for k, v in IN_A_CLUSTER.items()]))
+        ports, voters = [free_port() for _ in range(3)], [free_port() for _ in range(3)]
+        peers = []
+        for node, port in enumerate(ports, 1):
+            peers.append(kafka(context, port, node=node, voters=voters))
+            stack.callback(peers[-1].kill)
+        wait_for("Kafka to answer", lambda: all(answers(p) for p in ports), 120)
+        command = [str(Path(context.binary).parent / "beside"), ",".join(f"127.0.0.1:{p}" for p in ports), cluster.bootstrap]
+        shown = []
+        with subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+        ) as asking:
+            for line in asking.stdout:
+                shown.append(line.rstrip())
+                if line.startswith("do "):
+                    _, action, whom = line.split()
+                    for side in (peers, cluster.brokers):
+                        getattr(side[int(whom) - 1], action)()
+                    print("done", file=asking.stdin, flush=True)
+        judge(context, asking.returncode, shown)
