@@ -68,7 +68,7 @@ def add_airlines(bootstrap, topic):
     header, rows = data.airlines()
     config = {"lake.format": "typed", "lake.value.format": "csv", "lake.csv.header": header}
     admin = AdminClient({"bootstrap.servers": bootstrap})
-    new = NewTopic(airlines_of(topic), 1, 1, config={**config, "lake.commit.interval.ms": "1000"})
+    new = NewTopic(airlines_of(topic), 1, config={**config, "lake.commit.interval.ms": "1000"})
     admin.create_topics([new])[new.topic].result(30)
     p = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True})
     for row in rows:

@@ -68,7 +68,7 @@ class Job:
         admin = AdminClient({"bootstrap.servers": self.bootstrap})
         # A second instead of a minute: the example should not wait for the lake.
         config = {"lake.commit.interval.ms": "1000"}
-        admin.create_topics([NewTopic(self.topic, check.PARTITIONS, 1, config=config)])[self.topic].result(30)
+        admin.create_topics([NewTopic(self.topic, check.PARTITIONS, config=config)])[self.topic].result(30)
 
     def say(self, text):
         self.print(f"{time.monotonic() - self.began:5.1f} s  {self.percent():3.0f} %  {text}")

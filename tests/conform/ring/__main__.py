@@ -69,6 +69,7 @@ def load_cases():
         compat,
         drop_in,
         examples,
+        failover,
         flights,
         groups,
         host_faults,

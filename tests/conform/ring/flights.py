@@ -8,6 +8,7 @@ from pathlib import Path
 from . import s3
 from .broker import Broker
 from .case import case
+from .cluster import Cluster
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "examples" / "flights"))
 
@@ -104,3 +105,28 @@ def with_kills(context, settings=()):
 
     # Held to a rate, so that all three libraries are in the middle when the broker dies.
     run_job(context, plan, may_repeat=True, settings=settings, idempotent=True, rate=6000)
+
+
+@case("flights: the same on three brokers, of which each is killed in turn", alone=True, limit=400)
+def flights_on_three(context):
+    from flights.job import Job, ordinary_plan
+
+    with Cluster(context.binary, context.work) as cluster, (context.work / "clients.log").open("wb") as log:
+        j = Job(cluster.bootstrap, "flights", log, rate=4000)
+
+        def kill(broker):
+            cluster.wait_whole()
+            assert j.percent() < 100, "the producers were not in the middle of their work"
+            j.say(f"kill -9 of {broker.address}")
+            broker.kill()
+
+        try:
+            j.create_topic()
+            plan = ordinary_plan(j)
+            # A broker comes back only when the other two have taken more flights.
+            for percent, broker in zip((12, 30, 55), cluster.brokers, strict=True):
+                plan += [(percent, lambda b=broker: kill(b)), (percent + 6, broker.start)]
+            j.run(sorted(plan, key=lambda step: step[0]))
+            compare(context, j, cluster.brokers[0], may_repeat=True)
+        finally:
+            j.stop()

@@ -22,9 +22,9 @@ PARTITIONS = records.PARTITIONS
 AFTER_A_KILL = "torn bytes"
 
 
-def create(context, *topics):
+def create(context, *topics, replicas=1):
     admin = AdminClient({"bootstrap.servers": context.bootstrap})
-    for f in admin.create_topics([NewTopic(t, PARTITIONS, 1) for t in topics]).values():
+    for f in admin.create_topics([NewTopic(t, PARTITIONS, replicas) for t in topics]).values():
         f.result(30)
 
 
@@ -169,15 +169,15 @@ class OwnBroker:
 class Feed(threading.Thread):
     """Numbers 0, 1, 2... for each partition, `each` at a time, until it is stopped; `send` takes the next ones."""
 
-    def __init__(self, send, each=20):
+    def __init__(self, send, each=20, pause=0.02):
         super().__init__(daemon=True)
-        self.send, self.each = send, each
+        self.send, self.each, self.pause = send, each, pause
         self.count = 0
         self.stopping = threading.Event()
         self.start()
 
     def run(self):
-        while not self.stopping.wait(0.02):
+        while not self.stopping.wait(self.pause):
             try:
                 self.send(range(self.count, self.count + self.each))
             except BrokenPipeError:

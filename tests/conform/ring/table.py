@@ -12,6 +12,8 @@ COLUMNS = [
     "idempotent through kills",
     "exactly once through kills",
     "admin",
+    "failover",
+    "exactly once through failovers",
 ]
 # kcat is a program and not a library: what it can do has cases of its own.
 KCAT = {
@@ -23,8 +25,9 @@ KCAT = {
 NOT_KCAT = "kcat is a command-line program, without transactions and administration; a group of it has one member here"
 HEAD = """# Clients
 
-Written by `cargo xtask conform --clients-table` from the results of a run: unmodified client libraries against one broker.
-What each scenario asks is in [tests/conform/ring/matrix.py](../tests/conform/ring/matrix.py). "Gap" is what is not possible
+Written by `cargo xtask conform --clients-table` from the results of a run: unmodified client libraries against one broker
+([matrix.py](../tests/conform/ring/matrix.py) says what each scenario asks), and in the last two columns against three,
+of which each is killed in turn ([failover.py](../tests/conform/ring/failover.py)). "Gap" is what is not possible
 now, with its reason below; one that starts to work fails the run.
 
 """

@@ -15,7 +15,7 @@ const stopped = () => new Promise((done) => process.stdin.resume().on('end', don
 
 const kafka = (a) =>
   new Kafka({
-    brokers: [a.bootstrap],
+    brokers: a.bootstrap.split(','),
     // A transaction begins while the last one's markers are still written, and is refused until then: its default
     // first pause of 300 ms would be spent on every one of them. Never giving up is what an idempotent producer needs.
     retry: { initialRetryTime: 30, retries: Number.MAX_SAFE_INTEGER },

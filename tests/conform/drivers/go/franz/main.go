@@ -30,7 +30,7 @@ func client(a line.Arguments, options ...kgo.Opt) (*kgo.Client, error) {
 
 func common(a line.Arguments) []kgo.Opt {
 	return []kgo.Opt{
-		kgo.SeedBrokers(a.Bootstrap),
+		kgo.SeedBrokers(a.Brokers()...),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),

@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime/debug"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -26,6 +27,11 @@ type Arguments struct {
 	PauseMs    int               `json:"pause"`
 	Filled     string            `json:"filled"`
 	Configs    map[string]string `json:"configs"`
+}
+
+// Brokers are the addresses of Bootstrap, which commas separate.
+func (a Arguments) Brokers() []string {
+	return strings.Split(a.Bootstrap, ",")
 }
 
 // Pause is what passes before each commit, so that a kill finds an open transaction.

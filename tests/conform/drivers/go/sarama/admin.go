@@ -16,7 +16,7 @@ type administrator struct {
 }
 
 func admin(a line.Arguments) error {
-	client, err := sarama.NewClient([]string{a.Bootstrap}, config())
+	client, err := sarama.NewClient(a.Brokers(), config())
 	if err != nil {
 		return err
 	}

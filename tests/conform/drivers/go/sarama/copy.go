@@ -24,7 +24,7 @@ func (a copier) producer(partition int32) (sarama.AsyncProducer, error) {
 	c.Producer.Transaction.Timeout = 10 * time.Second
 	c.Producer.Return.Successes = false
 	c.Producer.Return.Errors = false
-	return sarama.NewAsyncProducer([]string{a.Bootstrap}, c)
+	return sarama.NewAsyncProducer(a.Brokers(), c)
 }
 
 func (a copier) ConsumeClaim(s sarama.ConsumerGroupSession, c sarama.ConsumerGroupClaim) error {

@@ -52,7 +52,7 @@ func produce(a line.Arguments) error {
 			c := config()
 			c.Producer.Compression = codecs[codec]
 			var err error
-			if p, err = sarama.NewSyncProducer([]string{a.Bootstrap}, c); err != nil {
+			if p, err = sarama.NewSyncProducer(a.Brokers(), c); err != nil {
 				return err
 			}
 		}
@@ -80,7 +80,7 @@ func produce(a line.Arguments) error {
 }
 
 func consume(a line.Arguments) error {
-	client, err := sarama.NewClient([]string{a.Bootstrap}, config())
+	client, err := sarama.NewClient(a.Brokers(), config())
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func consume(a line.Arguments) error {
 
 // Joins a group until standard input ends; the handler says what is done with a partition.
 func join(a line.Arguments, handler sarama.ConsumerGroupHandler) error {
-	group, err := sarama.NewConsumerGroup([]string{a.Bootstrap}, a.Group, config())
+	group, err := sarama.NewConsumerGroup(a.Brokers(), a.Group, config())
 	if err != nil {
 		return err
 	}

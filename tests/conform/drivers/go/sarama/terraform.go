@@ -25,7 +25,7 @@ func terraform(a line.Arguments) error {
 	// The version that it speaks unless told otherwise.
 	c.Version = sarama.V2_7_0_0
 	c.Metadata.AllowAutoTopicCreation = false
-	client, err := sarama.NewClient([]string{a.Bootstrap}, c)
+	client, err := sarama.NewClient(a.Brokers(), c)
 	if err != nil {
 		return err
 	}
