@@ -10,7 +10,9 @@ use protocol::message::k02_list_offsets::{ListOffsetsRequest, ListOffsetsRespons
 use protocol::message::k03_metadata::request::MetadataRequestTopic;
 use protocol::message::k03_metadata::{MetadataRequest, MetadataResponse};
 use protocol::message::k10_find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
-use protocol::message::k19_create_topics::request::{CreatableTopic, CreatableTopicConfig};
+use protocol::message::k19_create_topics::request::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
+};
 use protocol::message::k19_create_topics::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::message::k20_delete_topics::request::DeleteTopicState;
 use protocol::message::k20_delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
@@ -53,6 +55,22 @@ pub fn create(c: &mut Conn, topic: &str, partitions: i32, configs: &[(&str, &str
         configs: configs.collect(),
         ..CreatableTopic::default()
     };
+    create_as(c, topic, wanted, partitions)
+}
+
+/// The same for one partition on these brokers, the leader first, of which two must have a record.
+pub fn create_on(c: &mut Conn, topic: &str, replicas: &[i32]) -> Result<(), String> {
+    let wanted = CreatableTopic {
+        name: topic.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: vec![CreatableReplicaAssignment { partition_index: 0, broker_ids: replicas.to_vec() }],
+        configs: vec![CreatableTopicConfig { name: "min.insync.replicas".into(), value: Some("2".into()) }],
+    };
+    create_as(c, topic, wanted, 1)
+}
+
+fn create_as(c: &mut Conn, topic: &str, wanted: CreatableTopic, partitions: i32) -> Result<(), String> {
     let q = CreateTopicsRequest { topics: vec![wanted], timeout_ms: TIMEOUT_MS, validate_only: false };
     let a: CreateTopicsResponse = c.call(19, 7, &q)?;
     for t in &a.topics {

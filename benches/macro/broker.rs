@@ -107,8 +107,9 @@ pub struct Recipe {
     pub settings: Vec<String>,
     /// Killed with us even if we are killed; off where the extra exec would be measured.
     pub guarded: bool,
-    /// The clients' and, for Kafka, the controller's; the same after a restart.
+    /// The clients' and that of the other brokers (Kafka's controller); the same after a restart.
     ports: (u16, u16),
+    env: Vec<(&'static str, &'static str)>,
 }
 
 /// A running broker.
@@ -178,7 +179,15 @@ fn has_setpriv() -> bool {
 
 impl Recipe {
     pub fn new(system: System, flavour: Flavour, dir: PathBuf) -> Result<Recipe, String> {
-        Ok(Recipe { system, flavour, dir, settings: Vec::new(), guarded: true, ports: free_ports()? })
+        Ok(Recipe {
+            system,
+            flavour,
+            dir,
+            settings: Vec::new(),
+            guarded: true,
+            ports: free_ports()?,
+            env: Vec::new(),
+        })
     }
 
     pub fn with(mut self, setting: &str) -> Recipe {
@@ -186,8 +195,27 @@ impl Recipe {
         self
     }
 
+    /// Makes these the voters of one cluster, with ids from 1 on.
+    pub fn make_voters(all: &mut [Recipe]) {
+        let voters: Vec<_> =
+            (1..).zip(&*all).map(|(id, r)| format!("{id}@127.0.0.1:{}", r.ports.1)).collect();
+        for (id, r) in (1..).zip(all) {
+            r.settings.push(format!("node.id={id}"));
+            r.settings.push(format!("controller.quorum.voters={}", voters.join(",")));
+            if r.system != System::Kafka {
+                r.settings.push(format!("peer.listener=127.0.0.1:{}", r.ports.1));
+                r.env.push(("LIPNO_CLUSTER_SECRET", "only for a benchmark on loopback"));
+            }
+        }
+    }
+
     /// Starts the broker and returns once it answers Metadata.
     pub fn start(&self) -> Result<Broker, String> {
+        self.spawn()?.answering()
+    }
+
+    /// Starts the broker and returns at once.
+    pub fn spawn(&self) -> Result<Broker, String> {
         let mut words = match self.system {
             System::Lipno | System::Before => lipno_command(self)?,
             System::Kafka => kafka_command(self)?,
@@ -207,13 +235,11 @@ impl Recipe {
                 command.env_remove(name);
             }
         }
+        command.envs(self.env.iter().copied());
         let began = clock::now();
         let child = command.spawn().map_err(|e| format!("{program}: {e}"))?;
         let address = format!("127.0.0.1:{}", self.ports.0);
-        let mut broker = Broker { child, address, recipe: self.clone(), began, ready: Duration::ZERO };
-        broker.wait_ready().map_err(|e| format!("{e}; see {}", self.log_path().display()))?;
-        broker.ready = began.elapsed();
-        Ok(broker)
+        Ok(Broker { child, address, recipe: self.clone(), began, ready: Duration::ZERO })
     }
 
     fn log_path(&self) -> PathBuf {
@@ -233,6 +259,13 @@ impl Broker {
 
     pub fn connect(&self) -> Result<Conn, String> {
         Conn::open(&self.address)
+    }
+
+    /// Returns once it answers Metadata.
+    pub fn answering(mut self) -> Result<Broker, String> {
+        self.wait_ready().map_err(|e| format!("{e}; see {}", self.recipe.log_path().display()))?;
+        self.ready = self.began.elapsed();
+        Ok(self)
     }
 
     fn wait_ready(&mut self) -> Result<(), String> {

@@ -20,11 +20,12 @@ pub struct Options {
 }
 
 fn chosen(names: &[String]) -> Result<Vec<&'static Row>, String> {
-    let known = || ROWS.iter().map(|r| r.name).collect::<Vec<_>>().join(", ");
-    if let Some(n) = names.iter().find(|n| !ROWS.iter().any(|r| r.name == n.as_str())) {
+    let all = || ROWS.iter().chain(crate::cluster::ROWS);
+    let known = || all().map(|r| r.name).collect::<Vec<_>>().join(", ");
+    if let Some(n) = names.iter().find(|n| !all().any(|r| r.name == n.as_str())) {
         return Err(format!("no row '{n}'; there are {}", known()));
     }
-    Ok(ROWS.iter().filter(|r| names.is_empty() || names.iter().any(|n| n == r.name)).collect())
+    Ok(all().filter(|r| names.is_empty() || names.iter().any(|n| n == r.name)).collect())
 }
 
 fn runs(row: &Row, system: System, flavour: Flavour, first: Flavour) -> bool {

@@ -8,6 +8,7 @@
 mod admin;
 mod broker;
 mod clock;
+mod cluster;
 mod compaction;
 mod compare;
 mod conn;

@@ -20,15 +20,15 @@ pub struct Goal {
     pub of_kafka: f64,
 }
 
-const ANY: Goal = Goal { most: f64::INFINITY, least: 0.0, of_kafka: f64::INFINITY };
+pub const ANY: Goal = Goal { most: f64::INFINITY, least: 0.0, of_kafka: f64::INFINITY };
 
-const fn most(n: f64) -> Goal {
+pub const fn most(n: f64) -> Goal {
     Goal { most: n, ..ANY }
 }
 const fn least(n: f64) -> Goal {
     Goal { least: n, ..ANY }
 }
-const fn of_kafka(n: f64) -> Goal {
+pub const fn of_kafka(n: f64) -> Goal {
     Goal { of_kafka: n, ..ANY }
 }
 const fn both(n: f64, share: f64) -> Goal {
@@ -43,15 +43,15 @@ pub struct Metric {
     pub durable: (Goal, Goal),
 }
 
-const fn metric(name: &'static str, unit: &'static str) -> Metric {
+pub const fn metric(name: &'static str, unit: &'static str) -> Metric {
     Metric { name, unit, relaxed: (ANY, ANY), durable: (ANY, ANY) }
 }
 
 impl Metric {
-    const fn relaxed(self, floor: Goal, aim: Goal) -> Metric {
+    pub const fn relaxed(self, floor: Goal, aim: Goal) -> Metric {
         Metric { relaxed: (floor, aim), ..self }
     }
-    const fn durable(self, floor: Goal, aim: Goal) -> Metric {
+    pub const fn durable(self, floor: Goal, aim: Goal) -> Metric {
         Metric { durable: (floor, aim), ..self }
     }
     pub fn goals(&self, flavour: Flavour) -> (Goal, Goal) {
@@ -454,7 +454,7 @@ fn fetch_hot(c: &Context<'_>, partition_bytes: i32) -> Result<Vec<f64>, String> 
     Ok(vec![cpu / done.gb(), done.mb_per_second()])
 }
 
-fn pace(c: &Context<'_>) -> Pace {
+pub fn pace(c: &Context<'_>) -> Pace {
     Pace { rate: 1_000.0, warm_up: c.seconds(6, 1), time: c.seconds(20, 5) }
 }
 

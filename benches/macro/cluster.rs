@@ -1,0 +1,197 @@
+//! Rows on three brokers of one machine: acknowledgements of three replicas, and failover.
+//!
+//! Invariant: nothing is measured before three brokers vote and every replica is in sync. Called by `compare`.
+
+use crate::broker::{Broker, Recipe};
+use crate::conn::Conn;
+use crate::histogram::Histogram;
+use crate::produce::{Load, Producer};
+use crate::rows::{ANY, Context, Row, Run, metric, most, ms, of_kafka, pace};
+use crate::wire::{self, PRODUCE_VERSION, Produce};
+use crate::{admin, clock, system};
+use protocol::message::k55_describe_quorum::request::{PartitionData, TopicData};
+use protocol::message::k55_describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
+
+/// What Java's client and librdkafka wait before they try again (`retry.backoff.ms`).
+const BACKOFF: Duration = Duration::from_millis(100);
+const PATIENCE: Duration = Duration::from_secs(90);
+/// Producers go on for this long after a kill, because a second pause may follow the first.
+const WATCHED: Duration = Duration::from_secs(4);
+
+pub static ROWS: &[Row] = &[
+    Row {
+        name: "cluster-ack",
+        title: "three replicas: ack at 1,000/s of 1 KiB, acks=all",
+        metrics: &[
+            metric("p50", "ms"),
+            metric("p99", "ms").durable(of_kafka(0.3), ANY),
+            metric("p50 over F + round trip", "x").durable(most(2.0), most(1.5)),
+            metric("F p50", "ms"),
+            metric("F p99", "ms"),
+            metric("round trip p50", "ms"),
+        ],
+        only_lipno: false,
+        once: false,
+        run: Run::Own(ack),
+    },
+    Row {
+        name: "cluster-failover",
+        title: "three replicas: longest time without an ack after kill -9",
+        metrics: &[
+            metric("of a broker", "ms").relaxed(most(3e3), most(1e3)).durable(most(3e3), most(1e3)),
+            metric("of the Raft leader", "ms")
+                .relaxed(most(4e3), most(1.5e3))
+                .durable(most(4e3), most(1.5e3)),
+            metric("errors of a partition without a replica there", ""),
+        ],
+        only_lipno: false,
+        once: true,
+        run: Run::Own(failover),
+    },
+];
+
+/// Brokers 1, 2 and 3. They start together, because none serves without a quorum.
+fn start(c: &Context<'_>) -> Result<Vec<Broker>, String> {
+    let mut recipes = (1..=3).map(|n| c.recipe(&format!("node-{n}"))).collect::<Result<Vec<_>, _>>()?;
+    Recipe::make_voters(&mut recipes);
+    let spawned = recipes.iter().map(Recipe::spawn).collect::<Result<Vec<_>, _>>()?;
+    spawned.into_iter().map(Broker::answering).collect()
+}
+
+/// Waits until the cluster is whole; the id of the Raft leader.
+fn whole(conn: &mut Conn) -> Result<i32, String> {
+    let partitions = vec![PartitionData { partition_index: 0 }];
+    let q = DescribeQuorumRequest {
+        topics: vec![TopicData { topic_name: "__cluster_metadata".into(), partitions }],
+    };
+    let mut leader = -1;
+    clock::poll_every(BACKOFF, "three voters", PATIENCE, || {
+        let a: DescribeQuorumResponse = conn.call(55, 1, &q)?;
+        let quorum = a.topics.iter().flat_map(|t| &t.partitions).find(|p| p.current_voters.len() == 3);
+        leader = quorum.map_or(-1, |p| p.leader_id);
+        Ok(leader > 0 && admin::metadata(conn, None)?.brokers.len() == 3)
+    })?;
+    Ok(leader)
+}
+
+/// The smallest request and its answer, at the pace of the load: both ends sleep in between, as they do then.
+fn round_trip(conn: &mut Conn) -> Result<Histogram, String> {
+    let mut times = Histogram::default();
+    for _ in 0..1_000 {
+        clock::sleep(Duration::from_millis(1));
+        let began = clock::now();
+        admin::metadata(conn, None)?;
+        times.record(began.elapsed());
+    }
+    Ok(times)
+}
+
+fn ack(c: &Context<'_>) -> Result<Vec<f64>, String> {
+    let brokers = start(c)?;
+    let leader = brokers.first().ok_or("no broker")?;
+    let mut conn = leader.connect()?;
+    whole(&mut conn)?;
+    admin::create_on(&mut conn, "ack", &[1, 2, 3])?;
+    admin::wait_serving(&mut conn, "ack", 1)?;
+    let mut p = Producer::open(&leader.address, &Load::singles("ack", 1024), 0)?;
+    system::settle(&leader.recipe.dir)?;
+    let (f, trip) = (system::sync_time(&leader.recipe.dir)?, round_trip(&mut conn)?.ms(50.0));
+    let h = p.paced(&pace(c), |_| {})?.latency;
+    Ok(vec![h.ms(50.0), h.ms(99.0), h.ms(50.0) / (f.ms(50.0) + trip), f.ms(50.0), f.ms(99.0), trip])
+}
+
+/// A producer of one partition that looks for the leader again after each error, as client libraries do.
+struct Retrying {
+    topic: String,
+    /// A broker that stays.
+    guide: Conn,
+    leader: Option<Conn>,
+    request: Produce,
+    errors: u32,
+}
+
+impl Retrying {
+    /// Makes a topic on these brokers and returns after its first acknowledgement.
+    fn of_new_topic(guide: &Broker, topic: String, replicas: &[i32]) -> Result<Retrying, String> {
+        let mut guide = guide.connect()?;
+        admin::create_on(&mut guide, &topic, replicas)?;
+        let batch = wire::batch(1, 100, clock::wall().as_millis() as i64)?;
+        let request = Produce::new(&topic, 0, -1, &batch, guide.version(0, PRODUCE_VERSION)?)?;
+        let mut producer = Retrying { topic, guide, leader: None, request, errors: 0 };
+        producer.acknowledged()?;
+        Ok(Retrying { errors: 0, ..producer })
+    }
+
+    fn find_leader(&mut self) -> Result<Conn, String> {
+        let m = admin::metadata(&mut self.guide, Some(&self.topic))?;
+        let id = m.topics.iter().flat_map(|t| &t.partitions).map(|p| p.leader_id).next();
+        let leader = m.brokers.iter().find(|b| Some(b.node_id) == id).ok_or("no leader")?;
+        Conn::open(&format!("{}:{}", leader.host.as_str(), leader.port))
+    }
+
+    fn attempt(&mut self) -> Result<(), String> {
+        let mut conn = self.leader.take().map_or_else(|| self.find_leader(), Ok)?;
+        conn.sender.send(&self.request.frame)?;
+        self.request.check.answer(conn.receiver.receive()?)?;
+        self.leader = Some(conn);
+        Ok(())
+    }
+
+    fn acknowledged(&mut self) -> Result<(), String> {
+        clock::poll_every(BACKOFF, "an acknowledgement", PATIENCE, || {
+            let is_acknowledged = self.attempt().is_ok();
+            self.errors += u32::from(!is_acknowledged);
+            Ok(is_acknowledged)
+        })
+    }
+
+    /// The longest time between two acknowledgements, and the number of errors.
+    fn watch(mut self, killed: &OnceLock<Instant>) -> Result<(Duration, u32), String> {
+        let (mut last, mut longest) = (clock::now(), Duration::ZERO);
+        while killed.get().is_none_or(|at| last < *at + WATCHED) {
+            clock::sleep(Duration::from_millis(10));
+            self.acknowledged()?;
+            longest = longest.max(last.elapsed());
+            last = clock::now();
+        }
+        Ok((longest, self.errors))
+    }
+}
+
+/// Kills a broker under load: the longest pause of any partition, and the errors of one that has no replica there. Only the
+/// Raft leader, which dies last, is not started again.
+fn kill_one(brokers: &mut Vec<Broker>, is_raft_leader: bool) -> Result<(Duration, u32), String> {
+    let leader = whole(&mut brokers.first().ok_or("no broker")?.connect()?)?;
+    let id = if is_raft_leader { leader } else { leader % 3 + 1 };
+    let (a, b) = (id % 3 + 1, (id + 1) % 3 + 1);
+    let victim = brokers.remove(id as usize - 1);
+    let (recipe, guide) = (victim.recipe.clone(), brokers.first().ok_or("no broker")?);
+    let assignments: [&[i32]; 4] = [&[a, b], &[id, a, b], &[a, b, id], &[b, id, a]];
+    let mut producers = Vec::new();
+    for (i, replicas) in assignments.into_iter().enumerate() {
+        producers.push(Retrying::of_new_topic(guide, format!("failover-{is_raft_leader}-{i}"), replicas)?);
+    }
+    let killed = OnceLock::new();
+    let seen = std::thread::scope(|s| {
+        let threads: Vec<_> = producers.into_iter().map(|p| s.spawn(|| p.watch(&killed))).collect();
+        clock::sleep(Duration::from_secs(2));
+        killed.get_or_init(clock::now);
+        victim.kill()?;
+        threads
+            .into_iter()
+            .map(|t| t.join().map_err(|_| "a producer panicked")?)
+            .collect::<Result<Vec<_>, String>>()
+    })?;
+    if !is_raft_leader {
+        brokers.insert(id as usize - 1, recipe.start()?);
+    }
+    Ok((seen.iter().map(|s| s.0).max().unwrap_or_default(), seen.first().map_or(0, |s| s.1)))
+}
+
+fn failover(c: &Context<'_>) -> Result<Vec<f64>, String> {
+    let mut brokers = start(c)?;
+    let (broker, leader) = (kill_one(&mut brokers, false)?, kill_one(&mut brokers, true)?);
+    Ok(vec![ms(broker.0), ms(leader.0), f64::from(broker.1 + leader.1)])
+}
