@@ -211,8 +211,8 @@ pub struct Checkpoints<D: Disk> {
     reserved: u64,
     /// Bytes of records that a later record replaced.
     stale: u64,
-    /// Where the record of each log lies: position and length.
-    records: BTreeMap<TopicPartition, (u64, u32)>,
+    /// Where the record of each log lies: position, length, and its checksum, because it may be read long after its group's was checked.
+    records: BTreeMap<TopicPartition, (u64, u32, u32)>,
 }
 
 impl<D: Disk> Checkpoints<D> {
@@ -264,13 +264,14 @@ impl<D: Disk> Checkpoints<D> {
             let at = start + (records.len() - rest.len()) as u64;
             let Some(mut p) = rest.get(..len as usize) else { break };
             rest.advance(len as usize);
+            let crc = crc32c::crc32c(p);
             if let Some((tp, is_log)) = decode_key(&mut p) {
-                self.note(tp, is_log.then_some((at, len)), len);
+                self.note(tp, is_log.then_some((at, len, crc)), len);
             }
         }
     }
 
-    fn note(&mut self, tp: TopicPartition, place: Option<(u64, u32)>, len: u32) {
+    fn note(&mut self, tp: TopicPartition, place: Option<(u64, u32, u32)>, len: u32) {
         let old = match place {
             Some(p) => self.records.insert(tp, p),
             None => {
@@ -278,7 +279,7 @@ impl<D: Disk> Checkpoints<D> {
                 self.records.remove(&tp)
             }
         };
-        self.stale += old.map_or(0, |(_, n)| u64::from(n));
+        self.stale += old.map_or(0, |(_, n, _)| u64::from(n));
     }
 
     fn record(&self, at: u64, len: u32) -> Result<Vec<u8>, LogError> {
@@ -291,10 +292,12 @@ impl<D: Disk> Checkpoints<D> {
 
     /// What the file says of a log; `None` if it is not listed.
     pub fn get(&self, tp: &TopicPartition) -> Result<Option<LogCheckpoint>, LogError> {
-        let Some((at, len)) = self.records.get(tp) else { return Ok(None) };
+        let Some((at, len, crc)) = self.records.get(tp) else { return Ok(None) };
         let raw = self.record(*at, *len)?;
         let mut p = raw.as_slice();
-        let found = decode_key(&mut p).filter(|(found, _)| found == tp).and_then(|_| decode_body(&mut p));
+        let found = decode_key(&mut p)
+            .filter(|(found, _)| found == tp && crc32c::crc32c(&raw) == *crc)
+            .and_then(|_| decode_body(&mut p));
         found.map(Some).ok_or_else(|| LogError::Offline(format!("the checkpoint record of {tp} is damaged")))
     }
 
@@ -368,7 +371,7 @@ impl<D: Disk> Checkpoints<D> {
 
     fn compact(&mut self, disk: &D) -> Result<(), LogError> {
         let mut records = Vec::new();
-        for (at, len) in self.records.values() {
+        for (at, len, _) in self.records.values() {
             records.put_u32(*len);
             records.extend(self.record(*at, *len)?);
         }

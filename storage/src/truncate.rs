@@ -5,7 +5,7 @@
 //! cut says so; whole later files are renamed and unlinked, slices of them stay valid. Planned and finished under
 //! the partition's lock, in one hold with the epoch cache, the producer state and the tail index; run outside it.
 
-use crate::checkpoint::TailPoint;
+use crate::checkpoint::{LogCheckpoint, TailPoint};
 use crate::clean::merge::{Point, save_point};
 use crate::cuts::{Cut, Cuts};
 use crate::disk::Disk;
@@ -37,6 +37,7 @@ pub struct Truncation<D: Disk> {
     cuts: Cuts,
     compacted: Point,
     segments: Segments<D>,
+    checkpoint: Option<LogCheckpoint>,
 }
 
 /// What a truncation did on disk.
@@ -74,6 +75,7 @@ impl<D: Disk> Log<D> {
             cuts: self.cuts.clone(),
             compacted: self.compacted,
             segments: self.list.read().segments.clone(),
+            checkpoint: None,
         }))
     }
 
@@ -113,6 +115,15 @@ impl<D: Disk> Log<D> {
 }
 
 impl<D: Disk> Truncation<D> {
+    /// With the log's checkpoint record only what follows it is read, not the whole segment: a failover waits for the cut.
+    pub fn knowing(self, checkpoint: Result<Option<LogCheckpoint>, LogError>) -> Truncation<D> {
+        let checkpoint = checkpoint.unwrap_or_else(|e| {
+            tracing::warn!("{}: it is cut without its checkpoint record: {e}", self.dir.display());
+            None
+        });
+        Truncation { checkpoint: checkpoint.filter(|c| c.generation == self.cuts.generation()), ..self }
+    }
+
     /// Does the work. `replay` hears the producer state at the new end: a snapshot, then the batches after it.
     pub fn run(self, replay: &mut dyn FnMut(Replay<'_>)) -> Result<Truncated<D>, LogError> {
         let disk = self.files.disk();
@@ -241,11 +252,23 @@ impl<D: Disk> Truncation<D> {
         replay: &mut dyn FnMut(Replay<'_>),
     ) -> Result<(), LogError> {
         let below: Vec<_> = self.segments.iter().filter(|s| s.base <= end).collect();
+        let recorded = |s: &Segment<D>| {
+            let c = self
+                .checkpoint
+                .as_ref()
+                .filter(|c| c.recovery_point <= end && s.base >= self.compacted.whole_from)?;
+            let tail = c.tail.filter(|t| (t.base, t.generation) == (s.base, s.generation))?;
+            Some((c, u64::from(tail.position)))
+        };
         let mut from = 0;
         let mut state = Bytes::new();
         // An older state may have a transaction open whose marker compaction took.
         for (i, s) in below.iter().enumerate().rev().filter(|(_, s)| s.base >= self.compacted.whole_from) {
-            if let Some(saved) = read_producers(&**self.files.disk(), &self.dir, s.base, s.generation)? {
+            let saved = match recorded(s) {
+                Some((c, _)) => Some(c.producers.clone()),
+                None => read_producers(&**self.files.disk(), &self.dir, s.base, s.generation)?,
+            };
+            if let Some(saved) = saved {
                 from = i;
                 state = saved;
                 break;
@@ -256,7 +279,8 @@ impl<D: Disk> Truncation<D> {
             // What lies past the cut need not be whole.
             let cut = point.filter(|p| p.base == s.base).map(|p| p.position);
             let file_len = u64::from(cut.unwrap_or_else(|| s.state.read().size));
-            let all = ScanFrom { position: 0, next_offset: s.base, epoch: -1, file_len };
+            let (position, next_offset) = recorded(s).map_or((0, s.base), |(c, at)| (at, c.recovery_point));
+            let all = ScanFrom { position, next_offset, epoch: -1, file_len };
             let done = scan(&*s.file()?, all, |h, _, batch| {
                 if h.base_offset < end {
                     replay(Replay::Batch(h, batch));

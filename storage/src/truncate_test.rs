@@ -140,3 +140,22 @@ fn what_producers_did_in_deleted_segments_is_not_forgotten() {
     assert_eq!(r.truncate(19), 18);
     assert_eq!(r.producers, all[..9]);
 }
+
+#[test]
+fn only_what_follows_the_checkpoint_is_read() {
+    for (to, read) in [(29, vec![28]), (28, vec![]), (26, vec![24])] {
+        let mut r = rig();
+        let record = r.checkpoint();
+        r.append(1, 0);
+        r.append(1, 0);
+        let (mut state, mut batches) = (Vec::new(), Vec::new());
+        let plan = r.log.plan_truncation(to).unwrap().unwrap().knowing(Ok(Some(record)));
+        let done = plan.run(&mut |r| match r {
+            Replay::From(saved) => state = saved.iter().map(|base| i64::from(*base)).collect(),
+            Replay::Batch(h, _) => batches.push(h.base_offset),
+        });
+        r.log.finish_truncation(done).unwrap();
+        assert_eq!(batches, read);
+        assert_eq!([state, batches].concat(), r.bases());
+    }
+}

@@ -141,10 +141,11 @@ impl<D: Disk> Keeper<D> {
     pub fn truncate(&self, to: i64) -> Result<i64, LogError> {
         let _alone = self.marks.serve_alone();
         self.upkeep()?;
+        let checkpoint = self.dir.checkpoint_of(&self.id);
         let plan = {
             let mut s = self.state.lock();
             match s.log.plan_truncation(to)? {
-                Some(p) => p,
+                Some(p) => p.knowing(checkpoint),
                 None => return Ok(s.log.end()),
             }
         };
