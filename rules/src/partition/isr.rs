@@ -200,6 +200,7 @@ impl Isr {
 
     /// The lowest end of the followers that are making progress.
     pub fn slowest_copy(&self) -> Option<i64> {
-        self.followers.iter().filter(|f| f.is_asking && self.is_recent(f.moved_ms)).map(|f| f.last.end).min()
+        let asking = self.followers.iter().filter(|f| f.is_asking && f.peer.live_epoch.is_some());
+        asking.filter(|f| self.is_recent(f.moved_ms)).map(|f| f.last.end).min()
     }
 }
