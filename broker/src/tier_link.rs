@@ -190,7 +190,12 @@ impl Link {
             }
             stays
         });
-        // The state of a table that is not committed to all the time is read again when it is.
+        self.forget_quiet_tables(shortest);
+        (shortest / 10).clamp(POLL_MS_MIN, POLL_MS_MAX)
+    }
+
+    /// The state of a table that is not committed to all the time is read again when it is.
+    fn forget_quiet_tables(&mut self, interval_ms: i64) {
         let busy: BTreeSet<TopicId> = self.parts.keys().map(|id| id.topic).collect();
         let now_ms = self.broker.clock.now().mono_ms;
         let has_room = self.commits.len() <= KNOWN_MAX;
@@ -202,9 +207,8 @@ impl Link {
                 self.lake.held.release(TopicPartition { topic: *topic, partition: TABLE });
             }
             // A table that was only made waits for its first rows.
-            is_busy || (has_room && table.had_rows && now_ms - table.busy_ms < KNOWN_MS + 2 * shortest)
+            is_busy || (has_room && table.had_rows && now_ms - table.busy_ms < KNOWN_MS + 2 * interval_ms)
         });
-        (shortest / 10).clamp(POLL_MS_MIN, POLL_MS_MAX)
     }
 
     /// Of topics without a version of their table, those that get an empty one.
