@@ -3,6 +3,7 @@
 //! Invariants: a name is bound at all its addresses, at one port; an empty host and 0.0.0.0 mean all interfaces, of IPv4 and IPv6,
 //! as they do in Java; a port that somebody set never moves. Used by `run`.
 
+use crate::cluster::entry::neighbour;
 use crate::cluster::notes::{Addresses, Port};
 use crate::config::listeners::{advertised_for, authority, is_unspecified};
 use crate::config::{BrokerConfig, ListenerAddress, NetConfig};
@@ -75,11 +76,14 @@ pub struct Ports {
 pub async fn bind_ports(config: &BrokerConfig) -> Result<Ports, StartError> {
     let (dir, cluster) = (&config.metadata_log_dir, &config.cluster);
     let (h, p, before) = (&config.http_listeners, &cluster.peer_listener, Addresses::read(dir));
+    // The broker of `--join` may be stopped now, and wants its ports back.
+    let theirs = neighbour(config).map(|dir| Addresses::read(&dir)).unwrap_or_default();
+    let spared = [theirs.http_port.bound, theirs.peer_port.bound];
     let may_move = !config.set.contains_key("http.listeners");
-    let http = bind_moving("http.listeners", h, may_move, before.http_port).await?;
+    let http = bind_moving("http.listeners", h, may_move, before.http_port, &spared).await?;
     let first = http.first().ok_or_else(|| other("http.listeners: the name has no address"))?;
     let http_address = address(h, first).map_err(other)?;
-    let peer = bind_moving("peer.listener", p, cluster.peer_port_may_move, before.peer_port).await?;
+    let peer = bind_moving("peer.listener", p, cluster.peer_port_may_move, before.peer_port, &spared).await?;
     // One address of a name is enough, because brokers try all. Others cannot reach the loopback address.
     let peer = peer.into_iter().min_by_key(|s| s.local_addr().is_ok_and(|a| a.ip().is_loopback()));
     let peer = peer.ok_or_else(|| other("peer.listener: the name has no address"))?;
@@ -113,9 +117,10 @@ async fn bind_moving(
     l: &ListenerAddress,
     may_move: bool,
     last: Port,
+    spared: &[u16],
 ) -> Result<Vec<TcpListener>, StartError> {
     let last = last.instead_of(l.port).filter(|_| may_move || l.port == 0);
-    let next = (l.port..=l.port.saturating_add(NEXT_PORTS)).filter(|_| may_move);
+    let next = (l.port..=l.port.saturating_add(NEXT_PORTS)).filter(|port| may_move && !spared.contains(port));
     let mut ports = last.into_iter().chain(next);
     loop {
         let tried = ports.next();
@@ -282,7 +287,9 @@ mod tests {
         let asked = taken.local_addr().unwrap().port();
         let l = ListenerAddress { name: "PLAINTEXT".into(), host: "127.0.0.1".into(), port: asked };
         let port = async |may_move, last| {
-            bind_moving("peer.listener", &l, may_move, last).await.map(|s| s[0].local_addr().unwrap().port())
+            bind_moving("peer.listener", &l, may_move, last, &[])
+                .await
+                .map(|s| s[0].local_addr().unwrap().port())
         };
         let bound = port(true, Port::default()).await.unwrap();
         assert_ne!(bound, asked);
@@ -290,6 +297,8 @@ mod tests {
         assert!(why.contains(&format!("{asked} (peer.listener)")), "{why}");
         drop(taken);
         assert_eq!(port(true, Port { asked, bound }).await.unwrap(), bound);
+        let beside = bind_moving("peer.listener", &l, true, Port::default(), &[asked]).await.unwrap();
+        assert_ne!(beside[0].local_addr().unwrap().port(), asked, "it is free, but another broker's");
     }
 
     #[tokio::test]

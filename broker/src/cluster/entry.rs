@@ -45,7 +45,7 @@ fn configured_secret(config: &BrokerConfig) -> Result<Option<Secret>, String> {
 }
 
 /// The metadata's folder of the broker that `--join` names. That may be this broker, so that all can have the same flag.
-fn neighbour(config: &BrokerConfig) -> Option<PathBuf> {
+pub fn neighbour(config: &BrokerConfig) -> Option<PathBuf> {
     let Some(Join::Folder(named)) = &config.cluster.join else { return None };
     let dir = if Addresses::read(named).peer.is_empty() { named.join("raft") } else { named.clone() };
     (dir.canonicalize().ok() != config.metadata_log_dir.canonicalize().ok()).then_some(dir)
