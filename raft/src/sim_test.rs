@@ -219,10 +219,10 @@ fn a_proposal_whose_answer_is_lost_is_unknown_and_not_repeated() {
     let mut w = three(5);
     let leader = w.leader();
     let (n, m, shared) = ((leader + 1) % 3, w.metadata(leader).unwrap(), w.shared.clone());
-    let before = m.image().next_producer_id;
+    let before = m.newest_image().next_producer_id;
     shared.cuts.lock().insert((leader, n));
     let breaker = std::thread::spawn(move || {
-        while m.image().next_producer_id == before {
+        while m.newest_image().next_producer_id == before {
             block(5);
         }
         shared.resets.fetch_add(1, Ordering::Relaxed);
