@@ -73,7 +73,7 @@ fn what_is_read_counts_once_and_what_is_deleted_is_gone() {
     case.finish();
 }
 
-/// Every series of every gauge but those of internal topics, whose logs only grow.
+/// Every series of every gauge but those that only grow: the metadata's version, and the logs of internal topics.
 fn gauges(http: SocketAddr) -> BTreeMap<String, String> {
     let text = metrics(http);
     let names: Vec<&str> =
@@ -81,7 +81,8 @@ fn gauges(http: SocketAddr) -> BTreeMap<String, String> {
     assert!(names.contains(&"lipno_connections") && names.contains(&"lipno_log_size_bytes"), "{names:?}");
     let of = |series: &str| names.contains(&series.split('{').next().unwrap_or_default());
     let series = text.lines().filter(|l| !l.starts_with('#')).filter_map(|l| l.rsplit_once(' '));
-    let ours = series.filter(|(name, _)| of(name) && !name.contains("topic=\"__"));
+    let ours = series
+        .filter(|(name, _)| of(name) && *name != "lipno_metadata_version" && !name.contains("topic=\"__"));
     ours.map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }
 
@@ -95,7 +96,7 @@ fn every_gauge_is_back_where_it_was_once_all_have_gone() {
     assert_eq!(gauges(server.http)["lipno_connections"], "1");
     drop(first);
     lipno_tests::wait::until("it has left", || gauges(server.http)["lipno_connections"] == "0");
-    let before = gauges(server.http);
+    let mut before = gauges(server.http);
 
     let mut c = Client::connect(server.address);
     make_topic(&mut c, "m", 2);
@@ -118,6 +119,8 @@ fn every_gauge_is_back_where_it_was_once_all_have_gone() {
     let q = DeleteTopicsRequest { topic_names: vec!["m".into()], timeout_ms: 10_000, ..Default::default() };
     let _: DeleteTopicsResponse = c.call(20, 5, &q);
     drop((c, others));
+    // The commit has made the offsets topic, whose two partitions stay.
+    assert_eq!(before.insert("lipno_partitions_led".into(), "3".into()).unwrap(), "1");
     lipno_tests::wait::until("all is as it was", || gauges(server.http) == before);
     server.stop();
     assert_no_panics();
