@@ -188,7 +188,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
             crashes(&["--kills", "10", "--power-cuts", "5"], Vec::new())
         });
         gate.step("histories: 60 s", &[], |_| crashes(&["--history", "60"], Vec::new()));
-        gate.step("three brokers: every fault once", &[], |_| crashes(&["--cluster", "9"], Vec::new()));
+        gate.step("three brokers: every fault once", &[], |_| crashes(&["--cluster", "11"], Vec::new()));
         gate.step("real clients", &["python3"], |step| real_clients(step, tools, &[]));
     }
     gate.end()

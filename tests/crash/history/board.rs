@@ -7,7 +7,7 @@ use crate::value::Value;
 use crate::wait;
 use lipno_sim::rng::Rng;
 use lipno_tests::harness::router::{self, To};
-use lipno_tests::history::{End, History, Key, Mode, Op};
+use lipno_tests::history::{End, History, Key, Mode, Op, Outcome};
 use parking_lot::Mutex;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -44,8 +44,6 @@ struct Topics {
     reached: BTreeMap<Key, Reached>,
     /// The highest offset that was told in each leader epoch.
     told: BTreeMap<(Key, End), BTreeMap<i32, i64>>,
-    /// Batches that were acknowledged.
-    acked: u64,
 }
 
 pub struct Board {
@@ -63,6 +61,16 @@ pub struct Board {
 
 pub fn topic_name(number: u32) -> String {
     format!("history-{number}")
+}
+
+/// The brokers of a topic in a cluster; none for all three. Some topics have two replicas, so that coordinators meet
+/// partitions that are not with them. The first broker has all, because it makes the tables.
+pub fn brokers_of(topic: u32) -> &'static [i32] {
+    match topic % 8 {
+        2 => &[2, 1],
+        6 => &[3, 1],
+        _ => &[],
+    }
 }
 
 pub fn leader(key: Key) -> To {
@@ -125,9 +133,11 @@ impl Board {
         t.told.get(&(key, End::HighWatermark)).is_some_and(|told| told.keys().any(|other| *other > epoch))
     }
 
-    /// How many batches were acknowledged.
-    pub fn acked(&self) -> u64 {
-        self.topics.lock().acked
+    /// How many operations that began after a moment have succeeded and are as wanted.
+    pub fn done_since(&self, moment: u64, is_wanted: impl Fn(&Op) -> bool) -> usize {
+        let ops = self.ops.lock();
+        let late = ops.iter().rev().take_while(|op| op.ended >= moment);
+        late.filter(|op| op.begun >= moment && op.outcome == Outcome::Ok && is_wanted(op)).count()
     }
 
     /// Microseconds since the history began.
@@ -217,7 +227,6 @@ impl Board {
         let mut t = self.topics.lock();
         let r = t.reached.entry(key).or_default();
         r.sent = r.sent.max(next);
-        t.acked += 1;
     }
 
     pub fn read(&self, key: Key, next: i64) {

@@ -12,6 +12,8 @@ pub enum Fault {
     KillRaftLeader,
     /// Of the clients' group.
     KillCoordinator,
+    /// Of a leader, and of another broker as soon as the first is fenced.
+    KillTwice,
     /// Of so many at once.
     Kill(usize),
     PowerCut(usize),
@@ -37,6 +39,7 @@ pub const ALL: &[(Fault, &str)] = &[
     (Fault::KillFollower, "kill-follower"),
     (Fault::KillRaftLeader, "kill-raft-leader"),
     (Fault::KillCoordinator, "kill-coordinator"),
+    (Fault::KillTwice, "kill-in-a-row"),
     (Fault::Kill(2), "kill-two"),
     (Fault::Kill(3), "kill-all"),
     (Fault::PowerCut(1), "power-one"),
@@ -63,6 +66,7 @@ impl Fault {
     pub fn kills(self) -> u64 {
         match self {
             Fault::KillLeader | Fault::KillFollower | Fault::KillRaftLeader | Fault::KillCoordinator => 1,
+            Fault::KillTwice => 2,
             Fault::Kill(n) => n as u64,
             _ => 0,
         }
@@ -113,9 +117,9 @@ mod tests {
 
     #[test]
     fn a_history_has_every_fault_and_its_kills() {
-        let dealt = deal(&named("").unwrap(), 20, &mut Rng::new(1));
+        let dealt = deal(&named("").unwrap(), 22, &mut Rng::new(1));
         assert!(ALL.iter().all(|(f, _)| dealt.contains(f)));
-        assert_eq!(dealt.iter().map(|f| f.kills()).sum::<u64>(), 20);
+        assert_eq!(dealt.iter().map(|f| f.kills()).sum::<u64>(), 22);
         assert_eq!(deal(&named("power,freeze").unwrap(), 6, &mut Rng::new(1)).len(), 6);
         assert!(named("power,flood").is_err());
     }

@@ -38,7 +38,7 @@ const CLIENTS: usize = 8;
 /// A longer run is done in histories of this length, without their last reads.
 const HISTORY_S: u64 = 60;
 /// The same for a cluster, in kills.
-const HISTORY_KILLS: u64 = 63;
+const HISTORY_KILLS: u64 = 77;
 /// The count that `--cluster` goes by.
 const CLUSTER_KILLS: &str = "kills in clusters";
 /// Transactions that are open at the heal end by their time-out.

@@ -4,7 +4,7 @@
 //! the clients get acknowledgements again, so that each fault meets load. Rounds wait for such events, not for times. At
 //! the end all replicas are in sync and equal. Driven by the main thread.
 
-use super::board::{Board, GROUP, GROUP_NAME, group, leader};
+use super::board::{Board, GROUP, GROUP_NAME, brokers_of, group, leader};
 use super::fault::Fault;
 use super::{Run, Stage, note, reader};
 use crate::disk::{Disk, FileSystem};
@@ -20,6 +20,7 @@ use lipno_tests::harness::router::{PATIENCE, Router, To};
 use lipno_tests::history::{Kind, Op, Outcome, Step};
 use protocol::records::{BatchBuilder, Codec, NewRecord};
 use rustix::process::Signal;
+use serde_json::Value;
 use std::fs::File;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -31,8 +32,11 @@ const IMAGE_BYTES: u64 = 1 << 30;
 /// A topic beside the history, to which the harness itself writes.
 const PROBE: &str = "probe";
 const PROBE_PARTITIONS: i32 = 3;
-/// So many batches of the clients are acknowledged before the next thing happens.
-const LOAD_BATCHES: u64 = 10;
+/// So many sends of the clients succeed before the next thing happens, and as many transactions.
+const LOAD_OPS: usize = 4;
+/// How long `straggle` waits for an answer, and before its next question.
+const STRAGGLER_BOUND: Duration = Duration::from_millis(300);
+const STRAGGLER_PACE: Duration = Duration::from_millis(50);
 
 pub struct Trio {
     // Before the disks: the brokers must be gone when those are unmounted.
@@ -108,37 +112,69 @@ impl Trio {
 
     /// These brokers make progress.
     fn goes_on(&self, board: &Board, ids: &[i32]) -> Result<(), String> {
-        let (mut router, batch, before) = (self.router(ids), batch(10)?, board.acked());
+        let (mut router, batch, before) = (self.router(ids), batch(10)?, board.now());
         for p in 0..PROBE_PARTITIONS {
             let written = router.insist(&To::Leader(PROBE.into(), p), |c| c.produce(PROBE, p, batch.clone()));
             written.map_err(|e| format!("brokers {ids:?} take no writes: {e}"))?;
         }
-        wait::until(&format!("acknowledgements for the clients of brokers {ids:?}"), PATIENCE, || {
-            Ok((board.acked() >= before + LOAD_BATCHES).then_some(()))
+        self.await_clients(ids, "acknowledgements", || {
+            let done = |kind| board.done_since(before, |op| op.kind == kind && op.sends().next().is_some());
+            done(Kind::Send).min(done(Kind::Txn)) >= LOAD_OPS
         })
+    }
+
+    /// Waits for what the clients get from these brokers. They need get nothing while a partition with two replicas waits
+    /// for an absent broker, its only one in sync, because each of them soon waits for that partition.
+    fn await_clients(&self, ids: &[i32], what: &str, is_done: impl Fn() -> bool) -> Result<(), String> {
+        if ids.len() < ALL.len() {
+            let status = self.cluster.status(ids[0])?;
+            let waits =
+                |p: &Value| p["leader"].is_null() && p["replicas"].as_array().is_some_and(|r| r.len() == 2);
+            if status["troubled"].as_array().is_some_and(|all| all.iter().any(waits)) {
+                return self.mark("a partition with two replicas is offline");
+            }
+        }
+        wait::until(&format!("{what} for the clients of brokers {ids:?}"), PATIENCE, || {
+            Ok(is_done().then_some(()))
+        })
+    }
+
+    fn sees_fenced(&self, witness: i32, id: i32) -> Result<(), String> {
+        let is_fenced = |b: &Value| b["id"] == id && b["state"] != "live" && b["state"] != "silent";
+        let shows = |s: &Value| s["brokers"].as_array().is_some_and(|all| all.iter().any(is_fenced));
+        self.cluster.until(witness, &format!("broker {id} is fenced"), shows).map(drop)
     }
 
     /// The others give a broker up and make progress without it.
     fn goes_on_without(&self, board: &Board, id: i32) -> Result<(), String> {
-        for other in others(id) {
-            self.cluster.until(other, &format!("broker {id} is fenced"), |s| {
-                s["brokers"]
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .any(|b| b["id"] == id && b["state"] != "live" && b["state"] != "silent")
-            })?;
-        }
+        others(id).into_iter().try_for_each(|other| self.sees_fenced(other, id))?;
         self.goes_on(board, &others(id))
     }
 
+    /// The same for a broker that lives: the group commits offsets too, so that what this one knows of them is old.
+    fn leaves_behind(&self, board: &Board, id: i32) -> Result<(), String> {
+        let before = board.now();
+        self.goes_on_without(board, id)?;
+        self.await_clients(&others(id), "commits of offsets", || {
+            let commits = |op: &Op| op.steps.iter().any(|s| matches!(s, Step::Commit { .. }));
+            board.done_since(before, commits) >= 2
+        })?;
+        wait::pass(STRAGGLER_BOUND + STRAGGLER_PACE)
+    }
+
+    /// Of several, the first one leads a partition that is written to.
     fn victims(&self, fault: Fault, board: &Board, rng: &mut Rng) -> Result<Vec<i32>, String> {
-        let key = board.some_key(rng).ok_or("no topic")?;
+        let keys: Vec<_> = board.keys(false).into_iter().filter(|k| brokers_of(k.topic).is_empty()).collect();
+        let key = *rng.pick(&keys).ok_or("no topic")?;
         let mut all = ALL.to_vec();
         rng.shuffle(&mut all);
         let one = match fault {
-            Fault::Kill(n) | Fault::PowerCut(n) => return Ok(all[..n].to_vec()),
-            Fault::KillLeader => self.router(&all).id_of(&leader(key))?,
+            Fault::Kill(n) | Fault::PowerCut(n) => {
+                let first = self.router(&all).id_of(&leader(key))?;
+                all.sort_by_key(|id| *id != first);
+                return Ok(all[..n].to_vec());
+            }
+            Fault::KillLeader | Fault::KillTwice => self.router(&all).id_of(&leader(key))?,
             Fault::KillFollower => others(self.router(&all).id_of(&leader(key))?)[rng.index(2)],
             Fault::KillRaftLeader => self.cluster.controller()?,
             Fault::KillCoordinator => self.router(&all).id_of(&group())?,
@@ -155,21 +191,26 @@ impl Trio {
 
     /// One fault from its beginning until the cluster makes progress again.
     fn round(&mut self, fault: Fault, ids: &[i32], board: &Board, rng: &mut Rng) -> Result<(), String> {
-        let id = ids[0];
+        let mut id = ids[0];
         match fault {
             Fault::KillLeader
             | Fault::KillFollower
             | Fault::KillRaftLeader
             | Fault::KillCoordinator
             | Fault::Kill(_) => {
+                if rng.chance(400) {
+                    // One follower has records that the other lacks, and gets them from the dead leader later.
+                    self.proxy.trouble(id, others(id)[rng.index(2)], Trouble::Delay(ms(rng, 100, 600)));
+                    wait::pass(ms(rng, 20, 100))?;
+                }
                 self.cluster.kill(ids)?;
             }
-            Fault::PowerCut(_) => self.cut_power(ids)?,
+            Fault::KillTwice => id = self.kill_twice(id, rng)?,
+            Fault::PowerCut(_) => self.cut_power(ids, rng)?,
             Fault::Stop => self.cluster.take(id)?.terminate()?,
             Fault::Freeze => {
                 self.cluster.process(id)?.signal(Signal::STOP)?;
-                self.goes_on_without(board, id)?;
-                wait::pass(ms(rng, 0, 1_000))?;
+                self.leaves_behind(board, id)?;
                 self.cluster.process(id)?.signal(Signal::CONT)?;
             }
             Fault::Isolate => self.isolate(id, board, rng)?,
@@ -191,12 +232,10 @@ impl Trio {
             Fault::FullDisk => self.fill(id, rng)?,
             Fault::FailedSync => self.fail_sync(id)?,
             Fault::SlowSync => {
-                let slow = self.cluster[id].spec.log.with_extension("slow");
                 let each = if rng.chance(250) { 6_000 } else { rng.within(50, 1_000) };
-                self.mark(&format!("each sync takes {each} ms"))?;
-                File::create(&slow).and_then(|f| f.set_len(each)).map_err(at(&slow))?;
+                self.slow_down(ids, each)?;
                 wait::pass(Duration::from_millis(each + 1_000))?;
-                std::fs::remove_file(&slow).map_err(at(&slow))?;
+                self.slow_down(ids, 0)?;
             }
             Fault::WipedDisk => {
                 self.cluster.whole()?;
@@ -207,7 +246,7 @@ impl Trio {
         if self.proxy.heal() == 0 && fault.name().starts_with("net-") {
             return Err("nothing went through the proxy".into());
         }
-        self.bring_back(ids, board, rng)?;
+        self.bring_back(id, board, rng)?;
         self.mark("healed")?;
         // Otherwise the next fault meets followers that are catching up. A new disk must be a voter before it.
         if fault == Fault::WipedDisk || rng.chance(700) {
@@ -217,13 +256,11 @@ impl Trio {
     }
 
     /// Starts whoever is down: at once, or one of them only after the others have gone on without it.
-    fn bring_back(&mut self, ids: &[i32], board: &Board, rng: &mut Rng) -> Result<(), String> {
-        let last = ids[0];
+    fn bring_back(&mut self, last: i32, board: &Board, rng: &mut Rng) -> Result<(), String> {
         if self.cluster.up().contains(&last) {
             return Ok(());
         }
-        // A broker that never spoke to the others is fenced only after its session, which makes a long round.
-        if rng.chance(if ids.len() == 1 { 650 } else { 300 }) {
+        if rng.chance(600) {
             self.cluster.start(&others(last))?;
             self.goes_on_without(board, last)?;
         }
@@ -236,11 +273,38 @@ impl Trio {
         self.cluster.start(&ALL)
     }
 
-    /// The brokers die first, so that none tells another of a sync that a disk without power seemed to do.
-    fn cut_power(&mut self, ids: &[i32]) -> Result<(), String> {
+    /// From now on each sync of these brokers begins so late.
+    fn slow_down(&self, ids: &[i32], by_ms: u64) -> Result<(), String> {
+        for slow in ids.iter().map(|id| self.cluster[*id].spec.log.with_extension("slow")) {
+            File::create(&slow).and_then(|f| f.set_len(by_ms)).map_err(at(&slow))?;
+        }
+        self.mark(&format!("syncs of {ids:?} are {by_ms} ms late"))
+    }
+
+    /// A second broker dies when the third has heard of new leaders, but has not fetched from it. Gives its id.
+    fn kill_twice(&mut self, first: i32, rng: &mut Rng) -> Result<i32, String> {
+        let mut rest = others(first);
+        rng.shuffle(&mut rest);
+        self.cluster.kill(&[first])?;
+        self.proxy.trouble(rest[0], rest[1], Trouble::Delay(Duration::from_millis(100)));
+        self.sees_fenced(rest[1], first)?;
+        self.proxy.trouble(rest[0], rest[1], Trouble::Cut);
+        self.cluster.kill(&rest[..1])?;
+        self.proxy.reset(rest[0], rest[1]);
+        self.mark(&format!("broker {} was killed, too", rest[0]))?;
+        Ok(rest[0])
+    }
+
+    /// Slow syncs come first, of the leader or of its followers, so that some have synced what others lose.
+    fn cut_power(&mut self, ids: &[i32], rng: &mut Rng) -> Result<(), String> {
+        let slow = if ids.len() == 1 || rng.chance(400) { &ids[..1] } else { &ids[1..] };
+        self.slow_down(slow, 1_000)?;
+        wait::pass(ms(rng, 50, 300))?;
+        // The brokers die first, so that none tells another of a sync that a disk without power seemed to do.
         let disks = &mut self.disks;
         self.cluster.kill_and(ids, || ids.iter().try_for_each(|id| disks[*id as usize - 1].cut_power()))?;
-        ids.iter().try_for_each(|id| disks[*id as usize - 1].restore())
+        ids.iter().try_for_each(|id| disks[*id as usize - 1].restore())?;
+        self.slow_down(slow, 0)
     }
 
     fn isolate(&self, id: i32, board: &Board, rng: &mut Rng) -> Result<(), String> {
@@ -254,8 +318,7 @@ impl Trio {
                 self.proxy.trouble(other, id, Trouble::Cut);
             }
         }
-        self.goes_on_without(board, id)?;
-        wait::pass(ms(rng, 0, 1_000))
+        self.leaves_behind(board, id)
     }
 
     /// Connections break again and again; then new ones are rejected, so that a living broker looks dead.
@@ -270,7 +333,7 @@ impl Trio {
             self.proxy.trouble(other, id, Trouble::Rejected);
             self.proxy.reset(id, other);
         }
-        self.goes_on_without(board, id)
+        self.leaves_behind(board, id)
     }
 
     /// The disk is full until the broker has felt it, and a while longer. It must heal without a restart.
@@ -323,7 +386,7 @@ impl Trio {
 /// Asks one broker for the group's offsets whether or not it coordinates, as a client does that has missed a move. It
 /// asks anew so often that a frozen broker finds a recent question when it wakes.
 fn straggle(board: &Board, address: SocketAddr) {
-    let mut router = Router::new(vec![address], Duration::from_millis(300));
+    let mut router = Router::new(vec![address], STRAGGLER_BOUND);
     let process = board.new_process();
     while !board.stopped() {
         let begun = board.now();
@@ -339,7 +402,7 @@ fn straggle(board: &Board, address: SocketAddr) {
                 steps,
             });
         }
-        wait::pause(Duration::from_millis(50));
+        wait::pause(STRAGGLER_PACE);
     }
 }
 
@@ -377,13 +440,14 @@ impl Stage for Trio {
 
     fn end(&mut self, progress: &mut Progress) -> Result<(), String> {
         self.cluster.whole()?;
-        let topics = self.cluster.metadata(1)?.topics;
+        let mut topics = self.cluster.metadata(1)?.topics;
+        topics.retain(|t| t.is_internal || t.name.as_deref() == Some(PROBE));
         if let Some(t) =
             topics.iter().find(|t| t.partitions.iter().any(|p| p.replica_nodes.len() != ALL.len()))
         {
             return Err(format!("{:?} does not have three replicas", t.name));
         }
-        progress.add("batches equal on three brokers", self.cluster.equal_replicas()?);
+        progress.add("batches equal on all replicas", self.cluster.equal_replicas()?);
         self.cluster.equal_metadata()?;
         self.cluster.kill(&ALL)?;
         ALL.iter().try_for_each(|id| remove_dir(&self.cluster[*id].spec.data))

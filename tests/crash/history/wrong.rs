@@ -24,9 +24,9 @@ const RULES: &[(&str, &str, &str)] = &[
 /// The same for three brokers, with the faults that show it.
 const CLUSTER_RULES: &[(&str, &str, &str)] = &[
     ("markers for other brokers are not sent", "RemoteMarkerSkipped", "kill-leader"),
-    ("followers cut their logs at the high watermark", "TruncateToHighWatermark", "kill-two,kill-all"),
+    ("followers confirm what they have not synced", "UnsyncedReplicaCounted", "power-all"),
 ];
-const CLUSTER_KILLS: u64 = 15;
+const CLUSTER_KILLS: u64 = 10;
 
 impl Run<'_> {
     /// Switches one rule after the other wrong; each must be found.
@@ -36,6 +36,9 @@ impl Run<'_> {
         }
         for (what, rule, faults) in CLUSTER_RULES {
             let faults = fault::named(faults)?;
+            if !self.has_power_cuts && faults.iter().any(|f| f.needs_own_disks()) {
+                return Err(format!("{what}: it takes power cuts to find this"));
+            }
             self.find(what, ("CRASH_TEST_WRONG", rule), |run, seed, counts| {
                 run.three(seed, &faults, CLUSTER_KILLS, counts)
             })?;

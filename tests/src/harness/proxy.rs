@@ -5,7 +5,7 @@
 //! address in its first frame. Used by `cluster`.
 
 use super::wait;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -160,8 +160,10 @@ impl Shared {
             match trouble {
                 Trouble::Cut => self.changed.wait(&mut state),
                 Trouble::Delay(time) => {
-                    drop(state);
-                    return wait::pause(time);
+                    MutexGuard::unlocked(&mut state, || wait::pause(time));
+                    if state.troubles.get(&(from, to)) != Some(&Trouble::Cut) {
+                        return;
+                    }
                 }
                 Trouble::Rejected => return,
             }
