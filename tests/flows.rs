@@ -72,7 +72,7 @@ fn the_page_is_what_happens() {
         MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: true, ..Default::default() };
     let m: MetadataResponse = c.call(3, 9, &q);
     assert_eq!(m.topics[0].error_code, 0);
-    lipno::flow::watch();
+    lipno_broker::flow::watch();
     let p: ProduceResponse = c.call(0, 9, &produce());
     assert_eq!(p.responses[0].partition_responses[0].error_code, 0);
     let f: FetchResponse = c.call(1, 12, &fetch(0));
@@ -80,7 +80,7 @@ fn the_page_is_what_happens() {
     // The end of the log: this one is parked until its time is over.
     let f: FetchResponse = c.call(1, 12, &fetch(1));
     assert!(f.responses[0].partitions[0].records.as_ref().is_some_and(|r| r.is_empty()));
-    let seen: BTreeSet<String> = lipno::flow::seen().into_iter().map(String::from).collect();
+    let seen: BTreeSet<String> = lipno_broker::flow::seen().into_iter().map(String::from).collect();
     assert_eq!(seen, steps_of_page(), "docs/FLOWS.md and the flow! marks differ");
     rt.block_on(broker.stop());
 }

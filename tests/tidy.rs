@@ -2,7 +2,7 @@
 //!
 //! Reads the source tree only. A rule that is broken for a reason is listed in `RATCHET`, which may only shrink.
 
-use lipno::security::{Op, apis};
+use lipno_broker::security::{Op, apis};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -262,12 +262,14 @@ fn arrows_point_down() {
         ("replica", &["protocol", "storage", "raft", "rules"]),
         ("tiering", &["protocol", "storage"]),
         ("broker", &["protocol", "storage", "raft", "rules", "replica", "tiering"]),
+        ("server", &["protocol", "storage", "raft", "rules", "tiering", "broker"]),
         ("tests/sim", &["protocol", "storage", "raft", "rules", "replica"]),
     ];
     for (name, below) in allowed {
         let text = std::fs::read_to_string(root().join(name).join("Cargo.toml")).unwrap();
-        let normal = text.split("[dependencies]").nth(1).unwrap().split("\n[").next().unwrap().to_string();
-        assert!(!normal.lines().any(|l| l.starts_with("lipno")), "{name} must not depend on the broker");
+        let normal = text.split("[dependencies]").nth(1).unwrap().split("\n[").next().unwrap();
+        let normal = normal.replace("lipno-broker", "broker");
+        assert!(!normal.lines().any(|l| l.starts_with("lipno")), "{name} must not depend on the server");
         for (other, _) in allowed {
             let named = normal
                 .lines()

@@ -3,7 +3,6 @@
 //! Invariant: immutable after start but for what guards itself. Made by `run`.
 
 use crate::clock::Clock;
-use crate::cluster::member::Member;
 use crate::config::BrokerConfig;
 use crate::config::dynamic::Live;
 use crate::groups::Groups;
@@ -68,11 +67,12 @@ fn counterpart<'a>(own: &[Listener], index: usize, theirs: &'a [Listener]) -> Op
 }
 
 impl Broker {
-    pub(crate) fn new(
+    pub fn new(
         config: BrokerConfig,
         live: Arc<Live>,
         clock: Clock,
-        member: &Member,
+        metadata: Metadata,
+        incarnation: Uuid,
         epoch: i64,
         replicas: Arc<Replicas>,
         groups: Groups,
@@ -82,9 +82,9 @@ impl Broker {
             me: BrokerId(config.node_id),
             live,
             clock,
-            incarnation: member.incarnation,
+            incarnation,
             epoch,
-            metadata: member.metadata.clone(),
+            metadata,
             topics: replicas.topics().clone(),
             calls: Calls::default(),
             replicas,

@@ -14,7 +14,13 @@ use std::time::Duration;
 /// How often `flush.ms` is looked at; its resolution.
 const FLUSH_CHECK: Duration = Duration::from_millis(500);
 
-pub async fn run(broker: Arc<Broker>) {
+/// Runs until the returned task is aborted.
+#[inline(never)]
+pub fn start(broker: Arc<Broker>) -> tokio::task::JoinHandle<()> {
+    tokio::spawn(run(broker))
+}
+
+async fn run(broker: Arc<Broker>) {
     let every = Duration::from_millis(broker.config.log_retention_check_ms);
     let mut retention = tokio::time::interval_at(tokio::time::Instant::now() + every, every);
     let mut flush = tokio::time::interval(FLUSH_CHECK);

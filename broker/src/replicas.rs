@@ -19,14 +19,37 @@ use replica::replicas::Settings;
 use rules::boot::Found;
 use rules::clock::Now;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
-use storage::dir::LogDir;
+use storage::dir::{DirError, LogDir};
+use storage::read::Chunk;
 use storage::{LogError, RealDisk};
+use tiering::convert::CHUNK_BYTES;
 
 pub type Dir = LogDir<RealDisk>;
 pub type Replica = Partition<RealDisk, Waiters>;
 /// What opens logs and gives roles; the simulator runs it over another disk.
 pub type ReplicaSet = replica::replicas::Replicas<RealDisk, Waiters>;
+
+// The next three are here so that the generic code behind them is compiled in this crate, not in the server's.
+
+/// Opens a log dir and reads its journal.
+#[inline(never)]
+pub fn open_dir(path: &Path, on_failure: Box<dyn Fn(&str) + Send + Sync>) -> Result<Dir, DirError> {
+    LogDir::open(Arc::new(RealDisk), path, on_failure, crate::metrics::sync_round)
+}
+
+/// The work of a log dir's thread, until its queue is stopped.
+#[inline(never)]
+pub fn run_dir(dir: Arc<Dir>) {
+    dir.run();
+}
+
+/// The next whole batches of the offsets [from, to), as the lake reads them.
+#[inline(never)]
+pub fn chunk_at(replica: &Replica, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
+    replica.reader().chunk_at(from, to, CHUNK_BYTES)
+}
 
 pub struct Replicas {
     me: BrokerId,

@@ -6,7 +6,7 @@ mod shared;
 mod upkeep;
 
 use home::*;
-use lipno::config::topic::LakeMode;
+use lipno_broker::config::topic::LakeMode;
 use lipno_tests::client::Client;
 use protocol::message::k08_offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::message::k08_offset_commit::{OffsetCommitRequest, OffsetCommitResponse};

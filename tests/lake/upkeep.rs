@@ -1,8 +1,8 @@
 //! What the broker removes, merges and keeps: orphans, small files, old rows, dropped tables, full disks.
 
 use crate::home::*;
-use lipno::broker::Broker;
 use lipno::run::Running;
+use lipno_broker::broker::Broker;
 use lipno_tests::client::Client;
 use protocol::records::{BatchBuilder, Codec, NewRecord};
 use raft::{Command, Outcome};

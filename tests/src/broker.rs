@@ -1,6 +1,6 @@
 //! Configs of brokers that a test starts in its own process.
 
-use lipno::config::BrokerConfig;
+use lipno_broker::config::BrokerConfig;
 use std::collections::BTreeMap;
 use std::path::Path;
 

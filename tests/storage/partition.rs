@@ -2,7 +2,7 @@
 
 use crate::keeper::{CONFIG, id};
 use arc_swap::ArcSwap;
-use lipno::config::topic::{TopicDefaults, effective};
+use lipno_broker::config::topic::{TopicDefaults, effective};
 use lipno_sim::disk::SimDisk;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use replica::partition::{Partition, Produced, Wake, open};

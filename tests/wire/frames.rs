@@ -200,8 +200,10 @@ fn a_client_that_does_not_read() {
             }
         });
         // The broker stops reading: its answers and the sockets' buffers are full.
-        until("the broker holds back", || case.server.net.memory.used() >= lipno::limits::UNSENT_BYTES_MAX);
-        assert!(case.server.net.memory.used() <= 2 * lipno::limits::UNSENT_BYTES_MAX);
+        until("the broker holds back", || {
+            case.server.net.memory.used() >= lipno_broker::limits::UNSENT_BYTES_MAX
+        });
+        assert!(case.server.net.memory.used() <= 2 * lipno_broker::limits::UNSENT_BYTES_MAX);
         for _ in 0..REQUESTS {
             assert!(c.read_answer::<ApiVersionsResponse>(18, 3).is_some());
         }

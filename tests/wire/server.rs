@@ -1,7 +1,7 @@
 //! A broker in this process, and the frame of a case: alone, watched by bystanders, without panics.
 
 use crate::bystander::Bystander;
-use lipno::net::admission::Net;
+use lipno_broker::net::admission::Net;
 use parking_lot::{Mutex, MutexGuard};
 use std::net::SocketAddr;
 use std::path::Path;

@@ -3,7 +3,8 @@
 //! `layout` builds and reads object names, `machine` decides when a range is cut and when a file counts, `schema`
 //! holds the frozen columns, `rows` turns batches into Arrow arrays, `parquet` writes them, `convert` carries one
 //! range through all of it, `store` is the object store with "unknown" as a result, `pool` the few threads at
-//! nice 19 on which that happens. Metadata changes are only proposed: the broker carries them to Raft.
+//! nice 19 on which that happens. Metadata changes are only proposed: the server carries them to Raft.
+//! It starts all work on rows through `jobs`.
 
 mod cast;
 pub mod claim;
@@ -14,6 +15,7 @@ mod convert_test;
 pub mod fill;
 pub mod iceberg;
 pub mod import;
+pub mod jobs;
 pub mod layout;
 pub mod machine;
 pub mod made;

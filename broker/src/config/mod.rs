@@ -17,15 +17,11 @@ pub mod dynamic;
 pub mod group;
 pub mod image;
 mod kafka;
-#[cfg(test)]
-mod kafka_test;
 pub mod lake;
 pub mod layers;
 pub mod listeners;
 pub mod net;
 mod properties;
-#[cfg(test)]
-mod released_test;
 pub mod secret;
 pub mod source;
 pub mod topic;

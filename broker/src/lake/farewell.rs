@@ -3,7 +3,7 @@
 //! Invariants: the deletion waits for a bounded time, whatever the store does; what did not make it is said, with its
 //! number. Called by DeleteTopics; the tier link asks who is in a hurry.
 
-use super::{home, view, wants};
+use super::{acknowledged, other_home, unread, wants};
 use crate::broker::Broker;
 use crate::topics::TopicEntry;
 use parking_lot::Mutex;
@@ -42,7 +42,7 @@ fn behind(broker: &Broker, topic: &TopicEntry) -> i64 {
         let committed = offsets.and_then(|o| o.get(&p.id.partition.0).copied());
         let from = committed.unwrap_or(ends.log_start).max(ends.log_start);
         // An open transaction is not waited for, unless its marker may be among what a follower has not heard to count.
-        let end = match view::acknowledged(p) {
+        let end = match acknowledged(p) {
             end if end > ends.high_watermark => end,
             end => end.min(ends.last_stable),
         };
@@ -56,9 +56,9 @@ pub async fn last_rows(broker: &Broker, topic: &TopicEntry, patience: Duration) 
     if !wants(topic) {
         return;
     }
-    let away = home::other(broker)
-        .map(|home| format!("broker {}, which writes the lake, cannot be reached", home.0));
-    if let Some(why) = away.clone().or_else(|| home::unread(&broker.metadata.image(), topic.id)) {
+    let away =
+        other_home(broker).map(|home| format!("broker {}, which writes the lake, cannot be reached", home.0));
+    if let Some(why) = away.clone().or_else(|| unread(&broker.metadata.image(), topic.id)) {
         tracing::warn!("topic {} is deleted, and its table may lack its last records: {why}", topic.name);
     }
     if away.is_some() || behind(broker, topic) == 0 {

@@ -36,8 +36,19 @@ pub struct NetworkThread {
     pub runtime: tokio::runtime::Handle,
 }
 
-/// Accepts until the task is dropped.
-pub async fn accept(
+/// Accepts until the returned task is aborted.
+#[inline(never)]
+pub fn start(
+    broker: Arc<Broker>,
+    net: Arc<Net>,
+    listener: TcpListener,
+    index: usize,
+    threads: Vec<NetworkThread>,
+) -> tokio::task::JoinHandle<()> {
+    tokio::spawn(accept(broker, net, listener, index, threads))
+}
+
+async fn accept(
     broker: Arc<Broker>,
     net: Arc<Net>,
     listener: TcpListener,

@@ -8,6 +8,7 @@
 //! object above: a string column with that path takes the whole object as JSON text. Called by whoever writes tables.
 
 pub mod anew;
+mod any;
 mod cast;
 pub mod columns;
 #[cfg(test)]
@@ -31,6 +32,7 @@ mod text;
 mod time;
 mod tree;
 
+pub use any::AnyColumns;
 pub(crate) use cast::strict as strict_number;
 pub use columns::{COLUMNS_MAX, COLUMNS_USUAL, Column, Columns, DEPTH_MAX, EVERY_KEY, Kind, NewColumn, Role};
 pub use explicit::{ExplicitError, Pinned, parse as parse_explicit};

@@ -34,6 +34,16 @@ pub trait Source {
     fn read(&mut self, from: i64) -> Result<Option<Chunk>, LogError>;
 }
 
+impl<S: Source + ?Sized> Source for &mut S {
+    fn start(&self) -> i64 {
+        (**self).start()
+    }
+
+    fn read(&mut self, from: i64) -> Result<Option<Chunk>, LogError> {
+        (**self).read(from)
+    }
+}
+
 /// A partition's log from an offset on.
 pub struct Log<S> {
     source: S,

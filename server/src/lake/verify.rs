@@ -7,7 +7,7 @@
 use super::view::lacking;
 use super::{Lake, columns, home, read, status};
 use crate::broker::Broker;
-use crate::replicas::Replica;
+use crate::replicas::{Replica, chunk_at};
 use crate::topics::TopicEntry;
 use raft::{Command, DeadLetters, LakeTable};
 use serde::Serialize;
@@ -15,11 +15,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::LogError;
 use storage::read::Chunk;
-use tiering::convert::CHUNK_BYTES;
 use tiering::iceberg::manifest::DataFile;
+use tiering::jobs::verify;
 use tiering::layout::FileName;
 use tiering::store::Store;
-use tiering::verify::{Partition, Report, SharedFiles, Source, verify};
+use tiering::verify::{Partition, Report, SharedFiles, Source};
 
 /// The verdict on a table.
 #[derive(Clone, Debug, Serialize)]
@@ -291,8 +291,8 @@ async fn prove_partition(
     let is_part = range.to.is_some();
     let (gaps, columns, format) = (&gaps[..], &columns, &format);
     let of = Partition { partition, start, end, gaps, files, shared, dead, is_part, columns, format };
-    let source = Committed { replica, end: committed };
-    let report = verify(store, &of, source, is_stopped, &mut progress).await;
+    let mut source = Committed { replica, end: committed };
+    let report = verify(store, &of, &mut source, &is_stopped, &mut progress).await;
     report.map_err(|e| format!("partition {partition}: {e}"))
 }
 
@@ -308,7 +308,7 @@ impl Source for Committed<'_> {
     }
 
     fn read(&mut self, from: i64) -> Result<Option<Chunk>, LogError> {
-        self.replica.reader().chunk_at(from, self.end, CHUNK_BYTES)
+        chunk_at(self.replica, from, self.end)
     }
 }
 

@@ -8,14 +8,12 @@ pub(crate) mod commit;
 pub(crate) mod conversions;
 pub(crate) mod copies;
 pub(crate) mod failures;
-pub(crate) mod farewell;
 pub(crate) mod held;
 pub(crate) mod home;
 pub(crate) mod part;
 pub(crate) mod read;
 pub(crate) mod rebuild;
 pub(crate) mod snapshots;
-pub(crate) mod space;
 pub(crate) mod status;
 pub(crate) mod tidy;
 pub(crate) mod upkeep;
@@ -24,12 +22,13 @@ pub(crate) mod view;
 pub(crate) mod watch;
 pub(crate) mod widen;
 
+pub(crate) use lipno_broker::lake::wants;
+
 use crate::broker::Broker;
 use crate::config::BrokerConfig;
 use crate::config::source::Values;
-use crate::config::topic::LakeMode;
 use crate::replicas::Replica;
-use crate::topics::TopicEntry;
+use lipno_broker::lake::space;
 use protocol::ids::TopicId;
 use raft::{Command, Image, LakeTable, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
@@ -212,11 +211,6 @@ fn name_of(image: &Image, topic: TopicId) -> String {
     let table = || image.lake.get(&topic).map(|t| format!("deleted topic {}", t.table));
     let name = image.topics.get(&topic).map(|t| format!("topic {}", t.name));
     name.or_else(table).unwrap_or_else(|| format!("topic {topic}"))
-}
-
-/// Whether a topic is to have a table.
-pub(crate) fn wants(t: &TopicEntry) -> bool {
-    !crate::topics::is_internal(&t.name) && t.config.load().lake_mode == LakeMode::Copy
 }
 
 /// `lake.s3.*` that somebody set although the lake is in a folder: the broker starts, but not as they meant.

@@ -13,10 +13,11 @@ use protocol::ids::TopicId;
 use raft::LakeTable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::compact::{CompactError, Named, merge, plan, plan_dead};
+use tiering::compact::{CompactError, Named, plan, plan_dead};
 use tiering::convert::Attempts;
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
+use tiering::jobs::{merge, merge_shared};
 use tiering::layout::{Day, FileName};
 use tiering::machine::commit::Answer;
 use tiering::pool::StopFlag;
@@ -347,7 +348,7 @@ impl Tidying<'_> {
         let all = || inputs.iter().map(|(_, f)| f.path.clone()).collect();
         let (merged, remove) = match is_one {
             true => (merge(store, topic, location, inputs, &columns, random, attempts, stop).await?, all()),
-            false => shared::merge(store, topic, location, inputs, &columns, random, attempts, stop).await?,
+            false => merge_shared(store, topic, location, inputs, &columns, random, attempts, stop).await?,
         };
         let add = vec![merged];
         Ok(match is_dead {

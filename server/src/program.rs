@@ -64,7 +64,15 @@ fn log_filter(text: &str) -> String {
             filter.push_str(&format!(",{target}{level}"));
         }
     }
-    format!("{filter},{text}")
+    filter.split(',').chain(text.split(',')).map(for_both_crates).collect::<Vec<_>>().join(",")
+}
+
+/// `lipno::` names the modules of the broker's crate, too. `lipno` alone does anyway, because a target counts as a prefix.
+fn for_both_crates(directive: &str) -> String {
+    match directive.trim_start().strip_prefix("lipno::") {
+        Some(rest) => format!("{directive},lipno_broker::{rest}"),
+        None => directive.to_string(),
+    }
 }
 
 fn logging() -> Result<(), String> {
@@ -128,13 +136,40 @@ mod tests {
 
     #[test]
     fn a_name_in_rust_log_stands_for_its_aliases() {
-        assert_eq!(log_filter("lipno::net=debug,info"), "openraft=off,lipno::net=debug,info");
+        assert_eq!(
+            log_filter("lipno::net=debug,info"),
+            "openraft=off,lipno::net=debug,lipno_broker::net=debug,info"
+        );
         assert_eq!(
             log_filter("lipno=debug,replica=warn"),
             "openraft=off,replica=debug,lipno=debug,replica=warn"
         );
-        let filter = log_filter("lipno::coordinator::transactions=trace,lipno::coordinator=debug");
-        assert!(filter.contains("lipno::groups=debug,lipno::transactions=debug,lipno::transactions=trace"));
-        assert!(EnvFilter::try_new(filter).is_ok());
+    }
+
+    /// Whether the network, the lake in each crate, groups and transactions log at the level `debug`.
+    fn debugged(text: &str) -> [bool; 5] {
+        use tracing::{Level, enabled};
+        let filter = EnvFilter::try_new(log_filter(text)).unwrap();
+        tracing::subscriber::with_default(tracing_subscriber::fmt().with_env_filter(filter).finish(), || {
+            [
+                enabled!(target: "lipno_broker::net::connection", Level::DEBUG),
+                enabled!(target: "lipno_broker::lake::farewell", Level::DEBUG),
+                enabled!(target: "lipno::lake::commit", Level::DEBUG),
+                enabled!(target: "lipno_broker::groups::forward", Level::DEBUG),
+                enabled!(target: "lipno_broker::transactions", Level::DEBUG),
+            ]
+        })
+    }
+
+    #[test]
+    fn rust_log_knows_both_crates_by_one_name() {
+        assert!(std::any::type_name::<crate::net::admission::Net>().starts_with("lipno_broker::net"));
+        assert_eq!(debugged("lipno=debug"), [true; 5]);
+        assert_eq!(debugged("lipno::net=debug,info"), [true, false, false, false, false]);
+        assert_eq!(debugged("lipno::lake"), [false, true, true, false, false]);
+        assert_eq!(debugged("lipno::net=warn,lipno=debug"), [false, true, true, true, true]);
+        assert_eq!(debugged("lipno::coordinator=debug"), [false, false, false, true, true]);
+        let text = "lipno::coordinator::transactions=warn,lipno::coordinator=debug";
+        assert_eq!(debugged(text), [false, false, false, true, false]);
     }
 }

@@ -2,14 +2,13 @@
 //! tells people.
 
 use super::{columns, wants};
-use crate::replicas::Replica;
+use crate::replicas::{Replica, chunk_at};
 use crate::topics::TopicEntry;
+use lipno_broker::lake::acknowledged;
 use protocol::ids::TopicPartition;
 use protocol::records::BatchHeader;
 use raft::{Image, LakeTable};
-use rules::partition::Role;
 use storage::read::Chunk;
-use tiering::convert::CHUNK_BYTES;
 use tiering::machine::upload::{UploadMachine, View};
 use tiering::rows::RowBuilder;
 use tiering::typed::{BadRecords, Columns, Format, ShapeError, ValueFormat};
@@ -82,14 +81,6 @@ pub fn lacking(p: &Replica, committed: Option<i64>) -> (i64, i64) {
     (from, end.max(acknowledged(p)))
 }
 
-/// No record from here on was acknowledged with `acks=all`. A follower in the ISR has records before it hears that they count.
-pub fn acknowledged(p: &Replica) -> i64 {
-    match p.role() {
-        (Role::Follower(_), _) => p.ends().log_end,
-        _ => p.ends().high_watermark,
-    }
-}
-
 /// Why records of a partition cannot be in its table yet, if a transaction is open among them.
 pub fn transaction(p: &Replica) -> Option<String> {
     let ends = p.ends();
@@ -111,7 +102,7 @@ pub fn suspended(t: &TopicEntry, table: &LakeTable, p: &Replica) -> Option<Strin
     let (columns, partition) = (format.active(&columns::of_table(table)), p.id.partition.0);
     let (mut from, end) = behind(p, table.offsets.get(&partition).copied());
     for _ in 0..LOOKED_AT {
-        let chunk = p.reader().chunk_at(from, end, CHUNK_BYTES).ok()??;
+        let chunk = chunk_at(p, from, end).ok()??;
         match first_bad(&format, &columns, &chunk, from)? {
             Ok(next) => from = next,
             Err(why) => return Some(format!("partition {partition}: {why}")),

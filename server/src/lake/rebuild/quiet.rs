@@ -8,11 +8,12 @@ use super::{Job, LOST, Stop, View};
 use crate::lake::conversions::may_share;
 use crate::lake::verify::Progress;
 use crate::lake::view::append_ms_before;
-use crate::replicas::Replica;
+use crate::replicas::{Replica, chunk_at};
 use raft::RebuildStep;
 use std::sync::Arc;
-use tiering::convert::{Attempts, CHUNK_BYTES, Range};
-use tiering::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN, convert_many};
+use tiering::convert::{Attempts, Range};
+use tiering::jobs::convert_many;
+use tiering::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN};
 
 /// Ranges that are offered for one file.
 const RANGES_MAX: usize = 1_024;
@@ -68,12 +69,12 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         let ranges: Vec<Range> = small.iter().map(range).collect();
         let attempts: Vec<Attempts> = vec![self.attempts.clone(); small.len()];
         let read = |n: usize, from| match small.get(n) {
-            Some(s) => s.replica.reader().chunk_at(from, s.to, CHUNK_BYTES),
+            Some(s) => chunk_at(s.replica, from, s.to),
             None => Ok(None),
         };
         let now_ms = self.broker.clock.now().wall_ms;
         let done =
-            convert_many(&ranges, self.shaper(), read, &self.store, &attempts, self.stop, now_ms).await;
+            convert_many(&ranges, self.shaper(), &read, &self.store, &attempts, self.stop, now_ms).await;
         // What went wrong shows again when each has a file of its own.
         let Ok(Many { parts }) = done else { return Ok((small, true)) };
         let (mut left, mut steps, mut files) = (Vec::new(), Vec::new(), Vec::new());

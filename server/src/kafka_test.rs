@@ -127,7 +127,7 @@ fn what_cannot_be_done_is_said_at_once() {
 
 #[test]
 fn the_compose_file_of_three_brokers() {
-    let text = include_str!("../../../examples/compose/cluster.yaml");
+    let text = include_str!("../../examples/compose/cluster.yaml");
     let pairs = text.lines().filter_map(|line| line.trim().split_once(": "));
     // Of variables that each broker has, the last broker's count.
     let mut vars: Vec<(&str, &str)> = pairs.filter(|(name, _)| name.starts_with("KAFKA_")).collect();

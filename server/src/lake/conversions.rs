@@ -8,17 +8,18 @@ use super::columns::TableColumns;
 use super::view::append_ms_before;
 use super::{Lake, commit};
 use crate::broker::Broker;
-use crate::replicas::Replica;
+use crate::replicas::{Replica, chunk_at};
 use futures::{FutureExt, StreamExt};
 use protocol::ids::{TopicId, TopicPartition};
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use tiering::convert::{Attempts, CHUNK_BYTES, ConvertError, Converted, Range, convert};
+use tiering::convert::{Attempts, ConvertError, Converted, Range};
+use tiering::jobs::{convert, convert_many};
 use tiering::machine::upload;
 use tiering::pool::{Slot, StopFlag};
-use tiering::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN, convert_many};
-use tiering::typed::{BadRecords, Shaper};
+use tiering::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN};
+use tiering::typed::{AnyColumns, BadRecords, Shaper};
 use tokio::sync::mpsc;
 
 /// What came back from outside the tier link's task.
@@ -174,11 +175,11 @@ async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> 
     let ranges: Vec<Range> = orders.iter().map(|(order, report)| order.range(report)).collect();
     let attempts: Vec<Attempts> = orders.iter().map(|(_, report)| report.attempts.clone()).collect();
     let read = |n: usize, from| match orders.get(n) {
-        Some((order, _)) => order.replica.reader().chunk_at(from, order.to, CHUNK_BYTES),
+        Some((order, _)) => chunk_at(&order.replica, from, order.to),
         None => Ok(None),
     };
     let (shaper, now_ms) = (shaper(&broker, lake, topic), broker.clock.now().wall_ms);
-    let done = convert_many(&ranges, shaper, read, &store, &attempts, stop, now_ms);
+    let done = convert_many(&ranges, shaper, &read, &store, &attempts, stop, now_ms);
     // One that brings the conversion down is found when each has its own, and so is what else went wrong.
     let Ok(Ok(Many { parts })) = AssertUnwindSafe(done).catch_unwind().await else { return orders };
     let (mut told, mut left, mut reports) = (Vec::new(), Vec::new(), Vec::new());
@@ -201,10 +202,10 @@ async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> 
     left
 }
 
-fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Shaper<TableColumns> {
+fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Shaper<AnyColumns> {
     let format = broker.topics.by_id(topic).map(|t| t.config.load().lake_format.clone());
     let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
-    Shaper::new(format.unwrap_or_default(), source)
+    Shaper::new(format.unwrap_or_default(), AnyColumns::new(source))
 }
 
 /// Converts one range. An error of `None` says that the broker stops.
@@ -217,8 +218,8 @@ async fn run(
     let store = lake.store().map_err(Some)?;
     let shaper = shaper(&report.broker, lake, report.id.topic);
     let (range, to) = (order.range(report), order.to);
-    let read = |from| order.replica.reader().chunk_at(from, to, CHUNK_BYTES);
-    convert(&range, shaper, read, &store, &report.attempts, stop).await.map_err(|e| match e {
+    let read = |from| chunk_at(&order.replica, from, to);
+    convert(&range, shaper, &read, &store, &report.attempts, stop).await.map_err(|e| match e {
         ConvertError::Stopped => None,
         e => Some(e.to_string()),
     })

@@ -17,7 +17,7 @@ use crate::broker::Broker;
 use crate::lake::columns::TableColumns;
 use crate::lake::verify::Progress;
 use crate::lake::view::append_ms_before;
-use crate::replicas::Replica;
+use crate::replicas::{Replica, chunk_at};
 use crate::topics::TopicEntry;
 use next::{Exchange, Known, Next, Unfit};
 use raft::{Command, LakeRebuild, LakeTable, Outcome, RebuildStep};
@@ -26,17 +26,18 @@ use shadow::{Held, as_table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::compact::{CompactError, Named};
-use tiering::convert::{Attempts, CHUNK_BYTES, Converted, Range, convert};
+use tiering::convert::{Attempts, Converted, Range};
 use tiering::iceberg::commit::Base;
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
+use tiering::jobs::{convert, extract, retype};
 use tiering::layout::FileName;
 use tiering::machine::commit::Answer;
 use tiering::pool::StopFlag;
-use tiering::retype::{RetypeError, retype};
+use tiering::retype::RetypeError;
 use tiering::shared::{self, SharedError};
 use tiering::store::Store;
-use tiering::typed::{Format, Shaper};
+use tiering::typed::{AnyColumns, Format, Shaper};
 pub use types::rebuild;
 
 /// Times that the table changed just when it was to be replaced, or that a file was merged just when it was to be read.
@@ -375,10 +376,10 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         Range { location: table.location.clone(), id: replica.id, start, to, append_floor_ms: floor, random }
     }
 
-    fn shaper(&self) -> Shaper<TableColumns> {
+    fn shaper(&self) -> Shaper<AnyColumns> {
         let source =
             TableColumns { broker: self.broker.clone(), lake: self.lake.clone(), topic: self.topic.id };
-        Shaper::new(self.format.clone(), source)
+        Shaper::new(self.format.clone(), AnyColumns::new(source))
     }
 
     async fn read_log(
@@ -390,8 +391,8 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     ) -> Result<Converted, Stop> {
         let mut range = self.range(table, replica, start, to);
         range.append_floor_ms = range.append_floor_ms.max(append_ms_before(replica, start));
-        let read = |from| replica.reader().chunk_at(from, to, CHUNK_BYTES);
-        let done = convert(&range, self.shaper(), read, &self.store, &self.attempts, self.stop).await;
+        let read = |from| chunk_at(replica, from, to);
+        let done = convert(&range, self.shaper(), &read, &self.store, &self.attempts, self.stop).await;
         // Retention or compaction took records meanwhile, which the table still has.
         if replica.whole_from() > start {
             return Err(Stop::Anew(LOST));
@@ -403,8 +404,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     async fn extract(&self, table: &LakeTable, of: &Named) -> Result<DataFile, Stop> {
         let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
         let (columns, topic) = (columns::of_table(table), self.topic.id);
-        let done =
-            shared::extract(&self.store, topic, &table.location, of, &columns, random, &self.attempts).await;
+        let done = extract(&self.store, topic, &table.location, of, &columns, random, &self.attempts).await;
         done.map_err(|e| match e {
             CompactError::Gone(_) => Stop::Merged,
             e => e.to_string().into(),

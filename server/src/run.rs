@@ -16,7 +16,7 @@ use crate::http::{self, HttpThread, Starting};
 use crate::listen::{self, Bound};
 use crate::net::admission::Net;
 use crate::net::listener::{self, NetworkThread};
-use crate::replicas::{Dir, Replicas};
+use crate::replicas::{Dir, Replicas, open_dir, run_dir};
 use crate::transactions::Txns;
 use crate::{cluster, housekeeping, identity, limits, metrics, peer, tier_link};
 use protocol::ids::BrokerId;
@@ -24,8 +24,7 @@ use raft::Command;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::RealDisk;
-use storage::dir::{DirLock, LogDir};
+use storage::dir::DirLock;
 use storage::journal::Settings;
 
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +75,7 @@ fn open_dirs(config: &BrokerConfig) -> Result<Vec<Arc<Dir>>, StartError> {
                     std::process::exit(1);
                 }
             };
-            let dir = LogDir::open(Arc::new(RealDisk), path, on_failure, metrics::sync_round)?;
+            let dir = open_dir(path, Box::new(on_failure))?;
             dir.set_journal(Settings { salt: uuid::Uuid::new_v4().as_u64_pair().0, ..Settings::default() });
             Ok(Arc::new(dir))
         })
@@ -125,7 +124,10 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let live = Arc::new(Live::new(&config));
     let (replicas, ready) = open_logs(&config, &live, &member, epoch, clock)?;
     let ((groups, group_calls), (txns, txn_calls)) = (Groups::channel(), Txns::channel());
-    let broker = Arc::new(Broker::new(config, live.clone(), clock, &member, epoch, replicas, groups, txns));
+    let (metadata, incarnation) = (member.metadata.clone(), member.incarnation);
+    let broker =
+        Broker::new(config, live.clone(), clock, metadata, incarnation, epoch, replicas, groups, txns);
+    let broker = Arc::new(broker);
     let lake = crate::lake::prepare(&broker).await.map_err(other)?;
     let dirs = broker.replicas.dirs().iter().cloned().map(dir_thread).collect::<Result<Vec<_>, _>>()?;
     let threads = network_threads(&broker)?;
@@ -134,7 +136,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let coordinators = Coordinators::start(broker.clone(), group_calls, txn_calls).map_err(other)?;
     let cleaner = Cleaner::start(broker.clone()).map_err(other)?;
     tasks.extend([
-        tokio::spawn(housekeeping::run(broker.clone())),
+        housekeeping::start(broker.clone()),
         tokio::spawn(tier_link::run(broker.clone(), lake.clone())),
         tokio::spawn(crate::lake::upkeep::run(broker.clone(), lake.clone())),
     ]);
@@ -162,7 +164,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
 fn dir_thread(dir: Arc<Dir>) -> Result<(Arc<Dir>, std::thread::JoinHandle<()>), StartError> {
     let runner = dir.clone();
     let handle =
-        std::thread::Builder::new().name("log-dir".into()).spawn(move || runner.run()).map_err(other)?;
+        std::thread::Builder::new().name("log-dir".into()).spawn(move || run_dir(runner)).map_err(other)?;
     Ok((dir, handle))
 }
 
@@ -184,8 +186,7 @@ fn serve(
     let mut accepting = Vec::new();
     for (index, (listener, l)) in bound.into_iter().enumerate() {
         addresses.push(listen::address(&listener, &l).map_err(other)?);
-        let task = listener::accept(broker.clone(), net.clone(), l, index, threads.to_vec());
-        accepting.push(tokio::spawn(task));
+        accepting.push(listener::start(broker.clone(), net.clone(), l, index, threads.to_vec()));
     }
     Ok((addresses, accepting))
 }

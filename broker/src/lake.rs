@@ -1,0 +1,83 @@
+//! What Kafka's requests and retention must know of the lake. All that writes or reads tables is in the server's `lake`.
+
+pub mod farewell;
+pub mod space;
+
+use crate::broker::Broker;
+use crate::config::topic::LakeMode;
+use crate::replicas::Replica;
+use crate::topics::TopicEntry;
+use protocol::ids::{BrokerId, TopicId};
+use raft::{Image, Partition};
+use rules::partition::Role;
+
+/// Partitions that a message lists.
+const NAMED_MAX: usize = 20;
+
+/// Whether a topic is to have a table.
+pub fn wants(t: &TopicEntry) -> bool {
+    !crate::topics::is_internal(&t.name) && t.config.load().lake_mode == LakeMode::Copy
+}
+
+/// No record from here on was acknowledged with `acks=all`. A follower in the ISR has records before it hears that they count.
+pub fn acknowledged(p: &Replica) -> i64 {
+    match p.role() {
+        (Role::Follower(_), _) => p.ends().log_end,
+        _ => p.ends().high_watermark,
+    }
+}
+
+/// The broker that writes the lake, its home, if it is another one.
+pub fn other_home(broker: &Broker) -> Option<BrokerId> {
+    broker.metadata.image().lake_home.filter(|home| *home != broker.me)
+}
+
+/// Why the home cannot read all partitions of a topic, with their numbers.
+pub fn unread(image: &Image, topic: TopicId) -> Option<String> {
+    let (home, topic) = (image.lake_home?, image.topics.get(&topic)?);
+    let named = |is_meant: &dyn Fn(&Partition) -> bool| {
+        let mut all =
+            topic.partitions.iter().enumerate().filter(|(_, p)| is_meant(p)).map(|(n, _)| n.to_string());
+        let first: Vec<String> = all.by_ref().take(NAMED_MAX).collect();
+        match (first.len(), all.count()) {
+            (0, _) => None,
+            (1, _) => Some(format!("partition {}", first.concat())),
+            (_, 0) => Some(format!("partitions {}", first.join(", "))),
+            (_, more) => Some(format!("partitions {} and {more} more", first.join(", "))),
+        }
+    };
+    let id = home.0;
+    if let Some(absent) = named(&|p| !p.replicas.contains(&home)) {
+        return Some(format!(
+            "broker {id} writes the lake and has no replica of {absent}, so their records do not reach the table and retention \
+             keeps them. Create the topic with replicas on broker {id}, or set lake.mode=off"
+        ));
+    }
+    named(&|p| !p.isr.contains(&home))
+        .map(|behind| format!("broker {id} writes the lake and is not in sync for {behind}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    #[test]
+    fn partitions_that_the_home_cannot_read_are_named() {
+        let told = |partitions: Vec<Partition>| {
+            let topic = raft::Topic { id: TopicId::default(), name: "t".into(), partitions, number: 1 };
+            let topics = [(topic.id, Arc::new(topic))].into_iter().collect();
+            unread(&Image { topics, lake_home: Some(BrokerId(1)), ..Image::default() }, TopicId::default())
+        };
+        let (follows, absent) = (Partition::new(&[BrokerId(2), BrokerId(1)]), Partition::new(&[BrokerId(2)]));
+        let behind = Partition { isr: vec![BrokerId(2)], ..follows.clone() };
+        assert_eq!(told(vec![follows.clone()]), None);
+        assert!(told(vec![follows.clone(), behind]).unwrap().ends_with("not in sync for partition 1"));
+        assert!(
+            told(vec![absent.clone(), follows, absent.clone()])
+                .unwrap()
+                .contains("no replica of partitions 0, 2,")
+        );
+        assert!(told(vec![absent; 25]).unwrap().contains("18, 19 and 5 more"));
+    }
+}

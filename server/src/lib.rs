@@ -1,0 +1,31 @@
+//! The program around the broker: command line, start and stop, membership in a cluster, the lake, the HTTP port.
+//!
+//! Invariant: this crate need not be optimised. Generic and async functions are compiled where they are called, so what each
+//! request or record goes through is reached by plain functions of `lipno_broker` and `tiering::jobs`.
+//! The binary runs `program`; tests use this library.
+
+pub mod cli;
+pub mod cli_cluster;
+pub mod cli_health;
+pub mod cli_lake;
+pub mod cluster;
+mod controller;
+pub mod http;
+mod identity;
+#[cfg(test)]
+mod kafka_test;
+pub mod lake;
+mod listen;
+pub mod program;
+pub mod reference;
+#[cfg(test)]
+mod released_test;
+pub mod run;
+pub mod service;
+pub mod signals;
+pub mod tier_link;
+
+use lipno_broker::{
+    broker, cleaner, clock, config, coordinator_log, groups, handler, housekeeping, limits, metrics, net,
+    peer, replicas, topics, transactions,
+};

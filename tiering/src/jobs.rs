@@ -1,0 +1,131 @@
+//! The jobs that touch every row, as plain functions that return boxed futures.
+//!
+//! Generic and async functions are compiled in the crate that calls them, and the server's is hardly optimised. Invariant: no
+//! job here is generic, async or inlined, so all that it does is compiled in this crate. Called by the server's lake.
+
+use crate::compact::{CompactError, Named};
+use crate::convert::{Attempts, ConvertError, Converted, Range};
+use crate::fill::{FillError, Wanted};
+use crate::iceberg::manifest::DataFile;
+use crate::pool::StopFlag;
+use crate::retype::RetypeError;
+use crate::shared::Many;
+use crate::store::Store;
+use crate::typed::{AnyColumns, Columns, Observed, Shaper};
+use crate::verify::{Partition, Report, Source, VerifyError};
+use futures::future::{BoxFuture, LocalBoxFuture};
+use protocol::ids::TopicId;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use storage::LogError;
+use storage::read::Chunk;
+
+/// See [`crate::convert::convert()`].
+#[inline(never)]
+pub fn convert<'a>(
+    range: &'a Range,
+    shaper: Shaper<AnyColumns>,
+    read: &'a dyn Fn(i64) -> Result<Option<Chunk>, LogError>,
+    store: &'a Arc<Store>,
+    attempts: &'a Attempts,
+    stop: &'a StopFlag,
+) -> LocalBoxFuture<'a, Result<Converted, ConvertError>> {
+    Box::pin(crate::convert::convert(range, shaper, read, store, attempts, stop))
+}
+
+/// See [`crate::shared::convert_many()`].
+#[inline(never)]
+pub fn convert_many<'a>(
+    ranges: &'a [Range],
+    shaper: Shaper<AnyColumns>,
+    read: &'a dyn Fn(usize, i64) -> Result<Option<Chunk>, LogError>,
+    store: &'a Arc<Store>,
+    attempts: &'a [Attempts],
+    stop: &'a StopFlag,
+    now_ms: i64,
+) -> LocalBoxFuture<'a, Result<Many, ConvertError>> {
+    Box::pin(crate::shared::convert_many(ranges, shaper, read, store, attempts, stop, now_ms))
+}
+
+/// See [`crate::retype::retype()`].
+#[inline(never)]
+pub fn retype<'a>(
+    range: &'a Range,
+    path: &'a str,
+    columns: &'a Columns,
+    shaper: Shaper<AnyColumns>,
+    store: &'a Arc<Store>,
+    attempts: &'a Attempts,
+    stop: &'a StopFlag,
+) -> LocalBoxFuture<'a, Result<Option<Converted>, RetypeError>> {
+    Box::pin(crate::retype::retype(range, path, columns, shaper, store, attempts, stop))
+}
+
+/// See [`crate::compact::merge()`].
+#[inline(never)]
+pub fn merge<'a>(
+    store: &'a Arc<Store>,
+    topic: TopicId,
+    location: &'a str,
+    inputs: &'a [Named],
+    columns: &'a Columns,
+    random: u32,
+    attempts: &'a Attempts,
+    stop: &'a StopFlag,
+) -> LocalBoxFuture<'a, Result<DataFile, CompactError>> {
+    Box::pin(crate::compact::merge(store, topic, location, inputs, columns, random, attempts, stop))
+}
+
+/// See [`crate::shared::merge()`].
+#[inline(never)]
+pub fn merge_shared<'a>(
+    store: &'a Arc<Store>,
+    topic: TopicId,
+    location: &'a str,
+    inputs: &'a [Named],
+    columns: &'a Columns,
+    random: u32,
+    attempts: &'a Attempts,
+    stop: &'a StopFlag,
+) -> LocalBoxFuture<'a, Result<(DataFile, BTreeSet<String>), CompactError>> {
+    Box::pin(crate::shared::merge(store, topic, location, inputs, columns, random, attempts, stop))
+}
+
+/// See [`crate::shared::extract()`].
+#[inline(never)]
+pub fn extract<'a>(
+    store: &'a Arc<Store>,
+    topic: TopicId,
+    location: &'a str,
+    of: &'a Named,
+    columns: &'a Columns,
+    random: u32,
+    attempts: &'a Attempts,
+) -> LocalBoxFuture<'a, Result<DataFile, CompactError>> {
+    Box::pin(crate::shared::extract(store, topic, location, of, columns, random, attempts))
+}
+
+/// See [`crate::fill::fill()`].
+#[inline(never)]
+pub fn fill<'a>(
+    file: &'a DataFile,
+    path: &'a str,
+    wanted: &'a Wanted<'_>,
+    store: &'a Arc<Store>,
+    attempts: &'a Attempts,
+    stop: &'a StopFlag,
+) -> BoxFuture<'a, Result<(DataFile, Observed), FillError>> {
+    Box::pin(crate::fill::fill(file, path, wanted, store, attempts, stop))
+}
+
+/// See [`crate::verify::verify()`].
+#[inline(never)]
+pub fn verify<'a>(
+    store: &'a Store,
+    of: &'a Partition<'_>,
+    source: &'a mut dyn Source,
+    is_stopped: &'a dyn Fn() -> bool,
+    progress: &'a mut dyn FnMut(u64),
+) -> LocalBoxFuture<'a, Result<Report, VerifyError>> {
+    Box::pin(crate::verify::verify(store, of, source, is_stopped, progress))
+}

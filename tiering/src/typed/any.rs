@@ -1,0 +1,93 @@
+//! One type for all sources of columns, so that `jobs` need not be generic.
+
+use super::{ColumnSource, Columns, NewColumn, Passed, Tally};
+use futures::future::LocalBoxFuture;
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+type Added = Result<(Columns, Passed), String>;
+
+/// `ColumnSource` with boxed futures, which `dyn` needs.
+trait Boxed {
+    fn columns(&self) -> (Columns, Passed);
+    fn tally(&self) -> Arc<Mutex<Tally>>;
+    fn has_rows(&self) -> bool;
+    fn is_exact(&self, id: i32) -> LocalBoxFuture<'_, Result<bool, String>>;
+    fn add<'a>(
+        &'a self,
+        have: usize,
+        new: Vec<NewColumn>,
+        passed: &'a Passed,
+        left_out: Vec<i32>,
+    ) -> LocalBoxFuture<'a, Added>;
+    fn crowded(&self, keys: usize);
+}
+
+struct Boxing<S>(S);
+
+impl<S: ColumnSource + 'static> Boxed for Boxing<S> {
+    fn columns(&self) -> (Columns, Passed) {
+        self.0.columns()
+    }
+
+    fn tally(&self) -> Arc<Mutex<Tally>> {
+        self.0.tally()
+    }
+
+    fn has_rows(&self) -> bool {
+        self.0.has_rows()
+    }
+
+    fn is_exact(&self, id: i32) -> LocalBoxFuture<'_, Result<bool, String>> {
+        Box::pin(self.0.is_exact(id))
+    }
+
+    fn add<'a>(
+        &'a self,
+        have: usize,
+        new: Vec<NewColumn>,
+        passed: &'a Passed,
+        left_out: Vec<i32>,
+    ) -> LocalBoxFuture<'a, Added> {
+        Box::pin(self.0.add(have, new, passed, left_out))
+    }
+
+    fn crowded(&self, keys: usize) {
+        self.0.crowded(keys);
+    }
+}
+
+/// Any `ColumnSource`.
+pub struct AnyColumns(Box<dyn Boxed>);
+
+impl AnyColumns {
+    pub fn new(source: impl ColumnSource + 'static) -> AnyColumns {
+        AnyColumns(Box::new(Boxing(source)))
+    }
+}
+
+impl ColumnSource for AnyColumns {
+    fn columns(&self) -> (Columns, Passed) {
+        self.0.columns()
+    }
+
+    fn tally(&self) -> Arc<Mutex<Tally>> {
+        self.0.tally()
+    }
+
+    fn has_rows(&self) -> bool {
+        self.0.has_rows()
+    }
+
+    async fn is_exact(&self, id: i32) -> Result<bool, String> {
+        self.0.is_exact(id).await
+    }
+
+    async fn add(&self, have: usize, new: Vec<NewColumn>, passed: &Passed, left_out: Vec<i32>) -> Added {
+        self.0.add(have, new, passed, left_out).await
+    }
+
+    fn crowded(&self, keys: usize) {
+        self.0.crowded(keys);
+    }
+}
