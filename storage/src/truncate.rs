@@ -45,6 +45,8 @@ pub struct Truncated<D: Disk> {
     cut: Cut,
     cuts: Cuts,
     active: Option<Arc<Segment<D>>>,
+    /// The last file that stays. While it is held, no other thread lets its index go and loads the uncut one again.
+    held: Option<Arc<D::File>>,
 }
 
 impl<D: Disk> Truncated<D> {
@@ -82,7 +84,7 @@ impl<D: Disk> Log<D> {
     /// Makes the truncation true for readers and the next append. Returns the new end.
     pub fn finish_truncation(&mut self, done: Result<Truncated<D>, LogError>) -> Result<i64, LogError> {
         self.truncating = false;
-        let Truncated { cut, cuts, active } = done?;
+        let Truncated { cut, cuts, active, held: _held } = done?;
         let end = cut.offset;
         {
             let mut list = self.list.write();
@@ -139,6 +141,7 @@ impl<D: Disk> Truncation<D> {
         if !unsaved.is_empty() {
             return Err(LogError::Full);
         }
+        let held = stays.last().map(|s| s.file()).transpose()?;
         let (offset, point) = match stays.last() {
             None => (self.to, None),
             Some(s) => self.cut_in(s)?,
@@ -165,7 +168,7 @@ impl<D: Disk> Truncation<D> {
             e => LogError::Offline(format!("a truncation of {} stopped half-way: {e}", self.dir.display())),
         })?;
         if cuts == all {
-            return Ok(Truncated { cut, cuts, active });
+            return Ok(Truncated { cut, cuts, active, held });
         }
         let cuts = match cuts.write(&**disk, &self.dir) {
             Err(e) if e.is_fatal() => return Err(e),
@@ -173,7 +176,7 @@ impl<D: Disk> Truncation<D> {
             Err(_) => all,
             Ok(()) => cuts,
         };
-        Ok(Truncated { cut, cuts, active })
+        Ok(Truncated { cut, cuts, active, held })
     }
 
     /// Moves the dropped files out of the way and makes the new one; `None` if there is no space for it.

@@ -159,3 +159,19 @@ fn only_what_follows_the_checkpoint_is_read() {
         assert_eq!([state, batches].concat(), r.bases());
     }
 }
+
+/// Any thread that opens a file may close idle ones, and a cut is idle while it waits for its syncs.
+#[test]
+fn the_index_of_the_cut_file_stays_in_memory_until_the_cut_is_finished() {
+    let mut r = rig();
+    let done = r.log.plan_truncation(21).unwrap().unwrap().run(&mut |_| {});
+    let cut = r.log.list.read().segments.iter().rfind(|s| s.base < 21).unwrap().clone();
+    r.files.sweep();
+    r.files.sweep();
+    assert!(cut.state.read().is_loaded());
+    assert_eq!(r.log.finish_truncation(done).unwrap(), 20);
+    r.files.sweep();
+    r.files.sweep();
+    assert!(!cut.state.read().is_loaded());
+    assert_eq!(r.bases(), evens(20));
+}
