@@ -185,6 +185,22 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
 
     /// Takes the response to the request in flight. After an error the connection must be closed.
     pub fn apply(&mut self, now: Now, response: &FetchResponse) -> Result<(), String> {
+        let mut unsynced = Vec::new();
+        let copied = self.copy(now, response, &mut unsynced);
+        // The next request waits for all of them, so they must not be spread over two syncs.
+        for dir in self.replicas.dirs() {
+            let here = unsynced.iter().filter(|p| Arc::ptr_eq(p.dir(), dir));
+            dir.queue.dirty_together(here.map(storage::dir::target));
+        }
+        copied
+    }
+
+    fn copy(
+        &mut self,
+        now: Now,
+        response: &FetchResponse,
+        unsynced: &mut Vec<Arc<Partition<D, W>>>,
+    ) -> Result<(), String> {
         let leader = self.leader.0;
         if !std::mem::take(&mut self.is_in_flight) {
             return Err(format!("broker {leader} answered a fetch that was not sent"));
@@ -200,7 +216,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
                 let slot = self.slots.get_mut(&id).ok_or_else(unasked)?;
                 let asked = slot.asked.as_ref().ok_or_else(unasked)?;
                 self.due.insert(id);
-                let Err(stuck) = slot.partition.replicate(now, asked, answer) else {
+                let Err(stuck) = slot.partition.replicate(now, asked, answer, unsynced) else {
                     (slot.stuck_ms, slot.is_reported) = (None, false);
                     self.fresh.push(id);
                     continue;

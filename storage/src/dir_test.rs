@@ -378,3 +378,14 @@ fn a_log_goes_only_when_nobody_is_at_work_in_it() {
     thread.join().unwrap();
     assert!(!folder.exists());
 }
+
+#[test]
+fn logs_that_are_marked_together_enter_the_queue_together_and_once() {
+    let (queue, stage) = (Queue::default(), Arc::new(Stage::default()));
+    let logs = [0, 1, 2].map(|n| Fake::target(n, &stage));
+    let twice = logs.iter().chain(&logs).cloned();
+    queue.dirty_together(twice.inspect(|_| assert!(queue.is_empty(), "a round could begin too early")));
+    let queued = queue.take().targets;
+    assert_eq!(queued.iter().map(|t| t.id()).collect::<Vec<_>>(), [0, 1, 2].map(tp));
+    assert!(queued.iter().all(|t| queue.serve(t).unwrap()), "each is synced");
+}

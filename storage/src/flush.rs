@@ -165,6 +165,18 @@ impl Queue {
         self.mark(target, SYNC);
     }
 
+    /// The same for several logs, which then share a round. Marked one by one, the first would begin a round alone.
+    pub fn dirty_together(&self, targets: impl Iterator<Item = Target>) {
+        let new: SmallVec<[Target; 8]> = targets.filter(|t| t.marks().add(SYNC)).collect();
+        if new.is_empty() {
+            return;
+        }
+        let mut jobs = self.jobs.lock();
+        jobs.marked.extend(new);
+        let is_due = !jobs.is_writing;
+        self.wake(jobs, is_due);
+    }
+
     pub fn upkeep(&self, target: &Target) {
         self.mark(target, UPKEEP);
     }

@@ -11,6 +11,8 @@ use protocol::{ErrorCode, Records};
 use rules::clock::Now;
 use rules::partition::{Repair, Role};
 use rules::producer::Aborted;
+use std::sync::Arc;
+use storage::journal::RUN_MAX;
 use storage::replica::Batches;
 use storage::wrong::{self, Rule};
 use storage::{Disk, LogError};
@@ -143,11 +145,13 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     }
 
     /// Takes the leader's answer to `asked`: appends its records, or plans the cut or reset that it calls for.
+    /// If it adds itself to `unsynced`, the caller must ask for its sync, also after an error.
     pub(crate) fn replicate(
         &self,
         now: Now,
         asked: &FetchPartition,
         answer: &PartitionData,
+        unsynced: &mut Vec<Arc<Self>>,
     ) -> Result<(), Stuck> {
         let batches = checked(asked, answer)?;
         let mut s = self.state.lock();
@@ -190,7 +194,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if needs_file && let Some(me) = self.me() {
             self.dir.register(me);
         }
-        self.after_append(sync, upkeep);
+        // A log with upkeep due or with much to sync gets a thread of its own, which can begin now.
+        if sync && !upkeep && batches.len() < RUN_MAX as usize {
+            unsynced.extend(self.me.upgrade());
+        } else {
+            self.after_append(sync, upkeep);
+        }
         self.dir.fail_if_fatal(copied).map_err(|e| Stuck::Failed(e.to_string()))
     }
 
