@@ -111,17 +111,6 @@ fn peer(
     Ok((as_voter.cloned(), told))
 }
 
-/// Refuses a time that is not at most half of another one.
-fn check_half(r: &Reader<'_>, short: &str, long: &str) -> Result<(), ConfigError> {
-    match r.number::<i64>(short)? * 2 <= r.number::<i64>(long)? {
-        true => Ok(()),
-        false => {
-            let why = format!("must be shorter than {long}={}, half of it at most", r.text(long));
-            Err(ConfigError::invalid(short, r.text(short), why))
-        }
-    }
-}
-
 impl ClusterConfig {
     /// `kafkas` are those of Kafka's configs of the cluster that have no definition here.
     pub fn read(r: &Reader<'_>, kafkas: &Values) -> Result<ClusterConfig, ConfigError> {
@@ -146,7 +135,9 @@ impl ClusterConfig {
         let me: i32 = r.number("node.id")?;
         let as_voter = voters.iter().find(|(id, _)| *id == me).map(|(_, address)| address);
         let (chosen, advertised_peer) = peer(r, kafkas, as_voter, has_others)?;
-        check_half(r, "replica.fetch.wait.max.ms", "replica.lag.time.max.ms")?;
+        let replica_lag_ms: u64 = r.number("replica.lag.time.max.ms")?;
+        // An idle follower must ask again before it counts as late, but not without a pause.
+        let fetch_wait_ms = r.number::<u64>("replica.fetch.wait.max.ms")?.min(replica_lag_ms / 2).max(1);
         Ok(ClusterConfig {
             join,
             voters: voters.iter().map(|(id, address)| (*id, address.authority())).collect(),
@@ -160,8 +151,8 @@ impl ClusterConfig {
             advertised_peer,
             session_timeout_ms: r.number("broker.session.timeout.ms")?,
             heartbeat_interval_ms: r.number("broker.heartbeat.interval.ms")?,
-            replica_lag_ms: r.number("replica.lag.time.max.ms")?,
-            fetch_wait_ms: r.number("replica.fetch.wait.max.ms")?,
+            replica_lag_ms,
+            fetch_wait_ms: fetch_wait_ms as i32,
             fetch_max_bytes: r.number("replica.fetch.max.bytes")?,
             fetch_response_max_bytes: r.number("replica.fetch.response.max.bytes")?,
             voter_replace_ms: r.number("controller.quorum.voter.replace.ms")?,
@@ -226,13 +217,22 @@ mod tests {
     }
 
     #[test]
+    fn kafkas_values_for_fetches_start_a_broker() {
+        let of = |key: &str, value: &str| config(&[(key, value)]).unwrap().cluster;
+        assert_eq!(of("replica.fetch.wait.max.ms", "9000").fetch_wait_ms, 5000);
+        assert_eq!(of("replica.fetch.wait.max.ms", "0").fetch_wait_ms, 1);
+        assert_eq!(of("replica.lag.time.max.ms", "500").fetch_wait_ms, 250);
+        assert_eq!(of("replica.fetch.max.bytes", "2147483647").fetch_max_bytes, i32::MAX);
+        assert_eq!(of("replica.fetch.response.max.bytes", "2147483647").fetch_response_max_bytes, i32::MAX);
+    }
+
+    #[test]
     fn mistakes_are_named() {
         let message = |pairs: &[(&str, &str)]| config(pairs).unwrap_err();
         assert!(message(&[(VOTERS, "1@a:1,2@b:1")]).contains("set node.id"));
         assert!(message(&[(VOTERS, "1@a:1,1@b:1")]).contains("twice"));
         assert!(message(&[(VOTERS, "a:1,b:1")]).contains("id@host:port"));
         assert!(message(&[("controller.quorum.bootstrap.servers", "a:1,b:1")]).contains(VOTERS));
-        assert!(message(&[("replica.fetch.wait.max.ms", "9000")]).contains("lag.time.max.ms=10000"));
         assert!(message(&[("cluster.secret", "hunter2")]).starts_with("cluster.secret=[hidden]: a secret"));
         let encrypted = [
             ("node.id", "1"),

@@ -414,20 +414,20 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
     int(
         "replica.fetch.max.bytes",
         "1048576",
-        Range(1, 256 << 20),
+        Range(1, INT),
         "Bytes of one partition that a follower fetches at once. A larger batch is fetched whole.",
     ),
     int(
         "replica.fetch.response.max.bytes",
         "10485760",
-        Range(1, 256 << 20),
-        "Bytes that a follower fetches from one leader at once.",
+        Range(1, INT),
+        "Bytes that a follower fetches from one leader at once. More than 64 MiB counts as 64 MiB.",
     ),
     int(
         "replica.fetch.wait.max.ms",
         "500",
-        Range(1, INT),
-        "How long a follower's fetch waits for new records.",
+        Range(0, INT),
+        "How long a follower's fetch waits for new records; at most half of the time that it may lag.",
     ),
     long(
         "replica.lag.time.max.ms",
