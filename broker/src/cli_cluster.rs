@@ -60,9 +60,9 @@ impl ClusterArgs {
 async fn status(http: Option<&str>, args: &cli::Args) -> Result<Answer, String> {
     let broker = match http {
         Some(address) => url(address),
-        None => {
-            cli_health::url(args).map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too"))?
-        }
+        None => cli_health::url(args)
+            .await
+            .map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too"))?,
     };
     let client = reqwest::Client::builder().timeout(ANSWER).no_proxy().build().map_err(|e| e.to_string())?;
     let value = whole(client.get(format!("{broker}/cluster/v1/status"))).await?;

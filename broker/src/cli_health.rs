@@ -3,11 +3,16 @@
 //! Invariants: one line says how it is; exit code 0: ready; 1: not ready, or no answer within `ANSWER`. Called by `program`.
 
 use crate::cli::{Args, SameConfigs};
+use crate::cli_lake::whole;
 use crate::cluster::notes::Addresses;
+use crate::cluster::status::Status;
 use crate::config::ListenerAddress;
-use crate::limits;
+use crate::{identity, limits};
 use reqwest::redirect::Policy;
+use std::path::Path;
 use std::time::Duration;
+use storage::RealDisk;
+use storage::dir::Meta;
 
 /// Connecting included. Probes that wait for less end this process themselves.
 const ANSWER: Duration = Duration::from_secs(4);
@@ -24,7 +29,7 @@ pub struct HealthArgs {
 impl HealthArgs {
     /// Asks and says; returns the exit code. `before` are the flags that stood before the subcommand.
     pub async fn run(self, before: Args) -> u8 {
-        let answer = match url(&self.configs.after(before)) {
+        let answer = match url(&self.configs.after(before)).await {
             Ok(url) => ask(&url).await,
             Err(e) => Err(e),
         };
@@ -42,14 +47,37 @@ impl HealthArgs {
 }
 
 /// Where the broker of the same flags, file and environment has its HTTP port.
-pub fn url(args: &Args) -> Result<String, String> {
+pub async fn url(args: &Args) -> Result<String, String> {
     // As the broker does: bounds on connections follow from it.
     limits::raise_files_max();
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
     let asked = config.http_listeners.port;
     let may_move = asked == 0 || !config.set.contains_key("http.listeners");
     let moved = Addresses::read(&config.metadata_log_dir).http_port.instead_of(asked).filter(|_| may_move);
-    url_of(&ListenerAddress { port: moved.unwrap_or(asked), ..config.http_listeners })
+    let url = url_of(&ListenerAddress { port: moved.unwrap_or(asked), ..config.http_listeners.clone() })?;
+    if may_move && identity::named_folder(&config).is_some() {
+        refuse_stranger(&url, &config.metadata_log_dir).await?;
+    }
+    Ok(url)
+}
+
+/// While the broker of the metadata in `dir` is stopped, another one may take its port. If the folder or the port does not say
+/// whose it is, the command goes on and reports what it meets.
+async fn refuse_stranger(url: &str, dir: &Path) -> Result<(), String> {
+    let Ok(Some(own)) = Meta::read(&RealDisk, dir) else { return Ok(()) };
+    let client = reqwest::Client::builder().redirect(Policy::none()).no_proxy();
+    let request = client.build().map_err(|e| e.to_string())?.get(format!("{url}/cluster/v1/status"));
+    let answer = tokio::time::timeout(ANSWER, whole(request)).await;
+    let answer = answer.map_err(|_| format!("no answer from {url}: operation timed out"))?;
+    match answer.ok().and_then(|value| serde_json::from_value::<Status>(value).ok()) {
+        Some(s) if s.cluster_id != own.cluster_id || s.node_id != own.node_id => Err(format!(
+            "the broker of {} does not run at {url}: node {} of cluster {} has that port now",
+            dir.display(),
+            s.node_id,
+            s.cluster_id
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn url_of(address: &ListenerAddress) -> Result<String, String> {

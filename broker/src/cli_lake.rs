@@ -114,9 +114,9 @@ impl LakeArgs {
     pub async fn run(self, before: cli::Args) -> u8 {
         let url = match &self.http {
             Some(address) => Ok(url(address)),
-            None => {
-                cli_health::url(&before).map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too"))
-            }
+            None => cli_health::url(&before)
+                .await
+                .map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too")),
         };
         let answer = match url {
             Ok(url) => Broker { url }.ask(&self.what).await,

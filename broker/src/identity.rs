@@ -38,7 +38,7 @@ pub fn hold(config: &BrokerConfig) -> Result<Vec<DirLock>, StartError> {
 }
 
 /// The folder that somebody named, and in which a cluster was perhaps expected: its disk may not be mounted.
-fn named_folder(config: &BrokerConfig) -> Option<&Path> {
+pub fn named_folder(config: &BrokerConfig) -> Option<&Path> {
     let is_set = |key: &str| config.set.contains_key(key);
     match is_set("metadata.log.dir") {
         true => Some(&config.metadata_log_dir),

@@ -52,6 +52,31 @@ fn three_commands_make_a_cluster_whose_ports_stay() {
 }
 
 #[test]
+fn commands_do_not_ask_the_broker_that_took_the_port_of_a_stopped_one() {
+    let rig = Rig::planned(0, &[]);
+    let [a, b] = ["a", "b"].map(|name| {
+        let sets =
+            ["listeners=PLAINTEXT://127.0.0.1:0", "http.listeners=127.0.0.1:0", "peer.listener=127.0.0.1:0"];
+        Spec { sets: sets.map(String::from).to_vec(), ..rig.spec(name) }
+    });
+    let mut stopped = a.start().unwrap();
+    stopped.wait_ready().unwrap();
+    stopped.process.kill().unwrap();
+    let _running = b.start_and_wait().unwrap();
+    // As if both had got the same ports.
+    std::fs::copy(b.data.join("raft/addresses"), a.data.join("raft/addresses")).unwrap();
+    for command in [&["health"][..], &["cluster", "status"][..], &["lake", "status"][..]] {
+        let ask = |spec: &Spec| {
+            let flags = ["--data-dir", spec.data.to_str().unwrap(), "--set", "http.listeners=127.0.0.1:0"];
+            lipno(&[&flags[..], command].concat())
+        };
+        eventually("the running broker's answer", || ask(&b), |(code, _)| *code == 0);
+        let (code, text) = ask(&a);
+        assert!(code != 0 && text.contains("has that port now"), "{text}");
+    }
+}
+
+#[test]
 fn static_voters_form_one_cluster_and_never_a_second() {
     let mut rig = Rig::planned(3, &[]);
     let voters = ALL.map(|id| format!("{id}@{}", rig[id].ports.peer)).join(",");
