@@ -67,6 +67,20 @@ fn a_wiped_disk_copies_its_replicas_again_and_never_leads_empty() {
 }
 
 #[test]
+fn a_broker_with_an_offline_log_is_not_healthy() {
+    let mut rig = Rig::planned(1, &[]);
+    rig.start(&[1]).unwrap();
+    create(&mut rig.router(), "t", &[1], &[]);
+    write(&mut rig.router(), "t", 0..1);
+    rig.take(1).unwrap().terminate().unwrap();
+    let paths = std::fs::read_dir(rig[1].spec.data.join("logs")).unwrap().map(|f| f.unwrap().path());
+    paths.filter(|path| path.is_dir()).for_each(|log| std::fs::remove_dir_all(log).unwrap());
+    rig.start(&[1]).unwrap();
+    let status = rig.until(1, "the log is named", |s| s["problems"].to_string().contains("are offline: t-0"));
+    assert_eq!(status.unwrap()["is_healthy"].as_bool(), Some(false));
+}
+
+#[test]
 fn a_cloned_disk_and_a_second_disk_with_the_same_id_are_refused() {
     let mut rig = Rig::three(&[]);
     let mut r = rig.router();

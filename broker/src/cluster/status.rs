@@ -1,7 +1,7 @@
 //! How the cluster is, as one broker sees it.
 //!
 //! Invariant: it follows from an image and a view of the quorum alone, and `/readyz`, the metrics, the log and `lipno cluster
-//! status` all say the same. Field names are those of the JSON.
+//! status` all say the same; `Status::at` adds the failed logs of its broker. Field names are those of the JSON.
 
 use crate::broker::Broker;
 use crate::config::listeners::authority;
@@ -154,9 +154,18 @@ const TROUBLES: [&str; 4] = [
 ];
 
 impl Status {
-    /// As this broker sees it now.
+    /// As this broker sees it now. The image does not show that the last replica in sync has failed: only its broker knows.
     pub fn at(broker: &Broker) -> Status {
-        Status::of(broker.me, &broker.metadata.image(), &broker.metadata.quorum())
+        let mut status = Status::of(broker.me, &broker.metadata.image(), &broker.metadata.quorum());
+        let mut failed = broker.replicas.set().all();
+        failed.retain(|r| r.why_offline().is_some());
+        if !failed.is_empty() {
+            let names =
+                named(failed.iter().map(|r| format!("{}-{}", r.topic, r.id.partition.0)), failed.len());
+            status.problems.push(format!("logs on this broker are offline: {names}"));
+            status.is_healthy = false;
+        }
+        status
     }
 
     /// Walks all partitions.
