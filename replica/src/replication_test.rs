@@ -183,8 +183,11 @@ fn the_same_leader_in_a_new_epoch_is_compared_again() {
     c.kill(1);
     std::fs::write(&file, synced).unwrap();
     c.start(1);
+    assert_eq!(c.tick(1, 10_001), [], "it stops waiting for the other member");
     c.unfence(2);
     c.unfence(3);
+    c.catch_up(3, 1);
+    c.tick(1, 0).into_iter().for_each(|command| c.apply(command));
     assert_eq!((heard(&c.put(1, "d")), c.at(2).ends().log_end), (None, 3));
     c.converges_at(3);
 }
@@ -370,6 +373,7 @@ fn deleted_records_stay_deleted_and_a_late_follower_begins_behind_them() {
             assert_eq!((c.at(n).ends().log_start, c.at(n).ends().log_end), (start, 6));
         }
         depose(&mut c, 1);
+        c.settle();
         c.put(2, "d");
         c.converges_at(7);
     }
@@ -406,12 +410,13 @@ fn committed_records_are_cut_only_after_an_unclean_election() {
     let mut c = without_third("b");
     elect_third_uncleanly(&mut c);
     c.converges_at(1);
-    // A leader that lost records without anybody noticing.
+    // A leader that lost records and has waited in vain for the other member.
     let mut c = without_third("b");
     c.fence(2);
     c.kill(1);
     std::fs::remove_dir_all(c.folder(1).parent().unwrap()).unwrap();
     c.start(1);
+    c.tick(1, 10_001);
     c.unfence(2);
     c.settle();
     assert!(c.at(2).why_offline().unwrap().contains("were committed"));
@@ -455,4 +460,23 @@ fn only_logs_of_topics_that_are_known_to_be_deleted_are_removed() {
     c.start(3);
     assert_eq!([1, 2, 3].map(|n| c.folder(n).exists()), [false, false, true]);
     assert!(c.nodes.values().all(|r| r.all().is_empty() && !r.is_replicated()));
+}
+
+#[test]
+fn a_leader_that_came_back_with_less_hands_over_each_time_until_it_has_caught_up() {
+    let mut c = Cluster::new();
+    c.kill(1);
+    std::fs::remove_dir_all(c.folder(1).parent().unwrap()).unwrap();
+    (1..=3).for_each(|n| c.start(n));
+    for _ in 0..2 {
+        elect(&mut c, false);
+        assert_eq!(heard(&c.put(1, "x")), Some(Ack::Refused(Refuse::NotLeader)));
+        c.catch_up(2, 1);
+        c.tick(1, 200).into_iter().for_each(|command| c.apply(command));
+        assert_eq!((c.image.partition(ID).unwrap().leader, c.at(2).ends().log_end), (BrokerId(2), 1));
+    }
+    c.converges_at(1);
+    elect(&mut c, false);
+    assert_eq!(heard(&c.put(1, "b")), None);
+    c.converges_at(2);
 }

@@ -6,6 +6,7 @@ use lipno_tests::client::Client;
 use lipno_tests::harness::cluster::get;
 use protocol::ErrorCode;
 use protocol::records::{BatchBuilder, Codec};
+use std::process::Command;
 
 /// Why one broker does not take a record with `acks=all`.
 fn refusal_of(rig: &Rig, id: i32, topic: &str) -> Option<ErrorCode> {
@@ -156,4 +157,38 @@ fn a_table_gets_each_row_once_while_its_leader_and_its_home_are_killed() {
         assert!(code == 0 && verdict["ok"] == true, "{verdict}");
     }
     assert!([2, 3].iter().all(|id| !rig[*id].spec.data.join("lake/lipno/t").exists()));
+}
+
+/// Broker 3 comes back after a kill of all with its logs as they were after `kept` of 200 records.
+fn comes_back_with(kept: i64) {
+    let mut rig = Rig::three(&[]);
+    let mut r = rig.router();
+    create(&mut r, "t", &[3, 1, 2], &[]);
+    if kept > 0 {
+        write(&mut r, "t", 0..kept);
+    }
+    let (logs, copy) = (rig[3].spec.data.join("logs"), rig.dir.path().join("copy"));
+    rig.kill(&[3]).unwrap();
+    assert!(Command::new("cp").arg("-R").arg(&logs).arg(&copy).status().unwrap().success());
+    rig.heal();
+    write(&mut r, "t", kept..200);
+    rig.kill(&ALL).unwrap();
+    std::fs::remove_dir_all(&logs).unwrap();
+    std::fs::rename(&copy, &logs).unwrap();
+    // Broker 1 led, so broker 3 is the next to be elected.
+    rig.start(&[3, 2]).unwrap();
+    write(&mut r, "t", 200..210);
+    rig.heal();
+    holds(&mut r, "t", 210);
+    rig.equal_replicas().unwrap();
+}
+
+#[test]
+fn a_log_that_is_gone_without_a_trace_empties_no_other() {
+    comes_back_with(0);
+}
+
+#[test]
+fn an_older_copy_of_a_log_shortens_no_other() {
+    comes_back_with(100);
 }

@@ -83,7 +83,7 @@ impl Cluster {
     fn isr(&self, members: &[i32]) -> Command {
         let Partition { leader, leader_epoch, partition_epoch, .. } = *self.p();
         let isr = members.iter().map(|b| (BrokerId(*b), self.epoch(*b))).collect();
-        let changes = vec![IsrChange { partition: P, leader_epoch, partition_epoch, isr }];
+        let changes = vec![IsrChange { partition: P, leader_epoch, partition_epoch, isr, successor: None }];
         Command::AlterPartitions { id: leader, epoch: self.epoch(leader.0), changes }
     }
 
@@ -351,4 +351,23 @@ fn the_refusal_of_a_second_copy_does_not_lose_the_first() {
     );
     c.must(c.commit(1));
     assert_eq!(fate(&c.0, TOPIC, 0, "0", Some(&refused)), Fate::Open);
+}
+
+#[test]
+fn a_leader_hands_over_only_to_a_live_member() {
+    let mut c = cluster(&[1, 2, 3]);
+    let hand_over = |c: &mut Cluster, to: i32| {
+        let mut command = c.isr(&[]);
+        let Command::AlterPartitions { changes, .. } = &mut command else { panic!("another command") };
+        changes[0].successor = Some(BrokerId(to));
+        c.must(command);
+    };
+    c.must(c.isr(&[1, 2]));
+    c.fence(2);
+    hand_over(&mut c, 2);
+    hand_over(&mut c, 3);
+    c.has(1, &[1, 2]);
+    c.unfence(2);
+    hand_over(&mut c, 2);
+    c.has(2, &[1, 2]);
 }

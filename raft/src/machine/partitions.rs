@@ -158,7 +158,9 @@ pub(super) fn alter(
             (p.leader, p.leader_epoch, p.partition_epoch) == (id, c.leader_epoch, c.partition_epoch)
         };
         change(image, c.partition, is_current, |image, policy, p| {
-            if let Some(isr) = allowed_isr(image, policy, p, &c.isr) {
+            if let Some(next) = c.successor.filter(|b| p.isr.contains(b) && image.is_live(*b)) {
+                set_leader(p, next);
+            } else if let Some(isr) = allowed_isr(image, policy, p, &c.isr) {
                 set_isr(p, isr);
             }
         });

@@ -188,6 +188,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             return s.plan_reset(0, compaction);
         }
         s.copy.leader_start = Some(answer.log_start_offset);
+        let has_epoch = batches.is_empty() || s.log.last_epoch() == Some(asked.current_leader_epoch);
+        // Who is outside the ISR gets in only by catching up.
+        if has_epoch || !s.machine.view().is_in_isr {
+            s.machine.set_in_doubt(false);
+        }
         let is_more = s.machine.told(answer.high_watermark);
         let (sync, upkeep) = (s.log.end() > end, needs_file || s.log.wants_upkeep());
         self.announce(s, is_more);

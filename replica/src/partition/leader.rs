@@ -97,6 +97,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         Ok(())
     }
 
+    /// The broker has started, and cannot know whether this log has all that it had.
+    pub(crate) fn doubt(&self) {
+        self.state.lock().machine.set_in_doubt(true);
+    }
+
     /// The role that the image gives it, and the leader epoch.
     pub fn role(&self) -> (Role, i32) {
         let s = self.state.lock();
@@ -164,6 +169,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
         let found = s.log.epoch_end(q.last_fetched_epoch);
         let agreement = s.machine.compare(by, q.fetch_offset, q.last_fetched_epoch, found);
+        if agreement != Agreement::Agrees {
+            let own_epoch = s.log.last_epoch().unwrap_or(-1);
+            if s.machine.spares(by, (q.last_fetched_epoch, q.fetch_offset), own_epoch) {
+                return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            }
+        }
         if agreement != Agreement::Agrees && !wrong::is(Rule::DivergingMovesHighWatermark) {
             s.machine.follower_left(by);
             return Ok(agreement);
@@ -270,12 +281,22 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let heard_ms = s.links.iter().filter_map(|(l, _)| l.heard_ms()).chain(controller_heard_ms).max();
         s.machine.check_contact(heard_ms, now.mono_ms.saturating_sub(cut_off_ms));
         let is_more = s.machine.review(now.mono_ms);
+        let successor = s.machine.successor(now.mono_ms);
         let followers = s.machine.proposal(now.mono_ms);
         if is_more {
             self.announce(s, true);
         }
-        let isr = std::iter::once(me).chain(followers?).collect();
-        Some(Wish::Isr(IsrChange { partition: self.id, leader_epoch, partition_epoch, isr }))
+        let isr = match successor {
+            Some(BrokerId(next)) => {
+                let (topic, partition) = (&self.topic, self.id.partition.0);
+                tracing::info!(
+                    "{topic}-{partition}: broker {next} has more than this start found, and is to lead"
+                );
+                Vec::new()
+            }
+            None => std::iter::once(me).chain(followers?).collect(),
+        };
+        Some(Wish::Isr(IsrChange { partition: self.id, leader_epoch, partition_epoch, isr, successor }))
     }
 }
 

@@ -127,7 +127,7 @@ impl Isr {
     }
 
     /// Looks at the clocks, and makes a proposal if the ISR should change and none is open.
-    pub(super) fn review(&mut self, ends: &Ends, epoch_start: i64, now_ms: i64) {
+    pub(super) fn review(&mut self, ends: &Ends, epoch_start: i64, may_shrink: bool, now_ms: i64) {
         self.now_ms = self.now_ms.max(now_ms);
         for f in self.followers.iter_mut().filter(|f| f.is_asking && f.last.end >= ends.log_end) {
             f.caught_up_ms = self.now_ms;
@@ -149,7 +149,7 @@ impl Isr {
         {
             wanted.push(best);
         }
-        if !late.is_empty() || wanted.iter().any(|f| !f.peer.is_in_isr) {
+        if (may_shrink && !late.is_empty()) || wanted.iter().any(|f| !f.peer.is_in_isr) {
             let members = wanted.iter().map(|f| (f.peer.id, f.last.broker_epoch)).collect();
             self.proposal = Some(Proposal { members, sent_ms: None });
         }
@@ -173,6 +173,12 @@ impl Isr {
     pub fn members(&self) -> impl Iterator<Item = &Fetched> {
         let is_proposed = move |id| self.proposal.iter().flat_map(|p| &p.members).any(|(m, _)| *m == id);
         self.followers.iter().filter(move |f| f.peer.is_in_isr || is_proposed(f.peer.id)).map(|f| &f.last)
+    }
+
+    /// True if a member of the ISR has agreed with the leader's log, or there is none to ask.
+    pub(super) fn confirms_leader(&self) -> bool {
+        let ends = self.followers.iter().filter(|f| f.peer.is_in_isr).map(|f| f.last.end);
+        ends.max().is_none_or(|end| end >= 0)
     }
 
     /// How far the followers let the high watermark go.

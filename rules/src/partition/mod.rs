@@ -6,6 +6,7 @@
 //! rest on is below it; the last stable offset never exceeds it, nor the first record of a transaction that is open or
 //! whose marker is not below it yet. `plan` changes nothing, `commit` follows a successful append in the same lock hold. `A` and `F` are the tokens of waiting producers and fetchers.
 
+mod doubt;
 mod follower;
 mod isr;
 mod role;
@@ -100,6 +101,7 @@ pub struct PartitionMachine<A, F> {
     epoch_start: i64,
     epoch_ms: i64,
     is_cut_off: bool,
+    doubt: Option<doubt::Doubt>,
     is_repairing: bool,
     offline: bool,
     write_caching: bool,
@@ -131,6 +133,7 @@ impl<A, F> PartitionMachine<A, F> {
             epoch_start: log_end,
             epoch_ms: 0,
             is_cut_off: false,
+            doubt: None,
             is_repairing: false,
             offline: false,
             write_caching,

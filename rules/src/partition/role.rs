@@ -111,11 +111,14 @@ impl<A, F> PartitionMachine<A, F> {
         if is_new {
             self.acks.drain(..).chain(self.durable_acks.drain(..)).for_each(|w| give(w.token, Ack::Moved));
             self.verifications.take_back();
+            self.set_in_doubt(self.doubt.is_some());
             (self.isr, self.limit, self.is_cut_off) = (None, -1, false);
             (self.epoch_start, self.epoch_ms) = (self.ends.log_end, now_ms);
         }
         match self.view.role {
-            Role::Leader if self.view.others.is_empty() => (self.isr, self.limit) = (None, i64::MAX),
+            Role::Leader if self.view.others.is_empty() => {
+                (self.isr, self.doubt, self.limit) = (None, None, i64::MAX)
+            }
             Role::Leader => self.isr.get_or_insert_default().follow(&self.view, now_ms),
             Role::Idle | Role::Follower(_) => {}
         }
@@ -132,6 +135,7 @@ impl<A, F> PartitionMachine<A, F> {
         }
         match &self.isr {
             Some(isr) if wait_all && isr.is_short() => Err(Refuse::NotEnoughReplicas),
+            Some(_) if self.doubt.is_some() => Err(Refuse::NotLeader),
             _ => Ok(()),
         }
     }
@@ -153,8 +157,9 @@ impl<A, F> PartitionMachine<A, F> {
 
     /// Judges the followers as they are now. Returns whether readers can see more than before.
     pub fn review(&mut self, now_ms: i64) -> bool {
+        self.review_doubt(now_ms);
         if let Some(isr) = self.isr.as_mut().filter(|_| !self.is_repairing && !self.offline) {
-            isr.review(&self.ends, self.epoch_start, now_ms);
+            isr.review(&self.ends, self.epoch_start, self.doubt.is_none(), now_ms);
             self.limit = isr.limit();
         }
         self.advance()

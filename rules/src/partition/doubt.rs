@@ -1,0 +1,80 @@
+//! A log that a start found may have less than it had: its folder may be an older copy, or gone without a trace.
+//!
+//! It is in doubt until it was compared with another. If it is elected before that, it takes no writes and makes no log
+//! that is ahead cut itself; a member of the ISR that is ahead gets the lead. One member that agrees ends the doubt, because
+//! one of the two is whole. Invariants: a log in doubt begins no epoch, so the lead only moves to logs that are further, and
+//! comes to rest; who hands over stays in doubt, and stays in the ISR, because a plain power cut looks the same.
+
+use super::{PartitionMachine, REPEAT_MS};
+use protocol::ids::BrokerId;
+
+/// What a leader in doubt has learned in this leader epoch.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Doubt {
+    /// A member of the ISR whose log is ahead, and when it was last proposed as the leader.
+    ahead: Option<BrokerId>,
+    sent_ms: Option<i64>,
+}
+
+/// Compares two logs by last epoch (-1: it has no record) and end.
+fn is_ahead(theirs: (i32, i64), own: (i32, i64)) -> bool {
+    if theirs.0 < 0 || own.0 < 0 { theirs.1 > own.1 } else { theirs > own }
+}
+
+impl<A, F> PartitionMachine<A, F> {
+    /// On after a start of the broker; off once a follower has all that its leader began with.
+    pub fn set_in_doubt(&mut self, on: bool) {
+        self.doubt = on.then(Doubt::default);
+    }
+
+    /// On the leader, of a follower that does not agree: true if its log must stay as it is. `theirs` is that log's last
+    /// epoch and end, `own_epoch` the last epoch of this one; -1 without a record.
+    pub fn spares(&mut self, by: BrokerId, theirs: (i32, i64), own_epoch: i32) -> bool {
+        let (is_further, may_lead) = (is_ahead(theirs, (own_epoch, self.ends.log_end)), self.may_lead(by));
+        let Some(doubt) = self.doubt.as_mut().filter(|_| is_further) else { return false };
+        if may_lead {
+            doubt.ahead = Some(by);
+        }
+        true
+    }
+
+    /// Who should lead instead, if that is to be proposed now.
+    pub fn successor(&mut self, now_ms: i64) -> Option<BrokerId> {
+        let ahead = self.member_ahead()?;
+        let doubt = self.doubt.as_mut()?;
+        if doubt.sent_ms.is_some_and(|ms| now_ms.saturating_sub(ms) < REPEAT_MS) {
+            return None;
+        }
+        doubt.sent_ms = Some(now_ms);
+        Some(ahead)
+    }
+
+    fn may_lead(&self, id: BrokerId) -> bool {
+        self.view.others.iter().any(|p| p.id == id && p.is_in_isr && p.live_epoch.is_some())
+    }
+
+    fn member_ahead(&self) -> Option<BrokerId> {
+        self.doubt?.ahead.filter(|id| self.may_lead(*id))
+    }
+
+    /// Ends a leader's doubt if it can. Members that stay away are waited for as long as any follower that lags.
+    pub(super) fn review_doubt(&mut self, now_ms: i64) {
+        let Some(isr) = self.isr().filter(|_| self.doubt.is_some()) else { return };
+        let is_late = now_ms.saturating_sub(self.epoch_ms) > self.view.lag_ms;
+        if self.member_ahead().is_none() && (isr.confirms_leader() || is_late) {
+            self.doubt = None;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_ahead;
+
+    #[test]
+    fn the_later_epoch_is_ahead_and_without_one_the_later_end() {
+        for (a, b) in [((1, 9), (1, 5)), ((2, 5), (1, 9)), ((0, 1), (-1, 0)), ((-1, 9), (3, 5))] {
+            assert!(is_ahead(a, b) && !is_ahead(b, a) && !is_ahead(a, a), "{a:?} {b:?}");
+        }
+    }
+}
