@@ -28,7 +28,7 @@ fn chosen(names: &[String]) -> Result<Vec<&'static Row>, String> {
 }
 
 fn runs(row: &Row, system: System, flavour: Flavour, first: Flavour) -> bool {
-    (system == System::Lipno || !row.only_lipno) && (!row.once || flavour == first)
+    (system != System::Kafka || !row.only_lipno) && (!row.once || flavour == first)
 }
 
 /// The broker that rows share; started when first needed and again if it died.
