@@ -352,6 +352,8 @@ impl<D: Disk> Cleaning<D> {
         old.iter().try_for_each(|s| s.pin().map_err(of_read))?;
         let others: Vec<(i64, u32)> = old.iter().skip(1).map(|s| (s.base, s.generation)).collect();
         if !others.is_empty() {
+            // A list without the new file says that the merge is done, so the file's name must last first.
+            disk.sync_dir(dir).map_err(LogError::of_dir_sync)?;
             merge::write_list(&**disk, dir, key, &others)?;
         }
         // An index of the old file must never be taken for one of the new.
