@@ -159,9 +159,12 @@ impl Client {
     /// Sends each batch until it is acknowledged, with acks=all. Between them go some without sequence, with acks=1.
     async fn produce(mut self, id: TopicPartition) {
         let w = self.w.clone();
-        let (producer_id, mut epoch, mut sequence) = (w.fresh() as i64, 0, 0);
+        let (mut producer_id, mut epoch, mut sequence) = (w.fresh() as i64, 0, 0);
         while self.is_open(id) {
             let is_last = self.rest().await;
+            if w.mishap(60) {
+                (producer_id, sequence) = (w.fresh() as i64, 0);
+            }
             let (wait_all, mut batches) = (!w.mishap(300), Vec::new());
             for _ in 0..w.pick(&[1, 1, 2, 3]).unwrap_or(1) {
                 let b = BatchBuilder::new(Codec::None);

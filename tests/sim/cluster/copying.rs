@@ -64,6 +64,10 @@ impl Connection {
             let until = w.now_us() + request.max_wait_ms as u64 * MILLI + TIMEOUT_US;
             self.send(Some(request));
             let Some(response) = self.leader.receive(&self.responses, until).await else { return };
+            if w.mishap(w.options.late) {
+                // Its thread is held up while others follow images.
+                w.sleep(w.within(0, 2_000 * MILLI)).await;
+            }
             if let Err(why) = fetcher.apply(p.now(), &response) {
                 return w.fail(format!("broker {} closes its connection: {why}", p.machine));
             }

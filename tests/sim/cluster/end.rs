@@ -7,7 +7,7 @@ use super::story::records;
 use super::world::{World, ensure, machine_of};
 use lipno_sim::timeline::SECOND;
 use protocol::ids::TopicPartition;
-use rules::producer::ProducerView;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -63,7 +63,7 @@ impl World {
         let waiting: Vec<String> = self.clients.borrow().keys().cloned().collect();
         ensure!(waiting.is_empty(), "clients are not served: {}", waiting.join(", "));
         self.check_all(|id, l| {
-            ensure!(l.first_open().is_none(), "has a transaction without an end, at {:?}", l.first_open());
+            ensure!(l.first_open(0).is_none(), "has a transaction without an end, at {:?}", l.first_open(0));
             for m in l.state.replicas.iter().map(|id| machine_of(*id)) {
                 let e = self.replica(m, id)?.ends();
                 ensure!(
@@ -85,7 +85,7 @@ impl World {
     /// Every replica gives readers what was committed, and would answer each producer as the others do.
     pub fn compare_replicas(&self) -> Result<(), String> {
         self.check_all(|id, l| {
-            let mut producers = BTreeMap::new();
+            let mut first = None;
             for m in l.state.replicas.iter().map(|id| machine_of(*id)) {
                 let replica = self.replica(m, id)?;
                 let start = replica.ends().log_start;
@@ -98,13 +98,16 @@ impl World {
                     let wrong = has.keys().chain(due.keys()).find(|key| has.get(*key) != due.get(*key));
                     ensure!(wrong.is_none(), "broker {m} has not the newest value of key {wrong:?}");
                 }
-                for ProducerView { producer_id, epoch, .. } in replica.producers() {
-                    let other = *producers.entry(producer_id).or_insert(epoch);
-                    ensure!(
-                        other == epoch,
-                        "broker {m} has producer {producer_id} in epoch {epoch}, another in {other}"
-                    );
-                }
+                // A copy that begins late cannot know producers whose batches have expired, or whose markers were compacted.
+                let mut producers = replica.producers();
+                producers
+                    .retain(|p| !l.topic.has_retention && (!l.topic.is_compacted || p.coordinator_epoch < 0));
+                let has: Vec<_> = producers
+                    .iter()
+                    .map(|p| (p.producer_id, p.epoch, p.last_sequence, p.coordinator_epoch))
+                    .collect();
+                let other = first.get_or_insert_with(|| has.clone());
+                ensure!(*other == has, "broker {m} has the producers {has:?}, another has {other:?}");
             }
             Ok(())
         })

@@ -113,20 +113,32 @@ impl World {
         if let Some((id, _)) =
             newcomer.filter(|_| held.get() <= self.now_us() && self.mishap(self.options.aimed / 2))
         {
-            self.strike(Fault::HoldCommands, leader, self.within(0, 3 * SECOND));
-            self.strike_soon(machine_of(*id));
+            let us = self.within(0, 6 * SECOND);
+            self.strike(Fault::HoldCommands, leader, us);
+            if self.chance(500) {
+                self.strike_soon(machine_of(*id));
+            } else {
+                self.strike(Fault::StallDisk, machine_of(*id), us + SECOND);
+                self.rush(SECOND);
+            }
         }
     }
 
-    /// When a coordinator's markers leave. Sometimes that is after it was replaced.
-    pub fn aim_at_coordinator(self: &Rc<World>, m: usize) -> u64 {
-        if !self.mishap(self.options.aimed / 8) {
-            return self.now_us();
+    /// The lake's home has read rows that only it has, and sleeps through the election that gives them up.
+    pub fn aim_at_home(self: &Rc<World>, m: usize, l: &Ledger) {
+        if l.topic.allows_unclean && l.state.isr.len() == 1 && self.mishap(500) {
+            self.strike(Fault::Freeze, m, self.within(3 * SECOND, 8 * SECOND));
         }
-        let w = self.clone();
-        let strike = async move { w.strike(Fault::Isolate, m, 4 * SECOND) };
-        self.spawn_at(self.now_us() + MILLI, None, Box::pin(strike));
-        self.now_us() + self.within(4 * SECOND, 9 * SECOND)
+    }
+
+    /// Whether a coordinator's markers are held up while it is replaced. That hurts most where the producer's epoch does not
+    /// make them harmless.
+    pub fn aim_at_coordinator(self: &Rc<World>, m: usize, moves_epoch: bool) -> bool {
+        let is_held = self.mishap(self.options.aimed / if moves_epoch { 30 } else { 3 });
+        if is_held {
+            self.strike(Fault::Isolate, m, 4 * SECOND);
+        }
+        is_held
     }
 
     fn strike(self: &Rc<World>, fault: Fault, m: usize, us: u64) {

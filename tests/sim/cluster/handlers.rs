@@ -205,7 +205,11 @@ impl Process {
                 l.end()
             );
             let read = read.map_err(|e| format!("broker {m} cannot read from {from}: {e}"))?;
-            if l.counts(Some(leading.epoch)) { l.check_rows(m, from..e.last_stable, &read) } else { Ok(()) }
+            if l.counts(Some(leading.epoch)) && e.last_stable <= l.end() {
+                l.check_rows(m, from..e.last_stable, &read)
+            } else {
+                Ok(())
+            }
         });
         Ok(e.last_stable)
     }

@@ -43,15 +43,7 @@ impl World {
                 files.get_mut(name).ok_or_else(|| format!("the table names {name}, which was removed"))?;
             file.named_in = Some(version);
             self.log(|| format!("{} the table has {:?} in {name}", l.name, file.offsets));
-            ensure!(
-                file.offsets.start == l.in_lake,
-                "the table goes on at {:?} after {}",
-                file.offsets,
-                l.in_lake
-            );
-            l.in_lake = file.offsets.end;
-            l.check_rows(file.machine, file.offsets.clone(), &file.rows)
-                .map_err(|why| format!("for the table, {why}"))
+            l.add_to_table(file.machine, file.offsets.clone(), &file.rows)
         });
     }
 }
@@ -104,6 +96,7 @@ impl Process {
         let (name, partition) = (format!("file-{}", w.fresh()), id.partition.0);
         let file = File { partition: id, machine: self.machine, offsets: start..to, rows, named_in: None };
         w.store.0.borrow_mut().insert(name.clone(), file);
+        w.aim_at_home(self.machine, &w.ledger(id).borrow());
         w.sleep(w.within(1, SECOND)).await;
         let command = Box::new(Command::CommitLakeTable {
             topic: id.topic,

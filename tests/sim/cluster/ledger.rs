@@ -62,8 +62,10 @@ pub struct Ledger {
     committed: Offsets,
     /// The process that appended in each leader epoch.
     writers: BTreeMap<i32, Uuid>,
-    /// The next committed sequence of each producer id and epoch.
-    sequences: BTreeMap<(i64, i16), i32>,
+    /// The next committed sequence of each producer id and epoch, and where its last batch ends.
+    sequences: BTreeMap<(i64, i16), (i32, i64)>,
+    /// The highest offset at which a replica began with an empty log.
+    copied_from: i64,
     /// Committed batches whose marker is not, each with the number of its transaction.
     open: Vec<(usize, i64)>,
     /// The highest log start that DeleteRecords answered.
@@ -128,9 +130,13 @@ impl Ledger {
         Some(&self.written[(*self.committed.get(offset as usize)?)?])
     }
 
-    /// Where the oldest transaction begins that has no committed marker.
-    pub fn first_open(&self) -> Option<i64> {
-        self.open.first().map(|(i, _)| self.written[*i].header.base_offset)
+    /// The first batch from this offset on whose transaction has no committed marker.
+    pub fn first_open(&self, from: i64) -> Option<i64> {
+        self.open
+            .iter()
+            .map(|(i, _)| &self.written[*i].header)
+            .find(|h| h.last_offset() >= from)
+            .map(|h| h.base_offset)
     }
 
     /// Whether what a replica says in this leader epoch still holds.
@@ -141,6 +147,11 @@ impl Ledger {
     /// It acknowledges what is only in its page cache.
     fn is_cached(&self) -> bool {
         self.topic.is_cached && self.topic.replicas == 1
+    }
+
+    /// Whether a replica was copied anew when the producer's batches had expired. As in Kafka, it cannot know the sequence.
+    pub fn has_forgotten(&self, producer_id: i64, epoch: i16) -> bool {
+        self.sequences.get(&(producer_id, epoch)).is_some_and(|(_, end)| *end <= self.copied_from)
     }
 
     /// What is committed from this offset on is so no more.
@@ -176,13 +187,20 @@ impl Ledger {
             read => read.map_err(|why| format!("broker {m} cannot read its log from {from}: {why}"))?,
         }
         if !is_same {
+            if !is_opened && new.is_empty() {
+                self.copied_from = self.copied_from.max(from);
+            }
             self.copies[m] = Copy { seen, lost_for: self.copies[m].lost_for, ..Copy::default() };
         }
         let before = std::mem::replace(&mut self.copies[m].ends, e);
         self.check_ends(m, &before, &e)?;
         self.copies[m].offsets.resize(from as usize, None);
+        let role = replica.role();
         for batch in new {
-            self.stored(p, (!is_opened).then(|| replica.role()), batch)?;
+            // Followers join the ISR, and coordinators load, by where the log ended when the lead began.
+            let is_foreign = is_same && role.0 == Role::Leader && batch.1.leader_epoch != role.1;
+            ensure!(!is_foreign, "broker {m} leads in epoch {} and takes {}", role.1, brief(&batch.1));
+            self.stored(p, (!is_opened).then_some(role), batch)?;
         }
         for i in self.copies[m].offsets[before.durable_end as usize..e.durable_end as usize].iter().flatten()
         {
@@ -192,7 +210,7 @@ impl Ledger {
             self.give_up(e.log_end.max(old.durable_end));
         }
         if self.counts(None) || self.counts(replica.confirmed_epoch()) {
-            self.shown(&p.w, m)?;
+            self.shown(&p.w, m, role.0)?;
         }
         self.check_isr()
     }
@@ -260,7 +278,7 @@ impl Ledger {
     }
 
     /// What a replica has below its high watermark is committed.
-    fn shown(&mut self, w: &World, m: usize) -> Result<(), String> {
+    fn shown(&mut self, w: &World, m: usize, role: Role) -> Result<(), String> {
         let e = self.copies[m].ends;
         for offset in std::mem::replace(&mut self.copies[m].compared, e.high_watermark)..e.high_watermark {
             if offset < self.end() {
@@ -268,6 +286,11 @@ impl Ledger {
                 continue;
             }
             let place = self.copies[m].offsets[offset as usize];
+            let lacks = |id: &_| self.copies[machine_of(*id)].ends.durable_end <= offset;
+            if self.is_inherited(place) && (role != Role::Leader || self.state.isr.iter().any(lacks)) {
+                self.copies[m].compared = offset;
+                break;
+            }
             self.committed.push(place);
             if let Some(i) = place.filter(|i| self.written[*i].header.last_offset() == offset) {
                 self.commit(w, i).map_err(|why| {
@@ -275,12 +298,33 @@ impl Ledger {
                 })?;
             }
         }
-        let open = self.first_open().unwrap_or(i64::MAX);
+        let open = self.first_open(e.log_start).unwrap_or(i64::MAX);
         ensure!(
             e.last_stable <= open.max(e.log_start),
             "broker {m} shows the open transaction at {open}: {e:?}"
         );
         Ok(())
+    }
+
+    /// Whether a batch is from before an unclean election. A replica may have it below the high watermark of that time
+    /// before the new ISR has committed it again.
+    fn is_inherited(&self, place: Option<usize>) -> bool {
+        !self.counts(place.map(|i| self.written[i].header.leader_epoch))
+    }
+
+    /// The table gets rows that were read on a machine.
+    pub fn add_to_table(&mut self, m: usize, offsets: Range<i64>, rows: &[Batch]) -> Result<(), String> {
+        ensure!(offsets.start == self.in_lake, "the table goes on at {offsets:?} after {}", self.in_lake);
+        self.in_lake = offsets.end;
+        let (committed, ahead) = rows.split_at(rows.partition_point(|(_, h)| h.last_offset() < self.end()));
+        for (_, h) in ahead {
+            let place = self.places.get(&(h.leader_epoch, h.base_offset)).copied();
+            let has_it =
+                |id: &_| self.copies[machine_of(*id)].offsets.get(h.last_offset() as usize) == Some(&place);
+            let is_kept = self.is_inherited(place) && self.state.isr.iter().any(has_it);
+            ensure!(is_kept, "the table gets {}, which is not committed", brief(h));
+        }
+        self.check_rows(m, offsets, committed).map_err(|why| format!("for the table, {why}"))
     }
 
     fn compare(&self, m: usize, offset: i64) -> Result<(), String> {
@@ -298,8 +342,10 @@ impl Ledger {
         let copies = synced_on.count_ones() as usize;
         ensure!(copies >= self.topic.min_isr || self.is_cached(), "only {copies} disks have it");
         if h.has_producer() && h.base_sequence >= 0 && !h.is_control() && !self.has_lost {
-            let due =
-                self.sequences.insert((h.producer_id, h.producer_epoch), h.last_sequence() + 1).unwrap_or(0);
+            let due = self
+                .sequences
+                .insert((h.producer_id, h.producer_epoch), (h.last_sequence() + 1, h.next_offset()))
+                .map_or(0, |(due, _)| due);
             ensure!(h.base_sequence == due, "sequence {due} is due: records are doubled or missing");
         }
         let mut story = w.story.borrow_mut();
@@ -313,7 +359,7 @@ impl Ledger {
         } else {
             let txn = story.committed(self.topic.name, &h, &self.written[i].bytes);
             self.open.extend(txn.map(|txn| (i, txn)));
-            txn.is_none().then_some(true)
+            txn.is_none().then_some(h.records_count > 0)
         };
         Ok(())
     }

@@ -85,7 +85,7 @@ fn topics(r: &mut Rng, loses_disks: bool) -> Vec<Topic> {
         Topic {
             allows_unclean: true,
             is_expendable: true,
-            has_table: r.one_in(2),
+            has_table: !r.one_in(3),
             has_retention: r.one_in(3),
             ..topic("loose", of(r, &[(2, 1), (3, 1), (3, 2)]))
         },

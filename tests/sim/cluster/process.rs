@@ -367,7 +367,9 @@ impl Process {
 
     fn end(&self, is_power_cut: bool) {
         if !self.is_dead.get() {
-            self.w.take_down(self.machine, is_power_cut, self.w.fault_us());
+            // After a failed sync the page cache and the disk differ; the machine goes with the process.
+            let has_lied = self.had_disk_fault.get() && self.dir.is_failed();
+            self.w.take_down(self.machine, is_power_cut || has_lied, self.w.fault_us());
         }
     }
 
@@ -378,8 +380,7 @@ impl Process {
                 let why = self.replicas.all().iter().find_map(|r| r.why_offline());
                 self.w.fail(format!("broker {} gives up a disk that works: {why:?}", self.machine));
             }
-            // After a failed sync the page cache and the disk differ; the machine goes with the process.
-            return self.end(self.had_disk_fault.get() || self.w.chance(600));
+            return self.end(self.w.chance(600));
         }
         if let Some(task) = self.idle_dir_thread.get().filter(|_| !self.dir.queue.is_empty()) {
             self.idle_dir_thread.set(None);

@@ -7,13 +7,13 @@ use super::tasks::{NEVER, Pipe, TaskId};
 use super::world::machine_of;
 use lipno_sim::timeline::MILLI;
 use protocol::ErrorCode;
-use protocol::ids::BrokerId;
+use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use replica::load;
 use rules::coordinator::Coordinator;
 use rules::group::GroupConfig;
 use rules::producer::Origin;
 use rules::seat::route::{self, Route};
-use rules::seat::{Around, Asker, Effect, Event, Machine, Outcome, Seat, Term, Unread, outcome_of};
+use rules::seat::{Around, Asker, Effect, Event, Machine, Outcome, Seat, State, Term, Unread, outcome_of};
 use rules::transaction::state::Part;
 use rules::transaction::{Config, Marking, Transactions};
 use std::cell::{Cell, RefCell};
@@ -150,9 +150,10 @@ impl Process {
                     });
                 }
                 Effect::Mark(term, marking) => {
-                    let (marking, at) = (Arc::new(marking), w.aim_at_coordinator(self.machine));
+                    let is_held = w.aim_at_coordinator(self.machine, marking.moves_epoch);
+                    let marking = Arc::new(marking);
                     for part in &marking.partitions {
-                        self.spawn_at(at, self.clone().mark(term, marking.clone(), part.clone()));
+                        self.spawn(self.clone().mark(term, marking.clone(), part.clone(), is_held));
                     }
                 }
             }
@@ -195,7 +196,24 @@ impl Process {
         }
     }
 
-    async fn mark(self: Rc<Process>, term: Term, marking: Arc<Marking>, part: Part) {
+    /// Waits until another coordinator has taken over and a later transaction is open in the partition, if that comes.
+    async fn hold_marker(&self, term: Term, (topic, partition): &Part) {
+        let (w, image) = (&self.w, self.w.image());
+        let topic = image.topic(topic).expect("a topic that stays").id;
+        let ledger = w.ledger(TopicPartition { topic, partition: PartitionIndex(*partition) });
+        w.sleep(4_500 * MILLI).await;
+        let end = ledger.borrow().end();
+        let is_replaced =
+            || self.seats.txns.seat.borrow().state(term.partition) != State::Serving(term.epoch);
+        while is_replaced() && !w.is_healing.get() && ledger.borrow().first_open(end).is_none() {
+            w.sleep(300 * MILLI).await;
+        }
+    }
+
+    async fn mark(self: Rc<Process>, term: Term, marking: Arc<Marking>, part: Part, is_held: bool) {
+        if is_held {
+            self.hold_marker(term, &part).await;
+        }
         let image = self.image();
         let (marker, there) = (route::marker(&image, term, &marking), part.clone());
         let written = match route::route(&image, self.id, &part) {

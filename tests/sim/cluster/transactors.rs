@@ -40,6 +40,11 @@ pub fn start(w: &Rc<World>) {
     }
 }
 
+/// A late copy of a read does no harm, nor one of a batch, which has its sequence.
+fn harmless(code: ErrorCode) -> ErrorCode {
+    if code == SILENCE { ErrorCode::REQUEST_TIMED_OUT } else { code }
+}
+
 impl Transactor {
     /// When it is fenced, or its transaction runs into the time-out, it does not know how that ended, and starts anew.
     async fn run(mut self) {
@@ -147,7 +152,18 @@ impl Transactor {
         let batch = w.batch(self.builder(self.sequences.get(topic).copied().unwrap_or(0)), txn);
         self.sequences.insert(topic, batch.1.last_sequence() + 1);
         let how = Some((self.id, Generation::of_produce(if self.moves_epoch { 12 } else { 9 })));
-        self.insist(async |c: &mut Client| c.send(id, vec![batch.clone()], true, how).await).await.map(drop)
+        match self
+            .insist(async |c: &mut Client| c.send(id, vec![batch.clone()], true, how).await.map_err(harmless))
+            .await
+        {
+            // Clients abort then, and go on in a new epoch (KIP-360).
+            Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
+                if w.ledger(id).borrow().has_forgotten(self.who.0, self.who.1) =>
+            {
+                Err(ErrorCode::INVALID_PRODUCER_EPOCH)
+            }
+            sent => sent.map(drop),
+        }
     }
 
     async fn commit_offset(&mut self, txn: i64) -> Result<(), ErrorCode> {
@@ -171,7 +187,8 @@ impl Transactor {
     /// A new transaction has begun, so all markers of those before it are written: their offsets are decided.
     async fn look_at_offset(&mut self) -> Result<(), ErrorCode> {
         let (id, known) = (self.id, self.offset);
-        let (told, is_pending) = self.insist(async |c: &mut Client| c.fetch_offset(id, known).await).await?;
+        let (told, is_pending) =
+            self.insist(async |c: &mut Client| c.fetch_offset(id, known).await.map_err(harmless)).await?;
         if is_pending {
             self.client.check(Err("an offset still waits for the end of a transaction that is over".into()));
         }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use storage::disk::{Disk, DiskFile, Slice};
 
@@ -150,10 +150,10 @@ fn crashed() -> io::Error {
 }
 
 fn put(into: &mut Vec<u8>, at: usize, bytes: &[u8]) {
-    if into.len() < at + bytes.len() {
-        into.resize(at + bytes.len(), 0);
-    }
-    into[at..at + bytes.len()].copy_from_slice(bytes);
+    into.resize(into.len().max(at), 0);
+    let (over, behind) = bytes.split_at(bytes.len().min(into.len() - at));
+    into[at..at + over.len()].copy_from_slice(over);
+    into.extend_from_slice(behind);
 }
 
 impl FileNode {
@@ -280,7 +280,7 @@ impl World {
         let mut at = ROOT;
         for name in names(path) {
             match self.nodes.get(&at) {
-                Some(Node::Dir(d)) => at = *d.now.get(&name)?,
+                Some(Node::Dir(d)) => at = *d.now.get(name)?,
                 _ => return None,
             }
         }
@@ -289,9 +289,9 @@ impl World {
 
     /// The folder that holds `path`, and the last name.
     fn parent(&self, path: &Path) -> io::Result<(u64, String)> {
-        let name = names(path).pop().ok_or(io::ErrorKind::InvalidInput)?;
+        let name = names(path).next_back().ok_or(io::ErrorKind::InvalidInput)?;
         let dir = path.parent().and_then(|p| self.find(p)).ok_or(io::ErrorKind::NotFound)?;
-        Ok((dir, name))
+        Ok((dir, name.into()))
     }
 
     fn add(&mut self, node: Node) -> u64 {
@@ -366,13 +366,8 @@ impl World {
     }
 }
 
-fn names(path: &Path) -> Vec<String> {
-    path.components()
-        .filter_map(|c| match c {
-            Component::Normal(n) => Some(n.to_string_lossy().into_owned()),
-            _ => None,
-        })
-        .collect()
+fn names(path: &Path) -> impl DoubleEndedIterator<Item = &str> {
+    path.to_str().expect("a path in UTF-8").split('/').filter(|name| !matches!(*name, "" | "." | ".."))
 }
 
 impl SimDisk {
@@ -655,11 +650,11 @@ impl Disk for SimDisk {
         let mut w = self.world.lock();
         let mut at = ROOT;
         for name in names(dir) {
-            at = match w.dir(at)?.now.get(&name).copied() {
+            at = match w.dir(at)?.now.get(name).copied() {
                 Some(n) => n,
                 None => {
                     let n = w.add(Node::Dir(DirNode::default()));
-                    w.dir(at)?.change(Change::Set(name, n));
+                    w.dir(at)?.change(Change::Set(name.into(), n));
                     n
                 }
             };
@@ -744,7 +739,8 @@ impl DiskFile for SimFile {
 
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<usize> {
         self.disk.enter(Op::Write, &self.path)?;
-        let mut bytes: Vec<u8> = parts.iter().flat_map(|p| p.iter().copied()).collect();
+        let mut bytes = Vec::with_capacity(parts.iter().map(|p| p.len()).sum());
+        parts.iter().for_each(|p| bytes.extend_from_slice(p));
         if bytes.is_empty() {
             return Ok(0);
         }
@@ -771,8 +767,9 @@ impl DiskFile for SimFile {
         let (covered, bytes) = {
             let mut w = self.disk.world.lock();
             w.syncs += 1;
-            let text = self.path.to_string_lossy();
-            if let Some(i) = w.lying_syncs.iter().position(|p| text.contains(p.as_str())) {
+            if let Some(i) =
+                w.lying_syncs.iter().position(|p| self.path.to_string_lossy().contains(p.as_str()))
+            {
                 w.lying_syncs.remove(i);
                 w.file(self.node)?.pending.clear();
                 return Err(io::Error::from_raw_os_error(5));
