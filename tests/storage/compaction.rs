@@ -3,7 +3,7 @@
 
 use crate::keeper::CONFIG;
 use bytes::Bytes;
-use lipno_sim::disk::SimDisk;
+use lipno_sim::disk::{Op, SimDisk, Verdict};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, HEADER_LEN, NewRecord, RecordIter};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -160,6 +160,28 @@ fn no_power_cut_loses_a_newest_record() {
         calls += (1..).take_while(|at| one(seed, *at).is_some()).count();
     }
     assert!(calls > 300, "only {calls}");
+}
+
+/// Mistake: the new file's name is not synced before the list is written. A list alone says that the merge is done.
+#[test]
+fn a_list_of_merged_segments_never_outlasts_the_new_file() {
+    let mut lists = 0;
+    for seed in 0..60 {
+        let mut w = World::new(seed);
+        w.append(0, 5, 60);
+        w.clean().unwrap();
+        w.append(3, 9, 40);
+        let (before, mut is_listed) = (w.rows(), false);
+        w.disk.set_hook(move |c| {
+            let lists = c.op == Op::Rename && c.path.to_string_lossy().contains(".merged");
+            if std::mem::replace(&mut is_listed, lists) { Verdict::Crash } else { Verdict::Go }
+        });
+        w.clean().unwrap_err();
+        let disk = w.disk.crash(seed);
+        lists += disk.list(&folder()).unwrap().iter().filter(|n| n.ends_with(".merged")).count();
+        assert_eq!(newest(&open(disk, w.point).rows()), newest(&before), "seed {seed}");
+    }
+    assert!(lists > 10, "only {lists} lists outlasted the power cut");
 }
 
 #[test]
