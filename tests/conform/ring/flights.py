@@ -3,6 +3,7 @@
 import shutil
 import sys
 import tempfile
+from functools import partial
 from pathlib import Path
 
 from . import s3
@@ -125,7 +126,7 @@ def flights_on_three(context):
             plan = ordinary_plan(j)
             # A broker comes back only when the other two have taken more flights.
             for percent, broker in zip((12, 30, 55), cluster.brokers, strict=True):
-                plan += [(percent, lambda b=broker: kill(b)), (percent + 6, broker.start)]
+                plan += [(percent, partial(kill, broker)), (percent + 6, broker.start)]
             j.run(sorted(plan, key=lambda step: step[0]))
             compare(context, j, cluster.brokers[0], may_repeat=True)
         finally:
