@@ -108,7 +108,7 @@ def with_kills(context, settings=()):
     run_job(context, plan, may_repeat=True, settings=settings, idempotent=True, rate=6000)
 
 
-@case("flights: the same on three brokers, of which each is killed in turn", alone=True, limit=400)
+@case("flights: the same on three brokers, of which each is killed in turn", alone=True, full=True, limit=240)
 def flights_on_three(context):
     from flights.job import Job, ordinary_plan
 
