@@ -11,7 +11,7 @@ pub mod route;
 
 pub use crate::coordinator::calls::{Outcome, outcome_of};
 use crate::coordinator::{Coordinator, partition_of};
-use crate::transaction::Transactions;
+use crate::transaction::{Marking, Transactions};
 pub use calls::{
     Around, Asker, Batch, Effect, Event, Input, Machine, Output, Scope, Standing, State, Term, Unread,
 };
@@ -60,6 +60,8 @@ struct Led<R> {
     began_ms: i64,
     /// It has other replicas, so another broker can be elected without this one knowing.
     is_shared: bool,
+    /// A record of this term is below the high watermark, so no successor has older records that the load did not see.
+    has_stored: bool,
 }
 
 /// A request that waits for a load.
@@ -74,6 +76,8 @@ enum Purpose<A, T> {
     Records(u64),
     /// The answer leaves when this broker has proved that it still leads.
     Proof(Asker<T>, A),
+    /// The markers leave when a record of this term is replicated.
+    Markers(Marking),
 }
 
 struct Appending<A, T> {
@@ -234,7 +238,10 @@ impl<M: Machine<T>, T> Seat<M, T> {
     fn lead(&mut self, a: &Around<'_>, partition: i32, epoch: i32, is_shared: bool, out: &mut Effects<M, T>) {
         self.last_number += 1;
         let term = Term { partition, epoch, number: self.last_number };
-        self.led.insert(partition, Led { term, phase: Phase::Reading, began_ms: a.now.mono_ms, is_shared });
+        self.led.insert(
+            partition,
+            Led { term, phase: Phase::Reading, began_ms: a.now.mono_ms, is_shared, has_stored: false },
+        );
         out.push(Effect::Read(term));
     }
 
@@ -382,9 +389,7 @@ impl<M: Machine<T>, T> Seat<M, T> {
                     (_, Err(code)) => refused.push((number, code)),
                 },
                 Output::NeedId(request, asker) => out.push(Effect::NeedId(request, asker.token)),
-                Output::Mark(partition, m) => {
-                    out.extend(self.serving(partition).map(|term| Effect::Mark(term, m)))
-                }
+                Output::Mark(partition, m) => self.mark(a, partition, m, out),
             }
         }
         // Only now: what follows from a refusal must not overtake appends that were decided before it.
@@ -414,13 +419,39 @@ impl<M: Machine<T>, T> Seat<M, T> {
             Outcome::Refused(ErrorCode::COORDINATOR_NOT_AVAILABLE) => Outcome::Refused(self.elsewhere()),
             other => other,
         };
+        let is_stored = matches!(outcome, Outcome::Stored { .. });
+        if let Some(l) = self.led.get_mut(&partition) {
+            l.has_stored |= is_stored;
+        }
         match self.appends.remove(&number).map(|x| x.purpose) {
+            Some(Purpose::Markers(m)) if is_stored => self.mark(a, partition, m, out),
+            Some(Purpose::Markers(m)) => self.mark_later(a, m, out),
             Some(Purpose::Records(number)) => self.feed(a, Input::Appended(number, outcome), out),
             Some(Purpose::Proof(asker, reply)) => {
-                let is_proved = matches!(outcome, Outcome::Stored { .. });
-                self.reply(a, asker, is_proved.then_some(reply), out);
+                self.reply(a, asker, is_stored.then_some(reply), out);
             }
             None => {}
+        }
+    }
+
+    /// Sends markers once a record of this term is replicated. Until then another replica may hold a record that completes
+    /// the transaction. If elected, it would begin the next one without markers of its own, and ours could end that.
+    fn mark(&mut self, a: &Around<'_>, partition: i32, m: Marking, out: &mut Effects<M, T>) {
+        let Some(term) = self.serving(partition) else { return };
+        if self.led.get(&partition).is_some_and(|l| l.has_stored || !l.is_shared) {
+            return out.push(Effect::Mark(term, m));
+        }
+        match M::proof(a.now) {
+            Ok(batch) => self.append(a, term, batch, Purpose::Markers(m), out),
+            Err(_) => self.mark_later(a, m, out),
+        }
+    }
+
+    /// Tells the coordinator that none of the markers was written, so that it tries again.
+    fn mark_later(&mut self, a: &Around<'_>, m: Marking, out: &mut Effects<M, T>) {
+        let marking = Arc::new(m);
+        for part in &marking.partitions {
+            self.feed(a, Input::Marked { marking: marking.clone(), part: part.clone(), is_done: false }, out);
         }
     }
 

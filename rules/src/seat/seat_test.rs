@@ -551,6 +551,7 @@ fn a_successor_writes_the_markers_again_and_old_ones_count_for_nothing() {
     let mut r = of_txns();
     let old = r.decide();
     r.fail_over();
+    r.store();
     let new = r.marks.remove(0);
     assert_eq!((&new.1, new.0.epoch), (&old.1, 3));
     rests_on(Rule::MarkerStampedWhenSent, || {
@@ -560,6 +561,20 @@ fn a_successor_writes_the_markers_again_and_old_ones_count_for_nothing() {
     let next = r.decide();
     assert!(!r.completes(old));
     assert!(r.completes(next));
+}
+
+#[test]
+fn a_successor_sends_no_marker_before_a_record_of_its_own_is_replicated() {
+    let mut r = of_txns();
+    r.decide();
+    r.fail_over();
+    let (number, _) = r.open.pop_front().unwrap();
+    r.on(Event::Appended(number, Outcome::Refused(E::NOT_COORDINATOR)));
+    r.wait(1_000);
+    assert_eq!((r.marks.len(), r.open.len()), (0, 1), "the next attempt waits as well");
+    r.store();
+    let marker = r.marks.remove(0);
+    assert!(r.completes(marker));
 }
 
 #[test]
