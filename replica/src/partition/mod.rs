@@ -316,6 +316,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                     s.machine.forget_verdict(h.producer_id, h.producer_epoch);
                     s.machine.not_appended(h, now.mono_ms);
                 }
+                // Its offsets are unstable until it hears this, and no lost record could give a producer its epoch back.
+                if origin == Origin::Coordinator {
+                    return Ok(Produced::Now(Ack::Refused(*r)));
+                }
                 (Ack::Refused(*r), s.machine.ends().log_end)
             }
             Ok(p @ Plan::Duplicate { base_offset, end_offset }) => {

@@ -258,6 +258,17 @@ fn txn_ended(c: &mut Machine, at: i64) {
 }
 
 #[test]
+fn a_refused_offset_is_not_unstable_while_an_older_append_waits() {
+    let mut c = machine();
+    commit(&mut c, 1, vec![item("u", 0, 1)]);
+    let request = CommitRequest { generation: -1, items: vec![item("t", 0, 10)], ..CommitRequest::default() };
+    let n = number(&txn_commit(&mut c, 2, request));
+    assert_eq!(unstable(&mut c).len(), 1);
+    finish(&mut c, n, Outcome::Refused(ErrorCode::INVALID_PRODUCER_EPOCH));
+    assert!(unstable(&mut c).is_empty());
+}
+
+#[test]
 fn offsets_of_an_aborted_transaction_are_nobodys() {
     let shown_after = |rule| {
         let mut c = machine();

@@ -160,7 +160,7 @@ impl<T> Coordinator<T> {
     pub(super) fn unstable(&self, group: &str) -> BTreeSet<Key> {
         let mut keys = self.pending.keys(group);
         let on_their_way = self.appends.get(group).into_iter().flatten().filter_map(|a| match &a.after {
-            After::TxnCommit { items, .. } => Some(items),
+            After::TxnCommit { items, .. } if !matches!(a.result, Some(Err(_))) => Some(items),
             _ => None,
         });
         keys.extend(on_their_way.flatten().map(|(t, p, _)| (t.clone(), *p)));
