@@ -451,11 +451,20 @@ impl<D: Disk> Opening<'_, D> {
         Ok((size > 0).then_some(segment))
     }
 
+    /// True if the checkpoint knows the newest segment and the last cut, which proves that their names are durable. A
+    /// process that was killed before it synced the folder leaves names that a power cut can still take.
+    fn is_newest_recorded(&self) -> bool {
+        let recorded = self.from.filter(|c| c.generation == self.log.generation()).and_then(|c| c.tail);
+        recorded.zip(self.files.last()).is_some_and(|(t, f)| (t.base, t.generation) == (f.base, f.generation))
+    }
+
     /// The prefix is known: cuts off the rest, syncs what is kept, names and removes files.
     fn settle(&mut self, end: i64, next: Option<Arc<Segment<D>>>) -> Result<(), LogError> {
         let (disk, dir) = (self.disk(), self.log.dir.clone());
-        let mut changed =
-            self.from.is_none() || self.is_record_cut() || !self.dead.is_empty() || !self.scanned.is_empty();
+        let mut changed = !self.is_newest_recorded()
+            || self.is_record_cut()
+            || !self.dead.is_empty()
+            || !self.scanned.is_empty();
         for s in &self.scanned {
             let size = u64::from(s.state.read().size);
             let file = s.file()?;
@@ -491,7 +500,8 @@ impl<D: Disk> Opening<'_, D> {
         if changed || self.has_deleted {
             disk.sync_dir(&dir).map_err(LogError::Sync)?;
         }
-        if let Some(parent) = dir.parent().filter(|_| self.from.is_none()) {
+        // A record without a tail may be older than the folder.
+        if let Some(parent) = dir.parent().filter(|_| self.from.is_none_or(|c| c.tail.is_none())) {
             disk.sync_dir(parent).map_err(LogError::Sync)?;
         }
         // A truncation that was cut short.

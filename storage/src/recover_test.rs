@@ -307,3 +307,33 @@ fn the_first_aborted_transaction_of_a_segment_syncs_its_folder() {
     let (file, folder) = (at("sync 00000000000000000000-0.txnindex"), at("sync dir p-0"));
     assert!(file.is_some() && file < folder, "{calls:?}");
 }
+
+/// An empty segment has nothing to scan, but what is appended to it is lost with its name at the next power cut.
+#[test]
+fn names_that_are_newer_than_the_checkpoint_are_synced_at_the_start() {
+    // The process was killed while it made the first segment, while it rolled, and while it truncated.
+    for (end, is_cut) in [(0, false), (1, false), (1, true)] {
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path().join("p-0");
+        let disk = Arc::new(Recording::default());
+        let mut log = Log::empty(cache(&disk), dir.clone(), CONFIG, 0);
+        if end > 0 {
+            upkeep(&mut log, true);
+            append(&mut log);
+        }
+        let record = checkpoint(&mut log);
+        drop(log);
+        disk.create_dir(&dir).unwrap();
+        if is_cut {
+            let cut = cuts::Cut { generation: 1, offset: end, point: record.tail };
+            std::fs::write(dir.join(cuts::FILE), Cuts::default().with(cut, |_, _| true).encode()).unwrap();
+        } else {
+            disk.create(&log_path(&dir, end, 0)).unwrap();
+        }
+        disk.calls.lock().clear();
+        assert_eq!(open(&disk, &dir, Some(&record)).end(), end);
+        let calls = disk.calls.lock().clone();
+        let is_synced = |folder: &Path| calls.contains(&format!("sync dir {}", name(folder)));
+        assert_eq!((is_synced(&dir), is_synced(temp.path())), (true, end == 0), "{end}, {is_cut}: {calls:?}");
+    }
+}
