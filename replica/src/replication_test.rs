@@ -1,13 +1,14 @@
 //! Replication from the image to the files: each test is one way in which replicated logs are known to lose records.
 
 use crate::fetcher::Next;
+use crate::partition::Produced;
 use crate::rig_test::{Answer, Cluster, ID, batch};
 use protocol::ids::BrokerId;
 use protocol::message::k01_fetch::FetchRequest;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, Marker};
 use raft::{Command, LakeTable};
 use rules::partition::{Ack, Refuse};
-use rules::producer::{MarkerOf, Origin};
+use rules::producer::{MarkerOf, Origin, SequenceError};
 use rules::verification::Verify;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -479,4 +480,22 @@ fn a_leader_that_came_back_with_less_hands_over_each_time_until_it_has_caught_up
     elect(&mut c, false);
     assert_eq!(heard(&c.put(1, "b")), None);
     c.converges_at(2);
+}
+
+/// The offsets of a fenced producer's late commit are unstable until the coordinator hears the refusal.
+#[test]
+fn a_coordinator_hears_a_refusal_while_the_high_watermark_stands() {
+    let mut c = Cluster::new();
+    c.produce(1, &batch(BatchBuilder::new(Codec::None).producer(5, 1, 0), "n"));
+    let late = batch(BatchBuilder::new(Codec::None).producer(5, 0, 0).transactional(), "t");
+    let h = BatchHeader::read(&late).unwrap();
+    let refusal = Ack::Refused(Refuse::Sequence(SequenceError::OldEpoch { found: 0, current: 1 }));
+    let told = c.at(1).produce(c.now, &late, &h, Origin::Coordinator, true, Answer::default).unwrap();
+    assert!(matches!(told, Produced::Now(ack) if ack == refusal));
+    let client = c.produce(1, &late);
+    let ends = c.at(1).ends();
+    assert_eq!((ends.high_watermark, ends.log_end), (1, 2));
+    assert_eq!(heard(&client), None, "a client waits for what its refusal rests on");
+    c.converges_at(2);
+    assert_eq!(heard(&client), Some(refusal));
 }
