@@ -1,34 +1,27 @@
-//! Lipno's broker: Kafka's rules and the sockets. The binary is `main.rs`; tests use this library.
+//! Lipno's broker: Kafka's APIs and the sockets. What no request needs is in `server`.
 //!
-//! `machine` decides, the rest does: `net` moves bytes, `dispatch` finds the `handler`, `partition` and
-//! `coordinator` wrap their machines, `run` starts and stops it all. docs/ARCHITECTURE.md has the picture.
+//! The crate `rules` decides, this one does: `net` moves bytes, `dispatch` finds the `handler`, `groups` and
+//! `transactions` wrap their machines as the crate `replica` does for partitions.
+//! The server's `run` starts and stops it all. docs/ARCHITECTURE.md has the picture.
 
 pub mod broker;
 pub mod cleaner;
-pub mod cli;
-pub mod cli_health;
-pub mod cli_lake;
 pub mod clock;
 pub mod config;
-pub mod coordinator;
+pub mod coordinator_log;
 pub mod dispatch;
 pub mod flow;
+pub mod groups;
 pub mod handler;
 pub mod housekeeping;
-pub mod http;
-mod identity;
 pub mod lake;
 pub mod latency;
 pub mod limits;
-mod listen;
-pub mod machine;
 mod memory;
 pub mod metrics;
 pub mod net;
-pub mod partition;
-pub mod reference;
+pub mod peer;
 pub mod replicas;
-pub mod run;
-pub mod service;
-pub mod signals;
-pub mod tier_link;
+pub mod security;
+pub mod topics;
+pub mod transactions;

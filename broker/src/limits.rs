@@ -1,6 +1,9 @@
 //! Every bound of the broker in one place. Those that depend on the machine derive from RLIMIT_NOFILE and RAM.
 //!
 //! Called by whoever reads from the wire, the disk or a config. Relations are checked at compile time.
+//! The few that machines keep by themselves are in `rules::limits`.
+
+use rules::limits::GROUP_RECORD_BYTES_MAX;
 
 /// `socket.request.max.bytes`: largest frame of a Produce request.
 pub const REQUEST_BYTES_MAX: usize = 100 * 1024 * 1024;
@@ -47,9 +50,6 @@ pub const FETCH_WAIT_MS_MAX: i64 = 10 * 60 * 1000;
 pub const PARTITIONS_MAX: i32 = 20_000;
 /// Partitions of the cluster.
 pub const CLUSTER_PARTITIONS_MAX: usize = 200_000;
-/// Idempotent producers that one partition remembers; above it those of the last minutes stay, new ones are refused.
-pub const PRODUCERS_MAX: usize = 100_000;
-pub const PRODUCER_IDLE_MS: i64 = 5 * 60 * 1000;
 /// Transactional ids that the coordinator remembers.
 pub const TRANSACTIONAL_IDS_MAX: usize = 1_000_000;
 /// How long a batch waits for the end of its producer's transaction before, as in Kafka, and how many wait.
@@ -57,6 +57,8 @@ pub const TXN_PARK_MS: i64 = 100;
 pub const TXN_PARKED_MAX: usize = 1_000;
 /// After this a marker or a record of the coordinator that could not be written is tried again.
 pub const TXN_RETRY_MS: i64 = 500;
+/// How long a coordinator waits for another broker, and a broker for a coordinator elsewhere.
+pub const COORDINATOR_CALL_MS: u64 = 15_000;
 /// A transactional id.
 pub const TRANSACTIONAL_ID_MAX: usize = 4 * 1024;
 /// What one member tells its group: names and metadata of its protocols.
@@ -69,8 +71,6 @@ pub const GROUP_ID_MAX: usize = 4 * 1024;
 pub const INSTANCE_ID_MAX: usize = 249;
 /// Clients of the consumer protocol name themselves, with a uuid.
 pub const MEMBER_ID_MAX: usize = 8 * 1024;
-/// A group's record in the offsets topic.
-pub const GROUP_RECORD_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The members of all groups may take this share of the memory.
 pub const GROUP_MEMORY_SHARE: usize = 8;
 /// One answer that is made of many stored values.
@@ -116,6 +116,8 @@ pub const LAKE_STOP_MS_MAX: u64 = 2 * 1000;
 /// A stop waits this long for requests in flight and for clients that read their last answers. Docker kills after 10 s, and
 /// checkpoints come after this.
 pub const DRAIN_MS_MAX: u64 = 4 * 1000;
+/// Of that time, a broker of a cluster waits this long for others to take its partitions.
+pub const RETIRE_MS_MAX: u64 = 1500;
 
 const _: () = assert!(SMALL_REQUEST_BYTES_MAX < REQUEST_BYTES_MAX);
 const _: () = assert!(REQUEST_BYTES_MAX <= REQUEST_BYTES_CEILING);
@@ -137,6 +139,7 @@ const _: () = assert!(3 * HEADER_BYTES_MAX + 64 < i16::MAX as usize);
 const _: () = assert!(GROUP_ID_MAX + 64 < i16::MAX as usize);
 const _: () = assert!(FRAME_MS_MAX < IDLE_MS_MAX && FETCH_WAIT_MS_MAX <= IDLE_MS_MAX);
 const _: () = assert!(HTTP_ANSWER_MS_MAX < HTTP_SILENCE_MS_MAX);
+const _: () = assert!(RETIRE_MS_MAX + (LINGER_MS as u64) < DRAIN_MS_MAX);
 const _: () = assert!(LINGER_MS < CLOSE_MS_MAX && (LINGER_MS as u64) < DRAIN_MS_MAX);
 
 /// Connections in all and from one address.

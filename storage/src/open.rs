@@ -137,6 +137,11 @@ impl<D: Disk> Opening<'_, D> {
         if names.iter().any(|n| n == cuts::FILE) {
             self.log.cuts = Cuts::read(&*disk, &dir)?;
         }
+        if self.from.is_some_and(|c| self.log.cuts.is_former_life(c.generation)) {
+            (self.from, self.recovery_point, self.replay_from) = (None, 0, i64::MIN);
+            (self.log.log_start, self.log.end) = (0, 0);
+            self.log.epochs.clear();
+        }
         if names.iter().any(|n| n == merge::POINT) {
             self.log.compacted = merge::read_point(&*disk, &dir)?;
         }
@@ -212,7 +217,9 @@ impl<D: Disk> Opening<'_, D> {
         if self.is_record_cut() {
             state = Bytes::new();
             self.replay_from = i64::MIN;
-            for f in self.files.iter().rev().filter(|f| f.base <= self.recovery_point) {
+            // An older state may have a transaction open whose marker compaction took.
+            let is_usable = |f: &&Found| f.base <= self.recovery_point && !self.log.is_compacted(f.base);
+            for f in self.files.iter().rev().filter(is_usable) {
                 let saved = read_producers(&*self.disk(), &self.log.dir, f.base, f.generation)?;
                 if let Some(s) = saved {
                     (state, self.replay_from) = (s, f.base);
@@ -444,11 +451,20 @@ impl<D: Disk> Opening<'_, D> {
         Ok((size > 0).then_some(segment))
     }
 
+    /// True if the checkpoint knows the newest segment and the last cut, which proves that their names are durable. A
+    /// process that was killed before it synced the folder leaves names that a power cut can still take.
+    fn is_newest_recorded(&self) -> bool {
+        let recorded = self.from.filter(|c| c.generation == self.log.generation()).and_then(|c| c.tail);
+        recorded.zip(self.files.last()).is_some_and(|(t, f)| (t.base, t.generation) == (f.base, f.generation))
+    }
+
     /// The prefix is known: cuts off the rest, syncs what is kept, names and removes files.
     fn settle(&mut self, end: i64, next: Option<Arc<Segment<D>>>) -> Result<(), LogError> {
         let (disk, dir) = (self.disk(), self.log.dir.clone());
-        let mut changed =
-            self.from.is_none() || self.is_record_cut() || !self.dead.is_empty() || !self.scanned.is_empty();
+        let mut changed = !self.is_newest_recorded()
+            || self.is_record_cut()
+            || !self.dead.is_empty()
+            || !self.scanned.is_empty();
         for s in &self.scanned {
             let size = u64::from(s.state.read().size);
             let file = s.file()?;
@@ -484,7 +500,8 @@ impl<D: Disk> Opening<'_, D> {
         if changed || self.has_deleted {
             disk.sync_dir(&dir).map_err(LogError::Sync)?;
         }
-        if let Some(parent) = dir.parent().filter(|_| self.from.is_none()) {
+        // A record without a tail may be older than the folder.
+        if let Some(parent) = dir.parent().filter(|_| self.from.is_none_or(|c| c.tail.is_none())) {
             disk.sync_dir(parent).map_err(LogError::Sync)?;
         }
         // A truncation that was cut short.
@@ -504,7 +521,9 @@ impl<D: Disk> Opening<'_, D> {
         let mut list = self.log.list.write();
         for s in list.segments.iter().filter(|s| self.with_aborted.contains(&(s.base, s.generation))) {
             let was_read = self.scanned.iter().chain(&self.unread).any(|r| Arc::ptr_eq(r, s));
-            s.recover_aborted(self.recovery_point, !was_read)?;
+            // The file of a segment that was cut still has the entries behind its end.
+            let end = self.recovery_point.min(s.state.read().end_offset);
+            s.recover_aborted(end, !was_read)?;
         }
         list.has_aborted = list.segments.iter().any(|s| s.has_aborted());
         Ok(())

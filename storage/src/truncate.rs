@@ -5,7 +5,7 @@
 //! cut says so; whole later files are renamed and unlinked, slices of them stay valid. Planned and finished under
 //! the partition's lock, in one hold with the epoch cache, the producer state and the tail index; run outside it.
 
-use crate::checkpoint::TailPoint;
+use crate::checkpoint::{LogCheckpoint, TailPoint};
 use crate::clean::merge::{Point, save_point};
 use crate::cuts::{Cut, Cuts};
 use crate::disk::Disk;
@@ -37,6 +37,7 @@ pub struct Truncation<D: Disk> {
     cuts: Cuts,
     compacted: Point,
     segments: Segments<D>,
+    checkpoint: Option<LogCheckpoint>,
 }
 
 /// What a truncation did on disk.
@@ -44,6 +45,8 @@ pub struct Truncated<D: Disk> {
     cut: Cut,
     cuts: Cuts,
     active: Option<Arc<Segment<D>>>,
+    /// The last file that stays. While it is held, no other thread lets its index go and loads the uncut one again.
+    held: Option<Arc<D::File>>,
 }
 
 impl<D: Disk> Truncated<D> {
@@ -74,13 +77,14 @@ impl<D: Disk> Log<D> {
             cuts: self.cuts.clone(),
             compacted: self.compacted,
             segments: self.list.read().segments.clone(),
+            checkpoint: None,
         }))
     }
 
     /// Makes the truncation true for readers and the next append. Returns the new end.
     pub fn finish_truncation(&mut self, done: Result<Truncated<D>, LogError>) -> Result<i64, LogError> {
         self.truncating = false;
-        let Truncated { cut, cuts, active } = done?;
+        let Truncated { cut, cuts, active, held: _held } = done?;
         let end = cut.offset;
         {
             let mut list = self.list.write();
@@ -103,6 +107,7 @@ impl<D: Disk> Log<D> {
         self.end = end;
         self.reserved = 0;
         self.has_debris = false;
+        self.has_rolled = false;
         self.wants_roll = false;
         self.must_roll = false;
         self.epochs.retain(|(_, start)| *start < end);
@@ -112,12 +117,31 @@ impl<D: Disk> Log<D> {
 }
 
 impl<D: Disk> Truncation<D> {
+    /// With the log's checkpoint record only what follows it is read, not the whole segment: a failover waits for the cut.
+    pub fn knowing(self, checkpoint: Result<Option<LogCheckpoint>, LogError>) -> Truncation<D> {
+        let checkpoint = checkpoint.unwrap_or_else(|e| {
+            tracing::warn!("{}: it is cut without its checkpoint record: {e}", self.dir.display());
+            None
+        });
+        Truncation { checkpoint: checkpoint.filter(|c| c.generation == self.cuts.generation()), ..self }
+    }
+
     /// Does the work. `replay` hears the producer state at the new end: a snapshot, then the batches after it.
     pub fn run(self, replay: &mut dyn FnMut(Replay<'_>)) -> Result<Truncated<D>, LogError> {
         let disk = self.files.disk();
         // Whole segments in front of the cut may end in a mere seal in memory: all that stays must be durable.
         let stays: Vec<_> = self.segments.iter().filter(|s| s.base < self.to).collect();
         stays.iter().try_for_each(|s| s.sync())?;
+        // After the cut a start does without the checkpoint record, which has those that are in no file.
+        let mut unsaved = Vec::new();
+        for s in &stays {
+            s.try_save_aborted()?;
+            s.unsaved_aborted(&mut unsaved);
+        }
+        if !unsaved.is_empty() {
+            return Err(LogError::Full);
+        }
+        let held = stays.last().map(|s| s.file()).transpose()?;
         let (offset, point) = match stays.last() {
             None => (self.to, None),
             Some(s) => self.cut_in(s)?,
@@ -144,7 +168,7 @@ impl<D: Disk> Truncation<D> {
             e => LogError::Offline(format!("a truncation of {} stopped half-way: {e}", self.dir.display())),
         })?;
         if cuts == all {
-            return Ok(Truncated { cut, cuts, active });
+            return Ok(Truncated { cut, cuts, active, held });
         }
         let cuts = match cuts.write(&**disk, &self.dir) {
             Err(e) if e.is_fatal() => return Err(e),
@@ -152,7 +176,7 @@ impl<D: Disk> Truncation<D> {
             Err(_) => all,
             Ok(()) => cuts,
         };
-        Ok(Truncated { cut, cuts, active })
+        Ok(Truncated { cut, cuts, active, held })
     }
 
     /// Moves the dropped files out of the way and makes the new one; `None` if there is no space for it.
@@ -230,22 +254,36 @@ impl<D: Disk> Truncation<D> {
         point: Option<&TailPoint>,
         replay: &mut dyn FnMut(Replay<'_>),
     ) -> Result<(), LogError> {
-        let below: Vec<_> = self.segments.iter().filter(|s| s.base < end).collect();
+        let below: Vec<_> = self.segments.iter().filter(|s| s.base <= end).collect();
+        let recorded = |s: &Segment<D>| {
+            let c = self
+                .checkpoint
+                .as_ref()
+                .filter(|c| c.recovery_point <= end && s.base >= self.compacted.whole_from)?;
+            let tail = c.tail.filter(|t| (t.base, t.generation) == (s.base, s.generation))?;
+            Some((c, u64::from(tail.position)))
+        };
         let mut from = 0;
         let mut state = Bytes::new();
-        for (i, s) in below.iter().enumerate().rev() {
-            if let Some(saved) = read_producers(&**self.files.disk(), &self.dir, s.base, s.generation)? {
+        // An older state may have a transaction open whose marker compaction took.
+        for (i, s) in below.iter().enumerate().rev().filter(|(_, s)| s.base >= self.compacted.whole_from) {
+            let saved = match recorded(s) {
+                Some((c, _)) => Some(c.producers.clone()),
+                None => read_producers(&**self.files.disk(), &self.dir, s.base, s.generation)?,
+            };
+            if let Some(saved) = saved {
                 from = i;
                 state = saved;
                 break;
             }
         }
         replay(Replay::From(&state));
-        for s in below.iter().skip(from) {
+        for s in below.iter().skip(from).filter(|s| s.base < end) {
             // What lies past the cut need not be whole.
             let cut = point.filter(|p| p.base == s.base).map(|p| p.position);
             let file_len = u64::from(cut.unwrap_or_else(|| s.state.read().size));
-            let all = ScanFrom { position: 0, next_offset: s.base, epoch: -1, file_len };
+            let (position, next_offset) = recorded(s).map_or((0, s.base), |(c, at)| (at, c.recovery_point));
+            let all = ScanFrom { position, next_offset, epoch: -1, file_len };
             let done = scan(&*s.file()?, all, |h, _, batch| {
                 if h.base_offset < end {
                     replay(Replay::Batch(h, batch));

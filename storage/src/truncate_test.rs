@@ -140,3 +140,38 @@ fn what_producers_did_in_deleted_segments_is_not_forgotten() {
     assert_eq!(r.truncate(19), 18);
     assert_eq!(r.producers, all[..9]);
 }
+
+#[test]
+fn only_what_follows_the_checkpoint_is_read() {
+    for (to, read) in [(29, vec![28]), (28, vec![]), (26, vec![24])] {
+        let mut r = rig();
+        let record = r.checkpoint();
+        r.append(1, 0);
+        r.append(1, 0);
+        let (mut state, mut batches) = (Vec::new(), Vec::new());
+        let plan = r.log.plan_truncation(to).unwrap().unwrap().knowing(Ok(Some(record)));
+        let done = plan.run(&mut |r| match r {
+            Replay::From(saved) => state = saved.iter().map(|base| i64::from(*base)).collect(),
+            Replay::Batch(h, _) => batches.push(h.base_offset),
+        });
+        r.log.finish_truncation(done).unwrap();
+        assert_eq!(batches, read);
+        assert_eq!([state, batches].concat(), r.bases());
+    }
+}
+
+/// Any thread that opens a file may close idle ones, and a cut is idle while it waits for its syncs.
+#[test]
+fn the_index_of_the_cut_file_stays_in_memory_until_the_cut_is_finished() {
+    let mut r = rig();
+    let done = r.log.plan_truncation(21).unwrap().unwrap().run(&mut |_| {});
+    let cut = r.log.list.read().segments.iter().rfind(|s| s.base < 21).unwrap().clone();
+    r.files.sweep();
+    r.files.sweep();
+    assert!(cut.state.read().is_loaded());
+    assert_eq!(r.log.finish_truncation(done).unwrap(), 20);
+    r.files.sweep();
+    r.files.sweep();
+    assert!(!cut.state.read().is_loaded());
+    assert_eq!(r.bases(), evens(20));
+}

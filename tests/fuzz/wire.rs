@@ -4,7 +4,7 @@ use super::allocator::capped;
 use super::mutate::{inflate, mutate};
 use super::{Input, Target};
 use bytes::{Bytes, BytesMut};
-use lipno_tests::rng::Rng;
+use lipno_sim::rng::Rng;
 use lipno_tests::wire::facts::{message, sample};
 use lipno_tests::wire::files::recorded;
 use protocol::api::{self, REQUEST_HEADER_BYTES_MAX};
@@ -156,8 +156,8 @@ fn run_log_record(input: &Input) -> Result<(), String> {
     let (key, value) = (all.slice(..at), all.slice(at..));
     // The coordinator's own structs are wider than the message and hold copies.
     let cap = 2 * decode_cap(all.len());
-    let _ = capped(cap, || lipno::coordinator::records::parse(&key, Some(&value)).map(drop))?;
-    let _ = capped(cap, || lipno::coordinator::records::parse(&key, None).map(drop))?;
+    let _ = capped(cap, || rules::coordinator::records::parse(&key, Some(&value)).map(drop))?;
+    let _ = capped(cap, || rules::coordinator::records::parse(&key, None).map(drop))?;
     Ok(())
 }
 

@@ -1,0 +1,67 @@
+//! The group coordinator: one task owns the groups of the partitions that this broker leads; others hold a handle.
+//!
+//! What it decides is in `rules::coordinator`, its loop is `coordinator_log`, and `transactions` is its twin.
+
+mod forward;
+
+use crate::broker::Broker;
+use crate::coordinator_log::{self, Caller, Handle, Twin, mismatch};
+use crate::limits;
+use crate::replicas::Replica;
+pub use forward::commit_anywhere;
+use protocol::ErrorCode;
+pub use rules::coordinator::{
+    CommitItem, CommitRequest, EndedTxn, GroupView, OffsetList, Reply, Request, SyncRequest,
+};
+use rules::coordinator::{Coordinator, Loaded};
+pub use rules::group::in_flight::Key;
+use rules::seat::{Asker, Unread};
+use std::time::Duration;
+
+/// A cheap handle on the coordinator's task.
+pub type Groups = Handle<Request, Reply>;
+pub type Inbox = coordinator_log::Inbox<Request, Reply>;
+pub type Machine = Coordinator<Asker<Caller<Reply>>>;
+
+impl Twin<Request, Reply> for Machine {
+    fn make(broker: &Broker) -> (Machine, Duration) {
+        let c = &broker.config;
+        let bytes_max = crate::memory::memory_bytes() / limits::GROUP_MEMORY_SHARE;
+        let machine = Coordinator::new(c.group, c.offsets_topic_partitions as usize, bytes_max);
+        (machine, Duration::from_millis(c.offsets_retention_check_ms))
+    }
+
+    fn read(replica: &Replica, epoch: i32) -> Result<(i64, Vec<Loaded>), Unread> {
+        replica::load::groups(replica, epoch)
+    }
+
+    /// Its group would wait for a member that nobody is.
+    fn needs_client(request: &Request) -> bool {
+        matches!(request, Request::Join { .. })
+    }
+}
+
+impl Groups {
+    /// The committed offsets of all groups that this broker answers for.
+    pub async fn all_offsets(&self) -> Result<Vec<(String, OffsetList)>, ErrorCode> {
+        match self.ask(Request::AllOffsets).await? {
+            Reply::AllOffsets(all) => Ok(all),
+            other => mismatch(other),
+        }
+    }
+}
+
+/// Asks about one group. The offsets topic is made first if there is none: until then nobody is the group's coordinator.
+pub async fn ask(broker: &Broker, request: Request) -> Result<Reply, ErrorCode> {
+    broker.offsets_topic().await?;
+    broker.groups.ask(request).await
+}
+
+/// As `ask`, for a request whose answer is one code.
+pub async fn code(broker: &Broker, request: Request) -> ErrorCode {
+    let answer = ask(broker, request).await.and_then(|reply| match reply {
+        Reply::Code(code) => Ok(code),
+        other => mismatch(other),
+    });
+    answer.unwrap_or_else(|e| e)
+}

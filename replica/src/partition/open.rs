@@ -1,0 +1,188 @@
+//! From what a log dir holds to a replica's log and producer state. The simulator restarts through this, too.
+//!
+//! Invariants: a log that the checkpoint lists but the disk lacks is offline, never empty; so is one whose durable
+//! data is gone, or that ends below what the lake has committed; the producer state ends exactly where the log does.
+//! Silence of producers is counted from the opening on, on the monotonic clock.
+//! Called by `replicas`, for several partitions at a time at start.
+
+use protocol::ids::TopicPartition;
+use protocol::records::Marker;
+use rules::clock::Now;
+use rules::producer::{Aborted, Producers};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use storage::checkpoint::LogCheckpoint;
+use storage::dir::LogDir;
+use storage::disk::Disk;
+use storage::wrong::{self, Rule};
+use storage::{Log, LogConfig, LogError, Replay};
+
+/// Where a log is, before it is opened.
+pub struct Placement<D: Disk> {
+    pub dir: Arc<LogDir<D>>,
+    /// The dir's checkpoint has a record of the log.
+    pub is_listed: bool,
+    pub has_folder: bool,
+}
+
+/// Partition folders of all dirs.
+pub type Folders<D> = BTreeMap<TopicPartition, Arc<LogDir<D>>>;
+
+pub fn folders<D: Disk>(dirs: &[Arc<LogDir<D>>]) -> Result<Folders<D>, LogError> {
+    let mut out = BTreeMap::new();
+    for dir in dirs {
+        for tp in dir.folders()? {
+            out.insert(tp, dir.clone());
+        }
+    }
+    Ok(out)
+}
+
+/// The dir that lists the log, or has its folder, or that a new one should go to: one that works, with the fewest
+/// partitions. `None` without any dir.
+pub fn place<D: Disk>(
+    dirs: &[Arc<LogDir<D>>],
+    folders: &Folders<D>,
+    tp: &TopicPartition,
+) -> Option<Placement<D>> {
+    let folder = folders.get(tp);
+    if let Some(listed) = dirs.iter().find(|d| d.is_listed(tp)) {
+        let has_folder = folder.is_some_and(|f| Arc::ptr_eq(f, listed));
+        return Some(Placement { dir: listed.clone(), is_listed: true, has_folder });
+    }
+    let dir = match folder.or_else(|| dirs.iter().find(|d| d.is_in_journal(tp))) {
+        Some(d) => d.clone(),
+        None => dirs.iter().min_by_key(|d| (d.is_failed(), d.placed()))?.clone(),
+    };
+    Some(Placement { dir, is_listed: false, has_folder: folder.is_some() })
+}
+
+/// A log that was opened, or why it could not be.
+pub struct Opened<D: Disk> {
+    pub log: Log<D>,
+    /// The producer state at the log's end.
+    pub producers: Producers,
+    /// Everything below this offset was committed, and its transactions were decided.
+    pub stable: i64,
+    pub cut_bytes: u64,
+    /// The log is empty then and must not be served.
+    pub why_offline: Option<String>,
+}
+
+impl<D: Disk> Opened<D> {
+    /// True if the dir must checkpoint the log from now on; one without data joins with its first append.
+    pub fn has_data(&self) -> bool {
+        self.why_offline.is_none() && (self.log.is_ready() || self.log.end() > 0)
+    }
+}
+
+pub fn open<D: Disk>(
+    at: &Placement<D>,
+    tp: &TopicPartition,
+    config: LogConfig,
+    lake_committed: Option<i64>,
+    now: Now,
+) -> Opened<D> {
+    let (mut start, mut generation) = (0, 0);
+    let opened = at.dir.checkpoint_of(tp).and_then(|from| {
+        (start, generation) = from.as_ref().map_or((0, 0), |c| (c.log_start, c.generation));
+        open_listed(at, tp, config, from.as_ref(), now)
+    });
+    let opened = opened.and_then(|o| match lake_committed {
+        Some(c) if c > o.log.end() => Err(LogError::Offline(behind_lake(c, o.log.end()))),
+        _ => Ok(o),
+    });
+    opened.unwrap_or_else(|e| {
+        let mut log = Log::empty(at.dir.files.clone(), at.dir.folder(tp), config, start);
+        log.set_former_generation(generation.max(at.dir.generation_in_journal(tp)));
+        Opened {
+            log,
+            producers: Producers::default(),
+            stable: 0,
+            cut_bytes: 0,
+            why_offline: Some(e.to_string()),
+        }
+    })
+}
+
+pub(super) fn behind_lake(in_lake: i64, end: i64) -> String {
+    format!("the lake holds records up to {in_lake} but the log ends at {end}: records are lost")
+}
+
+/// The producer state and the aborted transactions that a replay of a log gives.
+pub(super) struct Replayed {
+    producers: Option<Producers>,
+    aborted: Aborted,
+    now_ms: i64,
+}
+
+impl Replayed {
+    pub fn new(now: Now) -> Replayed {
+        Replayed { producers: Some(Producers::default()), aborted: Aborted::default(), now_ms: now.mono_ms }
+    }
+
+    pub fn take(&mut self, r: Replay<'_>) {
+        match r {
+            Replay::From(state) => {
+                let (producers, aborted) = Producers::decode(state, self.now_ms).unzip();
+                (self.producers, self.aborted) = (producers, aborted.unwrap_or_default());
+            }
+            Replay::Batch(h, batch) => {
+                let Some(p) = &mut self.producers else { return };
+                // As if it came now: neither a client's timestamp nor a jump of the wall clock may make it expire.
+                p.record(h, h.base_offset, self.now_ms);
+                if let Some(marker) = Marker::of_batch(h, batch) {
+                    let ended = p.end(h, marker, h.base_offset, self.now_ms);
+                    self.aborted.unsaved.extend(ended.and_then(|e| e.aborted));
+                }
+            }
+        }
+    }
+
+    pub fn producers(self) -> Result<Producers, LogError> {
+        self.producers.ok_or_else(|| LogError::Offline("the producer state does not parse".into()))
+    }
+}
+
+fn open_listed<D: Disk>(
+    at: &Placement<D>,
+    tp: &TopicPartition,
+    config: LogConfig,
+    from: Option<&LogCheckpoint>,
+    now: Now,
+) -> Result<Opened<D>, LogError> {
+    let (folder, files) = (at.dir.folder(tp), at.dir.files.clone());
+    if !at.has_folder {
+        // What was never appended to needs no folder, whatever the checkpoint says.
+        let has_none =
+            from.is_none_or(|c| c.recovery_point == 0 && c.generation == 0) && !at.dir.is_in_journal(tp);
+        let is_empty = has_none || wrong::is(Rule::MissingIsEmpty);
+        if !is_empty {
+            let why = format!("{} is missing but had records that are durable", folder.display());
+            return Err(LogError::Offline(why));
+        }
+        let log = Log::empty(files, folder, config, 0);
+        return Ok(Opened {
+            log,
+            producers: Producers::default(),
+            stable: 0,
+            cut_bytes: 0,
+            why_offline: None,
+        });
+    }
+    let mut replayed = Replayed::new(now);
+    let (mut log, report) = at.dir.open_log(tp, config, from, now.wall_ms, &mut |r| replayed.take(r))?;
+    at.dir.note_appended(report.scanned_bytes);
+    if let Some(tail) = from.filter(|c| c.generation == log.generation()).and_then(|c| c.tail) {
+        log.check_aborted(tail.base, tail.generation, replayed.aborted.saved as usize)?;
+    }
+    log.replay_aborted(&replayed.aborted.unsaved)?;
+    let stable = from.map_or(0, |c| c.high_watermark.min(log.cut_since(c.generation).unwrap_or(i64::MAX)));
+    Ok(Opened {
+        log,
+        producers: replayed.producers()?,
+        stable,
+        cut_bytes: report.cut_bytes,
+        why_offline: None,
+    })
+}

@@ -1,0 +1,195 @@
+//! The command line: where configs come from, and what is printed.
+
+use crate::cli_cluster::ClusterArgs;
+use crate::cli_health::HealthArgs;
+use crate::cli_lake::LakeArgs;
+use crate::config::broker::known_keys;
+use crate::config::source::{self, Values};
+use crate::config::{BrokerConfig, ConfigError, image, layers};
+use crate::identity::has_data;
+use crate::reference::Page;
+use clap::{Parser, Subcommand};
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+
+/// What `--help` says behind the options.
+const MORE: &str = "\
+Configs have Kafka's names where Kafka has them. Flags override the environment, which overrides the file.
+  File         TOML: log.retention.ms = 5, \"log.retention.ms\" = 5 and a table [log.retention] mean the same;
+               or Kafka's server.properties; LIPNO_CONFIG=FILE stands for --config;
+               LIPNO_DEFAULTS=FILE has values for what nobody sets
+  Environment  LIPNO_ and the key in upper case, dots to _: LIPNO_LOG_RETENTION_MS=5
+               KAFKA_LOG_RETENTION_MS=5, as for Kafka's container images, overrides server.properties only
+  RUST_LOG     log level on stderr: error, warn, info (default), debug, trace; or by module: lipno::net=debug,info
+
+SIGTERM, SIGINT and SIGHUP finish requests in flight, write checkpoints and exit with code 0; a second signal exits at once.";
+
+/// A Kafka broker whose topics are Iceberg tables. Without a subcommand, runs the broker.
+#[derive(Debug, Default, Parser)]
+#[command(name = "lipno", version, after_help = MORE)]
+pub struct Args {
+    /// Config file: TOML with Kafka's config names, or Kafka's server.properties
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+    /// Folder for all data: raft/, logs/ and lake/ [default: ./lipno-data]
+    #[arg(long, value_name = "DIR")]
+    pub data_dir: Option<PathBuf>,
+    /// Join a cluster: the data folder of a broker on this machine, or the address of a broker's peer listener
+    #[arg(long, value_name = "DIR|HOST:PORT")]
+    pub join: Option<String>,
+    /// Set one config, overriding file and environment; can be repeated
+    #[arg(long, value_name = "KEY=VALUE")]
+    pub set: Vec<String>,
+    #[command(subcommand)]
+    pub command: Option<Command>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    Lake(LakeArgs),
+    Cluster(ClusterArgs),
+    Health(HealthArgs),
+    /// Print a page of docs/reference
+    #[command(hide = true)]
+    Reference {
+        page: Page,
+    },
+}
+
+// The flags by which a subcommand finds its broker. Clap would show a doc comment as the subcommand's text.
+#[derive(Debug, clap::Args)]
+pub struct SameConfigs {
+    /// As for the broker
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// As for the broker
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// As for the broker
+    #[arg(long, value_name = "DIR|HOST:PORT")]
+    join: Option<String>,
+    /// As for the broker
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+}
+
+impl SameConfigs {
+    /// Together with the flags that stood before the subcommand.
+    pub fn after(self, before: Args) -> Args {
+        Args {
+            config: self.config.or(before.config),
+            data_dir: self.data_dir.or(before.data_dir),
+            join: self.join.or(before.join),
+            set: [before.set, self.set].concat(),
+            command: None,
+        }
+    }
+}
+
+impl Args {
+    /// Files, the environment and flags as one; `layers` has their order.
+    pub fn config(
+        &self,
+        vars: impl Iterator<Item = (OsString, OsString)>,
+    ) -> Result<BrokerConfig, ConfigError> {
+        let vars: Vec<(OsString, OsString)> = vars.collect();
+        // So that a container's image can have a file of its own, and commands in the container know it, too.
+        let named = |variable: &str| {
+            let found = vars.iter().find(|(name, value)| name == variable && !value.is_empty());
+            found.map(|(_, value)| Path::new(value))
+        };
+        let file =
+            self.config.as_deref().or_else(|| named("LIPNO_CONFIG")).map(source::from_file).transpose()?;
+        let defaults =
+            named("LIPNO_DEFAULTS").map(source::from_file).transpose()?.map_or_else(Values::new, |file| {
+                // Where it cannot be read nothing is known to be mounted.
+                let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+                image::defaults(file.into_values(), &mounts, has_data)
+            });
+        let mut own = vec![source::from_environment(known_keys(), vars.iter())?];
+        if let Some(dir) = &self.data_dir {
+            let text = dir
+                .to_str()
+                .ok_or_else(|| ConfigError::invalid("data.dir", &dir.to_string_lossy(), "is not UTF-8"))?;
+            own.push(Values::from([("data.dir".into(), text.to_string())]));
+        }
+        if let Some(join) = &self.join {
+            // A variable of the shell that is not set must not begin a second cluster.
+            if join.trim().is_empty() {
+                return Err(ConfigError::invalid("--join", "", "must name a data folder or host:port"));
+            }
+            own.push(Values::from([("cluster.join".into(), join.clone())]));
+        }
+        let flags = self.set.iter().map(|s| source::from_flag(s)).collect::<Result<Values, _>>()?;
+        let is_secret_seen = flags.contains_key("cluster.secret");
+        own.push(flags);
+        let variables = source::from_kafkas_environment(vars.iter());
+        let merged = layers::merge(layers::Sources { defaults, file, variables, own }, has_data);
+        let mut config = BrokerConfig::read(merged.values, &merged.of_kafka)?;
+        config.remarks.extend(merged.remarks);
+        let seen =
+            "every user of this machine sees flags: give cluster.secret in LIPNO_CLUSTER_SECRET or a file";
+        config.remarks.extend(is_secret_seen.then(|| seen.into()));
+        Ok(config)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(args: &Args, vars: &[(&str, &str)]) -> Result<BrokerConfig, ConfigError> {
+        args.config(vars.iter().map(|(k, v)| (k.into(), v.into())))
+    }
+
+    #[test]
+    fn flags_win_over_environment_over_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("c.toml");
+        std::fs::write(&file, "node.id = 1\nnum.partitions = 1\nfetch.max.bytes = 2048").unwrap();
+        let args = Args { config: Some(file), set: vec!["node.id=3".into()], ..Args::default() };
+        let c = config(&args, &[("LIPNO_NODE_ID", "2"), ("LIPNO_NUM_PARTITIONS", "2")]).unwrap();
+        assert_eq!((c.node_id, c.num_partitions, c.fetch_max_bytes), (3, 2, 2048));
+    }
+
+    #[test]
+    fn a_variable_can_name_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let [flag, variable] = ["a.toml", "b.toml"].map(|name| dir.path().join(name));
+        std::fs::write(&flag, "node.id = 1").unwrap();
+        std::fs::write(&variable, "node.id = 2").unwrap();
+        let named = [("LIPNO_CONFIG", variable.to_str().unwrap())];
+        assert_eq!(config(&Args::default(), &named).unwrap().node_id, 2);
+        assert_eq!(config(&Args { config: Some(flag), ..Args::default() }, &named).unwrap().node_id, 1);
+        assert!(config(&Args::default(), &[("LIPNO_CONFIG", "")]).is_ok());
+    }
+
+    #[test]
+    fn a_variable_can_name_defaults() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("server.properties");
+        std::fs::write(&file, "http.listeners=0.0.0.0:8181\nlog.dirs=/image\nlisteners=PLAINTEXT://:1")
+            .unwrap();
+        let named = ("LIPNO_DEFAULTS", file.to_str().unwrap());
+        let c = config(&Args::default(), &[named, ("KAFKA_LISTENERS", "PLAINTEXT://:2")]).unwrap();
+        assert_eq!((c.http_listeners.port, c.listeners[0].port, c.data_dir), (8181, 2, "/image".into()));
+        assert!(config(&Args::default(), &[("LIPNO_DEFAULTS", "/nowhere/x")]).is_err());
+    }
+
+    #[test]
+    fn every_key_can_come_from_the_environment() {
+        let names: Vec<String> =
+            known_keys().map(|k| format!("LIPNO_{}", k.to_uppercase().replace('.', "_"))).collect();
+        let unique: std::collections::BTreeSet<&String> = names.iter().collect();
+        assert_eq!(unique.len(), names.len(), "two keys with one name");
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        let with = |set: &str| config(&Args { set: vec![set.into()], ..Args::default() }, &[]);
+        assert!(with("node.id").unwrap_err().to_string().contains("key=value"));
+        assert!(with("node.idd=1").unwrap_err().to_string().contains("did you mean 'node.id'"));
+        let missing = Args { config: Some("/nowhere/c.toml".into()), ..Args::default() };
+        assert!(config(&missing, &[]).unwrap_err().to_string().contains("/nowhere/c.toml"));
+    }
+}

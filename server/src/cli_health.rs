@@ -1,0 +1,155 @@
+//! `lipno health`: asks the broker of the same configuration whether it is ready. For the probes of containers, and for people.
+//!
+//! Invariants: one line says how it is; exit code 0: ready; 1: not ready, or no answer within `ANSWER`. Called by `program`.
+
+use crate::cli::{Args, SameConfigs};
+use crate::cli_lake::whole;
+use crate::cluster::notes::Addresses;
+use crate::cluster::status::Status;
+use crate::config::ListenerAddress;
+use crate::{identity, limits};
+use reqwest::redirect::Policy;
+use std::path::Path;
+use std::time::Duration;
+use storage::RealDisk;
+use storage::dir::Meta;
+
+/// Connecting included. Probes that wait for less end this process themselves.
+const ANSWER: Duration = Duration::from_secs(4);
+/// Another program may listen there, and say anything.
+const ANSWER_BYTES_MAX: usize = 4096;
+
+/// Asks the broker of the same flags, file and environment whether it is ready; exit code 0: it is, 1: it is not
+#[derive(Debug, clap::Args)]
+pub struct HealthArgs {
+    #[command(flatten)]
+    configs: SameConfigs,
+}
+
+impl HealthArgs {
+    /// Asks and says; returns the exit code. `before` are the flags that stood before the subcommand.
+    pub async fn run(self, before: Args) -> u8 {
+        let answer = match url(&self.configs.after(before)).await {
+            Ok(url) => ask(&url).await,
+            Err(e) => Err(e),
+        };
+        match answer {
+            Ok(()) => {
+                println!("ready");
+                0
+            }
+            Err(why) => {
+                eprintln!("lipno: {why}");
+                1
+            }
+        }
+    }
+}
+
+/// Where the broker of the same flags, file and environment has its HTTP port.
+pub async fn url(args: &Args) -> Result<String, String> {
+    // As the broker does: bounds on connections follow from it.
+    limits::raise_files_max();
+    let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
+    let asked = config.http_listeners.port;
+    let may_move = asked == 0 || !config.set.contains_key("http.listeners");
+    let moved = Addresses::read(&config.metadata_log_dir).http_port.instead_of(asked).filter(|_| may_move);
+    let url = url_of(&ListenerAddress { port: moved.unwrap_or(asked), ..config.http_listeners.clone() })?;
+    if may_move && identity::named_folder(&config).is_some() {
+        refuse_stranger(&url, &config.metadata_log_dir).await?;
+    }
+    Ok(url)
+}
+
+/// While the broker of the metadata in `dir` is stopped, another one may take its port. If the folder or the port does not say
+/// whose it is, the command goes on and reports what it meets.
+async fn refuse_stranger(url: &str, dir: &Path) -> Result<(), String> {
+    let Ok(Some(own)) = Meta::read(&RealDisk, dir) else { return Ok(()) };
+    let client = reqwest::Client::builder().redirect(Policy::none()).no_proxy();
+    let request = client.build().map_err(|e| e.to_string())?.get(format!("{url}/cluster/v1/status"));
+    let answer = tokio::time::timeout(ANSWER, whole(request)).await;
+    let answer = answer.map_err(|_| format!("no answer from {url}: operation timed out"))?;
+    match answer.ok().and_then(|value| serde_json::from_value::<Status>(value).ok()) {
+        Some(s) if s.cluster_id != own.cluster_id || s.node_id != own.node_id => Err(format!(
+            "the broker of {} does not run at {url}: node {} of cluster {} has that port now",
+            dir.display(),
+            s.node_id,
+            s.cluster_id
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn url_of(address: &ListenerAddress) -> Result<String, String> {
+    let why = || format!("http.listeners={}:0 does not say at which port to ask", address.host);
+    address.url().ok_or_else(why)
+}
+
+async fn ask(broker: &str) -> Result<(), String> {
+    let url = format!("{broker}/readyz");
+    let failed = |e: reqwest::Error| format!("no answer from {url}: {}", cause(&e));
+    let client = reqwest::Client::builder().timeout(ANSWER).redirect(Policy::none()).no_proxy();
+    let mut answer = client.build().map_err(failed)?.get(&url).send().await.map_err(failed)?;
+    let mut body = Vec::new();
+    while let Some(bytes) = answer.chunk().await.map_err(failed)? {
+        body.extend_from_slice(&bytes);
+        if body.len() > ANSWER_BYTES_MAX {
+            return Err(format!("what answers at {url} is not Lipno"));
+        }
+    }
+    let text = String::from_utf8_lossy(&body);
+    // Further lines name other brokers that are missing.
+    match text.lines().next() {
+        Some("ready") if answer.status().is_success() => Ok(()),
+        _ => Err(format!("not ready: {} ({url}: {})", text.trim().replace('\n', "; "), answer.status())),
+    }
+}
+
+/// The innermost reason: those around it only say that a request failed.
+fn cause(e: &dyn std::error::Error) -> String {
+    e.source().map_or_else(|| e.to_string(), cause)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    /// What is said of a server that answers so.
+    async fn said(status: &str, body: &str) -> Result<(), String> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = format!("http://{}", listener.local_addr().unwrap());
+        let answer = format!("HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{body}");
+        let server = async {
+            let (mut client, _) = listener.accept().await.unwrap();
+            let mut request = [0; 1024];
+            let n = client.read(&mut request).await.unwrap();
+            assert!(request[..n].starts_with(b"GET /readyz HTTP/1.1\r\n"));
+            // The client may have heard enough.
+            drop(client.write_all(answer.as_bytes()).await);
+        };
+        tokio::join!(ask(&address), server).0
+    }
+
+    #[tokio::test]
+    async fn only_a_ready_broker_is_healthy() {
+        assert_eq!(said("200 OK", "ready\n").await, Ok(()));
+        assert_eq!(said("200 OK", "ready\nbroker 3 is missing\n").await, Ok(()));
+        let why = said("503 Service Unavailable", "log dir /data failed\n").await.unwrap_err();
+        assert!(why.starts_with("not ready: log dir /data failed (http://127.0.0.1:"), "{why}");
+        let other = said("200 OK", "<html>").await.unwrap_err();
+        assert!(other.starts_with("not ready: <html>"), "{other}");
+        let long = said("200 OK", &"x".repeat(100_000)).await.unwrap_err();
+        assert!(long.ends_with("is not Lipno"), "{long}");
+    }
+
+    #[tokio::test]
+    async fn nobody_there() {
+        let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
+        let why = ask(&format!("http://{address}")).await.unwrap_err();
+        assert_eq!(why, format!("no answer from http://{address}/readyz: Connection refused (os error 111)"));
+        let any = ListenerAddress { name: "PLAINTEXT".into(), host: "127.0.0.1".into(), port: 0 };
+        assert!(url_of(&any).unwrap_err().contains("at which port"));
+    }
+}

@@ -1,0 +1,546 @@
+//! `lipno lake ...`: asks a running broker over HTTP and shows the answer to people, or with `--json` to programs.
+//!
+//! Invariants: with `--json` the last line of stdout is one object, whatever happens; what is only progress goes to
+//! stderr; exit code 0: done, or equal; 1: different; 2: could not tell. Called by `program`.
+
+use crate::cli;
+use crate::cli_health;
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+use std::io::{IsTerminal, Write};
+use std::time::Duration;
+
+/// To a broker that does not answer at all.
+const CONNECT: Duration = Duration::from_secs(5);
+/// Between two lines of an answer; a proof sends one every half second.
+const SILENCE: Duration = Duration::from_secs(60);
+/// Of an answer that is no stream.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// Inspect, verify and rebuild the Iceberg tables of topics
+#[derive(Debug, Args)]
+pub struct LakeArgs {
+    #[command(subcommand)]
+    what: What,
+    /// Address of the broker's HTTP port [default: http.listeners of its configs]
+    #[arg(long, global = true, value_name = "HOST:PORT")]
+    http: Option<String>,
+    /// Print one JSON object as the last line of stdout
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum What {
+    /// Show how far each table is behind its topic, and its size
+    Status {
+        /// Only the table of this topic, or the table with this name that a deleted topic left
+        topic: Option<String>,
+    },
+    /// Compare a table with the log: every record must be there once, with equal values
+    Verify {
+        /// Name of the topic
+        topic: String,
+    },
+    /// Show the offsets at which a snapshot ends
+    Offsets {
+        /// Name of the topic
+        topic: String,
+        /// Id of the snapshot [default: the current one]
+        #[arg(long)]
+        snapshot: Option<i64>,
+    },
+    /// Find the first snapshot with an offset, or with the first record at or after a time
+    Snapshot {
+        /// Name of the topic
+        topic: String,
+        /// Number of the partition
+        #[arg(long)]
+        partition: i32,
+        /// Offset of the record
+        #[arg(long, conflicts_with = "time", required_unless_present = "time")]
+        offset: Option<i64>,
+        /// Milliseconds since 1970
+        #[arg(long, value_name = "MS")]
+        time: Option<i64>,
+    },
+    /// Rewrite a table in the topic's current format; an interrupted rebuild resumes
+    Rebuild {
+        /// Name of the topic
+        topic: String,
+        /// Cancel a rebuild and discard what it wrote
+        #[arg(long)]
+        cancel: bool,
+    },
+    /// Set the offsets of a consumer group without members to the end of a snapshot
+    Seek {
+        /// Name of the topic
+        topic: String,
+        /// Id of the snapshot
+        #[arg(long)]
+        snapshot: i64,
+        /// Name of the group
+        #[arg(long)]
+        group: String,
+    },
+}
+
+/// What was found out, and the exit code that says so.
+pub(crate) struct Answer {
+    pub value: Value,
+    pub text: String,
+    pub code: u8,
+}
+
+impl Answer {
+    /// Prints an answer, or why there is none; returns the exit code.
+    pub fn show(answer: Result<Answer, String>, as_json: bool) -> u8 {
+        let answer = match answer {
+            Ok(answer) => answer,
+            Err(why) => {
+                eprintln!("lipno: {why}");
+                Answer { value: json!({ "error": why }), text: String::new(), code: 2 }
+            }
+        };
+        let shown = if as_json { format!("{}\n", answer.value) } else { answer.text };
+        // Nobody need read it.
+        drop(std::io::stdout().write_all(shown.as_bytes()));
+        answer.code
+    }
+}
+
+impl LakeArgs {
+    /// Asks and shows; returns the exit code. `before` are the flags that stood before the subcommand.
+    pub async fn run(self, before: cli::Args) -> u8 {
+        let url = match &self.http {
+            Some(address) => Ok(url(address)),
+            None => cli_health::url(&before)
+                .await
+                .map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too")),
+        };
+        let answer = match url {
+            Ok(url) => Broker { url }.ask(&self.what).await,
+            Err(why) => Err(why),
+        };
+        Answer::show(answer, self.json)
+    }
+}
+
+/// An address as people write it, also one of a proxy.
+pub(crate) fn url(address: &str) -> String {
+    let scheme = if address.contains("://") { "" } else { "http://" };
+    format!("{scheme}{}", address.trim_end_matches('/'))
+}
+
+/// Who is asked.
+struct Broker {
+    url: String,
+}
+
+impl Broker {
+    async fn ask(&self, what: &What) -> Result<Answer, String> {
+        let topic = |topic: &str| -> Result<String, String> {
+            let is_name = |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b);
+            match !topic.is_empty() && topic.bytes().all(is_name) {
+                true => Ok(format!("topics/{topic}")),
+                false => Err(format!("'{topic}' is not the name of a topic")),
+            }
+        };
+        match what {
+            What::Status { topic: None } => self.get("topics", &[]).await.map(status),
+            What::Status { topic: Some(t) } => self.get(&topic(t)?, &[]).await.map(status),
+            What::Verify { topic: t } => {
+                let last =
+                    self.last_line(self.client()?.get(self.url(&format!("{}/verify", topic(t)?)))).await?;
+                verdict(last)
+            }
+            What::Rebuild { topic: t, cancel: false } => {
+                let url = self.url(&format!("{}/rebuild", topic(t)?));
+                rebuilt(self.last_line(self.client()?.post(url)).await?)
+            }
+            What::Rebuild { topic: t, cancel: true } => {
+                let url = self.url(&format!("{}/rebuild", topic(t)?));
+                let value = whole(self.client()?.delete(url)).await?;
+                let text = match value.get("cancelled").and_then(Value::as_bool) {
+                    Some(true) => {
+                        format!(
+                            "the rebuild of {t} is cancelled; its files are deleted after lake.orphan.age.ms\n"
+                        )
+                    }
+                    _ => format!("{t} is not being rebuilt\n"),
+                };
+                Ok(Answer { value, text, code: 0 })
+            }
+            What::Offsets { topic: t, snapshot } => {
+                let q = snapshot.map(|s| ("snapshot", s.to_string()));
+                self.get(&format!("{}/offsets", topic(t)?), q.as_slice()).await.map(snapshot_end)
+            }
+            What::Snapshot { topic: t, partition, offset, time } => {
+                let mut q = vec![("partition", partition.to_string())];
+                q.extend(offset.map(|o| ("offset", o.to_string())));
+                q.extend(time.map(|t| ("time", t.to_string())));
+                self.get(&format!("{}/snapshot", topic(t)?), &q).await.map(snapshot_end)
+            }
+            What::Seek { topic: t, snapshot, group } => {
+                let q = [("snapshot", snapshot.to_string()), ("group", group.clone())];
+                let request = self.client()?.post(self.url(&format!("{}/seek", topic(t)?))).query(&q);
+                let value = whole(request).await?;
+                let text = format!("group {group} is at the end of snapshot {snapshot} of {t}\n");
+                Ok(Answer { value, text, code: 0 })
+            }
+        }
+    }
+
+    fn url(&self, path: &str) -> String {
+        format!("{}/lake/v1/{path}", self.url)
+    }
+
+    fn client(&self) -> Result<reqwest::Client, String> {
+        let builder = reqwest::Client::builder().connect_timeout(CONNECT).read_timeout(SILENCE).no_proxy();
+        builder.build().map_err(|e| e.to_string())
+    }
+
+    async fn get(&self, path: &str, q: &[(&str, String)]) -> Result<Value, String> {
+        whole(self.client()?.get(self.url(path)).query(q)).await
+    }
+
+    /// The last line of a long answer; what comes before it is progress.
+    async fn last_line(&self, request: reqwest::RequestBuilder) -> Result<Value, String> {
+        let mut answer = sent(request).await?;
+        let is_shown = std::io::stderr().is_terminal();
+        let (mut buffer, mut last) = (Vec::new(), Value::Null);
+        while let Some(bytes) = answer.chunk().await.map_err(|e| told(&e))? {
+            buffer.extend_from_slice(&bytes);
+            while let Some(end) = buffer.iter().position(|b| *b == b'\n') {
+                let line: Vec<u8> = buffer.drain(..=end).collect();
+                let value: Value =
+                    serde_json::from_slice(&line).map_err(|e| format!("the answer is not JSON: {e}"))?;
+                match value.get("progress") {
+                    Some(p) if is_shown => {
+                        let n = |key: &str| p.get(key).and_then(Value::as_u64).unwrap_or(0);
+                        eprint!("\rpartition {} of {}, {} rows ", n("partition"), n("partitions"), n("rows"));
+                    }
+                    _ => {}
+                }
+                last = value;
+            }
+            if buffer.len() > ANSWER_BYTES_MAX {
+                return Err("the answer is too large".into());
+            }
+        }
+        if is_shown {
+            eprintln!();
+        }
+        Ok(last)
+    }
+}
+
+/// A failure with its causes.
+fn told(e: &dyn std::error::Error) -> String {
+    let mut text = e.to_string();
+    let mut source = e.source();
+    while let Some(e) = source {
+        text = format!("{text}: {e}");
+        source = e.source();
+    }
+    text
+}
+
+async fn sent(request: reqwest::RequestBuilder) -> Result<reqwest::Response, String> {
+    let hint = "; is the broker running, and is this its http.listeners?";
+    let answer = request.send().await.map_err(|e| format!("{}{hint}", told(&e)))?;
+    if answer.status().is_success() {
+        return Ok(answer);
+    }
+    let status = answer.status();
+    let body: Value =
+        serde_json::from_slice(&answer.bytes().await.map_err(|e| told(&e))?).unwrap_or_default();
+    Err(match body.get("error").and_then(Value::as_str) {
+        Some(why) => why.to_string(),
+        None => format!("the answer is {status}{hint}"),
+    })
+}
+
+pub(crate) async fn whole(request: reqwest::RequestBuilder) -> Result<Value, String> {
+    let mut answer = sent(request).await?;
+    let mut body = Vec::new();
+    while let Some(bytes) = answer.chunk().await.map_err(|e| told(&e))? {
+        body.extend_from_slice(&bytes);
+        if body.len() > ANSWER_BYTES_MAX {
+            return Err("the answer is too large".into());
+        }
+    }
+    serde_json::from_slice(&body).map_err(|e| format!("the answer is not JSON: {e}"))
+}
+
+/// A name that is longer moves its own line and no other: topics may have 249 characters.
+const NAME_WIDTH_MAX: usize = 40;
+
+/// Rows as a table, numbers to the right.
+pub(crate) fn table(head: &[&str], rows: &[Vec<String>]) -> String {
+    let width = |i: usize| {
+        let cells = rows.iter().filter_map(|r| r.get(i)).map(|c| c.chars().count());
+        let cells = cells.filter(|width| *width <= NAME_WIDTH_MAX);
+        cells.chain(head.get(i).map(|h| h.len())).max().unwrap_or(0)
+    };
+    let widths: Vec<usize> = (0..head.len()).map(width).collect();
+    let line = |cells: Vec<&str>| {
+        let cells = cells.iter().zip(&widths).enumerate().map(|(i, (c, w))| match i {
+            0 => format!("{c:<w$}"),
+            _ => format!("{c:>w$}"),
+        });
+        format!("{}\n", cells.collect::<Vec<_>>().join("  ").trim_end())
+    };
+    let mut out = line(head.to_vec());
+    out.extend(rows.iter().map(|r| line(r.iter().map(String::as_str).collect())));
+    out
+}
+
+fn cell(v: &Value, key: &str) -> String {
+    match v.get(key) {
+        None | Some(Value::Null) => "-".into(),
+        Some(Value::String(s)) => s.clone(),
+        Some(v) => v.to_string(),
+    }
+}
+
+fn bytes(n: u64) -> String {
+    match n {
+        0..10_000 => format!("{n} B"),
+        10_000..10_000_000 => format!("{:.1} kB", n as f64 / 1e3),
+        10_000_000..10_000_000_000 => format!("{:.1} MB", n as f64 / 1e6),
+        _ => format!("{:.1} GB", n as f64 / 1e9),
+    }
+}
+
+fn items<'a>(v: &'a Value, key: &str) -> &'a [Value] {
+    v.get(key).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+}
+
+fn status(value: Value) -> Answer {
+    let head = [
+        "topic",
+        "table",
+        "mode",
+        "lag",
+        "lag time",
+        "lag size",
+        "rows",
+        "files",
+        "size",
+        "columns",
+        "snapshots",
+    ];
+    let row = |t: &Value| {
+        let number = |key: &str| t.get(key).and_then(Value::as_u64).unwrap_or(0);
+        let seconds = format!("{:.1} s", number("lag_ms") as f64 / 1e3);
+        let plain = |key: &str| cell(t, key);
+        // Numbers that the table's metadata has, which could not be read.
+        let is_unknown = t.get("size_unknown").and_then(Value::as_bool) == Some(true);
+        let size = |known: String| if is_unknown { "unknown".into() } else { known };
+        vec![
+            plain("topic"),
+            plain("table"),
+            plain("mode"),
+            plain("lag_offsets"),
+            seconds,
+            bytes(number("lag_bytes")),
+            size(plain("rows")),
+            size(plain("files")),
+            size(bytes(number("bytes"))),
+            plain("columns"),
+            size(plain("snapshots")),
+        ]
+    };
+    let rows: Vec<Vec<String>> = items(&value, "tables").iter().map(row).collect();
+    let mut text = table(&head, &rows);
+    let of_all = value.get("store_error").and_then(Value::as_str);
+    text.extend(items(&value, "tables").iter().flat_map(|t| remarks(t, of_all)));
+    text.extend(of_all.map(|why| format!("all tables: {}\n", one_line(why))));
+    Answer { value, text, code: 0 }
+}
+
+/// Stores answer with whole documents.
+fn one_line(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+/// What is to be known of a table beside its numbers, a line each; but for what is said of all tables.
+fn remarks(t: &Value, of_all: Option<&str>) -> Vec<String> {
+    let name = match t.get("table").and_then(Value::as_str) {
+        // None was made yet.
+        None | Some("") => format!("topic {}", cell(t, "topic")),
+        Some(name) => name.to_string(),
+    };
+    let number = |key: &str| t.get(key).and_then(Value::as_u64).unwrap_or(0);
+    let mut out: Vec<String> = Vec::new();
+    let said = ["error", "warning"].iter().filter_map(|key| t.get(key)?.as_str());
+    out.extend(said.filter(|why| Some(*why) != of_all).map(|why| format!("{name}: {}\n", one_line(why))));
+    for (column, why) in t.get("columns_incomplete").and_then(Value::as_object).into_iter().flatten() {
+        out.push(format!("{name}.{column}: {}\n", why.as_str().unwrap_or_default()));
+    }
+    if number("gaps") > 0 {
+        let gaps = number("gaps");
+        out.push(format!("{name}: gaps: {gaps}, where the log lost records before they were in the table\n"));
+    }
+    if number("keys_without_column") > 0 {
+        let (keys, max) = (number("keys_without_column"), number("columns_max"));
+        out.push(format!("{name}: {keys} fields have no column, because lake.columns.max is {max}\n"));
+    }
+    out
+}
+
+fn snapshot_end(value: Value) -> Answer {
+    let mut text = format!(
+        "snapshot {}, committed at {} ms since 1970, ends at\n",
+        cell(&value, "snapshot_id"),
+        cell(&value, "timestamp_ms")
+    );
+    let mut offsets: Vec<(i64, String)> = match value.get("offsets").and_then(Value::as_object) {
+        Some(o) => o.iter().map(|(p, o)| (p.parse().unwrap_or(-1), o.to_string())).collect(),
+        None => Vec::new(),
+    };
+    offsets.sort();
+    let rows: Vec<Vec<String>> = offsets.into_iter().map(|(p, o)| vec![p.to_string(), o]).collect();
+    text.push_str(&table(&["partition", "offset"], &rows));
+    Answer { value, text, code: 0 }
+}
+
+fn rebuilt(value: Value) -> Result<Answer, String> {
+    if let Some(why) = value.get("error").and_then(Value::as_str) {
+        return Err(why.to_string());
+    }
+    if value.get("version").is_none() {
+        return Err("the answer ended early. Run it again to continue".into());
+    }
+    let of = |key: &str| cell(&value, key);
+    let (table, version, rows) = (of("table"), of("version"), of("rows"));
+    let (files, replaced, kept) = (of("files"), of("replaced"), of("kept"));
+    let text = format!(
+        "table {table} is rebuilt as of version {version}: {rows} rows written, {files} new files replace {replaced}, \
+         {kept} files without original values stay\n"
+    );
+    Ok(Answer { value, text, code: 0 })
+}
+
+/// Up to where a table was compared, if the log has more, and why it has.
+fn as_far_as(verdict: &Value) -> String {
+    let lag = verdict.get("lag_offsets").and_then(Value::as_i64).unwrap_or(0);
+    if lag == 0 {
+        return String::new();
+    }
+    let end = match items(verdict, "partitions") {
+        [one] => format!("offset {}", cell(one, "end")),
+        _ => "the ends above".into(),
+    };
+    let why = verdict.get("lag_reason").and_then(Value::as_str).map(|why| format!(": {}", one_line(why)));
+    format!(" up to {end}; {lag} later records are not in it yet{}", why.unwrap_or_default())
+}
+
+fn verdict(value: Value) -> Result<Answer, String> {
+    if let Some(why) = value.get("error").and_then(Value::as_str) {
+        return Err(format!("could not tell: {why}"));
+    }
+    let Some(ok) = value.get("ok").and_then(Value::as_bool) else {
+        return Err("could not tell: the answer ended early".into());
+    };
+    let keys = [
+        "partition",
+        "start",
+        "end",
+        "rows",
+        "before_log",
+        "dead_letters",
+        "dropped",
+        "undecodable",
+        "missing",
+        "duplicated",
+        "different",
+    ];
+    let row = |p: &Value| keys.iter().map(|key| cell(p, key)).collect::<Vec<_>>();
+    let partitions = items(&value, "partitions");
+    let mut text = table(&keys, &partitions.iter().map(row).collect::<Vec<_>>());
+    for p in partitions {
+        let at = cell(p, "partition");
+        text.extend(
+            items(p, "gaps")
+                .iter()
+                .map(|g| format!("partition {at}: gap {g}: the log lost this before it was in the table\n")),
+        );
+        text.extend(
+            items(p, "examples").iter().filter_map(Value::as_str).map(|e| format!("partition {at}: {e}\n")),
+        );
+    }
+    let name = cell(&value, "table");
+    text.push_str(&match ok {
+        true => format!("table {name} equals the log{}\n", as_far_as(&value)),
+        false => format!("table {name} DIFFERS from the log{}\n", as_far_as(&value)),
+    });
+    Ok(Answer { value, text, code: u8::from(!ok) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_as_people_write_them() {
+        for address in ["h:1", "http://h:1", "http://h:1/"] {
+            assert_eq!(url(address), "http://h:1");
+        }
+        assert_eq!(url("https://lake.example.com"), "https://lake.example.com");
+    }
+
+    #[test]
+    fn a_verdict_is_a_table_and_a_code() {
+        let p = json!({"partition": 0, "start": 0, "end": 9, "rows": 8, "before_log": 0, "dropped": 0, "undecodable": 0,
+            "missing": 1, "duplicated": 0, "different": 0, "gaps": [[3, 5]], "examples": ["offset 8 is missing"]});
+        let a = verdict(json!({"ok": false, "table": "t", "partitions": [p]}))
+            .map_err(|e| panic!("{e}"))
+            .unwrap();
+        assert_eq!(a.code, 1);
+        assert!(
+            a.text.contains("gap [3,5]")
+                && a.text.contains("offset 8 is missing")
+                && a.text.contains("DIFFERS")
+        );
+        assert!(a.text.ends_with("table t DIFFERS from the log\n"), "{}", a.text);
+        assert!(verdict(json!({"error": "x"})).is_err() && verdict(json!({})).is_err());
+        assert_eq!(table(&["a", "b"], &[vec!["x".into(), "100".into()]]), "a    b\nx  100\n");
+        let rows = [vec!["n".repeat(249); 2], vec!["x".into(), "100".into()]];
+        assert!(table(&["a", "b"], &rows).ends_with("\nx  100\n"));
+    }
+
+    #[test]
+    fn a_table_that_is_behind_is_not_said_to_equal_all_of_the_log() {
+        let p = json!({"partition": 0, "start": 0, "end": 7});
+        let text = |partitions: Value, why: Value| {
+            let v = json!({"ok": true, "table": "t", "partitions": partitions, "lag_offsets": 93, "lag_reason": why});
+            let a = verdict(v).map_err(|e| panic!("{e}")).unwrap();
+            assert_eq!(a.code, 0);
+            a.text.lines().last().unwrap().to_string()
+        };
+        let one = text(json!([p]), json!("lake.mode=off"));
+        assert!(
+            one.contains("up to offset 7; 93 later records") && one.ends_with(": lake.mode=off"),
+            "{one}"
+        );
+        let two = text(json!([p, p]), Value::Null);
+        assert!(two.contains("up to the ends above; 93 later records") && two.ends_with("yet"), "{two}");
+    }
+
+    #[test]
+    fn status_says_what_is_wrong() {
+        let away =
+            json!({"topic": "a", "table": "a", "rows": 0, "size_unknown": true, "error": "away", "gaps": 1});
+        let none = json!({"topic": "b-b", "table": "", "rows": 0, "files": 0, "error": "gone:\n<a/>"});
+        let same = json!({"topic": "c", "table": "c", "error": "no bucket"});
+        let text = status(json!({"tables": [away, none, same], "store_error": "no bucket"})).text;
+        let lines: Vec<&str> = text.lines().collect();
+        assert!(lines[1].contains("unknown") && !lines[2].contains("unknown"), "{text}");
+        for line in ["a: away", "topic b-b: gone: <a/>", "all tables: no bucket"] {
+            assert!(lines.contains(&line), "{text}");
+        }
+        assert!(text.contains("a: gaps: 1") && !text.contains("c: no"), "{text}");
+    }
+}

@@ -1,0 +1,143 @@
+//! The HTTP listener: /metrics, /healthz, /readyz, /cluster/v1, the catalog under /v1 and the lake's own
+//! answers under /lake/v1. `routes()` lists all but the catalog's.
+//!
+//! Gauges that would cost something to keep (log sizes, lags) are computed when somebody asks, in `series`.
+
+mod bounded;
+mod catalog;
+mod guard;
+#[cfg(test)]
+mod http_test;
+mod lake_api;
+mod lake_home;
+mod lake_tables;
+mod routes;
+mod series;
+mod starting;
+mod thread;
+
+pub use bounded::Bounded;
+pub use catalog::documented as catalog_routes;
+pub use routes::Doc;
+pub use starting::Starting;
+pub use thread::HttpThread;
+
+use crate::broker::Broker;
+use crate::cluster::status::{self, Status};
+use crate::lake::Lake;
+use crate::limits;
+use axum::extract::connect_info::IntoMakeServiceWithConnectInfo;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use axum::{Json, Router};
+use metrics_exporter_prometheus::PrometheusHandle;
+use routes::{Route, route};
+use std::sync::Arc;
+use std::time::Duration;
+
+#[derive(Clone)]
+struct Http {
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    metrics: PrometheusHandle,
+}
+
+static ROUTES: [Route<Http>; 4] = [
+    route("GET", "/metrics", "", "all metrics as Prometheus text", || get(render)),
+    route("GET", "/healthz", "", "200 `ok` while the process runs", || get(|| async { "ok\n" })),
+    route(
+        "GET",
+        "/readyz",
+        "",
+        "200 `ready`, or 503 with the reason: starting, no quorum, fenced, a failed log dir, an offline replica. Further \
+         lines name brokers that are missing",
+        || get(ready),
+    ),
+    route(
+        "GET",
+        "/cluster/v1/status",
+        "",
+        "brokers, voters and problems as JSON, as `lipno cluster status --json` prints them",
+        || get(|State(h): State<Http>| async move { Json(Status::at(&h.broker)) }),
+    ),
+];
+
+/// The routes of the port, but for the catalog's.
+pub fn routes() -> impl Iterator<Item = &'static Doc> {
+    ROUTES.iter().map(|r| &r.doc).chain(lake_api::documented())
+}
+
+/// What a `Bounded` listener serves.
+pub type Service = IntoMakeServiceWithConnectInfo<Router, guard::Arrival>;
+
+pub fn service(broker: Arc<Broker>, lake: Arc<Lake>, metrics: PrometheusHandle) -> Service {
+    let names = guard::Names::of(&broker.config);
+    let tables = lake_tables::LakeTables::new(broker.clone(), lake.clone());
+    let api = lake_api::router(broker.clone(), lake.clone()).layer(axum::middleware::from_fn(in_time));
+    let all = routes::router(&ROUTES)
+        .with_state(Http { broker: broker.clone(), lake, metrics })
+        .merge(catalog::router(Arc::new(tables)))
+        .merge(api)
+        .layer(axum::middleware::from_fn_with_state(broker, lake_home::point))
+        .layer(axum::middleware::from_fn_with_state(names, guard::check));
+    all.into_make_service_with_connect_info()
+}
+
+/// Says that there is no answer before the connection is closed for its silence. One that comes in lines has begun.
+async fn in_time(request: Request, next: Next) -> Response {
+    let limit = Duration::from_millis(limits::HTTP_ANSWER_MS_MAX);
+    match tokio::time::timeout(limit, next.run(request)).await {
+        Ok(answer) => answer,
+        Err(_) => {
+            let body = format!(
+                "{{\"error\":\"no answer within {} s: is the lake's store away?\"}}",
+                limit.as_secs()
+            );
+            (StatusCode::SERVICE_UNAVAILABLE, [(CONTENT_TYPE, "application/json")], body).into_response()
+        }
+    }
+}
+
+async fn render(State(h): State<Http>) -> impl IntoResponse {
+    h.metrics.run_upkeep();
+    let mut text = h.metrics.render();
+    h.broker.metrics.render(&mut text);
+    let topics = h.broker.topics.all();
+    series::cluster(&mut text, &h.broker);
+    series::followers(&mut text, &topics);
+    series::topics(&mut text, &topics);
+    series::partitions(&mut text, &h.broker, &topics);
+    series::columns(&mut text, &h.broker, &h.lake, &topics);
+    series::groups(&mut text, &h.broker).await;
+    ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
+}
+
+/// What has failed on this broker's own disks.
+fn failure(broker: &Broker) -> Option<String> {
+    if let Some(dir) = broker.replicas.dirs().iter().find(|dir| dir.is_failed()) {
+        return Some(format!("log dir {} failed", dir.path.display()));
+    }
+    broker.topics.all().iter().find_map(|t| {
+        t.locals().find_map(|p| {
+            p.why_offline().map(|why| format!("{}-{} is offline: {why}", t.name, p.id.partition.0))
+        })
+    })
+}
+
+/// Another broker that is missing is named, but is no reason to take clients away from this one.
+async fn ready(State(h): State<Http>) -> (StatusCode, String) {
+    let broker = &h.broker;
+    let (image, quorum) = (broker.metadata.image(), broker.metadata.quorum());
+    let failure = failure(broker);
+    let (code, first) = match failure {
+        None if quorum.has_quorum && image.gives_roles(broker.me, broker.incarnation) => {
+            (StatusCode::OK, Some("ready".into()))
+        }
+        _ => (StatusCode::SERVICE_UNAVAILABLE, failure),
+    };
+    (code, first.into_iter().chain(status::missing(&image, &quorum)).map(|line| line + "\n").collect())
+}

@@ -1,0 +1,54 @@
+//! The thread that serves HTTP: a large answer, or a question about a thousand tables, holds up no heartbeat of a group and no
+//! commit of the lake.
+//!
+//! Started and stopped with the broker; a stop waits for no answer.
+
+use super::{Bounded, Service};
+use crate::limits;
+use std::io;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use tokio::net::TcpListener;
+use tokio::runtime::Builder;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::task::JoinSet;
+
+pub struct HttpThread {
+    stop: oneshot::Sender<()>,
+    thread: JoinHandle<()>,
+}
+
+impl HttpThread {
+    /// Serves the listeners, which must be non-blocking.
+    pub fn start(listeners: Vec<std::net::TcpListener>, service: Service) -> io::Result<HttpThread> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let (stop, stopped) = oneshot::channel();
+        let run = move || {
+            runtime.block_on(async {
+                let free = Arc::new(Semaphore::new(limits::HTTP_CONNECTIONS_MAX));
+                let mut served = JoinSet::new();
+                for listener in listeners {
+                    let (free, service) = (free.clone(), service.clone());
+                    served.spawn(async move {
+                        axum::serve(Bounded::new(TcpListener::from_std(listener)?, free), service).await
+                    });
+                }
+                tokio::select! {
+                    // Whoever stops it only lets go of its end.
+                    _ = stopped => {}
+                    ended = served.join_next() => tracing::error!("the HTTP listener ended: {ended:?}"),
+                }
+            });
+            runtime.shutdown_background();
+        };
+        let thread = std::thread::Builder::new().name("http".into()).spawn(run)?;
+        Ok(HttpThread { stop, thread })
+    }
+
+    pub fn stop(self) {
+        drop(self.stop);
+        if self.thread.join().is_err() {
+            tracing::error!("the HTTP thread ended badly");
+        }
+    }
+}

@@ -1,0 +1,593 @@
+//! Rebuilds a table in the topic's present format: `lipno lake rebuild`.
+//!
+//! Invariants: the table is untouched until one commit takes the new files in and the old ones out; what is done is kept in
+//! Raft again and again, so that a rebuild that was stopped, by whatever, goes on where it was; rows come from the log as
+//! far as it goes back, those before from the files that have them; a file without the values stays as it is. Appends and
+//! merges go on meanwhile. Called by the HTTP listener, on a thread of low priority.
+
+mod next;
+mod quiet;
+mod shadow;
+mod types;
+
+use super::commit::{self, Stored, Write};
+use super::tidy::{begin_history, named};
+use super::{Lake, columns, read};
+use crate::broker::Broker;
+use crate::lake::columns::TableColumns;
+use crate::lake::verify::Progress;
+use crate::lake::view::append_ms_before;
+use crate::replicas::{Replica, chunk_at};
+use crate::topics::TopicEntry;
+use next::{Exchange, Known, Next, Unfit};
+use raft::{Command, LakeRebuild, LakeTable, Outcome, RebuildStep};
+use serde::Serialize;
+use shadow::{Held, as_table};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tiering::compact::{CompactError, Named};
+use tiering::convert::{Attempts, Converted, Range};
+use tiering::iceberg::commit::Base;
+use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::schema::id_by_name;
+use tiering::jobs::{convert, extract, retype};
+use tiering::layout::FileName;
+use tiering::machine::commit::Answer;
+use tiering::pool::StopFlag;
+use tiering::retype::RetypeError;
+use tiering::shared::{self, SharedError};
+use tiering::store::Store;
+use tiering::typed::{AnyColumns, Format, Shaper};
+pub use types::rebuild;
+
+/// Times that the table changed just when it was to be replaced, or that a file was merged just when it was to be read.
+const TRIES: usize = 20;
+
+/// Times that it begins anew by itself.
+const BEGINNINGS: usize = 5;
+
+/// What a rebuild came to.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Rebuilt {
+    pub topic: String,
+    pub table: String,
+    /// The table's version with the new files.
+    pub version: u64,
+    /// Rows that were written anew, by this run.
+    pub rows: u64,
+    /// New files, and old ones that they replace.
+    pub files: usize,
+    pub replaced: usize,
+    /// Old files that could not be read in another way: they have no values.
+    pub kept: usize,
+}
+
+/// Why a rebuild did not come to its end.
+enum Stop {
+    Failed(String),
+    /// A merge has replaced a file that was to be read.
+    Merged,
+    /// Something is no more as it was when the rebuild began: it must begin anew.
+    Anew(&'static str),
+}
+
+impl<T: Into<String>> From<T> for Stop {
+    fn from(why: T) -> Stop {
+        Stop::Failed(why.into())
+    }
+}
+
+const LOST: &str = "retention or compaction removed records that it still had to read";
+const CHANGED: &str = "the topic's format was changed";
+const EXPIRED: &str = "lake.retention.ms removed rows that it had already written";
+const MERGED: &str = "files that it had begun to read were merged";
+
+struct Job<'a, P> {
+    broker: &'a Arc<Broker>,
+    lake: &'a Arc<Lake>,
+    store: Arc<Store>,
+    topic: &'a Arc<TopicEntry>,
+    format: Arc<Format>,
+    attempts: Attempts,
+    stop: &'a StopFlag,
+    shadow: LakeRebuild,
+    base: Option<Arc<Base>>,
+    held: Held,
+    /// Append times of each partition's rows so far.
+    floors: BTreeMap<i32, i64>,
+    rows: u64,
+    progress: P,
+}
+
+/// Writes a table's files anew, or goes on with that.
+async fn rewrite(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    topic: &Arc<TopicEntry>,
+    stop: &StopFlag,
+    is_stopped: impl Fn() -> bool,
+    mut progress: impl FnMut(Progress),
+) -> Result<Rebuilt, String> {
+    // Until the end: what is stored is protected by name first, and by the record later.
+    let held = lake.held.rebuild(topic.id);
+    let mut begun = 0;
+    loop {
+        begun += 1;
+        let once = match begin(broker, lake, topic, stop, held.names.clone(), &mut progress).await {
+            Ok(mut job) => job.run(&is_stopped).await,
+            Err(e) => Err(Stop::Failed(e)),
+        };
+        let why = match once {
+            Ok(done) => {
+                if done.files > 0 || done.replaced > 0 {
+                    begin_history(broker, lake, topic.id, stop).await;
+                }
+                break Ok(done);
+            }
+            Err(Stop::Failed(why)) => break Err(why),
+            Err(Stop::Merged) => {
+                break Err("files were merged each time that it read them. Run it again to continue".into());
+            }
+            Err(Stop::Anew(why)) => why,
+        };
+        if let Err(e) = cancel(broker, topic).await {
+            break Err(format!("{why}, and the rebuild could not be cancelled: {e}"));
+        }
+        if begun == BEGINNINGS {
+            break Err(format!(
+                "the rebuild started {BEGINNINGS} times without an end, the last time because {why}. Run it again later"
+            ));
+        }
+        tracing::info!("lake: the rebuild of topic {} starts again, because {why}", topic.name);
+    }
+}
+
+/// Gives up what was rebuilt so far. False: there was nothing.
+pub async fn cancel(broker: &Broker, topic: &TopicEntry) -> Result<bool, String> {
+    let image = broker.metadata.image();
+    let Some(r) = image.lake.get(&topic.id).and_then(|t| t.rebuild.as_ref()) else { return Ok(false) };
+    let end = Command::EndLakeRebuild { topic: topic.id, location: r.location.clone() };
+    accepted(broker.metadata.propose(end).await).map(|()| true)
+}
+
+fn accepted(answer: Result<Outcome, raft::MetadataError>) -> Result<(), String> {
+    match answer {
+        Ok(Outcome::Refused(e)) => Err(e.to_string()),
+        Ok(_) => Ok(()),
+        Err(e) => Err(e.to_string()),
+    }
+}
+
+async fn begin<'a, P: FnMut(Progress)>(
+    broker: &'a Arc<Broker>,
+    lake: &'a Arc<Lake>,
+    topic: &'a Arc<TopicEntry>,
+    stop: &'a StopFlag,
+    attempts: Attempts,
+    progress: P,
+) -> Result<Job<'a, P>, String> {
+    let image = broker.metadata.image();
+    let table = image.lake.get(&topic.id).filter(|t| !t.metadata.is_empty());
+    let table = table.ok_or_else(|| format!("topic {} has no table yet", topic.name))?;
+    let store = lake.store_of(&image, tiering::layout::namespace(&table.location)).await?;
+    let format = topic.config.load().lake_format.clone();
+    let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+    let start = Command::StartLakeRebuild {
+        topic: topic.id,
+        location: format!("{}/rebuild/{random:08x}", table.location),
+        format: format!("{format:?}"),
+    };
+    accepted(broker.metadata.propose(start).await)?;
+    let image = broker.metadata.image();
+    let shadow = image.lake.get(&topic.id).and_then(|t| t.rebuild.clone());
+    let shadow = shadow.ok_or("the rebuild was cancelled")?;
+    let (floors, base, held) = (BTreeMap::new(), None, Held::default());
+    Ok(Job {
+        broker,
+        lake,
+        store,
+        topic,
+        format,
+        attempts,
+        stop,
+        shadow,
+        base,
+        held,
+        floors,
+        rows: 0,
+        progress,
+    })
+}
+
+/// A version of the table, and what is known of each partition.
+struct View {
+    table: Arc<LakeTable>,
+    partitions: BTreeMap<i32, Known>,
+    /// Files with rows of several partitions, and how many ranges each has.
+    shared: BTreeMap<String, usize>,
+}
+
+/// Files by their partition, in the order of their offsets.
+fn by_partition(files: Vec<Named>) -> BTreeMap<i32, Vec<Named>> {
+    let mut out: BTreeMap<i32, Vec<Named>> = BTreeMap::new();
+    for (name, file) in files {
+        out.entry(name.partition).or_default().push((name, file));
+    }
+    out.values_mut().for_each(|files| files.sort_by_key(|(n, _)| (n.base, n.end)));
+    out
+}
+
+impl<P: FnMut(Progress)> Job<'_, P> {
+    async fn run(&mut self, is_stopped: impl Fn() -> bool) -> Result<Rebuilt, Stop> {
+        for _ in 0..TRIES {
+            // What is done is made last, however it ended.
+            let all = self.all(&is_stopped).await;
+            let lasts = self.make_last().await;
+            all.and(lasts)?;
+            if let Some(done) = self.swap().await? {
+                return Ok(done);
+            }
+        }
+        Err("the table changed each time that its files were to be replaced. Run it again to continue".into())
+    }
+
+    /// Rebuilds all that the table has.
+    async fn all(&mut self, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
+        let mut seen = self.view().await?;
+        // Before hours of work: rows may have gone while the rebuild was stopped.
+        self.outlived(&seen, &self.files().await?).await?;
+        self.quiet(&seen, is_stopped).await?;
+        let mut tries = 0;
+        for (n, replica) in self.topic.locals().enumerate() {
+            loop {
+                self.may_go_on(is_stopped)?;
+                self.tell(n + 1);
+                match self.step(&seen, replica).await {
+                    Ok(true) => {}
+                    Ok(false) => break,
+                    Err(Stop::Merged) if tries < TRIES => {
+                        tries += 1;
+                        seen = self.view().await?;
+                    }
+                    Err(e) => return Err(e),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn may_go_on(&self, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
+        if self.stop.is_set() || is_stopped() {
+            return Err("the rebuild was interrupted. Run it again to continue".into());
+        }
+        super::home::unread(&self.broker.metadata.image(), self.topic.id).map_or(Ok(()), Err)?;
+        // Else new rows and this would give each other's columns new names in turns.
+        match self.topic.config.load().lake_format == self.format {
+            true => Ok(()),
+            false => Err(Stop::Anew(CHANGED)),
+        }
+    }
+
+    /// Says at which partition it is, from 1.
+    fn tell(&mut self, partition: usize) {
+        let (partitions, rows) = (self.topic.count() as usize, self.rows);
+        (self.progress)(Progress { partition, partitions, rows });
+    }
+
+    fn record(&self) -> Result<Arc<LakeTable>, Stop> {
+        let image = self.broker.metadata.image();
+        let table = image.lake.get(&self.topic.id).filter(|t| !t.dropped);
+        Ok(table.ok_or_else(|| format!("the table of topic {} was deleted", self.topic.name))?.clone())
+    }
+
+    async fn view(&self) -> Result<View, Stop> {
+        let table = self.record()?;
+        let files = named(&self.store, &table).await?;
+        let starts = read::metadata(&self.store, &table).await?.starts();
+        let dead = match &table.dead_letters {
+            Some(d) => named(&self.store, &read::as_table(d)).await?,
+            None => Vec::new(),
+        };
+        let (files, shared) = self.parted(files).await?;
+        let (mut files, mut dead) = (by_partition(files), by_partition(dead));
+        let mut partitions = BTreeMap::new();
+        for replica in self.topic.locals() {
+            let p = replica.id.partition.0;
+            let known = Known {
+                files: files.remove(&p).unwrap_or_default(),
+                dead: dead.remove(&p).unwrap_or_default(),
+                committed: table.offsets.get(&p).copied().unwrap_or(0),
+                log_start: replica.whole_from(),
+                expired: starts.get(&p).copied().unwrap_or(0),
+            };
+            partitions.insert(p, known);
+        }
+        Ok(View { table, partitions, shared })
+    }
+
+    /// Files with their ranges: a shared one stands there once for each, and is counted.
+    async fn parted(&self, files: Vec<Named>) -> Result<(Vec<Named>, BTreeMap<String, usize>), Stop> {
+        let (mut out, mut shared) = (Vec::with_capacity(files.len()), BTreeMap::new());
+        for (name, file) in files {
+            if !name.is_shared() {
+                out.push((name, file));
+                continue;
+            }
+            let path = self.store.path_of(&file.path).unwrap_or_default();
+            let spans = match shared::spans(&self.store, &path).await {
+                Err(SharedError::Gone(_)) => return Err(Stop::Merged),
+                found => found.map_err(|e| e.to_string())?,
+            };
+            shared.insert(file.path.clone(), spans.len());
+            for s in spans {
+                let of = FileName { partition: s.partition, base: s.base, end: s.end, ..name };
+                // The rest is of all partitions.
+                out.push((of, DataFile { path: file.path.clone(), ..DataFile::default() }));
+            }
+        }
+        Ok((out, shared))
+    }
+
+    /// Rebuilds one range of a partition and makes it last; false if there is none left.
+    async fn step(&mut self, seen: &View, replica: &Replica) -> Result<bool, Stop> {
+        let p = replica.id.partition.0;
+        let Some(known) = seen.partitions.get(&p) else { return Ok(false) };
+        let at = self.shadow.offsets.get(&p).copied();
+        match next::next(known, at, self.shadow.log_from.contains_key(&p)) {
+            Next::Done => return Ok(false),
+            Next::Lost => return Err(Stop::Anew(LOST)),
+            Next::Nothing { to } => {
+                self.keep(vec![RebuildStep { partition: p, to, from_log: None }], Vec::new()).await?
+            }
+            Next::Log { start, to } => {
+                let done = self.read_log(&seen.table, replica, start, to).await?;
+                self.floors.insert(p, done.append_floor_ms);
+                self.rows += done.rows;
+                let files = done.data.into_iter().chain(done.dead).collect();
+                self.keep(vec![RebuildStep { partition: p, to: done.end, from_log: Some(start) }], files)
+                    .await?;
+            }
+            Next::File { index, start, to } => {
+                let Some((name, file)) = known.files.get(index) else { return Ok(false) };
+                let files = match self.read_file(&seen.table, replica, file, (start, to)).await? {
+                    Some(done) => {
+                        self.rows += done.rows;
+                        done.data.into_iter().chain(done.dead).collect()
+                    }
+                    None if start > name.base => return Err(Stop::Anew(MERGED)),
+                    None if seen.shared.contains_key(&file.path) => {
+                        vec![self.extract(&seen.table, &(*name, file.clone())).await?]
+                    }
+                    None => vec![file.clone()],
+                };
+                let youngest = file.upper.get(&id_by_name(tiering::schema::APPEND_TIME));
+                if let Some(us) = youngest.and_then(|b| b.first_chunk()).map(|b| i64::from_le_bytes(*b)) {
+                    self.floors.insert(p, us.div_euclid(1000));
+                }
+                self.keep(vec![RebuildStep { partition: p, to, from_log: None }], files).await?;
+            }
+        }
+        Ok(true)
+    }
+
+    fn range(&self, table: &LakeTable, replica: &Replica, start: i64, to: i64) -> Range {
+        let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+        let floor = self.floors.get(&replica.id.partition.0).copied().unwrap_or(0);
+        Range { location: table.location.clone(), id: replica.id, start, to, append_floor_ms: floor, random }
+    }
+
+    fn shaper(&self) -> Shaper<AnyColumns> {
+        let source =
+            TableColumns { broker: self.broker.clone(), lake: self.lake.clone(), topic: self.topic.id };
+        Shaper::new(self.format.clone(), AnyColumns::new(source))
+    }
+
+    async fn read_log(
+        &self,
+        table: &LakeTable,
+        replica: &Replica,
+        start: i64,
+        to: i64,
+    ) -> Result<Converted, Stop> {
+        let mut range = self.range(table, replica, start, to);
+        range.append_floor_ms = range.append_floor_ms.max(append_ms_before(replica, start));
+        let read = |from| chunk_at(replica, from, to);
+        let done = convert(&range, self.shaper(), &read, &self.store, &self.attempts, self.stop).await;
+        // Retention or compaction took records meanwhile, which the table still has.
+        if replica.whole_from() > start {
+            return Err(Stop::Anew(LOST));
+        }
+        done.map_err(|e| e.to_string().into())
+    }
+
+    /// A partition's part of a shared file without values, as it is.
+    async fn extract(&self, table: &LakeTable, of: &Named) -> Result<DataFile, Stop> {
+        let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+        let (columns, topic) = (columns::of_table(table), self.topic.id);
+        let done = extract(&self.store, topic, &table.location, of, &columns, random, &self.attempts).await;
+        done.map_err(|e| match e {
+            CompactError::Gone(_) => Stop::Merged,
+            e => e.to_string().into(),
+        })
+    }
+
+    /// `None`: the file has no values, and stays as it is.
+    async fn read_file(
+        &self,
+        table: &LakeTable,
+        replica: &Replica,
+        file: &DataFile,
+        (start, to): (i64, i64),
+    ) -> Result<Option<Converted>, Stop> {
+        let path =
+            self.store.path_of(&file.path).ok_or_else(|| format!("{} is not in this lake", file.path))?;
+        let range = self.range(table, replica, start, to);
+        let (columns, shaper) = (columns::of_table(table), self.shaper());
+        match retype(&range, &path, &columns, shaper, &self.store, &self.attempts, self.stop).await {
+            Ok(done) => Ok(done),
+            Err(RetypeError::Gone(_)) => Err(Stop::Merged),
+            Err(e) => Err(e.to_string().into()),
+        }
+    }
+
+    /// What goes out of the table, over all partitions. `None`: some of it is not rebuilt yet.
+    fn exchange(&self, seen: &View, ours: &BTreeSet<String>) -> Result<Option<Exchange>, Stop> {
+        let (mut all, mut replaced) = (Exchange::default(), BTreeMap::<&str, usize>::new());
+        for (p, known) in &seen.partitions {
+            let to = self.shadow.offsets.get(p).copied().unwrap_or(0);
+            let log_from = self.shadow.log_from.get(p).copied();
+            let e = match next::exchange(known, to, log_from, ours) {
+                Ok(e) => e,
+                Err(Unfit::Short) => return Ok(None),
+                Err(Unfit::Merged) => return Err(Stop::Anew(MERGED)),
+            };
+            for (_, f) in known.files.iter().filter(|(n, f)| n.end <= to && e.removed.contains(&f.path)) {
+                *replaced.entry(&f.path).or_default() += 1;
+            }
+            all.removed.extend(e.removed);
+            all.dead_removed.extend(e.dead_removed);
+            all.kept += e.kept;
+        }
+        // A shared file goes once the rebuild has all of its ranges.
+        let is_part = |(path, n): (&&str, &usize)| seen.shared.get(*path).is_some_and(|all| all != n);
+        Ok((!replaced.iter().any(is_part)).then_some(all))
+    }
+
+    /// The rebuild's own files.
+    async fn files(&self) -> Result<Vec<Named>, Stop> {
+        match self.shadow.metadata.is_empty() {
+            true => Ok(Vec::new()),
+            false => Ok(named(&self.store, &as_table(&self.shadow)).await?),
+        }
+    }
+
+    /// Files of the rebuild whose rows `lake.retention.ms` has taken from the table, all of them.
+    async fn outlived(&self, seen: &View, ours: &[Named]) -> Result<BTreeSet<String>, Stop> {
+        let (ranges, _) = self.parted(ours.to_vec()).await?;
+        let (mut gone, mut stay) = (BTreeSet::new(), BTreeSet::new());
+        for (n, f) in ranges {
+            let expired = seen.partitions.get(&n.partition).map_or(0, |k| k.expired);
+            if n.base < expired {
+                gone.insert(f.path.clone());
+            }
+            if n.end > expired {
+                stay.insert(f.path);
+            }
+        }
+        match gone.is_disjoint(&stay) {
+            true => Ok(gone),
+            false => Err(Stop::Anew(EXPIRED)),
+        }
+    }
+
+    /// Puts the new files in the old ones' place. `None`: the table has moved on, and there is more to rebuild.
+    async fn swap(&mut self) -> Result<Option<Rebuilt>, Stop> {
+        // Appends wait: else a table that is committed to all the time would never take the new files.
+        let turn = self.lake.turn(self.topic.id);
+        let _held = turn.write().await;
+        let seen = self.view().await?;
+        let ours = self.files().await?;
+        let paths: BTreeSet<String> = ours.iter().map(|(_, f)| f.path.clone()).collect();
+        let Some(Exchange { removed, dead_removed, kept }) = self.exchange(&seen, &paths)? else {
+            return Ok(None);
+        };
+        let there: BTreeSet<&str> =
+            seen.partitions.values().flat_map(|k| &k.files).map(|(_, f)| f.path.as_str()).collect();
+        let dead_at = tiering::layout::dead_letters(&seen.table.location, &self.topic.id.to_string());
+        let dead_at = self.store.uri(&tiering::layout::data_prefix(&dead_at));
+        let gone = self.outlived(&seen, &ours).await?;
+        let is_new = |f: &DataFile| !gone.contains(&f.path) && !there.contains(f.path.as_str());
+        let new = ours.into_iter().filter(|(_, f)| is_new(f));
+        let (dead, files): (Vec<_>, Vec<_>) = new.map(|(_, f)| f).partition(|f| f.path.starts_with(&dead_at));
+        let mut done = Rebuilt {
+            topic: self.topic.name.to_string(),
+            table: seen.table.table.clone(),
+            version: seen.table.version,
+            rows: self.rows,
+            files: files.len(),
+            replaced: removed.len(),
+            kept,
+        };
+        if files.is_empty() && removed.is_empty() && dead.is_empty() && dead_removed.is_empty() {
+            cancel(self.broker, self.topic).await?;
+            return Ok(Some(done));
+        }
+        let write = Write {
+            broker: self.broker.clone(),
+            store: self.store.clone(),
+            attempts: self.attempts.clone(),
+            topic: self.topic.id,
+            name: self.topic.name.clone(),
+            known: None,
+            pieces: Vec::new(),
+            files,
+            dead,
+            removed,
+            dead_removed,
+            starts: BTreeMap::new(),
+            shows_open: false,
+            is_overwrite: true,
+        };
+        let stored = match commit::write(write).await {
+            Ok(stored) => stored,
+            // A merge was faster.
+            Err(_) if self.record()?.version != seen.table.version => return Ok(None),
+            Err(e) => return Err(e.into()),
+        };
+        done.version = stored.base + 1;
+        Ok(self.take_place(stored, kept == 0).await?.then_some(done))
+    }
+
+    /// Proposes the version with the new files; false if another one was faster.
+    async fn take_place(&self, stored: Stored, read_all: bool) -> Result<bool, Stop> {
+        let Stored { base, metadata, bytes, dead_letters, settled, .. } = stored;
+        let (letters, letter_bytes) = dead_letters.unzip();
+        let saw_all = read_all && self.format.sees_all();
+        let ends = Some(commit::Ended { location: self.shadow.location.clone(), saw_all });
+        let (topic, at, of) = (self.topic.id, metadata.clone(), letters.clone());
+        let answer =
+            commit::propose(self.broker, self.lake, topic, base, at, vec![], of, ends, settled).await;
+        let record = self.record()?;
+        match answer {
+            Answer::Conflict => return Ok(false),
+            Answer::Refused => {
+                return Err("the commit of the new files was refused; the broker's log has the reason".into());
+            }
+            Answer::Unknown if record.metadata != metadata && record.rebuild.is_some() => {
+                return Err(
+                    "it is unknown whether the new files were committed. Run it again to continue".into()
+                );
+            }
+            Answer::Unknown | Answer::Done => {}
+        }
+        let mut copied = Ok(());
+        if record.metadata == metadata {
+            copied = self.lake.copies.copy(&self.store, &record.location, record.version, bytes).await;
+            if let (Some(d), Some(bytes)) = (letters, letter_bytes) {
+                let more = self.lake.copies.copy(&self.store, &d.location, record.version, bytes).await;
+                copied = copied.and(more);
+            }
+        }
+        let removed =
+            self.store.remove_all(&self.shadow.location).await.map(|_| ()).map_err(|e| e.to_string());
+        if let Err(e) = copied.and(removed) {
+            self.broker
+                .metrics
+                .lake
+                .failed(&format!("cleaning up after the rebuild of table {}: {e}", record.table));
+        }
+        Ok(true)
+    }
+}
+
+/// Paths of everything that a rebuild will need: no sweep of the table may take them.
+pub async fn needed(store: &Store, table: &LakeTable) -> Result<BTreeSet<String>, String> {
+    let Some(r) = &table.rebuild else { return Ok(BTreeSet::new()) };
+    let own = store.list_all(&r.location).await.map_err(|e| e.to_string())?;
+    let mut out: BTreeSet<String> = own.into_iter().map(|f| f.path).collect();
+    if !r.metadata.is_empty() {
+        let files = named(store, &as_table(r)).await?;
+        out.extend(files.into_iter().filter_map(|(_, f)| store.path_of(&f.path)));
+    }
+    Ok(out)
+}

@@ -1,0 +1,287 @@
+//! How far each table is behind its topic, and how large it is: `lipno lake status`.
+//!
+//! Invariant: what is told is of one moment of the record; a lag is never negative. Called by the HTTP listener.
+
+use super::{Lake, columns, home, read, view};
+use crate::broker::Broker;
+use crate::config::topic::LakeMode;
+use crate::replicas::Replica;
+use crate::topics::TopicEntry;
+use protocol::ids::TopicId;
+use raft::{Image, LakeTable};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::iceberg::metadata::TableMetadata;
+use tiering::typed::{COLUMNS_MAX, Column, Columns, Format, Kind, Role, ValueFormat};
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Status {
+    /// None for a table whose topic is gone.
+    pub topic: Option<String>,
+    pub topic_id: String,
+    pub table: String,
+    pub location: String,
+    pub metadata: Option<String>,
+    pub mode: &'static str,
+    pub version: u64,
+    pub partitions: usize,
+    /// Records that could be in the table and are not, over all partitions.
+    pub lag_offsets: i64,
+    /// Age of the oldest of these.
+    pub lag_ms: i64,
+    pub lag_bytes: u64,
+    pub rows: i64,
+    pub files: i64,
+    pub bytes: i64,
+    pub columns: usize,
+    /// Columns that the table gets by itself.
+    pub columns_max: usize,
+    /// Columns that have not every value of their path, each with what is to be known of it.
+    pub columns_incomplete: BTreeMap<String, String>,
+    /// Keys that should have had a column since the start, the most of one batch, and found no room; 0 once there is room.
+    pub keys_without_column: usize,
+    /// A setting that has no effect, and why.
+    pub warning: Option<&'static str>,
+    pub snapshots: usize,
+    pub last_commit_ms: Option<i64>,
+    pub dead_letters: i64,
+    /// Ranges of offsets that the log had lost before they were converted.
+    pub gaps: usize,
+    /// What keeps new records out of the table, and why its metadata could not be read.
+    pub error: Option<String>,
+    /// The metadata could not be read: rows, files, bytes and snapshots are 0 because nobody knows them.
+    pub size_unknown: bool,
+}
+
+impl Status {
+    fn add_error(&mut self, why: String) {
+        self.error = Some(match self.error.take() {
+            Some(other) if other != why => format!("{other}; {why}"),
+            _ => why,
+        });
+    }
+}
+
+/// All tables that were asked for, and what concerns each of them.
+#[derive(Clone, Debug, Serialize)]
+pub struct Overview {
+    pub tables: Vec<Status>,
+    /// Why the store takes or gives nothing.
+    pub store_error: Option<String>,
+}
+
+/// What one partition has and its table does not.
+fn lag(p: &Replica, committed: Option<i64>, now_ms: i64) -> (i64, i64, u64) {
+    let (from, end) = view::lacking(p, committed);
+    if from >= end {
+        return (0, 0, 0);
+    }
+    let age_ms = match p.reader().batch_at(from, end) {
+        Ok(Some(b)) => now_ms.saturating_sub(b.append_ms).max(0),
+        // The log moves on beneath us; the next look tells.
+        Ok(None) | Err(_) => 0,
+    };
+    (end - from, age_ms, p.reader().available(from, end, u64::MAX).unwrap_or(0))
+}
+
+/// Why records of a topic are not in its table, if there is more to it than that their time has not come.
+pub fn obstacle(lake: &Lake, image: &Image, t: &TopicEntry) -> Option<String> {
+    if !super::wants(t) {
+        return Some("lake.mode=off".into());
+    }
+    let suspended = || {
+        let table = image.lake.get(&t.id)?;
+        t.locals().find_map(|p| view::suspended(t, table, p))
+    };
+    let open = || t.locals().find_map(|p| view::transaction(p));
+    let failed = lake.failures.of(image, t.id).or_else(|| lake.trouble());
+    failed.or_else(|| home::unread(image, t.id)).or_else(suspended).or_else(open)
+}
+
+/// Whether a table may get more columns by itself.
+fn has_room(columns: &Columns, columns_max: usize) -> bool {
+    columns.living().filter(|c| !c.path.is_empty()).count() < columns_max.min(COLUMNS_MAX)
+}
+
+/// Keys that found no room for a column, if there still is none.
+pub fn crowded(lake: &Lake, t: &TopicEntry, columns: &Columns) -> usize {
+    match has_room(columns, t.config.load().lake_format.columns_max) {
+        true => 0,
+        false => lake.tallies.crowded(t.id, columns.len()),
+    }
+}
+
+const IN_DOUBT: &str =
+    "the cluster was recovered, so unused files stay until lipno lake verify has passed for this topic";
+
+fn of_topic(broker: &Broker, lake: &Lake, image: &Image, id: TopicId) -> Status {
+    let mut s = Status { topic_id: id.to_string(), mode: "off", ..Status::default() };
+    let table = image.lake.get(&id);
+    let columns = table.map(|t| columns::of_table(t)).unwrap_or_default();
+    if let Some(t) = table {
+        s.table.clone_from(&t.table);
+        s.location.clone_from(&t.location);
+        (s.version, s.columns) = (t.version, columns.living().count());
+        s.columns_incomplete = incomplete(&columns);
+        s.gaps = t.gaps.values().map(Vec::len).sum();
+    }
+    let Some(entry) = broker.topics.by_id(id) else {
+        s.error = lake.failures.of(image, id);
+        return s;
+    };
+    s.keys_without_column = crowded(lake, &entry, &columns);
+    if let Some(t) = table {
+        s.gaps = entry.locals().map(|p| super::gaps(t, p).len()).sum();
+    }
+    let format = entry.config.load().lake_format.clone();
+    s.columns_max = format.columns_max;
+    s.warning = table
+        .filter(|t| t.is_in_doubt)
+        .map(|_| IN_DOUBT)
+        .or_else(|| warning(&format, &columns, s.version > 0));
+    s.topic = Some(entry.name.to_string());
+    s.partitions = entry.count() as usize;
+    if entry.config.load().lake_mode == LakeMode::Copy {
+        s.mode = "copy";
+    }
+    let now_ms = broker.clock.now().wall_ms;
+    for p in entry.locals() {
+        let committed = table.and_then(|t| t.offsets.get(&p.id.partition.0).copied());
+        let (offsets, age_ms, bytes) = lag(p, committed, now_ms);
+        s.lag_offsets += offsets;
+        s.lag_ms = s.lag_ms.max(age_ms);
+        s.lag_bytes += bytes;
+    }
+    if super::wants(&entry) {
+        s.error = match s.lag_offsets {
+            0 => lake.failures.of(image, id).or_else(|| home::unread(image, id)),
+            _ => obstacle(lake, image, &entry),
+        };
+    }
+    s
+}
+
+/// A setting that has no effect, or a table that stays without columns for want of one.
+fn warning(format: &Format, columns: &Columns, has_rows: bool) -> Option<&'static str> {
+    let is_bare = has_rows && format.typed && !columns.living().any(|c| !c.path.is_empty());
+    match &format.value {
+        ValueFormat::Csv(csv) if csv.header.is_empty() => {
+            Some("lake.value.format=csv has no effect without lake.csv.header")
+        }
+        ValueFormat::Auto if is_bare => Some(
+            "no typed columns, because most values are not JSON objects. For CSV, set lake.value.format=csv and \
+             lake.csv.header; with lake.value.format=json, kafka_error has the reason for each row",
+        ),
+        _ => None,
+    }
+}
+
+/// Columns whose plain name has not every value.
+pub fn incomplete(columns: &Columns) -> BTreeMap<String, String> {
+    let has_text = |c: &Column| columns.living().any(|t| t.role == Role::Text && t.path == c.path);
+    let is_one = |c: &&Column| c.is_open || (c.role == Role::Plain && c.kind != Kind::String && has_text(c));
+    let notes = columns.notes();
+    columns
+        .living()
+        .filter(is_one)
+        .filter_map(|c| Some((c.name.clone(), notes.get(&c.id)?.clone())))
+        .collect()
+}
+
+fn total(m: &TableMetadata, key: &str) -> i64 {
+    m.current().and_then(|s| s.summary.get(key)?.parse().ok()).unwrap_or(0)
+}
+
+fn add_metadata(s: &mut Status, m: &TableMetadata) {
+    s.rows = total(m, "total-records");
+    (s.files, s.bytes) = (total(m, "total-data-files"), total(m, "total-files-size"));
+    s.snapshots = m.snapshots.len();
+    s.last_commit_ms = m.current().map(|s| s.timestamp_ms);
+}
+
+/// How long a status waits for a table's metadata: the lag, which is known without the store, matters most when that is away.
+const METADATA_WAIT: Duration = Duration::from_secs(5);
+
+const AWAY: &str = "the lake's store does not answer";
+
+/// An answer of the store, if it comes soon. Of a store that let one wait too long nothing more is asked.
+async fn soon<T>(answer: impl Future<Output = Result<T, String>>, is_away: &mut bool) -> Result<T, String> {
+    if !*is_away && let Ok(answer) = tokio::time::timeout(METADATA_WAIT, answer).await {
+        return answer;
+    }
+    *is_away = true;
+    Err(AWAY.into())
+}
+
+/// What a table's metadata says of its size.
+async fn add_size(lake: &Lake, t: &LakeTable, s: &mut Status, is_away: &mut bool) {
+    let read = async |t: &LakeTable| read::metadata(&*lake.store()?, t).await;
+    s.metadata = Some(format!("{}/{}", lake.uri(), t.metadata));
+    match soon(read(t), is_away).await {
+        Ok(m) => add_metadata(s, &m),
+        Err(e) => {
+            s.size_unknown = true;
+            s.add_error(e);
+        }
+    }
+    if let Some(d) = &t.dead_letters {
+        match soon(read(&read::as_table(d)), is_away).await {
+            Ok(m) => s.dead_letters = total(&m, "total-records"),
+            Err(e) => s.add_error(e),
+        }
+    }
+}
+
+/// The table of this topic, or of all that have one or want one.
+pub async fn status(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    only: Option<TopicId>,
+) -> Result<Overview, String> {
+    let image = broker.metadata.image();
+    let (b, l, i) = (broker.clone(), lake.clone(), image.clone());
+    // Looks into logs, which may have to be read from disk.
+    let found = tokio::task::spawn_blocking(move || {
+        let is_wanted = |id: &TopicId| match only {
+            Some(only) => *id == only,
+            None => i.lake.contains_key(id) || b.topics.by_id(*id).is_some_and(|t| super::wants(&t)),
+        };
+        let topics = i.topics.values().map(|t| t.id).chain(i.lake.keys().copied());
+        let ids: std::collections::BTreeSet<TopicId> = topics.filter(is_wanted).collect();
+        ids.into_iter().map(|id| (id, of_topic(&b, &l, &i, id))).collect::<Vec<_>>()
+    });
+    let found = found.await.map_err(|e| e.to_string())?;
+    let (mut tables, mut is_away) = (Vec::with_capacity(found.len()), false);
+    for (id, mut s) in found {
+        if let Some(t) = image.lake.get(&id).filter(|t| !t.metadata.is_empty()) {
+            add_size(lake, t, &mut s, &mut is_away).await;
+        }
+        tables.push(s);
+    }
+    tables.sort_by(|a, b| (&a.topic, &a.table).cmp(&(&b.topic, &b.table)));
+    let store_error = lake.trouble().or_else(|| is_away.then(|| AWAY.to_string()));
+    Ok(Overview { tables, store_error })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_that_was_raised_leaves_room() {
+        let column = |n: i32| Column { id: n, path: vec![n.to_string()], ..Column::default() };
+        let columns = Columns::new((1..=3).map(column).chain([Column::default()]).collect());
+        assert!(!has_room(&columns, 3) && has_room(&columns, 4), "what has no path of its own takes no room");
+    }
+
+    #[test]
+    fn errors_are_told_once() {
+        let mut s = Status::default();
+        for why in ["no key", "no key", "v1 is missing"] {
+            s.add_error(why.into());
+        }
+        assert_eq!(s.error.as_deref(), Some("no key; v1 is missing"));
+    }
+}

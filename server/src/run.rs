@@ -1,0 +1,239 @@
+//! Starting and stopping a broker: folders, ports, metadata, registration, logs, threads, roles, clients, in this order.
+//!
+//! Invariants: nothing is served before every log is recovered; a folder in use, or of another cluster or node, is
+//! refused before anything in it changes; stopping hands partitions over and writes checkpoints.
+
+use crate::broker::Broker;
+use crate::cleaner::Cleaner;
+use crate::clock::Clock;
+use crate::cluster::entry::{Entry, WaitsFor};
+use crate::cluster::member::{self, Member};
+use crate::config::BrokerConfig;
+use crate::config::dynamic::Live;
+use crate::coordinator_log::Coordinators;
+use crate::groups::Groups;
+use crate::http::{self, HttpThread, Starting};
+use crate::listen::{self, Bound};
+use crate::net::admission::Net;
+use crate::net::listener::{self, NetworkThread};
+use crate::replicas::{Dir, Replicas, open_dir, run_dir};
+use crate::transactions::Txns;
+use crate::{cluster, housekeeping, identity, limits, metrics, peer, tier_link};
+use protocol::ids::BrokerId;
+use raft::Command;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::dir::DirLock;
+use storage::journal::Settings;
+
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error("{0}")]
+    Dir(#[from] storage::dir::DirError),
+    #[error("{0}")]
+    Metadata(#[from] raft::MetadataError),
+    #[error("{0}")]
+    Log(#[from] storage::LogError),
+    #[error("{0}")]
+    Other(String),
+}
+
+pub(crate) fn other(e: impl std::fmt::Display) -> StartError {
+    StartError::Other(e.to_string())
+}
+
+/// A broker that serves.
+pub struct Running {
+    pub broker: Arc<Broker>,
+    pub addresses: Vec<SocketAddr>,
+    pub http: SocketAddr,
+    pub net: Arc<Net>,
+    lake: Arc<crate::lake::Lake>,
+    /// The network threads live as long as these.
+    threads: Vec<NetworkThread>,
+    dirs: Vec<(Arc<Dir>, std::thread::JoinHandle<()>)>,
+    cleaner: Cleaner,
+    coordinators: Coordinators,
+    accepting: Vec<tokio::task::JoinHandle<()>>,
+    tasks: Vec<tokio::task::JoinHandle<()>>,
+    http_thread: HttpThread,
+    _locks: Vec<DirLock>,
+    _member: Member,
+}
+
+fn open_dirs(config: &BrokerConfig) -> Result<Vec<Arc<Dir>>, StartError> {
+    let only = config.log_dirs.len() == 1;
+    config
+        .log_dirs
+        .iter()
+        .map(|path| {
+            let on_failure = move |why: &str| {
+                if only {
+                    // Nothing can be served any more; a restart recovers what is on disk.
+                    tracing::error!("{why}: the only log dir failed, stopping");
+                    std::process::exit(1);
+                }
+            };
+            let dir = open_dir(path, Box::new(on_failure))?;
+            dir.set_journal(Settings { salt: uuid::Uuid::new_v4().as_u64_pair().0, ..Settings::default() });
+            Ok(Arc::new(dir))
+        })
+        .collect()
+}
+
+/// Opens the logs of a registered broker. The command says what was found, and makes the broker live.
+fn open_logs(
+    config: &BrokerConfig,
+    live: &Arc<Live>,
+    member: &Member,
+    epoch: i64,
+    clock: Clock,
+) -> Result<(Arc<Replicas>, Command), StartError> {
+    let (me, dirs) = (BrokerId(config.node_id), open_dirs(config)?);
+    let replicas = Arc::new(Replicas::new(me, member.incarnation, &config.cluster, live.clone(), dirs));
+    // Every new image reaches the partitions before the proposer of the change hears of it.
+    let following = replicas.clone();
+    let set = member.on_image.set(Box::new(move |image| following.follow(image, clock.now())));
+    debug_assert!(set.is_ok());
+    let image = member.metadata.image();
+    replicas.refuse_unknown(&image).map_err(StartError::Other)?;
+    let found = replicas.recover(&image, clock.now())?;
+    Ok((replicas, rules::boot::ready(&image, me, epoch, found)))
+}
+
+/// Starts a broker; returns once it serves. A member of a cluster waits for a quorum, however long that takes.
+pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
+    config.tell_remarks();
+    let clock = Clock::new();
+    let recorder = metrics::install().map_err(other)?;
+    let _locks = identity::hold(&config)?;
+    let found = identity::look(&config)?;
+    // Before the ports: of brokers that start together, the one that the others join gets the usual ones.
+    let entry = Entry::find(&config, found.as_ref()).await.map_err(StartError::Other)?;
+    let bound = listen::bind(&config).await?;
+    let ports = listen::bind_ports(&config).await?;
+    let (waits_for, http) = (WaitsFor::default(), ports.http_address);
+    let mut starting = Starting::new(&config, ports.http, waits_for.clone());
+    let port = entry.port(&config, ports.peer, ports.advertised_peer.clone());
+    let member = starting.during(Member::start(&mut config, found, entry, port, clock, waits_for)).await?;
+    let listeners = listen::advertised(&config, &bound)?;
+    let epoch = starting.during(member.register(&config, listeners, ports.advertised_http)).await?;
+    let (node, cluster_id) = (config.node_id, member.metadata.image().cluster_id.clone());
+    tracing::info!("node {node} of cluster {cluster_id}: peers {}, http {http}", ports.advertised_peer);
+    let live = Arc::new(Live::new(&config));
+    let (replicas, ready) = open_logs(&config, &live, &member, epoch, clock)?;
+    let ((groups, group_calls), (txns, txn_calls)) = (Groups::channel(), Txns::channel());
+    let (metadata, incarnation) = (member.metadata.clone(), member.incarnation);
+    let broker =
+        Broker::new(config, live.clone(), clock, metadata, incarnation, epoch, replicas, groups, txns);
+    let broker = Arc::new(broker);
+    let lake = crate::lake::prepare(&broker).await.map_err(other)?;
+    let dirs = broker.replicas.dirs().iter().cloned().map(dir_thread).collect::<Result<Vec<_>, _>>()?;
+    let threads = network_threads(&broker)?;
+    let mut tasks = vec![peer::start(&broker, &threads), tokio::spawn(cluster::watch::run(broker.clone()))];
+    starting.during(member.ready(broker.me, ready)).await?;
+    let coordinators = Coordinators::start(broker.clone(), group_calls, txn_calls).map_err(other)?;
+    let cleaner = Cleaner::start(broker.clone()).map_err(other)?;
+    tasks.extend([
+        housekeeping::start(broker.clone()),
+        tokio::spawn(tier_link::run(broker.clone(), lake.clone())),
+        tokio::spawn(crate::lake::upkeep::run(broker.clone(), lake.clone())),
+    ]);
+    let net = Net::new(live, broker.metrics.connections.clone());
+    let (addresses, accepting) = serve(&broker, &net, bound, &threads)?;
+    let http_thread = starting.serve(http::service(broker.clone(), lake.clone(), recorder)).map_err(other)?;
+    Ok(Running {
+        broker,
+        addresses,
+        http,
+        net,
+        lake,
+        threads,
+        dirs,
+        cleaner,
+        coordinators,
+        accepting,
+        tasks,
+        http_thread,
+        _locks,
+        _member: member,
+    })
+}
+
+fn dir_thread(dir: Arc<Dir>) -> Result<(Arc<Dir>, std::thread::JoinHandle<()>), StartError> {
+    let runner = dir.clone();
+    let handle =
+        std::thread::Builder::new().name("log-dir".into()).spawn(move || run_dir(runner)).map_err(other)?;
+    Ok((dir, handle))
+}
+
+fn network_threads(broker: &Arc<Broker>) -> Result<Vec<NetworkThread>, StartError> {
+    let cores = std::thread::available_parallelism().map_or(1, |n| n.get());
+    let n = if broker.config.num_network_threads == 0 { cores } else { broker.config.num_network_threads };
+    (0..n).map(|i| listener::network_thread(broker.clone(), i).map_err(other)).collect()
+}
+
+type Serving = (Vec<SocketAddr>, Vec<tokio::task::JoinHandle<()>>);
+
+fn serve(
+    broker: &Arc<Broker>,
+    net: &Arc<Net>,
+    bound: Bound,
+    threads: &[NetworkThread],
+) -> Result<Serving, StartError> {
+    let mut addresses = Vec::new();
+    let mut accepting = Vec::new();
+    for (index, (listener, l)) in bound.into_iter().enumerate() {
+        addresses.push(listen::address(&listener, &l).map_err(other)?);
+        accepting.push(listener::start(broker.clone(), net.clone(), l, index, threads.to_vec()));
+    }
+    Ok((addresses, accepting))
+}
+
+impl Running {
+    /// Hands partitions over, takes no more connections and requests, answers those in flight, writes checkpoints, leaves Raft.
+    pub async fn stop(self) {
+        let began = self.broker.clock.instant_now();
+        member::hand_over(&self.broker).await;
+        for t in &self.accepting {
+            t.abort();
+        }
+        // Not waited for: a coordinator that is stuck must not hold the stop up.
+        self.broker.groups.drain();
+        let left =
+            self.net.drain(Duration::from_millis(limits::DRAIN_MS_MAX).saturating_sub(began.elapsed())).await;
+        if left > 0 {
+            tracing::warn!("{left} connections did not end in time and are cut off");
+        }
+        drop(self.threads);
+        if tokio::time::timeout(Duration::from_millis(limits::LAKE_STOP_MS_MAX), self.lake.stop())
+            .await
+            .is_err()
+        {
+            tracing::info!(
+                "a job of the lake did not end in time and is cut off; it is done again after the start"
+            );
+        }
+        for t in &self.tasks {
+            t.abort();
+        }
+        let (cleaner, http, coordinators) = (self.cleaner, self.http_thread, self.coordinators);
+        let stop = move || {
+            http.stop();
+            coordinators.stop();
+            cleaner.stop();
+        };
+        if tokio::task::spawn_blocking(stop).await.is_err() {
+            tracing::error!("the log cleaner was not waited for");
+        }
+        for (dir, thread) in self.dirs {
+            dir.queue.stop();
+            let joined = tokio::task::spawn_blocking(move || thread.join()).await;
+            if !matches!(joined, Ok(Ok(()))) {
+                tracing::error!("a log dir's thread ended badly");
+            }
+        }
+        self.broker.metadata.stop().await;
+    }
+}
