@@ -4,7 +4,7 @@
 //! partition that is stuck holds up no other, and is tried less often the longer that lasts. The other end is `session`.
 
 use crate::partition::{Ask, Partition, Stuck, Wake};
-use crate::replicas::Replicas;
+use crate::replicas::{Replicas, Term};
 use crate::session::partition_id;
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicPartition};
@@ -34,7 +34,7 @@ pub enum Next {
 
 struct Slot<D: Disk, W: Wake> {
     partition: Arc<Partition<D, W>>,
-    epoch: i32,
+    term: Term,
     /// What the leader was told last.
     asked: Option<FetchPartition>,
     /// Since when it has not got on, and when it is tried again.
@@ -96,7 +96,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
         }
         let until_ms = self.applied_ms + GATHER_MS;
         while let Some(id) = self.fresh.last().filter(|_| now.mono_ms < until_ms) {
-            let ask = self.slots.get(id).map(|s| s.partition.ask(now, s.epoch, &self.token));
+            let ask = self.slots.get(id).map(|s| s.partition.ask(now, s.term.epoch, &self.token));
             if matches!(ask, Some(Ask::Busy)) {
                 return Next::Wait { until_ms: Some(until_ms) };
             }
@@ -134,13 +134,13 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
             return;
         }
         let mut old = std::mem::take(&mut self.slots);
-        for (partition, epoch) in self.replicas.led_by(self.leader) {
+        for (partition, term) in self.replicas.led_by(self.leader) {
             let id = partition.id;
-            let is_same = old.get(&id).is_some_and(|s| s.epoch == epoch);
+            let is_same = old.get(&id).is_some_and(|s| s.term == term);
             let kept = if is_same { old.remove(&id) } else { None };
             let slot = kept.unwrap_or_else(|| {
                 self.due.insert(id);
-                Slot { partition, epoch, asked: None, stuck_ms: None, retry_ms: i64::MIN, is_reported: false }
+                Slot { partition, term, asked: None, stuck_ms: None, retry_ms: i64::MIN, is_reported: false }
             });
             self.slots.insert(id, slot);
         }
@@ -158,7 +158,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
                 wait_ms = wait_ms.min(slot.retry_ms - now.mono_ms);
                 return true;
             }
-            match slot.partition.ask(now, slot.epoch, &self.token) {
+            match slot.partition.ask(now, slot.term.epoch, &self.token) {
                 Ask::Ready { mut position, again } => {
                     position.partition_max_bytes = settings.fetch_max_bytes;
                     slot.asked = Some(position.clone());

@@ -499,3 +499,14 @@ fn a_coordinator_hears_a_refusal_while_the_high_watermark_stands() {
     c.converges_at(2);
     assert_eq!(heard(&client), Some(refusal));
 }
+
+#[test]
+fn a_follower_is_told_again_what_it_forgot_while_it_was_fenced() {
+    let mut c = without_third("b");
+    c.unfence(3);
+    c.fetch(3, 1);
+    // Both images come between two requests, so the fetcher sees the same role in the same epoch.
+    depose(&mut c, 3);
+    c.converges_at(2);
+    assert!(c.at(3).confirmed_epoch().is_some());
+}

@@ -62,6 +62,16 @@ impl Default for Settings {
 /// Gives the configs of a topic of the image. Asked for new topics, and when their own or a broker's configs changed.
 pub type ConfigOf<'a> = &'a dyn Fn(&Topic) -> PartitionConfig;
 
+/// A time in which a replica has one role. A broker that is fenced for a moment has two in the same leader epoch, and its
+/// replicas forget in between what their leaders said.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Term {
+    /// The leader epoch.
+    pub epoch: i32,
+    /// How often roles had changed on this broker when it began.
+    since: u64,
+}
+
 pub struct Replicas<D: Disk, W: Wake> {
     me: BrokerId,
     incarnation: Uuid,
@@ -69,8 +79,8 @@ pub struct Replicas<D: Disk, W: Wake> {
     dirs: Vec<Arc<LogDir<D>>>,
     settings: Settings,
     all: RwLock<BTreeMap<TopicPartition, Arc<Partition<D, W>>>>,
-    /// Those that have other replicas, with role and leader epoch.
-    shared: RwLock<BTreeMap<TopicPartition, (Arc<Partition<D, W>>, Role, i32)>>,
+    /// Those that have other replicas.
+    shared: RwLock<BTreeMap<TopicPartition, (Arc<Partition<D, W>>, Role, Term)>>,
     /// How often `shared` changed, and when it did last.
     changes: AtomicU64,
     changed_ms: AtomicI64,
@@ -139,11 +149,11 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         !self.shared.read().is_empty()
     }
 
-    /// The replicas that follow a broker, each with the leader epoch.
-    pub(crate) fn led_by(&self, leader: BrokerId) -> Vec<(Arc<Partition<D, W>>, i32)> {
+    /// The replicas that follow a broker.
+    pub(crate) fn led_by(&self, leader: BrokerId) -> Vec<(Arc<Partition<D, W>>, Term)> {
         let shared = self.shared.read();
         let following = shared.values().filter(|(_, role, _)| *role == Role::Follower(leader));
-        following.map(|(p, _, epoch)| (p.clone(), *epoch)).collect()
+        following.map(|(p, _, term)| (p.clone(), *term)).collect()
     }
 
     /// This broker and its broker epoch.
@@ -242,8 +252,11 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                 let (role, epoch) = (view.role, view.leader_epoch);
                 replica.follow(now, view, lake.and_then(|l| l.offsets.get(&index).copied()));
                 if is_shared {
-                    let before = self.shared.write().insert(replica.id, (replica, role, epoch));
-                    is_new |= before.is_none_or(|(_, r, e)| (r, e) != (role, epoch));
+                    let mut shared = self.shared.write();
+                    if shared.get(&replica.id).is_none_or(|(_, r, t)| (*r, t.epoch) != (role, epoch)) {
+                        shared.insert(replica.id, (replica, role, Term { epoch, since: self.changes() }));
+                        is_new = true;
+                    }
                 }
             }
         }
