@@ -2,8 +2,8 @@
 //!
 //! Invariant: in release builds every answer is a constant `false` and the compiler drops the wrong branch. In
 //! builds with debug assertions a test switches one rule wrong for its own thread, and `cargo xtask crash` one for a
-//! whole process, by its name in CRASH_TEST_WRONG; nothing else ever does. Asked by the log, the partition and the
-//! group coordinator.
+//! whole process, by its name in CRASH_TEST_WRONG; nothing else ever does. Asked by the log, the partition, the
+//! coordinators, and what decides who gets in.
 
 /// A rule that can be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -122,6 +122,20 @@ pub enum Rule {
     FollowerBehindLakeOffline,
     /// The lake takes rows from before an unclean election.
     LakeEpochIgnored,
+    /// An ACL that allows counts although another one denies.
+    AllowBeatsDeny,
+    /// An ACL that denies Read denies Describe, too.
+    DenyOfReadHidesDescribe,
+    /// A connection keeps its decisions when the ACLs change.
+    DecisionOutlivesEpoch,
+    /// A TLS session is resumed with a client certificate that nobody checks again.
+    ResumedSessionKeepsCertificate,
+    /// SCRAM's last message may have another nonce than the broker gave.
+    NonceNotCompared,
+    /// A fetch that waited gets records by the ACLs of the time when it came.
+    ParkedFetchNotJudged,
+    /// A connection waits for its socket although TLS holds bytes of a request.
+    WakeUpLostInTls,
 }
 
 impl Rule {
@@ -183,6 +197,17 @@ impl Rule {
         Rule::LostReplicaOpensEmpty,
         Rule::FollowerBehindLakeOffline,
         Rule::LakeEpochIgnored,
+    ];
+
+    /// The rules of encryption, logins and rights.
+    pub const SECURITY: [Rule; 7] = [
+        Rule::AllowBeatsDeny,
+        Rule::DenyOfReadHidesDescribe,
+        Rule::DecisionOutlivesEpoch,
+        Rule::ResumedSessionKeepsCertificate,
+        Rule::NonceNotCompared,
+        Rule::ParkedFetchNotJudged,
+        Rule::WakeUpLostInTls,
     ];
 }
 
