@@ -9,10 +9,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::fs as sys;
 use std::fs::File;
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 pub trait Disk: Send + Sync + 'static {
     type File: DiskFile;
@@ -146,6 +147,8 @@ pub fn read_file<D: Disk>(disk: &D, path: &Path, max: u64) -> io::Result<Option<
 /// A read-only map of a whole file.
 pub struct Map {
     map: memmap2::Mmap,
+    /// Weak, or answers that wait for their clients would keep more files open than the process may have.
+    file: Weak<File>,
 }
 
 /// Pages asked about in one call.
@@ -181,6 +184,23 @@ impl Map {
         true
     }
 
+    fn read_exact(&self, at: usize, into: &mut [u8]) -> io::Result<()> {
+        if let Some(file) = self.file.upgrade() {
+            return file.read_exact_at(into, at as u64);
+        }
+        // The file is closed and may be deleted. Through a pipe it is still the kernel that touches the map.
+        let (mut reader, mut writer) = io::pipe()?;
+        rustix::io::ioctl_fionbio(&writer, true)?;
+        let mapped = self.map.get(at..at + into.len()).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let mut done = 0;
+        while let Some(rest) = mapped.get(done..).filter(|rest| !rest.is_empty()) {
+            let n = writer.write(rest)?;
+            reader.read_exact(into.get_mut(done..done + n).unwrap_or_default())?;
+            done += n;
+        }
+        Ok(())
+    }
+
     fn populate(&self, at: usize, len: usize) -> io::Result<()> {
         match self.map.advise_range(memmap2::Advice::PopulateRead, at, len) {
             // A kernel before 5.14: the write itself will wait for the disk.
@@ -191,7 +211,7 @@ impl Map {
 }
 
 /// Bytes of a log on their way to a socket. There is no `Deref`: touching a mapped page in user space could
-/// raise SIGBUS, so the bytes only go into `writev`.
+/// raise SIGBUS, so the bytes only go into `writev`, or the kernel copies them.
 #[derive(Clone)]
 pub enum Slice {
     Mapped { map: Arc<Map>, at: usize, len: usize },
@@ -227,6 +247,17 @@ impl Slice {
         }
     }
 
+    /// Copies the bytes from `skip` on, as far as they fit, and returns their number. Waits for the disk unless they are resident.
+    pub fn read_into(&self, skip: usize, into: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Slice::Mapped { map, at, len } => {
+                let n = into.len().min(len.saturating_sub(skip));
+                map.read_exact(at + skip, into.get_mut(..n).unwrap_or_default()).map(|()| n)
+            }
+            Slice::Bytes(b) => b.get(skip..).unwrap_or_default().read(into),
+        }
+    }
+
     /// The bytes from `skip` on, for a vectored write and nothing else.
     pub fn for_writev(&self, skip: usize) -> IoSlice<'_> {
         match self {
@@ -243,14 +274,14 @@ impl Slice {
 pub struct RealDisk;
 
 pub struct RealFile {
-    file: File,
+    file: Arc<File>,
     /// Made on first use; replaced by a larger one when the file outgrew it. Older slices keep the older map.
     map: Mutex<Option<Arc<Map>>>,
 }
 
 impl RealFile {
     fn new(file: File) -> RealFile {
-        RealFile { file, map: Mutex::new(None) }
+        RealFile { file: Arc::new(file), map: Mutex::new(None) }
     }
 
     fn mapped(&self, need: u64, capacity: u64) -> io::Result<Arc<Map>> {
@@ -264,8 +295,8 @@ impl RealFile {
         #[expect(unsafe_code, reason = "mapping a file is unsafe because others may shrink it")]
         // SAFETY: the map is read-only, its pages are only read by the kernel on our behalf (see `Slice`), log
         // files are never truncated while mapped, and pages past the end of the file are never sliced.
-        let map = unsafe { memmap2::MmapOptions::new().len(len).map(&self.file)? };
-        let map = Arc::new(Map { map });
+        let map = unsafe { memmap2::MmapOptions::new().len(len).map(&*self.file)? };
+        let map = Arc::new(Map { map, file: Arc::downgrade(&self.file) });
         *held = Some(map.clone());
         Ok(map)
     }
@@ -341,7 +372,7 @@ impl Disk for RealDisk {
 
 impl DiskFile for RealFile {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
-        std::os::unix::fs::FileExt::read_at(&self.file, buf, at)
+        self.file.read_at(buf, at)
     }
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<usize> {
         Ok(rustix::io::pwritev(&self.file, parts, at)?)
@@ -402,6 +433,25 @@ mod tests {
         let past_the_end = f.slice(4_000_000, 10, 1 << 30).unwrap();
         assert!(!past_the_end.is_resident());
         assert!(past_the_end.populate().is_err(), "an error, not a signal");
+    }
+
+    #[test]
+    fn a_slice_is_copied_also_when_its_file_is_gone() {
+        let dir = tempfile::tempdir().unwrap();
+        let f = RealDisk.create(&dir.path().join("f")).unwrap();
+        let content: Vec<u8> = (0..300_000u32).map(|i| (i % 251) as u8).collect();
+        write_all_at(&f, &[&content], 0).unwrap();
+        let [slice, past_the_end] = [5_000, 400_000].map(|at| f.slice(at, 200_000, 1 << 30).unwrap());
+        let check = || {
+            let mut into = vec![0; 250_000];
+            assert_eq!(slice.read_into(7, &mut into).unwrap(), 199_993);
+            assert!(into[..199_993] == content[5_007..205_000]);
+            assert_eq!(slice.read_into(0, &mut into[..10]).unwrap(), 10);
+            assert!(past_the_end.read_into(0, &mut into).is_err(), "an error, not a signal");
+        };
+        check();
+        drop((f, dir));
+        check();
     }
 
     #[test]
