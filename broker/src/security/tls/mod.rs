@@ -1,0 +1,286 @@
+//! What a listener with TLS shows and whom it trusts, from files that may change while it runs.
+//!
+//! Invariants: what cannot be used never replaces what is in use; keys and trust change apart from each other, so a bad key store holds
+//! no revocation back; a client's certificate counts only as long as a new handshake would accept it. `net` moves the bytes.
+
+mod config;
+pub(super) mod der;
+mod explain;
+mod keys;
+mod locked;
+mod pem;
+mod store;
+mod trust;
+mod watch;
+mod x509;
+
+pub use config::{ClientAuth, KEYS, TlsConfig};
+pub use explain::{explain, is_about_certificate};
+pub use pem::certificates;
+pub use trust::{Trust, verify_signature};
+pub use watch::watch;
+
+use arc_swap::ArcSwap;
+use keys::Keys;
+use pem::{Block, Kind};
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::CertifiedKey;
+use rustls::{CommonState, ServerConfig};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::wrong::{self, Rule};
+use store::{Source, Store, fingerprint};
+use x509::{Certificate, Revoked};
+
+/// ring's cryptography with AES-128 first, which costs the least CPU.
+pub fn provider() -> CryptoProvider {
+    use rustls::CipherSuite::*;
+    let first = [
+        TLS13_AES_128_GCM_SHA256,
+        TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
+        TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+    ];
+    let mut provider = ring::default_provider();
+    provider.cipher_suites.sort_by_key(|suite| !first.contains(&suite.suite()));
+    provider
+}
+
+/// A client's unencrypted key with its chain, from files that have both between them.
+pub fn identity(files: &[&Path]) -> Result<Arc<CertifiedKey>, String> {
+    let store = Store(files.iter().map(|path| Source::File("", path.into())).collect());
+    let blocks = store.blocks()?;
+    if blocks.iter().any(|block| block.kind == Kind::EncryptedKey) {
+        return Err(store.blame("its key is encrypted; `openssl pkey` writes it without a password"));
+    }
+    Ok(Keys::read(&blocks, None).map_err(|why| store.blame(why))?.first.key)
+}
+
+/// The TLS of one listener.
+pub struct Tls {
+    listener: String,
+    config: TlsConfig,
+    loaded: ArcSwap<Loaded>,
+}
+
+/// What the files held at one time.
+pub struct Loaded {
+    pub server: Arc<ServerConfig>,
+    /// The hosts that the listener's certificates are for, in lower case; one may begin with `*.`.
+    pub names: Vec<String>,
+    /// `None` without a trust store.
+    pub trust: Option<Arc<Trust>>,
+    keys: Arc<Keys>,
+    keys_print: Vec<u8>,
+    trust_print: Vec<u8>,
+    /// Counts the changes of `trust`.
+    generation: u64,
+}
+
+/// The chain that a client has proved to be its own.
+#[derive(Clone, Debug)]
+pub struct Certified {
+    own: CertificateDer<'static>,
+    issuers: Vec<CertificateDer<'static>>,
+    /// It need not be checked again under this generation of trust until this second is over.
+    generation: u64,
+    until: i64,
+}
+
+impl Certified {
+    /// The next end of one of its certificates, from `now` on.
+    fn next_end(&self, now: i64) -> i64 {
+        let ends =
+            self.issuers.iter().chain([&self.own]).filter_map(|der| Some(Certificate::parse(der)?.until));
+        ends.filter(|end| *end >= now).min().unwrap_or(0)
+    }
+}
+
+impl Loaded {
+    /// The first key of the key store, for calls to other brokers.
+    pub fn key(&self) -> Arc<CertifiedKey> {
+        self.keys.first.key.clone()
+    }
+
+    /// The client's certificate, if it showed one, in a session that was made with `self.server`. Fails before the handshake's end.
+    pub fn certified(&self, session: &CommonState) -> Result<Option<Certified>, String> {
+        if session.is_handshaking() {
+            return Err("the TLS handshake is not complete".into());
+        }
+        let Some([own, issuers @ ..]) = session.peer_certificates() else { return Ok(None) };
+        let chain =
+            Certified { own: own.clone(), issuers: issuers.to_vec(), generation: self.generation, until: 0 };
+        let is_kept = wrong::is(Rule::ResumedSessionKeepsCertificate)
+            && session.handshake_kind() == Some(rustls::HandshakeKind::Resumed);
+        Ok(Some(Certified { until: if is_kept { i64::MAX } else { chain.next_end(0) }, ..chain }))
+    }
+}
+
+impl Tls {
+    /// Reads the files. The error names the listener, the config and the cause.
+    pub fn load(listener: &str, config: &TlsConfig, wall_ms: i64) -> Result<Arc<Tls>, String> {
+        let loaded = first_load(config).map_err(|why| format!("listener {listener}: {why}"))?;
+        if let Err(why) = loaded.keys.check_time(wall_ms / 1000) {
+            tracing::warn!("listener {listener}: {why}, so clients refuse it");
+        }
+        if !config.left_out.is_empty() {
+            tracing::warn!("listener {listener}: TLS is served without {}", config.left_out.join(", "));
+        }
+        for path in config.keystore.open_to_all().map(Path::display) {
+            tracing::warn!(
+                "listener {listener}: every user of this machine may read its key: chmod o-r {path}"
+            );
+        }
+        Ok(Arc::new(Tls {
+            listener: listener.into(),
+            config: config.clone(),
+            loaded: ArcSwap::from_pointee(loaded),
+        }))
+    }
+
+    /// What a new connection gets.
+    pub fn current(&self) -> Arc<Loaded> {
+        self.loaded.load_full()
+    }
+
+    /// The client's name by `ssl.principal.mapping.rules`, without `User:`.
+    pub fn principal(&self, certified: &Certified) -> Result<String, String> {
+        self.config.mapping.principal(&certified.own)
+    }
+
+    /// Fails once the certificate has expired, is revoked or is no longer trusted. Cheap enough for every request.
+    pub fn recheck(&self, certified: &mut Certified, wall_ms: i64) -> Result<(), String> {
+        let (loaded, now) = (self.loaded.load(), wall_ms / 1000);
+        if certified.generation == loaded.generation && now <= certified.until {
+            return Ok(());
+        }
+        let trust = loaded.trust.as_ref().ok_or("there is no trust store")?;
+        let time = UnixTime::since_unix_epoch(Duration::from_secs(now.max(0) as u64));
+        let usage = webpki::KeyUsage::client_auth();
+        trust.verify(&certified.own, &certified.issuers, time, usage).map_err(|e| explain::refused(&e))?;
+        (certified.generation, certified.until) = (loaded.generation, certified.next_end(now));
+        Ok(())
+    }
+
+    /// Takes the key store if it has changed, and says whether it has. Only `watch` reloads, so no change is lost.
+    fn reload_keys(&self, wall_ms: i64) -> Result<bool, String> {
+        let (old, config) = (self.current(), &self.config);
+        let blocks = config.keystore.blocks()?;
+        let keys_print = fingerprint(&blocks);
+        if keys_print == old.keys_print {
+            return Ok(false);
+        }
+        let keys = read_keys(config, &blocks)?;
+        let fits = keys.check_time(wall_ms / 1000).and_then(|()| keys.check_names(&old.keys, config));
+        fits.map_err(|why| config.keystore.blame(why))?;
+        let trust = (old.trust.clone(), old.trust_print.clone());
+        self.loaded.store(Arc::new(assemble(config, (keys, keys_print), trust, Some(&old))?));
+        Ok(true)
+    }
+
+    /// The same for the trust store and the revocation lists.
+    fn reload_trust(&self) -> Result<bool, String> {
+        let (old, config) = (self.current(), &self.config);
+        let files = TrustFiles::read(config)?;
+        if files.print == old.trust_print {
+            return Ok(false);
+        }
+        let keys = (old.keys.clone(), old.keys_print.clone());
+        self.loaded.store(Arc::new(assemble(config, keys, (files.trust(config)?, files.print), Some(&old))?));
+        Ok(true)
+    }
+}
+
+fn first_load(config: &TlsConfig) -> Result<Loaded, String> {
+    let blocks = config.keystore.blocks()?;
+    let keys = (read_keys(config, &blocks)?, fingerprint(&blocks));
+    let files = TrustFiles::read(config)?;
+    assemble(config, keys, (files.trust(config)?, files.print), None)
+}
+
+fn read_keys(config: &TlsConfig, blocks: &[Block]) -> Result<Arc<Keys>, String> {
+    let password = config.password.as_ref().and_then(|password| password.reveal_text());
+    Keys::read(blocks, password).map(Arc::new).map_err(|why| config.keystore.blame(why))
+}
+
+struct TrustFiles {
+    trusted: Vec<Block>,
+    lists: Vec<Block>,
+    print: Vec<u8>,
+}
+
+impl TrustFiles {
+    fn read(config: &TlsConfig) -> Result<TrustFiles, String> {
+        let (trusted, lists) = (config.truststore.blocks()?, config.revocations.blocks()?);
+        Ok(TrustFiles { print: [fingerprint(&trusted), fingerprint(&lists)].concat(), trusted, lists })
+    }
+
+    fn trust(&self, config: &TlsConfig) -> Result<Option<Arc<Trust>>, String> {
+        let is_list = |block: &&Block| block.kind == Kind::Revocations;
+        if config.revocations.is_set() && !self.lists.iter().any(|block| is_list(&block)) {
+            return Err(config.revocations.blame("it has no revocation list (-----BEGIN X509 CRL-----)"));
+        }
+        let mut revoked = Revoked::default();
+        for (store, blocks) in [(&config.revocations, &self.lists), (&config.truststore, &self.trusted)] {
+            let added = blocks.iter().filter(is_list).try_for_each(|list| revoked.add(&list.der));
+            added.ok_or_else(|| {
+                store.blame("a revocation list is damaged, or is an indirect one, which is not supported")
+            })?;
+        }
+        let trust = config.truststore.is_set().then(|| Trust::without(pem::owned(&self.trusted)?, revoked));
+        trust.transpose().map_err(|why| config.truststore.blame(why))
+    }
+}
+
+/// Keys and trust come with the fingerprints of their files.
+fn assemble(
+    config: &TlsConfig,
+    (keys, keys_print): (Arc<Keys>, Vec<u8>),
+    (trust, trust_print): (Option<Arc<Trust>>, Vec<u8>),
+    old: Option<&Loaded>,
+) -> Result<Loaded, String> {
+    let all = provider();
+    let named =
+        config.suites.iter().filter_map(|id| all.cipher_suites.iter().copied().find(|s| s.suite() == *id));
+    let cipher_suites: Vec<_> = named
+        .filter(|s| keys.all().any(|p| s.usable_for_signature_algorithm(p.key.key.algorithm())))
+        .collect();
+    if cipher_suites.is_empty() {
+        return Err(config.keystore.blame("none of ssl.cipher.suites is for this kind of key"));
+    }
+    let versions: Vec<_> = cipher_suites.iter().map(|suite| suite.version()).collect();
+    let builder = ServerConfig::builder_with_provider(Arc::new(CryptoProvider { cipher_suites, ..all }));
+    let builder = builder.with_protocol_versions(&versions).map_err(|e| e.to_string())?;
+    let builder = match (config.client_auth, &trust) {
+        (ClientAuth::None, _) => builder.with_no_client_auth(),
+        (auth, Some(trust)) => {
+            builder.with_client_cert_verifier(trust.of_clients(auth == ClientAuth::Required))
+        }
+        (_, None) => return Err("ssl.client.auth needs a trust store".into()),
+    };
+    let mut server = builder.with_cert_resolver(keys.clone());
+    server.ignore_client_order = true;
+    server.session_storage = Arc::new(NoServerSessionStorage {});
+    server.send_tls13_tickets = 0;
+    // rustls does not check the certificate of a resumed session again, so only sessions without one are resumed.
+    let keeps = wrong::is(Rule::ResumedSessionKeepsCertificate);
+    if config.client_auth == ClientAuth::None || keeps {
+        server.send_tls13_tickets = 1;
+        server.ticketer = match old.filter(|_| keeps) {
+            Some(old) => old.server.ticketer.clone(),
+            None => ring::Ticketer::new().map_err(|e| e.to_string())?,
+        };
+    }
+    let generation = old.map_or(0, |old| old.generation + u64::from(old.trust_print != trust_print));
+    Ok(Loaded {
+        server: Arc::new(server),
+        names: keys.hosts(),
+        trust,
+        keys,
+        keys_print,
+        trust_print,
+        generation,
+    })
+}
