@@ -5,6 +5,7 @@
 
 use super::memory::RequestMemory;
 use super::pace::Pace;
+use super::strangers::{Stranger, Strangers};
 use crate::config::NetConfig;
 use crate::config::dynamic::Live;
 use crate::limits;
@@ -31,6 +32,7 @@ pub struct Net {
     pub config: NetConfig,
     live: Arc<Live>,
     pub memory: RequestMemory,
+    strangers: Arc<Strangers>,
     open: Mutex<Open>,
     draining: AtomicBool,
     emptied: Notify,
@@ -49,10 +51,16 @@ impl Ticket {
     pub fn net(&self) -> &Net {
         &self.net
     }
+
+    /// Counts the connection among those whose client is not known yet.
+    pub fn stranger(&self, now_ms: i64) -> Stranger {
+        let most = self.net.live.load().net.connections_max;
+        self.net.strangers.enter(self.address, self.mailbox.clone(), most, now_ms + limits::STRANGER_MS_MAX)
+    }
 }
 
 /// Whom an address counts for: an IPv6 client has a whole /64 to choose from.
-fn owner(ip: IpAddr) -> IpAddr {
+pub(crate) fn owner(ip: IpAddr) -> IpAddr {
     match ip.to_canonical() {
         IpAddr::V6(v6) => {
             let [a, b, c, d, ..] = v6.segments();
@@ -74,6 +82,7 @@ impl Net {
         };
         Arc::new(Net {
             memory: RequestMemory::new(config.request_memory_max),
+            strangers: Strangers::new(config.request_memory_max),
             config,
             live,
             open: Mutex::new(open),
@@ -102,9 +111,13 @@ impl Net {
         Some(Ticket { net: self.clone(), key, address, mailbox })
     }
 
-    /// Milliseconds that the next connection must wait to be accepted.
-    pub fn pace(&self, now_ms: i64) -> u64 {
-        let rate = self.live.load().net.connections_per_second_max;
+    /// Milliseconds that the next connection must wait to be accepted. Handshakes of TLS have bounds of their own,
+    /// so only a rate that somebody has set holds them back.
+    pub fn pace(&self, now_ms: i64, has_tls: bool) -> u64 {
+        let NetConfig { connections_per_second_max: rate, is_rate_set, .. } = self.live.load().net;
+        if has_tls && !is_rate_set {
+            return 0;
+        }
         let arrivals = &mut self.open.lock().arrivals;
         arrivals.change(rate);
         arrivals.take(now_ms)
@@ -194,6 +207,15 @@ mod tests {
         assert!(n.admit(ip("10.0.0.2")).is_some());
         assert_eq!(n.connections(), 2);
         assert_eq!(owner(ip("2001:db8::1")), owner(ip("2001:db8::2:3:4:5")));
+    }
+
+    #[test]
+    fn tls_is_paced_only_by_a_rate_that_was_set() {
+        let waits = |net: &Net, has_tls| (0..1000).any(|_| net.pace(0, has_tls) > 0);
+        assert!(!waits(&net(3, 3), true) && waits(&net(3, 3), false));
+        let set = [("max.connection.creation.rate".to_string(), "500".to_string())];
+        let live = Live::new(&BrokerConfig::from_values(set.into()).unwrap());
+        assert!(waits(&Net::new(Arc::new(live), metrics::Gauge::noop()), true));
     }
 
     #[tokio::test]

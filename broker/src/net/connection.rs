@@ -6,10 +6,15 @@
 //! hop: acks and wake-ups come through the mailbox. It is a hand-written future, so that an idle one is small.
 //! Its times are in `deadline`. A produce request that arrived whole is handled even if its client is gone.
 
+mod closing;
+mod guard;
 mod input;
+
+pub use closing::Closed;
 
 use super::admission::{Net, Ticket};
 use super::deadline::Deadlines;
+use super::listener::Arrival;
 use super::memory::Place;
 use super::out::{Answer, Out};
 use super::transport::Transport;
@@ -20,8 +25,10 @@ use crate::handler::early_batches::EarlyBatches;
 use crate::handler::k00_produce::PendingProduce;
 use crate::handler::k01_fetch::ParkedFetch;
 use crate::limits;
-use crate::security::Access;
+use crate::security::Who;
 use bytes::{Bytes, BytesMut};
+use closing::Closing;
+use guard::Guard;
 use protocol::frame::{self, Cut};
 use protocol::ids::BrokerId;
 use replica::partition::wake::{AckMail, Mailbox};
@@ -40,15 +47,10 @@ pub struct Peer {
     pub listener: usize,
     /// The broker at the other end; `None` for a client.
     pub from: Option<BrokerId>,
+    /// Anonymous until a certificate or a login names somebody.
+    pub who: Arc<Who>,
     pub mailbox: Arc<Mailbox>,
     pub early: RefCell<EarlyBatches>,
-}
-
-impl Peer {
-    /// What the other end may do.
-    pub fn access<'a>(&self, broker: &'a Broker) -> Access<'a> {
-        Access::new(&broker.topics)
-    }
 }
 
 /// A request whose answer is not written yet.
@@ -66,6 +68,8 @@ enum Current {
     Retry(Bytes),
     Fetch(Box<ParkedFetch>),
     Slow(Pin<Box<dyn Future<Output = Answer> + Send>>, dispatch::Started),
+    /// A step of SASL, which the guard has.
+    Login,
 }
 
 enum Event {
@@ -75,40 +79,9 @@ enum Event {
     /// The client is gone, but what it sent can still be read.
     Reset,
     Answered(Answer),
+    /// The login has answered.
+    Login,
     Timer,
-}
-
-/// Why a connection ends.
-#[derive(Debug, thiserror::Error)]
-pub enum Closed {
-    #[error("the client closed")]
-    ByClient,
-    #[error("{0}")]
-    Io(#[from] io::Error),
-    #[error("{0}")]
-    Frame(#[from] frame::FrameError),
-    #[error("{0}")]
-    Request(String),
-    #[error("idle for too long")]
-    Idle,
-    #[error("a request was begun but not completed in time")]
-    Slow,
-    #[error("the client does not read its answers")]
-    Unread,
-    #[error("the partition's first segment was not made in time")]
-    Unready,
-    #[error("the broker stops")]
-    Draining,
-}
-
-/// A connection that takes no more requests: what it owes still leaves, then it ends.
-struct Closing {
-    why: Closed,
-    by_ms: i64,
-    /// Closing with unread bytes resets the connection, which could cost the client answers that it has yet to
-    /// read: its last bytes are read and thrown away first.
-    lingers: bool,
-    discards: bool,
 }
 
 pub struct Connection {
@@ -140,21 +113,22 @@ pub struct Connection {
     read_all: bool,
     times: Deadlines,
     closing: Option<Box<Closing>>,
+    guard: Option<Box<Guard>>,
 }
 
 impl Connection {
-    pub fn new(
-        broker: Arc<Broker>,
-        stream: Transport,
-        address: SocketAddr,
-        listener: usize,
-        ticket: Ticket,
-    ) -> Connection {
-        let times = Deadlines::new(&broker.clock, &ticket.net().config);
+    pub fn new(broker: Arc<Broker>, stream: Transport, mut arrival: Arrival) -> Connection {
+        let mut times = Deadlines::new(&broker.clock, &arrival.ticket.net().config);
+        if let Some(stranger) = arrival.stranger.as_ref().filter(|_| arrival.door.sasl.is_some()) {
+            times.arm(&broker.clock, stranger.by_ms);
+        }
+        let guard = Guard::of(&mut arrival);
+        let Arrival { door, who, ticket, .. } = arrival;
+        let (address, listener) = (who.address, door.index);
         let mailbox = ticket.mailbox.clone();
         Connection {
             broker,
-            peer: Peer { address, listener, from: None, mailbox, early: RefCell::default() },
+            peer: Peer { address, listener, from: None, who, mailbox, early: RefCell::default() },
             ticket,
             stream,
             input: BytesMut::new(),
@@ -173,6 +147,7 @@ impl Connection {
             read_all: false,
             times,
             closing: None,
+            guard,
         }
     }
 
@@ -216,7 +191,7 @@ impl Connection {
         if let Current::Fetch(f) = &mut self.current {
             f.leave();
         }
-        let parked = matches!(self.current, Current::Fetch(_) | Current::Slow(..));
+        let parked = matches!(self.current, Current::Fetch(_) | Current::Slow(..) | Current::Login);
         if parked {
             // Taken first, so that it is not counted as answered.
             self.current = Current::None;
@@ -242,11 +217,19 @@ impl Connection {
             Event::Reset => self.client_left = true,
             Event::Read(n) => self.times.arrived(n),
             Event::Wrote => self.times.left(),
-            Event::Mail => self.take_mail(),
+            Event::Mail => {
+                self.check_stranger()?;
+                self.take_mail();
+            }
+            Event::Login => {}
             Event::Answered(a) => self.answer_current(a),
             Event::Timer => return self.on_timer(),
         }
         Ok(())
+    }
+
+    fn has_unsent(&self) -> bool {
+        self.out.len() + self.stream.unsent() > 0
     }
 
     fn may_take_more(&self) -> bool {
@@ -259,14 +242,20 @@ impl Connection {
     fn process(&mut self) -> Result<(), Closed> {
         while self.closing.is_none() && self.may_take_more() {
             let max = self.frame_max();
-            match frame::cut(&mut self.input, max)? {
+            let cut = match &self.guard {
+                None => frame::cut(&mut self.input, max)?,
+                Some(guard) => guard.cut(&mut self.input, max)?,
+            };
+            match cut {
                 Cut::Frame(f) => {
                     flow!("produce.1");
                     flow!("fetch.1");
                     self.need = 0;
                     self.times.frame_done();
                     self.end_turn();
-                    self.handle(f)?;
+                    if self.guard.is_none() || self.screen(&f)? {
+                        self.handle(f)?;
+                    }
                 }
                 Cut::Need(n) => {
                     self.need = n;
@@ -403,6 +392,11 @@ impl Connection {
 
     fn try_fetch(&mut self, mut f: Box<ParkedFetch>, is_due: bool) {
         flow!("fetch.7");
+        if let Some(Err(why)) = self.guard.as_mut().map(|guard| guard.check_session(&self.broker)) {
+            f.leave();
+            self.answer_current(Answer::default());
+            return self.end(why);
+        }
         match f.wake(&self.broker, is_due) {
             Some(a) => self.answer_current(a),
             None => self.current = Current::Fetch(f),
@@ -414,6 +408,7 @@ impl Connection {
         let busy = self.place.waits || !self.slots.is_empty() || !matches!(self.current, Current::None);
         let paused = !self.may_take_more();
         self.times.rang();
+        self.check_stranger()?;
         let config = &self.ticket.net().config;
         self.times.check_idle(now, config, busy)?;
         self.times.check_frame(now, config, paused)?;
@@ -450,64 +445,19 @@ impl Connection {
             _ => None,
         });
         let closing = self.closing.as_ref().map(|c| c.by_ms);
-        produce.chain(fetch).chain(closing).fold(self.times.next(&self.ticket.net().config), i64::min)
-    }
-
-    /// The broker stops: no more requests, those that wait for records are answered with what there is.
-    fn drain_now(&mut self) {
-        if matches!(self.current, Current::Retry(_)) {
-            // Requests that were held for the handover of leaderships are told the new leaders.
-            self.take_mail();
-            self.process().unwrap_or_else(|e| self.end(e));
-        }
-        self.end(Closed::Draining);
-        match std::mem::replace(&mut self.current, Current::None) {
-            Current::Fetch(f) => self.try_fetch(f, true),
-            // Nothing of it was appended.
-            Current::Retry(_) => {}
-            other => self.current = other,
-        }
-    }
-
-    /// Takes no more requests; the first reason counts.
-    fn end(&mut self, why: Closed) {
-        if self.closing.is_some() {
-            return;
-        }
-        let owes = !self.slots.is_empty() || !self.out.is_empty();
-        let lingers = owes || matches!(why, Closed::Draining);
-        let most = match why {
-            Closed::Draining => limits::DRAIN_MS_MAX as i64,
-            _ => limits::CLOSE_MS_MAX,
-        };
-        let by_ms = self.now_ms() + most;
-        self.times.arm(&self.broker.clock, by_ms);
-        self.closing = Some(Box::new(Closing { why, by_ms, lingers, discards: false }));
-        self.input = BytesMut::new();
-        self.end_turn();
-    }
-
-    /// Why it ends, once all that is owed has left.
-    fn ended(&mut self, cx: &mut Context<'_>) -> Option<Closed> {
-        let closing = self.closing.as_mut()?;
-        if closing.discards || !self.slots.is_empty() || self.out.len() + self.stream.unsent() > 0 {
-            return None;
-        }
-        // The client sees the end of the stream behind its last answer.
-        if closing.lingers && matches!(self.stream.poll_shutdown(cx), Poll::Ready(Ok(()))) {
-            closing.discards = true;
-            closing.by_ms = closing.by_ms.min(self.broker.clock.mono_ms() + limits::LINGER_MS);
-            self.times.arm(&self.broker.clock, closing.by_ms);
-            return None;
-        }
-        self.closing.take().map(|c| c.why)
+        let login = self.stranger().map(|s| s.by_ms);
+        produce
+            .chain(fetch)
+            .chain(closing)
+            .chain(login)
+            .fold(self.times.next(&self.ticket.net().config), i64::min)
     }
 
     fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<Event, Closed>> {
         if self.peer.mailbox.poll_filled(cx).is_ready() {
             return Poll::Ready(Ok(Event::Mail));
         }
-        if !self.out.is_empty() {
+        if self.has_unsent() {
             match self.stream.poll_write(cx, &mut self.out) {
                 Poll::Ready(Ok(_)) => return Poll::Ready(Ok(Event::Wrote)),
                 Poll::Ready(Err(e)) if is_reset(&e) && self.closing.is_none() => {
@@ -533,24 +483,31 @@ impl Connection {
         {
             return Poll::Ready(Ok(Event::Answered(a)));
         }
+        if matches!(self.current, Current::Login) && self.poll_login(cx).is_ready() {
+            return Poll::Ready(Ok(Event::Login));
+        }
         self.park();
         if self.times.poll(cx).is_ready() {
             return Poll::Ready(Ok(Event::Timer));
         }
         Poll::Pending
     }
+}
 
-    fn report(&self, why: &Closed) {
-        let address = self.peer.address;
-        match why {
-            Closed::ByClient | Closed::Io(_) | Closed::Idle | Closed::Draining => {
-                tracing::debug!("{address}: closed: {why}");
+impl Closed {
+    /// One line in the log; ordinary ends only for debugging.
+    pub fn report(&self, address: SocketAddr, net: &Net, now_ms: i64) {
+        let is_ordinary = matches!(self, Closed::ByClient | Closed::Io(_) | Closed::Idle | Closed::Draining);
+        let hint = match self {
+            Closed::Frame(frame::FrameError::Foreign("TLS")) => {
+                "; a client of this port needs security.protocol=PLAINTEXT or SASL_PLAINTEXT"
             }
-            other => match self.net().may_log(self.now_ms()) {
-                Some(0) => tracing::info!("{address}: closed: {other}"),
-                Some(more) => tracing::info!("{address}: closed: {other} ({more} such lines left out)"),
-                None => tracing::debug!("{address}: closed: {other}"),
-            },
+            _ => "",
+        };
+        match if is_ordinary { None } else { net.may_log(now_ms) } {
+            Some(0) => tracing::info!("{address}: closed: {self}{hint}"),
+            Some(more) => tracing::info!("{address}: closed: {self}{hint} ({more} such lines left out)"),
+            None => tracing::debug!("{address}: closed: {self}"),
         }
     }
 }
@@ -566,7 +523,7 @@ impl Future for Connection {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
         let this = self.get_mut();
         let why = ready!(this.run(cx));
-        this.report(&why);
+        why.report(this.peer.address, this.net(), this.now_ms());
         Poll::Ready(())
     }
 }

@@ -6,10 +6,14 @@
 use super::admission::{Net, Ticket};
 use super::buffers;
 use super::connection::Connection;
+use super::handshake;
+use super::strangers::Stranger;
 use super::transport::Transport;
 use crate::broker::Broker;
+use crate::security::Who;
+use crate::security::login::SaslConfig;
+use crate::security::tls::{Certified, Tls};
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
@@ -20,13 +24,28 @@ const RETRY: Duration = Duration::from_millis(100);
 /// How often a network thread looks for buffers that nobody needs.
 const TRIM_EVERY: Duration = Duration::from_secs(30);
 
-/// A socket on its way to a network thread.
-pub struct Accepted {
-    pub stream: std::net::TcpStream,
-    pub address: SocketAddr,
-    pub listener: usize,
+/// A listener, and what it asks of its clients.
+#[derive(Default)]
+pub struct Door {
+    /// Its place in `listeners`.
+    pub index: usize,
+    pub name: String,
+    pub tls: Option<Arc<Tls>>,
+    pub sasl: Option<SaslConfig>,
+}
+
+/// What is known of a client before its first request.
+pub struct Arrival {
+    pub door: Arc<Door>,
+    pub who: Arc<Who>,
+    pub certified: Option<Certified>,
+    /// `None` if the listener has neither TLS nor a login.
+    pub stranger: Option<Stranger>,
     pub ticket: Ticket,
 }
+
+/// A socket on its way to a network thread.
+type Accepted = (std::net::TcpStream, Arrival);
 
 /// The way to a network thread, which ends when the last of these is dropped.
 #[derive(Clone)]
@@ -42,17 +61,17 @@ pub fn start(
     broker: Arc<Broker>,
     net: Arc<Net>,
     listener: TcpListener,
-    index: usize,
+    door: Door,
     threads: Vec<NetworkThread>,
 ) -> tokio::task::JoinHandle<()> {
-    tokio::spawn(accept(broker, net, listener, index, threads))
+    tokio::spawn(accept(broker, net, listener, Arc::new(door), threads))
 }
 
 async fn accept(
     broker: Arc<Broker>,
     net: Arc<Net>,
     listener: TcpListener,
-    index: usize,
+    door: Arc<Door>,
     threads: Vec<NetworkThread>,
 ) {
     let mut next = 0usize;
@@ -73,7 +92,10 @@ async fn accept(
             Some(ticket) => {
                 next = next.wrapping_add(1);
                 let Some(thread) = threads.get(next % threads.len().max(1)) else { return };
-                if let Err(e) = hand_over(stream, address, index, ticket, thread).await {
+                let stranger = (door.tls.is_some() || door.sasl.is_some()).then(|| ticket.stranger(now));
+                let who = Who::anonymous(address, &door.name);
+                let arrival = Arrival { door: door.clone(), who, certified: None, stranger, ticket };
+                if let Err(e) = hand_over(stream, arrival, thread).await {
                     tracing::debug!("{address}: {e}");
                 }
             }
@@ -84,22 +106,16 @@ async fn accept(
                 }
             }
         }
-        let early_ms = net.pace(now);
+        let early_ms = net.pace(now, door.tls.is_some());
         if early_ms > 0 {
             tokio::time::sleep(Duration::from_millis(early_ms)).await;
         }
     }
 }
 
-async fn hand_over(
-    stream: TcpStream,
-    address: SocketAddr,
-    listener: usize,
-    ticket: Ticket,
-    thread: &NetworkThread,
-) -> io::Result<()> {
+async fn hand_over(stream: TcpStream, arrival: Arrival, thread: &NetworkThread) -> io::Result<()> {
     stream.set_nodelay(true)?;
-    let accepted = Accepted { stream: stream.into_std()?, address, listener, ticket };
+    let accepted = (stream.into_std()?, arrival);
     thread.clients.send(accepted).await.map_err(|_| io::Error::other("the network thread is gone"))
 }
 
@@ -126,9 +142,10 @@ pub fn network_thread(broker: Arc<Broker>, index: usize) -> io::Result<NetworkTh
 }
 
 /// The connection itself is the task: nothing is wrapped around it.
-fn serve(broker: Arc<Broker>, a: Accepted) {
-    match TcpStream::from_std(a.stream).map(Transport::Plain) {
-        Ok(s) => drop(tokio::spawn(Connection::new(broker, s, a.address, a.listener, a.ticket))),
-        Err(e) => tracing::debug!("{}: {e}", a.address),
+fn serve(broker: Arc<Broker>, (socket, arrival): Accepted) {
+    match (TcpStream::from_std(socket), arrival.door.tls.clone()) {
+        (Ok(socket), None) => drop(tokio::spawn(Connection::new(broker, Transport::Plain(socket), arrival))),
+        (Ok(socket), Some(tls)) => drop(tokio::spawn(handshake::serve(broker, tls, socket, arrival))),
+        (Err(e), _) => tracing::debug!("{}: {e}", arrival.who.address),
     }
 }

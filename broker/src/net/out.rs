@@ -1,7 +1,7 @@
 //! Bytes on their way to one client: encoded heads in one buffer, log slices in the gaps between.
 //!
 //! Invariant: what leaves is exactly the concatenation, in order, whatever the socket takes at once. Nothing is
-//! copied that lies in the log. Called by the connection.
+//! copied that lies in the log, unless it must be encrypted. Called by the connection.
 
 use super::buffers;
 use bytes::{Buf, BytesMut};
@@ -188,6 +188,29 @@ impl Out {
         Ok(n)
     }
 
+    /// Moves as much of the front into `buffer` as fits, and returns that part of it. Fails if the log cannot be read.
+    pub fn fill<'a>(&mut self, buffer: &'a mut [u8]) -> io::Result<&'a [u8]> {
+        let mut done = 0;
+        while !self.is_empty()
+            && let Some(room @ [_, ..]) = buffer.get_mut(done..)
+        {
+            let n = match self.gaps.front() {
+                Some((_, slice)) if slice.is_empty() => {
+                    self.gaps.pop_front();
+                    0
+                }
+                Some((place, slice)) if *place == self.base => slice.read_into(self.gap_done, room)?,
+                next => {
+                    let until = next.map_or(self.buf.len(), |(place, _)| (place - self.base) as usize);
+                    io::Read::read(&mut self.buf.get(..until).unwrap_or_default(), room)?
+                }
+            };
+            self.advance(n);
+            done += n;
+        }
+        Ok(buffer.get(..done).unwrap_or_default())
+    }
+
     fn advance(&mut self, mut n: usize) {
         while n > 0 {
             let before_gap = self.gaps.front().map_or(self.buf.len(), |(p, _)| (p - self.base) as usize);
@@ -253,13 +276,17 @@ mod tests {
     fn any_split_of_writes_gives_the_same_bytes() {
         let lens = [5u32, 0, 100, 1, 37];
         let want = [inline(&lens), inline(&[9]), inline(&lens)].concat();
-        for step in [1usize, 2, 3, 7, 50, 10_000] {
+        for (step, copies) in [1usize, 2, 3, 7, 50, 10_000].into_iter().flat_map(|n| [(n, false), (n, true)])
+        {
             let mut out = Out::default();
             out.push(7, 1, &response(&lens), 12, &mut slices(&lens));
             out.append(Answer::encode(7, 1, &response(&[9]), 12, slices(&[9])));
             out.push(7, 1, &response(&lens), 12, &mut slices(&lens));
             assert_eq!(out.len(), want.len());
             let mut got = Vec::new();
+            while copies && !out.is_empty() {
+                got.extend_from_slice(out.fill(&mut vec![0; step]).unwrap());
+            }
             while !out.is_empty() {
                 out.write(|parts| {
                     let all: Vec<u8> = parts.iter().flat_map(|p| p.iter().copied()).collect();

@@ -2,6 +2,7 @@
 //!
 //! Invariant: bytes that left `Out` are with the kernel or counted by `unsent`.
 
+use super::encrypted::Encrypted;
 use super::out::Out;
 use bytes::BufMut;
 use std::io;
@@ -12,37 +13,53 @@ use tokio::net::TcpStream;
 
 pub enum Transport {
     Plain(TcpStream),
+    Tls(Box<Encrypted>),
 }
 
 impl Transport {
+    /// Goes on with a session of either end whose handshake is over. What the session holds is kept.
+    pub fn tls(socket: TcpStream, session: rustls::Connection) -> Transport {
+        Transport::Tls(Box::new(Encrypted::new(socket, session)))
+    }
+
     /// Bytes that were taken from `Out` and are not with the kernel yet.
     pub fn unsent(&self) -> usize {
         match self {
             Transport::Plain(_) => 0,
+            Transport::Tls(tls) => tls.unsent(),
         }
     }
 
     /// Ready when a read may give something, so that it is worth taking a buffer.
     pub fn poll_readable(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Transport::Plain(socket) = self;
-        socket.poll_read_ready(cx)
+        match self {
+            Transport::Plain(socket) => socket.poll_read_ready(cx),
+            Transport::Tls(tls) => tls.poll_readable(cx),
+        }
     }
 
     /// True if a byte can be read, false at the end of the stream. Nothing is taken.
     pub fn poll_has_more(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        let Transport::Plain(socket) = self;
-        socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])).map_ok(|n| n > 0)
+        match self {
+            Transport::Plain(socket) => socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])).map_ok(|n| n > 0),
+            Transport::Tls(tls) => tls.poll_has_more(cx),
+        }
     }
 
     /// Reads what fits and returns the number of bytes; 0 at the end of the stream.
     pub fn poll_read(&mut self, cx: &mut Context<'_>, into: &mut impl BufMut) -> Poll<io::Result<usize>> {
-        let Transport::Plain(socket) = self;
-        pin!(socket.read_buf(into)).poll(cx)
+        match self {
+            Transport::Plain(socket) => pin!(socket.read_buf(into)).poll(cx),
+            Transport::Tls(tls) => tls.poll_read(cx, into),
+        }
     }
 
-    /// Sends from the front of `out`, which must not be empty, and returns the number of bytes.
+    /// Sends what is `unsent`, or from the front of `out`, and returns the number of bytes. One of the two must have some.
     pub fn poll_write(&mut self, cx: &mut Context<'_>, out: &mut Out) -> Poll<io::Result<usize>> {
-        let Transport::Plain(socket) = self;
+        let socket = match self {
+            Transport::Plain(socket) => socket,
+            Transport::Tls(tls) => return tls.poll_write(cx, out),
+        };
         let written = out.write(|parts| match Pin::new(socket).poll_write_vectored(cx, parts) {
             Poll::Ready(Ok(0)) => Err(io::ErrorKind::WriteZero.into()),
             Poll::Ready(r) => r,
@@ -56,7 +73,9 @@ impl Transport {
 
     /// Ends the sending half: the other side sees the end of the stream behind the last byte.
     pub fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Transport::Plain(socket) = self;
-        Pin::new(socket).poll_shutdown(cx)
+        match self {
+            Transport::Plain(socket) => Pin::new(socket).poll_shutdown(cx),
+            Transport::Tls(tls) => tls.poll_shutdown(cx),
+        }
     }
 }

@@ -14,7 +14,7 @@ impl Connection {
     pub(super) fn poll_input(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let ahead = !matches!(self.current, Current::None) && self.input.len() < limits::READ_CHUNK;
         let wanted = !self.read_all && (ahead || self.may_take_more());
-        if wanted && self.net().memory.is_over() {
+        if wanted && self.net().memory.is_over() && self.stranger().is_none() {
             return self.poll_read_above_bound(cx);
         }
         self.end_turn();
@@ -132,7 +132,9 @@ impl Connection {
         };
         let unsent = self.queued + self.out.heap_len() + self.stream.unsent();
         let held = self.input.capacity() + decoded + self.current_bytes + unsent;
-        if held != self.charged {
+        if let Some(stranger) = self.stranger() {
+            stranger.holds(held);
+        } else if held != self.charged {
             self.net().memory.change(self.charged, held);
             self.charged = held;
         }

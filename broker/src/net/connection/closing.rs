@@ -1,0 +1,105 @@
+//! Why and how a connection ends.
+//!
+//! Invariant: answers that are owed leave first, within a bounded time. Part of `Connection`.
+
+use super::{Connection, Current};
+use crate::limits;
+use bytes::BytesMut;
+use protocol::frame::FrameError;
+use std::io;
+use std::task::{Context, Poll};
+
+/// Why a connection ends.
+#[derive(Debug, thiserror::Error)]
+pub enum Closed {
+    #[error("the client closed")]
+    ByClient,
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("{0}")]
+    Frame(#[from] FrameError),
+    #[error("{0}")]
+    Request(String),
+    #[error("idle for too long")]
+    Idle,
+    #[error("a request was begun but not completed in time")]
+    Slow,
+    #[error("the client does not read its answers")]
+    Unread,
+    #[error("the partition's first segment was not made in time")]
+    Unready,
+    #[error("the broker stops")]
+    Draining,
+    #[error("the TLS handshake failed: {0}")]
+    Handshake(String),
+    #[error("the client did not finish its TLS handshake or its login within {} s", limits::STRANGER_MS_MAX / 1000)]
+    Unknown,
+    #[error("too many connections have not logged in yet, and this was among the oldest")]
+    Crowded,
+}
+
+/// A connection that takes no more requests: what it owes still leaves, then it ends.
+pub(super) struct Closing {
+    pub why: Closed,
+    pub by_ms: i64,
+    /// Closing with unread bytes resets the connection, which could cost the client answers that it has yet to
+    /// read: its last bytes are read and thrown away first.
+    lingers: bool,
+    pub discards: bool,
+}
+
+impl Connection {
+    /// The broker stops: no more requests, those that wait for records are answered with what there is.
+    pub(super) fn drain_now(&mut self) {
+        if matches!(self.current, Current::Retry(_)) {
+            // Requests that were held for the handover of leaderships are told the new leaders.
+            self.take_mail();
+            self.process().unwrap_or_else(|e| self.end(e));
+        }
+        self.end(Closed::Draining);
+        match std::mem::replace(&mut self.current, Current::None) {
+            Current::Fetch(f) => self.try_fetch(f, true),
+            // Nothing of it was appended.
+            Current::Retry(_) => {}
+            other => self.current = other,
+        }
+    }
+
+    /// Takes no more requests; the first reason counts.
+    pub(super) fn end(&mut self, why: Closed) {
+        if self.closing.is_some() {
+            return;
+        }
+        let owes = !self.slots.is_empty() || self.has_unsent();
+        let lingers = owes || matches!(why, Closed::Draining);
+        let most = match why {
+            Closed::Draining => limits::DRAIN_MS_MAX as i64,
+            _ => limits::CLOSE_MS_MAX,
+        };
+        let by_ms = self.now_ms() + most;
+        self.times.arm(&self.broker.clock, by_ms);
+        self.closing = Some(Box::new(Closing { why, by_ms, lingers, discards: false }));
+        self.input = BytesMut::new();
+        self.end_turn();
+    }
+
+    /// Why it ends, once all that is owed has left.
+    pub(super) fn ended(&mut self, cx: &mut Context<'_>) -> Option<Closed> {
+        let closing = self.closing.as_mut()?;
+        if closing.discards || !self.slots.is_empty() || self.out.len() + self.stream.unsent() > 0 {
+            return None;
+        }
+        // The client sees the end of the stream behind its last answer.
+        let shut = closing.lingers.then(|| self.stream.poll_shutdown(cx));
+        if matches!(shut, Some(Poll::Pending)) {
+            return None;
+        }
+        if matches!(shut, Some(Poll::Ready(Ok(())))) {
+            closing.discards = true;
+            closing.by_ms = closing.by_ms.min(self.broker.clock.mono_ms() + limits::LINGER_MS);
+            self.times.arm(&self.broker.clock, closing.by_ms);
+            return None;
+        }
+        self.closing.take().map(|c| c.why)
+    }
+}

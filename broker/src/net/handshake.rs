@@ -1,0 +1,151 @@
+//! The TLS handshake of a client, after which its `Connection` begins.
+//!
+//! Invariants: it ends by the stranger's time, when room is needed, and when the broker stops; only a few handshakes compute between two
+//! looks at the thread's other sockets, and one that waits for its client holds none of them up.
+
+use super::connection::{Closed, Connection};
+use super::encrypted::Encrypted;
+use super::listener::Arrival;
+use super::transport::Transport;
+use crate::broker::Broker;
+use crate::limits;
+use crate::metrics::table;
+use crate::security::Who;
+use crate::security::audit::{Event, Kind, Outcome};
+use crate::security::tls::{self, Certified, Loaded, Tls};
+use std::future::poll_fn;
+use std::io;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+
+/// A step with an RSA key takes a millisecond or more.
+const STEPS_AT_ONCE: usize = 4;
+/// What a session holds before it has read anything.
+const SESSION_BYTES: usize = 8 * 1024;
+/// What a client may send: rustls takes 64 KiB in one message.
+const BYTES_MAX: usize = 128 * 1024;
+
+thread_local! {
+    static STEPS: Arc<Semaphore> = Arc::new(Semaphore::new(STEPS_AT_ONCE));
+}
+
+/// The connection gets a task of its own, so that it does not keep the memory of this one.
+pub async fn serve(broker: Arc<Broker>, tls: Arc<Tls>, socket: TcpStream, mut arrival: Arrival) {
+    let loaded = tls.current();
+    let mut stream = match rustls::ServerConnection::new(loaded.server.clone()) {
+        Ok(session) => Box::new(Encrypted::new(socket, session.into())),
+        Err(e) => return report(&broker, &arrival, &Closed::Handshake(e.to_string())),
+    };
+    let shaken = tokio::select! {
+        biased;
+        why = given_up(&broker, &arrival) => return report(&broker, &arrival, &why),
+        shaken = shake(&mut stream, &arrival) => shaken,
+    };
+    let why = match shaken.map(|()| identify(&tls, &loaded, &stream, &arrival)) {
+        Ok(Ok((certified, who))) => {
+            arrival.certified = certified;
+            if let Some(who) = who {
+                audit(&broker, &arrival, Outcome::Allowed, &who.principal, "certificate");
+                arrival.who = who;
+            }
+            return drop(tokio::spawn(Connection::new(broker, Transport::Tls(stream), arrival)));
+        }
+        Ok(Err(why)) => {
+            audit(&broker, &arrival, Outcome::Failed, "", &why);
+            why
+        }
+        // A probe that only connects is no failure.
+        Err(e) if e.kind() != io::ErrorKind::InvalidData => return report(&broker, &arrival, &e.into()),
+        Err(e) => {
+            let why = tls::explain(&e);
+            if tls::is_about_certificate(&e) {
+                audit(&broker, &arrival, Outcome::Failed, "", &why);
+            }
+            why
+        }
+    };
+    table::TLS_HANDSHAKES_FAILED.counter(&[&arrival.door.name]).increment(1);
+    report(&broker, &arrival, &Closed::Handshake(why));
+    tokio::select! {
+        _ = given_up(&broker, &arrival) => {}
+        _ = tokio::time::timeout(Duration::from_millis(limits::LINGER_MS as u64), linger(&mut stream)) => {}
+    }
+}
+
+/// Ends when the client has finished. The broker's last messages may still be unsent then.
+async fn shake(stream: &mut Encrypted, arrival: &Arrival) -> io::Result<()> {
+    let steps = STEPS.with(Arc::clone);
+    let mut bytes = 0;
+    while stream.session().is_handshaking() {
+        if bytes > BYTES_MAX {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the client sent too much"));
+        }
+        arrival.stranger.iter().for_each(|stranger| stranger.holds(SESSION_BYTES + 2 * bytes));
+        poll_fn(|cx| stream.poll_flush(cx)).await?;
+        poll_fn(|cx| stream.poll_readable(cx)).await?;
+        let _step = steps.acquire().await.map_err(io::Error::other)?;
+        tokio::task::yield_now().await;
+        // A socket that seemed readable may have nothing, and nobody may wait for it here.
+        if let Poll::Ready(read) = poll_fn(|cx| Poll::Ready(stream.poll_handshake(cx))).await {
+            bytes += read?;
+        }
+    }
+    Ok(())
+}
+
+/// The client's certificate, and whom it names unless SASL does that.
+fn identify(
+    tls: &Tls,
+    loaded: &Loaded,
+    stream: &Encrypted,
+    arrival: &Arrival,
+) -> Result<(Option<Certified>, Option<Arc<Who>>), String> {
+    let certified = loaded.certified(stream.session())?;
+    let name =
+        certified.as_ref().filter(|_| arrival.door.sasl.is_none()).map(|c| tls.principal(c)).transpose()?;
+    Ok((certified, name.map(|name| Who::user(&name, arrival.who.address, &arrival.door.name))))
+}
+
+/// Closing with unread bytes would reset the connection before the client has read why it was refused.
+async fn linger(stream: &mut Encrypted) -> io::Result<u64> {
+    poll_fn(|cx| stream.poll_shutdown(cx)).await?;
+    tokio::io::copy(stream.socket(), &mut tokio::io::sink()).await
+}
+
+async fn given_up(broker: &Broker, arrival: &Arrival) -> Closed {
+    let (ticket, stranger) = (&arrival.ticket, arrival.stranger.as_ref());
+    let told = async {
+        loop {
+            if ticket.net().is_draining() {
+                return Closed::Draining;
+            }
+            if stranger.is_some_and(|s| s.must_go()) {
+                return Closed::Crowded;
+            }
+            poll_fn(|cx| ticket.mailbox.poll_filled(cx)).await;
+        }
+    };
+    let by = broker.clock.instant(stranger.map_or(0, |s| s.by_ms));
+    tokio::time::timeout_at(by, told).await.unwrap_or(Closed::Unknown)
+}
+
+fn report(broker: &Broker, arrival: &Arrival, why: &Closed) {
+    why.report(arrival.who.address, arrival.ticket.net(), broker.clock.mono_ms());
+}
+
+fn audit(broker: &Broker, arrival: &Arrival, outcome: Outcome, principal: &str, detail: &str) {
+    let (address, listener) = (Some(arrival.who.address.ip()), arrival.door.name.as_str());
+    broker.audit.record(&Event {
+        kind: Kind::Login,
+        outcome,
+        principal,
+        address,
+        listener,
+        api: "TLS",
+        detail,
+        ..Event::default()
+    });
+}
