@@ -119,8 +119,12 @@ fn what_cannot_be_done_is_said_at_once() {
     let text = "listeners=SASL_SSL://:9092\nadvertised.listeners=SASL_SSL://h:9092\ndefault.replication.factor=0\n\
                 controller.quorum.voters=1@a:1,b:1\nauthorizer.class.name=a.B\nsasl.enabled.mechanisms=PLAIN";
     let message = config(Some(("server.properties", text)), &[]).unwrap_err().to_string();
-    for key in ["listeners=", "default.replication.factor=0", "controller.quorum.voters=", "authorizer.class"]
-    {
+    for key in [
+        "ssl.keystore.location",
+        "default.replication.factor=0",
+        "controller.quorum.voters=",
+        "authorizer.class",
+    ] {
         assert!(message.contains(&format!("\n  {key}")), "{key} in {message}");
     }
 }

@@ -3,11 +3,14 @@
 //! Invariant: everything is checked before anything starts. Read by `run`; what may be described over the wire is
 //! in `described`.
 
+use super::audit::AuditConfig;
 use super::definition::Allowed;
 pub use super::definition::Definition;
 pub use super::definitions::BROKER_DEFINITIONS;
+use super::prefixed::{self, Prefixed};
+use super::security::{Reading, SecurityConfig};
 use super::source::Values;
-use super::topic::{DEFINITIONS, TopicDefaults};
+use super::topic::{DEFINITIONS, TopicDefaults, words};
 use super::{
     ClusterConfig, ConfigError, LakeConfig, ListenerAddress, NetConfig, TransactionConfig, kafka, listeners,
 };
@@ -33,6 +36,8 @@ pub struct BrokerConfig {
     pub http_listeners: ListenerAddress,
     /// Names beside those of the listeners that a request at a loopback address may be for.
     pub http_hosts: Vec<String>,
+    pub security: SecurityConfig,
+    pub audit: AuditConfig,
     pub auto_create_topics: bool,
     pub num_partitions: i32,
     /// `None`: by the size of the cluster, see `Broker::replication_factor`.
@@ -131,6 +136,11 @@ impl Reader<'_> {
         self.optional(key).map(|_| self.number(key)).transpose()
     }
 
+    /// `None` if the config is empty or not set.
+    pub fn optional_flag(&self, key: &str) -> Result<Option<bool>, ConfigError> {
+        self.optional(key).filter(|_| self.is_set(key)).map(|_| self.flag(key)).transpose()
+    }
+
     pub fn is_set(&self, key: &str) -> bool {
         self.0.contains_key(key)
     }
@@ -160,6 +170,7 @@ pub fn lay_over(values: &mut Values, over: Values) {
         if let Some(name) = topic_config_of(key) {
             values.retain(|k, _| topic_config_of(k) != Some(name));
         }
+        values.retain(|k, _| !prefixed::is_same(key, k));
     }
     values.extend(over);
 }
@@ -301,8 +312,10 @@ fn other_names(r: &Reader<'_>) -> Vec<(String, Option<String>)> {
     set.chain([("broker.id".to_string(), r.optional("node.id"))]).collect()
 }
 
-fn without_secret(mut values: Values) -> Values {
-    values.entry("cluster.secret".into()).and_modify(|text| *text = super::secret::HIDDEN.into());
+fn without_secrets(mut values: Values) -> Values {
+    for (_, text) in values.iter_mut().filter(|(key, _)| super::is_secret(key)) {
+        *text = super::secret::HIDDEN.into();
+    }
     values
 }
 
@@ -326,7 +339,7 @@ impl BrokerConfig {
 
     /// `of_kafka` are keys of Kafka's own files and variables, see `kafka::take`.
     pub fn read(mut values: Values, of_kafka: &BTreeSet<String>) -> Result<BrokerConfig, ConfigError> {
-        let kafka::Taken { cluster, mut shown, mut refused, mut remarks } =
+        let kafka::Taken { cluster, security, mut shown, mut refused, mut remarks } =
             kafka::take(&mut values, of_kafka);
         let r = Reader(&values);
         listeners::check_cluster(&cluster, &mut refused);
@@ -337,6 +350,15 @@ impl BrokerConfig {
         });
         let member = ClusterConfig::read(&r, &cluster);
         refused.extend(member.as_ref().err().cloned());
+        let mut prefixed = Prefixed::new(&values, security);
+        // A map that cannot be read was refused with the listeners.
+        let names = listeners::Names::read(&cluster).unwrap_or_default();
+        let security = Reading { r: &r, values: &mut prefixed, refused: &mut refused, remarks: &mut remarks }
+            .read(&names, &bound, member.as_ref().ok().map(|m| &m.peer_listener));
+        if security.has_tls() || security.is_secured() {
+            refused.extend(prefixed.mistakes(of_kafka));
+        }
+        remarks.extend(prefixed.remark());
         refused.extend(mistakes(&values));
         if let Some(refused) = ConfigError::all(refused) {
             return Err(refused);
@@ -349,16 +371,15 @@ impl BrokerConfig {
             cluster: member?,
             cluster_id: cluster_id(r.text("cluster.id"))?,
             log_dirs,
-            log_dirs_forget: r
-                .optional("log.dirs.forget")
-                .map(|text| text.split(',').map(|id| id.trim().to_string()).collect())
-                .unwrap_or_default(),
+            log_dirs_forget: words(r.text("log.dirs.forget")).map(String::from).collect(),
             metadata_log_dir,
             listeners: bound,
             listeners_are_default: !values.contains_key("listeners"),
             advertised_listeners: advertised,
             http_listeners: listeners::http(&r)?,
             http_hosts: hosts(r.text("http.hosts"))?,
+            audit: AuditConfig::read(&r, security.is_secured())?,
+            security,
             auto_create_topics: r.flag("auto.create.topics.enable")?,
             num_partitions: r.number("num.partitions")?,
             default_replication_factor: r.optional_number("default.replication.factor")?,
@@ -381,7 +402,7 @@ impl BrokerConfig {
             data_dir,
             remarks,
             shown,
-            set: without_secret(values),
+            set: without_secrets(values),
         })
     }
 }
@@ -440,7 +461,7 @@ mod tests {
         assert!(message(&[("listeners", "c:1"), ("advertised.listeners", told)]).contains("more addresses"));
         assert!(message(&[("max.connections", "0")]).contains("at least 1"));
         assert!(message(&[("log.retention.hours", "soon")]).contains("whole number"));
-        assert!(message(&[("listeners", "SSL://a:1")]).contains("only PLAINTEXT"));
+        assert!(message(&[("listeners", "SSL://a:1")]).contains("ssl.keystore.location"));
         assert!(message(&[("node.id", "-1")]).contains("between 0"));
         assert!(message(&[("log.cleanup.policy", "squash")]).contains("made of compact and delete"));
         let c =

@@ -33,6 +33,8 @@ pub struct ClusterConfig {
     pub peer_port_may_move: bool,
     /// What other brokers are told, if it is not the listener's own address. An empty host is this machine's name.
     pub advertised_peer: Option<ListenerAddress>,
+    /// `peer.tls`, if it is set.
+    pub peer_tls: Option<bool>,
     pub session_timeout_ms: u64,
     pub heartbeat_interval_ms: u64,
     pub replica_lag_ms: u64,
@@ -149,6 +151,7 @@ impl ClusterConfig {
                 None => listeners::single("peer.listener", r.text("peer.listener"))?,
             },
             advertised_peer,
+            peer_tls: r.optional_flag("peer.tls")?,
             session_timeout_ms: r.number("broker.session.timeout.ms")?,
             heartbeat_interval_ms: r.number("broker.heartbeat.interval.ms")?,
             replica_lag_ms,
@@ -241,7 +244,7 @@ mod tests {
             ("controller.listener.names", "C"),
             ("listener.security.protocol.map", "C:SSL"),
         ];
-        assert!(message(&encrypted).contains("only PLAINTEXT"));
+        assert!(message(&encrypted).contains("ssl.keystore.location"));
     }
 
     #[test]

@@ -8,6 +8,7 @@ use crate::limits;
 use tiering::typed::{self, Columns, CsvFormat};
 
 /// One config of a table.
+#[derive(Clone)]
 pub struct Definition {
     pub name: &'static str,
     pub kind: Kind,

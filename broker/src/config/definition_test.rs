@@ -18,7 +18,7 @@ fn is_of_another(error: &str) -> bool {
 
 #[test]
 fn numbers_are_taken_to_the_ends_of_their_ranges() {
-    for d in BROKER_DEFINITIONS {
+    for d in BROKER_DEFINITIONS.iter() {
         let (lo, hi) = match d.allowed {
             Allowed::Range(lo, hi) => (lo, hi),
             Allowed::MinusOneOr(lo, hi) => (lo, hi),
@@ -39,7 +39,7 @@ fn numbers_are_taken_to_the_ends_of_their_ranges() {
 
 #[test]
 fn words_are_taken_as_they_are_listed() {
-    for d in BROKER_DEFINITIONS {
+    for d in BROKER_DEFINITIONS.iter() {
         let (Allowed::OneOf(words) | Allowed::OneOfAnyCase(words)) = d.allowed else { continue };
         for word in words {
             assert_eq!(start_with(d.name, word), Ok(()), "{}", d.name);

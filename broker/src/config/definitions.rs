@@ -6,10 +6,12 @@
 use super::Kind;
 use super::definition::Allowed::{self, Between, MinusOneOr, OneOf, OneOfAnyCase, Range};
 use super::definition::Definition;
+use super::security_definitions::SECURITY;
 use crate::limits;
+use std::sync::LazyLock;
 
-const MAX: i64 = i64::MAX;
-const INT: i64 = i32::MAX as i64;
+pub(super) const MAX: i64 = i64::MAX;
+pub(super) const INT: i64 = i32::MAX as i64;
 const REPLICAS: Allowed = Range(1, i16::MAX as i64);
 
 const fn def(
@@ -22,36 +24,53 @@ const fn def(
     Definition { name, kind, default, broker_name: name, allowed, doc }
 }
 
-const fn text(name: &'static str, default: &'static str, doc: &'static str) -> Definition {
+pub(super) const fn text(name: &'static str, default: &'static str, doc: &'static str) -> Definition {
     def(name, Kind::String, default, Allowed::Text, doc)
 }
 
-const fn word(name: &'static str, default: &'static str, allowed: Allowed, doc: &'static str) -> Definition {
+pub(super) const fn word(
+    name: &'static str,
+    default: &'static str,
+    allowed: Allowed,
+    doc: &'static str,
+) -> Definition {
     def(name, Kind::String, default, allowed, doc)
 }
 
-const fn password(name: &'static str, doc: &'static str) -> Definition {
+pub(super) const fn password(name: &'static str, doc: &'static str) -> Definition {
     def(name, Kind::Password, "", Allowed::Text, doc)
 }
 
-const fn list(name: &'static str, default: &'static str, doc: &'static str) -> Definition {
+pub(super) const fn list(name: &'static str, default: &'static str, doc: &'static str) -> Definition {
     def(name, Kind::List, default, Allowed::Text, doc)
 }
 
-const fn flag(name: &'static str, default: &'static str, doc: &'static str) -> Definition {
+pub(super) const fn flag(name: &'static str, default: &'static str, doc: &'static str) -> Definition {
     def(name, Kind::Bool, default, Allowed::Bool, doc)
 }
 
-const fn int(name: &'static str, default: &'static str, allowed: Allowed, doc: &'static str) -> Definition {
+pub(super) const fn int(
+    name: &'static str,
+    default: &'static str,
+    allowed: Allowed,
+    doc: &'static str,
+) -> Definition {
     def(name, Kind::Int, default, allowed, doc)
 }
 
-const fn long(name: &'static str, default: &'static str, allowed: Allowed, doc: &'static str) -> Definition {
+pub(super) const fn long(
+    name: &'static str,
+    default: &'static str,
+    allowed: Allowed,
+    doc: &'static str,
+) -> Definition {
     def(name, Kind::Long, default, allowed, doc)
 }
 
 /// Every broker config that is not a topic config's default. An empty default is described as null.
-pub static BROKER_DEFINITIONS: &[Definition] = &[
+pub static BROKER_DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| [GENERAL, SECURITY].concat());
+
+static GENERAL: &[Definition] = &[
     list(
         "advertised.listeners",
         "",
@@ -216,7 +235,7 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
         "http.listeners",
         "127.0.0.1:8181",
         "Address of the HTTP port: metrics, health, the tables' catalog and the lake's API. Unless it is set, a \
-         port that is taken moves on to a free one.",
+         port that is taken moves on to a free one. https://host:port turns TLS on.",
     ),
     word(
         "lake.catalog.client.config",
@@ -296,7 +315,8 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
     list(
         "listeners",
         "PLAINTEXT://127.0.0.1:9092,PLAINTEXT://[::1]:9092",
-        "Addresses on which Kafka clients are accepted.",
+        "Addresses on which Kafka clients are accepted, each as NAME://host:port. The name is a protocol (PLAINTEXT, SSL, \
+         SASL_PLAINTEXT, SASL_SSL), or gets one from listener.security.protocol.map=NAME:PROTOCOL.",
     ),
     list("log.dirs", "", "Folders for partitions, one for each disk. Empty: logs/ in data.dir."),
     list(
@@ -326,7 +346,7 @@ pub static BROKER_DEFINITIONS: &[Definition] = &[
         "max.connection.creation.rate",
         "500",
         Range(1, INT),
-        "New connections accepted each second. Others wait.",
+        "New connections accepted each second. Others wait. On listeners with TLS it counts only if it is set.",
     ),
     int(
         "max.connections",

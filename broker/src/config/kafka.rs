@@ -21,31 +21,29 @@ enum Fate {
     With(&'static [&'static str], &'static str),
     /// Describes the cluster, and is taken without a remark. `cluster` and `listeners` read what concerns them.
     Cluster,
+    /// May concern TLS or SASL: `prefixed` decides.
+    Security,
     /// Has nothing to act on here.
     Tuning,
 }
 
-use Fate::{Cluster, Only, Refused, Tuning, With};
+use Fate::{Cluster, Only, Refused, Security, Tuning, With};
 
-const NO_RULES: &str = "classes cannot be loaded: Lipno has no JVM";
+pub(super) const NO_RULES: &str = "classes cannot be loaded: Lipno has no JVM";
 const NO_TIER: &str = "there is no remote tier of segments: the lake has what was written";
 
 /// The configs of Kafka 4.3 that are not Lipno's, and of Kafka 3 that people still have. A name that ends with a dot stands
 /// for all that begin with it; of several that fit, the longest counts.
 static FATES: &[(&str, Fate)] = &[
     ("add.partitions.to.txn.", Tuning),
-    ("allow.everyone.if.no.acl.found", Only("true", "there is no authorization in this version")),
     ("alter.config.policy.class.name", Refused(NO_RULES)),
     ("alter.config.policy.kraft.compatibility.enable", Tuning),
     ("alter.log.dirs.", Tuning),
-    ("authorizer.class.name", Refused("there is no authorization in this version")),
     ("auto.include.jmx.reporter", Tuning),
     ("background.threads", Tuning),
     ("broker.id.generation.enable", Tuning),
     ("client.quota.callback.class", Refused(NO_RULES)),
-    ("config.providers", Refused(NO_RULES)),
-    ("connection.failed.authentication.delay.ms", Tuning),
-    ("connections.max.reauth.ms", Tuning),
+    ("config.providers", Tuning),
     ("control.plane.listener.name", Tuning),
     ("controlled.shutdown.", Tuning),
     ("controller.", Tuning),
@@ -76,7 +74,7 @@ static FATES: &[(&str, Fate)] = &[
     ("internal.", Tuning),
     ("kafka.metrics.", Tuning),
     ("leader.imbalance.", Tuning),
-    ("listener.name.", Tuning),
+    ("listener.name.", Security),
     ("listener.security.protocol.map", Cluster),
     ("log.cleaner.enable", Only("true", "topics with cleanup.policy=compact are always compacted")),
     ("log.cleaner.io.", Tuning),
@@ -100,7 +98,7 @@ static FATES: &[(&str, Fate)] = &[
     ("num.replica.", Tuning),
     ("offsets.", Tuning),
     ("password.encoder.", Tuning),
-    ("principal.builder.class", Tuning),
+    ("principal.builder.class", Security),
     ("process.roles", Cluster),
     ("producer.id.expiration.check.interval.ms", Tuning),
     ("producer.purgatory.", Tuning),
@@ -112,8 +110,8 @@ static FATES: &[(&str, Fate)] = &[
     ("replication.quota.", Tuning),
     ("request.timeout.ms", Tuning),
     ("reserved.broker.max.id", Tuning),
-    ("sasl.", Tuning),
-    ("security.inter.broker.protocol", Only("PLAINTEXT", "only PLAINTEXT is supported by this version")),
+    ("sasl.", Security),
+    ("security.inter.broker.protocol", Cluster),
     ("security.providers", Tuning),
     ("server.max.startup.time.ms", Tuning),
     ("share.", Tuning),
@@ -121,8 +119,7 @@ static FATES: &[(&str, Fate)] = &[
     ("share.coordinator.state.topic.replication.factor", Cluster),
     ("socket.connection.setup.", Tuning),
     ("socket.listen.backlog.size", Tuning),
-    ("ssl.", Tuning),
-    ("super.users", Tuning),
+    ("ssl.", Security),
     ("telemetry.max.bytes", Tuning),
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", Tuning),
     ("transaction.state.log.", Tuning),
@@ -153,7 +150,7 @@ fn instead_of(key: &str) -> Option<&'static str> {
 fn is_public(key: &str, text: &str, fate: Fate) -> bool {
     let is_plain = text.parse::<f64>().is_ok() || text.to_ascii_lowercase().parse::<bool>().is_ok();
     let is_key = key.ends_with("key") || key.ends_with("token");
-    !super::is_secret(key) && !is_key && (is_plain || !matches!(fate, Tuning))
+    !super::is_secret(key) && !is_key && (is_plain || !matches!(fate, Tuning | Security))
 }
 
 /// Old names of configs, and today's.
@@ -201,6 +198,8 @@ fn nearest_number(key: &str, n: i64) -> Option<i64> {
 pub struct Taken {
     /// Kafka's configs of the cluster, which are read together with `listeners`.
     pub cluster: Values,
+    /// Those of single listeners, and of TLS and SASL without a definition here.
+    pub security: Values,
     /// Kafka's configs that were set; without the value where it may be a secret.
     pub shown: BTreeMap<String, Option<String>>,
     /// What cannot be done; reported when all configs were looked at.
@@ -225,7 +224,8 @@ pub fn take(values: &mut Values, of_kafka: &BTreeSet<String>) -> Taken {
         }
         match fate(&key) {
             Some(Cluster) => drop(out.cluster.insert(key, value)),
-            Some(Tuning) => match instead_of(&key) {
+            Some(Security) if instead_of(&key).is_none() => drop(out.security.insert(key, value)),
+            Some(Tuning | Security) => match instead_of(&key) {
                 Some(other) => out.remarks.push(format!("the limit {key} is not enforced: set {other}")),
                 None => idle.push(key),
             },
@@ -234,6 +234,10 @@ pub fn take(values: &mut Values, of_kafka: &BTreeSet<String>) -> Taken {
             Some(With(needed, _))
                 if needed.iter().all(|w| words(text).any(|t| t.eq_ignore_ascii_case(w))) => {}
             Some(Only(_, why) | With(_, why) | Refused(why)) => out.refused.push(refuse(why)),
+            // The lines of a private key look like this if the backslashes at their ends are missing.
+            None if of_kafka.contains(&key) && key.len() >= 40 && !key.contains('.') => {
+                unknown.push(super::secret::HIDDEN.into())
+            }
             None if of_kafka.contains(&key) => unknown.push(key),
             None => out.refused.push(ConfigError::unknown(&key, known_keys())),
         }
@@ -283,10 +287,9 @@ mod tests {
         let mut v = values(&[
             ("delete.topic.enable", "true"),
             ("log.cleaner.enable", "True"),
-            ("authorizer.class.name", ""),
             ("group.coordinator.rebalance.protocols", "classic,consumer,streams"),
             ("num.io.threads", "8"),
-            ("ssl.client.auth", "none"),
+            ("queued.max.requests", "5"),
             ("num.partitions", "3"),
             ("process.roles", "broker,controller"),
         ]);
@@ -295,14 +298,13 @@ mod tests {
         assert_eq!(taken.cluster, values(&[("process.roles", "broker,controller")]));
         assert!(taken.refused.is_empty(), "{:?}", taken.refused);
         assert_eq!(taken.remarks.len(), 1);
-        assert!(taken.remarks[0].ends_with(": num.io.threads, ssl.client.auth"), "{:?}", taken.remarks);
+        assert!(taken.remarks[0].ends_with(": num.io.threads, queued.max.requests"), "{:?}", taken.remarks);
     }
 
     #[test]
     fn what_would_change_behaviour_is_refused_at_once() {
         let pairs = [
             ("delete.topic.enable", "false"),
-            ("authorizer.class.name", "a.b.C"),
             ("zookeeper.connect", "z:2181"),
             ("group.coordinator.rebalance.protocols", "classic"),
             ("remote.log.storage.system.enable", "true"),

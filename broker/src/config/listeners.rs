@@ -37,16 +37,34 @@ impl ListenerAddress {
         authority(&self.host, self.port)
     }
 
+    /// Of the HTTP port: whether it has TLS.
+    pub fn is_https(&self) -> bool {
+        self.name == HTTPS
+    }
+
     /// Where a client on this machine finds the HTTP port; `None` if the system chooses the port at the start.
     pub fn url(&self) -> Option<String> {
         let host = if is_unspecified(&self.host) { "127.0.0.1" } else { &self.host };
-        let url = ListenerAddress { name: "http".into(), host: host.into(), port: self.port }.to_string();
-        (self.port != 0).then_some(url)
+        let scheme = if self.is_https() { "https" } else { "http" };
+        (self.port != 0).then(|| format!("{scheme}://{}", authority(host, self.port)))
     }
 }
 
-/// Kafka's protocols, each also the name of a listener that needs no entry in the map.
-const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
+const HTTPS: &str = "HTTPS";
+
+/// One of Kafka's four protocols. Each is also the name of a listener that needs no entry in the map.
+#[derive(Clone, Copy)]
+pub(super) struct Protocol {
+    pub has_tls: bool,
+    pub has_sasl: bool,
+}
+
+impl Protocol {
+    fn named(name: &str) -> Option<Protocol> {
+        matches!(name, "PLAINTEXT" | "SSL" | "SASL_PLAINTEXT" | "SASL_SSL")
+            .then(|| Protocol { has_tls: name.ends_with("SSL"), has_sasl: name.starts_with("SASL") })
+    }
+}
 
 /// Parses `NAME://host:port,...`; a host in brackets is IPv6.
 fn parse(key: &str, text: &str) -> Result<Vec<ListenerAddress>, ConfigError> {
@@ -63,7 +81,11 @@ fn parse(key: &str, text: &str) -> Result<Vec<ListenerAddress>, ConfigError> {
 
 /// The address of the HTTP port: one, read like those of `listeners`.
 pub fn http(r: &Reader<'_>) -> Result<ListenerAddress, ConfigError> {
-    single("http.listeners", r.text("http.listeners"))
+    const KEY: &str = "http.listeners";
+    match r.text(KEY).split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case(HTTPS)) {
+        Some((_, address)) => Ok(ListenerAddress { name: HTTPS.into(), ..single(KEY, address)? }),
+        None => single(KEY, r.text(KEY)),
+    }
 }
 
 /// One `host:port`, as the value of this config.
@@ -81,14 +103,21 @@ pub fn is_unspecified(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_unspecified())
 }
 
+/// True for the addresses that only this machine can reach. Names are not looked up.
+pub fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
+}
+
 /// What Kafka's configs of the cluster say of listeners.
-struct Names {
+#[derive(Default)]
+pub(super) struct Names {
     protocols: BTreeMap<String, String>,
     controllers: Vec<String>,
 }
 
 impl Names {
-    fn read(cluster: &Values) -> Result<Names, ConfigError> {
+    pub fn read(cluster: &Values) -> Result<Names, ConfigError> {
         const MAP: &str = "listener.security.protocol.map";
         let text = |key: &str| cluster.get(key).map_or("", String::as_str);
         let pair = |item: &str| {
@@ -103,18 +132,21 @@ impl Names {
         })
     }
 
-    fn protocol(&self, name: &str) -> Option<&str> {
-        let own = PROTOCOLS.into_iter().find(|p| *p == name);
-        self.protocols.get(name).map(String::as_str).or(own)
+    pub fn protocol(&self, name: &str) -> Option<Protocol> {
+        Protocol::named(self.protocols.get(name).map_or(name, String::as_str))
+    }
+
+    pub fn is_controller(&self, name: &str) -> bool {
+        self.controllers.iter().any(|controller| controller == name)
     }
 
     fn of_clients(&self, key: &str, text: &str) -> Result<Vec<ListenerAddress>, ConfigError> {
         let all = parse(key, text)?;
-        Ok(all.into_iter().filter(|l| !self.controllers.contains(&l.name)).collect())
+        Ok(all.into_iter().filter(|l| !self.is_controller(&l.name)).collect())
     }
 }
 
-/// Listeners, and the addresses that clients are told. Adds to `refused` what this version cannot serve.
+/// Listeners, and the addresses that clients are told. Adds to `refused` those without a protocol.
 pub fn read(
     r: &Reader<'_>,
     cluster: &Values,
@@ -123,16 +155,19 @@ pub fn read(
     let names = Names::read(cluster)?;
     let bound = names.of_clients("listeners", r.text("listeners"))?;
     let told = names.of_clients("advertised.listeners", r.text("advertised.listeners"))?;
-    for l in &bound {
-        let why = match names.protocol(&l.name) {
-            Some("PLAINTEXT") => continue,
-            Some(_) => "only PLAINTEXT listeners are supported by this version".to_string(),
-            None => format!("has no protocol: set listener.security.protocol.map={}:PLAINTEXT", l.name),
-        };
-        refused.push(ConfigError::invalid("listeners", &l.to_string(), why));
-    }
+    refused.extend(
+        bound.iter().filter(|l| names.protocol(&l.name).is_none()).map(|l| no_protocol("listeners", l)),
+    );
     check(&bound, &told)?;
     Ok((bound, told))
+}
+
+fn no_protocol(key: &str, l: &ListenerAddress) -> ConfigError {
+    let why = format!(
+        "has no protocol: set listener.security.protocol.map={}:PLAINTEXT, or SSL, SASL_PLAINTEXT or SASL_SSL",
+        l.name
+    );
+    ConfigError::invalid(key, &l.to_string(), why)
 }
 
 /// What clients are told must be something that they can connect to.
@@ -184,7 +219,7 @@ pub fn check_cluster(cluster: &Values, refused: &mut Vec<ConfigError>) {
     }
 }
 
-/// The controllers' entry in `listeners` or `advertised.listeners`. One that should be encrypted is refused.
+/// The controllers' entry in `listeners` or `advertised.listeners`.
 pub fn controller(
     r: &Reader<'_>,
     cluster: &Values,
@@ -192,9 +227,8 @@ pub fn controller(
 ) -> Result<Option<ListenerAddress>, ConfigError> {
     let names = Names::read(cluster)?;
     match parse(key, r.text(key))?.into_iter().find(|l| names.controllers.first() == Some(&l.name)) {
-        Some(l) if names.protocol(&l.name).is_some_and(|protocol| protocol != "PLAINTEXT") => {
-            let why = "only PLAINTEXT listeners are supported by this version";
-            Err(ConfigError::invalid(key, &l.to_string(), why))
+        Some(l) if names.protocols.contains_key(&l.name) && names.protocol(&l.name).is_none() => {
+            Err(no_protocol(key, &l))
         }
         found => Ok(found),
     }
@@ -248,7 +282,7 @@ mod tests {
             assert_eq!((&*address.host, address.url().as_deref()), (host, Some(url)), "{text}");
         }
         assert_eq!(of("127.0.0.1:0").unwrap().url(), None);
-        for wrong in ["8181", "a:1,b:2", "https://a:1", "a:port", ""] {
+        for wrong in ["8181", "a:1,b:2", "ftp://a:1", "a:port", ""] {
             assert!(of(wrong).unwrap_err().to_string().starts_with("http.listeners="), "{wrong}");
         }
     }
@@ -268,7 +302,7 @@ mod tests {
     fn mistakes_are_named() {
         let message = |pairs: &[(&str, &str)]| config(pairs).unwrap_err().to_string();
         assert!(message(&[("listeners", "INSIDE://a:1")]).contains("protocol.map=INSIDE:PLAINTEXT"));
-        assert!(message(&[MAP, ("listeners", "TLS://a:1")]).contains("only PLAINTEXT"));
+        assert!(message(&[MAP, ("listeners", "TLS://a:1")]).contains("ssl.keystore.location"));
         let other = [("listeners", "a:1"), ("advertised.listeners", "OTHER://a:1")];
         assert!(message(&other).contains("no listener has this name"));
         assert!(message(&[("listener.security.protocol.map", "A")]).contains("NAME:PROTOCOL"));
@@ -278,7 +312,9 @@ mod tests {
             ("controller.quorum.voters", "1@a:1,b:1"),
             ("default.replication.factor", "0"),
         ]);
-        for key in ["listeners=SSL", "process.roles=", "controller.quorum.voters=", "default.replication"] {
+        for key in
+            ["ssl.keystore.location", "process.roles=", "controller.quorum.voters=", "default.replication"]
+        {
             assert!(all.contains(key), "{key} in {all}");
         }
     }

@@ -5,8 +5,9 @@
 //! every topic config is also a broker config that is its default.
 //! `definition` is one config of a table. `source` and `properties` read values, `image` has those of a container's image, `layers` lays
 //! them over one another, `kafka` takes out what only Kafka has. `broker` has the process's configs, `listeners` and `net` those of
-//! connections, `cluster` those of a member, `topic` a topic's.
+//! connections, `cluster` those of a member, `topic` a topic's, `security` those of TLS, logins and rights.
 
+pub mod audit;
 pub mod broker;
 pub mod cluster;
 pub mod definition;
@@ -21,8 +22,14 @@ pub mod lake;
 pub mod layers;
 pub mod listeners;
 pub mod net;
+mod prefixed;
 mod properties;
+pub mod providers;
 pub mod secret;
+pub mod security;
+mod security_definitions;
+#[cfg(test)]
+mod security_test;
 pub mod source;
 pub mod topic;
 mod topic_definitions;
@@ -106,11 +113,14 @@ impl ConfigError {
     }
 }
 
-fn is_secret(key: &str) -> bool {
+/// Whether the value of this config must not be shown.
+pub fn is_secret(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
     match broker::definition(&key) {
         Some(d) => d.kind == Kind::Password,
-        None => ["password", "secret", "jaas", "credential"].iter().any(|word| key.contains(word)),
+        None => {
+            ["password", "secret", "jaas", "credential", "keystore.key"].iter().any(|word| key.contains(word))
+        }
     }
 }
 

@@ -14,6 +14,8 @@ pub struct NetConfig {
     pub connections_max: usize,
     pub connections_per_ip_max: usize,
     pub connections_per_second_max: u32,
+    /// Whether somebody chose that rate. Handshakes of TLS have bounds of their own.
+    pub is_rate_set: bool,
     pub idle_ms: i64,
     pub frame_ms: i64,
     pub frame_bytes_per_second_min: u64,
@@ -31,6 +33,7 @@ impl Default for NetConfig {
             connections_max: bounds.total,
             connections_per_ip_max: bounds.per_ip,
             connections_per_second_max: limits::CONNECTIONS_PER_SECOND_MAX,
+            is_rate_set: false,
             idle_ms: limits::IDLE_MS_MAX,
             frame_ms: limits::FRAME_MS_MAX,
             frame_bytes_per_second_min: limits::FRAME_BYTES_PER_SECOND_MIN,
@@ -65,6 +68,7 @@ impl NetConfig {
             connections_max,
             connections_per_ip_max: connections("max.connections.per.ip", per_ip)?,
             connections_per_second_max: r.number("max.connection.creation.rate")?,
+            is_rate_set: r.is_set("max.connection.creation.rate"),
             idle_ms: match r.number("connections.max.idle.ms")? {
                 -1 => limits::INTERVAL_MS_MAX,
                 ms => limits::INTERVAL_MS_MAX.min(ms),

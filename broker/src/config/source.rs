@@ -20,6 +20,12 @@ pub enum FromFile {
 }
 
 impl FromFile {
+    pub fn values_mut(&mut self) -> &mut Values {
+        match self {
+            FromFile::Own(values) | FromFile::Kafkas(values) => values,
+        }
+    }
+
     pub fn into_values(self) -> Values {
         match self {
             FromFile::Own(values) | FromFile::Kafkas(values) => values,
@@ -67,11 +73,20 @@ fn has_quotes(text: &str) -> bool {
 fn from_toml(text: &str) -> Result<Values, ConfigError> {
     // `log.dirs` beside `log.dirs.forget` is no TOML, because a text cannot be a table, too: with its keys in quotes it is.
     let table: toml::Table = text.parse().or_else(|e: toml::de::Error| {
-        with_quoted_keys(text).parse().map_err(|_| ConfigError::File(e.to_string()))
+        with_quoted_keys(text).parse().map_err(|_| ConfigError::File(toml_mistake(text, &e)))
     })?;
     let mut out = Values::new();
     flatten("", &toml::Value::Table(table), &mut out)?;
     Ok(out)
+}
+
+/// TOML's own message quotes the line, which may be a password.
+fn toml_mistake(text: &str, e: &toml::de::Error) -> String {
+    if !text.lines().any(|line| !line.starts_with('#') && super::is_secret(line)) {
+        return e.to_string();
+    }
+    let before = text.bytes().take(e.span().map_or(0, |span| span.start));
+    format!("TOML parse error at line {}: {}", before.filter(|b| *b == b'\n').count() + 1, e.message())
 }
 
 fn with_quoted_keys(text: &str) -> String {
@@ -167,6 +182,17 @@ fn is_jvms(name: &str) -> bool {
     OTHERS.contains(&name) || name == "OPTS" || name.ends_with("_OPTS")
 }
 
+/// The key of a variable's name without its prefix.
+fn key_of(name: &str) -> String {
+    name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_")
+}
+
+/// The JAAS file that options of a JVM name.
+fn jaas_file(options: &str) -> Option<&str> {
+    let (_, rest) = options.rsplit_once("-Djava.security.auth.login.config=")?;
+    Some(rest.split_whitespace().next()?.trim_matches(['=', '"', '\'']).trim_start_matches("file:"))
+}
+
 /// `KAFKA_LOG_RETENTION_MS` -> `log.retention.ms`, as Kafka's container images read it: `_` is a dot, `__` is `_`, `___` is
 /// `-`. The prefix `KAFKA_CFG_` of Bitnami's images means the same. `CLUSTER_ID` names a new cluster. Empty ones are not set:
 /// compose files have such for variables of the shell that are not there.
@@ -175,8 +201,11 @@ pub fn from_kafkas_environment<'a>(vars: impl Iterator<Item = &'a (OsString, OsS
     for (name, value) in vars {
         // Variables that are no text cannot be meant, because no config holds such a value.
         let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else { continue };
-        if value.trim().is_empty() {
+        if value.trim().is_empty() && !name.ends_with("_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM") {
             continue;
+        }
+        if let Some(file) = jaas_file(value).filter(|_| name == "KAFKA_OPTS") {
+            out.insert("sasl.jaas.file".into(), file.into());
         }
         if matches!(name, "CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID") {
             out.insert("cluster.id".into(), value.trim().into());
@@ -187,7 +216,7 @@ pub fn from_kafkas_environment<'a>(vars: impl Iterator<Item = &'a (OsString, OsS
             continue;
         }
         let rest = rest.strip_prefix("CFG_").unwrap_or(rest);
-        let key = rest.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
+        let key = key_of(rest);
         if !key.is_empty() {
             out.insert(key, value.into());
         }
@@ -195,7 +224,7 @@ pub fn from_kafkas_environment<'a>(vars: impl Iterator<Item = &'a (OsString, OsS
     out
 }
 
-/// `LIPNO_LOG_RETENTION_MS` -> `log.retention.ms`, for every known key.
+/// `LIPNO_LOG_RETENTION_MS` -> `log.retention.ms`, for every known key and for those of listeners.
 pub fn from_environment<'k, 'v>(
     known: impl Iterator<Item = &'k str>,
     vars: impl Iterator<Item = &'v (OsString, OsString)>,
@@ -207,7 +236,8 @@ pub fn from_environment<'k, 'v>(
         // What is not ours may be anything, also not text.
         let name = name.to_string_lossy();
         let Some(rest) = name.strip_prefix("LIPNO_") else { continue };
-        let key = names.get(&*name);
+        let is_listeners = rest.starts_with("LISTENER_NAME_") || rest == "LISTENER_SECURITY_PROTOCOL_MAP";
+        let key = names.get(&*name).map(|key| key.to_string()).or_else(|| is_listeners.then(|| key_of(rest)));
         let is_link = || is_service_link(rest) || is_services_port(rest, &value.to_string_lossy());
         if key.is_none() && (is_foreign(rest) || is_link()) {
             continue;
@@ -218,7 +248,7 @@ pub fn from_environment<'k, 'v>(
         let value = value
             .to_str()
             .ok_or_else(|| ConfigError::invalid(&name, &value.to_string_lossy(), "is not UTF-8"))?;
-        out.insert((*key).to_string(), value.to_string());
+        out.insert(key, value.to_string());
     }
     Ok(out)
 }
@@ -281,6 +311,12 @@ mod tests {
         assert!(slip.contains("TOML") && slip.contains("must end with .properties"), "{slip}");
         let wide: String = "node.id=1".chars().flat_map(|c| [c, '\0']).collect();
         assert!(read("a.properties", &wide).unwrap_err().contains("UTF-16"));
+    }
+
+    #[test]
+    fn a_mistake_in_toml_shows_no_password() {
+        let why = read("lipno.toml", "node.id = 1\n[ssl.key]\npassword = hunter2").unwrap_err();
+        assert!(why.contains("line 3") && !why.contains("hunter2"), "{why}");
     }
 
     fn vars(pairs: &[(&str, &[u8])]) -> Vec<(OsString, OsString)> {

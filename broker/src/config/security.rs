@@ -1,0 +1,371 @@
+//! The configs of encryption, logins and rights: what protects each port, and what this broker says of the cluster's ACLs.
+//!
+//! Invariants: a listener gets what its protocol names, or the start is refused; files with keys and users are read by the start,
+//! not here, because commands read these configs, too. Read by `broker`.
+
+use super::broker::{Reader, absolute};
+use super::definition::words;
+use super::listeners::{self, Names, Protocol, is_loopback};
+use super::prefixed::Prefixed;
+use super::source::Values;
+use super::{BrokerConfig, ConfigError, ListenerAddress, Secret, providers};
+use crate::security::login::{Mechanism, SaslConfig, jaas_users};
+use crate::security::tls::{self, ClientAuth, TlsConfig};
+use raft::{AclSettings, AclWish};
+use std::path::{Path, PathBuf};
+
+/// The name of the HTTP port, where a listener's name is needed.
+pub const HTTP: &str = "HTTP";
+/// The name of the peer port, where a listener's name is needed.
+pub const PEER: &str = "PEER";
+/// The class whose rules Lipno follows.
+pub const AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+/// Its predecessor, with the same rules.
+const OLD_AUTHORIZER: &str = "kafka.security.authorizer.AclAuthorizer";
+/// Kafka's default for requests before the login.
+const LOGIN_FRAME_BYTES_MAX: usize = 512 * 1024;
+
+/// Where Kafka's container images look for the files that their variables name.
+const IMAGE_SECRETS: &str = "/etc/kafka/secrets";
+/// A config, and the variable of those images that names a file for it: the store itself, or one with its password.
+const IMAGE_FILES: [(&str, &str); 5] = [
+    ("ssl.keystore.location", "ssl.keystore.filename"),
+    ("ssl.truststore.location", "ssl.truststore.filename"),
+    ("ssl.key.password", "ssl.key.credentials"),
+    ("ssl.keystore.password", "ssl.keystore.credentials"),
+    ("ssl.truststore.password", "ssl.truststore.credentials"),
+];
+
+/// What protects the listeners of one name.
+#[derive(Clone, Debug)]
+pub struct ListenerSecurity {
+    pub name: String,
+    pub tls: Option<TlsConfig>,
+    pub sasl: Option<SaslConfig>,
+}
+
+impl ListenerSecurity {
+    /// Whether nobody is served without saying who they are.
+    pub fn requires_login(&self) -> bool {
+        self.sasl.is_some() || client_auth(self.tls.as_ref()) == ClientAuth::Required
+    }
+}
+
+fn client_auth(tls: Option<&TlsConfig>) -> ClientAuth {
+    tls.map_or(ClientAuth::None, |tls| tls.client_auth)
+}
+
+/// The users that a start creates once.
+#[derive(Clone, Debug, Default)]
+pub struct FirstUsers {
+    /// Names and passwords of `sasl.jaas.config`.
+    pub inline: Vec<(String, Secret)>,
+    pub jaas_file: Option<PathBuf>,
+    pub bootstrap_file: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct SecurityConfig {
+    /// One for each name in `listeners`.
+    pub listeners: Vec<ListenerSecurity>,
+    pub http_tls: Option<TlsConfig>,
+    pub http_login_required: bool,
+    /// Without these, the peer port is encrypted with keys that each start makes.
+    pub peer_certificates: Option<TlsConfig>,
+    /// Whether another broker's certificate must name its host.
+    pub peer_checks_names: bool,
+    pub acls: AclWish,
+    /// 0: the rules never become too old.
+    pub rules_max_age_ms: u64,
+    pub failed_delay_ms: i64,
+    pub first_users: FirstUsers,
+}
+
+impl SecurityConfig {
+    pub fn listener(&self, name: &str) -> Option<&ListenerSecurity> {
+        self.listeners.iter().find(|l| l.name == name)
+    }
+
+    /// Whether clients of some port log in, by password or certificate.
+    pub fn has_login(&self) -> bool {
+        let asks = |tls: &Option<TlsConfig>| client_auth(tls.as_ref()) != ClientAuth::None;
+        self.http_login_required
+            || asks(&self.http_tls)
+            || self.listeners.iter().any(|l| l.sasl.is_some() || asks(&l.tls))
+    }
+
+    /// Whether some port has certificates.
+    pub fn has_tls(&self) -> bool {
+        self.http_tls.is_some()
+            || self.peer_certificates.is_some()
+            || self.listeners.iter().any(|l| l.tls.is_some())
+    }
+
+    /// Whether this broker's configs mean to keep anybody out.
+    pub fn is_secured(&self) -> bool {
+        self.has_login() || matches!(self.acls, AclWish::On(_))
+    }
+}
+
+/// Reads the configs, and collects what is to be said of them.
+pub(super) struct Reading<'a> {
+    pub r: &'a Reader<'a>,
+    pub values: &'a mut Prefixed,
+    pub refused: &'a mut Vec<ConfigError>,
+    pub remarks: &'a mut Vec<String>,
+}
+
+impl Reading<'_> {
+    /// The result must not be used if anything was refused.
+    pub fn read(
+        &mut self,
+        names: &Names,
+        bound: &[ListenerAddress],
+        peer: Option<&ListenerAddress>,
+    ) -> SecurityConfig {
+        let mut config = SecurityConfig::default();
+        for l in bound {
+            if let (None, Some(protocol)) = (config.listener(&l.name), names.protocol(&l.name)) {
+                let is_local = bound.iter().all(|other| other.name != l.name || is_loopback(&other.host));
+                let read = self.listener(&mut config, &l.name, protocol, is_local);
+                self.refused.extend(read.err());
+            }
+        }
+        let others = [self.http(&mut config), self.peer(&mut config, names, peer), self.rights(&mut config)];
+        self.refused.extend(others.into_iter().filter_map(Result::err));
+        config
+    }
+
+    fn listener(
+        &mut self,
+        config: &mut SecurityConfig,
+        name: &str,
+        protocol: Protocol,
+        is_local: bool,
+    ) -> Result<(), ConfigError> {
+        let Protocol { has_tls, has_sasl } = protocol;
+        let sasl =
+            has_sasl.then(|| self.sasl(name, has_tls || is_local, &mut config.first_users)).transpose();
+        let tls = has_tls.then(|| self.tls(name, has_sasl)).transpose()?;
+        config.listeners.push(ListenerSecurity { name: name.into(), tls, sasl: sasl? });
+        Ok(())
+    }
+
+    fn tls(&mut self, name: &str, has_passwords: bool) -> Result<TlsConfig, ConfigError> {
+        let mut found = Values::new();
+        for key in tls::KEYS {
+            // As in Kafka, a setting for SSL listeners must not shut out the clients that have passwords.
+            let value = match key == "ssl.client.auth" && has_passwords {
+                true => self.values.own(name, key),
+                false => self.values.get(name, key),
+            };
+            found.extend(value.map(|value| (key.to_string(), value)));
+        }
+        for (key, variable) in IMAGE_FILES {
+            if let Some(file) = self.values.general(variable).filter(|_| !found.contains_key(key)) {
+                let path = Path::new(IMAGE_SECRETS).join(file);
+                let value = match key.ends_with(".password") {
+                    true => providers::read_text(&path)
+                        .map_err(|why| ConfigError::File(format!("{variable}: {why}")))?,
+                    false => path.display().to_string(),
+                };
+                found.insert(key.into(), value);
+            }
+        }
+        TlsConfig::read(name, &|key| found.get(key).cloned())
+    }
+
+    /// `is_private`: nobody on the network can read what this listener's clients send.
+    fn mechanisms(&mut self, name: &str, is_private: bool) -> Result<Vec<Mechanism>, ConfigError> {
+        const KEY: &str = "sasl.enabled.mechanisms";
+        const SERVED: &str = "Lipno has PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512";
+        let Some(text) = self.values.get(name, KEY).filter(|text| !text.is_empty()) else {
+            return Ok(Mechanism::ALL.into_iter().filter(|m| is_private || *m != Mechanism::Plain).collect());
+        };
+        let mut served = Vec::new();
+        for word in words(&text).map(str::to_uppercase) {
+            match Mechanism::named(&word) {
+                Some(mechanism) if served.contains(&mechanism) => {}
+                Some(mechanism) => served.push(mechanism),
+                None if matches!(word.as_str(), "GSSAPI" | "OAUTHBEARER") => {
+                    self.remarks.push(format!("the listener {name} does not offer {word}: {SERVED}"));
+                }
+                None => return Err(ConfigError::invalid(KEY, &text, SERVED)),
+            }
+        }
+        if served.is_empty() { Err(ConfigError::invalid(KEY, &text, SERVED)) } else { Ok(served) }
+    }
+
+    fn sasl(
+        &mut self,
+        name: &str,
+        is_private: bool,
+        users: &mut FirstUsers,
+    ) -> Result<SaslConfig, ConfigError> {
+        const JAAS: &str = "sasl.jaas.config";
+        const REAUTH: &str = "connections.max.reauth.ms";
+        const FRAME: &str = "sasl.server.max.receive.size";
+        let mechanisms = self.mechanisms(name, is_private)?;
+        let mut reauth_ms = Vec::new();
+        for mechanism in &mechanisms {
+            let mut of = |key: &str| {
+                self.values.own(name, &format!("{}.{key}", mechanism.name())).or(self.values.get(name, key))
+            };
+            reauth_ms.push((*mechanism, number(REAUTH, of(REAUTH))?));
+            match of(JAAS).filter(|text| !text.is_empty()) {
+                Some(text) => {
+                    let wrong = |why| ConfigError::File(format!("{JAAS} of the listener {name}: {why}"));
+                    users.inline.extend(jaas_users(&text).map_err(wrong)?);
+                }
+                None => users.jaas_file = self.path("sasl.jaas.file")?,
+            }
+        }
+        let frame_max = number::<usize>(FRAME, self.values.get(name, FRAME))?.min(LOGIN_FRAME_BYTES_MAX);
+        Ok(SaslConfig { mechanisms, reauth_ms, frame_max })
+    }
+
+    fn path(&self, key: &str) -> Result<Option<PathBuf>, ConfigError> {
+        self.r.optional(key).map(|text| absolute(key, &text)).transpose()
+    }
+
+    fn http(&mut self, config: &mut SecurityConfig) -> Result<(), ConfigError> {
+        let has_tls = listeners::http(self.r)?.is_https();
+        config.http_tls = has_tls.then(|| self.tls(HTTP, true)).transpose()?;
+        // Whoever has locked all of Kafka's doors does not expect this one to be open.
+        let is_locked =
+            !config.listeners.is_empty() && config.listeners.iter().all(ListenerSecurity::requires_login);
+        config.http_login_required =
+            self.r.optional_flag("http.login.required")?.unwrap_or(has_tls || is_locked);
+        Ok(())
+    }
+
+    fn peer(
+        &mut self,
+        config: &mut SecurityConfig,
+        names: &Names,
+        peer: Option<&ListenerAddress>,
+    ) -> Result<(), ConfigError> {
+        let name = peer.map(|l| l.name.as_str()).filter(|name| names.is_controller(name)).unwrap_or(PEER);
+        let protocol = names.protocol(name);
+        let has_own = || tls::KEYS.iter().any(|key| self.values.own(name, key).is_some());
+        if !protocol.map_or_else(has_own, |p| p.has_tls) {
+            return Ok(());
+        }
+        if self.r.optional_flag("peer.tls")? == Some(false) {
+            return Err(ConfigError::invalid(
+                "peer.tls",
+                "false",
+                format!("the listener {name} is set up for TLS"),
+            ));
+        }
+        config.peer_certificates = Some(self.tls(name, protocol.is_some_and(|p| p.has_sasl))?);
+        let algorithm = self.values.get(name, "ssl.endpoint.identification.algorithm");
+        config.peer_checks_names = algorithm.is_none_or(|text| !text.is_empty());
+        Ok(())
+    }
+
+    fn rights(&mut self, config: &mut SecurityConfig) -> Result<(), ConfigError> {
+        config.acls = self.acls(config.has_login())?;
+        config.rules_max_age_ms = self.r.number("security.rules.max.age.ms")?;
+        const DELAY: &str = "connection.failed.authentication.delay.ms";
+        config.failed_delay_ms = number(DELAY, self.r.optional(DELAY))?;
+        config.first_users.bootstrap_file = self.path("bootstrap.user.file")?;
+        const CLIENT: &str = "lake.catalog.client.config";
+        if config.is_secured() && self.r.text(CLIENT) == "credentials" {
+            let why = "would give every user the keys to all tables: set it to settings, and give engines keys of their own";
+            return Err(ConfigError::invalid(CLIENT, "credentials", why));
+        }
+        Ok(())
+    }
+
+    fn acls(&mut self, has_login: bool) -> Result<AclWish, ConfigError> {
+        const CLASS: &str = "authorizer.class.name";
+        let r = self.r;
+        let allows_if_no_acl = r.optional_flag("allow.everyone.if.no.acl.found")?;
+        let is_dry_run = r.optional_flag("authorizer.dry.run")? == Some(true);
+        let is_meant = allows_if_no_acl.is_some() || !r.text("super.users").is_empty();
+        match r.text(CLASS) {
+            AUTHORIZER | OLD_AUTHORIZER => {}
+            "" if r.is_set(CLASS) => return Ok(AclWish::Off),
+            "" if is_dry_run || (has_login && is_meant) => {}
+            "" => {
+                let idle = format!(
+                    "super.users and allow.everyone.if.no.acl.found have no effect without a login or {CLASS}"
+                );
+                self.remarks.extend((is_meant && allows_if_no_acl != Some(true)).then_some(idle));
+                return Ok(AclWish::Unsaid);
+            }
+            other => {
+                return Err(ConfigError::invalid(CLASS, other, format!("must be {AUTHORIZER}, or empty")));
+            }
+        }
+        let all = r.text("super.users").split(';').map(str::trim).filter(|user| !user.is_empty());
+        if let Some(wrong) =
+            all.clone().find(|user| !user.starts_with("User:") || user.matches("User:").count() > 1)
+        {
+            return Err(ConfigError::invalid(
+                "super.users",
+                wrong,
+                "each must be User:NAME, with semicolons between them",
+            ));
+        }
+        let super_users = all.map(String::from).collect();
+        Ok(AclWish::On(AclSettings {
+            super_users,
+            allows_if_no_acl: allows_if_no_acl == Some(true),
+            is_dry_run,
+        }))
+    }
+}
+
+/// A listener's value of a config that is a number, or the default.
+fn number<T: TryFrom<i64>>(key: &str, text: Option<String>) -> Result<T, ConfigError> {
+    Reader::new(&Values::from_iter(text.filter(|text| !text.is_empty()).map(|text| (key.into(), text))))
+        .number(key)
+}
+
+impl BrokerConfig {
+    /// Names the ports that other machines can reach without encryption or login, and the ways out: as a warning, or with
+    /// `listeners.insecure=refuse` as an error.
+    pub fn check_exposure(&self) -> Result<Option<String>, String> {
+        let (r, s) = (Reader::new(&self.set), &self.security);
+        let kafka = self.listeners.iter().filter_map(|address| {
+            let l = s.listener(&address.name)?;
+            Some((l.name.as_str(), address, l.tls.is_some(), l.requires_login()))
+        });
+        let http_has_login =
+            s.http_login_required || client_auth(s.http_tls.as_ref()) == ClientAuth::Required;
+        let others = [
+            (HTTP, &self.http_listeners, s.http_tls.is_some(), http_has_login),
+            (PEER, &self.cluster.peer_listener, self.cluster.peer_tls != Some(false), true),
+        ];
+        let mut allowed: Vec<String> =
+            words(r.text("listeners.insecure.allow")).map(str::to_uppercase).collect();
+        let mut open = Vec::new();
+        for (name, address, has_tls, has_login) in kafka.chain(others) {
+            let lacks = match (has_tls, has_login) {
+                (true, true) => continue,
+                (true, false) => "a login",
+                (false, true) => "encryption",
+                (false, false) => "encryption and login",
+            };
+            if !is_loopback(&address.host) && !allowed.iter().any(|a| a == name) {
+                open.push(format!("{name}://{} without {lacks}", address.authority()));
+                allowed.push(name.into());
+            }
+        }
+        if open.is_empty() {
+            return Ok(None);
+        }
+        let message = format!(
+            "other machines can reach {}. `lipno secure --host NAME` sets up encryption and a login; if you trust this \
+             network, set listeners.insecure.allow={}",
+            open.join(", "),
+            allowed.join(",")
+        );
+        match r.word("listeners.insecure").map_err(|e| e.to_string())? {
+            "refuse" => Err(format!("listeners.insecure=refuse, and {message}")),
+            _ => Ok(Some(message)),
+        }
+    }
+}
