@@ -1,13 +1,16 @@
 //! The command line: where configs come from, and what is printed.
 
+use crate::admin::acl::AclArgs;
+use crate::admin::user::UserArgs;
 use crate::cli_cluster::ClusterArgs;
 use crate::cli_health::HealthArgs;
 use crate::cli_lake::LakeArgs;
 use crate::config::broker::known_keys;
 use crate::config::source::{self, Values};
-use crate::config::{BrokerConfig, ConfigError, image, layers};
+use crate::config::{BrokerConfig, ConfigError, image, is_secret, layers, providers};
 use crate::identity::has_data;
 use crate::reference::Page;
+use crate::secure::SecureArgs;
 use clap::{Parser, Subcommand};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -22,7 +25,8 @@ Configs have Kafka's names where Kafka has them. Flags override the environment,
                KAFKA_LOG_RETENTION_MS=5, as for Kafka's container images, overrides server.properties only
   RUST_LOG     log level on stderr: error, warn, info (default), debug, trace; or by module: lipno::net=debug,info
 
-SIGTERM, SIGINT and SIGHUP finish requests in flight, write checkpoints and exit with code 0; a second signal exits at once.";
+SIGTERM, SIGINT and SIGHUP finish requests in flight, write checkpoints and exit with code 0; a second signal exits at once.
+With certificates in the configs, SIGHUP reads them again instead.";
 
 /// A Kafka broker whose topics are Iceberg tables. Without a subcommand, runs the broker.
 #[derive(Debug, Default, Parser)]
@@ -49,6 +53,9 @@ pub enum Command {
     Lake(LakeArgs),
     Cluster(ClusterArgs),
     Health(HealthArgs),
+    Secure(SecureArgs),
+    User(UserArgs),
+    Acl(AclArgs),
     /// Print a page of docs/reference
     #[command(hide = true)]
     Reference {
@@ -98,7 +105,7 @@ impl Args {
             let found = vars.iter().find(|(name, value)| name == variable && !value.is_empty());
             found.map(|(_, value)| Path::new(value))
         };
-        let file =
+        let mut file =
             self.config.as_deref().or_else(|| named("LIPNO_CONFIG")).map(source::from_file).transpose()?;
         let defaults =
             named("LIPNO_DEFAULTS").map(source::from_file).transpose()?.map_or_else(Values::new, |file| {
@@ -121,15 +128,24 @@ impl Args {
             own.push(Values::from([("cluster.join".into(), join.clone())]));
         }
         let flags = self.set.iter().map(|s| source::from_flag(s)).collect::<Result<Values, _>>()?;
-        let is_secret_seen = flags.contains_key("cluster.secret");
+        let seen =
+            flags.iter().filter(|(key, value)| is_secret(key) && !value.is_empty() && !value.contains("${"));
+        // The keys of a bucket have always been taken without a remark.
+        let seen: Vec<String> = seen
+            .filter(|(key, _)| !key.starts_with("lake."))
+            .map(|(key, _)| {
+                let variable = key.to_uppercase().replace(['.', '-'], "_");
+                format!("every user of this machine sees flags: give {key} in LIPNO_{variable} or a file")
+            })
+            .collect();
         own.push(flags);
-        let variables = source::from_kafkas_environment(vars.iter());
+        let mut variables = source::from_kafkas_environment(vars.iter());
+        let all = file.iter_mut().map(source::FromFile::values_mut).chain([&mut variables]).chain(&mut own);
+        providers::fill(&mut all.collect::<Vec<_>>(), &vars)?;
         let merged = layers::merge(layers::Sources { defaults, file, variables, own }, has_data);
         let mut config = BrokerConfig::read(merged.values, &merged.of_kafka)?;
         config.remarks.extend(merged.remarks);
-        let seen =
-            "every user of this machine sees flags: give cluster.secret in LIPNO_CLUSTER_SECRET or a file";
-        config.remarks.extend(is_secret_seen.then(|| seen.into()));
+        config.remarks.extend(seen);
         Ok(config)
     }
 }

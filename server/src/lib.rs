@@ -4,6 +4,7 @@
 //! request or record goes through is reached by plain functions of `lipno_broker` and `tiering::jobs`.
 //! The binary runs `program`; tests use this library.
 
+pub mod admin;
 pub mod cli;
 pub mod cli_cluster;
 pub mod cli_health;
@@ -21,6 +22,7 @@ pub mod reference;
 #[cfg(test)]
 mod released_test;
 pub mod run;
+pub mod secure;
 pub mod service;
 pub mod signals;
 pub mod tier_link;

@@ -29,6 +29,9 @@ pub fn main() -> ExitCode {
         Some(Command::Lake(lake)) => return ask(lake.run(args)),
         Some(Command::Cluster(cluster)) => return ask(cluster.run(args)),
         Some(Command::Health(health)) => return ask(health.run(args)),
+        Some(Command::Secure(secure)) => return show(secure.run(args)).into(),
+        Some(Command::User(user)) => return ask(async { show(user.run(args).await) }),
+        Some(Command::Acl(acl)) => return ask(async { show(acl.run(args).await) }),
         Some(Command::Reference { page }) => {
             print!("{}", page.text());
             return ExitCode::SUCCESS;
@@ -53,6 +56,17 @@ fn ask(question: impl Future<Output = u8>) -> ExitCode {
             ExitCode::from(2)
         }
     }
+}
+
+/// Prints what a command says, and gives its exit code.
+fn show(said: Result<String, String>) -> u8 {
+    let why = match said.map(|text| std::io::stdout().write_all(text.as_bytes())) {
+        Ok(Err(e)) if e.kind() != std::io::ErrorKind::BrokenPipe => format!("done, but stdout failed: {e}"),
+        Ok(_) => return 0,
+        Err(why) => why,
+    };
+    eprintln!("lipno: {why}");
+    2
 }
 
 /// The filter for a value of `RUST_LOG`. What that says itself comes last, and so counts most.
@@ -105,7 +119,7 @@ fn serve(args: &Args) -> Result<(), String> {
 }
 
 async fn run_until_told(config: crate::config::BrokerConfig) -> Result<(), String> {
-    let mut signals = Signals::new().map_err(|e| e.to_string())?;
+    let mut signals = Signals::new(config.security.has_tls()).map_err(|e| e.to_string())?;
     let data = config.data_dir.display().to_string();
     let running = tokio::select! {
         biased;

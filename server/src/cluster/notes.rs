@@ -71,7 +71,7 @@ fn read(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// As `storage::disk::replace_file`, but with these rights from the first byte on.
-fn replace(dir: &Path, name: &str, content: &[u8], mode: u32) -> io::Result<()> {
+pub(crate) fn replace(dir: &Path, name: &str, content: &[u8], mode: u32) -> io::Result<()> {
     let temp = dir.join(format!("{name}.tmp"));
     match std::fs::remove_file(&temp) {
         Err(e) if e.kind() != ErrorKind::NotFound => return Err(e),

@@ -1,0 +1,156 @@
+//! Users and ACLs for whoever owns the data folder: `admin.sock`, the commands that talk to it, and what a start sets up.
+//!
+//! Invariants: the socket asks for no password and no ACL applies to it, so that it is the way back in after a lock-out; each
+//! change goes to the audit log. `user` and `acl` are the commands, `socket` carries their requests, and this file does them.
+
+pub mod acl;
+pub mod socket;
+pub(crate) mod start;
+pub mod user;
+
+use crate::broker::Broker;
+use crate::config::Secret;
+use lipno_broker::security::audit::{Event, Kind, Outcome};
+use lipno_broker::security::{Who, acls, users};
+use raft::Acl;
+use raft::machine::users::Hash;
+use serde::{Deserialize, Serialize};
+use std::net::Ipv4Addr;
+
+/// What a command asks of its broker.
+#[derive(Serialize, Deserialize)]
+enum Request {
+    Users,
+    /// `is_new` says whether the user must be missing or must exist, so that a slip neither replaces nor makes one.
+    SetPassword {
+        name: String,
+        password: String,
+        is_new: bool,
+    },
+    DeleteUser {
+        name: String,
+    },
+    Acls,
+    AlterAcls {
+        add: Vec<Acl>,
+        remove: Vec<Acl>,
+    },
+}
+
+#[derive(Serialize, Deserialize)]
+struct User {
+    name: String,
+    mechanisms: Vec<String>,
+    is_super_user: bool,
+}
+
+/// The lists are empty unless they were asked for.
+#[derive(Default, Serialize, Deserialize)]
+struct Reply {
+    users: Vec<User>,
+    acls: Vec<Acl>,
+    /// What the administrator should know besides.
+    notes: Vec<String>,
+}
+
+/// Writes a change of a user to the audit log. `way` is the socket or the configs.
+fn record(broker: &Broker, principal: &str, way: &str, name: &str, detail: &str, outcome: Outcome) {
+    broker.audit.record(&Event {
+        kind: Kind::Change,
+        outcome,
+        principal,
+        listener: way,
+        api: "AlterUserScramCredentials",
+        operation: "Alter",
+        resource_type: "User",
+        resource: name,
+        detail,
+        ..Event::default()
+    });
+}
+
+/// Sets a password, or without one deletes the user.
+async fn change_user(
+    broker: &Broker,
+    principal: &str,
+    name: &str,
+    password: Option<Secret>,
+    is_new: bool,
+) -> Result<(), String> {
+    users::check_name(name)?;
+    match (is_new, broker.metadata.image().security.users.get(name).is_some()) {
+        (true, true) => {
+            return Err(format!("the user {name} exists: `lipno user password` gives it a new password"));
+        }
+        (false, false) => return Err(format!("there is no user {name}")),
+        _ => {}
+    }
+    start::close_folder(&broker.config, &broker.config.metadata_log_dir);
+    broker.audit.room().await;
+    let (detail, done) = match &password {
+        Some(password) => (
+            if is_new { "created" } else { "new password" },
+            users::set_password(broker, name, password, &Hash::ALL).await,
+        ),
+        None => ("deleted", users::remove(broker, name).await.map(drop)),
+    };
+    record(
+        broker,
+        principal,
+        socket::NAME,
+        name,
+        detail,
+        if done.is_ok() { Outcome::Allowed } else { Outcome::Unknown },
+    );
+    done
+}
+
+/// Does a request for the system's user with this id.
+async fn answer(broker: &Broker, uid: u32, request: Request) -> Result<Reply, String> {
+    let (security, principal) = (broker.metadata.image().security.clone(), format!("Uid:{uid}"));
+    let settings = security.settings();
+    let mut reply = Reply::default();
+    if !broker.metadata.quorum().has_quorum {
+        reply.notes.push("this broker has no metadata quorum, so what it knows may be old".into());
+    }
+    if matches!(request, Request::Acls | Request::AlterAcls { .. }) {
+        match &settings {
+            None => reply
+                .notes
+                .push("ACLs are not in force: set super.users beside a listener with a login".into()),
+            Some(s) if s.is_dry_run => {
+                reply.notes.push("nothing is refused while authorizer.dry.run is set".into())
+            }
+            Some(_) => {}
+        }
+    }
+    match request {
+        Request::Users => reply.users.extend(security.users.iter().map(|(name, user)| User {
+            name: name.into(),
+            mechanisms: user.credentials.iter().map(|c| c.hash.name().into()).collect(),
+            is_super_user: settings.as_ref().is_some_and(|s| s.super_users.contains(&format!("User:{name}"))),
+        })),
+        Request::SetPassword { name, password, is_new } => {
+            change_user(broker, &principal, &name, Some(Secret::new(password)), is_new).await?;
+        }
+        Request::DeleteUser { name } => {
+            change_user(broker, &principal, &name, None, false).await?;
+            if security.acls.keys().any(|acl| acl.principal.strip_prefix("User:") == Some(&name)) {
+                reply.notes.push(format!(
+                    "the ACLs of User:{name} stay, and would apply to a new user of this name"
+                ));
+            }
+        }
+        Request::Acls => reply.acls.extend(security.acls.keys().cloned()),
+        Request::AlterAcls { add, remove } => {
+            let who = Who::trusted(&principal, (Ipv4Addr::LOCALHOST, 0).into(), socket::NAME);
+            acls::alter(broker, &who, add, remove).await.map_err(|(_, why)| why)?;
+        }
+    }
+    Ok(reply)
+}
+
+/// Names come from clients, too, and must not steer the administrator's terminal.
+fn printable(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.into() }).collect()
+}

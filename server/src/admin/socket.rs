@@ -1,0 +1,158 @@
+//! Both ends of `admin.sock`. A connection carries one request and one answer in JSON, each ended by closing its direction.
+//!
+//! Invariants: the socket has mode 0600 before it listens; it is made and removed only under the lock of the metadata's folder.
+
+use super::{Reply, Request};
+use crate::broker::Broker;
+use crate::cli::Args;
+use crate::config::BrokerConfig;
+use std::fs::{File, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{UnixListener, UnixSocket, UnixStream};
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+pub const NAME: &str = "admin.sock";
+const REQUEST_BYTES_MAX: u64 = 16 << 20;
+const REPLY_BYTES_MAX: u64 = 1 << 30;
+const BACKLOG: u32 = 1024;
+/// For a command to send its request, and to take its answer. Others wait meanwhile.
+const TRANSFER: Duration = Duration::from_secs(5);
+/// Longer than a broker waits for the quorum.
+const ANSWER: Duration = Duration::from_secs(120);
+/// After a failed accept: out of files, most likely.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// The data folder if the metadata is in its usual place. Otherwise several brokers may have the same one.
+fn folder(config: &BrokerConfig) -> &Path {
+    if config.metadata_log_dir == config.data_dir.join("raft") {
+        &config.data_dir
+    } else {
+        &config.metadata_log_dir
+    }
+}
+
+/// A socket's address has room for 107 bytes, so it leads through the open folder.
+fn short_path(folder: &File) -> String {
+    format!("/proc/self/fd/{}/{NAME}", folder.as_raw_fd())
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    std::fs::remove_file(path).or_else(|e| if e.kind() == ErrorKind::NotFound { Ok(()) } else { Err(e) })
+}
+
+fn listen(dir: &Path) -> io::Result<UnixListener> {
+    let (open, socket) = (File::open(dir)?, UnixSocket::new_stream()?);
+    remove(&dir.join(NAME))?;
+    socket.bind(short_path(&open))?;
+    std::fs::set_permissions(dir.join(NAME), Permissions::from_mode(0o600))?;
+    socket.listen(BACKLOG)
+}
+
+/// The broker's end, which serves until it is dropped.
+pub struct Socket {
+    path: PathBuf,
+    task: JoinHandle<()>,
+}
+
+impl Socket {
+    /// `None` where there can be no socket. A broker must start there, too, and the log says what it lacks.
+    pub fn open(broker: &Arc<Broker>) -> Option<Socket> {
+        let dir = folder(&broker.config);
+        let path = dir.join(NAME);
+        let why = match listen(dir) {
+            Ok(listener) => {
+                return Some(Socket { path, task: tokio::spawn(accept(broker.clone(), listener)) });
+            }
+            Err(e) => {
+                format!("`lipno user` and `lipno acl` cannot reach this broker: {}: {e}", path.display())
+            }
+        };
+        match broker.config.security.is_secured() {
+            true => tracing::warn!("{why}"),
+            false => tracing::info!("{why}"),
+        }
+        None
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        self.task.abort();
+        if let Err(e) = remove(&self.path) {
+            tracing::info!("{} stays until the next start: {e}", self.path.display());
+        }
+    }
+}
+
+/// One command after the other, so that two cannot both make the same user.
+async fn accept(broker: Arc<Broker>, listener: UnixListener) {
+    loop {
+        let accepted = listener.accept().await;
+        if accepted.is_err() {
+            sleep(RETRY).await;
+        }
+        if let Err(e) = async { serve(&broker, accepted?.0).await }.await {
+            tracing::info!("{NAME}: a command was not answered: {e}");
+        }
+    }
+}
+
+async fn receive(stream: &mut UnixStream, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let mut raw = Vec::new();
+    stream.take(bytes_max).read_to_end(&mut raw).await?;
+    Ok(raw)
+}
+
+async fn serve(broker: &Broker, mut stream: UnixStream) -> io::Result<()> {
+    let uid = stream.peer_cred()?.uid();
+    let raw = timeout(TRANSFER, receive(&mut stream, REQUEST_BYTES_MAX)).await??;
+    let reply = match serde_json::from_slice(&raw) {
+        Ok(request) => super::answer(broker, uid, request).await,
+        // The parser's own message may quote a password.
+        Err(_) => Err("the broker does not understand this request: is it of another release?".into()),
+    };
+    timeout(TRANSFER, stream.write_all(&serde_json::to_vec(&reply)?)).await?
+}
+
+async fn connect(dir: &Path) -> Result<UnixStream, String> {
+    let connected = async {
+        let open = File::open(dir)?;
+        UnixStream::connect(short_path(&open)).await
+    };
+    connected.await.map_err(|e| {
+        let advice = match e.kind() {
+            ErrorKind::PermissionDenied => "Run this as root or as the broker's user",
+            _ => "The broker must be running; name it by its --config or --data-dir",
+        };
+        format!("no broker answers at {}: {e}. {advice}", dir.join(NAME).display())
+    })
+}
+
+/// Asks the broker that has these configs.
+pub(super) async fn ask(args: &Args, request: &Request) -> Result<Reply, String> {
+    let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
+    let mut stream = connect(folder(&config)).await?;
+    let talk = async {
+        timeout(ANSWER, stream.write_all(&serde_json::to_vec(request)?)).await??;
+        stream.shutdown().await?;
+        let raw = timeout(ANSWER, receive(&mut stream, REPLY_BYTES_MAX)).await??;
+        Ok::<Result<Reply, String>, io::Error>(serde_json::from_slice(&raw)?)
+    };
+    talk.await
+        .map_err(|e| format!("the broker gave no answer ({e}), so a change may or may not have been made"))?
+}
+
+impl Reply {
+    /// Prints the notes on stderr.
+    pub(super) fn told(self) -> Reply {
+        self.notes.iter().for_each(|note| eprintln!("lipno: {note}"));
+        self
+    }
+}

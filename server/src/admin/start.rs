@@ -1,0 +1,175 @@
+//! What a start does for security: it reads certificates and first users, closes folders to others, and creates those users.
+//!
+//! Invariant: a file that cannot be used stops the start before anything is written. Used by `run`.
+
+use crate::broker::Broker;
+use crate::config::providers::read_text;
+use crate::config::security::{HTTP, PEER};
+use crate::config::{BrokerConfig, Secret};
+use crate::net::listener::Door;
+use lipno_broker::security::audit::Outcome;
+use lipno_broker::security::login::jaas_users;
+use lipno_broker::security::tls::{ClientAuth, Tls, TlsConfig};
+use lipno_broker::security::users;
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Before users are proposed again.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The files that the security configs name.
+pub struct Files {
+    /// By the listener's name.
+    listeners: BTreeMap<String, Arc<Tls>>,
+    pub http: Option<Arc<Tls>>,
+    pub peer: Option<Arc<Tls>>,
+    users: Vec<(String, Secret)>,
+}
+
+/// Lines of `name=password` or `name:password`, without escapes. An error has only the number of its line.
+fn parse_users(text: &str) -> Result<Vec<(String, Secret)>, String> {
+    let lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, l)| !l.is_empty() && !l.starts_with('#'));
+    let user = |(number, line): (usize, &str)| match line.split_once(['=', ':']) {
+        Some((name, password)) => Ok((name.trim().to_string(), Secret::new(password.trim()))),
+        None => Err(format!("line {number} is not name=password")),
+    };
+    lines.map(user).collect()
+}
+
+fn first_users(config: &BrokerConfig) -> Result<Vec<(String, Secret)>, String> {
+    let first = &config.security.first_users;
+    let mut all = first.inline.clone();
+    if let Some(path) = &first.jaas_file {
+        let text = read_text(path).map_err(|why| format!("the JAAS file {why}"))?;
+        all.extend(jaas_users(&text).map_err(|why| format!("the JAAS file {}: {why}", path.display()))?);
+    }
+    match &first.bootstrap_file {
+        Some(path)
+            if matches!(path.try_exists(), Ok(false))
+                && crate::identity::has_data(&config.metadata_log_dir) =>
+        {
+            tracing::info!("bootstrap.user.file={} is not there, so it adds no users", path.display());
+        }
+        Some(path) => {
+            let text = read_text(path).map_err(|why| format!("bootstrap.user.file={why}"))?;
+            all.extend(
+                parse_users(&text).map_err(|why| format!("bootstrap.user.file={}: {why}", path.display()))?,
+            );
+        }
+        None => {}
+    }
+    for (name, password) in &all {
+        users::check_name(name).map_err(|why| format!("a user of the configs: {why}"))?;
+        if password.reveal().is_empty() {
+            return Err("a user of the configs has an empty password".into());
+        }
+    }
+    Ok(all)
+}
+
+/// Takes a folder's rights from all but its owner, unless engines need to pass through it to the tables.
+pub fn close_folder(config: &BrokerConfig, dir: &Path) {
+    let lake = config.set.get("lake.url").map(|url| url.trim().trim_start_matches("file://"));
+    let lake =
+        lake.and_then(|path| std::path::absolute(path).ok()).unwrap_or_else(|| config.data_dir.join("lake"));
+    let closed = dir.metadata().and_then(|m| match m.permissions().mode() {
+        mode if mode & 0o077 == 0 || lake.starts_with(dir) => Ok(()),
+        mode => std::fs::set_permissions(dir, PermissionsExt::from_mode(mode & !0o077)),
+    });
+    if let Err(e) = closed {
+        tracing::warn!(
+            "other users of this machine may be able to read {}: chmod failed: {e}",
+            dir.display()
+        );
+    }
+}
+
+/// Closes metadata and logs if the broker is meant to keep anybody out.
+pub fn close_folders(config: &BrokerConfig, cluster: &raft::Security) {
+    let is_secured = config.security.is_secured() || cluster.is_on;
+    if is_secured || !cluster.users.is_empty() || config.security.first_users.bootstrap_file.is_some() {
+        close_folder(config, &config.metadata_log_dir);
+    }
+    config.log_dirs.iter().filter(|_| is_secured).for_each(|dir| close_folder(config, dir));
+}
+
+impl Files {
+    /// Also warns of open ports, or refuses them.
+    pub fn read(config: &BrokerConfig, wall_ms: i64) -> Result<Files, String> {
+        if let Some(warning) = config.check_exposure()? {
+            tracing::warn!("configs: {warning}");
+        }
+        let security = &config.security;
+        let load = |name: &str, tls: &Option<TlsConfig>| {
+            tls.as_ref().map(|tls| Tls::load(name, tls, wall_ms)).transpose()
+        };
+        let mut listeners = BTreeMap::new();
+        for l in &security.listeners {
+            listeners.extend(load(&l.name, &l.tls)?.map(|tls| (l.name.clone(), tls)));
+        }
+        // Health probes have no certificate, so the routes demand it, not the handshake.
+        let mut http = security.http_tls.clone();
+        if let Some(tls) = http.as_mut().filter(|tls| tls.client_auth == ClientAuth::Required) {
+            tls.client_auth = ClientAuth::Requested;
+        }
+        let (http, peer) = (load(HTTP, &http)?, load(PEER, &security.peer_certificates)?);
+        Ok(Files { listeners, http, peer, users: first_users(config)? })
+    }
+
+    /// The certificates of all ports.
+    pub fn certificates(&self) -> Vec<Arc<Tls>> {
+        self.listeners.values().chain(&self.http).chain(&self.peer).cloned().collect()
+    }
+
+    /// What protects the socket with this index, which belongs to the listener of this name.
+    pub fn door(&self, config: &BrokerConfig, index: usize, name: &str) -> Result<Door, String> {
+        let listener =
+            config.security.listener(name).ok_or_else(|| format!("the listener {name} has no protocol"))?;
+        Ok(Door {
+            index,
+            name: name.into(),
+            tls: self.listeners.get(name).cloned(),
+            sasl: listener.sasl.clone(),
+        })
+    }
+
+    /// Creates the users of the configs that the cluster never had. Like every step of a start, it waits for the other brokers.
+    pub async fn import_users(&self, broker: &Broker) -> Result<(), String> {
+        let created = loop {
+            match users::import(broker, &self.users).await {
+                Ok(created) => break created,
+                Err(why) if broker.metadata.is_alone() => {
+                    return Err(format!("the users of the configs: {why}"));
+                }
+                Err(why) => tracing::warn!("waiting to create the users of the configs: {why}"),
+            }
+            tokio::time::sleep(PAUSE).await;
+        };
+        for name in &created {
+            super::record(broker, "", "configs", name, "created", Outcome::Allowed);
+        }
+        if !created.is_empty() {
+            tracing::info!("created the users of the configs: {}", created.join(", "));
+        }
+        let has_passwords = broker.config.security.listeners.iter().any(|l| l.sasl.is_some());
+        if has_passwords && broker.metadata.image().security.users.is_empty() {
+            tracing::info!("there is no user yet: `lipno user add NAME` on this machine makes one");
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passwords_in_a_file_of_users_are_taken_as_they_stand() {
+        let users = parse_users("# first\r\nadmin = a=b: \\c\r\n\r\nbi:#\u{e9}").unwrap();
+        assert_eq!(users, [("admin".into(), Secret::new("a=b: \\c")), ("bi".into(), Secret::new("#\u{e9}"))]);
+        assert_eq!(parse_users("a=b\nhunter2").unwrap_err(), "line 2 is not name=password");
+    }
+}
