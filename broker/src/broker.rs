@@ -12,6 +12,8 @@ use crate::limits;
 use crate::metrics::Metrics;
 use crate::peer::Calls;
 use crate::replicas::Replicas;
+use crate::security::audit::Audit;
+use crate::security::passwords::Passwords;
 use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicEntry, Topics};
 use crate::transactions::Txns;
 use parking_lot::Mutex;
@@ -47,6 +49,8 @@ pub struct Broker {
     pub txns: Txns,
     pub fetch_sessions: Mutex<FetchSessions<Key>>,
     pub metrics: Metrics,
+    pub passwords: Passwords,
+    pub audit: Audit,
     /// Topics that wait for their last rows to be in the lake.
     pub hurry: Hurry,
     /// Next id and end of the block in hand.
@@ -95,6 +99,8 @@ impl Broker {
                 limits::FETCH_SESSION_PARTITIONS_MAX,
             )),
             metrics: Metrics::new(),
+            passwords: Passwords::new(config.security.failed_delay_ms),
+            audit: Audit::new(&config.audit, clock),
             hurry: Hurry::default(),
             config,
             producer_ids: tokio::sync::Mutex::new((0, 0)),

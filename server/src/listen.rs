@@ -103,12 +103,22 @@ pub async fn bind_ports(config: &BrokerConfig) -> Result<Ports, StartError> {
         http: http.into_iter().map(TcpListener::into_std).collect::<Result<_, _>>().map_err(other)?,
         http_address,
         peer: peer.into_std().map_err(other)?,
-        advertised_http: authority(
-            if is_unspecified(&h.host) { &host } else { &h.host },
-            http_address.port(),
-        ),
+        advertised_http: advertised_http(config, &host, http_address.port()),
         advertised_peer: now.peer,
     })
+}
+
+/// Where others find the HTTP port. With TLS it is a URL, by a name that the certificate is likely to have.
+fn advertised_http(config: &BrokerConfig, peer_host: &str, port: u16) -> String {
+    let http = &config.http_listeners;
+    let own = Some(http.host.as_str()).filter(|host| !is_unspecified(host));
+    if !http.is_https() {
+        return authority(own.unwrap_or(peer_host), port);
+    }
+    let has_tls = |l: &&ListenerAddress| config.security.listener(&l.name).is_some_and(|l| l.tls.is_some());
+    let encrypted = config.advertised_listeners.iter().chain(&config.listeners).filter(has_tls);
+    let named = encrypted.map(|l| l.host.as_str()).find(|host| !is_unspecified(host));
+    format!("https://{}", authority(own.or(named).unwrap_or(peer_host), port))
 }
 
 /// Binds the listener of the config `key`. Where any port will do, the one of the last start comes first.

@@ -98,13 +98,14 @@ How to set them: [OPERATIONS](../OPERATIONS.md#configure). `kafka-configs --desc
 ## Broker
 Besides these, every [topic config](#topics) can be set for the broker, as the default of its topics.
 Those and the ones marked *dynamic* can be changed while the broker runs, with `kafka-configs --entity-type brokers`.
+`ssl.*`, `sasl.*` and `connections.max.reauth.ms` can be set for [one listener](../SECURITY.md#listeners), too.
 
 ",
     );
     let kept: Vec<String> = KEPT.iter().map(|d| format!("`{}`", d.name)).collect();
     let kept = format!("Tools for Kafka can also set these there, without effect: {}.", kept.join(", "));
     let _ = writeln!(out, "{}", wrapped(&kept, ""));
-    sorted(BROKER_DEFINITIONS).into_iter().for_each(|d| config(&mut out, d, is_dynamic(d.name)));
+    sorted(&BROKER_DEFINITIONS).into_iter().for_each(|d| config(&mut out, d, is_dynamic(d.name)));
     out.push_str(
         "
 ## Topics
@@ -211,6 +212,8 @@ What `--help` prints for each command.
 | 0 | stopped in order | done; for `verify`: table and log are equal | healthy, or done |
 | 1 | could not start, or failed; the reason is on stderr | for `verify`: table and log differ | the cluster has problems |
 | 2 | wrong options | wrong options, or no answer could be had | wrong options, no answer, or not done |
+
+`lipno secure`, `lipno user` and `lipno acl` exit with 0 when they are done, and otherwise with 2 and the reason on stderr.
 ",
     );
     let mut command = Args::command();
@@ -223,14 +226,14 @@ fn routes() -> String {
     let mut out = String::from(
         "# HTTP port
 
-`http.listeners` (default 127.0.0.1:8181) serves these paths, without authentication or TLS: keep it on a private address.
+`http.listeners` (default 127.0.0.1:8181) serves these paths. What each needs counts once [logins or ACLs](../SECURITY.md#http) are on.
 
-| request | parameters | answer |
-|---|---|---|
+| request | needs | parameters | answer |
+|---|---|---|---|
 ",
     );
     for r in http::routes() {
-        let _ = writeln!(out, "| `{} {}` | {} | {} |", r.method, r.path, r.takes, r.answers);
+        let _ = writeln!(out, "| `{} {}` | {} | {} | {} |", r.method, r.path, r.needs, r.takes, r.answers);
     }
     out.push_str(
         "
@@ -244,12 +247,12 @@ that is not listed here answers 404, and another method than the listed one 405,
 `/v1` is the reading half of [Iceberg's REST catalog](https://iceberg.apache.org/rest-catalog-spec/). Every request that would change
 something is refused with 403, because only the broker writes the tables.
 
-| request | answer |
-|---|---|
+| request | needs | answer |
+|---|---|---|
 ",
     );
-    for (method, path, answer) in http::catalog_routes() {
-        let _ = writeln!(out, "| `{method} {path}` | {answer} |");
+    for (method, path, answer, needs) in http::catalog_routes() {
+        let _ = writeln!(out, "| `{method} {path}` | {needs} | {answer} |");
     }
     out
 }

@@ -1,8 +1,10 @@
-//! Starting and stopping a broker: folders, ports, metadata, registration, logs, threads, roles, clients, in this order.
+//! Starting and stopping a broker: keys, folders, ports, metadata, registration, logs, threads, roles, clients, in this order.
 //!
 //! Invariants: nothing is served before every log is recovered; a folder in use, or of another cluster or node, is
 //! refused before anything in it changes; stopping hands partitions over and writes checkpoints.
 
+use crate::admin::socket::Socket;
+use crate::admin::start::{Files, close_folders};
 use crate::broker::Broker;
 use crate::cleaner::Cleaner;
 use crate::clock::Clock;
@@ -19,6 +21,7 @@ use crate::net::listener::{self, NetworkThread};
 use crate::replicas::{Dir, Replicas, open_dir, run_dir};
 use crate::transactions::Txns;
 use crate::{cluster, housekeeping, identity, limits, metrics, peer, tier_link};
+use lipno_broker::security::{audit, tls};
 use protocol::ids::BrokerId;
 use raft::Command;
 use std::net::SocketAddr;
@@ -58,6 +61,8 @@ pub struct Running {
     accepting: Vec<tokio::task::JoinHandle<()>>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
     http_thread: HttpThread,
+    audit: audit::Writer,
+    admin: Option<Socket>,
     _locks: Vec<DirLock>,
     _member: Member,
 }
@@ -92,6 +97,7 @@ fn open_logs(
 ) -> Result<(Arc<Replicas>, Command), StartError> {
     let (me, dirs) = (BrokerId(config.node_id), open_dirs(config)?);
     let replicas = Arc::new(Replicas::new(me, member.incarnation, &config.cluster, live.clone(), dirs));
+    replicas.authorizer.set_max_age_ms(config.security.rules_max_age_ms);
     // Every new image reaches the partitions before the proposer of the change hears of it.
     let following = replicas.clone();
     let set = member.on_image.set(Box::new(move |image| following.follow(image, clock.now())));
@@ -107,6 +113,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     config.tell_remarks();
     let clock = Clock::new();
     let recorder = metrics::install().map_err(other)?;
+    let files = Files::read(&config, clock.now().wall_ms).map_err(other)?;
     let _locks = identity::hold(&config)?;
     let found = identity::look(&config)?;
     // Before the ports: of brokers that start together, the one that the others join gets the usual ones.
@@ -114,13 +121,16 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let bound = listen::bind(&config).await?;
     let ports = listen::bind_ports(&config).await?;
     let (waits_for, http) = (WaitsFor::default(), ports.http_address);
-    let mut starting = Starting::new(&config, ports.http, waits_for.clone());
-    let port = entry.port(&config, ports.peer, ports.advertised_peer.clone());
+    let mut starting = Starting::new(&config, ports.http, waits_for.clone(), files.http.clone());
+    let port =
+        entry.port(&config, ports.peer, ports.advertised_peer.clone(), files.peer.clone()).map_err(other)?;
     let member = starting.during(Member::start(&mut config, found, entry, port, clock, waits_for)).await?;
     let listeners = listen::advertised(&config, &bound)?;
     let epoch = starting.during(member.register(&config, listeners, ports.advertised_http)).await?;
     let (node, cluster_id) = (config.node_id, member.metadata.image().cluster_id.clone());
     tracing::info!("node {node} of cluster {cluster_id}: peers {}, http {http}", ports.advertised_peer);
+    starting.during(member.ask_for_acls(&config, epoch)).await?;
+    close_folders(&config, &member.metadata.image().security);
     let live = Arc::new(Live::new(&config));
     let (replicas, ready) = open_logs(&config, &live, &member, epoch, clock)?;
     let ((groups, group_calls), (txns, txn_calls)) = (Groups::channel(), Txns::channel());
@@ -132,7 +142,10 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let dirs = broker.replicas.dirs().iter().cloned().map(dir_thread).collect::<Result<Vec<_>, _>>()?;
     let threads = network_threads(&broker)?;
     let mut tasks = vec![peer::start(&broker, &threads), tokio::spawn(cluster::watch::run(broker.clone()))];
+    tasks.extend(tls::watch(broker.clone(), files.certificates()).map_err(other)?);
+    starting.during(files.import_users(&broker)).await.map_err(other)?;
     starting.during(member.ready(broker.me, ready)).await?;
+    let audit = audit::start(&broker).map_err(other)?;
     let coordinators = Coordinators::start(broker.clone(), group_calls, txn_calls).map_err(other)?;
     let cleaner = Cleaner::start(broker.clone()).map_err(other)?;
     tasks.extend([
@@ -141,9 +154,12 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         tokio::spawn(crate::lake::upkeep::run(broker.clone(), lake.clone())),
     ]);
     let net = Net::new(live, broker.metrics.connections.clone());
-    let (addresses, accepting) = serve(&broker, &net, bound, &threads)?;
-    let http_thread = starting.serve(http::service(broker.clone(), lake.clone(), recorder)).map_err(other)?;
+    let (addresses, accepting) = serve(&broker, &net, bound, &files, &threads)?;
+    let http_thread = starting
+        .serve(http::service(broker.clone(), lake.clone(), recorder, &member.secret))
+        .map_err(other)?;
     Ok(Running {
+        admin: Socket::open(&broker),
         broker,
         addresses,
         http,
@@ -156,6 +172,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         accepting,
         tasks,
         http_thread,
+        audit,
         _locks,
         _member: member,
     })
@@ -180,13 +197,15 @@ fn serve(
     broker: &Arc<Broker>,
     net: &Arc<Net>,
     bound: Bound,
+    files: &Files,
     threads: &[NetworkThread],
 ) -> Result<Serving, StartError> {
     let mut addresses = Vec::new();
     let mut accepting = Vec::new();
     for (index, (listener, l)) in bound.into_iter().enumerate() {
         addresses.push(listen::address(&listener, &l).map_err(other)?);
-        accepting.push(listener::start(broker.clone(), net.clone(), l, index, threads.to_vec()));
+        let door = files.door(&broker.config, index, &listener.name).map_err(other)?;
+        accepting.push(listener::start(broker.clone(), net.clone(), l, door, threads.to_vec()));
     }
     Ok((addresses, accepting))
 }
@@ -195,6 +214,8 @@ impl Running {
     /// Hands partitions over, takes no more connections and requests, answers those in flight, writes checkpoints, leaves Raft.
     pub async fn stop(self) {
         let began = self.broker.clock.instant_now();
+        drop(self.admin);
+        self.audit.settle().await;
         member::hand_over(&self.broker).await;
         for t in &self.accepting {
             t.abort();
@@ -206,6 +227,7 @@ impl Running {
         if left > 0 {
             tracing::warn!("{left} connections did not end in time and are cut off");
         }
+        self.audit.stop().await;
         drop(self.threads);
         if tokio::time::timeout(Duration::from_millis(limits::LAKE_STOP_MS_MAX), self.lake.stop())
             .await

@@ -1,7 +1,7 @@
 //! The signals that stop a broker: SIGTERM, SIGINT and SIGHUP, on which Kafka stops in order, too.
 //!
 //! Invariant: SIGHUP is left alone if it was ignored when the process began, as `nohup` has it: then the end of the terminal is no
-//! reason to stop. Used by `program`.
+//! reason to stop. A broker with certificates reads them again at SIGHUP instead. Used by `program`.
 
 use std::future::poll_fn;
 use std::io;
@@ -12,19 +12,22 @@ pub struct Signals {
     stopping: Vec<Signal>,
     /// Its default ends the process where a write above the limit on file sizes should be an error.
     _too_large: Signal,
+    /// Keeps SIGHUP from ending a start that does not watch its certificates yet.
+    _reload: Option<Signal>,
 }
 
 impl Signals {
-    pub fn new() -> io::Result<Signals> {
+    pub fn new(has_certificates: bool) -> io::Result<Signals> {
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let mut kinds = vec![SignalKind::terminate(), SignalKind::interrupt()];
-        if !is_ignored(&status, SignalKind::hangup()) {
+        if !has_certificates && !is_ignored(&status, SignalKind::hangup()) {
             kinds.push(SignalKind::hangup());
         }
         let too_large = SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw());
         Ok(Signals {
             stopping: kinds.into_iter().map(signal).collect::<io::Result<_>>()?,
             _too_large: signal(too_large)?,
+            _reload: has_certificates.then(|| signal(SignalKind::hangup())).transpose()?,
         })
     }
 

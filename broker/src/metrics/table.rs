@@ -45,6 +45,8 @@ table! {
         "Open connections of Kafka clients";
     CONNECTIONS_REFUSED: Counter "lipno_connections_refused_total" []
         "Connections that were closed at once because a limit on connections was reached";
+    LOGINS: Counter "lipno_logins_total" ["listener" "result"]
+        "SASL logins; the result is ok, failed, or renewed for a re-authentication";
     REQUEST_SECONDS: Histogram "lipno_request_seconds" ["api"]
         "Time from the arrival of a request to its response, by Kafka API";
     SYNC_ROUND_SECONDS: Histogram "lipno_sync_round_seconds" []
@@ -125,6 +127,22 @@ table! {
         "Rows of tables that were compared with the log during maintenance";
     LAKE_SAMPLED_FAULTS: Gauge "lipno_lake_sampled_faults" []
         "Rows since the start that were missing, duplicated or different in such a comparison; anything but 0 is a defect";
+    ACL_DENIALS: Counter "lipno_acl_denials_total" []
+        "Times that ACLs refused a right, or would have in a dry run; the audit log says which and to whom";
+    METADATA_AGE: Gauge "lipno_metadata_age_seconds" []
+        "Time since this broker last heard the controller; its users and ACLs may be as old";
+    TLS_EXPIRY: Gauge "lipno_tls_expiry_seconds" ["listener"]
+        "Time until the listener's certificate expires";
+    TLS_RELOAD_FAILED: Gauge "lipno_tls_reload_failed" ["listener"]
+        "1 while changed files of certificates cannot be used, so that the old ones stay; the log says why";
+    TLS_RELOADS: Counter "lipno_tls_reloads_total" ["listener"]
+        "Times that changed files of certificates were taken into use";
+    TLS_HANDSHAKES_FAILED: Counter "lipno_tls_handshakes_failed_total" ["listener"]
+        "TLS handshakes of clients that failed";
+    AUDIT_EVENTS: Counter "lipno_audit_events_total" []
+        "Events of the audit log";
+    AUDIT_DROPPED: Counter "lipno_audit_dropped_total" ["place"]
+        "Events that are missing in the audit log's `file`, in its `topic`, or in both because the `queue` was full";
 }
 
 /// A label's value, as it may stand between quotes.

@@ -7,7 +7,7 @@ use super::entry::{Entry, WaitsFor};
 use super::notes;
 use crate::broker::Broker;
 use crate::clock::Clock;
-use crate::config::BrokerConfig;
+use crate::config::{BrokerConfig, Secret};
 use crate::identity::{self, Found, Identity, random_uuid};
 use crate::run::{StartError, other};
 use crate::{controller, limits};
@@ -34,6 +34,8 @@ pub struct Member {
     pub metadata: Metadata,
     pub incarnation: Uuid,
     pub on_image: OnImage,
+    /// The cluster's, which a join may have changed.
+    pub secret: Secret,
     identity: Identity,
     waits_for: WaitsFor,
     _keep: oneshot::Sender<()>,
@@ -155,7 +157,7 @@ impl Member {
         if entry.is_secret_new && metadata.is_alone() {
             keep_secret(config, &entry);
         }
-        Ok(Member { metadata, incarnation, on_image, identity, waits_for, _keep })
+        Ok(Member { metadata, incarnation, on_image, secret: entry.secret, identity, waits_for, _keep })
     }
 
     /// `None` if the outcome is unknown, or nobody took the command.
@@ -209,6 +211,36 @@ impl Member {
                 return Err(other(format!("the cluster does not take this broker: {why}")));
             }
         }
+    }
+
+    /// Brings what this broker's configs say of ACLs into the image. Waits while a broker is too old to follow them.
+    pub async fn ask_for_acls(&self, config: &BrokerConfig, epoch: i64) -> Result<(), StartError> {
+        let (me, wish) = (BrokerId(config.node_id), &config.security.acls);
+        loop {
+            match rules::access::wish(&self.metadata.image(), me, epoch, wish) {
+                Ok(None) => break,
+                Ok(Some(command)) => {
+                    if let Some(Outcome::Refused(why)) = self.propose(command).await? {
+                        return Err(other(format!(
+                            "the cluster does not take this broker's settings for ACLs: {why}"
+                        )));
+                    }
+                }
+                Err(why) => {
+                    let what = format!("waiting to turn ACLs on: {why}");
+                    if std::mem::replace(&mut *self.waits_for.lock(), what.clone()) != what {
+                        tracing::warn!("{what}");
+                    }
+                    sleep(PAUSE).await;
+                }
+            }
+        }
+        for remark in
+            rules::access::remarks(&self.metadata.image().security, wish, config.security.has_login())
+        {
+            tracing::warn!("{remark}");
+        }
+        Ok(())
     }
 
     /// Proposes `boot::ready`'s command until the partitions have taken over an image with it.
