@@ -4,5 +4,7 @@ pub mod broker;
 pub mod client;
 pub mod harness;
 pub mod history;
+pub mod rights;
+pub mod secure;
 pub mod wait;
 pub mod wire;

@@ -138,7 +138,7 @@ fn mistakes_in_configs_are_named() {
     assert!(set("node.idd=1").contains("did you mean 'node.id'"));
     assert!(set("node.id").contains("key=value"));
     assert!(set("listeners=PLAINTEXT://0.0.0.0:0").contains("advertised.listeners"));
-    assert!(set("listeners=SASL_SSL://h:1").contains("only PLAINTEXT"));
+    assert!(set("listeners=SASL_SSL://127.0.0.1:0").contains("ssl.keystore.location"));
     assert!(set("log.cleanup.policy=squash").contains("made of compact and delete"));
     assert!(set("default.replication.factor=0").contains("between 1"));
     let var = |k: &str, v: &str| message(dir.path(), &[], &[(k, v)]);

@@ -1,26 +1,18 @@
 //! Well-formed requests of every API: to be sent as they are, cut, bent, or repeated.
 
-use bytes::Bytes;
-use lipno_tests::client::{Client, encode};
-use protocol::message::*;
-use protocol::records::{BatchBuilder, Codec, NewRecord};
-use protocol::{Records, Str};
+pub use lipno_tests::client::requests::*;
 
-use k00_produce::request::{PartitionProduceData, ProduceRequest, TopicProduceData};
-use k01_fetch::request::{FetchPartition, FetchRequest, FetchTopic, ForgottenTopic};
-use k02_list_offsets::request::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
-use k03_metadata::request::{MetadataRequest, MetadataRequestTopic};
-use k08_offset_commit::request::{
-    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
+use bytes::Bytes;
+use lipno_tests::client::encode;
+use protocol::Str;
+use protocol::message::*;
+
+use k01_fetch::request::{FetchRequest, ForgottenTopic};
 use k09_offset_fetch::request::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
-use k11_join_group::request::{JoinGroupRequest, JoinGroupRequestProtocol};
 use k13_leave_group::request::{LeaveGroupRequest, MemberIdentity};
-use k14_sync_group::request::{SyncGroupRequest, SyncGroupRequestAssignment};
-use k19_create_topics::request::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
-use k19_create_topics::response::CreateTopicsResponse;
+use k19_create_topics::request::CreateTopicsRequest;
 use k20_delete_topics::request::{DeleteTopicState, DeleteTopicsRequest};
 use k21_delete_records::request::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use k23_offset_for_leader_epoch::request::{
@@ -28,142 +20,9 @@ use k23_offset_for_leader_epoch::request::{
 };
 use k32_describe_configs::request::{DescribeConfigsRequest, DescribeConfigsResource};
 use k37_create_partitions::request::{CreatePartitionsRequest, CreatePartitionsTopic};
-use k44_incremental_alter_configs::request::{
-    AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest,
-};
+use k44_incremental_alter_configs::request::IncrementalAlterConfigsRequest;
 use k55_describe_quorum::request::{DescribeQuorumRequest, PartitionData, TopicData};
 use k75_describe_topic_partitions::request::{DescribeTopicPartitionsRequest, TopicRequest};
-
-pub fn batch(values: &[&[u8]]) -> Bytes {
-    compressed(Codec::None, values)
-}
-
-pub fn compressed(codec: Codec, values: &[&[u8]]) -> Bytes {
-    let mut b = BatchBuilder::new(codec);
-    for v in values {
-        b.push(NewRecord { timestamp: 1, key: Some(b"k"), value: Some(v), headers: &[] });
-    }
-    b.finish().unwrap()
-}
-
-pub fn produce(topic: &str, partition: i32, records: Bytes, acks: i16) -> ProduceRequest {
-    let p = PartitionProduceData { index: partition, records: Some(Records::Bytes(records)) };
-    let t = TopicProduceData { name: topic.into(), partition_data: vec![p], ..Default::default() };
-    ProduceRequest { acks, timeout_ms: 30_000, topic_data: vec![t], ..Default::default() }
-}
-
-pub fn fetch(topic: &str, offset: i64) -> FetchRequest {
-    let p = FetchPartition {
-        partition: 0,
-        fetch_offset: offset,
-        partition_max_bytes: 1 << 20,
-        current_leader_epoch: -1,
-        last_fetched_epoch: -1,
-        ..Default::default()
-    };
-    let t = FetchTopic { topic: topic.into(), partitions: vec![p], ..Default::default() };
-    FetchRequest {
-        replica_id: -1,
-        max_wait_ms: 10_000,
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        session_epoch: -1,
-        topics: vec![t],
-        ..Default::default()
-    }
-}
-
-pub fn topic(name: &str, partitions: i32) -> CreatableTopic {
-    CreatableTopic {
-        name: name.into(),
-        num_partitions: partitions,
-        replication_factor: 1,
-        ..Default::default()
-    }
-}
-
-pub fn create(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
-    CreateTopicsRequest { topics, timeout_ms: 30_000, ..Default::default() }
-}
-
-pub fn make_topic(c: &mut Client, name: &str, partitions: i32) {
-    let a: CreateTopicsResponse = c.call(19, 7, &create(vec![topic(name, partitions)]));
-    assert_eq!(a.topics[0].error_code, 0, "{name}: {:?}", a.topics[0].error_message);
-}
-
-pub fn configured(name: &str, configs: &[(&str, &str)]) -> CreatableTopic {
-    let configs = configs
-        .iter()
-        .map(|(k, v)| CreatableTopicConfig { name: (*k).into(), value: Some((*v).into()) })
-        .collect();
-    CreatableTopic { configs, ..topic(name, 1) }
-}
-
-pub fn metadata(names: &[&str], create: bool) -> MetadataRequest {
-    let topics = names
-        .iter()
-        .map(|n| MetadataRequestTopic { name: Some((*n).into()), ..Default::default() })
-        .collect();
-    MetadataRequest { topics: Some(topics), allow_auto_topic_creation: create, ..Default::default() }
-}
-
-pub fn commit(group: &str, topic: &str, offset: i64) -> OffsetCommitRequest {
-    let p = OffsetCommitRequestPartition {
-        committed_offset: offset,
-        committed_leader_epoch: -1,
-        committed_metadata: Some("m".into()),
-        ..Default::default()
-    };
-    let t = OffsetCommitRequestTopic { name: topic.into(), partitions: vec![p], ..Default::default() };
-    OffsetCommitRequest {
-        group_id: group.into(),
-        generation_id_or_member_epoch: -1,
-        retention_time_ms: -1,
-        topics: vec![t],
-        ..Default::default()
-    }
-}
-
-pub fn join(group: &str, member: &str, instance: Option<&str>) -> JoinGroupRequest {
-    let p = JoinGroupRequestProtocol { name: "range".into(), metadata: Bytes::from_static(b"meta") };
-    JoinGroupRequest {
-        group_id: group.into(),
-        session_timeout_ms: 60_000,
-        rebalance_timeout_ms: 60_000,
-        member_id: member.into(),
-        group_instance_id: instance.map(Into::into),
-        protocol_type: "consumer".into(),
-        protocols: vec![p],
-        ..Default::default()
-    }
-}
-
-pub fn sync(group: &str, member: &str, generation: i32, to: &[(&str, Bytes)]) -> SyncGroupRequest {
-    let assignments = to
-        .iter()
-        .map(|(m, a)| SyncGroupRequestAssignment { member_id: (*m).into(), assignment: a.clone() })
-        .collect();
-    SyncGroupRequest {
-        group_id: group.into(),
-        generation_id: generation,
-        member_id: member.into(),
-        protocol_type: Some("consumer".into()),
-        protocol_name: Some("range".into()),
-        assignments,
-        ..Default::default()
-    }
-}
-
-pub fn list_offsets(topic: &str, timestamp: i64) -> ListOffsetsRequest {
-    let p = ListOffsetsPartition { timestamp, current_leader_epoch: -1, ..Default::default() };
-    let t = ListOffsetsTopic { name: topic.into(), partitions: vec![p] };
-    ListOffsetsRequest { replica_id: -1, topics: vec![t], ..Default::default() }
-}
-
-pub fn alter(resource: &str, name: &str, operation: i8, value: Option<&str>) -> AlterConfigsResource {
-    let c = AlterableConfig { name: name.into(), config_operation: operation, value: value.map(Into::into) };
-    AlterConfigsResource { resource_type: 2, resource_name: resource.into(), configs: vec![c] }
-}
 
 fn offset_fetch() -> OffsetFetchRequest {
     let topics = vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }];
@@ -448,6 +307,10 @@ fn probe_body(key: i16, v: i16) -> Option<Bytes> {
         48 => of!(k48_describe_client_quotas::DescribeClientQuotasRequest::default()),
         50 => of!(k50_describe_user_scram_credentials::DescribeUserScramCredentialsRequest {
             users: Some(vec![Default::default()]),
+        }),
+        51 => of!(k51_alter_user_scram_credentials::AlterUserScramCredentialsRequest {
+            deletions: vec![Default::default()],
+            upsertions: vec![Default::default()],
         }),
         57 => of!(k57_update_features::UpdateFeaturesRequest {
             feature_updates: vec![Default::default()],

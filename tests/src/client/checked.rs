@@ -4,33 +4,26 @@
 //! (the broker may or may not have done it) and never a failure; nothing is retried here. Topics go by name, so
 //! the versions in use are the newest that do.
 
-use super::{Client, decode, encode, framed};
+use super::{Client, Request, decode, encode, framed};
 use bytes::Bytes;
-use protocol::message::k00_produce::{self, ProduceRequest, ProduceResponse};
-use protocol::message::k01_fetch::{self, FetchRequest, FetchResponse};
-use protocol::message::k02_list_offsets::{self, ListOffsetsRequest, ListOffsetsResponse};
+use protocol::message::k00_produce::{self, ProduceRequest};
+use protocol::message::k01_fetch::{self, FetchRequest};
+use protocol::message::k02_list_offsets::{self, ListOffsetsRequest};
 use protocol::message::k03_metadata::{self, MetadataRequest, MetadataResponse};
-use protocol::message::k08_offset_commit::{self, OffsetCommitRequest, OffsetCommitResponse};
-use protocol::message::k09_offset_fetch::{self, OffsetFetchRequest, OffsetFetchResponse};
-use protocol::message::k10_find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
-use protocol::message::k11_join_group::{self, JoinGroupRequest, JoinGroupResponse};
-use protocol::message::k12_heartbeat::{HeartbeatRequest, HeartbeatResponse};
-use protocol::message::k13_leave_group::{self, LeaveGroupRequest, LeaveGroupResponse};
-use protocol::message::k14_sync_group::{self, SyncGroupRequest, SyncGroupResponse};
-use protocol::message::k19_create_topics::{self, CreateTopicsRequest, CreateTopicsResponse};
-use protocol::message::k20_delete_topics::{self, DeleteTopicsRequest, DeleteTopicsResponse};
-use protocol::message::k22_init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
-use protocol::message::k24_add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
-use protocol::message::k25_add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
-use protocol::message::k26_end_txn::{EndTxnRequest, EndTxnResponse};
-use protocol::message::k28_txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
-use protocol::message::k68_consumer_group_heartbeat::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
-};
+use protocol::message::k08_offset_commit::{self, OffsetCommitRequest};
+use protocol::message::k09_offset_fetch::{self, OffsetFetchRequest};
+use protocol::message::k10_find_coordinator::FindCoordinatorRequest;
+use protocol::message::k11_join_group::{self, JoinGroupRequest};
+use protocol::message::k12_heartbeat::HeartbeatRequest;
+use protocol::message::k13_leave_group::{self, LeaveGroupRequest};
+use protocol::message::k14_sync_group::{self, SyncGroupRequest};
+use protocol::message::k19_create_topics::{self, CreateTopicsRequest};
+use protocol::message::k20_delete_topics::{self, DeleteTopicsRequest};
+use protocol::message::k22_init_producer_id::InitProducerIdRequest;
 use protocol::primitive::Records;
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::{BatchHeader, Codec, HEADER_LEN, Record, RecordIter};
-use protocol::{ErrorCode, Message, Str, Uuid};
+use protocol::{ErrorCode, Str, Uuid};
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -82,45 +75,6 @@ impl From<io::Error> for CallError {
     }
 }
 
-/// A request with its key, the version that this client speaks, and its response.
-pub trait Request: Message {
-    const KEY: i16;
-    const VERSION: i16;
-    type Response: Message;
-}
-
-macro_rules! requests {
-    ($($key:literal v $version:literal: $request:ty => $response:ty;)*) => {
-        $(impl Request for $request {
-            const KEY: i16 = $key;
-            const VERSION: i16 = $version;
-            type Response = $response;
-        })*
-    };
-}
-
-requests! {
-    0 v 12: ProduceRequest => ProduceResponse;
-    1 v 12: FetchRequest => FetchResponse;
-    2 v 8: ListOffsetsRequest => ListOffsetsResponse;
-    3 v 12: MetadataRequest => MetadataResponse;
-    8 v 9: OffsetCommitRequest => OffsetCommitResponse;
-    9 v 9: OffsetFetchRequest => OffsetFetchResponse;
-    10 v 4: FindCoordinatorRequest => FindCoordinatorResponse;
-    11 v 9: JoinGroupRequest => JoinGroupResponse;
-    12 v 4: HeartbeatRequest => HeartbeatResponse;
-    13 v 5: LeaveGroupRequest => LeaveGroupResponse;
-    14 v 5: SyncGroupRequest => SyncGroupResponse;
-    19 v 7: CreateTopicsRequest => CreateTopicsResponse;
-    20 v 6: DeleteTopicsRequest => DeleteTopicsResponse;
-    22 v 4: InitProducerIdRequest => InitProducerIdResponse;
-    24 v 3: AddPartitionsToTxnRequest => AddPartitionsToTxnResponse;
-    25 v 4: AddOffsetsToTxnRequest => AddOffsetsToTxnResponse;
-    26 v 5: EndTxnRequest => EndTxnResponse;
-    28 v 5: TxnOffsetCommitRequest => TxnOffsetCommitResponse;
-    68 v 1: ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse;
-}
-
 /// Zero is fine, anything else a refusal.
 pub fn refusal(code: i16, message: Option<&Str>) -> Result<(), CallError> {
     match code {
@@ -157,7 +111,7 @@ impl Client {
         p.correlation = p.correlation.wrapping_add(1);
         let correlation = p.correlation;
         let body = encode(R::KEY, version, correlation, Some(&self.name), request);
-        self.stream.write_all(&framed(&body))?;
+        self.write_all(&framed(&body))?;
         self.pipeline.pending.push_back((R::KEY, version, correlation));
         Ok(())
     }
@@ -377,6 +331,25 @@ impl Client {
         let answer = self.ask(&produce_request(-1, 30_000, vec![(topic.to_string(), batches)]))?;
         let all = answer.responses.iter().flat_map(|t| &t.partition_responses);
         all.map(|p| refusal(p.error_code, p.error_message.as_ref()).map(|()| p.base_offset)).collect()
+    }
+
+    /// Appends one record to partition 0. Gives its offset.
+    pub fn write_one(&mut self, topic: &str, value: &[u8]) -> Result<i64, CallError> {
+        self.produce(topic, 0, super::requests::batch(&[value]))
+    }
+
+    /// The values in the first MiB of partition 0. It does not wait for any.
+    pub fn read_all(&mut self, topic: &str) -> Result<Vec<Vec<u8>>, CallError> {
+        let answer = self.ask(&fetch_request(0, 1 << 20, vec![(topic.to_string(), vec![(0, 0)])]))?;
+        refusal(answer.error_code, None)?;
+        let mut values = Vec::new();
+        for p in answer.responses.iter().flat_map(|t| &t.partitions) {
+            refusal(p.error_code, None)?;
+            if let Some(Records::Bytes(records)) = &p.records {
+                each_record(records, |_, _, r| values.push(r.value.unwrap_or_default().to_vec()))?;
+            }
+        }
+        Ok(values)
     }
 
     /// Id and epoch for an idempotent producer.

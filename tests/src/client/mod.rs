@@ -5,8 +5,11 @@
 //! answer as it must. `checked` has calls for tests that kill brokers: pipelined, and with an outcome. Real client libraries
 //! are tested elsewhere; benchmarks have a faster one.
 
+mod apis;
 mod checked;
+pub mod requests;
 
+pub use apis::Request;
 pub use checked::*;
 
 use bytes::{Bytes, BytesMut};
@@ -64,20 +67,51 @@ pub fn decode<A: Message>(frame: &Bytes, key: i16, version: i16) -> Result<(i32,
     }
 }
 
-fn is_closed(kind: ErrorKind) -> bool {
-    matches!(
-        kind,
-        ErrorKind::UnexpectedEof
-            | ErrorKind::ConnectionReset
-            | ErrorKind::BrokenPipe
-            | ErrorKind::ConnectionAborted
-    )
+fn is_closed(e: &io::Error) -> bool {
+    let is_alert =
+        matches!(e.get_ref().and_then(|e| e.downcast_ref()), Some(rustls::Error::AlertReceived(_)));
+    is_alert
+        || matches!(
+            e.kind(),
+            ErrorKind::UnexpectedEof
+                | ErrorKind::ConnectionReset
+                | ErrorKind::BrokenPipe
+                | ErrorKind::ConnectionAborted
+        )
 }
 
 pub struct Client {
+    /// The socket. What is written to it directly is not encrypted.
     pub stream: TcpStream,
+    /// Set by `encrypt`.
+    pub tls: Option<Box<rustls::ClientConnection>>,
     name: Str,
     pipeline: Pipeline,
+}
+
+impl Read for Client {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        match &mut self.tls {
+            Some(tls) => rustls::Stream::new(&mut **tls, &mut self.stream).read(into),
+            None => self.stream.read(into),
+        }
+    }
+}
+
+impl Write for Client {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let Some(tls) = &mut self.tls else { return self.stream.write(bytes) };
+        let taken = tls.writer().write(bytes)?;
+        self.flush()?;
+        Ok(taken)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        while let Some(tls) = self.tls.as_mut().filter(|tls| tls.wants_write()) {
+            tls.write_tls(&mut self.stream)?;
+        }
+        Ok(())
+    }
 }
 
 impl Client {
@@ -95,13 +129,13 @@ impl Client {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
-        Ok(Client { stream, name: Str::from_static("test"), pipeline: Pipeline::default() })
+        Ok(Client { stream, tls: None, name: Str::from_static("test"), pipeline: Pipeline::default() })
     }
 
     /// Sends bytes; that the other end is gone already is no failure.
     pub fn send(&mut self, bytes: &[u8]) {
-        if let Err(e) = self.stream.write_all(bytes) {
-            assert!(is_closed(e.kind()), "sending: {e}");
+        if let Err(e) = self.write_all(bytes) {
+            assert!(is_closed(&e), "sending: {e}");
         }
     }
 
@@ -117,11 +151,11 @@ impl Client {
     /// The next answer without its length.
     pub fn frame(&mut self) -> io::Result<Bytes> {
         let mut len = [0; 4];
-        self.stream.read_exact(&mut len)?;
+        self.read_exact(&mut len)?;
         let len = usize::try_from(i32::from_be_bytes(len)).ok().filter(|n| *n <= ANSWER_BYTES_MAX);
         let absurd = || io::Error::new(ErrorKind::InvalidData, "absurd length of an answer");
         let mut body = vec![0; len.ok_or_else(absurd)?];
-        self.stream.read_exact(&mut body)?;
+        self.read_exact(&mut body)?;
         Ok(body.into())
     }
 
@@ -129,7 +163,7 @@ impl Client {
     pub fn read_frame(&mut self) -> Option<Bytes> {
         match self.frame() {
             Ok(frame) => Some(frame),
-            Err(e) if is_closed(e.kind()) => None,
+            Err(e) if is_closed(&e) => None,
             Err(e) => panic!("neither an answer nor the end of the connection: {e}"),
         }
     }
@@ -159,9 +193,9 @@ impl Client {
     /// Whatever comes, until the end.
     pub fn drain(&mut self) -> Vec<u8> {
         let mut rest = Vec::new();
-        match self.stream.read_to_end(&mut rest) {
+        match self.read_to_end(&mut rest) {
             Ok(_) => {}
-            Err(e) if is_closed(e.kind()) => {}
+            Err(e) if is_closed(&e) => {}
             Err(e) => panic!("the connection stays open: {e}"),
         }
         rest

@@ -170,6 +170,15 @@ impl Process {
         if status.success() { Ok(()) } else { Err(format!("after SIGTERM the broker ended with {status}")) }
     }
 
+    /// The most memory that it has had resident so far.
+    pub fn peak_bytes(&self) -> Result<u64, String> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))
+            .map_err(|e| e.to_string())?;
+        let kib =
+            status.lines().find_map(|l| l.strip_prefix("VmHWM:")?.strip_suffix("kB")?.trim().parse().ok());
+        kib.map(|n: u64| n << 10).ok_or_else(|| "the process has no VmHWM".into())
+    }
+
     /// What this broker said so far.
     pub fn words(&self) -> String {
         let bytes = std::fs::read(&self.log).unwrap_or_default();

@@ -61,6 +61,21 @@ impl Tree {
     }
 }
 
+/// Every error code in an answer.
+pub fn codes(t: &Tree) -> Vec<i16> {
+    match t {
+        Tree::Struct(fields) => fields
+            .iter()
+            .flat_map(|(name, t)| match t {
+                Tree::Text(x) if name.ends_with("errorcode") => x.parse().into_iter().collect(),
+                t => codes(t),
+            })
+            .collect(),
+        Tree::List(all) => all.iter().flat_map(codes).collect(),
+        _ => Vec::new(),
+    }
+}
+
 struct Parser<'a> {
     text: &'a [u8],
     at: usize,
