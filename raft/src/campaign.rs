@@ -3,7 +3,7 @@
 //! A voter asks the others first (a pre-vote), so one that was cut off does not raise its term and depose a leader that
 //! the others hear. Raft's safety rests on nothing here.
 
-use crate::types::{LogId, NodeId};
+use crate::types::{LogId, NodeId, Vote};
 
 /// openraft refuses votes for this long after the leader's last message, and waits as long for the answer to a vote.
 pub const LEASE_MS: u64 = 300;
@@ -25,6 +25,8 @@ pub struct Campaign {
     /// Elections since a leader was heard.
     elections: u32,
     asked_at: u64,
+    /// The vote that this voter asks the others for, with its last entry, before it has given its own.
+    pub wanted: Option<(Vote, Option<LogId>)>,
 }
 
 impl Campaign {
@@ -78,6 +80,12 @@ impl Campaign {
     ) -> bool {
         now >= self.patient_until(is_leader_gone) && asker >= own
     }
+
+    /// True if a rival must get no vote, because it will give its own to this voter. Two whose requests cross on a slow link
+    /// would otherwise vote for each other and both stand back, term after term.
+    pub fn outranks(&self, rival: Vote, last: Option<LogId>) -> bool {
+        self.wanted.is_some_and(|(wanted, own)| rival < wanted && last <= own)
+    }
 }
 
 #[cfg(test)]
@@ -111,6 +119,17 @@ mod tests {
         assert!(c.encourages(1_700, false, log(1, 5), log(1, 5)));
         assert!(!c.encourages(9_000, true, log(1, 5), log(1, 4)));
         assert!(!c.encourages(9_000, true, log(2, 5), log(1, 9)));
+    }
+
+    #[test]
+    fn of_two_that_stand_at_once_one_gives_way() {
+        let (low, high) = (Vote::new(2, 1), Vote::new(2, 3));
+        let standing = |vote| Campaign { wanted: Some((vote, log(1, 5))), ..heard_at(0) };
+        assert!(standing(high).outranks(low, log(1, 5)));
+        assert!(!standing(low).outranks(high, log(1, 5)));
+        assert!(!standing(high).outranks(low, log(1, 6)), "the rival would not vote for a shorter log");
+        assert!(!standing(high).outranks(Vote::new(3, 1), log(1, 5)));
+        assert!(!heard_at(0).outranks(low, log(1, 5)));
     }
 
     #[test]

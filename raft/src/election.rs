@@ -25,6 +25,9 @@ pub fn encourages(node: &Node, asker: Option<LogId>) -> bool {
 }
 
 pub async fn vote(node: &Node, request: VoteRequest<NodeId>) -> Answer {
+    if node.campaign.lock().outranks(request.vote, request.last_log_id) {
+        return Answer::Unknown("this voter stands itself".into());
+    }
     let is_new = request.vote != node.peers.log.vote();
     match node.raft.vote(request).await {
         Ok(answer) => {
@@ -77,6 +80,7 @@ async fn stand(node: &Arc<Node>) -> Result<(), Fatal<NodeId>> {
     // have synced their votes when Raft asks. It stands whatever they said, because a refusal tells it of higher terms.
     let vote = Vote::new(before.leader_id.term + 1, node.disk);
     let patience = node.campaign.lock().election_ms();
+    node.campaign.lock().wanted = Some((vote, last_log));
     poll(node, patience, || Request::Vote(VoteRequest::new(vote, last_log))).await;
     if own_vote().await? == before {
         node.raft.trigger().elect().await?;
@@ -86,6 +90,7 @@ async fn stand(node: &Arc<Node>) -> Result<(), Fatal<NodeId>> {
         // This election must be over before votes for the next one are asked for.
         pause(LEASE_MS + 20).await;
     }
+    node.campaign.lock().wanted = None;
     Ok(())
 }
 
