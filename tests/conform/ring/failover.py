@@ -11,6 +11,7 @@ from confluent_kafka import Producer
 from . import groups, programs
 from .broker import wait_for
 from .case import Context, case
+from .clients import kcat
 from .cluster import Cluster
 from .drivers import CLIENTS, Driver
 from .matrix import PARTITIONS, Feed, create, in_order, numbered, say
@@ -116,3 +117,19 @@ for _name, _client in CLIENTS.items():
 @case("groups: the consumer protocol through failovers", limit=180)
 def consumer_protocol(context):
     produce_and_consume(context, "confluent-kafka", groups.CONSUMER)
+
+
+@case("client: kcat: failover", needs=["kcat"], full=True, limit=180)
+def kcat_goes_on(context: Context) -> None:
+    """kcat reads its input in blocks, so it runs once for each broker that is away."""
+    with cluster_with(context, "numbers") as (cluster, _):
+        sent: list[bytes] = []
+
+        def write_and_read() -> None:
+            sent.append(b"%d\n" % len(sent))
+            for partition in range(PARTITIONS):
+                where = ("-b", cluster.bootstrap, "-t", "numbers", "-p", str(partition))
+                kcat.run("-P", "-E", "-X", "enable.idempotence=true", *where, stdin=sent[-1], quiet=False)
+                assert kcat.run("-C", "-E", "-e", "-q", *where, quiet=False) == b"".join(sent)
+
+        cluster.each_away(write_and_read)
