@@ -28,6 +28,8 @@ pub static ROWS: &[Row] = &[
             metric("p50", "ms"),
             metric("p99", "ms").durable(of_kafka(0.3), ANY),
             metric("p50 over F + round trip", "x").durable(most(2.0), most(1.5)),
+            metric("p50 over F of three + round trip", "x"),
+            metric("F of three at once, p50", "ms"),
             metric("F p50", "ms"),
             metric("F p99", "ms"),
             metric("round trip p50", "ms"),
@@ -88,6 +90,19 @@ fn round_trip(conn: &mut Conn) -> Result<Histogram, String> {
     Ok(times)
 }
 
+/// The median time of one sync while all three folders are synced: on one machine the replicas queue for the same disk.
+fn shared_sync_ms(brokers: &[Broker]) -> Result<f64, String> {
+    let mut all = Histogram::default();
+    std::thread::scope(|s| {
+        let dirs = brokers.iter().map(|b| &b.recipe.dir);
+        let threads: Vec<_> = dirs.map(|dir| s.spawn(|| system::sync_time(dir))).collect();
+        for t in threads {
+            all.merge(&t.join().map_err(|_| "a thread that syncs panicked")??);
+        }
+        Ok(all.ms(50.0))
+    })
+}
+
 fn ack(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let brokers = start(c)?;
     let leader = brokers.first().ok_or("no broker")?;
@@ -98,8 +113,10 @@ fn ack(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let mut p = Producer::open(&leader.address, &Load::singles("ack", 1024), 0)?;
     system::settle(&leader.recipe.dir)?;
     let (f, trip) = (system::sync_time(&leader.recipe.dir)?, round_trip(&mut conn)?.ms(50.0));
+    let shared = shared_sync_ms(&brokers)?;
     let h = p.paced(&pace(c), |_| {})?.latency;
-    Ok(vec![h.ms(50.0), h.ms(99.0), h.ms(50.0) / (f.ms(50.0) + trip), f.ms(50.0), f.ms(99.0), trip])
+    let over = |sync_ms: f64| h.ms(50.0) / (sync_ms + trip);
+    Ok(vec![h.ms(50.0), h.ms(99.0), over(f.ms(50.0)), over(shared), shared, f.ms(50.0), f.ms(99.0), trip])
 }
 
 /// A producer of one partition that looks for the leader again after each error, as client libraries do.
