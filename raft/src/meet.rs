@@ -8,6 +8,7 @@ use crate::metadata::MetadataError;
 use crate::node::Node;
 use crate::peers::hello::{self, Denial, Hello, Purpose};
 use crate::peers::message::Answer;
+use crate::peers::tls::Encryption;
 use crate::peers::wire::{self, Acceptor, Dialer, Failure, Tcp, Wire, pause};
 use crate::peers::{ANSWER_MS, INSIST_MS, PeerPort, listener};
 use crate::types::{Boxed, Membership};
@@ -156,7 +157,7 @@ pub fn meet_over<'a>(
         };
         let found = tokio::select! {
             found = search(dialer, port, &own, &asked, Reminder::begin(&newcomer.waits_for)) => found?,
-            () = listener::accept(socket, |wire| Box::pin(say_empty(wire, port.secret.clone(), own.clone()))) => {
+            () = listener::accept(socket, |wire| Box::pin(say_empty(wire, port.secret.clone(), port.tls.clone(), own.clone()))) => {
                 return Err(MetadataError::of_port(io::Error::other("it was closed")));
             }
         };
@@ -166,9 +167,9 @@ pub fn meet_over<'a>(
     })
 }
 
-async fn say_empty(mut wire: Wire, secret: Vec<u8>, own: Hello) {
+async fn say_empty(wire: Wire, secret: Vec<u8>, tls: Encryption, own: Hello) {
     let judge = |other| hello::judge(&own, &other, &Membership::default(), None);
-    if let Err(e) = wire::answer(&mut wire, &secret, &own, judge).await {
+    if let Err(e) = wire::answer(wire, &secret, &tls, &own, judge).await {
         tracing::debug!("a connection to the peer port was not let in: {e}");
     }
 }
@@ -186,7 +187,7 @@ enum Reply {
 }
 
 async fn ask(dialer: &dyn Dialer, port: &PeerPort, own: &Hello, address: &str) -> Result<Reply, Failure> {
-    let (mut wire, other) = wire::call(dialer, address, &port.secret, own).await?;
+    let (mut wire, other) = wire::call(dialer, address, port, own).await?;
     let Some(cluster_id) = other.cluster.filter(|_| !other.is_empty) else {
         return Ok(Reply::Empty(other.broker));
     };
@@ -220,7 +221,9 @@ async fn search(
                 Ok(Reply::Empty(_)) if id.is_some() && own.broker == founder => continue,
                 Ok(Reply::Empty(_)) => Denial::NoCluster.to_string(),
                 Ok(Reply::NoLeader) => "its cluster has no majority of voters".into(),
-                Err(e @ (Failure::Io(_) | Failure::Denied(Denial::NotThere))) => e.to_string(),
+                Err(e @ (Failure::Io(_) | Failure::Tls(_) | Failure::Denied(Denial::NotThere))) => {
+                    e.to_string()
+                }
                 // An id may become free, and of a list it may be the other broker whose settings are wrong.
                 Err(Failure::Denied(d)) if id.is_some() || matches!(d, Denial::NodeIdInUse { .. }) => {
                     denied = Some(d.by(address));

@@ -368,7 +368,7 @@ async fn real_sockets_carry_data_and_strangers_get_nothing() {
     a.peers().on_data(Box::new(move |c| assert!(taken.try_send(c).is_ok())));
     let mut replaced = Vec::new();
     for lane in [0, 1, 0] {
-        b.peers().connect(BrokerId(1), lane).await.unwrap().write_u8(7).await.unwrap();
+        b.peers().connect(BrokerId(1), lane).await.unwrap().tcp.write_u8(7).await.unwrap();
         let c = connections.recv().await.unwrap();
         assert_eq!((c.broker, c.incarnation, c.lane), (BrokerId(2), Uuid([2; 16]), lane));
         assert_eq!(tokio::net::TcpStream::from_std(c.socket).unwrap().read_u8().await.unwrap(), 7);

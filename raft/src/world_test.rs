@@ -5,7 +5,7 @@
 
 use crate::disk::SimDisk;
 use crate::folder::{Folder, OnDisk};
-use crate::peers::wire::{Acceptor, Dialer, Stream, Wire, pause};
+use crate::peers::wire::{Acceptor, Dialer, Socket, Stream, Wire, pause};
 use crate::types::Boxed;
 use crate::*;
 use parking_lot::Mutex;
@@ -67,7 +67,7 @@ impl Shared {
 }
 
 impl Stream for DuplexStream {
-    fn into_tcp(self: Box<Self>) -> io::Result<tokio::net::TcpStream> {
+    fn into_socket(self: Box<Self>) -> io::Result<Socket> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
@@ -157,7 +157,7 @@ async fn boot(
         s.ports.lock().insert(address.clone(), (n, port));
         Some(Box::new(socket) as Box<dyn Acceptor>)
     };
-    let port = PeerPort { socket: None, advertised: address.clone(), secret, join, voters };
+    let port = PeerPort { advertised: address.clone(), secret, join, voters, ..PeerPort::default() };
     let (cable, incarnation) = (Cable(s.clone(), n), s.uuid());
     if meta_of(&disk).is_none() {
         let (folder, directory_id) = (OnDisk(&*disk, DIR.into()), s.uuid());

@@ -16,7 +16,7 @@ pub use calls::{CallError, Calls};
 use crate::broker::Broker;
 use crate::net::listener::NetworkThread;
 use protocol::ids::BrokerId;
-use raft::DataConnection;
+use raft::{DataConnection, Socket};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -106,7 +106,7 @@ async fn accept(broker: &Arc<Broker>, runtimes: &Runtimes, mut arrivals: mpsc::R
 
 async fn serve(broker: &Arc<Broker>, mut c: DataConnection) -> io::Result<()> {
     let address = c.socket.peer_addr()?;
-    let wire = Wire::serving(TcpStream::from_std(c.socket)?, broker.clock);
+    let wire = Wire::serving(Socket { tcp: TcpStream::from_std(c.socket)?, tls: c.tls }, broker.clock);
     let work = async {
         match c.lane {
             FETCH_LANE => leader::serve(broker, c.broker, c.incarnation, wire).await,

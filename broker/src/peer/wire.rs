@@ -1,7 +1,7 @@
 //! Kafka's frames on a connection between two brokers, for both of its ends.
 //!
 //! Invariants: what is queued is written while the next frame is waited for, so two ends never wait for each other;
-//! giving that wait up loses nothing; slices of the log are not copied.
+//! giving that wait up loses nothing; slices of the log are not copied, except to encrypt them.
 
 use crate::clock::Clock;
 use crate::limits;
@@ -12,10 +12,10 @@ use protocol::Message;
 use protocol::api::{self, Api};
 use protocol::message::header::{RequestHeader, ResponseHeader};
 use protocol::primitive::{Reader, Writer};
+use raft::Socket;
 use std::future::poll_fn;
 use std::io;
 use std::task::{Context, Poll, ready};
-use tokio::net::TcpStream;
 
 /// Largest frame of a request: a fetch that names every partition of a cluster fits.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
@@ -104,9 +104,12 @@ pub struct Wire {
 
 impl Wire {
     /// The end that dialled.
-    pub fn asking(socket: TcpStream, clock: Clock) -> Wire {
+    pub fn asking(socket: Socket, clock: Clock) -> Wire {
         Wire {
-            transport: Transport::Plain(socket),
+            transport: match socket.tls {
+                Some(session) => Transport::tls(socket.tcp, *session),
+                None => Transport::Plain(socket.tcp),
+            },
             input: BytesMut::new(),
             out: Out::default(),
             serves: false,
@@ -116,7 +119,7 @@ impl Wire {
     }
 
     /// The end that was dialled.
-    pub fn serving(socket: TcpStream, clock: Clock) -> Wire {
+    pub fn serving(socket: Socket, clock: Clock) -> Wire {
         Wire { serves: true, ..Wire::asking(socket, clock) }
     }
 
@@ -125,9 +128,13 @@ impl Wire {
         self.heard_ms
     }
 
+    fn unsent(&self) -> usize {
+        self.out.len() + self.transport.unsent()
+    }
+
     /// True while so much is unsent that nothing more should be queued.
     pub fn is_clogged(&self) -> bool {
-        self.out.len() + self.transport.unsent() >= limits::UNSENT_BYTES_MAX
+        self.unsent() >= limits::UNSENT_BYTES_MAX
     }
 
     /// Queues a frame that `Form::request` made.
@@ -141,7 +148,7 @@ impl Wire {
     }
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
-        while !self.out.is_empty() && self.transport.poll_write(cx, &mut self.out)?.is_ready() {}
+        while self.unsent() > 0 && self.transport.poll_write(cx, &mut self.out)?.is_ready() {}
         if self.serves && self.is_clogged() {
             return Poll::Pending;
         }
@@ -184,8 +191,9 @@ pub mod tests {
     /// Both ends of one connection: the asking one first.
     pub async fn pair(clock: Clock) -> (Wire, Wire) {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let dialled = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        (Wire::asking(dialled, clock), Wire::serving(listener.accept().await.unwrap().0, clock))
+        let dialled = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let plain = |tcp| Socket { tcp, tls: None };
+        (Wire::asking(plain(dialled), clock), Wire::serving(plain(listener.accept().await.unwrap().0), clock))
     }
 
     async fn carried(from: &mut Wire, to: &mut Wire) -> io::Result<Bytes> {

@@ -1,8 +1,9 @@
 //! What both ends of a connection say first, how they prove the cluster's secret, and who is turned away. Pure.
 //!
-//! The proof is an HMAC over both hellos, each with a random number, so it is good for one side of one connection. It says
-//! who speaks; it does not encrypt.
+//! The proof is an HMAC over both hellos, each with a random number, so it is good for one side of one connection. Under TLS
+//! it also covers the session.
 
+use super::tls::Binding;
 use crate::members::{self, MEMBERS_MAX};
 use crate::types::{LogId, Membership, NodeId, Vote};
 use protocol::ids::{BrokerId, Uuid};
@@ -25,6 +26,28 @@ pub enum Purpose {
     Data(u8),
 }
 
+/// Whether a broker insists on TLS.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Demand {
+    #[default]
+    No,
+    /// Except with a member whose release has none, so that a cluster can be upgraded one broker at a time. Nobody between
+    /// two brokers can make one of them look so, because the proof covers the hellos.
+    UnlessOlder,
+    Always,
+}
+
+impl Demand {
+    /// Whether to go on in clear with the sender of this hello, provided that it proves it.
+    pub fn allows_clear(self, other: &Hello) -> bool {
+        match self {
+            Demand::No => matches!(other.tls, None | Some(Demand::No)),
+            Demand::UnlessOlder => other.tls.is_none() && !other.is_empty,
+            Demand::Always => false,
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Hello {
     pub versions: (u32, u32),
@@ -42,13 +65,16 @@ pub struct Hello {
     /// The disk that the caller wants.
     pub to: Option<NodeId>,
     pub nonce: [u8; 16],
+    /// `None` from a release without TLS.
+    pub tls: Option<Demand>,
 }
 
 /// Why a broker is turned away. The text follows "the broker at ADDRESS refuses this one: ".
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Denial {
     #[error(
-        "the two have different secrets, or belong to different clusters: give all brokers of a cluster the same cluster.secret"
+        "the two have different secrets, or belong to different clusters: give all brokers of a cluster the same cluster.secret, \
+         and let no proxy between them open TLS"
     )]
     Secret,
     #[error("their releases are too far apart to talk to each other: upgrade one release at a time")]
@@ -93,8 +119,8 @@ impl Denial {
     }
 }
 
-/// Both hellos as they were sent, the caller's first.
-pub struct Transcript<'a>(pub &'a [u8], pub &'a [u8]);
+/// Both hellos as they were sent, the caller's first, and the TLS session that carried them.
+pub struct Transcript<'a>(pub &'a [u8], pub &'a [u8], pub Binding);
 
 impl Transcript<'_> {
     /// `said` is empty for the caller and the verdict for the other side, so neither proof passes for the other.
@@ -104,6 +130,7 @@ impl Transcript<'_> {
             text.extend((part.len() as u64).to_be_bytes());
             text.extend(part);
         }
+        text.extend(self.2.iter().flatten());
         text
     }
 
@@ -191,11 +218,31 @@ mod tests {
 
     #[test]
     fn a_proof_fits_one_secret_one_side_and_one_connection() {
-        let proof = Transcript(b"ab", b"c").proof(b"secret", b"");
-        assert!(Transcript(b"ab", b"c").is_proven(b"secret", b"", proof.as_ref()));
-        assert!(!Transcript(b"ab", b"c").is_proven(b"other", b"", proof.as_ref()));
-        assert!(!Transcript(b"ab", b"c").is_proven(b"secret", b"null", proof.as_ref()));
-        assert!(!Transcript(b"a", b"bc").is_proven(b"secret", b"", proof.as_ref()));
+        let proof = Transcript(b"ab", b"c", None).proof(b"secret", b"");
+        assert!(Transcript(b"ab", b"c", None).is_proven(b"secret", b"", proof.as_ref()));
+        assert!(!Transcript(b"ab", b"c", None).is_proven(b"other", b"", proof.as_ref()));
+        assert!(!Transcript(b"ab", b"c", None).is_proven(b"secret", b"null", proof.as_ref()));
+        assert!(!Transcript(b"a", b"bc", None).is_proven(b"secret", b"", proof.as_ref()));
+    }
+
+    #[test]
+    fn a_proof_fits_one_tls_session() {
+        let proof = Transcript(b"a", b"b", Some([1; 32])).proof(b"secret", b"");
+        let fits = |binding| Transcript(b"a", b"b", binding).is_proven(b"secret", b"", proof.as_ref());
+        assert_eq!([Some([1; 32]), Some([2; 32]), None].map(fits), [true, false, false]);
+    }
+
+    #[test]
+    fn clear_text_needs_the_consent_of_both_or_a_member_of_an_older_release() {
+        let by = |tls, is_empty| {
+            let other = Hello { tls, is_empty, ..hello(2, 2) };
+            [Demand::No, Demand::UnlessOlder, Demand::Always].map(|own| own.allows_clear(&other))
+        };
+        assert_eq!(by(None, false), [true, true, false]);
+        assert_eq!(by(None, true), [true, false, false]);
+        assert_eq!(by(Some(Demand::No), false), [true, false, false]);
+        assert_eq!(by(Some(Demand::UnlessOlder), false), [false; 3]);
+        assert_eq!(by(Some(Demand::Always), false), [false; 3]);
     }
 
     #[test]

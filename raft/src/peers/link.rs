@@ -85,7 +85,7 @@ async fn dial(node: &Node, to: NodeId) -> Option<Wire> {
                 return Some(wire);
             }
             // A refusal at an older address does not say that the broker is dead.
-            Err(Failure::Io(_) | Failure::Denied(Denial::NotThere)) if n > 0 => {}
+            Err(Failure::Io(_) | Failure::Tls(_) | Failure::Denied(Denial::NotThere)) if n > 0 => {}
             Err(failure) => note(node, to, &address, failure),
         }
     }
@@ -93,11 +93,13 @@ async fn dial(node: &Node, to: NodeId) -> Option<Wire> {
 }
 
 fn note(node: &Node, to: NodeId, address: &str, failure: Failure) {
-    use ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
     let is_refused = match &failure {
-        // A proxy in front of a dead broker accepts a connection and closes it.
-        Failure::Io(e) => {
-            matches!(e.kind(), ConnectionRefused | ConnectionReset | UnexpectedEof | BrokenPipe)
+        Failure::Io(e) => e.kind() == ErrorKind::ConnectionRefused || wire::is_closed(e),
+        Failure::Tls(why) => {
+            if node.peers.with(to, |p, _| p.trouble.as_ref() != Some(why)) {
+                tracing::warn!("there is no connection to the broker at {address}: {why}");
+            }
+            false
         }
         Failure::Denied(d) => matches!(d, Denial::NotThere | Denial::OtherCluster { .. }),
     };
@@ -106,7 +108,7 @@ fn note(node: &Node, to: NodeId, address: &str, failure: Failure) {
         p.refused_since = is_refused.then(|| p.refused_since.unwrap_or(now));
         p.denial = match failure {
             Failure::Denied(d) => p.denial.take().filter(|(old, _)| *old == d).or(Some((d, now))),
-            Failure::Io(_) => None,
+            Failure::Io(_) | Failure::Tls(_) => None,
         };
         let is_news = p.trouble != trouble;
         p.trouble = trouble;

@@ -5,7 +5,7 @@
 
 use super::hello::{Denial, Hello, Purpose};
 use super::message::{Answer, Request};
-use super::wire::{self, Acceptor, FRAME_BYTES_MAX, STALL_MS, Wire, pause};
+use super::wire::{self, Acceptor, FRAME_BYTES_MAX, STALL_MS, Socket, Wire, pause};
 use super::{DataConnection, link};
 use crate::members::Applicant;
 use crate::node::Node;
@@ -69,10 +69,10 @@ fn let_in(node: &Arc<Node>, other: Hello) -> Result<(Hello, watch::Receiver<bool
     Ok((other, replaced))
 }
 
-async fn greet(node: Arc<Node>, mut wire: Wire) {
-    let own = node.peers.hello();
-    match wire::answer(&mut wire, &node.peers.port.secret, &own, |other| let_in(&node, other)).await {
-        Ok((other, replaced)) => node.spawn(serve(node.clone(), wire, other, replaced)),
+async fn greet(node: Arc<Node>, wire: Wire) {
+    let (own, port) = (node.peers.hello(), &node.peers.port);
+    match wire::answer(wire, &port.secret, &port.tls, &own, |other| let_in(&node, other)).await {
+        Ok((wire, (other, replaced))) => node.spawn(serve(node.clone(), wire, other, replaced)),
         // The caller tells its own user why.
         Err(e) => tracing::debug!("a connection to the peer port was not let in: {e}"),
     }
@@ -112,9 +112,10 @@ fn hand_over(
     lane: u8,
     replaced: watch::Receiver<bool>,
 ) -> io::Result<()> {
-    let socket = wire.into_tcp()?.into_std()?;
+    let Socket { tcp, tls } = wire.into_socket()?;
+    let socket = tcp.into_std()?;
     if let (Some(take), Some(broker)) = (&*node.peers.take_data.lock(), other.broker) {
-        take(DataConnection { socket, broker, incarnation: other.incarnation, lane, replaced });
+        take(DataConnection { socket, tls, broker, incarnation: other.incarnation, lane, replaced });
     }
     Ok(())
 }

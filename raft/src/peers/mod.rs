@@ -8,6 +8,7 @@ pub mod hello;
 pub mod link;
 pub mod listener;
 pub mod message;
+pub mod tls;
 pub mod wire;
 
 use crate::log_store::LogStore;
@@ -24,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
-use wire::{Dialer, Failure, Wire};
+use wire::{Dialer, Failure, Socket, Wire};
 
 /// A peer that was not heard for four heartbeats is not counted on.
 pub const ALIVE_MS: u64 = 2_000;
@@ -41,6 +42,7 @@ pub struct PeerPort {
     pub socket: Option<std::net::TcpListener>,
     pub advertised: String,
     pub secret: Vec<u8>,
+    pub tls: tls::Encryption,
     /// Brokers of the cluster that this one is to be in.
     pub join: Vec<String>,
     /// The brokers that form the cluster together; this one may be among them.
@@ -49,8 +51,9 @@ pub struct PeerPort {
 
 /// A connection from another broker that has proved who it is.
 pub struct DataConnection {
-    /// It does not block, and nothing was read beyond the hello.
+    /// It does not block, and what was read beyond the hello is in `tls`.
     pub socket: std::net::TcpStream,
+    pub tls: Option<Box<rustls::Connection>>,
     pub broker: BrokerId,
     pub incarnation: protocol::ids::Uuid,
     pub lane: u8,
@@ -220,7 +223,7 @@ impl Table {
     /// Calls an address, where `to` or anybody of this cluster must answer.
     pub async fn dial(&self, address: &str, to: Option<NodeId>, purpose: Purpose) -> Result<Wire, Failure> {
         let own = Hello { to, purpose, ..self.hello() };
-        let (wire, other) = wire::call(&*self.dialer, address, &self.port.secret, &own).await?;
+        let (wire, other) = wire::call(&*self.dialer, address, &self.port, &own).await?;
         self.meet(&other).map_err(|d| io::Error::other(format!("the broker there is refused ({d})")))?;
         Ok(wire)
     }
@@ -230,6 +233,7 @@ impl Table {
         let address = self.with(to, |p, _| p.reached_at.clone()).ok_or(io::ErrorKind::NotConnected)?;
         self.dial(&address, Some(to), purpose).await.map_err(|failure| match failure {
             Failure::Io(e) => e,
+            Failure::Tls(why) => io::Error::other(why),
             Failure::Denied(d) => io::Error::other(d.by(&address)),
         })
     }
@@ -266,12 +270,12 @@ pub struct Peers(pub(crate) Arc<Table>);
 impl Peers {
     /// Calls a broker on the caller's runtime and exchanges hellos, within 5 s. There it replaces this broker's older connection
     /// of the same lane. Every error may go by.
-    pub fn connect(&self, to: BrokerId, lane: u8) -> Boxed<'_, io::Result<tokio::net::TcpStream>> {
+    pub fn connect(&self, to: BrokerId, lane: u8) -> Boxed<'_, io::Result<Socket>> {
         Box::pin(async move {
             let disk =
                 members::of_broker(self.0.applied.borrow().members.membership(), to).map(|(disk, _)| disk);
             let disk = disk.ok_or_else(|| io::Error::other(format!("broker {} is not a member", to.0)))?;
-            self.0.open(disk, Purpose::Data(lane)).await?.into_tcp()
+            self.0.open(disk, Purpose::Data(lane)).await?.into_socket()
         })
     }
 

@@ -1,13 +1,15 @@
 //! Sockets, frames (a length of four bytes, then the content), and the exchange of hellos.
 //!
 //! ```text
-//!  caller: hello        proof
-//!  called:        hello        verdict, proof      (both empty if the caller's proof is wrong)
+//!  caller: [TLS]  hello        proof
+//!  called: [TLS]         hello        verdict, proof      (both empty if the caller's proof is wrong)
 //! ```
 //! Invariants: nothing is read beyond the frame that was asked for; before the proof, frames are small; memory grows with
 //! the bytes that arrive, not with the length that was announced.
 
-use super::hello::{Denial, Hello, Transcript};
+use super::PeerPort;
+use super::hello::{Demand, Denial, Hello, Purpose, Transcript};
+use super::tls::{self, Binding, Encryption};
 use crate::types::Boxed;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde::Serialize;
@@ -25,13 +27,20 @@ pub const STALL_MS: u64 = 5_000;
 /// For each address that a name has.
 const CONNECT_MS: u64 = 1_500;
 
+/// A connection for another owner to go on with.
+pub struct Socket {
+    pub tcp: TcpStream,
+    /// It may hold bytes that have arrived already.
+    pub tls: Option<Box<rustls::Connection>>,
+}
+
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {
-    fn into_tcp(self: Box<Self>) -> io::Result<TcpStream>;
+    fn into_socket(self: Box<Self>) -> io::Result<Socket>;
 }
 
 impl Stream for TcpStream {
-    fn into_tcp(self: Box<Self>) -> io::Result<TcpStream> {
-        Ok(*self)
+    fn into_socket(self: Box<Self>) -> io::Result<Socket> {
+        Ok(Socket { tcp: *self, tls: None })
     }
 }
 
@@ -117,7 +126,7 @@ pub async fn write_frame(to: Writer<'_>, content: &[u8]) -> io::Result<()> {
     for part in parts {
         within(STALL_MS, to.write_all(part)).await?;
     }
-    Ok(())
+    within(STALL_MS, to.flush()).await
 }
 
 pub async fn read<T: DeserializeOwned>(from: Reader<'_>, wait_ms: u64) -> io::Result<T> {
@@ -135,10 +144,12 @@ pub enum Failure {
     Io(#[from] io::Error),
     #[error("{0}")]
     Denied(Denial),
+    /// One end does not accept the other's certificate or settings.
+    #[error("{0}")]
+    Tls(String),
 }
 
-async fn say(wire: &mut Wire, hello: &Hello) -> io::Result<Vec<u8>> {
-    let mut hello = hello.clone();
+async fn say(wire: &mut Wire, mut hello: Hello) -> io::Result<Vec<u8>> {
     SystemRandom::new()
         .fill(&mut hello.nonce)
         .map_err(|_| io::Error::other("the system has no random numbers"))?;
@@ -151,54 +162,121 @@ async fn hear(wire: &mut Wire) -> io::Result<Vec<u8>> {
     read_frame(wire, HELLO_BYTES_MAX, STALL_MS).await
 }
 
+/// True if the other end, or a proxy in front of a dead broker, has closed the connection.
+pub fn is_closed(e: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    matches!(e.kind(), ConnectionReset | UnexpectedEof | BrokenPipe)
+}
+
+/// A connection on which both hellos were said, and nothing is proven yet.
+struct Greeted {
+    wire: Wire,
+    binding: Binding,
+    said: Vec<u8>,
+    heard: Vec<u8>,
+    other: Hello,
+}
+
+/// Greets under TLS, unless both ends can do without.
+async fn reach(dialer: &dyn Dialer, address: &str, tls: &Encryption, own: &Hello) -> io::Result<Greeted> {
+    let greet = |hello: Hello, is_encrypted: bool| -> Boxed<'_, io::Result<Greeted>> {
+        Box::pin(async move {
+            let wire = dialer.dial(address).await?;
+            let (mut wire, binding) =
+                if is_encrypted { tls.connect(wire, address).await? } else { (wire, None) };
+            let (said, heard) = (say(&mut wire, tls.stamp(hello)).await?, hear(&mut wire).await?);
+            Ok(Greeted { other: serde_json::from_slice(&heard)?, wire, binding, said, heard })
+        })
+    };
+    let may_go_on = |clear: &Greeted| tls.demand.allows_clear(&clear.other);
+    if tls.demand == Demand::No {
+        let clear = greet(own.clone(), false).await?;
+        if may_go_on(&clear) {
+            return Ok(clear);
+        }
+    }
+    let closed = match greet(own.clone(), true).await {
+        Err(e) if is_closed(&e) => e,
+        greeted => return greeted,
+    };
+    // An empty hello asks first, so that a broken connection alone makes this broker say nothing about itself in clear.
+    if tls.demand == Demand::UnlessOlder && may_go_on(&greet(Hello::default(), false).await?) {
+        let clear = greet(own.clone(), false).await?;
+        if may_go_on(&clear) {
+            return Ok(clear);
+        }
+    }
+    let why = "it closed the connection instead of answering TLS; if its release has none, upgrade it";
+    Err(io::Error::new(closed.kind(), why))
+}
+
 /// The caller's side; returns the other's proven hello.
 pub async fn call(
     dialer: &dyn Dialer,
     address: &str,
-    secret: &[u8],
+    port: &PeerPort,
     own: &Hello,
 ) -> Result<(Wire, Hello), Failure> {
     let exchange = async {
-        let mut wire = dialer.dial(address).await?;
-        let said = say(&mut wire, own).await?;
-        let heard = hear(&mut wire).await?;
-        let other: Hello = serde_json::from_slice(&heard)?;
-        let both = Transcript(&said, &heard);
-        write_frame(&mut wire, both.proof(secret, &[]).as_ref()).await?;
+        let Greeted { mut wire, binding, said, heard, other } =
+            reach(dialer, address, &port.tls, own).await?;
+        let both = Transcript(&said, &heard, binding);
+        write_frame(&mut wire, both.proof(&port.secret, &[]).as_ref()).await?;
         let (verdict, proof) = (hear(&mut wire).await?, hear(&mut wire).await?);
-        if verdict.is_empty() || !both.is_proven(secret, &verdict, &proof) {
+        if verdict.is_empty() || !both.is_proven(&port.secret, &verdict, &proof) {
             return Ok(Err(match (other.cluster, own.cluster.clone()) {
                 (Some(there), Some(here)) if there != here => Denial::OtherCluster { there, here },
                 _ => Denial::Secret,
             }));
         }
-        Ok(serde_json::from_slice::<Result<(), Denial>>(&verdict)?.map(|()| (wire, other)))
+        let verdict: Result<(), Denial> = serde_json::from_slice(&verdict)?;
+        if verdict.is_ok()
+            && binding.is_none()
+            && port.tls.demand != Demand::No
+            && own.purpose == Purpose::Control
+        {
+            tracing::warn!(
+                "connections with the broker at {address} are not encrypted, because its release has no TLS: upgrade it, or \
+                 set peer.tls=true to refuse it"
+            );
+        }
+        Ok(verdict.map(|()| (wire, other)))
     };
-    within(STALL_MS, exchange).await?.map_err(Failure::Denied)
+    match within(STALL_MS, exchange).await {
+        Ok(judged) => judged.map_err(Failure::Denied),
+        Err(e) => Err(tls::refusal(&e).map_or(Failure::Io(e), Failure::Tls)),
+    }
 }
 
 /// The other side. `judge` gets a proven hello, and the caller hears of it only after it has returned.
 pub async fn answer<T>(
-    wire: &mut Wire,
+    wire: Wire,
     secret: &[u8],
+    tls: &Encryption,
     own: &Hello,
     judge: impl FnOnce(Hello) -> Result<T, Denial>,
-) -> Result<T, Failure> {
+) -> Result<(Wire, T), Failure> {
     let exchange = async {
-        let heard = hear(wire).await?;
+        let (mut wire, binding) = tls.accept(wire).await?;
+        let heard = hear(&mut wire).await?;
         let other: Hello = serde_json::from_slice(&heard)?;
-        let said = say(wire, own).await?;
-        let both = Transcript(&heard, &said);
-        if !both.is_proven(secret, &[], &hear(wire).await?) {
-            write_frame(wire, &[]).await?;
-            write_frame(wire, &[]).await?;
+        if binding.is_none() && !tls.demand.allows_clear(&other) {
+            // This tells the caller to come back with TLS, and nothing else.
+            say(&mut wire, tls.stamp(Hello::default())).await?;
+            return Err(io::Error::other("it is not encrypted"));
+        }
+        let said = say(&mut wire, tls.stamp(own.clone())).await?;
+        let both = Transcript(&heard, &said, binding);
+        if !both.is_proven(secret, &[], &hear(&mut wire).await?) {
+            write_frame(&mut wire, &[]).await?;
+            write_frame(&mut wire, &[]).await?;
             return Ok(Err(Denial::Secret));
         }
         let judged = judge(other);
         let verdict = serde_json::to_vec(&judged.as_ref().map(|_| ()))?;
-        write_frame(wire, &verdict).await?;
-        write_frame(wire, both.proof(secret, &verdict).as_ref()).await?;
-        Ok(judged)
+        write_frame(&mut wire, &verdict).await?;
+        write_frame(&mut wire, both.proof(secret, &verdict).as_ref()).await?;
+        Ok(judged.map(|judged| (wire, judged)))
     };
     within(STALL_MS, exchange).await?.map_err(Failure::Denied)
 }

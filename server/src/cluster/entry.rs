@@ -3,15 +3,17 @@
 //! Invariants: a broker that was told to join never begins a cluster of its own; a member needs neither `--join` nor the folder
 //! that it names at later starts; a secret from the configs is never written down. Used by `run`.
 
+use super::keys::{Certificates, Throwaway};
 use super::notes::{self, Addresses};
 use crate::config::cluster::Join;
 use crate::config::{BrokerConfig, Secret};
 use crate::identity::{self, Found, random_uuid};
 use crate::run::{StartError, other};
+use lipno_broker::security::tls::Tls;
 use parking_lot::Mutex;
 use protocol::Uuid;
 use protocol::ids::BrokerId;
-use raft::{Met, Newcomer, PeerPort};
+use raft::{Demand, Encryption, Keys, Met, Newcomer, PeerPort};
 use std::net::{IpAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -38,7 +40,7 @@ pub struct Entry {
 }
 
 /// The secret of `cluster.secret` or `cluster.secret.file`.
-fn configured_secret(config: &BrokerConfig) -> Result<Option<Secret>, String> {
+pub fn configured_secret(config: &BrokerConfig) -> Result<Option<Secret>, String> {
     let Some(file) = &config.cluster.secret_file else { return Ok(config.cluster.secret.clone()) };
     let secret = notes::read_secret(file).map_err(|why| format!("cluster.secret.file={why}"))?;
     secret.map(Some).ok_or_else(|| format!("cluster.secret.file={}: there is no such file", file.display()))
@@ -120,6 +122,15 @@ fn check_reachable(config: &BrokerConfig, join: &[String]) -> Result<(), String>
     }
 }
 
+/// What a peer port that is bound to `bound` asks of its connections.
+fn demand(peer_tls: Option<bool>, bound: IpAddr, advertised: &str) -> Demand {
+    match peer_tls {
+        Some(true) => Demand::Always,
+        None if !bound.is_loopback() || !is_loopback(advertised) => Demand::UnlessOlder,
+        Some(false) | None => Demand::No,
+    }
+}
+
 impl Entry {
     /// Reads configs and folders. A new broker waits here until the one whose folder it joins has started.
     pub async fn find(config: &BrokerConfig, own: Option<&Found>) -> Result<Entry, String> {
@@ -149,15 +160,28 @@ impl Entry {
     }
 
     /// The peer port as Raft takes it.
-    pub fn port(&self, config: &BrokerConfig, socket: TcpListener, advertised: String) -> PeerPort {
+    pub fn port(
+        &self,
+        config: &BrokerConfig,
+        socket: TcpListener,
+        advertised: String,
+        certificates: Option<Arc<Tls>>,
+    ) -> Result<PeerPort, String> {
+        let bound = socket.local_addr().map_err(|e| format!("peer.listener: {e}"))?.ip();
+        let checks_names = config.security.peer_checks_names;
+        let (demand, keys): (_, Arc<dyn Keys>) = match certificates {
+            Some(files) => (Demand::Always, Arc::new(Certificates { files, checks_names })),
+            None => (demand(config.cluster.peer_tls, bound, &advertised), Arc::new(Throwaway::default())),
+        };
         let voters = config.cluster.voters.iter().map(|(id, address)| (BrokerId(*id), address.clone()));
-        PeerPort {
+        Ok(PeerPort {
             socket: Some(socket),
             advertised,
             secret: self.secret.reveal().to_vec(),
             join: self.join.clone(),
             voters: voters.collect(),
-        }
+            tls: Encryption { demand, keys: Some(keys) },
+        })
     }
 
     /// Who a broker without data is: what its cluster says, or the first of a new one. Waits until that is known.
@@ -214,6 +238,17 @@ mod tests {
             meta: Meta { cluster_id: cluster_id.into(), node_id: 2, directory_id: random_uuid() },
             has_joined,
         }
+    }
+
+    #[test]
+    fn a_port_that_other_machines_can_reach_demands_tls() {
+        let of = |set, bound: &str, advertised| demand(set, bound.parse().unwrap(), advertised);
+        assert_eq!(of(None, "127.0.0.1", "localhost:1"), Demand::No);
+        assert_eq!(of(None, "::1", "[::1]:1"), Demand::No);
+        assert_eq!(of(None, "0.0.0.0", "localhost:1"), Demand::UnlessOlder);
+        assert_eq!(of(None, "127.0.0.1", "proxy.invalid:1"), Demand::UnlessOlder);
+        assert_eq!(of(Some(false), "0.0.0.0", "far.invalid:1"), Demand::No);
+        assert_eq!(of(Some(true), "127.0.0.1", "localhost:1"), Demand::Always);
     }
 
     #[tokio::test]

@@ -4,6 +4,7 @@
 //! says how the cluster is, `watch` logs that, and `recover` makes a cluster of one from what is left of a lost one.
 
 pub(crate) mod entry;
+mod keys;
 pub(crate) mod member;
 pub(crate) mod notes;
 pub(crate) mod recover;
