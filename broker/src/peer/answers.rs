@@ -4,10 +4,15 @@
 //! order; those that still wait end with the connection.
 
 use super::calls::IN_FLIGHT_MAX;
-use super::wire::{Wire, invalid};
+use super::wire::{Form, Wire, invalid};
 use crate::broker::Broker;
 use crate::dispatch::{self, Step};
 use crate::net::connection::Peer;
+use crate::net::out::{Answer, Slices};
+use crate::security::Who;
+use crate::security::audit::topic;
+use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use protocol::ids::BrokerId;
@@ -19,6 +24,16 @@ use std::time::Duration;
 /// A request that waits for longer is dropped without an answer: its sender has given up by then.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
+/// The handler of another broker's Produce, which brings rows of its audit log.
+fn audit_rows(broker: Arc<Broker>, frame: &Bytes) -> io::Result<BoxFuture<'static, Answer>> {
+    let form = Form::new(topic::KEY, topic::VERSION)?;
+    let (correlation, request) = form.read_request(frame)?;
+    Ok(Box::pin(async move {
+        let response = topic::answer(&broker, &request).await;
+        Answer::encode(correlation, form.answer_header(), &response, form.version, Slices::new())
+    }))
+}
+
 /// Serves the connection until it fails.
 pub async fn serve(
     broker: &Arc<Broker>,
@@ -26,8 +41,15 @@ pub async fn serve(
     address: SocketAddr,
     mut wire: Wire,
 ) -> io::Result<()> {
-    let peer =
-        Peer { address, listener: 0, from: Some(from), mailbox: Arc::default(), early: Default::default() };
+    let who = Who::trusted(&format!("Broker:{}", from.0), address, "PEER");
+    let peer = Peer {
+        address,
+        who,
+        listener: 0,
+        from: Some(from),
+        mailbox: Arc::default(),
+        early: Default::default(),
+    };
     let mut waiting = FuturesUnordered::new();
     loop {
         let frame = tokio::select! {
@@ -40,17 +62,17 @@ pub async fn serve(
             }
             frame = wire.next() => frame?,
         };
-        if matches!(frame.first_chunk(), Some([0, 0 | 1])) {
-            return Err(invalid("Produce and Fetch are not served on this lane"));
-        }
         // The sender does not count requests that it has given up.
         if waiting.len() >= 4 * IN_FLIGHT_MAX {
             return Err(invalid(format!("{} requests wait for their answers", waiting.len())));
         }
-        let Step::Slow(mut handler, _) =
-            dispatch::dispatch(broker, &peer, 0, &frame, None).map_err(invalid)?
-        else {
-            return Err(invalid("a request is in a version that is not served"));
+        let mut handler = match frame.first_chunk() {
+            Some([0, 0]) => audit_rows(broker.clone(), &frame)?,
+            Some([0, 1]) => return Err(invalid("Fetch is not served on this lane")),
+            _ => match dispatch::dispatch(broker, &peer, 0, &frame, None).map_err(invalid)? {
+                Step::Slow(handler, _) => handler,
+                _ => return Err(invalid("a request is in a version that is not served")),
+            },
         };
         // It runs up to its first real wait now. If the runtime could pause it, a later one might overtake.
         match tokio::task::coop::unconstrained(&mut handler).now_or_never() {

@@ -68,8 +68,8 @@ impl Calls {
         self.dialler.get_or_init(|| Dialler { peers, runtimes, clock: broker.clock, silence_ms });
     }
 
-    /// Sends `request` of API `key` (not Produce or Fetch) to another broker and waits for its answer. The request
-    /// takes its place in the order when the future is first polled.
+    /// Sends `request` of API `key` (not Fetch; Produce only for the audit log) to another broker and waits for its answer.
+    /// The request takes its place in the order when the future is first polled.
     pub async fn call<Q: Message, A: Message>(
         &self,
         to: BrokerId,

@@ -1,0 +1,67 @@
+//! A row of the audit log as JSON, which is the same in the files and in the topic.
+
+use protocol::ids::BrokerId;
+use rules::audit::{Kind, Row};
+use serde_json::Value;
+use tiering::layout::Day;
+
+pub struct Line {
+    /// One JSON object without a line break.
+    pub text: String,
+    pub wall_ms: i64,
+    /// The events that it stands for.
+    pub count: u64,
+    pub kind: Kind,
+}
+
+/// RFC 3339, in UTC.
+fn time(wall_ms: i64) -> String {
+    let ms = wall_ms.rem_euclid(86_400_000);
+    let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
+    format!("{}T{hour:02}:{minute:02}:{second:02}.{:03}Z", Day::of_ms(wall_ms), ms % 1_000)
+}
+
+impl Line {
+    pub fn of(row: &Row, broker: BrokerId) -> Line {
+        let (e, Row { wall_ms, count, .. }) = (row.what.event(), row);
+        let address = e.address.map(|a| a.to_string()).unwrap_or_default();
+        let fields = [
+            ("kind", e.kind.word()),
+            ("principal", e.principal),
+            ("address", address.as_str()),
+            ("listener", e.listener),
+            ("api", e.api),
+            ("operation", e.operation),
+            ("resource_type", e.resource_type),
+            ("resource", e.resource),
+            ("result", e.outcome.word()),
+            ("detail", e.detail),
+        ];
+        let json = |text: &str| Value::from(Some(text).filter(|text| !text.is_empty()));
+        let fields = fields.map(|(name, text)| format!(r#""{name}":{}"#, json(text))).join(",");
+        let text =
+            format!(r#"{{"time":"{}","broker":{},{fields},"count":{count}}}"#, time(*wall_ms), broker.0);
+        Line { text, wall_ms: *wall_ms, count: *count, kind: e.kind }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rules::audit::place::COLUMNS;
+    use rules::audit::{Event, Kept};
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn a_line_has_the_tables_columns_whatever_a_client_calls_its_group() {
+        let resource = "g\",\"result\":\"x\"}\n{\\\u{1b}";
+        let what = Kept::of(&Event { resource, ..Event::default() }).into();
+        let text = Line::of(&Row { what, wall_ms: 1_709_168_523_004, count: 3 }, BrokerId(2)).text;
+        assert!(!text.contains(char::is_control), "{text}");
+        let v: Value = serde_json::from_str(&text).unwrap();
+        assert!(v["time"] == "2024-02-29T01:02:03.004Z" && v["broker"] == 2 && v["count"] == 3, "{v}");
+        assert!(v["resource"] == resource && v["result"] == "allowed" && v["principal"].is_null(), "{v}");
+        let columns: BTreeSet<_> = COLUMNS.split(", ").filter_map(|c| c.split(' ').next()).collect();
+        assert_eq!(columns, v.as_object().unwrap().keys().map(String::as_str).collect());
+    }
+}

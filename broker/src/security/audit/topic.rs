@@ -1,0 +1,192 @@
+//! Brings the audit log's lines to the leader of its topic, and appends those of other brokers.
+//!
+//! Invariants: each broker is an idempotent producer with one batch in flight, so a change of leader neither loses nor doubles
+//! a row; nothing but this topic can be written this way, and only over the peer port.
+
+use crate::broker::Broker;
+use crate::coordinator_log::append::{Begun, ready};
+use crate::coordinator_log::until;
+use crate::handler::error_of::of_log;
+use crate::limits;
+use bytes::Bytes;
+use protocol::ErrorCode;
+use protocol::ids::{BrokerId, TopicId};
+use protocol::message::k00_produce::request::{PartitionProduceData, TopicProduceData};
+use protocol::message::k00_produce::response::{PartitionProduceResponse, TopicProduceResponse};
+use protocol::message::k00_produce::{ProduceRequest, ProduceResponse};
+use protocol::primitive::Records;
+use protocol::records::batch::wrap_sequence;
+use protocol::records::validate::{Depth, validate};
+use protocol::records::{BatchBuilder, Codec, Limits, NewRecord};
+use raft::{Image, Outcome};
+use rules::audit::{TOPIC, place};
+use rules::error_of::of_refuse;
+use rules::partition::Ack;
+use rules::producer::Origin;
+use std::time::Duration;
+
+/// Produce, in the last version that has names of topics.
+pub const KEY: i16 = 0;
+pub const VERSION: i16 = 12;
+const ANSWER_WAIT: Duration = Duration::from_secs(15);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// A trouble is logged if it lasts longer than a change of leader does.
+const UNTOLD_MS: i64 = 10_000;
+const LIMITS: Limits = Limits {
+    batch_bytes_max: 1 << 20,
+    records_max: limits::RECORDS_MAX,
+    depth: Depth::Full,
+    zstd_allowed: false,
+    needs_keys: false,
+    oldest_ms: i64::MIN,
+};
+
+/// Where the next batch goes, and as what.
+#[derive(Clone, Copy)]
+struct Next {
+    partition: i32,
+    producer_id: i64,
+    sequence: i32,
+}
+
+#[derive(Default)]
+pub(super) struct Producer {
+    next: Option<Next>,
+    /// The batch in hand may be stored already. Only its partition can tell.
+    was_sent: bool,
+}
+
+fn leader(image: &Image, partition: i32) -> Option<BrokerId> {
+    image.topic(TOPIC)?.partition(partition)?.led_by()
+}
+
+/// Makes the topic, or a partition with more copies, if either is missing.
+async fn provide(broker: &Broker) -> Result<(), String> {
+    let (voters, id) = (broker.config.cluster.voters.len(), TopicId(broker.fresh_uuid()));
+    let missing = place::missing(&broker.metadata.image(), voters, id).map_err(|e| e.to_string())?;
+    let Some(command) = missing else { return Ok(()) };
+    match broker.metadata.propose(command).await.map_err(|e| e.to_string())? {
+        Outcome::Refused(why) => Err(why.to_string()),
+        _ => Ok(()),
+    }
+}
+
+impl Producer {
+    /// Returns when all replicas in sync have these lines, each with its time, however long that takes.
+    pub async fn deliver(&mut self, broker: &Broker, lines: &[(i64, String)]) {
+        let (began_ms, mut is_told) = (broker.clock.mono_ms(), false);
+        while let Err(why) = self.attempt(broker, lines).await {
+            if !is_told && broker.clock.mono_ms() - began_ms >= UNTOLD_MS {
+                tracing::warn!("the audit log waits for its topic {TOPIC}, and goes on in its files: {why}");
+                is_told = true;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+        if is_told {
+            tracing::info!("the audit log reaches its topic again");
+        }
+    }
+
+    async fn choose(&mut self, broker: &Broker) -> Result<Next, String> {
+        let is_led = |next: &Next| leader(&broker.metadata.image(), next.partition).is_some();
+        if let Some(next) = self.next.filter(|next| self.was_sent && is_led(next)) {
+            return Ok(next);
+        }
+        // If there is a partition, it will do until the next batch asks for a better one again.
+        let provided = provide(broker).await;
+        let Some(partition) = broker.metadata.image().topic(TOPIC).map(|t| t.partitions.len() as i32 - 1)
+        else {
+            return provided.and(Err("it does not exist".into()));
+        };
+        if let Some(next) = self.next.filter(|next| next.partition == partition) {
+            return Ok(next);
+        }
+        let producer_id = broker.next_producer_id().await.map_err(|e| e.to_string())?;
+        Ok(*self.next.insert(Next { partition, producer_id, sequence: 0 }))
+    }
+
+    async fn attempt(&mut self, broker: &Broker, lines: &[(i64, String)]) -> Result<(), String> {
+        let next = self.choose(broker).await?;
+        let mut batch = BatchBuilder::new(Codec::None).producer(next.producer_id, 0, next.sequence);
+        for (timestamp, text) in lines {
+            batch.push(NewRecord {
+                timestamp: *timestamp,
+                value: Some(text.as_bytes()),
+                ..Default::default()
+            });
+        }
+        self.was_sent = true;
+        let code = send(broker, next.partition, batch.finish().map_err(|e| e.to_string())?).await?;
+        if code.is_ok() {
+            let sequence = wrap_sequence(next.sequence, lines.len() as i32);
+            *self = Producer { next: Some(Next { sequence, ..next }), was_sent: false };
+            return Ok(());
+        }
+        // The log has lost earlier batches, or a client has used this id: it would refuse the batch for ever.
+        if [ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode::INVALID_PRODUCER_EPOCH].contains(&code) {
+            self.next = None;
+        }
+        Err(code.to_string())
+    }
+}
+
+/// What the partition's leader says to the batch.
+async fn send(broker: &Broker, index: i32, batch: Bytes) -> Result<ErrorCode, String> {
+    let image = broker.metadata.image();
+    let to = leader(&image, index).ok_or("its partition has no leader")?;
+    // It would close the connection, which transactions need, too.
+    if image.brokers.get(&to).is_some_and(|b| b.level < raft::SECURITY_LEVEL) {
+        return Err(format!("its leader, broker {}, runs an older release", to.0));
+    }
+    let partition_data = vec![PartitionProduceData { index, records: Some(Records::Bytes(batch)) }];
+    let topic_data = vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
+    let request = ProduceRequest { acks: -1, topic_data, ..Default::default() };
+    let response: ProduceResponse = if to == broker.me {
+        answer(broker, &request).await
+    } else {
+        tokio::select! {
+            called = broker.calls.call(to, KEY, VERSION, &request, ANSWER_WAIT) => called.map_err(|e| e.to_string())?,
+            () = until(broker, |i| i.version > image.version && leader(i, index) != Some(to)) => {
+                return Err("its leader has changed".into());
+            }
+        }
+    };
+    let said = response.responses.first().and_then(|t| t.partition_responses.first());
+    Ok(ErrorCode(said.ok_or("its leader's answer is empty")?.error_code))
+}
+
+/// Appends a broker's batch, and answers when it is below the high watermark.
+pub async fn answer(broker: &Broker, request: &ProduceRequest) -> ProduceResponse {
+    let mut responses = Vec::new();
+    if let [t] = request.topic_data.as_slice()
+        && let [p] = t.partition_data.as_slice()
+        && t.name == TOPIC
+    {
+        let appended = tokio::time::timeout(ANSWER_WAIT, append(broker, p)).await;
+        let error_code = appended.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT)).err().unwrap_or_default().0;
+        let partition_responses =
+            vec![PartitionProduceResponse { index: p.index, error_code, ..Default::default() }];
+        responses.push(TopicProduceResponse {
+            name: TOPIC.into(),
+            partition_responses,
+            ..Default::default()
+        });
+    }
+    ProduceResponse { responses, ..Default::default() }
+}
+
+async fn append(broker: &Broker, p: &PartitionProduceData) -> Result<(), ErrorCode> {
+    let topic = broker.topics.by_name(TOPIC).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    let replica = topic.led(p.index)?;
+    let batch = p.records.as_ref().map(Records::bytes).unwrap_or_default();
+    let header = validate(&batch, &LIMITS).map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
+    ready(replica).await;
+    let now = broker.clock.now();
+    let begun = Begun::new(|token| replica.produce(now, &batch, &header, Origin::CLIENT, true, || token));
+    match begun.map_err(|e| of_log(&e))?.ack().await {
+        Ack::Stored { .. } => Ok(()),
+        Ack::Refused(why) => Err(of_refuse(&why)),
+        Ack::Lost => Err(ErrorCode::KAFKA_STORAGE_ERROR),
+        Ack::Moved => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+    }
+}

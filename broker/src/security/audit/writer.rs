@@ -1,0 +1,208 @@
+//! The thread `audit`: it takes rows from the queue, writes them to the files, and keeps them until the topic has them.
+//!
+//! Invariants: it sleeps while nothing happens; what a file or the topic does not get is counted and logged.
+
+use super::files::Files;
+use super::line::Line;
+use super::{Shared, TOPIC, topic};
+use crate::broker::Broker;
+use crate::metrics::table::{AUDIT_DROPPED, AUDIT_EVENTS};
+use rules::audit::{self, Kind, Row};
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{sleep, sleep_until, timeout};
+
+/// After a write, so that a busy log is written in few pieces. Each batch of the topic costs a sync on every replica.
+const FILE_PAUSE: Duration = Duration::from_millis(5);
+const TOPIC_PAUSE: Duration = Duration::from_millis(100);
+/// How long the events of a first start wait for a client before they make the topic. Brokers that join meanwhile get copies.
+const FORMING_WAIT: Duration = Duration::from_secs(30);
+/// Of lines that wait for the topic. Changes may fill as much again.
+const BACKLOG_BYTES_MAX: usize = 32 << 20;
+const BATCH_BYTES_MAX: usize = 512 << 10;
+/// How long a stop waits for the topic before it hands its partitions over, and after its last request.
+const SETTLE_WAIT: Duration = Duration::from_secs(2);
+const STOP_WAIT: Duration = Duration::from_millis(500);
+/// How long it waits for the files, each time.
+const FILE_WAIT: Duration = Duration::from_secs(5);
+
+/// Lines that the topic has not acknowledged.
+#[derive(Default)]
+struct Backlog {
+    lines: VecDeque<Line>,
+    bytes: usize,
+    /// Events that found no room, since the topic was last told of such.
+    missed: u64,
+    /// A client has come or the broker stops, so the topic is needed now.
+    is_due: bool,
+}
+
+impl Backlog {
+    fn push(&mut self, line: Line) {
+        let is_precious = matches!(line.kind, Kind::Change | Kind::Dropped);
+        if self.bytes >= BACKLOG_BYTES_MAX * (1 + usize::from(is_precious)) {
+            AUDIT_DROPPED.counter(&["topic"]).increment(line.count);
+            self.missed += line.count;
+        } else {
+            self.bytes += line.text.len();
+            self.lines.push_back(line);
+        }
+    }
+
+    /// Time and text of the oldest lines.
+    fn batch(&self) -> Vec<(i64, String)> {
+        let mut bytes = 0;
+        let fitting = self.lines.iter().take_while(|line| {
+            bytes += line.text.len();
+            bytes <= BATCH_BYTES_MAX
+        });
+        fitting.map(|line| (line.wall_ms, line.text.clone())).collect()
+    }
+
+    fn forget(&mut self, lines: usize) {
+        self.bytes -= self.lines.drain(..lines).map(|line| line.text.len()).sum::<usize>();
+    }
+}
+
+/// Asks the thread to write all that it has, repeats too; it answers when the files have it.
+type Flush = oneshot::Sender<()>;
+
+/// The thread ends when this is dropped.
+pub struct Writer(Option<(mpsc::Sender<Flush>, watch::Receiver<Backlog>)>);
+
+/// Begins to write the broker's audit log, if that is on. Fails only if the system gives no thread.
+pub fn start(broker: &Arc<Broker>) -> io::Result<Writer> {
+    // An alert on their increase needs them to be there before.
+    for place in ["queue", "file", "topic"] {
+        AUDIT_DROPPED.counter(&[place]).increment(0);
+    }
+    AUDIT_EVENTS.counter(&[]).increment(0);
+    let Some(shared) = broker.audit.0.clone() else { return Ok(Writer(None)) };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let ((flush, flushes), (backlog, seen)) = (mpsc::channel(2), watch::channel(Backlog::default()));
+    let broker = broker.clone();
+    std::thread::Builder::new().name("audit".into()).spawn(move || {
+        runtime.block_on(async {
+            tokio::select! {
+                () = to_files(&broker, &shared, flushes, &backlog) => {}
+                () = to_topic(&broker, &backlog) => {}
+            }
+        });
+    })?;
+    Ok(Writer(Some((flush, seen))))
+}
+
+impl Writer {
+    /// Gives the topic a moment to take every event so far. `stop` tells what it has not taken.
+    pub async fn settle(&self) {
+        self.flush(SETTLE_WAIT).await;
+    }
+
+    /// Writes the last events and ends the thread.
+    pub async fn stop(self) {
+        match self.flush(STOP_WAIT).await {
+            Some(0) => {}
+            Some(n) => tracing::warn!("{TOPIC} may lack the last {n} rows of this broker's audit files"),
+            None => tracing::error!("the last events of the audit log were not written in time"),
+        }
+    }
+
+    /// The number of rows that the topic has not acknowledged after `wait`; `None` if the thread does not answer.
+    async fn flush(&self, wait: Duration) -> Option<usize> {
+        let Some((flush, mut backlog)) = self.0.clone() else { return Some(0) };
+        let (done, written) = oneshot::channel();
+        flush.try_send(done).ok()?;
+        timeout(FILE_WAIT, written).await.ok()?.ok()?;
+        drop(timeout(wait, backlog.wait_for(|b| b.lines.is_empty())).await);
+        Some(backlog.borrow().lines.len())
+    }
+}
+
+async fn to_files(
+    broker: &Broker,
+    shared: &Shared,
+    mut flushes: mpsc::Receiver<Flush>,
+    backlog: &watch::Sender<Backlog>,
+) {
+    let files = Files { dir: broker.config.data_dir.join("audit"), bytes_max: shared.file_bytes };
+    let mut is_failing = false;
+    loop {
+        let due_ms = shared.queue.lock().due_ms();
+        let flush = tokio::select! {
+            flush = flushes.recv() => if flush.is_some() { flush } else { return },
+            () = shared.filled.notified() => None,
+            () = sleep_until(shared.clock.instant(due_ms.unwrap_or(0))), if due_ms.is_some() => None,
+        };
+        let rows = shared.queue.lock().take(if flush.is_some() { i64::MAX } else { shared.clock.mono_ms() });
+        shared.emptied.notify_waiters();
+        if flush.is_some() || rows.iter().any(|row| row.what.event().address.is_some()) {
+            backlog.send_modify(|b| b.is_due = true);
+        }
+        if !rows.is_empty() {
+            let lines: Vec<Line> = rows.iter().map(|row| Line::of(row, broker.me)).collect();
+            is_failing = !write(&files, &lines, is_failing);
+            backlog.send_modify(|b| lines.into_iter().for_each(|line| b.push(line)));
+        }
+        if let Some(done) = flush {
+            // Whoever stopped waiting needs no answer.
+            let _ = done.send(());
+        }
+        sleep(FILE_PAUSE).await;
+    }
+}
+
+/// True if the files have the lines. Only the beginning and the end of a trouble are logged.
+fn write(files: &Files, lines: &[Line], was_failing: bool) -> bool {
+    let events = lines.iter().map(|line| line.count).sum();
+    AUDIT_EVENTS.counter(&[]).increment(events);
+    for line in lines.iter().filter(|line| line.kind == Kind::Dropped) {
+        AUDIT_DROPPED.counter(&["queue"]).increment(line.count);
+    }
+    let (written, dir) = (files.append(lines), files.dir.display());
+    match &written {
+        Ok(()) if was_failing => tracing::info!("the audit log is written to {dir} again"),
+        Err(e) if !was_failing => tracing::error!("the audit log cannot be written to {dir}: {e}"),
+        _ => {}
+    }
+    written.inspect_err(|_| AUDIT_DROPPED.counter(&["file"]).increment(events)).is_ok()
+}
+
+async fn to_topic(broker: &Broker, backlog: &watch::Sender<Backlog>) {
+    let (mut producer, mut seen) = (topic::Producer::default(), backlog.subscribe());
+    if broker.topics.by_name(TOPIC).is_none() {
+        drop(timeout(FORMING_WAIT, seen.wait_for(|b| b.is_due)).await);
+    }
+    while let Ok(batch) = seen.wait_for(|b| !b.lines.is_empty()).await.map(|b| b.batch()) {
+        producer.deliver(broker, &batch).await;
+        backlog.send_modify(|b| {
+            b.forget(batch.len());
+            if let count @ 1.. = std::mem::take(&mut b.missed) {
+                let what = audit::dropped("the topic could not take them; see this broker's audit files");
+                b.push(Line::of(&Row { what, wall_ms: broker.clock.now().wall_ms, count }, broker.me));
+            }
+        });
+        if backlog.borrow().bytes < BATCH_BYTES_MAX {
+            sleep(TOPIC_PAUSE).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_backlog_counts_reads_and_still_takes_changes() {
+        let line = |kind| Line { text: "x".repeat(BATCH_BYTES_MAX / 2), wall_ms: 0, count: 3, kind };
+        let (mut backlog, fit) = (Backlog::default(), 2 * BACKLOG_BYTES_MAX / BATCH_BYTES_MAX);
+        (0..fit + 2).for_each(|_| backlog.push(line(Kind::Access)));
+        backlog.push(line(Kind::Change));
+        assert_eq!((backlog.lines.len(), backlog.missed, backlog.batch().len()), (fit + 1, 6, 2));
+        backlog.forget(2);
+        backlog.push(line(Kind::Access));
+        assert_eq!((backlog.lines.len(), backlog.missed), (fit, 6));
+    }
+}
