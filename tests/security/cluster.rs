@@ -1,0 +1,76 @@
+//! Users and ACLs are the cluster's: what one broker is told holds on all, also on those that were away or come later.
+
+use crate::brokers::{ALL, Brokers, eventually};
+use crate::middle::Middle;
+use lipno_tests::client::Client;
+use lipno_tests::secure::{Acl, On, Op, password_of};
+use protocol::ErrorCode;
+
+fn right(user: &str) -> [Acl; 1] {
+    [Acl::allow(user, Op::Write, On::Topic("t"))]
+}
+
+fn welcome(b: &Brokers, at: i32, user: &str) {
+    b.insist(&[at], |c| c.set_user(user, &password_of(user)));
+    b.insist(&[at], |c| c.create_acls(&right(user)));
+}
+
+/// A broker asks for the right before it looks whether it leads.
+fn may_write(client: &mut Client) -> bool {
+    let code = client.write_one("t", b"x").err().map(|e| e.code().unwrap_or_else(|| panic!("{e}")));
+    code != Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+}
+
+/// For alice, bob and carol whether they may write; `None` for one who cannot log in.
+fn standing(b: &Brokers, id: i32) -> [Option<bool>; 3] {
+    ["alice", "bob", "carol"].map(|user| match b.try_login(id, user) {
+        Err(e) if e.code() == Some(ErrorCode::SASL_AUTHENTICATION_FAILED) => None,
+        client => Some(may_write(&mut client.unwrap())),
+    })
+}
+
+#[test]
+fn users_and_acls_hold_on_every_broker_through_failover_snapshot_and_join() {
+    let mut b = Brokers::planned(3, &["peer.tls=true"]);
+    let middle = Middle::before(&mut b, 3, false);
+    b.heal();
+    b.insist(&ALL, |c| c.ensure_topic("t", 1, &ALL, &[]));
+    welcome(&b, 2, "alice");
+    welcome(&b, 3, "bob");
+    eventually("all brokers know both", || match ALL.map(|id| standing(&b, id)) {
+        all if all == [[Some(true), Some(true), None]; 3] => Ok(()),
+        all => Err(format!("{all:?}")),
+    });
+
+    let away = b.cluster.controller().unwrap();
+    let (told, other) = (away % 3 + 1, (away + 1) % 3 + 1);
+    let [mut alice, mut bob] = ["alice", "bob"].map(|user| b.login(other, user));
+    assert!(may_write(&mut alice) && may_write(&mut bob));
+    b.cluster.kill(&[away]).unwrap();
+    welcome(&b, told, "carol");
+    b.insist(&[told], |c| c.delete_acls(&right("alice")));
+    b.insist(&[told], |c| match c.delete_user("bob") {
+        // An earlier try has lost its answer.
+        Err(e) if e.code() == Some(ErrorCode::RESOURCE_NOT_FOUND) => Ok(()),
+        done => done,
+    });
+    eventually("bob's session ends", || if bob.is_served() { Err("it is served".into()) } else { Ok(()) });
+    assert!(!may_write(&mut alice), "on her open connection");
+    let now = [Some(false), None, Some(true)];
+    assert_eq!([told, other].map(|id| standing(&b, id)), [now; 2]);
+
+    b.force_snapshot("t");
+    b.cluster.start(&[away]).unwrap();
+    assert_eq!(standing(&b, away), now, "from its first request on");
+    b.says(away, "caught up by a snapshot");
+    assert!(middle.saw_only_tls());
+
+    b.add(4, &[]);
+    b.cluster[4].spec.sets.retain(|set| !set.starts_with("super.users"));
+    b.cluster.start(&[4]).unwrap();
+    assert_eq!(standing(&b, 4), now, "although its own configs say nothing of ACLs");
+
+    b.cluster.kill(&[1, 2, 3, 4]).unwrap();
+    b.cluster.start(&ALL).unwrap();
+    assert_eq!(ALL.map(|id| standing(&b, id)), [now; 3]);
+}
