@@ -4,12 +4,13 @@
 //! could not tell, or not done. Called by `program`.
 
 use crate::cli::{self, SameConfigs};
-use crate::cli_health;
-use crate::cli_lake::{Answer, table, url, whole};
+use crate::cli_lake::{Answer, table};
 use crate::cluster::recover::{self, Report};
 use crate::cluster::status::Status;
+use crate::http::client::{Remote, whole};
 use crate::limits;
 use clap::{Args, Subcommand};
+use reqwest::Method;
 use serde_json::json;
 use std::time::Duration;
 
@@ -30,9 +31,8 @@ pub struct ClusterArgs {
 enum What {
     /// Show brokers, voters and what is wrong, as one broker sees it; exit code 0: healthy, 1: not, 2: no answer
     Status {
-        /// Address of a broker's HTTP port [default: that of the broker with these configs]
-        #[arg(long, value_name = "HOST:PORT")]
-        http: Option<String>,
+        #[command(flatten)]
+        remote: Remote,
         #[command(flatten)]
         configs: SameConfigs,
     },
@@ -50,22 +50,19 @@ impl ClusterArgs {
     /// Does and shows; returns the exit code. `before` are the flags that stood before the subcommand.
     pub async fn run(self, before: cli::Args) -> u8 {
         let answer = match self.what {
-            What::Status { http, configs } => status(http.as_deref(), &configs.after(before)).await,
+            What::Status { remote, configs } => status(remote, &configs.after(before)).await,
             What::Recover { yes, configs } => recover(yes, &configs.after(before)).await,
         };
         Answer::show(answer, self.json)
     }
 }
 
-async fn status(http: Option<&str>, args: &cli::Args) -> Result<Answer, String> {
-    let broker = match http {
-        Some(address) => url(address),
-        None => cli_health::url(args)
-            .await
-            .map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too"))?,
-    };
-    let client = reqwest::Client::builder().timeout(ANSWER).no_proxy().build().map_err(|e| e.to_string())?;
-    let value = whole(client.get(format!("{broker}/cluster/v1/status"))).await?;
+async fn status(remote: Remote, args: &cli::Args) -> Result<Answer, String> {
+    let client = remote.client(args).await?;
+    let asked = async { whole(client.send(Method::GET, "/cluster/v1/status", &[]).await?).await };
+    let broker = &client.url;
+    let value = tokio::time::timeout(ANSWER, asked).await;
+    let value = value.map_err(|_| format!("no answer from {broker}: operation timed out"))??;
     let status: Status = serde_json::from_value(value.clone())
         .map_err(|e| format!("what answers at {broker} is not Lipno: {e}"))?;
     Ok(Answer { value, text: status_text(&status), code: u8::from(!status.is_healthy) })

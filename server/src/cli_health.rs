@@ -3,12 +3,12 @@
 //! Invariants: one line says how it is; exit code 0: ready; 1: not ready, or no answer within `ANSWER`. Called by `program`.
 
 use crate::cli::{Args, SameConfigs};
-use crate::cli_lake::whole;
 use crate::cluster::notes::Addresses;
 use crate::cluster::status::Status;
-use crate::config::ListenerAddress;
+use crate::config::{BrokerConfig, ListenerAddress};
+use crate::http::client::{Client, whole};
 use crate::{identity, limits};
-use reqwest::redirect::Policy;
+use reqwest::StatusCode;
 use std::path::Path;
 use std::time::Duration;
 use storage::RealDisk;
@@ -29,8 +29,8 @@ pub struct HealthArgs {
 impl HealthArgs {
     /// Asks and says; returns the exit code. `before` are the flags that stood before the subcommand.
     pub async fn run(self, before: Args) -> u8 {
-        let answer = match url(&self.configs.after(before)).await {
-            Ok(url) => ask(&url).await,
+        let answer = match own(&self.configs.after(before)).await {
+            Ok(client) => ask(&client).await,
             Err(e) => Err(e),
         };
         match answer {
@@ -46,29 +46,43 @@ impl HealthArgs {
     }
 }
 
-/// Where the broker of the same flags, file and environment has its HTTP port.
-pub async fn url(args: &Args) -> Result<String, String> {
+/// The configs that a broker with the same flags, file and environment has.
+pub(crate) fn config(args: &Args) -> Result<BrokerConfig, String> {
     // As the broker does: bounds on connections follow from it.
     limits::raise_files_max();
-    let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
+    args.config(std::env::vars_os()).map_err(|e| e.to_string())
+}
+
+/// A client for the HTTP port of that broker.
+pub(crate) async fn own(args: &Args) -> Result<Client, String> {
+    let config = config(args)?;
     let asked = config.http_listeners.port;
     let may_move = asked == 0 || !config.set.contains_key("http.listeners");
     let moved = Addresses::read(&config.metadata_log_dir).http_port.instead_of(asked).filter(|_| may_move);
     let url = url_of(&ListenerAddress { port: moved.unwrap_or(asked), ..config.http_listeners.clone() })?;
+    let client = Client::new(url, Some(&config));
     if may_move && identity::named_folder(&config).is_some() {
-        refuse_stranger(&url, &config.metadata_log_dir).await?;
+        refuse_stranger(&client, &config.metadata_log_dir).await?;
     }
-    Ok(url)
+    Ok(client)
 }
 
 /// While the broker of the metadata in `dir` is stopped, another one may take its port. If the folder or the port does not say
 /// whose it is, the command goes on and reports what it meets.
-async fn refuse_stranger(url: &str, dir: &Path) -> Result<(), String> {
+async fn refuse_stranger(client: &Client, dir: &Path) -> Result<(), String> {
     let Ok(Some(own)) = Meta::read(&RealDisk, dir) else { return Ok(()) };
-    let client = reqwest::Client::builder().redirect(Policy::none()).no_proxy();
-    let request = client.build().map_err(|e| e.to_string())?.get(format!("{url}/cluster/v1/status"));
-    let answer = tokio::time::timeout(ANSWER, whole(request)).await;
-    let answer = answer.map_err(|_| format!("no answer from {url}: operation timed out"))?;
+    let url = &client.url;
+    let answer = match client.probe("/cluster/v1/status", ANSWER).await {
+        Ok(answer) if answer.status() == StatusCode::UNAUTHORIZED && client.is_owner() => {
+            let dir = dir.display();
+            return Err(format!(
+                "the broker of {dir} does not run at {url}: one with another secret has that port now"
+            ));
+        }
+        Ok(answer) => whole(answer).await,
+        Err(e) if e.is_timeout() => return Err(format!("no answer from {url}: operation timed out")),
+        Err(_) => return Ok(()),
+    };
     match answer.ok().and_then(|value| serde_json::from_value::<Status>(value).ok()) {
         Some(s) if s.cluster_id != own.cluster_id || s.node_id != own.node_id => Err(format!(
             "the broker of {} does not run at {url}: node {} of cluster {} has that port now",
@@ -85,11 +99,10 @@ fn url_of(address: &ListenerAddress) -> Result<String, String> {
     address.url().ok_or_else(why)
 }
 
-async fn ask(broker: &str) -> Result<(), String> {
-    let url = format!("{broker}/readyz");
+async fn ask(client: &Client) -> Result<(), String> {
+    let url = format!("{}/readyz", client.url);
     let failed = |e: reqwest::Error| format!("no answer from {url}: {}", cause(&e));
-    let client = reqwest::Client::builder().timeout(ANSWER).redirect(Policy::none()).no_proxy();
-    let mut answer = client.build().map_err(failed)?.get(&url).send().await.map_err(failed)?;
+    let mut answer = client.probe("/readyz", ANSWER).await.map_err(failed)?;
     let mut body = Vec::new();
     while let Some(bytes) = answer.chunk().await.map_err(failed)? {
         body.extend_from_slice(&bytes);
@@ -119,7 +132,7 @@ mod tests {
     /// What is said of a server that answers so.
     async fn said(status: &str, body: &str) -> Result<(), String> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = format!("http://{}", listener.local_addr().unwrap());
+        let asker = Client::new(format!("http://{}", listener.local_addr().unwrap()), None);
         let answer = format!("HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{body}");
         let server = async {
             let (mut client, _) = listener.accept().await.unwrap();
@@ -129,7 +142,7 @@ mod tests {
             // The client may have heard enough.
             drop(client.write_all(answer.as_bytes()).await);
         };
-        tokio::join!(ask(&address), server).0
+        tokio::join!(ask(&asker), server).0
     }
 
     #[tokio::test]
@@ -147,7 +160,7 @@ mod tests {
     #[tokio::test]
     async fn nobody_there() {
         let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().to_string();
-        let why = ask(&format!("http://{address}")).await.unwrap_err();
+        let why = ask(&Client::new(format!("http://{address}"), None)).await.unwrap_err();
         assert_eq!(why, format!("no answer from http://{address}/readyz: Connection refused (os error 111)"));
         let any = ListenerAddress { name: "PLAINTEXT".into(), host: "127.0.0.1".into(), port: 0 };
         assert!(url_of(&any).unwrap_err().contains("at which port"));

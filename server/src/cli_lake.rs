@@ -4,27 +4,26 @@
 //! stderr; exit code 0: done, or equal; 1: different; 2: could not tell. Called by `program`.
 
 use crate::cli;
-use crate::cli_health;
+use crate::http::client::{ANSWER_BYTES_MAX, Client, Remote, told, whole};
 use clap::{Args, Subcommand};
+use reqwest::Method;
 use serde_json::{Value, json};
 use std::io::{IsTerminal, Write};
-use std::time::Duration;
-
-/// To a broker that does not answer at all.
-const CONNECT: Duration = Duration::from_secs(5);
-/// Between two lines of an answer; a proof sends one every half second.
-const SILENCE: Duration = Duration::from_secs(60);
-/// Of an answer that is no stream.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+use std::path::PathBuf;
 
 /// Inspect, verify and rebuild the Iceberg tables of topics
 #[derive(Debug, Args)]
 pub struct LakeArgs {
     #[command(subcommand)]
     what: What,
-    /// Address of the broker's HTTP port [default: http.listeners of its configs]
-    #[arg(long, global = true, value_name = "HOST:PORT")]
-    http: Option<String>,
+    #[command(flatten)]
+    remote: Remote,
+    /// As for the broker
+    #[arg(long, global = true, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// As for the broker
+    #[arg(long, global = true, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
     /// Print one JSON object as the last line of stdout
     #[arg(long, global = true)]
     json: bool,
@@ -112,30 +111,21 @@ impl Answer {
 impl LakeArgs {
     /// Asks and shows; returns the exit code. `before` are the flags that stood before the subcommand.
     pub async fn run(self, before: cli::Args) -> u8 {
-        let url = match &self.http {
-            Some(address) => Ok(url(address)),
-            None => cli_health::url(&before)
-                .await
-                .map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too")),
+        let args = cli::Args {
+            config: self.config.or(before.config),
+            data_dir: self.data_dir.or(before.data_dir),
+            ..before
         };
-        let answer = match url {
-            Ok(url) => Broker { url }.ask(&self.what).await,
+        let answer = match self.remote.client(&args).await {
+            Ok(client) => Broker(client).ask(&self.what).await,
             Err(why) => Err(why),
         };
         Answer::show(answer, self.json)
     }
 }
 
-/// An address as people write it, also one of a proxy.
-pub(crate) fn url(address: &str) -> String {
-    let scheme = if address.contains("://") { "" } else { "http://" };
-    format!("{scheme}{}", address.trim_end_matches('/'))
-}
-
 /// Who is asked.
-struct Broker {
-    url: String,
-}
+struct Broker(Client);
 
 impl Broker {
     async fn ask(&self, what: &What) -> Result<Answer, String> {
@@ -150,17 +140,14 @@ impl Broker {
             What::Status { topic: None } => self.get("topics", &[]).await.map(status),
             What::Status { topic: Some(t) } => self.get(&topic(t)?, &[]).await.map(status),
             What::Verify { topic: t } => {
-                let last =
-                    self.last_line(self.client()?.get(self.url(&format!("{}/verify", topic(t)?)))).await?;
-                verdict(last)
+                verdict(self.last_line(Method::GET, &format!("{}/verify", topic(t)?)).await?)
             }
             What::Rebuild { topic: t, cancel: false } => {
-                let url = self.url(&format!("{}/rebuild", topic(t)?));
-                rebuilt(self.last_line(self.client()?.post(url)).await?)
+                rebuilt(self.last_line(Method::POST, &format!("{}/rebuild", topic(t)?)).await?)
             }
             What::Rebuild { topic: t, cancel: true } => {
-                let url = self.url(&format!("{}/rebuild", topic(t)?));
-                let value = whole(self.client()?.delete(url)).await?;
+                let value =
+                    whole(self.send(Method::DELETE, &format!("{}/rebuild", topic(t)?), &[]).await?).await?;
                 let text = match value.get("cancelled").and_then(Value::as_bool) {
                     Some(true) => {
                         format!(
@@ -183,30 +170,29 @@ impl Broker {
             }
             What::Seek { topic: t, snapshot, group } => {
                 let q = [("snapshot", snapshot.to_string()), ("group", group.clone())];
-                let request = self.client()?.post(self.url(&format!("{}/seek", topic(t)?))).query(&q);
-                let value = whole(request).await?;
+                let value = whole(self.send(Method::POST, &format!("{}/seek", topic(t)?), &q).await?).await?;
                 let text = format!("group {group} is at the end of snapshot {snapshot} of {t}\n");
                 Ok(Answer { value, text, code: 0 })
             }
         }
     }
 
-    fn url(&self, path: &str) -> String {
-        format!("{}/lake/v1/{path}", self.url)
-    }
-
-    fn client(&self) -> Result<reqwest::Client, String> {
-        let builder = reqwest::Client::builder().connect_timeout(CONNECT).read_timeout(SILENCE).no_proxy();
-        builder.build().map_err(|e| e.to_string())
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        q: &[(&str, String)],
+    ) -> Result<reqwest::Response, String> {
+        self.0.send(method, &format!("/lake/v1/{path}"), q).await
     }
 
     async fn get(&self, path: &str, q: &[(&str, String)]) -> Result<Value, String> {
-        whole(self.client()?.get(self.url(path)).query(q)).await
+        whole(self.send(Method::GET, path, q).await?).await
     }
 
     /// The last line of a long answer; what comes before it is progress.
-    async fn last_line(&self, request: reqwest::RequestBuilder) -> Result<Value, String> {
-        let mut answer = sent(request).await?;
+    async fn last_line(&self, method: Method, path: &str) -> Result<Value, String> {
+        let mut answer = self.send(method, path, &[]).await?;
         let is_shown = std::io::stderr().is_terminal();
         let (mut buffer, mut last) = (Vec::new(), Value::Null);
         while let Some(bytes) = answer.chunk().await.map_err(|e| told(&e))? {
@@ -233,44 +219,6 @@ impl Broker {
         }
         Ok(last)
     }
-}
-
-/// A failure with its causes.
-fn told(e: &dyn std::error::Error) -> String {
-    let mut text = e.to_string();
-    let mut source = e.source();
-    while let Some(e) = source {
-        text = format!("{text}: {e}");
-        source = e.source();
-    }
-    text
-}
-
-async fn sent(request: reqwest::RequestBuilder) -> Result<reqwest::Response, String> {
-    let hint = "; is the broker running, and is this its http.listeners?";
-    let answer = request.send().await.map_err(|e| format!("{}{hint}", told(&e)))?;
-    if answer.status().is_success() {
-        return Ok(answer);
-    }
-    let status = answer.status();
-    let body: Value =
-        serde_json::from_slice(&answer.bytes().await.map_err(|e| told(&e))?).unwrap_or_default();
-    Err(match body.get("error").and_then(Value::as_str) {
-        Some(why) => why.to_string(),
-        None => format!("the answer is {status}{hint}"),
-    })
-}
-
-pub(crate) async fn whole(request: reqwest::RequestBuilder) -> Result<Value, String> {
-    let mut answer = sent(request).await?;
-    let mut body = Vec::new();
-    while let Some(bytes) = answer.chunk().await.map_err(|e| told(&e))? {
-        body.extend_from_slice(&bytes);
-        if body.len() > ANSWER_BYTES_MAX {
-            return Err("the answer is too large".into());
-        }
-    }
-    serde_json::from_slice(&body).map_err(|e| format!("the answer is not JSON: {e}"))
 }
 
 /// A name that is longer moves its own line and no other: topics may have 249 characters.
@@ -482,14 +430,6 @@ fn verdict(value: Value) -> Result<Answer, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn addresses_as_people_write_them() {
-        for address in ["h:1", "http://h:1", "http://h:1/"] {
-            assert_eq!(url(address), "http://h:1");
-        }
-        assert_eq!(url("https://lake.example.com"), "https://lake.example.com");
-    }
 
     #[test]
     fn a_verdict_is_a_table_and_a_code() {

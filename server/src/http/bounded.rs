@@ -1,94 +1,167 @@
-//! Connections of the HTTP listener: few, and none that is silent for long, so that whoever opens many of them takes
-//! no files from Kafka's clients.
+//! Seats for the connections of the HTTP listener: few, so that whoever opens many takes no files from Kafka's clients, and
+//! none for a slow client while another one waits, which may be a liveness probe.
 //!
-//! Invariants: at most `HTTP_CONNECTIONS_MAX` are open, more wait in the kernel's queue; one on which nothing moves for
-//! `HTTP_SILENCE_MS_MAX` is closed. While no slot is free, idle ones are closed after `GRACE`: they must not keep a liveness
-//! probe out. Given to axum, which serves them.
+//! Invariants: a connection gives way only if it waits for its client, never while the broker works for it; bytes that do not
+//! complete a request buy no time; a connection on which nothing moves for long is closed anyway. Used by `connection`.
 
-use crate::limits;
+use parking_lot::Mutex;
 use std::future::Future;
 use std::io;
-use std::net::SocketAddr;
-use std::pin::Pin;
-use std::sync::Arc;
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{AcquireError, Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 
-/// Pause after a failed accept.
-const RETRY: Duration = Duration::from_millis(100);
-/// How long a connection may be idle while no slot is free: time for one that just came to send its request.
-const GRACE: Duration = Duration::from_millis(200);
+/// How long an answer may be held up by its client while the seat is wanted.
+const STALL: Duration = Duration::from_secs(2);
+/// Between two looks for a connection that can give way.
+const LOOK: Duration = Duration::from_millis(20);
 
-pub struct Bounded {
-    listener: TcpListener,
+/// Those of all sockets of the listener.
+pub struct Seats {
     free: Arc<Semaphore>,
-    silence: Duration,
+    taken: Mutex<Vec<Weak<Seat>>>,
+    waiting: AtomicUsize,
+    grace: Duration,
 }
 
-impl Bounded {
-    /// `free` are the connections that may still come, at this listener and others.
-    pub fn new(listener: TcpListener, free: Arc<Semaphore>) -> Bounded {
-        Bounded { listener, free, silence: Duration::from_millis(limits::HTTP_SILENCE_MS_MAX) }
+impl Seats {
+    /// `grace` is the time that a client has for a whole request while its seat is wanted.
+    pub fn new(count: usize, grace: Duration) -> Seats {
+        let free = Arc::new(Semaphore::new(count));
+        Seats { free, taken: Mutex::default(), waiting: AtomicUsize::new(0), grace }
     }
-}
 
-impl axum::serve::Listener for Bounded {
-    type Io = Guarded;
-    type Addr = SocketAddr;
+    /// Waits for a seat, and has the slowest client give way if there is none. The semaphore is never closed.
+    pub async fn take(&self) -> Result<Arc<Seat>, AcquireError> {
+        let permit = match self.free.clone().try_acquire_owned() {
+            Ok(permit) => permit,
+            Err(_) => self.make_room().await?,
+        };
+        let state = Mutex::new(State { since: Instant::now(), is_working: false, stalled: None });
+        let seat = Arc::new(Seat { state, grace: self.grace, wanted: Notify::new(), _permit: permit });
+        let mut taken = self.taken.lock();
+        taken.retain(|seat| seat.strong_count() > 0);
+        taken.push(Arc::downgrade(&seat));
+        Ok(seat)
+    }
 
-    async fn accept(&mut self) -> (Guarded, SocketAddr) {
-        // The semaphore is never closed.
-        let Ok(slot) = self.free.clone().acquire_owned().await else { return std::future::pending().await };
+    async fn make_room(&self) -> Result<OwnedSemaphorePermit, AcquireError> {
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let mut freed = pin!(self.free.clone().acquire_owned());
         loop {
-            match self.listener.accept().await {
-                Ok((stream, address)) => {
-                    let quiet = Box::pin(tokio::time::sleep(self.silence));
-                    let grace = Box::pin(tokio::time::sleep(GRACE));
-                    let silence = self.silence;
-                    return (Guarded { stream, quiet, silence, is_idle: true, grace, slot }, address);
-                }
-                Err(e) => {
-                    tracing::debug!("the HTTP listener cannot accept for a moment: {e}");
-                    tokio::time::sleep(RETRY).await;
-                }
+            self.ask_the_slowest();
+            if let Ok(permit) = tokio::time::timeout(LOOK, &mut freed).await {
+                self.waiting.fetch_sub(1, Ordering::Relaxed);
+                return permit;
             }
         }
     }
 
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.listener.local_addr()
+    fn ask_the_slowest(&self) {
+        let taken = self.taken.lock();
+        let overdue = taken.iter().filter_map(Weak::upgrade).filter_map(|seat| Some((seat.overdue()?, seat)));
+        if let Some((_, seat)) = overdue.max_by_key(|(by, _)| *by) {
+            seat.wanted.notify_one();
+        }
+    }
+
+    /// Whether a connection waits for a seat.
+    pub fn are_wanted(&self) -> bool {
+        self.waiting.load(Ordering::Relaxed) > 0
     }
 }
 
+struct State {
+    /// When the connection came, or last got a part of an answer.
+    since: Instant,
+    is_working: bool,
+    stalled: Option<Instant>,
+}
+
+/// One connection's place, which is free again when this is dropped.
+pub struct Seat {
+    state: Mutex<State>,
+    grace: Duration,
+    wanted: Notify,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Seat {
+    /// By how much the client has used up its time.
+    fn overdue(&self) -> Option<Duration> {
+        let due = match *self.state.lock() {
+            State { stalled: Some(since), .. } => since + STALL,
+            State { is_working: true, .. } => return None,
+            State { since, .. } => since + self.grace,
+        };
+        Instant::now().checked_duration_since(due)
+    }
+
+    /// Returns when the connection is to be closed for another one.
+    pub async fn lost(&self) {
+        loop {
+            self.wanted.notified().await;
+            if self.overdue().is_some() {
+                return;
+            }
+        }
+    }
+
+    /// A whole request has come.
+    pub fn work(self: &Arc<Self>) -> Working {
+        self.state.lock().is_working = true;
+        Working(self.clone())
+    }
+
+    /// Waits for something that a stranger can make slow, such as the delay after a wrong password.
+    pub async fn stalled_by<T>(&self, slow: impl Future<Output = T>) -> T {
+        self.state.lock().stalled = Some(Instant::now());
+        let done = slow.await;
+        self.state.lock().stalled = None;
+        done
+    }
+
+    fn sent(&self, is_taken: bool) {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        match is_taken {
+            true => (state.since, state.stalled) = (now, None),
+            false => state.stalled = state.stalled.or(Some(now)),
+        }
+    }
+}
+
+/// The broker owes an answer until this is dropped.
+pub struct Working(Arc<Seat>);
+
+impl Drop for Working {
+    fn drop(&mut self) {
+        let mut state = self.0.state.lock();
+        (state.is_working, state.since) = (false, Instant::now());
+    }
+}
+
+/// A socket, or TLS over one.
+pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+/// A stream that fails after a long silence, and tells its seat whether the client takes what is sent.
 pub struct Guarded {
-    stream: TcpStream,
+    stream: Box<dyn Stream>,
+    seat: Arc<Seat>,
     quiet: Pin<Box<Sleep>>,
     silence: Duration,
-    /// Nothing came since the last answer, and no answer waits to be sent.
-    is_idle: bool,
-    grace: Pin<Box<Sleep>>,
-    slot: OwnedSemaphorePermit,
+    is_flushed: bool,
 }
 
 impl Guarded {
-    /// Whether it came to an address that only this machine has.
-    pub fn is_at_loopback(&self) -> bool {
-        self.stream.local_addr().is_ok_and(|a| a.ip().to_canonical().is_loopback())
-    }
-
-    /// Whether it is idle and its slot is needed; if only idle, it is woken to look again.
-    fn must_give_way(&mut self, cx: &mut Context<'_>) -> bool {
-        while self.is_idle && self.grace.as_mut().poll(cx).is_ready() {
-            if self.slot.semaphore().available_permits() == 0 {
-                return true;
-            }
-            self.grace.as_mut().reset(Instant::now() + GRACE);
-        }
-        false
+    pub fn new(stream: Box<dyn Stream>, seat: Arc<Seat>, silence: Duration) -> Guarded {
+        Guarded { stream, seat, quiet: Box::pin(tokio::time::sleep(silence)), silence, is_flushed: true }
     }
 
     /// What came of a try to move bytes; if none moved for too long, an error.
@@ -99,7 +172,6 @@ impl Guarded {
                 self.quiet.as_mut().reset(until);
                 Poll::Ready(r)
             }
-            Poll::Pending if self.must_give_way(cx) => Poll::Ready(Err(io::ErrorKind::TimedOut.into())),
             Poll::Pending => self.quiet.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into())),
         }
     }
@@ -109,7 +181,6 @@ impl AsyncRead for Guarded {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let me = self.get_mut();
         let tried = Pin::new(&mut me.stream).poll_read(cx, buf);
-        me.is_idle &= tried.is_pending();
         me.moved(cx, tried)
     }
 }
@@ -118,66 +189,77 @@ impl AsyncWrite for Guarded {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let me = self.get_mut();
         let tried = Pin::new(&mut me.stream).poll_write(cx, bytes);
-        me.is_idle = tried.is_ready();
-        me.grace.as_mut().reset(Instant::now() + GRACE);
-        // The read that waits for the next request may have begun before this answer, so the timer is given the waker here.
-        if me.grace.as_mut().poll(cx).is_ready() {
-            cx.waker().wake_by_ref();
-        }
+        me.is_flushed = false;
+        me.seat.sent(tried.is_ready());
         me.moved(cx, tried)
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_flush(cx)
+        let me = self.get_mut();
+        // hyper flushes whenever it is woken, which must not count as an answer.
+        if me.is_flushed {
+            return Poll::Ready(Ok(()));
+        }
+        let tried = Pin::new(&mut me.stream).poll_flush(cx);
+        me.is_flushed = tried.is_ready();
+        me.seat.sent(tried.is_ready());
+        me.moved(cx, tried)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.get_mut().stream).poll_shutdown(cx)
+        let me = self.get_mut();
+        let tried = Pin::new(&mut me.stream).poll_shutdown(cx);
+        me.moved(cx, tried)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use axum::serve::Listener;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::time::timeout;
 
-    #[tokio::test]
-    async fn few_at_once_and_none_that_is_silent() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let silence = Duration::from_millis(200);
-        let mut bounded = Bounded { listener, free: Arc::new(Semaphore::new(1)), silence };
-        let mut talks = TcpStream::connect(address).await.unwrap();
-        let (mut served, _) = bounded.accept().await;
-        let _waits = TcpStream::connect(address).await.unwrap();
-        let second = tokio::time::timeout(silence / 2, bounded.accept()).await;
-        assert!(second.is_err(), "one at a time");
-        talks.write_all(b"x").await.unwrap();
-        served.stream.readable().await.unwrap();
-        let mut one = [0; 1];
-        served.read_exact(&mut one).await.unwrap();
-        let silent = served.read(&mut one).await.unwrap_err();
-        assert_eq!(silent.kind(), io::ErrorKind::TimedOut);
-        drop(served);
-        bounded.accept().await;
+    const SHORT: Duration = Duration::from_millis(100);
+    const LONG: Duration = Duration::from_secs(60);
+
+    /// Whether a newcomer makes this seat's connection end within the time.
+    async fn gives_way(seats: &Seats, seat: &Seat, within: Duration) -> bool {
+        tokio::select! {
+            _ = seats.take() => panic!("one seat was given twice"),
+            lost = timeout(within, seat.lost()) => lost.is_ok(),
+        }
     }
 
     #[tokio::test]
-    async fn only_the_idle_give_way_and_only_when_no_slot_is_free() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let free = Arc::new(Semaphore::new(2));
-        let mut bounded = Bounded { listener, free: free.clone(), silence: Duration::from_secs(3_600) };
-        let (mut served, _) = bounded.accept().await;
-        let mut one = [0; 1];
-        assert!(tokio::time::timeout(GRACE * 2, served.read(&mut one)).await.is_err(), "there is room");
+    async fn a_silent_connection_ends_and_frees_its_seat() {
+        let seats = Seats::new(1, LONG);
+        let (mut client, stream) = tokio::io::duplex(8);
+        let mut served = Guarded::new(Box::new(stream), seats.take().await.unwrap(), SHORT);
+        assert!(!gives_way(&seats, &served.seat, SHORT).await, "it has only just come");
         client.write_all(b"x").await.unwrap();
-        served.read_exact(&mut one).await.unwrap();
-        let _last = free.try_acquire().unwrap();
-        assert!(tokio::time::timeout(GRACE * 2, served.read(&mut one)).await.is_err(), "an answer is owed");
-        served.write_all(b"y").await.unwrap();
-        let closed = tokio::time::timeout(Duration::from_secs(60), served.read(&mut one)).await.unwrap();
-        assert_eq!(closed.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        served.read_u8().await.unwrap();
+        assert_eq!(served.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+        drop(served);
+        seats.take().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn only_who_waits_for_its_client_gives_way_and_only_to_a_newcomer() {
+        let seats = Seats::new(1, Duration::ZERO);
+        let seat = seats.take().await.unwrap();
+        assert!(timeout(SHORT, seat.lost()).await.is_err(), "nobody wants the seat");
+        let working = seat.work();
+        assert!(!gives_way(&seats, &seat, SHORT).await, "an answer is owed");
+        drop(working);
+        assert!(gives_way(&seats, &seat, LONG).await);
+    }
+
+    #[tokio::test]
+    async fn a_client_that_does_not_take_its_answer_gives_way() {
+        let seats = Seats::new(1, LONG);
+        let (seat, (_client, stream)) = (seats.take().await.unwrap(), tokio::io::duplex(8));
+        let (mut served, _working) = (Guarded::new(Box::new(stream), seat.clone(), LONG), seat.work());
+        assert!(timeout(SHORT, served.write_all(&[0; 9])).await.is_err());
+        assert!(gives_way(&seats, &seat, LONG).await);
     }
 }

@@ -5,32 +5,19 @@
 //! loopback address must have been sent to a name that can only mean this machine: a page's own name may be made to lead
 //! here, and then its requests are not foreign to the browser. Pure but for reading headers; mounted before every route.
 
-use super::Bounded;
+use super::connection::Arrival;
 use crate::config::listeners::advertised_for;
 use crate::config::{BrokerConfig, ListenerAddress};
 use crate::listen::host_name;
-use axum::extract::connect_info::{ConnectInfo, Connected};
+use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_TYPE, HOST, ORIGIN};
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use axum::serve::IncomingStream;
 use serde_json::json;
 use std::net::IpAddr;
 use std::sync::Arc;
-
-/// How a connection came.
-#[derive(Clone, Copy, Debug)]
-pub struct Arrival {
-    at_loopback: bool,
-}
-
-impl Connected<IncomingStream<'_, Bounded>> for Arrival {
-    fn connect_info(stream: IncomingStream<'_, Bounded>) -> Self {
-        Arrival { at_loopback: stream.io().is_at_loopback() }
-    }
-}
 
 /// What engines in containers call the machine that they run on; such requests arrive at a loopback address, too.
 const FROM_CONTAINERS: [&str; 2] = ["host.docker.internal", "host.containers.internal"];
@@ -86,11 +73,13 @@ fn refusal(method: &Method, headers: &HeaderMap, at_loopback: bool, names: &Name
 /// Answers 403 to what a page sends without its user knowing.
 pub async fn check(
     State(names): State<Names>,
-    ConnectInfo(arrival): ConnectInfo<Arrival>,
+    Extension(arrival): Extension<Arc<Arrival>>,
     request: Request,
     next: Next,
 ) -> Response {
-    match refusal(request.method(), request.headers(), arrival.at_loopback, &names) {
+    // With TLS the browser itself refuses a name that is not the certificate's.
+    let checks_name = arrival.at_loopback && arrival.tls.is_none();
+    match refusal(request.method(), request.headers(), checks_name, &names) {
         None => next.run(request).await,
         Some(why) => {
             let body = json!({ "error": why }).to_string();

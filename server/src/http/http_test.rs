@@ -2,12 +2,15 @@
 
 use crate::config::BrokerConfig;
 use crate::config::source::Values;
-use crate::metrics::table::{ALL, Metric};
+use crate::limits;
+use crate::metrics::table::{self, ALL, Metric};
 use crate::metrics::{Metrics, fetched_cold};
 use crate::run::{self, Running};
 use reqwest::{Client, Method};
 use std::collections::BTreeSet;
 use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 
 async fn start(dir: &std::path::Path) -> Running {
     let values = [
@@ -28,6 +31,13 @@ fn count_everything(topic: &str) {
     all.lake.tidied(1, 1);
     all.lake.sampled(1, 0);
     all.lake.failed("a test");
+    table::LOGINS.counter(&["listener", "result"]).increment(1);
+    table::TLS_EXPIRY.gauge(&["listener"]).increment(1);
+    table::TLS_RELOAD_FAILED.gauge(&["listener"]).increment(1);
+    table::TLS_RELOADS.counter(&["listener"]).increment(1);
+    table::TLS_HANDSHAKES_FAILED.counter(&["listener"]).increment(1);
+    table::AUDIT_EVENTS.counter(&[]).increment(1);
+    table::AUDIT_DROPPED.counter(&["place"]).increment(1);
 }
 
 /// The names of a line's labels.
@@ -69,7 +79,8 @@ async fn every_route_of_the_tables_is_served() {
     let dir = tempfile::tempdir().unwrap();
     let broker = start(dir.path()).await;
     let own = super::routes().map(|r| (r.method, r.path.to_string()));
-    let all: Vec<(&str, String)> = own.chain(super::catalog_routes().map(|(m, path, _)| (m, path))).collect();
+    let all: Vec<(&str, String)> =
+        own.chain(super::catalog_routes().map(|(m, path, ..)| (m, path))).collect();
     assert!(all.len() > 20, "{all:?}");
     for (method, path) in all {
         let url = format!("http://{}{}", broker.http, path.replace(['{', '}'], ""));
@@ -80,6 +91,36 @@ async fn every_route_of_the_tables_is_served() {
         // A path without a route has an empty answer, a name that does not exist has one that says so.
         let is_route = status != 405 && (status != 404 || method == "HEAD" || !text.is_empty());
         assert!(is_route && !text.contains("has no path"), "{method} {path}: {status} {text}");
+    }
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn half_sent_requests_keep_no_probe_out() {
+    let dir = tempfile::tempdir().unwrap();
+    let broker = start(dir.path()).await;
+    for half in ["GET /healthz HTTP/1.1\r\nx: ", "POST /v1/config HTTP/1.1\r\ncontent-length: 99999\r\n\r\n"]
+    {
+        let mut slow = Vec::new();
+        for _ in 0..limits::HTTP_CONNECTIONS_MAX {
+            let mut client = TcpStream::connect(broker.http).await.unwrap();
+            client.write_all(half.as_bytes()).await.unwrap();
+            slow.push(client);
+        }
+        // They are never silent, so only giving way can let the probe in.
+        let trickle = async {
+            for _ in 0..1_200 {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+                for client in &mut slow {
+                    // One of them is closed for the probe.
+                    drop(client.write_all(b"x").await);
+                }
+            }
+        };
+        tokio::select! {
+            answer = reqwest::get(format!("http://{}/healthz", broker.http)) => assert_eq!(answer.unwrap().status(), 200),
+            () = trickle => panic!("no answer behind {half:?}"),
+        }
     }
     broker.stop().await;
 }

@@ -3,20 +3,22 @@
 //! Invariants: errors are `{"error": text}` with a status that fits; only `seek` and `rebuild` change anything, and a
 //! `verify` that ends the doubt after a recovery. Mounted by the listener; other brokers point to the lake's home.
 
+use super::rights::{self, Caller, Need};
 use super::routes::{self, Doc, Route, route};
 use crate::broker::Broker;
 use crate::lake::snapshots::{self, NoAnswer, SnapshotEnd};
 use crate::lake::verify::Progress;
 use crate::lake::{Lake, rebuild, status, verify};
 use crate::topics::TopicEntry;
-use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
-use protocol::ids::TopicId;
+use axum::{Extension, Router};
+use lipno_broker::security::{Kind, Op};
+use protocol::ErrorCode;
 use serde::Serialize;
 use serde_json::json;
 use std::cell::Cell;
@@ -38,11 +40,15 @@ struct Api {
     lake: Arc<Lake>,
 }
 
+const SEEK: &str = "/lake/v1/topics/{topic}/seek";
+const REBUILD: &str = "/lake/v1/topics/{topic}/rebuild";
+
 static ROUTES: [Route<Api>; 8] = [
-    route("GET", "/lake/v1/topics", "", "every table: lag, size, snapshots", || get(all)),
+    route("GET", "/lake/v1/topics", Need::Listing, "", "every table: lag, size, snapshots", || get(all)),
     route(
         "GET",
         "/lake/v1/topics/{topic}",
+        Need::Table(Op::Describe),
         "",
         "one table; `topic` can also be the name of a table whose topic was deleted",
         || get(one),
@@ -50,6 +56,7 @@ static ROUTES: [Route<Api>; 8] = [
     route(
         "GET",
         "/lake/v1/topics/{topic}/verify",
+        Need::Topic(Op::Read),
         "",
         "lines of JSON: progress, and last the result of the comparison with the log",
         || get(prove),
@@ -57,6 +64,7 @@ static ROUTES: [Route<Api>; 8] = [
     route(
         "GET",
         "/lake/v1/topics/{topic}/offsets",
+        Need::Topic(Op::Read),
         "`snapshot` (default: the current one)",
         "the offsets at which a snapshot ends",
         || get(offsets),
@@ -64,27 +72,31 @@ static ROUTES: [Route<Api>; 8] = [
     route(
         "GET",
         "/lake/v1/topics/{topic}/snapshot",
+        Need::Topic(Op::Read),
         "`partition`, and `offset` or `time` (ms since 1970)",
         "the first snapshot with this record",
         || get(snapshot),
     ),
     route(
         "POST",
-        "/lake/v1/topics/{topic}/seek",
+        SEEK,
+        Need::TopicAndGroup(Op::Read),
         "`snapshot`, `group`",
         "sets a group without members to a snapshot's end",
         || post(seek),
     ),
     route(
         "POST",
-        "/lake/v1/topics/{topic}/rebuild",
+        REBUILD,
+        Need::Topic(Op::Alter),
         "",
         "rewrites a table; lines of JSON: progress, and last what was done",
         || post(rebuild_table),
     ),
     route(
         "DELETE",
-        "/lake/v1/topics/{topic}/rebuild",
+        REBUILD,
+        Need::Topic(Op::Alter),
         "",
         "cancels a rebuild and discards what it wrote",
         || delete(cancel_rebuild),
@@ -137,15 +149,18 @@ impl Api {
         let none = || Failure(StatusCode::NOT_FOUND, format!("there is no topic {name}"));
         self.broker.topics.by_name(name).ok_or_else(none)
     }
+}
 
-    /// The topic of this name, or the one, deleted perhaps, whose table has it.
-    fn topic_or_table(&self, name: &str) -> Result<TopicId, Failure> {
-        self.topic(name).map(|t| t.id).or_else(|Failure(status, why)| {
-            let image = self.broker.metadata.image();
-            let found = image.lake.iter().find(|(_, t)| t.table == name).map(|(id, _)| *id);
-            found.ok_or_else(|| Failure(status, format!("{why}, nor a table of this name")))
-        })
-    }
+/// For the audit log. What failed may still have been done, if only its answer was lost.
+fn outcome<T, E>(done: &Result<T, E>) -> ErrorCode {
+    if done.is_ok() { ErrorCode::NONE } else { ErrorCode::UNKNOWN_SERVER_ERROR }
+}
+
+/// Finishes a change and its entry in the audit log, also if the client leaves.
+async fn to_the_end<T: Send + 'static>(
+    change: impl Future<Output = T> + Send + 'static,
+) -> Result<T, Failure> {
+    tokio::spawn(change).await.map_err(|e| unavailable(e.to_string()))
 }
 
 type Parameters = Query<BTreeMap<String, String>>;
@@ -160,14 +175,19 @@ fn needed<T>(name: &str, value: Option<T>) -> Result<T, Failure> {
     value.ok_or_else(|| bad(format!("{name} is missing")))
 }
 
-async fn all(State(api): State<Api>) -> Result<Response, Failure> {
-    let all = status::status(&api.broker, &api.lake, None).await.map_err(unavailable)?;
+async fn all(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Result<Response, Failure> {
+    let is_shown =
+        move |image: &raft::Image, id| status::is_listed(&caller.broker, image, id) && caller.sees(image, id);
+    let all = status::status(&api.broker, &api.lake, is_shown).await.map_err(unavailable)?;
     Ok(answer(StatusCode::OK, &all))
 }
 
 async fn one(State(api): State<Api>, Path(name): Path<String>) -> Result<Response, Failure> {
-    let id = api.topic_or_table(&name)?;
-    let one = status::status(&api.broker, &api.lake, Some(id)).await.map_err(unavailable)?;
+    let none =
+        || Failure(StatusCode::NOT_FOUND, format!("there is no topic {name}, nor a table of this name"));
+    let id = rights::topic_or_table(&api.broker.metadata.image(), &name).ok_or_else(none)?;
+    let one =
+        status::status(&api.broker, &api.lake, move |_, other| other == id).await.map_err(unavailable)?;
     Ok(answer(StatusCode::OK, &one))
 }
 
@@ -208,7 +228,12 @@ async fn snapshot(
     Ok(answer(StatusCode::OK, &Containing { partition, offset, snapshot }))
 }
 
-async fn seek(State(api): State<Api>, Path(topic): Path<String>, q: Parameters) -> Result<Response, Failure> {
+async fn seek(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(topic): Path<String>,
+    q: Parameters,
+) -> Result<Response, Failure> {
     let entry = api.topic(&topic)?;
     let snapshot: i64 = needed("snapshot", number(&q, "snapshot")?)?;
     let group = needed("group", q.get("group").filter(|g| !g.is_empty()).cloned())?;
@@ -217,8 +242,14 @@ async fn seek(State(api): State<Api>, Path(topic): Path<String>, q: Parameters) 
     }
     let history = snapshots::history(&api.broker, &api.lake, &entry).await?;
     let end = history.offsets(Some(snapshot)).await?;
-    snapshots::seek(&api.broker, &entry, &end, group.clone()).await?;
-    Ok(answer(StatusCode::OK, &json!({ "group": group, "topic": topic, "snapshot": end })))
+    api.broker.audit.room().await;
+    let change = async move {
+        let done = snapshots::seek(&api.broker, &entry, &end, group.clone()).await;
+        let detail = format!("seek to snapshot {snapshot} of {topic}");
+        caller.access(SEEK).changed(Op::Read, Kind::Group, &group, &detail, outcome(&done));
+        done.map(|()| json!({ "group": group, "topic": topic, "snapshot": end }))
+    };
+    Ok(answer(StatusCode::OK, &to_the_end(change).await??))
 }
 
 async fn prove(State(api): State<Api>, Path(topic): Path<String>) -> Result<Response, Failure> {
@@ -231,20 +262,35 @@ async fn prove(State(api): State<Api>, Path(topic): Path<String>) -> Result<Resp
     }))
 }
 
-async fn rebuild_table(State(api): State<Api>, Path(topic): Path<String>) -> Result<Response, Failure> {
+async fn rebuild_table(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(topic): Path<String>,
+) -> Result<Response, Failure> {
     let entry = api.topic(&topic)?;
     let pool = api.lake.rebuilds.clone();
+    api.broker.audit.room().await;
     Ok(lines_of(pool, move |job| async move {
         let (stop, told) = (api.lake.rebuilds.stop_flag(), |p| job.progress(p));
         let done = rebuild::rebuild(&api.broker, &api.lake, &entry, &stop, || job.is_stopped(), told).await;
+        caller.access(REBUILD).changed(Op::Alter, Kind::Topic, &topic, "rebuild", outcome(&done));
         done.map(|v| json!(v))
     }))
 }
 
-async fn cancel_rebuild(State(api): State<Api>, Path(topic): Path<String>) -> Result<Response, Failure> {
+async fn cancel_rebuild(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(topic): Path<String>,
+) -> Result<Response, Failure> {
     let entry = api.topic(&topic)?;
-    let cancelled = rebuild::cancel(&api.broker, &entry).await.map_err(unavailable)?;
-    Ok(answer(StatusCode::OK, &json!({ "topic": topic, "cancelled": cancelled })))
+    api.broker.audit.room().await;
+    let change = async move {
+        let done = rebuild::cancel(&api.broker, &entry).await;
+        caller.access(REBUILD).changed(Op::Alter, Kind::Topic, &topic, "cancel a rebuild", outcome(&done));
+        done.map(|cancelled| json!({ "topic": topic, "cancelled": cancelled }))
+    };
+    Ok(answer(StatusCode::OK, &to_the_end(change).await?.map_err(unavailable)?))
 }
 
 /// A line that the client gets of a long job.

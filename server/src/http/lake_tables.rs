@@ -1,21 +1,28 @@
-//! The broker's tables as the catalog shows them.
+//! The broker's tables as the catalog shows them to the sender of one request.
 //!
-//! Invariant: what is shown is the Raft record and the metadata file that it names, nothing else. Called by the
-//! catalog with each request.
+//! Invariants: what is shown is the Raft record and the metadata file that it names, nothing else; a table and its dead letters
+//! have the rights of their topic, whatever they are called. Called by the catalog with each request.
 
-use super::catalog::{Listed, Tables};
+use super::catalog::{self, Listed, Tables};
+use super::door;
+use super::rights::{self, Caller, Need, Refusal};
 use crate::broker::Broker;
 use crate::config::lake::{ClientConfig, LakeConfig};
 use crate::lake::Lake;
 use crate::lake::read::METADATA_BYTES_MAX;
+use axum::extract::Request;
+use axum::routing::any;
+use axum::{Extension, Router};
 use bytes::Bytes;
-use raft::LakeTable;
+use lipno_broker::security::Op;
+use protocol::ids::TopicId;
+use raft::{Image, LakeTable};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::store::{Environment, ForClients, StoreError, bucket_of};
 
-pub struct LakeTables {
-    broker: Arc<Broker>,
+struct LakeTables {
+    caller: Caller,
     lake: Arc<Lake>,
     for_clients: BTreeMap<String, String>,
 }
@@ -37,18 +44,21 @@ fn for_clients(c: &LakeConfig, uri: &str) -> Result<BTreeMap<String, String>, St
     Ok(told)
 }
 
-impl LakeTables {
-    pub fn new(broker: Arc<Broker>, lake: Arc<Lake>) -> LakeTables {
-        let for_clients = for_clients(&broker.config.lake, &lake.uri()).unwrap_or_else(|e| {
-            tracing::warn!("the catalog does not tell clients where the lake's store is: {e}");
-            BTreeMap::new()
-        });
-        LakeTables { broker, lake, for_clients }
-    }
+/// Serves `/v1` and all that is below.
+pub fn router(broker: &Broker, lake: Arc<Lake>) -> Router {
+    let for_clients = for_clients(&broker.config.lake, &lake.uri()).unwrap_or_else(|e| {
+        tracing::warn!("the catalog does not tell clients where the lake's store is: {e}");
+        BTreeMap::new()
+    });
+    let serve = any(move |Extension(caller): Extension<Caller>, request: Request| async move {
+        catalog::serve(&LakeTables { caller, lake, for_clients }, request).await
+    });
+    Router::new().route("/v1", serve.clone()).route("/v1/", serve.clone()).route("/v1/{*rest}", serve)
+}
 
-    /// Every table that there is to show: the topics' own, and those of their dead letters.
-    fn shown(&self) -> Vec<Listed> {
-        let image = self.broker.metadata.image();
+impl LakeTables {
+    /// Every table that there is to show, with its topic: the topics' own, and those of their dead letters.
+    fn shown(&self, image: &Image) -> Vec<(TopicId, Listed)> {
         let root = self.lake.uri();
         let mut out = Vec::new();
         for (topic, t) in image.lake.iter().filter(|(_, t)| is_shown(t)) {
@@ -58,9 +68,9 @@ impl LakeTables {
                 version: t.version,
                 uuid_key: key,
             };
-            out.push(listed(&t.table, &t.metadata, topic.to_string()));
+            out.push((*topic, listed(&t.table, &t.metadata, topic.to_string())));
             if let Some(d) = &t.dead_letters {
-                out.push(listed(&d.table, &d.metadata, format!("{topic} dead letters")));
+                out.push((*topic, listed(&d.table, &d.metadata, format!("{topic} dead letters"))));
             }
         }
         out
@@ -82,17 +92,23 @@ impl Tables for LakeTables {
     }
 
     fn list(&self) -> Vec<String> {
-        let mut names: Vec<String> = self.shown().into_iter().map(|t| t.name).collect();
+        let image = self.caller.broker.metadata.image();
+        let seen = self.shown(&image).into_iter().filter(|(topic, _)| self.caller.sees(&image, *topic));
+        let mut names: Vec<String> = seen.map(|(_, t)| t.name).collect();
         names.sort();
         // A topic may have the name that another one's dead letters have: the topic is what is found.
         names.dedup();
         names
     }
 
-    fn find(&self, table: &str) -> Option<Listed> {
-        let shown = self.shown();
-        let own = |t: &&Listed| t.name == table && !t.uuid_key.ends_with("dead letters");
-        shown.iter().find(own).or_else(|| shown.iter().find(|t| t.name == table)).cloned()
+    fn find(&self, table: &str) -> Result<Option<Listed>, Refusal> {
+        let (image, access) = (self.caller.broker.metadata.image(), self.caller.access("LoadTable"));
+        let named = self.shown(&image).into_iter().filter(|(_, t)| t.name == table);
+        match named.min_by_key(|(_, t)| t.uuid_key.ends_with("dead letters")) {
+            Some((topic, found)) if rights::allows_table(access, Op::Read, &image, topic) => Ok(Some(found)),
+            None if access.topic_name(Op::Read, table).is_ok() => Ok(None),
+            _ => Err(self.caller.lacks(Need::Table(Op::Read))),
+        }
     }
 
     async fn load(&self, table: &Listed) -> Result<Bytes, String> {
@@ -103,6 +119,8 @@ impl Tables for LakeTables {
     }
 
     fn client_config(&self) -> BTreeMap<String, String> {
-        self.for_clients.clone()
+        // The broker's key opens every table. A start with a login refuses to give it out, but another broker may turn ACLs on.
+        let all = self.for_clients.clone();
+        if door::is_watched(&self.caller.broker) { catalog::without_key(all) } else { all }
     }
 }

@@ -1,40 +1,50 @@
 //! The HTTP listener: /metrics, /healthz, /readyz, /cluster/v1, the catalog under /v1 and the lake's own
 //! answers under /lake/v1. `routes()` lists all but the catalog's.
 //!
+//! A request passes `guard` (web pages), `door` (who asks), `lake_home` (which broker) and `rights` (what it needs), in this order.
 //! Gauges that would cost something to keep (log sizes, lags) are computed when somebody asks, in `series`.
 
 mod bounded;
 mod catalog;
+pub(crate) mod client;
+mod connection;
+mod door;
 mod guard;
 #[cfg(test)]
 mod http_test;
 mod lake_api;
 mod lake_home;
 mod lake_tables;
+mod oauth;
+mod rights;
 mod routes;
 mod series;
 mod starting;
 mod thread;
+mod tokens;
 
-pub use bounded::Bounded;
 pub use catalog::documented as catalog_routes;
+pub use connection::Service;
+pub use rights::Need;
 pub use routes::Doc;
 pub use starting::Starting;
 pub use thread::HttpThread;
 
 use crate::broker::Broker;
 use crate::cluster::status::{self, Status};
+use crate::config::Secret;
 use crate::lake::Lake;
 use crate::limits;
-use axum::extract::connect_info::IntoMakeServiceWithConnectInfo;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::{Json, Router};
+use axum::{Extension, Json};
+use lipno_broker::security::Op;
 use metrics_exporter_prometheus::PrometheusHandle;
+use rights::Caller;
 use routes::{Route, route};
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,19 +57,25 @@ struct Http {
 }
 
 static ROUTES: [Route<Http>; 4] = [
-    route("GET", "/metrics", "", "all metrics as Prometheus text", || get(render)),
-    route("GET", "/healthz", "", "200 `ok` while the process runs", || get(|| async { "ok\n" })),
+    route("GET", "/metrics", Need::Cluster(Op::Describe), "", "all metrics as Prometheus text", || {
+        get(render)
+    }),
+    route("GET", "/healthz", Need::Nothing, "", "200 `ok` while the process runs", || {
+        get(|| async { "ok\n" })
+    }),
     route(
         "GET",
         "/readyz",
+        Need::Nothing,
         "",
         "200 `ready`, or 503 with the reason: starting, no quorum, fenced, a failed log dir, an offline replica. Further \
-         lines name brokers that are missing",
+         lines name brokers that are missing. Reasons and names need Describe on the cluster",
         || get(ready),
     ),
     route(
         "GET",
         "/cluster/v1/status",
+        Need::Cluster(Op::Describe),
         "",
         "brokers, voters and problems as JSON, as `lipno cluster status --json` prints them",
         || get(|State(h): State<Http>| async move { Json(Status::at(&h.broker)) }),
@@ -71,20 +87,20 @@ pub fn routes() -> impl Iterator<Item = &'static Doc> {
     ROUTES.iter().map(|r| &r.doc).chain(lake_api::documented())
 }
 
-/// What a `Bounded` listener serves.
-pub type Service = IntoMakeServiceWithConnectInfo<Router, guard::Arrival>;
-
-pub fn service(broker: Arc<Broker>, lake: Arc<Lake>, metrics: PrometheusHandle) -> Service {
+/// All routes of a broker that serves. `secret` is the cluster's.
+pub fn service(broker: Arc<Broker>, lake: Arc<Lake>, metrics: PrometheusHandle, secret: &Secret) -> Service {
     let names = guard::Names::of(&broker.config);
-    let tables = lake_tables::LakeTables::new(broker.clone(), lake.clone());
+    let (door, audit) = (door::Door { broker: broker.clone(), secret: secret.clone() }, broker.audit.clone());
+    let tables = lake_tables::router(&broker, lake.clone());
     let api = lake_api::router(broker.clone(), lake.clone()).layer(axum::middleware::from_fn(in_time));
-    let all = routes::router(&ROUTES)
+    let router = routes::router(&ROUTES)
         .with_state(Http { broker: broker.clone(), lake, metrics })
-        .merge(catalog::router(Arc::new(tables)))
+        .merge(tables)
         .merge(api)
         .layer(axum::middleware::from_fn_with_state(broker, lake_home::point))
+        .layer(axum::middleware::from_fn_with_state(Arc::new(door), door::admit))
         .layer(axum::middleware::from_fn_with_state(names, guard::check));
-    all.into_make_service_with_connect_info()
+    Service { router, audit }
 }
 
 /// Says that there is no answer before the connection is closed for its silence. One that comes in lines has begun.
@@ -129,7 +145,7 @@ fn failure(broker: &Broker) -> Option<String> {
 }
 
 /// Another broker that is missing is named, but is no reason to take clients away from this one.
-async fn ready(State(h): State<Http>) -> (StatusCode, String) {
+async fn ready(State(h): State<Http>, caller: Option<Extension<Caller>>) -> (StatusCode, String) {
     let broker = &h.broker;
     let (image, quorum) = (broker.metadata.image(), broker.metadata.quorum());
     let failure = failure(broker);
@@ -139,5 +155,13 @@ async fn ready(State(h): State<Http>) -> (StatusCode, String) {
         }
         _ => (StatusCode::SERVICE_UNAVAILABLE, failure),
     };
+    if caller.is_none_or(|c| c.access("/readyz").quiet().cluster(Op::Describe).is_err()) {
+        let text = if code.is_success() {
+            "ready\n"
+        } else {
+            "not ready; the reason needs Describe on the cluster\n"
+        };
+        return (code, text.into());
+    }
     (code, first.into_iter().chain(status::missing(&image, &quorum)).map(|line| line + "\n").collect())
 }

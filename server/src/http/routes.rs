@@ -1,8 +1,10 @@
 //! One row of a table of routes: what it takes and answers, and who serves it.
 //!
-//! Invariant: the routers are built from such tables, so that docs/reference/http.md, which is written from them, has every
-//! route. The tables are in the listener's own module and in `lake_api`; the catalog has one with Iceberg's paths.
+//! Invariant: the routers are built from such tables, so every route has a right that is asked before it runs, and
+//! docs/reference/http.md has them all. The tables are in the listener's own module and in `lake_api`; the catalog has one with
+//! Iceberg's paths.
 
+use super::rights::{self, Need};
 use axum::Router;
 use axum::routing::MethodRouter;
 
@@ -11,6 +13,7 @@ use axum::routing::MethodRouter;
 pub struct Doc {
     pub method: &'static str,
     pub path: &'static str,
+    pub needs: Need,
     /// Parameters in the query.
     pub takes: &'static str,
     pub answers: &'static str,
@@ -25,13 +28,20 @@ pub struct Route<S: 'static> {
 pub const fn route<S>(
     method: &'static str,
     path: &'static str,
+    needs: Need,
     takes: &'static str,
     answers: &'static str,
     serve: fn() -> MethodRouter<S>,
 ) -> Route<S> {
-    Route { doc: Doc { method, path, takes, answers }, serve }
+    Route { doc: Doc { method, path, needs, takes, answers }, serve }
 }
 
-pub fn router<S: Clone + Send + Sync + 'static>(table: &[Route<S>]) -> Router<S> {
-    table.iter().fold(Router::new(), |router, r| router.route(r.doc.path, (r.serve)()))
+pub fn router<S: Clone + Send + Sync + 'static>(table: &'static [Route<S>]) -> Router<S> {
+    table.iter().fold(Router::new(), |router, r| {
+        let guarded = match r.doc.needs {
+            Need::Nothing => (r.serve)(),
+            _ => (r.serve)().route_layer(axum::middleware::from_fn_with_state(&r.doc, rights::check)),
+        };
+        router.route(r.doc.path, guarded)
+    })
 }

@@ -38,6 +38,10 @@ pub fn cluster(out: &mut String, broker: &Broker) {
     table::BROKERS_LIVE.single(out, live);
     table::BROKERS_MISSING.single(out, s.brokers.len() - live);
     table::METADATA_QUORUM.single(out, u8::from(s.is_current));
+    // A broker that has never heard a controller has waited since its start.
+    let age_ms = broker.metadata.controller_silent_ms().min(broker.clock.mono_ms().unsigned_abs());
+    table::METADATA_AGE.single(out, age_ms as f64 / 1000.0);
+    table::ACL_DENIALS.single(out, broker.replicas.authorizer.denials());
     table::METADATA_TERM.single(out, s.term);
     table::METADATA_VERSION.single(out, s.metadata_version);
     table::METADATA_CHECKSUM.single(out, if image.is_alone() { 0 } else { image.checksum() });

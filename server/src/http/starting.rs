@@ -2,16 +2,20 @@
 //!
 //! Invariant: a quick start costs no thread, and its first requests wait for their real answers. Used by `run`.
 
-use super::{HttpThread, Service, guard};
+use super::{HttpThread, Service, door, guard};
 use crate::cluster::entry::WaitsFor;
 use crate::config::BrokerConfig;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
+use lipno_broker::security::audit::Audit;
+use lipno_broker::security::tls::Tls;
+use raft::AclWish;
 use serde_json::json;
 use std::io;
 use std::net::TcpListener;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A step of a start that takes longer is most likely waiting for other brokers.
@@ -19,6 +23,7 @@ const QUICK: Duration = Duration::from_millis(500);
 
 pub struct Starting {
     sockets: Vec<TcpListener>,
+    tls: Option<Arc<Tls>>,
     names: guard::Names,
     waits_for: WaitsFor,
     thread: Option<HttpThread>,
@@ -32,8 +37,17 @@ fn why(State(waits_for): State<WaitsFor>) -> String {
 }
 
 impl Starting {
-    pub fn new(config: &BrokerConfig, sockets: Vec<TcpListener>, waits_for: WaitsFor) -> Starting {
-        Starting { sockets, names: guard::Names::of(config), waits_for, thread: None }
+    /// `tls` must not insist on a client certificate: probes have none, and other requests are refused without one later.
+    pub fn new(
+        config: &BrokerConfig,
+        sockets: Vec<TcpListener>,
+        waits_for: WaitsFor,
+        tls: Option<Arc<Tls>>,
+    ) -> Starting {
+        // Nobody can log in yet, and strangers are not told the addresses of other brokers. The log has them.
+        let is_private = door::has_login(config) || matches!(config.security.acls, AclWish::On(_));
+        let waits_for = if is_private { WaitsFor::default() } else { waits_for };
+        Starting { sockets, tls, names: guard::Names::of(config), waits_for, thread: None }
     }
 
     /// Does a step of the start. If it takes long, the port answers from then on.
@@ -60,7 +74,7 @@ impl Starting {
             .with_state(self.waits_for.clone())
             .layer(axum::middleware::from_fn_with_state(self.names.clone(), guard::check));
         let sockets = self.sockets.iter().map(TcpListener::try_clone).collect::<io::Result<_>>()?;
-        HttpThread::start(sockets, router.into_make_service_with_connect_info())
+        HttpThread::start(sockets, Service { router, audit: Audit::default() }, self.tls.clone())
     }
 
     /// Gives the port to the broker that serves.
@@ -68,6 +82,6 @@ impl Starting {
         if let Some(thread) = self.thread {
             thread.stop();
         }
-        HttpThread::start(self.sockets, service)
+        HttpThread::start(self.sockets, service, self.tls)
     }
 }

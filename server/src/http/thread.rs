@@ -3,14 +3,13 @@
 //!
 //! Started and stopped with the broker; a stop waits for no answer.
 
-use super::{Bounded, Service};
-use crate::limits;
+use super::connection::{Port, Service};
+use lipno_broker::security::tls::Tls;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use tokio::net::TcpListener;
 use tokio::runtime::Builder;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
 pub struct HttpThread {
@@ -20,19 +19,17 @@ pub struct HttpThread {
 
 impl HttpThread {
     /// Serves the listeners, which must be non-blocking.
-    pub fn start(listeners: Vec<std::net::TcpListener>, service: Service) -> io::Result<HttpThread> {
+    pub fn start(
+        listeners: Vec<std::net::TcpListener>,
+        service: Service,
+        tls: Option<Arc<Tls>>,
+    ) -> io::Result<HttpThread> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let (stop, stopped) = oneshot::channel();
         let run = move || {
             runtime.block_on(async {
-                let free = Arc::new(Semaphore::new(limits::HTTP_CONNECTIONS_MAX));
-                let mut served = JoinSet::new();
-                for listener in listeners {
-                    let (free, service) = (free.clone(), service.clone());
-                    served.spawn(async move {
-                        axum::serve(Bounded::new(TcpListener::from_std(listener)?, free), service).await
-                    });
-                }
+                let port = Port::new(service, tls);
+                let mut served: JoinSet<_> = listeners.into_iter().map(|l| port.clone().accept(l)).collect();
                 tokio::select! {
                     // Whoever stops it only lets go of its end.
                     _ = stopped => {}

@@ -234,22 +234,23 @@ async fn add_size(lake: &Lake, t: &LakeTable, s: &mut Status, is_away: &mut bool
     }
 }
 
-/// The table of this topic, or of all that have one or want one.
+/// Whether a topic has a table or wants one.
+pub fn is_listed(broker: &Broker, image: &Image, id: TopicId) -> bool {
+    image.lake.contains_key(&id) || broker.topics.by_id(id).is_some_and(|t| super::wants(&t))
+}
+
+/// The tables of the topics that are wanted, deleted ones too.
 pub async fn status(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
-    only: Option<TopicId>,
+    is_wanted: impl Fn(&Image, TopicId) -> bool + Send + 'static,
 ) -> Result<Overview, String> {
     let image = broker.metadata.image();
     let (b, l, i) = (broker.clone(), lake.clone(), image.clone());
     // Looks into logs, which may have to be read from disk.
     let found = tokio::task::spawn_blocking(move || {
-        let is_wanted = |id: &TopicId| match only {
-            Some(only) => *id == only,
-            None => i.lake.contains_key(id) || b.topics.by_id(*id).is_some_and(|t| super::wants(&t)),
-        };
         let topics = i.topics.values().map(|t| t.id).chain(i.lake.keys().copied());
-        let ids: std::collections::BTreeSet<TopicId> = topics.filter(is_wanted).collect();
+        let ids: std::collections::BTreeSet<TopicId> = topics.filter(|id| is_wanted(&i, *id)).collect();
         ids.into_iter().map(|id| (id, of_topic(&b, &l, &i, id))).collect::<Vec<_>>()
     });
     let found = found.await.map_err(|e| e.to_string())?;

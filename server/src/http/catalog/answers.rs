@@ -57,9 +57,20 @@ pub fn config<T: Tables>(tables: &T, parameters: &Parameters) -> Result<Response
     }
     let endpoints: Vec<String> = routes::advertised().collect();
     // As defaults: what a client has set itself, an endpoint that it can reach, say, counts more.
-    let mut defaults = tables.client_config();
-    defaults.retain(|name, _| ![ACCESS_KEY, SECRET_KEY].contains(&name.as_str()));
+    let defaults = without_key(tables.client_config());
     Ok(ok(json!({"defaults": defaults, "overrides": {"warehouse": root}, "endpoints": endpoints})))
+}
+
+/// Settings for clients, but for the key to the store.
+pub fn without_key(mut settings: BTreeMap<String, String>) -> BTreeMap<String, String> {
+    settings.retain(|name, _| ![ACCESS_KEY, SECRET_KEY].contains(&name.as_str()));
+    settings
+}
+
+/// The config that has clients ask the catalog at `uri` from now on.
+pub fn elsewhere(uri: &str) -> Response {
+    let endpoints: Vec<String> = routes::advertised().collect();
+    ok(json!({"defaults": {}, "overrides": {"uri": uri}, "endpoints": endpoints}))
 }
 
 /// Refuses every namespace but the one. A trailing separator is none of its parts.
@@ -122,7 +133,7 @@ fn find<T: Tables>(tables: &T, path: &Found) -> Result<Listed, Failure> {
     if path.namespace != tables.namespace() {
         return Err(none());
     }
-    tables.find(&path.name).ok_or_else(none)
+    tables.find(&path.name)?.ok_or_else(none)
 }
 
 pub fn table_exists<T: Tables>(tables: &T, path: &Found) -> Result<Response, Failure> {

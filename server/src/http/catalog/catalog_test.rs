@@ -25,13 +25,13 @@ impl Tables for Two {
         vec!["airlines".into(), "flights".into()]
     }
 
-    fn find(&self, table: &str) -> Option<Listed> {
-        self.list().iter().find(|name| *name == table).map(|name| Listed {
+    fn find(&self, table: &str) -> Result<Option<Listed>, Refusal> {
+        Ok(self.list().iter().find(|name| *name == table).map(|name| Listed {
             name: name.clone(),
             metadata_location: format!("file:///lake/lipno/{name}/metadata/1.metadata.json"),
             version: 1,
             uuid_key: name.clone(),
-        })
+        }))
     }
 
     async fn load(&self, _: &Listed) -> Result<Bytes, String> {

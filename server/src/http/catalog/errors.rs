@@ -3,7 +3,8 @@
 //! Invariants: `code` is the answer's HTTP status; `type` is the name by which clients choose the exception they throw.
 //! Called by everything in the catalog that can refuse.
 
-use axum::http::header::{ALLOW, CONTENT_TYPE};
+use crate::http::rights::{CHALLENGE, Refusal};
+use axum::http::header::{ALLOW, CONTENT_TYPE, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
@@ -93,6 +94,17 @@ impl Failure {
     }
 }
 
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Failure {
+        let kind = match refusal {
+            Refusal::Stranger(_) => "NotAuthorizedException",
+            Refusal::Forbidden(_) => "ForbiddenException",
+            Refusal::Busy => "ServiceUnavailableException",
+        };
+        Failure::new(refusal.status(), kind, refusal.to_string())
+    }
+}
+
 /// A namespace's parts as people write them.
 fn dotted(namespace: &str) -> String {
     namespace.replace(super::SEPARATOR, ".")
@@ -105,6 +117,9 @@ impl IntoResponse for Failure {
         let mut answer = json_answer(self.status, body.to_string());
         if let (false, Ok(allow)) = (self.allow.is_empty(), HeaderValue::from_str(&self.allow)) {
             answer.headers_mut().insert(ALLOW, allow);
+        }
+        if self.status == StatusCode::UNAUTHORIZED {
+            answer.headers_mut().insert(WWW_AUTHENTICATE, CHALLENGE);
         }
         answer
     }

@@ -14,24 +14,22 @@ mod snapshots;
 #[cfg(test)]
 mod catalog_test;
 
+use super::connection::BODY_BYTES_MAX;
+use super::rights::Refusal;
 use crate::limits;
 use answers::Parameters;
-use axum::Router;
+pub use answers::{elsewhere, without_key};
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use axum::routing::any;
 use bytes::Bytes;
 use errors::Failure;
 use routes::Action;
-pub use routes::documented;
+pub use routes::{CONFIG, TOKENS, documented};
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::Arc;
 use std::time::Duration;
 
-/// A report on a scan is some kilobytes; a commit, which is refused anyway, is read so far and no further.
-const BODY_BYTES_MAX: usize = 1024 * 1024;
 /// Between the parts of a namespace's name.
 const SEPARATOR: char = '\u{1f}';
 
@@ -53,10 +51,10 @@ pub trait Tables: Send + Sync + 'static {
     fn namespace(&self) -> &str;
     /// Absolute URI of the lake's root.
     fn warehouse(&self) -> String;
-    /// Names of the tables that have metadata, sorted, none twice.
+    /// Names of the tables that have metadata and that the sender may see, sorted, none twice.
     fn list(&self) -> Vec<String>;
-    /// A table that has metadata.
-    fn find(&self, table: &str) -> Option<Listed>;
+    /// A table that has metadata, if the sender may read it. There is no other way to a table.
+    fn find(&self, table: &str) -> Result<Option<Listed>, Refusal>;
     /// The JSON of the metadata file, of a bounded size. An error may be shown to clients.
     fn load(&self, table: &Listed) -> impl Future<Output = Result<Bytes, String>> + Send;
     /// After this time a load is given up: the listener closes a connection on which nothing moves for longer.
@@ -68,14 +66,9 @@ pub trait Tables: Send + Sync + 'static {
     fn client_config(&self) -> BTreeMap<String, String>;
 }
 
-/// Serves `/v1` and all that is below; to be merged into the listener's router.
-pub fn router<T: Tables>(tables: Arc<T>) -> Router {
-    let serve = any(serve::<T>);
-    Router::new()
-        .route("/v1", serve.clone())
-        .route("/v1/", serve.clone())
-        .route("/v1/{*rest}", serve)
-        .with_state(tables)
+/// The catalog's form of a refusal.
+pub fn refused(refusal: Refusal) -> Response {
+    Failure::from(refusal).into_response()
 }
 
 /// The catalog's form of the answer that it cannot serve here and now.
@@ -83,18 +76,19 @@ pub fn unavailable(why: String) -> Response {
     Failure::unavailable(why).into_response()
 }
 
-async fn serve<T: Tables>(State(tables): State<Arc<T>>, request: Request) -> Response {
-    answer(&*tables, request).await.unwrap_or_else(Failure::into_response)
+/// Answers a request for `/v1` or anything below.
+pub async fn serve<T: Tables>(tables: &T, request: Request) -> Response {
+    answer(tables, request).await.unwrap_or_else(Failure::into_response)
 }
 
 async fn answer<T: Tables>(tables: &T, request: Request) -> Result<Response, Failure> {
     let (head, body) = request.into_parts();
-    // Read before anything is refused: a client that still sends would see a reset connection and not the answer.
     let fits = discard(body).await;
     let path = routes::find(&head.method, head.uri.path())?;
     let parameters = Parameters::parse(&head.uri)?;
     match path.action {
         Action::Config => answers::config(tables, &parameters),
+        // Where tokens mean something, the listener has answered this itself.
         Action::Token => Ok(errors::no_token_needed()),
         Action::ListNamespaces => answers::list_namespaces(tables, &parameters),
         Action::LoadNamespace => answers::load_namespace(tables, &path.namespace),

@@ -5,7 +5,12 @@
 
 use super::errors::Failure;
 use super::paging::hex;
+use crate::http::Need;
 use axum::http::Method;
+use lipno_broker::security::Op;
+
+pub const CONFIG: &str = "/v1/config";
+pub const TOKENS: &str = "/v1/oauth/tokens";
 
 /// What a request wants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,11 +37,21 @@ pub enum Action {
 use Action::*;
 
 impl Action {
+    /// `Tables` asks for it, and a test holds every route against this.
+    fn needs(self) -> Need {
+        match self {
+            ListTables => Need::Listing,
+            LoadTable | TableExists | Report => Need::Table(Op::Read),
+            Config | Token | ListNamespaces | LoadNamespace | NamespaceExists => Need::Login,
+            ListViews | LoadView | ViewExists | Commit | Write => Need::Login,
+        }
+    }
+
     /// What clients get; none for what is refused.
     fn answers(self) -> Option<&'static str> {
         Some(match self {
             Config => "settings for clients and the list of endpoints",
-            Token => "an error that says that no token is needed",
+            Token => "a token for an hour, for a user's password or an older token; without logins, an error",
             ListNamespaces => "the one namespace, `lake.namespace`",
             LoadNamespace => "its properties, which are empty",
             NamespaceExists | TableExists => "204 if it exists",
@@ -52,17 +67,17 @@ impl Action {
     }
 }
 
-/// Method, path and answer of every route that reads.
-pub fn documented() -> impl Iterator<Item = (&'static str, String, &'static str)> {
+/// Method, path, answer and right of every route that reads.
+pub fn documented() -> impl Iterator<Item = (&'static str, String, &'static str, Need)> {
     ROUTES.iter().filter_map(|(method, path, action)| {
-        Some((*method, path.replace("{prefix}/", ""), action.answers()?))
+        Some((*method, path.replace("{prefix}/", ""), action.answers()?, action.needs()))
     })
 }
 
 /// As the Iceberg REST spec writes them; `{prefix}/` stands for nothing here.
 static ROUTES: [(&str, &str, Action); 26] = [
-    ("GET", "/v1/config", Config),
-    ("POST", "/v1/oauth/tokens", Token),
+    ("GET", CONFIG, Config),
+    ("POST", TOKENS, Token),
     ("GET", "/v1/{prefix}/namespaces", ListNamespaces),
     ("POST", "/v1/{prefix}/namespaces", Write),
     ("GET", "/v1/{prefix}/namespaces/{namespace}", LoadNamespace),

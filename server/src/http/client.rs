@@ -1,0 +1,281 @@
+//! How `lipno lake`, `lipno cluster status` and `lipno health` reach an HTTP port: whom they trust, and who they say they are.
+//!
+//! Invariants: over TLS a password goes only to a certificate that is for the host, and no redirect leads out of TLS; the
+//! cluster's secret is never sent, only a pass for the one request that was asked for.
+
+use super::tokens;
+use crate::clock::Clock;
+use crate::cluster::{entry, notes};
+use crate::config::{BrokerConfig, Secret};
+use crate::{cli, cli_health};
+use lipno_broker::security::tls::{self, TlsConfig, Trust};
+use reqwest::header::LOCATION;
+use reqwest::redirect::Policy;
+use reqwest::{Method, Response, StatusCode, Url};
+use rustls::ClientConfig;
+use rustls::sign::SingleCertAndKey;
+use serde_json::Value;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// To a broker that does not answer at all.
+const CONNECT: Duration = Duration::from_secs(5);
+/// Between two lines of an answer; a proof sends one every half second.
+const SILENCE: Duration = Duration::from_secs(60);
+/// Of an answer that is no stream.
+pub const ANSWER_BYTES_MAX: usize = 64 << 20;
+const FILE_BYTES_MAX: u64 = 4 << 20;
+const REDIRECTS_MAX: usize = 10;
+const IS_IT_THERE: &str = "; is the broker running, and is this its http.listeners?";
+
+// The flags for a broker whose configs are not at hand. Clap would show a doc comment as the subcommand's text.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub struct Remote {
+    /// Address of a broker's HTTP port, with https:// before it for TLS [default: that of the broker with these configs]
+    #[arg(long, global = true, value_name = "HOST:PORT")]
+    http: Option<String>,
+    /// Log in as this user; not needed with the broker's own configs
+    #[arg(long, global = true, value_name = "NAME")]
+    user: Option<String>,
+    /// File with the user's password, or - for standard input
+    #[arg(long, global = true, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Certificates to trust, as PEM [default: those in the broker's configs, else the system's]
+    #[arg(long, global = true, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// Client certificate and its key, as PEM; give it twice if these are two files
+    #[arg(long, global = true, value_name = "FILE")]
+    cert_file: Vec<PathBuf>,
+}
+
+impl Remote {
+    /// The client for these flags. `args` name the broker's configs.
+    pub async fn client(self, args: &cli::Args) -> Result<Client, String> {
+        let mut client = match &self.http {
+            None => cli_health::own(args)
+                .await
+                .map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too"))?,
+            Some(address) => {
+                // Only configs that are named count: a pass is not for whoever is at some address.
+                let is_named = args.config.is_some() || args.data_dir.is_some();
+                let config = is_named.then(|| cli_health::config(args)).transpose()?;
+                Client::new(url(address), config.as_ref())
+            }
+        };
+        match (&self.user, &self.password_file) {
+            (Some(user), Some(file)) => client.proof = Proof::Password(user.clone(), password(file)?),
+            (None, None) if self.cert_file.is_empty() => {}
+            (None, None) => client.proof = Proof::None(String::new()),
+            _ => return Err("--user and --password-file are needed together".into()),
+        }
+        Ok(Client { flags: self, ..client })
+    }
+}
+
+/// An address as people write it, also one of a proxy.
+pub(super) fn url(address: &str) -> String {
+    let scheme = if address.contains("://") { "" } else { "http://" };
+    format!("{scheme}{}", address.trim_end_matches('/'))
+}
+
+fn read(flag: &str, path: &Path) -> Result<Vec<u8>, String> {
+    let mut bytes = Vec::new();
+    let read = match path == Path::new("-") {
+        true => std::io::stdin().take(FILE_BYTES_MAX).read_to_end(&mut bytes),
+        false => std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)),
+    };
+    read.map(|_| bytes).map_err(|e| format!("{flag} {}: {e}", path.display()))
+}
+
+fn password(file: &Path) -> Result<Secret, String> {
+    let whole = Secret::new(read("--password-file", file)?);
+    let text =
+        whole.reveal_text().ok_or_else(|| format!("--password-file {} is not UTF-8", file.display()))?;
+    Ok(Secret::new(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])))
+}
+
+/// How requests say who sends them.
+enum Proof {
+    /// With the reason if the cluster's secret could not be read, which matters only once a login is asked for.
+    None(String),
+    Owner(Secret),
+    Password(String, Secret),
+}
+
+pub struct Client {
+    /// Scheme, host and port.
+    pub url: String,
+    proof: Proof,
+    tls: Option<TlsConfig>,
+    flags: Remote,
+}
+
+impl Client {
+    /// With a broker's configs it asks as the owner of that broker's folder.
+    pub fn new(url: String, config: Option<&BrokerConfig>) -> Client {
+        let secret = config.map_or(Ok(None), |c| match entry::configured_secret(c)? {
+            None => notes::read_secret(&c.metadata_log_dir.join(notes::SECRET)),
+            configured => Ok(configured),
+        });
+        let proof = match secret {
+            Ok(secret) => secret.map_or(Proof::None(String::new()), Proof::Owner),
+            Err(why) => Proof::None(format!("\n{why}")),
+        };
+        Client { url, proof, tls: config.and_then(|c| c.security.http_tls.clone()), flags: Remote::default() }
+    }
+
+    /// Whether requests carry a pass.
+    pub fn is_owner(&self) -> bool {
+        matches!(self.proof, Proof::Owner(_))
+    }
+
+    /// `None` if the system's certificates are to be trusted.
+    fn trust(&self, checks_name: bool) -> Result<Option<ClientConfig>, String> {
+        let trusted = match (&self.flags.ca_file, &self.tls) {
+            (Some(file), _) => tls::certificates(&read("--ca-file", file)?)
+                .map_err(|why| format!("--ca-file {}: {why}", file.display()))?,
+            (None, Some(own)) => [own.own_certificates()?, own.trusted_certificates()?].concat(),
+            (None, None) if self.flags.cert_file.is_empty() => return Ok(None),
+            (None, None) => return Err("--cert-file needs --ca-file".into()),
+        };
+        let config = ClientConfig::builder_with_provider(Arc::new(tls::provider()));
+        let config = config.with_safe_default_protocol_versions().map_err(|e| e.to_string())?;
+        let config =
+            config.dangerous().with_custom_certificate_verifier(Trust::new(trusted)?.of_servers(checks_name));
+        let files: Vec<&Path> = self.flags.cert_file.iter().map(PathBuf::as_path).collect();
+        Ok(Some(match files.is_empty() {
+            true => config.with_no_client_auth(),
+            false => {
+                config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(tls::identity(&files)?)))
+            }
+        }))
+    }
+
+    fn pass(&self, method: &Method, target: &str) -> Option<String> {
+        let Proof::Owner(secret) = &self.proof else { return None };
+        Some(tokens::pass(secret, method.as_str(), target, Clock::new().now().wall_ms))
+    }
+
+    /// A GET that takes any certificate, as other probes do: the key store may have changed before the broker has seen it, or
+    /// be unreadable here. So it sends no password.
+    pub async fn probe(&self, path: &str, within: Duration) -> reqwest::Result<Response> {
+        let client =
+            builder().timeout(within).tls_built_in_root_certs(false).danger_accept_invalid_certs(true);
+        let request = client.build()?.get(format!("{}{path}", self.url));
+        match self.pass(&Method::GET, path) {
+            Some(pass) => request.bearer_auth(pass).send().await,
+            None => request.send().await,
+        }
+    }
+
+    async fn send_once(
+        &self,
+        method: &Method,
+        url: &Url,
+        pass: Option<&str>,
+        is_first: bool,
+    ) -> Result<Response, String> {
+        let has_tls = url.scheme() == "https";
+        // One's own broker is asked at a loopback address, which its certificate need not name.
+        let is_own = is_first && self.flags.http.is_none() && self.flags.user.is_none();
+        let client = match if has_tls { self.trust(!is_own)? } else { None } {
+            Some(config) => builder().use_preconfigured_tls(config),
+            None => builder().tls_built_in_root_certs(has_tls),
+        };
+        let request = client.build().map_err(|e| told(&e))?.request(method.clone(), url.clone());
+        let request = match (&self.proof, pass) {
+            (Proof::Password(user, password), _) => request.basic_auth(user, password.reveal_text()),
+            (_, Some(pass)) => request.bearer_auth(pass),
+            _ => request,
+        };
+        request.send().await.map_err(|e| match told(&e) {
+            why if why.contains("UnknownIssuer") => {
+                format!("{why}; --ca-file names the certificates to trust")
+            }
+            why if why.contains("ertificate") => why,
+            why => why + IS_IT_THERE,
+        })
+    }
+
+    /// An answer with a good status, or what the broker says instead. Follows redirects with the same login.
+    pub async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        query: &[(&str, String)],
+    ) -> Result<Response, String> {
+        let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(query).finish();
+        let target = if query.is_empty() { path.to_string() } else { format!("{path}?{query}") };
+        let mut url =
+            Url::parse(&format!("{}{target}", self.url)).map_err(|e| format!("the address is wrong: {e}"))?;
+        let pass = self.pass(&method, &target);
+        for hop in 0..=REDIRECTS_MAX {
+            let answer = self.send_once(&method, &url, pass.as_deref(), hop == 0).await?;
+            let next = answer.headers().get(LOCATION).filter(|_| answer.status().is_redirection());
+            match next.and_then(|next| url.join(next.to_str().ok()?).ok()) {
+                Some(next) if url.scheme() == "https" && next.scheme() != "https" => {
+                    return Err(format!("the answer points to {next}, which has no TLS"));
+                }
+                Some(next) => url = next,
+                None if answer.status().is_success() => return Ok(answer),
+                None => return Err(self.refusal(answer).await),
+            }
+        }
+        Err(format!("more than {REDIRECTS_MAX} redirects"))
+    }
+
+    async fn refusal(&self, answer: Response) -> String {
+        let status = answer.status();
+        // A proxy's refusal is no JSON.
+        let body = whole(answer).await.unwrap_or_default();
+        match (body.get("error").and_then(Value::as_str), &self.proof) {
+            (Some(why), Proof::None(unread)) if status == StatusCode::UNAUTHORIZED => {
+                format!(
+                    "{why}\nGive the broker's --config, or --user and --password-file, or --cert-file{unread}"
+                )
+            }
+            (Some(why), _) => why.to_string(),
+            (None, _) => format!("the answer is {status}{IS_IT_THERE}"),
+        }
+    }
+}
+
+fn builder() -> reqwest::ClientBuilder {
+    reqwest::Client::builder()
+        .connect_timeout(CONNECT)
+        .read_timeout(SILENCE)
+        .redirect(Policy::none())
+        .no_proxy()
+}
+
+/// A failure with its causes.
+pub fn told(e: &dyn std::error::Error) -> String {
+    e.source().map_or_else(|| e.to_string(), |cause| format!("{e}: {}", told(cause)))
+}
+
+/// The body of an answer that is one JSON value.
+pub async fn whole(mut answer: Response) -> Result<Value, String> {
+    let mut body = Vec::new();
+    while let Some(bytes) = answer.chunk().await.map_err(|e| told(&e))? {
+        body.extend_from_slice(&bytes);
+        if body.len() > ANSWER_BYTES_MAX {
+            return Err("the answer is too large".into());
+        }
+    }
+    serde_json::from_slice(&body).map_err(|e| format!("the answer is not JSON: {e}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn addresses_as_people_write_them() {
+        for address in ["h:1", "http://h:1", "http://h:1/"] {
+            assert_eq!(url(address), "http://h:1");
+        }
+        assert_eq!(url("https://lake.example.com"), "https://lake.example.com");
+    }
+}

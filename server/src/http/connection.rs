@@ -1,0 +1,229 @@
+//! One connection of the HTTP listener, from its TLS handshake to its last answer.
+//!
+//! Invariants: the handshake runs in the connection's own task, so a slow one holds no other up; the router gets a request only
+//! when all of it has come, and always with its `Arrival`. Started by `HttpThread`.
+
+use super::bounded::{Guarded, Seat, Seats, Stream, Working};
+use super::door::LISTENER;
+use crate::limits;
+use crate::metrics::table;
+use axum::Router;
+use axum::body::{Body, Bytes, HttpBody};
+use axum::http::header::CONNECTION;
+use axum::http::{HeaderValue, Request, Response, StatusCode};
+use hyper::body::{Frame, Incoming, SizeHint};
+use hyper::service::{Service as _, service_fn};
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use lipno_broker::security::Who;
+use lipno_broker::security::audit::{Audit, Event, Kind, Outcome};
+use lipno_broker::security::tls::{self, Certified, Tls};
+use parking_lot::Mutex;
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::Instant;
+use tokio_rustls::TlsAcceptor;
+
+/// A report on a scan is some kilobytes; a commit, which is refused anyway, is read so far and no further.
+pub const BODY_BYTES_MAX: usize = 1024 * 1024;
+/// Pause after a failed accept.
+const RETRY: Duration = Duration::from_millis(100);
+/// A client's time for a request while its seat is wanted. A handshake needs several round trips more.
+const GRACE: Duration = Duration::from_millis(200);
+const GRACE_WITH_TLS: Duration = Duration::from_secs(1);
+const HANDSHAKE: Duration = Duration::from_secs(10);
+/// Between two log lines on failed handshakes.
+const TOLD: Duration = Duration::from_secs(1);
+const NOT_PLAIN: &str = "HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close\r\n\r\n\
+                         {\"error\":\"this port has TLS: the address must begin with https://\"}\n";
+
+/// How a connection came.
+pub struct Arrival {
+    pub from: SocketAddr,
+    /// Whether it came to an address that only this machine has.
+    pub at_loopback: bool,
+    pub tls: Option<Arc<Tls>>,
+    /// The client's certificate.
+    pub certified: Option<Mutex<Certified>>,
+    /// The sender of its last request. A proxy sends those of many users on one connection.
+    pub who: Mutex<Option<Arc<Who>>>,
+    pub seat: Arc<Seat>,
+}
+
+/// What the listener serves.
+pub struct Service {
+    pub(super) router: Router,
+    /// For certificates that are refused before there is a request.
+    pub(super) audit: Audit,
+}
+
+/// What all connections of the listener share.
+pub struct Port {
+    router: TowerToHyperService<Router>,
+    tls: Option<Arc<Tls>>,
+    audit: Audit,
+    seats: Seats,
+    next_told: Mutex<Instant>,
+}
+
+impl Port {
+    pub fn new(Service { router, audit }: Service, tls: Option<Arc<Tls>>) -> Arc<Port> {
+        let seats =
+            Seats::new(limits::HTTP_CONNECTIONS_MAX, if tls.is_some() { GRACE_WITH_TLS } else { GRACE });
+        Arc::new(Port {
+            router: TowerToHyperService::new(router),
+            tls,
+            audit,
+            seats,
+            next_told: Instant::now().into(),
+        })
+    }
+
+    /// Serves one socket. While a connection waits for a seat, later ones wait in the kernel's queue.
+    pub async fn accept(self: Arc<Self>, listener: std::net::TcpListener) -> io::Result<()> {
+        let listener = TcpListener::from_std(listener)?;
+        loop {
+            match listener.accept().await {
+                Ok((socket, from)) => {
+                    let seat = self.seats.take().await.map_err(io::Error::other)?;
+                    tokio::spawn(self.clone().run(socket, from, seat));
+                }
+                Err(e) => {
+                    tracing::debug!("the HTTP listener cannot accept for a moment: {e}");
+                    tokio::time::sleep(RETRY).await;
+                }
+            }
+        }
+    }
+
+    async fn run(self: Arc<Self>, socket: TcpStream, from: SocketAddr, seat: Arc<Seat>) {
+        let ended = tokio::select! {
+            // If this thread was the slow one, the request is there to be read.
+            biased;
+            ended = self.serve(socket, from, seat.clone()) => ended,
+            () = seat.lost() => Err(io::Error::other("it was slow, and another one waited")),
+        };
+        if let Err(e) = ended {
+            tracing::debug!("the HTTP connection of {from} ended: {e}");
+        }
+    }
+
+    async fn serve(self: &Arc<Self>, socket: TcpStream, from: SocketAddr, seat: Arc<Seat>) -> io::Result<()> {
+        let at_loopback = socket.local_addr()?.ip().to_canonical().is_loopback();
+        let from = SocketAddr::new(from.ip().to_canonical(), from.port());
+        let (stream, certified) = match &self.tls {
+            None => (Box::new(socket) as Box<dyn Stream>, None),
+            Some(tls) => {
+                let done = tokio::time::timeout(HANDSHAKE, handshake(tls, socket)).await?;
+                done.inspect_err(|e| self.tell_failed(from, e))?
+            }
+        };
+        let stream = Guarded::new(stream, seat.clone(), Duration::from_millis(limits::HTTP_SILENCE_MS_MAX));
+        let (tls, certified) = (self.tls.clone(), certified.map(Mutex::new));
+        let arrival = Arc::new(Arrival { from, at_loopback, tls, certified, who: Mutex::default(), seat });
+        let port = self.clone();
+        let service = service_fn(move |request| port.clone().answer(arrival.clone(), request));
+        let served =
+            hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
+        served.await.map_err(io::Error::other)
+    }
+
+    fn tell_failed(&self, from: SocketAddr, e: &io::Error) {
+        // Load balancers connect and leave without a word all day.
+        if e.kind() != io::ErrorKind::InvalidData {
+            return;
+        }
+        table::TLS_HANDSHAKES_FAILED.counter(&[LISTENER]).increment(1);
+        if tls::is_about_certificate(e) {
+            let (kind, outcome, address, detail) =
+                (Kind::Login, Outcome::Failed, Some(from.ip()), &tls::explain(e));
+            self.audit.record(&Event {
+                kind,
+                outcome,
+                address,
+                listener: LISTENER,
+                api: "TLS",
+                detail,
+                ..Event::default()
+            });
+        }
+        let (mut next, now) = (self.next_told.lock(), Instant::now());
+        if now >= *next {
+            *next = now + TOLD;
+            tracing::info!("no TLS with {from} on the HTTP port: {}", tls::explain(e));
+        }
+    }
+
+    async fn answer(
+        self: Arc<Self>,
+        arrival: Arc<Arrival>,
+        request: Request<Incoming>,
+    ) -> Result<Response<Owed>, Infallible> {
+        let (mut head, body) = request.into_parts();
+        // Read before anything is refused: a client that still sends would see a reset connection and not the answer.
+        let body = match axum::body::to_bytes(Body::new(body), BODY_BYTES_MAX).await {
+            Ok(whole) => Body::from(whole),
+            Err(e) => Body::from_stream(futures::stream::iter([Err::<Bytes, _>(e)])),
+        };
+        let _working = arrival.seat.work();
+        head.extensions.insert(arrival.clone());
+        let mut answer = self.router.call(Request::from_parts(head, body)).await?;
+        // Only a new connection can show a new certificate, and clients that ask without a pause would keep all seats.
+        let is_spent = arrival.certified.is_some() && answer.status() == StatusCode::UNAUTHORIZED;
+        if is_spent || self.seats.are_wanted() {
+            answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        Ok(answer.map(|body| Owed { body, _working }))
+    }
+}
+
+async fn handshake(tls: &Tls, mut socket: TcpStream) -> io::Result<(Box<dyn Stream>, Option<Certified>)> {
+    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
+    socket.set_nodelay(true)?;
+    let mut first = [0];
+    socket.peek(&mut first).await?;
+    if first.iter().all(u8::is_ascii_uppercase) {
+        socket.write_all(NOT_PLAIN.as_bytes()).await?;
+        socket.shutdown().await?;
+        // Closing with unread bytes would reset the connection before the client has read why.
+        tokio::io::copy(&mut socket.take(BODY_BYTES_MAX as u64), &mut tokio::io::sink()).await?;
+        return Err(invalid("the client speaks plain HTTP".into()));
+    }
+    let loaded = tls.current();
+    let stream = TlsAcceptor::from(loaded.server.clone()).accept(socket).await?;
+    let certified = loaded.certified(stream.get_ref().1).map_err(invalid)?;
+    Ok((Box::new(stream), certified))
+}
+
+/// The body of an answer. One that comes in lines keeps its seat between them.
+struct Owed {
+    body: Body,
+    _working: Working,
+}
+
+impl HttpBody for Owed {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.get_mut().body).poll_frame(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

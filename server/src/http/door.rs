@@ -1,0 +1,237 @@
+//! Finds out who sent a request: by a password, a token or its ticket, a command's pass or a client certificate.
+//!
+//! Invariants: each request is looked at anew, so a new password or a revoked certificate counts at once; where a login is
+//! required, only routes that need nothing are reached without one, whatever the path; a broker without logins and ACLs reads
+//! no `Authorization`. Mounted before every route, to which it gives a `Caller`.
+
+use super::connection::Arrival;
+use super::rights::{Caller, Need, Refusal};
+use super::tokens::{self, Token};
+use super::{catalog, oauth};
+use crate::broker::Broker;
+use crate::config::{BrokerConfig, Secret};
+use axum::Extension;
+use axum::extract::{Request, State};
+use axum::http::header::AUTHORIZATION;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method};
+use axum::middleware::Next;
+use axum::response::Response;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use lipno_broker::security::Who;
+use lipno_broker::security::audit::{Event, Kind, Outcome};
+use lipno_broker::security::passwords::{self, Checked};
+use lipno_broker::security::tls::ClientAuth;
+use std::sync::Arc;
+
+/// The listener's name in the audit log.
+pub const LISTENER: &str = "HTTP";
+/// Who can read the cluster's secret. No user's principal begins like this.
+const OWNER: &str = "Owner:cluster.secret";
+const NO_LOGIN: &str = "this port needs a login (http.login.required): a user and password by Basic, a token of \
+                        /v1/oauth/tokens, or a client certificate";
+
+pub struct Door {
+    pub broker: Arc<Broker>,
+    pub secret: Secret,
+}
+
+struct Login {
+    who: Arc<Who>,
+    /// For the audit log.
+    how: &'static str,
+    token: Option<Token>,
+}
+
+fn client_auth(config: &BrokerConfig) -> ClientAuth {
+    config.security.http_tls.as_ref().map_or(ClientAuth::None, |tls| tls.client_auth)
+}
+
+/// Whether these configs let somebody log in, or make everybody.
+pub fn has_login(config: &BrokerConfig) -> bool {
+    config.security.http_login_required || client_auth(config) != ClientAuth::None
+}
+
+/// Whether it matters who asks. ACLs are the cluster's, so this may change while the broker runs.
+pub fn is_watched(broker: &Broker) -> bool {
+    has_login(&broker.config) || broker.replicas.authorizer.is_on()
+}
+
+/// What follows this scheme in `Authorization`.
+fn given<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (named, rest) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    named.eq_ignore_ascii_case(scheme).then(|| rest.trim())
+}
+
+/// User and password of `Authorization: Basic`.
+pub fn basic(headers: &HeaderMap) -> Result<Option<(String, Secret)>, Refusal> {
+    let Some(text) = given(headers, "Basic") else { return Ok(None) };
+    let broken = || Refusal::Stranger("Basic must be followed by user:password in base64".into());
+    let pair = Secret::new(BASE64.decode(text).map_err(|_| broken())?);
+    // Python's `requests` and older Java clients send Latin-1.
+    let pair = match pair.reveal_text() {
+        Some(_) => pair,
+        None => Secret::new(pair.reveal().iter().copied().map(char::from).collect::<String>()),
+    };
+    let (user, password) = pair.reveal_text().and_then(|pair| pair.split_once(':')).ok_or_else(broken)?;
+    Ok(Some((user.to_string(), Secret::new(password))))
+}
+
+impl Door {
+    /// Writes a login to the audit log.
+    pub fn record(&self, arrival: &Arrival, outcome: Outcome, principal: &str, detail: &str) {
+        let (kind, address, listener, api) = (Kind::Login, Some(arrival.from.ip()), LISTENER, "HTTP");
+        self.broker.audit.record(&Event {
+            kind,
+            outcome,
+            principal,
+            address,
+            listener,
+            api,
+            detail,
+            ..Event::default()
+        });
+    }
+
+    fn failed(&self, arrival: &Arrival, user: &str, why: &str) -> Refusal {
+        // People type passwords as names.
+        let is_user = self.broker.replicas.authorizer.security().users.get(user).is_some();
+        let principal = if is_user { format!("User:{user}") } else { String::new() };
+        self.record(arrival, Outcome::Failed, &principal, why);
+        Refusal::Stranger(why.into())
+    }
+
+    /// The stamp of a password that is right.
+    pub async fn password(&self, arrival: &Arrival, user: &str, password: &Secret) -> Result<u64, Refusal> {
+        let refusal = |checked| match checked {
+            Checked::Busy => Refusal::Busy,
+            _ => Refusal::Stranger("the user or the password is wrong".into()),
+        };
+        let record = |checked| drop(self.failed(arrival, user, &refusal(checked).to_string()));
+        let check = passwords::check(&self.broker, arrival.from.ip(), user, password, record);
+        match arrival.seat.stalled_by(check).await {
+            Checked::Good { stamp } => Ok(stamp),
+            other => Err(refusal(other)),
+        }
+    }
+
+    /// What a token says, if it is good now.
+    pub fn token(&self, arrival: &Arrival, text: &str) -> Result<Token, Refusal> {
+        let (security, now) = (self.broker.replicas.authorizer.security(), self.broker.clock.now());
+        self.still_good(arrival, Token::read(text, security.users.key(), now.wall_ms))
+    }
+
+    fn still_good(&self, arrival: &Arrival, read: Result<Token, &str>) -> Result<Token, Refusal> {
+        let token = read.map_err(|why| self.failed(arrival, "", why))?;
+        match self.broker.replicas.authorizer.security().users.holds(&token.user, token.stamp) {
+            true => Ok(token),
+            false => {
+                Err(self.failed(arrival, &token.user, "the token's user was deleted or has a new password"))
+            }
+        }
+    }
+
+    /// The user of the client's certificate. The handshake does not insist on one, because probes have none.
+    pub fn certificate(&self, arrival: &Arrival) -> Result<Option<String>, Refusal> {
+        let found = match (&arrival.tls, &arrival.certified) {
+            (Some(tls), Some(certified)) => {
+                let mut certified = certified.lock();
+                let checked = tls.recheck(&mut certified, self.broker.clock.now().wall_ms);
+                checked.and_then(|()| tls.principal(&certified)).map(Some)
+            }
+            _ if client_auth(&self.broker.config) == ClientAuth::Required => {
+                return Err(Refusal::Stranger("this port needs a client certificate".into()));
+            }
+            _ => Ok(None),
+        };
+        found.map_err(|why| self.failed(arrival, "", &why))
+    }
+
+    /// Who has logged in, and how. As with SASL, a name that is given counts more than the certificate's.
+    async fn login(&self, arrival: &Arrival, head: &Parts) -> Result<Option<Login>, Refusal> {
+        // Other tokens count as none: proxies pass theirs on, and PyIceberg without one sends `Bearer None`.
+        let bearer = |kind: &str| given(&head.headers, "Bearer").filter(|text| text.starts_with(kind));
+        let (target, now_ms) =
+            (head.uri.path_and_query().map_or("", |p| p.as_str()), self.broker.clock.now().wall_ms);
+        if let Some(pass) = bearer(tokens::PASS) {
+            tokens::check_pass(pass, &self.secret, head.method.as_str(), target, now_ms)
+                .map_err(|why| self.failed(arrival, "", why))?;
+            let who = Who::trusted(OWNER, arrival.from, LISTENER);
+            return Ok(Some(Login { who, how: "cluster.secret", token: None }));
+        }
+        let (certified, who) =
+            (self.certificate(arrival)?, |user: &str| Who::user(user, arrival.from, LISTENER));
+        let ticket = Token::of_ticket(target, self.broker.replicas.authorizer.security().users.key(), now_ms);
+        let (token, how) = if let Some(text) = bearer(tokens::TOKEN) {
+            (self.token(arrival, text)?, "token")
+        } else if let Some((user, password)) = basic(&head.headers)? {
+            let stamp = self.password(arrival, &user, &password).await?;
+            (Token::new(user, stamp, now_ms), "Basic")
+        } else if let Some(read) = ticket.filter(|_| head.method.is_safe()) {
+            (self.still_good(arrival, read)?, "ticket")
+        } else {
+            return Ok(certified.map(|user| Login { who: who(&user), how: "certificate", token: None }));
+        };
+        Ok(Some(Login { who: who(&token.user), how, token: Some(token) }))
+    }
+
+    async fn caller(&self, arrival: &Arrival, head: &Parts, is_probe: bool) -> Result<Caller, Refusal> {
+        let login = if is_watched(&self.broker) { self.login(arrival, head).await? } else { None };
+        let (who, how, token) = match login {
+            Some(Login { who, how, token }) => (who, Some(how), token),
+            None if self.broker.config.security.http_login_required => {
+                return Err(Refusal::Stranger(NO_LOGIN.into()));
+            }
+            None => (Who::anonymous(arrival.from, LISTENER), None, None),
+        };
+        let mut last = arrival.who.lock();
+        let who = match last.as_ref().filter(|last| last.principal == who.principal) {
+            Some(same) => same.clone(),
+            // Probes would fill the audit log.
+            None if is_probe => who,
+            None => {
+                if let Some(how) = how {
+                    self.record(arrival, Outcome::Allowed, &who.principal, how);
+                }
+                last.insert(who).clone()
+            }
+        };
+        Ok(Caller { broker: self.broker.clone(), who, has_logged_in: how.is_some(), token })
+    }
+}
+
+/// Gives the request its `Caller`, or refuses it. A route that needs nothing may get none.
+pub async fn admit(
+    State(door): State<Arc<Door>>,
+    Extension(arrival): Extension<Arc<Arrival>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let (mut head, body) = request.into_parts();
+    if head.method == Method::POST && head.uri.path() == catalog::TOKENS && is_watched(&door.broker) {
+        return oauth::answer(&door, &arrival, &head.headers, body).await;
+    }
+    let is_probe = super::routes().any(|r| r.needs == Need::Nothing && r.path == head.uri.path());
+    match door.caller(&arrival, &head, is_probe).await {
+        Ok(caller) => drop(head.extensions.insert(caller)),
+        Err(_) if is_probe => {}
+        Err(refusal) => return refusal.answer(head.uri.path()),
+    }
+    next.run(Request::from_parts(head, body)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn basic_as_clients_write_it() {
+        let read = |value: &str| basic(&HeaderMap::from_iter([(AUTHORIZATION, value.parse().unwrap())]));
+        let wanted = Ok(Some(("jörg".to_string(), Secret::new("a: ß"))));
+        assert_eq!(read(&format!("Basic {}", BASE64.encode("jörg:a: ß"))), wanted);
+        assert_eq!(read(&format!("basic  {}", BASE64.encode(b"j\xf6rg:a: \xdf"))), wanted);
+        assert_eq!(read("Bearer None"), Ok(None));
+        assert!(read("Basic a:b").is_err() && read("Basic YWJj").is_err());
+    }
+}

@@ -1,0 +1,98 @@
+//! `POST /v1/oauth/tokens`: a token for a user's password (RFC 6749, client credentials), or for an older one (RFC 8693).
+//!
+//! Invariants: a token is for the user who has proved himself, never for another; errors have OAuth's form, the only one that
+//! clients read here, and repeat nothing that was sent. Called by `door`.
+
+use super::connection::Arrival;
+use super::door::{self, Door};
+use super::rights::Refusal;
+use super::tokens::Token;
+use crate::config::Secret;
+use axum::Json;
+use axum::body::Body;
+use axum::http::header::CACHE_CONTROL;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use lipno_broker::security::audit::Outcome;
+use serde_json::json;
+
+const FORM_BYTES_MAX: usize = 16 * 1024;
+const EXCHANGE: &str = "urn:ietf:params:oauth:grant-type:token-exchange";
+
+/// With OAuth's word for it, and ours.
+struct Failure(StatusCode, &'static str, String);
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Failure {
+        let word = if refusal == Refusal::Busy { "temporarily_unavailable" } else { "invalid_client" };
+        Failure(refusal.status(), word, refusal.to_string())
+    }
+}
+
+fn bad(word: &'static str, why: impl ToString) -> Failure {
+    Failure(StatusCode::BAD_REQUEST, word, why.to_string())
+}
+
+pub async fn answer(door: &Door, arrival: &Arrival, headers: &HeaderMap, body: Body) -> Response {
+    let now_ms = door.broker.clock.now().wall_ms;
+    let (status, body) = match grant(door, arrival, headers, body, now_ms).await {
+        Ok(token) => {
+            door.record(arrival, Outcome::Allowed, &format!("User:{}", token.user), "a token was given out");
+            let body = json!({
+                "access_token": token.signed(door.broker.replicas.authorizer.security().users.key()),
+                "token_type": "bearer",
+                "expires_in": (token.end_ms - now_ms) / 1000,
+                "issued_token_type": "urn:ietf:params:oauth:token-type:access_token",
+            });
+            (StatusCode::OK, body)
+        }
+        Err(Failure(status, word, why)) => (status, json!({ "error": word, "error_description": why })),
+    };
+    (status, [(CACHE_CONTROL, "no-store")], Json(body)).into_response()
+}
+
+async fn grant(
+    door: &Door,
+    arrival: &Arrival,
+    headers: &HeaderMap,
+    body: Body,
+    now_ms: i64,
+) -> Result<Token, Failure> {
+    door.certificate(arrival)?;
+    let form = axum::body::to_bytes(body, FORM_BYTES_MAX).await;
+    let form =
+        form.map_err(|_| bad("invalid_request", format!("the form is larger than {FORM_BYTES_MAX} bytes")))?;
+    let field =
+        |name: &str| form_urlencoded::parse(&form).find(|(key, _)| key == name).map(|(_, v)| v.into_owned());
+    let is_exchange = match field("grant_type").as_deref() {
+        Some("client_credentials") => false,
+        Some(EXCHANGE) if field("actor_token").is_some() => {
+            return Err(bad("invalid_request", "nobody can act for another user here"));
+        }
+        Some(EXCHANGE) => true,
+        _ => {
+            return Err(bad(
+                "unsupported_grant_type",
+                format!("grant_type must be client_credentials or {EXCHANGE}"),
+            ));
+        }
+    };
+    let credentials = match field("client_id").zip(field("client_secret")) {
+        Some((user, password)) => Some((user, Secret::new(password))),
+        None => door::basic(headers)?,
+    };
+    match (credentials, field("subject_token")) {
+        // Java's client asks for an exchange with its password, too, once its token is no longer renewed.
+        (Some((user, password)), _) => {
+            let stamp = door.password(arrival, &user, &password).await?;
+            Ok(Token::new(user, stamp, now_ms))
+        }
+        (None, Some(old)) if is_exchange => {
+            let old = door.token(arrival, &old).map_err(|why| bad("invalid_grant", why))?;
+            old.renewed(now_ms).map_err(|why| bad("invalid_grant", why))
+        }
+        _ => {
+            Err(Refusal::Stranger("give a user as client_id and its password as client_secret".into()).into())
+        }
+    }
+}
