@@ -4,6 +4,7 @@
 //! the same state everywhere. Stored in the Raft log as JSON: fields may be added with a default, never renamed.
 
 use crate::image::{Broker, DeadLetters, LakeRole, Resource};
+use crate::security::SecurityChange;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -131,11 +132,21 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         knows_passed: bool,
     },
+    /// Users, ACLs, or whether ACLs are on. See `machine::may_secure` before proposing it.
+    Secure(SecurityChange),
     /// Changes that were proposed at the same time, in their order; each is accepted or refused by itself.
     Many(Vec<Command>),
 }
 
 impl Command {
+    /// Whether it is or holds a `Secure`.
+    pub(crate) fn secures(&self) -> bool {
+        match self {
+            Command::Many(all) => all.iter().any(Command::secures),
+            other => matches!(other, Command::Secure(_)),
+        }
+    }
+
     /// How much of an entry it takes: about the number of its parts.
     pub(crate) fn weight(&self) -> usize {
         match self {
@@ -151,6 +162,8 @@ impl Command {
             Command::ElectLeaders { partitions, .. } => 1 + partitions.len(),
             Command::FromLakeHome { command, .. } => command.weight(),
             Command::Many(all) => all.iter().map(Command::weight).sum(),
+            Command::Secure(SecurityChange::Acls { add, remove }) => 1 + add.len() + remove.len(),
+            Command::Secure(SecurityChange::Users(users)) => 1 + users.changes.len(),
             _ => 1,
         }
     }
@@ -248,6 +261,8 @@ pub enum Refusal {
     TopicDeleted,
     #[error("broker {broker} knows metadata level {knows}, but level {needed} is needed: upgrade it")]
     Level { broker: i32, knows: u32, needed: u32 },
+    #[error("{0}")]
+    Security(String),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

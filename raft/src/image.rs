@@ -5,6 +5,7 @@
 //! A new image shares with the one before what did not change. Read by every handler.
 
 use crate::map::Map;
+use crate::security::Security;
 use crate::sums::Sums;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The newest rules of `machine::apply` that this release knows. Level 0 is that of the releases with one broker.
-pub const LEVEL: u32 = 1;
+pub const LEVEL: u32 = SECURITY_LEVEL;
+/// Every start raises the level to this one.
+pub const CLUSTER_LEVEL: u32 = 1;
+/// Only the first use of users or ACLs raises the level to this one.
+pub const SECURITY_LEVEL: u32 = 2;
 /// The leader of a partition that has none, as Kafka's protocol writes it.
 pub const NO_LEADER: BrokerId = BrokerId(-1);
 
@@ -47,6 +52,9 @@ pub struct Image {
     /// How often the cluster was recovered from one folder. Logs of unknown topics are to be expected then.
     #[serde(default, skip_serializing_if = "is_default")]
     pub recoveries: u32,
+    /// Images share it for as long as nothing in it changes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub security: Arc<Security>,
     /// Made of the above, so that a new topic need not be held against every other.
     #[serde(skip)]
     pub sums: Sums,
@@ -223,6 +231,9 @@ impl Resource {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LakeTable {
     pub table: String,
+    /// The name of its deleted topic, whose ACLs still count. Empty while the topic exists, or if it went below `SECURITY_LEVEL`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub topic: String,
     /// Its topic was deleted with `lake.on.topic.delete=drop`: its files are being removed.
     #[serde(default)]
     pub dropped: bool,

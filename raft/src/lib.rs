@@ -24,6 +24,7 @@ mod node;
 mod peers;
 mod propose;
 mod recover;
+mod security;
 mod start;
 mod state_store;
 mod sums;
@@ -34,8 +35,12 @@ pub use folder::sync_names;
 pub use image::*;
 pub use meet::{Met, Newcomer, has_joined, meet, raft_node};
 pub use metadata::{Liveness, MemberView, Metadata, MetadataError, QuorumView};
+pub use peers::hello::Demand;
+pub use peers::tls::{Encryption, Keys};
+pub use peers::wire::Socket;
 pub use peers::{DataConnection, PeerPort, Peers};
 pub use recover::{Recovered, recover};
+pub use security::{Acl, AclSettings, AclWish, CLUSTER_NAME, Kind, Op, Security, SecurityChange};
 pub use start::{Cluster, Start, Times};
 
 // By path, because the simulator's package depends on this crate.

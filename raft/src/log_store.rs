@@ -4,16 +4,19 @@
 //!  | length u32 | crc32c u32 | kind u8 | JSON |  repeated
 //!  kinds: 1 vote, 2 committed (a hint, not synced), 3 entry, 4 truncate from index, 5 purge up to log id
 //! ```
+//! A log with users or ACLs begins with a vote that holds `NOTICE` instead.
+//!
 //! Invariants: vote, entries, truncations and purges share one ordered stream; each is synced before it is
 //! reported; the first failed write or sync poisons the store and the process must stop; a torn tail is cut, but
 //! never what was committed: if a whole record behind the damage speaks of a commit, the store refuses to open; entries
 //! are purged only when a synced snapshot has them.
 
 use crate::folder::sync_names;
+use crate::security::NOTICE;
 use crate::state_store::Snapshots;
 use crate::types::{Entry, LogId, NodeId, StorageError, TypeConfig, Vote};
 use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
-use openraft::{OptionalSend, RaftLogReader, StorageIOError};
+use openraft::{EntryPayload, OptionalSend, RaftLogReader, StorageIOError};
 use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -24,7 +27,7 @@ use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc;
-use storage::disk::{Disk, DiskFile, is_scarcity, read_file, replace_file, write_all_at};
+use storage::disk::{Disk, DiskFile, is_scarcity, read_exact_at, read_file, replace_file, write_all_at};
 
 pub const FILE: &str = "log";
 /// Released versions let the file grow past 4 GiB, and only a broker that starts can make it shorter.
@@ -57,6 +60,8 @@ struct State {
     entries: BTreeMap<u64, (Entry, usize)>,
     /// Bytes of entries since `wants_snapshot` said yes; at a start, the whole file.
     grown: u64,
+    /// An entry has changed users or ACLs.
+    is_secured: bool,
 }
 
 enum Done {
@@ -92,19 +97,28 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> io::Result<T> {
     Ok(serde_json::from_slice(body)?)
 }
 
+fn notice() -> io::Result<Vec<u8>> {
+    let mut out = Vec::new();
+    record(&mut out, VOTE, &NOTICE)?;
+    Ok(out)
+}
+
 impl State {
+    fn insert(&mut self, entry: Entry, bytes: usize) {
+        self.is_secured |= matches!(&entry.payload, EntryPayload::Normal(command) if command.secures());
+        self.entries.insert(entry.log_id.index, (entry, bytes));
+    }
+
     fn last(&self) -> Option<LogId> {
         self.entries.last_key_value().map(|(_, (e, _))| e.log_id).or(self.purged)
     }
 
     fn replay(&mut self, kind: u8, body: &[u8]) -> io::Result<()> {
         match kind {
+            VOTE if parse::<String>(body).is_ok_and(|text| text == NOTICE) => self.is_secured = true,
             VOTE => self.vote = Some(parse(body)?),
             COMMITTED => self.committed = parse(body)?,
-            ENTRY => {
-                let e: Entry = parse(body)?;
-                self.entries.insert(e.log_id.index, (e, body.len()));
-            }
+            ENTRY => self.insert(parse(body)?, body.len()),
             TRUNCATE => {
                 let from: u64 = parse(body)?;
                 self.entries.split_off(&from);
@@ -125,7 +139,7 @@ impl State {
 
     /// The whole state as records, for compaction.
     fn records(&self) -> io::Result<Vec<u8>> {
-        let mut out = Vec::new();
+        let mut out = if self.is_secured { notice()? } else { Vec::new() };
         if let Some(v) = &self.vote {
             record(&mut out, VOTE, v)?;
         }
@@ -152,6 +166,8 @@ struct Io<D: Disk> {
     purged: Option<LogId>,
     state: Arc<Mutex<State>>,
     poisoned: bool,
+    /// The file begins with the notice, or there was no room for it in this run.
+    is_noted: bool,
 }
 
 impl<D: Disk> Io<D> {
@@ -180,6 +196,9 @@ impl<D: Disk> Io<D> {
         if self.poisoned {
             return Err(io::Error::other("an earlier write or sync failed"));
         }
+        if !self.is_noted && self.state.lock().is_secured {
+            self.put_notice_first()?;
+        }
         let bytes: Vec<u8> = batch.iter().flat_map(|j| j.records.iter().copied()).collect();
         write_all_at(&self.file, &[&bytes], self.len)?;
         self.len += bytes.len() as u64;
@@ -196,20 +215,34 @@ impl<D: Disk> Io<D> {
         Ok(())
     }
 
+    /// Older releases stop at the first record that they cannot read, so only that one can tell them why.
+    fn put_notice_first(&mut self) -> io::Result<()> {
+        self.is_noted = true;
+        let mut records = notice()?;
+        let at = records.len();
+        records.resize(at + self.len as usize, 0);
+        read_exact_at(&self.file, records.split_at_mut(at).1, 0)?;
+        self.replace(&records)
+    }
+
     fn compact(&mut self) -> io::Result<()> {
         // Entries whose write is still queued here are in the state already; writing them twice is harmless.
         let records = self.state.lock().records()?;
-        // The new file must be shorter: after an error, only the length tells which of the two has the name.
         if records.len() as u64 >= self.len {
             self.live = self.len;
             return Ok(());
         }
+        self.replace(&records)
+    }
+
+    /// The new file must have another length: after an error, only that tells which of the two has the name.
+    fn replace(&mut self, records: &[u8]) -> io::Result<()> {
         let path = self.dir.join(FILE);
-        self.file = match replace_file(&*self.disk, &self.dir, FILE, &records) {
+        self.file = match replace_file(&*self.disk, &self.dir, FILE, records) {
             Ok(file) => file,
             // A full disk leaves the old file; it is tried again after a purge, or when that has doubled.
-            Err(e) if is_scarcity(&e) && self.disk.file_len(&path)? >= self.len => {
-                tracing::warn!("{}: not compacted: {e}", path.display());
+            Err(e) if is_scarcity(&e) && self.disk.file_len(&path)? != records.len() as u64 => {
+                tracing::warn!("{}: not rewritten: {e}", path.display());
                 self.live = self.len;
                 return Ok(());
             }
@@ -234,10 +267,11 @@ impl LogStore {
     pub fn open<D: Disk>(disk: Arc<D>, dir: &Path) -> io::Result<LogStore> {
         let path = dir.join(FILE);
         let mut state = State::default();
-        let mut len = 0u64;
+        let (mut len, mut is_noted) = (0u64, false);
         let file = match read_file(&*disk, &path, FILE_MAX)? {
             Some(content) => {
                 len = replay(&mut state, &content, &path)?;
+                is_noted = content.starts_with(&notice()?);
                 let file = disk.open(&path)?;
                 if len < content.len() as u64 {
                     file.set_len(len)?;
@@ -262,6 +296,7 @@ impl LogStore {
             purged: None,
             state: state.clone(),
             poisoned: false,
+            is_noted,
         };
         std::thread::Builder::new().name("raft-log".into()).spawn(move || io.run(receiver))?;
         Ok(LogStore { state, jobs, snapshots: None })
@@ -443,7 +478,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             for e in entries {
                 let before = records.len();
                 record(&mut records, ENTRY, &e).map_err(write_error)?;
-                s.entries.insert(e.log_id.index, (e, records.len() - before));
+                s.insert(e, records.len() - before);
             }
             s.grown += records.len() as u64;
         }

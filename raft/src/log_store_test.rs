@@ -110,3 +110,24 @@ async fn any_bytes_are_a_log_or_an_error() {
     }
     assert!(opened > 20 && refused > 20, "{opened} opened, {refused} refused");
 }
+
+#[tokio::test]
+async fn the_first_rule_puts_a_notice_for_older_releases_first() {
+    let dir = tempfile::tempdir().unwrap();
+    let plain = written(dir.path()).await;
+    assert!(!plain.starts_with(&notice().unwrap()));
+    for _ in 0..2 {
+        let m = start(dir.path(), false).await.unwrap();
+        let change = crate::SecurityChange::Acls { add: Vec::new(), remove: Vec::new() };
+        m.propose(Command::Many(vec![Command::Secure(change)])).await.unwrap();
+        assert_eq!(m.image().next_producer_id, 30);
+        m.stop().await;
+    }
+    let content = std::fs::read(dir.path().join(FILE)).unwrap();
+    assert!(content.starts_with(&[notice().unwrap(), plain].concat()), "once, and the rest is as it was");
+    let refusal = parse::<Vote>(&content[9..records(&content)[1]]).unwrap_err().to_string();
+    assert!(refusal.contains("has users or ACLs"), "{refusal}");
+    let mut state = State::default();
+    replay(&mut state, &notice().unwrap(), dir.path()).unwrap();
+    assert!(state.records().unwrap().starts_with(&notice().unwrap()), "it outlives the entries");
+}

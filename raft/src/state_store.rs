@@ -5,8 +5,9 @@
 
 use crate::command::Outcome;
 use crate::folder::Folder;
-use crate::image::Image;
+use crate::image::{Image, SECURITY_LEVEL};
 use crate::machine;
+use crate::security::NOTICE;
 use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembership, TypeConfig, end_of};
 use openraft::storage::{RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
@@ -36,9 +37,13 @@ impl<I> Stored<I> {
     }
 }
 
-/// The stored form: CRC-32C, then JSON.
+/// The stored form: CRC-32C, then `NOTICE` if there are users or ACLs, then JSON.
 fn seal(stored: &Stored) -> io::Result<Vec<u8>> {
-    let json = serde_json::to_vec(stored)?;
+    let mut json = Vec::new();
+    if stored.image.level >= SECURITY_LEVEL {
+        serde_json::to_writer(&mut json, NOTICE)?;
+    }
+    serde_json::to_writer(&mut json, stored)?;
     let mut out = crc32c::crc32c(&json).to_be_bytes().to_vec();
     out.extend(json);
     Ok(out)
@@ -49,7 +54,8 @@ fn unseal<I: DeserializeOwned>(bytes: &[u8]) -> io::Result<Stored<I>> {
     if crc32c::crc32c(json) != u32::from_be_bytes(*crc) {
         return Err(io::Error::other("the snapshot fails its CRC"));
     }
-    Ok(serde_json::from_slice(json)?)
+    let notice = serde_json::to_vec(NOTICE)?;
+    Ok(serde_json::from_slice(json.strip_prefix(notice.as_slice()).unwrap_or(json))?)
 }
 
 fn error(e: io::Error) -> StorageError {

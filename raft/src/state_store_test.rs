@@ -6,6 +6,8 @@ use crate::image::{
     Broker, BrokerState, DeadLetters, LakeColumn, LakeRebuild, LakeRole, LakeTable, Listener as Address,
     Partition, Policy, Resource, Topic,
 };
+use crate::machine::users::{self, AlterUsers, Credential, Hash, Key, UserChange};
+use crate::security::{Acl, AclSettings, Kind, Op, Security};
 use openraft::{CommittedLeaderId, Membership};
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +36,7 @@ fn column(id: i32, role: LakeRole) -> LakeColumn {
 fn table() -> LakeTable {
     LakeTable {
         table: "t".into(),
+        topic: "T".into(),
         dropped: true,
         is_in_doubt: true,
         location: "ns/t".into(),
@@ -60,6 +63,26 @@ fn table() -> LakeTable {
             offsets: [(3, 30)].into(),
             log_from: [(3, 20)].into(),
         }),
+    }
+}
+
+fn security() -> Security {
+    let (name, principal, host) = ("t".into(), "User:a".into(), "::1".into());
+    let acl = Acl { kind: Kind::Group, name, is_prefix: true, principal, host, op: Op::Read, allows: true };
+    let wish =
+        AclSettings { super_users: ["User:b".into()].into(), allows_if_no_acl: true, is_dry_run: true };
+    let [key, salt, stored_key, server_key] = [1, 2, 3, 4].map(|n| Key(vec![n; 32]));
+    let credentials = vec![Credential { hash: Hash::Sha256, iterations: 4096, salt, stored_key, server_key }];
+    let mut users = Default::default();
+    users::alter(
+        &mut users,
+        &AlterUsers { key, changes: vec![UserChange::Import { name: "a".into(), credentials }] },
+    );
+    Security {
+        acls: [(acl, ())].into_iter().collect(),
+        users,
+        is_on: true,
+        wishes: [(BrokerId(1), wish)].into(),
     }
 }
 
@@ -102,7 +125,8 @@ fn full() -> Image {
         deleted: vec![TopicId(id(6))],
         version: 77,
         made: 7,
-        level: 1,
+        level: SECURITY_LEVEL,
+        security: Arc::new(security()),
         lake_home: Some(BrokerId(1)),
         recoveries: 1,
         sums: Default::default(),
@@ -188,4 +212,14 @@ async fn an_own_snapshot_that_ends_late_does_not_replace_a_newer_one_of_the_lead
     follower.install_snapshot(&sent.meta, sent.snapshot).await.unwrap();
     late.build_snapshot().await.unwrap();
     assert_eq!(open(other.path()).last_applied(), at(90));
+}
+
+#[test]
+fn older_releases_refuse_a_snapshot_with_rules_by_name_and_read_one_without() {
+    let read_as_before = |image| {
+        let sealed = seal(&Stored { last_applied: None, membership: Default::default(), image }).unwrap();
+        serde_json::from_slice::<Stored<IgnoredAny>>(&sealed[4..]).map(drop).map_err(|e| e.to_string())
+    };
+    assert!(read_as_before(full()).unwrap_err().contains("has users or ACLs"));
+    assert_eq!(read_as_before(Image { level: 1, ..Image::default() }), Ok(()));
 }

@@ -4,7 +4,7 @@
 //! records is named before the broker gets any role. Called by the broker's start and by the simulator.
 
 use protocol::ids::{BrokerId, TopicPartition, Uuid};
-use raft::{Broker, Command, Image, LEVEL, Outcome, Refusal};
+use raft::{Broker, CLUSTER_LEVEL, Command, Image, LEVEL, Outcome, Refusal};
 use storage::wrong::{self, Rule};
 
 /// The registration, in the place of the one that `image` shows. If that image was old it is refused: make it anew then.
@@ -12,7 +12,7 @@ pub fn register(image: &Image, id: BrokerId, broker: &Broker) -> Command {
     let replaces = image.brokers.get(&id).map(|b| b.epoch);
     let start = Command::StartBroker { id, broker: Broker { level: LEVEL, ..broker.clone() }, replaces };
     // The last broker of an upgrade raises the level; for the others this part is refused.
-    let raise = (image.level < LEVEL).then_some(Command::RaiseLevel { level: LEVEL });
+    let raise = (image.level < CLUSTER_LEVEL).then_some(Command::RaiseLevel { level: CLUSTER_LEVEL });
     Command::Many([start].into_iter().chain(raise).collect())
 }
 
@@ -94,7 +94,7 @@ mod tests {
     fn an_old_image_is_tried_again_and_an_old_release_is_not() {
         let mut image = Image::default();
         start(&mut image, broker(1, 1));
-        assert_eq!(image.level, LEVEL);
+        assert_eq!(image.level, CLUSTER_LEVEL);
         let stale = register(&Image::default(), ME, &broker(2, 1));
         assert_eq!(refusal(&apply(&mut image, &stale)), None);
         assert_eq!(epoch(&image, ME, Uuid([2; 16])), None);

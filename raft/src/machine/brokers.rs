@@ -10,6 +10,7 @@ use super::{lake, partitions};
 use crate::command::{Outcome, Refusal};
 use crate::image::{Broker, BrokerState, Image, LakeTable, NO_LEADER};
 use protocol::ids::{BrokerId, TopicPartition};
+use std::sync::Arc;
 use storage::wrong::{self, Rule};
 
 /// What a recovery skips, because entries that its folder never had may have used it.
@@ -117,8 +118,12 @@ pub(super) fn retire(image: &mut Image, id: BrokerId, epoch: i64) -> Result<Outc
     Ok(Outcome::Done)
 }
 
+pub(super) fn all_know(image: &Image, level: u32) -> Result<(), Refusal> {
+    image.registered().try_for_each(|(id, b)| knows(id, b.level, level))
+}
+
 pub(super) fn raise_level(image: &mut Image, level: u32) -> Result<Outcome, Refusal> {
-    image.registered().try_for_each(|(id, b)| knows(id, b.level, level))?;
+    all_know(image, level)?;
     image.level = image.level.max(level);
     Ok(Outcome::Done)
 }
@@ -145,6 +150,7 @@ pub fn recover(image: &mut Image, survivor: BrokerId) {
     for (topic, table) in image.lake.clone().iter().filter(|(_, t)| !t.dropped) {
         lake::put(image, *topic, LakeTable { is_in_doubt: true, ..(**table).clone() });
     }
+    Arc::make_mut(&mut image.security).wishes.retain(|id, _| *id == survivor);
     image.lake_home = Some(survivor);
     image.next_producer_id = image.next_producer_id.saturating_add(PRODUCER_IDS_SKIPPED);
     image.recoveries = image.recoveries.saturating_add(1);

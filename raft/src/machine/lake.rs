@@ -52,10 +52,14 @@ pub(super) fn create(
 }
 
 /// The topic is gone: its name is free for another table, and its own table stays under another one, or goes.
-pub(super) fn topic_deleted(image: &mut Image, topic: TopicId, drop_table: bool) {
+pub(super) fn topic_deleted(image: &mut Image, topic: TopicId, topic_name: &str, drop_table: bool) {
     let Some(old) = image.lake.get(&topic) else { return };
     let name = apart(&old.table, "__", topic, |name| image.sums.has_table(name));
     let mut table = LakeTable { table: name, dropped: drop_table, rebuild: None, ..(**old).clone() };
+    // Below that level an older broker may apply this entry, too, and all images must stay equal.
+    if image.level >= crate::SECURITY_LEVEL {
+        table.topic = topic_name.to_string();
+    }
     if let Some(d) = &mut table.dead_letters {
         d.table = format!("{}_dlq", table.table);
     }

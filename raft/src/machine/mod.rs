@@ -8,7 +8,9 @@ pub mod home;
 mod lake;
 mod partitions;
 mod rebuild;
+mod security;
 mod topics;
+pub mod users;
 
 use crate::command::{Command, Outcome, RebuildStep, Refusal};
 use crate::image::{Image, Policy, Resource};
@@ -18,6 +20,7 @@ use storage::wrong::{self, Rule};
 
 pub use brokers::recover;
 pub use partitions::{NoElection, candidate};
+pub use security::may_secure;
 
 pub fn apply(image: &mut Image, command: &Command) -> Outcome {
     let result = change(image, command);
@@ -39,6 +42,7 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::FenceBroker { id, epoch } => brokers::fence(image, *id, *epoch),
         Command::UnfenceBroker { id, epoch } => brokers::unfence(image, *id, *epoch),
         Command::RetireBroker { id, epoch } => brokers::retire(image, *id, *epoch),
+        Command::Secure(change) => security::change(image, change),
         Command::RaiseLevel { level } => brokers::raise_level(image, *level),
         Command::LoseReplicas { id, epoch, lost } => partitions::lose(image, *id, *epoch, lost),
         Command::AlterPartitions { id, epoch, changes } => partitions::alter(image, *id, *epoch, changes),

@@ -61,7 +61,7 @@ pub(super) fn delete(image: &mut Image, id: TopicId, drop_table: bool) -> Result
     let many = image.deleted.len().saturating_sub(DELETED_MAX);
     image.deleted.drain(..many);
     image.configs.remove(&Resource::Topic(topic.name.clone()));
-    super::lake::topic_deleted(image, id, drop_table);
+    super::lake::topic_deleted(image, id, &topic.name, drop_table);
     Ok(Outcome::Done)
 }
 
