@@ -2,7 +2,8 @@
 //!
 //! Invariants: epochs count 1, 2, .. 2^31-1, 1; a full fetch answers every requested partition, an incremental one
 //! only those with news; at most `slots` sessions with `partitions_max` partitions in all exist, the least
-//! recently used idle one makes room; whatever the sizes, a partition is found without walking the others.
+//! recently used idle one makes room; whatever the sizes, a partition is found without walking the others; a session
+//! exists only for the principal that made it.
 
 use protocol::ErrorCode;
 use smallvec::SmallVec;
@@ -40,6 +41,7 @@ pub enum Mode {
 
 #[derive(Debug)]
 struct Session<K> {
+    principal: String,
     /// Epoch that the next request must carry.
     next_epoch: i32,
     /// In the order in which they are answered; those with data move to the end.
@@ -63,7 +65,8 @@ pub struct FetchSessions<K> {
 
 /// The part of a fetch request that concerns sessions.
 #[derive(Debug)]
-pub struct SessionRequest<K> {
+pub struct SessionRequest<'a, K> {
+    pub principal: &'a str,
     pub id: i32,
     pub epoch: i32,
     pub uses_ids: bool,
@@ -78,9 +81,9 @@ fn after(epoch: i32) -> i32 {
 }
 
 impl<K: Clone + Ord> Session<K> {
-    fn new(now_ms: i64, uses_ids: bool) -> Session<K> {
+    fn new(now_ms: i64, principal: String, uses_ids: bool) -> Session<K> {
         let (order, places) = (BTreeMap::new(), BTreeMap::new());
-        Session { next_epoch: 1, order, places, next_place: 0, last_used_ms: now_ms, uses_ids }
+        Session { principal, next_epoch: 1, order, places, next_place: 0, last_used_ms: now_ms, uses_ids }
     }
 
     /// Adds a partition at the end, or takes over what the client now wants of it.
@@ -131,22 +134,29 @@ impl<K: Clone + Ord> FetchSessions<K> {
     }
 
     /// Finds or makes the session and returns the partitions to answer, in order.
-    pub fn begin(&mut self, now_ms: i64, r: SessionRequest<K>) -> Result<(Mode, AllWanted<K>), ErrorCode> {
+    pub fn begin(
+        &mut self,
+        now_ms: i64,
+        r: SessionRequest<'_, K>,
+    ) -> Result<(Mode, AllWanted<K>), ErrorCode> {
         if r.epoch == -1 || r.epoch == 0 {
             // A full fetch; an old session of this client ends.
-            self.remove(r.id);
+            if self.sessions.get(&r.id).is_some_and(|s| s.principal == r.principal) {
+                self.remove(r.id);
+            }
             let fits = self.partitions + r.wanted.len() <= self.partitions_max;
             let free = r.fresh_id > 0 && !self.sessions.contains_key(&r.fresh_id);
             if r.epoch == -1 || r.wanted.is_empty() || !fits || !free || !self.make_room(now_ms) {
                 return Ok((Mode::Sessionless, r.wanted));
             }
-            let mut session = Session::new(now_ms, r.uses_ids);
+            let mut session = Session::new(now_ms, r.principal.to_string(), r.uses_ids);
             r.wanted.iter().for_each(|(k, w)| session.want(k.clone(), *w));
             self.partitions += session.order.len();
             self.sessions.insert(r.fresh_id, session);
             return Ok((Mode::New(r.fresh_id), r.wanted));
         }
-        let s = self.sessions.get_mut(&r.id).ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
+        let own = self.sessions.get_mut(&r.id).filter(|s| s.principal == r.principal);
+        let s = own.ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         if s.next_epoch != r.epoch {
             return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
         }
@@ -207,8 +217,9 @@ mod tests {
         told_log_start: -1,
     };
 
-    fn req(id: i32, epoch: i32, wanted: &[u8], forgotten: &[u8]) -> SessionRequest<u8> {
+    fn req(id: i32, epoch: i32, wanted: &[u8], forgotten: &[u8]) -> SessionRequest<'static, u8> {
         SessionRequest {
+            principal: "User:a",
             id,
             epoch,
             uses_ids: true,
@@ -285,6 +296,16 @@ mod tests {
     }
 
     #[test]
+    fn nobody_uses_or_ends_the_session_of_another_principal() {
+        let mut s = FetchSessions::new(10, 100);
+        s.begin(0, req(0, 0, &[1], &[])).unwrap();
+        let other = |epoch| SessionRequest { principal: "User:b", ..req(77, epoch, &[], &[]) };
+        assert_eq!(s.begin(0, other(1)).unwrap_err(), ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
+        s.begin(0, other(-1)).unwrap();
+        assert_eq!(s.begin(0, req(77, 1, &[], &[])).unwrap().0, Mode::Incremental(77));
+    }
+
+    #[test]
     fn slots_are_bounded() {
         let mut s = FetchSessions::new(1, 100);
         s.begin(0, req(0, 0, &[1], &[])).unwrap();
@@ -326,6 +347,7 @@ mod tests {
         let n = 100_000u32;
         let wanted: Vec<(u32, Wanted)> = (0..n).map(|k| (k, W)).collect();
         let request = |id, epoch, forgotten| SessionRequest {
+            principal: "User:a",
             id,
             epoch,
             uses_ids: true,

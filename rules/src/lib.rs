@@ -2,14 +2,18 @@
 //!
 //! Each machine takes values in and gives values or actions out; the code around it does the effects.
 
+pub mod access;
+pub mod audit;
 pub mod boot;
 pub mod clock;
 pub mod controller;
 pub mod coordinator;
+pub mod departures;
 pub mod error_of;
 pub mod fetch_session;
 pub mod group;
 pub mod limits;
+pub mod login;
 pub mod partition;
 pub mod placement;
 pub mod producer;

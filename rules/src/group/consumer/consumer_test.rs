@@ -760,3 +760,39 @@ fn members_of_a_classic_group_keep_what_they_have_when_it_changes_its_protocol()
         assert_eq!(told, ErrorCode::REBALANCE_IN_PROGRESS);
     }
 }
+
+#[test]
+fn a_pattern_stands_for_what_all_its_members_may_describe() {
+    use crate::access::{Binding, Rules};
+    let after = |rules: &Rules, grants: &[(&str, &str)]| {
+        let acls = grants.iter().map(|&(principal, name)| {
+            let read = Binding { kind: 2, name, pattern: 3, principal, host: "*", op: 3, permission: 3 };
+            (read.acl().unwrap(), ())
+        });
+        let security = raft::Security { acls: acls.collect(), is_on: true, ..Default::default() };
+        Arc::new(rules.after(&Arc::new(security)))
+    };
+    let asks = |rules: &Arc<Rules>, who: &str| HeartbeatRequest {
+        regex: Some("t.*".into()),
+        sight: Some(Sight { rules: rules.clone(), who: (who.into(), [127, 0, 0, 1].into()) }),
+        ..join(who, &[])
+    };
+    let subscribed = |r: &Rig| Vec::from_iter(r.g.subscribed());
+    let mut r = Rig::new(1);
+    r.topics = topics(&[("t1", 1, 1), ("t2", 2, 1), ("t3", 3, 1)], 1);
+    let first = after(&Rules::default(), &[("User:*", "t1"), ("User:a", "t2")]);
+    let assigned = r.ask(asks(&first, "User:a")).unwrap().assignment;
+    assert_eq!(assigned, Some(Parts::new([(id(1), vec![0]), (id(2), vec![0])].into_iter())));
+    for who in ["User:b", "User:a"] {
+        r.ask(asks(&first, who)).unwrap();
+        assert_eq!(subscribed(&r), ["t1"], "whoever asked last");
+    }
+    r.ask(HeartbeatRequest { member_epoch: LEAVES, ..asks(&first, "User:b") }).unwrap();
+    assert_eq!(subscribed(&r), ["t1", "t2"]);
+    for rules in [after(&first, &[("User:a", "t3")]), first] {
+        r.ask(asks(&rules, "User:a")).unwrap();
+        assert_eq!(subscribed(&r), ["t3"], "the newest rules count");
+    }
+    r.ask(HeartbeatRequest { regex: Some("t.*".into()), ..join("User:a", &[]) }).unwrap();
+    assert_eq!(subscribed(&r), ["t1", "t2", "t3"], "ACLs are off");
+}

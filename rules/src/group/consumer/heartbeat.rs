@@ -4,7 +4,7 @@
 //! same moment is not assigned anew for each. Part of `ConsumerGroup`.
 
 use super::target::compile;
-use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Current, Facts, Parts, Topics};
+use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Current, Facts, Parts, Sight, Topics};
 use crate::clock::Now;
 use protocol::ErrorCode;
 use storage::wrong::{self, Rule};
@@ -24,6 +24,8 @@ pub struct HeartbeatRequest {
     pub client_host: String,
     /// Tells the connections of one client apart.
     pub connection: u64,
+    /// `None` while ACLs are off.
+    pub sight: Option<Sight>,
     /// Fields that a steady member leaves out.
     pub rebalance_timeout_ms: Option<i32>,
     pub topics: Option<Vec<String>>,
@@ -156,6 +158,9 @@ impl ConsumerGroup {
                 return refused(ErrorCode::INVALID_REGULAR_EXPRESSION, text);
             }
             self.resolve(now, topics, &pattern);
+        }
+        if facts.regex.is_some() {
+            self.note_sight(&r.member_id, r.sight.as_ref(), subscribes_anew);
         }
         if before.as_ref() != Some(&facts) {
             self.change(Change::Member(r.member_id.clone(), Some(Box::new(facts))));

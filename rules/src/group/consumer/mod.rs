@@ -13,12 +13,14 @@ mod heartbeat;
 mod migrate;
 pub mod parts;
 mod reconcile;
+mod sights;
 mod target;
 
 pub use assign::Assignor;
 pub use heartbeat::{HeartbeatAnswer, HeartbeatRequest, Refused};
 pub use migrate::can_upgrade;
 pub use parts::Parts;
+pub use sights::Sight;
 pub use target::Topics;
 
 use crate::clock::Now;
@@ -214,6 +216,7 @@ pub struct ConsumerGroup {
     targets: BTreeMap<String, Parts>,
     current: BTreeMap<String, Current>,
     regexes: BTreeMap<String, Resolved>,
+    sights: sights::Sights,
     /// Member of each instance id.
     static_ids: BTreeMap<String, String>,
     /// Who holds a partition, or has yet to let go of it.

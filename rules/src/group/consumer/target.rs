@@ -128,7 +128,8 @@ impl ConsumerGroup {
     /// Finds the topics that a pattern matches, if they are others than before.
     pub(super) fn resolve(&mut self, now: Now, topics: &Topics, pattern: &str) {
         let Ok(regex) = compile(pattern) else { return };
-        let found: Vec<String> = topics.names().filter(|n| regex.is_match(n)).cloned().collect();
+        let mut found: Vec<String> = topics.names().filter(|n| regex.is_match(n)).cloned().collect();
+        self.keep_visible(pattern, topics.0.security.is_on, &mut found);
         if self.regexes.get(pattern).is_none_or(|r| r.topics != found) {
             let resolved =
                 Resolved { topics: found, version: topics.version() as i64, timestamp_ms: now.wall_ms };
@@ -138,6 +139,7 @@ impl ConsumerGroup {
 
     /// Patterns that nobody has any more.
     pub(super) fn forget_regexes(&mut self) {
+        self.forget_sights();
         let used: BTreeSet<&String> = self.facts.values().filter_map(|f| f.regex.as_ref()).collect();
         let gone: Vec<String> = self.regexes.keys().filter(|r| !used.contains(r)).cloned().collect();
         gone.into_iter().for_each(|r| self.change(Change::Regex(r, None)));

@@ -1,0 +1,17 @@
+//! Who may do what, as Kafka's `StandardAuthorizer` decides it.
+//!
+//! Super users may do all. Otherwise any DENY that matches wins, then any ALLOW; the rest is denied, unless no ACL at all
+//! names the resource and `allow.everyone.if.no.acl.found` is set. The broker's `Access` asks.
+
+mod binding;
+mod compiled;
+mod memo;
+mod switch;
+
+pub use binding::{Binding, Filter, check, pattern_code, permission_code};
+pub use compiled::{Rules, is_host};
+pub use memo::Memo;
+pub use switch::{remarks, wish};
+
+#[cfg(test)]
+mod access_test;
