@@ -215,6 +215,7 @@ fn ways_around_access(code: &str) -> Vec<&'static str> {
         "image.names",
         "image().names",
         "Access::new",
+        "Who::trusted",
     ];
     ways.into_iter().filter(|w| code.contains(w)).collect()
 }

@@ -9,7 +9,7 @@ use crate::handler::*;
 use crate::limits;
 use crate::net::connection::Peer;
 use crate::net::out::{Answer, Out, Slices};
-use crate::security::Access;
+use crate::security::{Access, Who, apis};
 use bytes::Bytes;
 use protocol::api::{self, Api};
 use protocol::ids::BrokerId;
@@ -17,6 +17,7 @@ use protocol::primitive::Reader;
 use protocol::{Message, Str};
 use std::pin::Pin;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
 
 /// The head of a request.
 #[derive(Clone, Debug)]
@@ -29,6 +30,7 @@ pub struct Head {
     pub listener: usize,
     /// The broker that sent it, as the hello of the peer port proved; `None` for a client.
     pub from: Option<BrokerId>,
+    pub who: Arc<Who>,
     pub started: Started,
 }
 
@@ -61,8 +63,10 @@ pub enum Step {
 
 impl Head {
     /// What the sender of this request may do.
-    pub fn access<'a>(&self, broker: &'a Broker) -> Access<'a> {
-        Access::new(&broker.topics)
+    pub fn access<'a>(&'a self, broker: &'a Broker) -> Access<'a> {
+        let access = Access::new(broker, &self.who, self.api.name);
+        // The other broker has recorded what its client did.
+        if self.from.is_some() { access.quiet() } else { access }
     }
 
     pub fn header_version(&self) -> i16 {
@@ -115,8 +119,33 @@ pub fn dispatch(
                 if frame.len() <= OWN_FRAME_MAX { Bytes::copy_from_slice(frame) } else { frame.clone() };
             let mut r = Reader::new(&own);
             let head = head(api, version, peer, started, &mut r)?;
-            dispatch_slow(broker, head, &mut r)
+            let is_audited = broker.audit.is_on() && apis::administers(key) && peer.from.is_none();
+            Ok(match dispatch_slow(broker, head, &mut r)? {
+                Step::Slow(handler, _) if is_audited => {
+                    Step::Slow(Box::pin(audited(broker.clone(), handler)), started)
+                }
+                step => step,
+            })
         }
+    }
+}
+
+/// Bounds the handlers that go on without their connection.
+static AUDITED: Semaphore = Semaphore::const_new(256);
+
+/// Runs a handler to its end. Otherwise a client that hangs up at once would make a change that the audit log lacks.
+async fn audited(broker: Arc<Broker>, handler: Pin<Box<dyn Future<Output = Answer> + Send>>) -> Answer {
+    let place = AUDITED.acquire().await;
+    broker.audit.room().await;
+    let task = tokio::spawn(async move {
+        let _place = place;
+        handler.await
+    });
+    match task.await {
+        Ok(answer) => answer,
+        Err(e) if e.is_panic() => std::panic::resume_unwind(e.into_panic()),
+        // Only the end of the runtime cancels it, and that ends the connection, too.
+        Err(_) => std::future::pending().await,
     }
 }
 
@@ -133,6 +162,7 @@ fn head(api: Api, version: i16, peer: &Peer, started: Started, r: &mut Reader<'_
         address: peer.address,
         listener: peer.listener,
         from: peer.from,
+        who: peer.who.clone(),
         started,
     })
 }
@@ -203,7 +233,7 @@ fn dispatch_slow(broker: &Arc<Broker>, h: Head, r: &mut Reader<'_>) -> Result<St
     }
 }
 
-/// What tools ask of any cluster, and what has one answer here.
+/// Logins, users and ACLs, and what else tools ask of any cluster.
 fn dispatch_probe(b: &Arc<Broker>, h: Head, r: &mut Reader<'_>) -> Result<Step, String> {
     match h.api.key {
         17 => slow(b, h, r, k17_sasl_handshake::handle, |_| 0),
@@ -224,6 +254,9 @@ fn dispatch_probe(b: &Arc<Broker>, h: Head, r: &mut Reader<'_>) -> Result<Step, 
         48 => slow(b, h, r, k48_describe_client_quotas::handle, |_| 0),
         50 => slow(b, h, r, k50_describe_user_scram_credentials::handle, |q| {
             q.users.as_ref().map_or(0, Vec::len)
+        }),
+        51 => slow(b, h, r, k51_alter_user_scram_credentials::handle, |q| {
+            q.deletions.len() + q.upsertions.len()
         }),
         57 => slow(b, h, r, k57_update_features::handle, |q| q.feature_updates.len()),
         other => Err(format!("API key {other} has no handler")),

@@ -1,4 +1,4 @@
-//! The replicas on this broker, and the order in which an image reaches configs, replicas and topics.
+//! The replicas on this broker, and the order in which an image reaches rules, configs, replicas and topics.
 //!
 //! Invariants: images are taken over one at a time and never backwards; one that comes before the logs are open is kept
 //! for then; a topic is shown only after its replicas have their roles. `follow` is called on the thread `image`.
@@ -9,6 +9,7 @@ pub use gate::Gate;
 
 use crate::config::dynamic::Live;
 use crate::config::{ClusterConfig, TopicConfig, topic};
+use crate::security::Authorizer;
 use crate::topics::{TopicEntry, Topics};
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, TopicPartition, Uuid};
@@ -18,6 +19,7 @@ use replica::partition::wake::Waiters;
 use replica::replicas::Settings;
 use rules::boot::Found;
 use rules::clock::Now;
+use rules::departures::Departures;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -60,6 +62,10 @@ pub struct Replicas {
     early: Mutex<Option<Arc<Image>>>,
     /// Holds produce requests back during a clean stop.
     pub gate: Gate,
+    /// It gets each image first, so that no topic is served by rules that are older than it.
+    pub authorizer: Authorizer,
+    /// Brokers that stopped being live a moment ago.
+    pub departures: Mutex<Departures>,
 }
 
 impl Replicas {
@@ -80,7 +86,8 @@ impl Replicas {
             ..Settings::default()
         };
         let set = Arc::new(ReplicaSet::new(me, incarnation, dirs, settings));
-        Replicas { me, live, set, topics: Arc::default(), early: Mutex::new(None), gate: Gate::default() }
+        let (topics, early, gate, authorizer, departures) = Default::default();
+        Replicas { me, live, set, topics, early, gate, authorizer, departures }
     }
 
     pub fn dirs(&self) -> &[Arc<Dir>] {
@@ -118,6 +125,7 @@ impl Replicas {
             let why = format!("another process has registered as broker {} meanwhile", self.me.0);
             return Err(LogError::Offline(why));
         }
+        self.authorizer.follow(image);
         self.follow_broker_configs(image);
         let found = self.set.open(now, image, &|t| self.config_of(image, &t.name).of_partitions())?;
         self.show(&Image::default(), image);
@@ -126,6 +134,7 @@ impl Replicas {
 
     /// Takes over a new image: configs, roles, and topics that came, changed or went. Images may be skipped.
     pub fn follow(&self, image: &Arc<Image>, now: Now) {
+        self.departures.lock().follow(image, now.mono_ms);
         let mut early = self.early.lock();
         let Some(old) = self.topics.shown() else {
             *early = Some(image.clone());
@@ -134,6 +143,7 @@ impl Replicas {
         if image.version <= old.version {
             return;
         }
+        self.authorizer.follow(image);
         // Before their replicas go offline: who waits there is to hear that the topic is gone, not that a disk failed.
         let former = old.topics.unshared(&image.topics).map(|(id, _)| *id);
         former.filter(|id| !image.topics.contains_key(id)).for_each(|id| self.topics.hide(id));

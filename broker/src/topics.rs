@@ -14,6 +14,7 @@ use raft::Image;
 use rules::partition::Role;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use rules::seat::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
@@ -45,6 +46,8 @@ impl Place {
 /// A topic as one image shows it. The entries of later images share its config, counters and replicas.
 pub struct TopicEntry {
     pub id: TopicId,
+    /// No other topic has had this number in this process. Connections remember their rights by it.
+    pub serial: u64,
     pub name: Arc<str>,
     pub config: Arc<ArcSwap<TopicConfig>>,
     pub counters: Arc<TopicCounters>,
@@ -66,8 +69,10 @@ fn places(state: &raft::Topic, locals: Vec<Arc<Replica>>) -> Vec<Place> {
 impl TopicEntry {
     /// The first entry of a topic. `locals` are its replicas on this broker.
     pub fn new(state: &Arc<raft::Topic>, config: TopicConfig, locals: Vec<Arc<Replica>>) -> TopicEntry {
+        static MADE: AtomicU64 = AtomicU64::new(0);
         TopicEntry {
             id: state.id,
+            serial: MADE.fetch_add(1, Ordering::Relaxed),
             name: Arc::from(state.name.as_str()),
             config: Arc::new(ArcSwap::from_pointee(config)),
             counters: Arc::default(),
@@ -80,6 +85,7 @@ impl TopicEntry {
     pub fn renewed(&self, state: &Arc<raft::Topic>, locals: Vec<Arc<Replica>>) -> TopicEntry {
         TopicEntry {
             id: self.id,
+            serial: self.serial,
             name: self.name.clone(),
             config: self.config.clone(),
             counters: self.counters.clone(),

@@ -1,27 +1,33 @@
-//! What a client may do, as bit sets of Kafka's ACL operations (KIP-430): without an authorizer, all that there is for
-//! a resource. Called by the APIs that can be asked for it.
+//! What a client may do with a resource, as a bit set of Kafka's ACL operations (KIP-430). Called by the APIs that can be
+//! asked for it.
 
-/// Read, write, create, delete, alter, describe, describe configs, alter configs.
-pub const TOPIC: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
-/// Read, delete, describe, describe configs, alter configs.
-pub const GROUP: i32 = bits(&[3, 6, 8, 10, 11]);
-/// Create, alter, describe, cluster action, describe configs, alter configs, idempotent write.
-pub const CLUSTER: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
-/// Nobody asked.
-pub const UNASKED: i32 = i32::MIN;
+use crate::security::{Access, Kind, Op};
+use Op::*;
 
-const fn bits(operations: &[u32]) -> i32 {
-    let (mut set, mut rest) = (0, operations);
-    while let [first, others @ ..] = rest {
-        set |= 1 << *first;
-        rest = others;
+const TOPIC: &[Op] = &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs];
+const GROUP: &[Op] = &[Read, Delete, Describe, DescribeConfigs, AlterConfigs];
+const CLUSTER: &[Op] =
+    &[Create, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs, IdempotentWrite];
+
+fn bits(is_asked: bool, all: &[Op], may: impl Fn(Op) -> bool) -> i32 {
+    match is_asked {
+        true => all.iter().filter(|op| may(**op)).fold(0, |set, op| set | (1 << op.code())),
+        false => i32::MIN,
     }
-    set
 }
 
-/// The set if it was asked for.
-pub const fn if_asked(set: i32, asked: bool) -> i32 {
-    if asked { set } else { UNASKED }
+pub fn topic(access: Access<'_>, name: &str, is_asked: bool) -> i32 {
+    bits(is_asked, TOPIC, |op| access.may(op, Kind::Topic, name))
+}
+
+pub fn group(access: Access<'_>, name: &str, is_asked: bool) -> i32 {
+    bits(is_asked, GROUP, |op| access.may(op, Kind::Group, name))
+}
+
+/// The set is empty for a client that lacks the right `needed` on the cluster.
+pub fn cluster(access: Access<'_>, needed: Op, is_asked: bool) -> i32 {
+    let may = |op| access.may(op, Kind::Cluster, raft::CLUSTER_NAME);
+    bits(is_asked, CLUSTER, |op| may(needed) && may(op))
 }
 
 #[cfg(test)]
@@ -30,6 +36,6 @@ mod tests {
 
     #[test]
     fn sets_are_kafkas() {
-        assert_eq!((TOPIC, GROUP, CLUSTER), (3576, 3400, 8096));
+        assert_eq!([TOPIC, GROUP, CLUSTER].map(|all| bits(true, all, |_| true)), [3576, 3400, 8096]);
     }
 }

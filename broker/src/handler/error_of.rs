@@ -34,6 +34,7 @@ pub fn of_refusal(r: &Refusal) -> ErrorCode {
         Refusal::PartitionCount(_) => ErrorCode::INVALID_PARTITIONS,
         Refusal::UnknownBroker(_) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
         Refusal::StaleBrokerEpoch(_) => ErrorCode::STALE_BROKER_EPOCH,
+        Refusal::Security(_) => ErrorCode::POLICY_VIOLATION,
         Refusal::Level { .. } => ErrorCode::UNSUPPORTED_VERSION,
         Refusal::LakeEpoch(_)
         | Refusal::NotLakeHome(_)

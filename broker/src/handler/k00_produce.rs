@@ -187,7 +187,9 @@ pub(super) fn topic_of(
 fn name_leaders(broker: &Broker, head: &Head, response: &mut ProduceResponse) {
     let mut hints = Hints::new(broker);
     for t in &mut response.responses {
-        let Ok(topic) = find(head.access(broker), head.version, &t.name, t.topic_id) else { continue };
+        let Ok(topic) = find(head.access(broker).quiet(), head.version, &t.name, t.topic_id) else {
+            continue;
+        };
         for p in &mut t.partition_responses {
             if p.error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER.0 {
                 let (leader_id, leader_epoch) = hints.leader(topic.id, p.index);
@@ -200,10 +202,10 @@ fn name_leaders(broker: &Broker, head: &Head, response: &mut ProduceResponse) {
 }
 
 /// True if every partition of the request can take an append now; else the mailbox is woken when one can.
-fn all_ready(broker: &Broker, peer: &Peer, version: i16, r: &ProduceRequest) -> bool {
+fn all_ready(broker: &Broker, peer: &Peer, head: &Head, r: &ProduceRequest) -> bool {
     let mut ready = true;
     for t in &r.topic_data {
-        let Ok(topic) = topic_of(peer.access(broker), version, t) else { continue };
+        let Ok(topic) = topic_of(head.access(broker).quiet(), head.version, t) else { continue };
         for p in &t.partition_data {
             if let Some(replica) = topic.local(p.index) {
                 ready &= replica.ready_or_wake(&peer.mailbox);
@@ -216,6 +218,7 @@ fn all_ready(broker: &Broker, peer: &Peer, version: i16, r: &ProduceRequest) -> 
 struct Request<'a> {
     broker: &'a Broker,
     peer: &'a Peer,
+    access: Access<'a>,
     number: u64,
     version: i16,
     acks: i16,
@@ -244,7 +247,7 @@ impl Request<'_> {
         let mut failed = false;
         let mut early = self.peer.early.borrow_mut();
         for t in &request.topic_data {
-            let topic = topic_of(self.peer.access(self.broker), self.version, t);
+            let topic = topic_of(self.access, self.version, t);
             if !early.is_empty()
                 && let Ok(topic) = &topic
             {
@@ -449,24 +452,20 @@ pub fn handle(
     let partitions = request.topic_data.iter().map(|t| 1 + t.partition_data.len()).sum();
     check_items(&head.api, partitions, limits::PRODUCE_PARTITIONS_MAX)?;
     flow!("produce.3");
-    if let Some(id) = &request.transactional_id
-        && let Err(code) = head.access(broker).transactional_id(Op::Write, id)
-    {
-        return refuse_all(broker, head, &request, code);
-    }
-    if !broker.replicas.gate.pass_or_wake(&peer.mailbox) || !all_ready(broker, peer, head.version, &request) {
+    if !broker.replicas.gate.pass_or_wake(&peer.mailbox) || !all_ready(broker, peer, head, &request) {
         return Ok(Step::Retry);
     }
     let from_admin = head.client_id.as_ref().is_some_and(|c| *c == "__admin_client");
     let origin = Origin::Client { moves_epoch: Generation::of_produce(head.version).adds };
-    match transactional::check(broker, peer, head.version, origin, &request) {
+    match transactional::check(broker, peer, head, origin, &request) {
         Check::Go => {}
         Check::Wait => return Ok(Step::Retry),
         Check::Refused(code) => {
             return refuse_all(broker, head, &request, code);
         }
     }
-    let ctx = Request { broker, peer, number, version: head.version, acks: request.acks, from_admin, origin };
+    let (access, version, acks) = (head.access(broker), head.version, request.acks);
+    let ctx = Request { broker, peer, access, number, version, acks, from_admin, origin };
     let Done { mut response, waiting, failed } = ctx.append_all(&request);
     if request.acks == 0 {
         head.started.done(broker);

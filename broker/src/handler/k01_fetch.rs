@@ -84,7 +84,7 @@ fn replica_of(access: Access<'_>, key: &Key) -> Result<(Arc<TopicEntry>, Arc<Rep
 fn name_leaders(broker: &Broker, head: &Head, response: &mut FetchResponse) {
     let mut hints = Hints::new(broker);
     for t in &mut response.responses {
-        let Ok(topic) = topic_of(head.access(broker), &t.topic, t.topic_id) else { continue };
+        let Ok(topic) = topic_of(head.access(broker).quiet(), &t.topic, t.topic_id) else { continue };
         for p in &mut t.partitions {
             if let ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH =
                 ErrorCode(p.error_code)
@@ -116,7 +116,12 @@ fn diverging(replica: &Replica, w: &Wanted, ends: &Ends) -> Result<Option<EpochE
 }
 
 fn failed(partition: i32, error: ErrorCode) -> PartitionData {
-    let is_unknown = matches!(error, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID);
+    let is_unread = matches!(
+        error,
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            | ErrorCode::UNKNOWN_TOPIC_ID
+            | ErrorCode::TOPIC_AUTHORIZATION_FAILED
+    );
     PartitionData {
         partition_index: partition,
         error_code: error.0,
@@ -124,7 +129,7 @@ fn failed(partition: i32, error: ErrorCode) -> PartitionData {
         last_stable_offset: -1,
         log_start_offset: -1,
         // As in Kafka, which says nothing of transactions when a read failed.
-        aborted_transactions: is_unknown.then(Vec::new),
+        aborted_transactions: is_unread.then(Vec::new),
         records: Some(Records::default()),
         ..PartitionData::default()
     }
@@ -251,7 +256,7 @@ impl Plan {
 
     /// The answer's message. An incremental one leaves out partitions without news.
     fn respond(&self, broker: &Broker, head: &Head, r: &mut Reading) -> FetchResponse {
-        self.count(head.access(broker), r);
+        self.count(head.access(broker).quiet(), r);
         let session = match self.mode {
             Mode::Sessionless => 0,
             Mode::New(id) | Mode::Incremental(id) => id,
@@ -323,7 +328,7 @@ impl ParkedFetch {
 
     /// Reads again. `None`: still too little, and the fetch stays parked.
     pub fn wake(&mut self, broker: &Broker, is_due: bool) -> Option<Answer> {
-        let mut reading = self.plan.read_all(self.head.access(broker));
+        let mut reading = self.plan.read_all(self.head.access(broker).after_waiting());
         if !is_due && !self.plan.is_enough(&reading) {
             return None;
         }
@@ -398,6 +403,7 @@ pub fn handle(
     let fresh_id = if q.session_epoch == 0 { broker.fresh_session_id() } else { 0 };
     let epoch = if head.version >= 7 { q.session_epoch } else { -1 };
     let request = SessionRequest {
+        principal: &head.who.principal,
         id: q.session_id,
         epoch,
         uses_ids: head.version >= 13,
@@ -506,7 +512,7 @@ fn park(broker: &Broker, peer: &Peer, mut f: ParkedFetch, bounds: Vec<i64>) -> R
     flow!("fetch.7");
     f.plan.own_names();
     for ((key, _), read_to) in f.plan.wanted.iter().zip(bounds) {
-        let parked = replica_of(peer.access(broker), key).ok().and_then(|(_, replica)| {
+        let parked = replica_of(f.head.access(broker).quiet(), key).ok().and_then(|(_, replica)| {
             let (at, moved) = replica.park_fetch(peer.mailbox.clone(), |e| f.plan.bound(e) > read_to)?;
             f.parked.push((replica, at));
             Some(moved)

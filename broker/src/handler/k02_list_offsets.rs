@@ -263,7 +263,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: ListOffsetsRequest) -> L
             let mut a =
                 ListOffsetsPartitionResponse { partition_index: p.partition_index, ..Default::default() };
             let result = if twice.contains(&(&*t.name, p.partition_index)) {
-                Err(ErrorCode::INVALID_REQUEST)
+                head.access(&broker).topic_name(Op::Describe, &t.name).and(Err(ErrorCode::INVALID_REQUEST))
             } else {
                 look_up(&broker, &head, &q, (&t.name, p), until).await
             };

@@ -1,14 +1,15 @@
 //! Metadata (3), versions 0-13. Brokers, topics, partitions, leaders; creates topics that are asked for.
 //!
 //! Like Kafka 4: null (or in version 0 an empty list) means all topics; ids from version 12; a missing topic is
-//! created if both the broker and the request allow it. Differs: the created topic is in the same answer.
+//! created if both the broker and the request allow it. Differs: the created topic is in the same answer; a broker that
+//! just left may still be listed (`rules::departures`).
 
 use super::shown_partition::Sight;
 use super::{authorized, topic_admin};
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::limits;
-use crate::security::{Access, Op};
+use crate::security::{Access, Kind, Op, audit};
 use crate::topics::{METADATA_TOPIC, TopicEntry, is_internal};
 use protocol::ids::TopicId;
 use protocol::message::k03_metadata::response::{
@@ -78,20 +79,26 @@ async fn named(
     may_make: &mut usize,
 ) -> Result<Arc<TopicEntry>, ErrorCode> {
     match access.topic(Op::Describe, name) {
-        Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => topic_admin::check_name(name).map_err(|(e, _)| e)?,
+        Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
         found => return found,
     }
+    // A reader of the audit log waits for the broker to make it.
+    let is_due = name == audit::TOPIC && broker.audit.is_on();
+    if *may_make > 0 && !is_due {
+        access.or_cluster(Op::Create).topic_name(Op::Create, name)?;
+    }
+    topic_admin::check_name(name).map_err(|(e, _)| e)?;
     // A request makes only so many; the client asks again for the rest.
-    if *may_make == 0 || is_internal(name) || name == METADATA_TOPIC {
+    if *may_make == 0 || is_due || is_internal(name) || name == METADATA_TOPIC {
         return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
-    access.cluster(Op::Create).or_else(|_| access.topic_name(Op::Create, name))?;
     // The leaders of the other topics must not wait for a quorum.
     if !broker.metadata.is_alone() && !broker.metadata.quorum().has_quorum {
         return Err(ErrorCode::LEADER_NOT_AVAILABLE);
     }
     *may_make -= 1;
     let made = create(broker, name).await;
+    access.changed(Op::Create, Kind::Topic, name, "", topic_admin::code_of(&made));
     // Another client may have created it meanwhile: what counts is that it is there.
     access.topic(Op::Describe, name).map_err(|_| match made {
         Ok(_) | Err((ErrorCode::REQUEST_TIMED_OUT, _)) => ErrorCode::LEADER_NOT_AVAILABLE,
@@ -111,13 +118,28 @@ pub fn controller(broker: &Broker, image: &Image, listener: usize) -> i32 {
     broker.metadata.controller().filter(is_listed).unwrap_or(broker.me).0
 }
 
+/// The live brokers, and for producers and consumers that ask as librdkafka 2.10 does, those that just left. Admin clients
+/// ask for no topic or for all, and would wait for a listed broker that is gone.
+fn brokers(broker: &Broker, image: &Image, head: &Head, q: &MetadataRequest) -> Vec<MetadataResponseBroker> {
+    let mut listed: Vec<_> = broker.endpoints(image, head.listener).collect();
+    if head.version >= 13 && q.topics.as_ref().is_some_and(|t| !t.is_empty()) {
+        for id in broker.replicas.departures.lock().recent(broker.clock.mono_ms()) {
+            if !listed.iter().any(|(node, ..)| *node == id.0) {
+                listed.extend(broker.endpoint(image, id, head.listener));
+            }
+        }
+    }
+    let shown = |(node_id, host, port, rack)| MetadataResponseBroker { node_id, host, port, rack };
+    listed.into_iter().map(shown).collect()
+}
+
 pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> MetadataResponse {
     let access = head.access(&broker);
     let mut found: Vec<Found> = Vec::new();
     if q.topics.as_ref().is_none_or(|t| head.version == 0 && t.is_empty()) {
         found.extend(access.topics(Op::Describe).map(Ok));
     }
-    let asked = q.topics.unwrap_or_default();
+    let asked = q.topics.as_deref().unwrap_or_default();
     let by_id = asked.iter().any(|t| !t.topic_id.is_zero());
     let may_create = broker.config.auto_create_topics && q.allow_auto_topic_creation;
     // Each topic once, as often as it was asked for.
@@ -136,25 +158,29 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> Meta
     }
     // After the topics, so that it knows every broker that they name.
     let image = broker.metadata.image();
-    let brokers: Vec<_> = broker
-        .endpoints(&image, head.listener)
-        .map(|(id, host, port, rack)| MetadataResponseBroker { node_id: id, host, port, rack })
-        .collect();
+    let brokers = brokers(&broker, &image, &head, &q);
     let sight = Sight { image: &image, me: broker.me, listed: brokers.iter().map(|b| b.node_id).collect() };
-    let topic_authorized_operations =
-        authorized::if_asked(authorized::TOPIC, q.include_topic_authorized_operations);
+    let operations = |name: &str| authorized::topic(access, name, q.include_topic_authorized_operations);
     let answer = |found: Found| match found {
-        Ok(t) => MetadataResponseTopic { topic_authorized_operations, ..topic(&sight, head.version, &t) },
-        Err(missing) => missing,
+        Ok(t) => MetadataResponseTopic {
+            topic_authorized_operations: operations(&t.name),
+            ..topic(&sight, head.version, &t)
+        },
+        Err(missing) => match missing.name.as_deref() {
+            Some(name) if missing.error_code != ErrorCode::TOPIC_AUTHORIZATION_FAILED.0 => {
+                MetadataResponseTopic { topic_authorized_operations: operations(name), ..missing }
+            }
+            _ => missing,
+        },
     };
-    let of_cluster = access.cluster(Op::Describe).map_or(0, |()| authorized::CLUSTER);
     MetadataResponse {
         brokers,
         cluster_id: Some(Str::from(&image.cluster_id)),
         controller_id: controller(&broker, &image, head.listener),
         topics: found.into_iter().map(answer).collect(),
-        cluster_authorized_operations: authorized::if_asked(
-            of_cluster,
+        cluster_authorized_operations: authorized::cluster(
+            access,
+            Op::Describe,
             q.include_cluster_authorized_operations,
         ),
         ..Default::default()

@@ -133,7 +133,7 @@ async fn group(
     let mut seen: BTreeSet<(Uuid, Str, i32)> = BTreeSet::new();
     let known: Known<'_> = list.iter().map(|(t, p, o)| ((t.as_str(), *p), o)).collect();
     a.topics = match &g.topics {
-        None => all(access, &list)
+        None => all(access.quiet(), &list)
             .into_iter()
             // Version 10 names topics by id: one that is gone has none.
             .filter(|(_, id, _)| version < 10 || !id.is_zero())

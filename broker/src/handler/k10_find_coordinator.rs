@@ -5,7 +5,7 @@
 use crate::broker::Broker;
 use crate::coordinator_log;
 use crate::dispatch::Head;
-use crate::security::Op;
+use crate::security::{Access, Op};
 use protocol::message::k10_find_coordinator::response::Coordinator;
 use protocol::message::k10_find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use protocol::{ErrorCode, Str};
@@ -18,8 +18,7 @@ const TRANSACTION: i8 = 1;
 type Failure = (ErrorCode, &'static str);
 
 /// The topic that keeps the key, if the client may know of the key.
-fn topic_of(broker: &Broker, head: &Head, kind: i8, key: &str) -> Result<&'static str, Failure> {
-    let access = head.access(broker);
+fn topic_of(access: Access<'_>, kind: i8, key: &str) -> Result<&'static str, Failure> {
     let allowed = match kind {
         GROUP => access.group(Op::Describe, key).map(|()| OFFSETS_TOPIC),
         TRANSACTION => access.transactional_id(Op::Describe, key).map(|()| TRANSACTIONS_TOPIC),
@@ -30,14 +29,14 @@ fn topic_of(broker: &Broker, head: &Head, kind: i8, key: &str) -> Result<&'stati
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: FindCoordinatorRequest) -> FindCoordinatorResponse {
     let keys = if head.version >= 4 { &q.coordinator_keys[..] } else { std::slice::from_ref(&q.key) };
-    let wanted = keys.iter().find_map(|key| topic_of(&broker, &head, q.key_type, key).ok());
+    let wanted = keys.iter().find_map(|key| topic_of(head.access(&broker).quiet(), q.key_type, key).ok());
     let made = match wanted {
         Some(topic) => coordinator_log::topic(&broker, topic).await.map(drop),
         None => Ok(()),
     };
     let image = broker.metadata.image();
     let find = |key: &Str| -> Result<_, Failure> {
-        let topic = topic_of(&broker, &head, q.key_type, key)?;
+        let topic = topic_of(head.access(&broker), q.key_type, key)?;
         made.map_err(|e| (e, "the coordinators' topic could not be created yet"))?;
         let unavailable = |why| (ErrorCode::COORDINATOR_NOT_AVAILABLE, why);
         let (_, leader) = coordinator_of(&image, topic, key)

@@ -32,7 +32,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: JoinGroupRequest) -> Joi
 
 async fn join(broker: Arc<Broker>, head: &Head, q: JoinGroupRequest) -> JoinGroupResponse {
     if let Err(e) = head.access(&broker).group(Op::Read, &q.group_id) {
-        return failed(e, &q.member_id);
+        return failed(e, &Str::default());
     }
     if q.group_id.is_empty() || q.group_id.len() > limits::GROUP_ID_MAX {
         return failed(ErrorCode::INVALID_GROUP_ID, &q.member_id);

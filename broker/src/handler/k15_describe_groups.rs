@@ -62,7 +62,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeGroupsRequest) -
         }
         if a.error_code == 0 {
             a.authorized_operations =
-                authorized::if_asked(authorized::GROUP, q.include_authorized_operations);
+                authorized::group(head.access(&broker), name, q.include_authorized_operations);
         }
         groups.push(a);
     }

@@ -19,8 +19,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: ListGroupsRequest) -> Li
     let passes = |filter: &BTreeSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
-    let access = head.access(&broker);
-    let sees_all = access.cluster(Op::Describe).is_ok();
+    let access = head.access(&broker).quiet().or_cluster(Op::Describe);
     let answer = broker.groups.ask(Request::List).await.and_then(|reply| match reply {
         Reply::Listed(all) => Ok(all),
         other => mismatch(other),
@@ -31,7 +30,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: ListGroupsRequest) -> Li
             let groups = all
                 .into_iter()
                 .filter(|g| passes(&states, g.state) && passes(&types, g.kind))
-                .filter(|g| sees_all || access.group(Op::Describe, &g.group).is_ok())
+                .filter(|g| access.group(Op::Describe, &g.group).is_ok())
                 .map(|g| ListedGroup {
                     group_id: Str::from(g.group),
                     protocol_type: Str::from(g.protocol_type),

@@ -9,7 +9,7 @@ use crate::broker::Broker;
 use crate::config::topic;
 use crate::dispatch::Head;
 use crate::limits;
-use crate::security::{Access, Op};
+use crate::security::{Access, Kind, Op};
 use crate::topics::{METADATA_TOPIC, is_internal};
 use protocol::ids::{BrokerId, TopicId};
 use protocol::message::k19_create_topics::request::CreatableTopic;
@@ -106,7 +106,7 @@ async fn create(
     partitions_left: &mut usize,
 ) -> Result<(TopicId, Plan), Failed> {
     let p = plan(broker, t)?;
-    if access.topic(Op::Create, &t.name).is_ok() {
+    if access.quiet().topic(Op::Create, &t.name).is_ok() {
         let why = format!("topic '{}' already exists", t.name.as_str());
         return Err((ErrorCode::TOPIC_ALREADY_EXISTS, why));
     }
@@ -115,7 +115,7 @@ async fn create(
         let (name, id) = (t.name.to_string(), TopicId(broker.fresh_uuid()));
         let (assignment, configs) = (p.assignment.clone(), p.configs.clone());
         topic_admin::rehearse(image, &Command::CreateTopic { name, id, assignment, configs })?;
-        return Ok((TopicId::default(), p));
+        return Ok((id, p));
     }
     let id = topic_admin::create(broker, &t.name, p.assignment.clone(), p.configs.clone()).await?;
     Ok((id, p))
@@ -123,6 +123,7 @@ async fn create(
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: CreateTopicsRequest) -> CreateTopicsResponse {
     let (access, caught_up) = (head.access(&broker), topic_admin::catch_up(&broker).await);
+    let creator = access.or_cluster(Op::Create);
     let mut topics = Vec::with_capacity(q.topics.len());
     let twice = topic_admin::repeated(q.topics.iter().map(|t| &t.name));
     let mut partitions_left = limits::CREATED_PARTITIONS_MAX;
@@ -132,21 +133,26 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: CreateTopicsRequest) -> 
     for t in q.topics.iter().filter(|t| answered.insert(&t.name)) {
         let mut a =
             CreatableTopicResult { name: t.name.clone(), configs: Some(Vec::new()), ..Default::default() };
-        let right = access.cluster(Op::Create).or_else(|_| access.topic_name(Op::Create, &t.name));
+        let right = creator.topic_name(Op::Create, &t.name);
         let result = if let Err(e) = right.map_err(topic_admin::refused).and(caught_up.clone()) {
             Err(e)
         } else if twice.contains(&t.name) {
             Err((ErrorCode::INVALID_REQUEST, "the topic stands twice in the request".to_string()))
         } else {
-            create(&broker, access, t, rehearsal.as_mut(), &mut partitions_left).await
+            create(&broker, creator, t, rehearsal.as_mut(), &mut partitions_left).await
         };
+        if !q.validate_only {
+            access.changed(Op::Create, Kind::Topic, &t.name, "", topic_admin::code_of(&result));
+        }
         match result {
             Ok((id, p)) => {
                 a.topic_id = id.0;
-                a.num_partitions = p.assignment.len() as i32;
-                a.replication_factor = p.assignment.first().map_or(-1, |r| r.len() as i16);
-                match access.topic_name(Op::DescribeConfigs, &t.name) {
-                    Ok(()) => a.configs = Some(described(&broker, &p.configs, a.replication_factor as usize)),
+                match access.quiet().topic_name(Op::DescribeConfigs, &t.name) {
+                    Ok(()) => {
+                        a.num_partitions = p.assignment.len() as i32;
+                        a.replication_factor = p.assignment.first().map_or(-1, |r| r.len() as i16);
+                        a.configs = Some(described(&broker, &p.configs, a.replication_factor as usize));
+                    }
                     Err(e) => a.topic_config_error_code = e.0,
                 }
             }

@@ -8,7 +8,7 @@ use crate::dispatch::Head;
 use crate::lake::{self, farewell};
 use crate::limits;
 use crate::peer::CallError;
-use crate::security::{Access, Op};
+use crate::security::{Access, Kind, Op};
 use crate::topics::{TopicEntry, is_internal};
 use futures::future::join_all;
 use protocol::ids::{BrokerId, TopicId};
@@ -30,10 +30,13 @@ const HOME_WAIT: Duration = Duration::from_secs(15);
 type Outcomes = BTreeMap<TopicId, Result<(), Failed>>;
 
 fn find(access: Access<'_>, name: Option<&Str>, id: Uuid) -> Result<Arc<TopicEntry>, Failed> {
-    let op = if access.cluster(Op::Delete).is_ok() { Op::Describe } else { Op::Delete };
     let found = match name {
-        Some(name) if id.is_zero() => access.topic(op, name),
-        None if !id.is_zero() => access.topic_by_id(op, TopicId(id)),
+        // As in Kafka, who may describe a name is told that it does not exist.
+        Some(name) if id.is_zero() => match access.quiet().topic(Op::Describe, name) {
+            Err(e @ ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => Err(e),
+            _ => access.topic_name(Op::Delete, name).and_then(|()| access.topic(Op::Describe, name)),
+        },
+        None if !id.is_zero() => access.topic_by_id(Op::Delete, TopicId(id)),
         _ => Err(ErrorCode::INVALID_REQUEST),
     };
     match found.map_err(|e| (e, String::new()))? {
@@ -117,7 +120,8 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteTopicsRequest) -> 
     // Half of what the client waits is for the deletions themselves.
     let ms = u64::try_from(q.timeout_ms).unwrap_or(0) / 2;
     let patience = Duration::from_millis(ms.min(limits::LAST_ROWS_MS_MAX));
-    let (access, caught_up) = (head.access(&broker), topic_admin::catch_up(&broker).await);
+    let caught_up = topic_admin::catch_up(&broker).await;
+    let access = head.access(&broker).or_cluster(Op::Delete);
     // All are looked up first: a topic that takes a name while the request waits is not meant.
     let mut found = Vec::with_capacity(times.len());
     for ((name, id), n) in &times {
@@ -132,7 +136,15 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteTopicsRequest) -> 
     let mut responses = Vec::with_capacity(found.len());
     for ((name, id), found) in times.into_keys().zip(found) {
         let (name, topic_id, result) = match found {
-            Ok(t) => (Some(Str::from(&*t.name)), t.id.0, delete(&broker, &t, &mut at_home).await),
+            Ok(t) => {
+                let result = delete(&broker, &t, &mut at_home).await;
+                access.changed(Op::Delete, Kind::Topic, &t.name, "", topic_admin::code_of(&result));
+                (Some(Str::from(&*t.name)), t.id.0, result)
+            }
+            Err(e) if name.is_none() && e.0 == ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+                let seen = access.quiet().topic_by_id(Op::Describe, TopicId(id));
+                (seen.ok().map(|t| Str::from(&*t.name)), id, Err(e))
+            }
             Err(e) => (name.cloned(), id, Err(e)),
         };
         let (code, why) = result.err().unwrap_or_default();

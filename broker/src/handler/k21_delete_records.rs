@@ -7,7 +7,7 @@ use super::error_of::of_log;
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::replicas::{Dir, Replica};
-use crate::security::Op;
+use crate::security::{Kind, Op};
 use crate::topics::{TopicEntry, is_internal};
 use protocol::ErrorCode;
 use protocol::message::k21_delete_records::request::DeleteRecordsPartition;
@@ -105,6 +105,8 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteRecordsRequest) ->
                 Err(code) => (-1, code),
             };
             let partition_index = p.partition_index;
+            let detail = format!("partition {partition_index}, before offset {}", p.offset);
+            head.access(&broker).changed(Op::Delete, Kind::Topic, &t.name, &detail, code);
             partitions.push(DeleteRecordsPartitionResult {
                 partition_index,
                 low_watermark,

@@ -21,9 +21,8 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: InitProducerIdRequest) -
     let access = head.access(&broker);
     let allowed = match &q.transactional_id {
         Some(id) => access.transactional_id(Op::Write, id),
-        None => access
-            .cluster(Op::IdempotentWrite)
-            .or_else(|e| access.topics(Op::Write).next().map(drop).ok_or(e)),
+        None if access.has_some_topic(Op::Write) => Ok(()),
+        None => access.cluster(Op::IdempotentWrite),
     };
     if let Err(e) = allowed {
         return failed(e);

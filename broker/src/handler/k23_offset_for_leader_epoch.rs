@@ -29,9 +29,10 @@ pub async fn handle(
     head: Head,
     q: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
+    let access = head.access(&broker).or_cluster(Op::ClusterAction);
     let answer = |topic: &str, p: &OffsetForLeaderPartition| {
         let a = EpochEndOffset { partition: p.partition, ..Default::default() };
-        match end_of(head.access(&broker), topic, p) {
+        match end_of(access, topic, p) {
             Ok((leader_epoch, end_offset)) => EpochEndOffset { leader_epoch, end_offset, ..a },
             Err(code) => EpochEndOffset { error_code: code.0, ..a },
         }

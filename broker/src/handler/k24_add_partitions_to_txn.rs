@@ -7,6 +7,7 @@ use crate::broker::Broker;
 use crate::coordinator_log::catch_up;
 use crate::dispatch::Head;
 use crate::security::Op;
+use crate::topics::is_internal;
 use crate::transactions::{self, Added, Part};
 use protocol::message::k24_add_partitions_to_txn::request::AddPartitionsToTxnTopic;
 use protocol::message::k24_add_partitions_to_txn::response::{
@@ -65,11 +66,22 @@ async fn add(
         // A partition that this image lacks must not come in: its topic would pass for deleted, and it would get no marker.
         let image = broker.metadata.image();
         let refusal = |t: &str, p: i32| {
-            let denied = if is_client { access.topic_name(Op::Write, t).err() } else { None };
+            let denied = match is_client {
+                // A right on all topics does not stand in for the right on a group.
+                true if is_internal(t) && broker.replicas.authorizer.is_on() => {
+                    Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+                }
+                true => access.topic_name(Op::Write, t).err(),
+                false => None,
+            };
             denied.or((!exists(&image, broker.me, t, p)).then_some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
         };
-        if parts.iter().any(|(t, p)| refusal(t, *p).is_some()) {
-            return results(topics, |t, p| refusal(t, p).unwrap_or(ErrorCode::OPERATION_NOT_ATTEMPTED));
+        let refusals: Vec<_> = parts.iter().map(|(t, p)| refusal(t, *p)).collect();
+        if refusals.iter().any(Option::is_some) {
+            let mut refusals = refusals.into_iter();
+            return results(topics, |_, _| {
+                refusals.next().flatten().unwrap_or(ErrorCode::OPERATION_NOT_ATTEMPTED)
+            });
         }
     }
     let codes = transactions::add(broker, id.to_string(), who, parts, how).await;

@@ -4,7 +4,7 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::security::Op;
+use crate::security::{Kind, Op};
 use crate::transactions::{Part, markers};
 use protocol::ErrorCode;
 use protocol::message::k27_write_txn_markers::request::WritableTxnMarker;
@@ -61,10 +61,17 @@ async fn write(
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
     let access = head.access(&broker);
-    let allowed = access.cluster(Op::Alter).or_else(|_| access.cluster(Op::ClusterAction));
+    let allowed = access.or_cluster(Op::Alter).cluster(Op::ClusterAction);
     let mut markers = Vec::with_capacity(q.markers.len());
     for m in &q.markers {
-        markers.push(write(&broker, allowed, m).await);
+        let written = write(&broker, allowed, m).await;
+        for t in written.topics.iter().filter(|_| head.from.is_none()) {
+            for p in &t.partitions {
+                let detail = format!("partition {}, producer {}", p.partition_index, m.producer_id);
+                access.changed(Op::Alter, Kind::Topic, &t.name, &detail, ErrorCode(p.error_code));
+            }
+        }
+        markers.push(written);
     }
     WriteTxnMarkersResponse { markers }
 }

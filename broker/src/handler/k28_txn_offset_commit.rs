@@ -92,9 +92,10 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: TxnOffsetCommitRequest) 
         .transactional_id(Op::Write, &q.transactional_id)
         .and_then(|()| access.group(Op::Read, &q.group_id));
     catch_up(&broker, |image| {
-        q.topics
-            .iter()
-            .all(|t| t.partitions.iter().all(|p| exists(image, broker.me, &t.name, p.partition_index)))
+        allowed.is_err()
+            || q.topics
+                .iter()
+                .all(|t| t.partitions.iter().all(|p| exists(image, broker.me, &t.name, p.partition_index)))
     })
     .await;
     let image = broker.metadata.image();

@@ -1,21 +1,76 @@
-//! DescribeAcls (29), versions 1-3. There is no authorizer in this version, which tools pass over: Kafka answers the same without one.
+//! DescribeAcls (29), versions 1-3. The ACLs that a filter matches, by resource.
+//!
+//! Like Kafka: 54 while ACLs are off. Differs: a filter with unknown numbers gets 42, where Kafka closes the connection.
 
+use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::security::Op;
+use protocol::message::k29_describe_acls::response::{AclDescription, DescribeAclsResource};
 use protocol::message::k29_describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use protocol::{ErrorCode, Str};
+use raft::Acl;
+use rules::access::{Filter, pattern_code, permission_code};
 use std::sync::Arc;
 
-/// What each request about ACLs is answered with.
-pub fn refusal(right: Result<(), ErrorCode>) -> (i16, Option<Str>) {
-    if let Err(e) = right {
-        return (e.0, None);
+/// Whether a request about ACLs is served.
+pub fn admit(broker: &Broker, right: Result<(), ErrorCode>) -> Result<(), Failed> {
+    right.map_err(topic_admin::refused)?;
+    match broker.replicas.authorizer.is_on() {
+        true => Ok(()),
+        false => Err((ErrorCode::SECURITY_DISABLED, "No Authorizer is configured.".into())),
     }
-    (ErrorCode::SECURITY_DISABLED.0, Some(Str::from_static("No Authorizer is configured.")))
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, _q: DescribeAclsRequest) -> DescribeAclsResponse {
-    let (error_code, error_message) = refusal(head.access(&broker).cluster(Op::Describe));
-    DescribeAclsResponse { error_code, error_message, ..Default::default() }
+fn resource(acls: &[&Acl]) -> Option<DescribeAclsResource> {
+    let first = acls.first()?;
+    let described = acls.iter().map(|acl| AclDescription {
+        principal: Str::from(&acl.principal),
+        host: Str::from(&acl.host),
+        operation: acl.op.code(),
+        permission_type: permission_code(acl),
+    });
+    Some(DescribeAclsResource {
+        resource_type: first.kind.code(),
+        resource_name: Str::from(&first.name),
+        pattern_type: pattern_code(first),
+        acls: described.collect(),
+    })
+}
+
+async fn describe(
+    broker: &Broker,
+    head: &Head,
+    filter: Filter<'_>,
+) -> Result<Vec<DescribeAclsResource>, Failed> {
+    admit(broker, head.access(broker).cluster(Op::Describe))?;
+    filter.check().map_err(|why| (ErrorCode::INVALID_REQUEST, why))?;
+    // Tools list what they have just changed through another broker. Without a quorum they see what this one serves by.
+    if broker.metadata.quorum().has_quorum {
+        topic_admin::catch_up(broker).await?;
+    }
+    let security = broker.replicas.authorizer.security();
+    let found: Vec<&Acl> = security.acls.keys().filter(|acl| filter.matches(acl)).collect();
+    let by_resource = found.chunk_by(|a, b| (a.kind, &a.name, a.is_prefix) == (b.kind, &b.name, b.is_prefix));
+    Ok(by_resource.filter_map(resource).collect())
+}
+
+pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeAclsRequest) -> DescribeAclsResponse {
+    let filter = Filter {
+        kind: q.resource_type_filter,
+        name: q.resource_name_filter.as_deref(),
+        pattern: q.pattern_type_filter,
+        principal: q.principal_filter.as_deref(),
+        host: q.host_filter.as_deref(),
+        op: q.operation,
+        permission: q.permission_type,
+    };
+    match describe(&broker, &head, filter).await {
+        Ok(resources) => DescribeAclsResponse { resources, ..Default::default() },
+        Err((code, why)) => DescribeAclsResponse {
+            error_code: code.0,
+            error_message: Some(Str::from(why)),
+            ..Default::default()
+        },
+    }
 }

@@ -1,15 +1,41 @@
-//! CreateAcls (30), versions 1-3. Refused as by Kafka without an authorizer, see DescribeAcls (29).
+//! CreateAcls (30), versions 1-3. The valid ACLs of a request take effect together, on this broker before the answer.
+//!
+//! Like Kafka: one that exists already is no error. Differs: one with an unknown number or ANY gets 42 by itself.
 
-use super::k29_describe_acls::refusal;
+use super::k29_describe_acls::admit;
+use super::topic_admin::Failed;
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::security::Op;
+use crate::security::{Op, acls};
+use protocol::message::k30_create_acls::request::AclCreation;
 use protocol::message::k30_create_acls::response::AclCreationResult;
 use protocol::message::k30_create_acls::{CreateAclsRequest, CreateAclsResponse};
+use protocol::{ErrorCode, Str};
+use raft::Acl;
+use rules::access::Binding;
 use std::sync::Arc;
 
+fn acl(c: &AclCreation) -> Result<Acl, Failed> {
+    let binding = Binding {
+        kind: c.resource_type,
+        name: c.resource_name.as_str(),
+        pattern: c.resource_pattern_type,
+        principal: c.principal.as_str(),
+        host: c.host.as_str(),
+        op: c.operation,
+        permission: c.permission_type,
+    };
+    binding.acl().map_err(|why| (ErrorCode::INVALID_REQUEST, why))
+}
+
 pub async fn handle(broker: Arc<Broker>, head: Head, q: CreateAclsRequest) -> CreateAclsResponse {
-    let (error_code, error_message) = refusal(head.access(&broker).cluster(Op::Alter));
-    let results = vec![AclCreationResult { error_code, error_message }; q.creations.len()];
-    CreateAclsResponse { results, ..Default::default() }
+    let admitted = admit(&broker, head.access(&broker).cluster(Op::Alter));
+    let asked: Vec<_> = q.creations.iter().map(|c| admitted.clone().and_then(|()| acl(c))).collect();
+    let valid = asked.iter().flatten().cloned().collect();
+    let done = acls::alter(&broker, &head.who, valid, Vec::new()).await;
+    let results = asked.into_iter().map(|acl| match acl.and(done.clone()) {
+        Ok(()) => AclCreationResult::default(),
+        Err((code, why)) => AclCreationResult { error_code: code.0, error_message: Some(Str::from(why)) },
+    });
+    CreateAclsResponse { results: results.collect(), ..Default::default() }
 }

@@ -1,15 +1,90 @@
-//! DeleteAcls (31), versions 1-3. Refused as by Kafka without an authorizer, see DescribeAcls (29).
+//! DeleteAcls (31), versions 1-3. All that the filters match goes together, on this broker before the answer.
+//!
+//! Like Kafka: an ACL is listed under each filter that matches it. Differs: a filter with unknown numbers gets 42 for all.
 
-use super::k29_describe_acls::refusal;
+use super::k29_describe_acls::admit;
+use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::security::Op;
-use protocol::message::k31_delete_acls::response::DeleteAclsFilterResult;
+use crate::limits;
+use crate::security::{Op, acls};
+use protocol::message::k31_delete_acls::request::DeleteAclsFilter;
+use protocol::message::k31_delete_acls::response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use protocol::message::k31_delete_acls::{DeleteAclsRequest, DeleteAclsResponse};
+use protocol::{ErrorCode, Str};
+use raft::Acl;
+use rules::access::{Filter, pattern_code, permission_code};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+fn filter(f: &DeleteAclsFilter) -> Result<Filter<'_>, Failed> {
+    let filter = Filter {
+        kind: f.resource_type_filter,
+        name: f.resource_name_filter.as_deref(),
+        pattern: f.pattern_type_filter,
+        principal: f.principal_filter.as_deref(),
+        host: f.host_filter.as_deref(),
+        op: f.operation,
+        permission: f.permission_type,
+    };
+    filter.check().map(|()| filter).map_err(|why| (ErrorCode::INVALID_REQUEST, why))
+}
+
+fn result(found: Vec<&Acl>) -> DeleteAclsFilterResult {
+    let matching = found.into_iter().map(|acl| DeleteAclsMatchingAcl {
+        error_code: 0,
+        error_message: None,
+        resource_type: acl.kind.code(),
+        resource_name: Str::from(&acl.name),
+        pattern_type: pattern_code(acl),
+        principal: Str::from(&acl.principal),
+        host: Str::from(&acl.host),
+        operation: acl.op.code(),
+        permission_type: permission_code(acl),
+    });
+    DeleteAclsFilterResult { error_code: 0, error_message: None, matching_acls: matching.collect() }
+}
+
+async fn delete(
+    broker: &Broker,
+    head: &Head,
+    q: &DeleteAclsRequest,
+) -> Result<Vec<DeleteAclsFilterResult>, Failed> {
+    admit(broker, head.access(broker).cluster(Op::Alter))?;
+    // Otherwise an ACL that another broker has just confirmed would stay.
+    topic_admin::catch_up(broker).await?;
+    let security = broker.replicas.authorizer.security();
+    let mut by_name: BTreeMap<&str, Vec<&Acl>> = BTreeMap::new();
+    security.acls.keys().for_each(|acl| by_name.entry(&acl.name).or_default().push(acl));
+    let (mut results, mut gone, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
+    for f in &q.filters {
+        let filter = filter(f)?;
+        let found: Vec<&Acl> = match filter.only_name() {
+            Some(name) => {
+                by_name.get(name).into_iter().flatten().copied().filter(|a| filter.matches(a)).collect()
+            }
+            None => security.acls.keys().filter(|a| filter.matches(a)).collect(),
+        };
+        bytes += found.iter().map(|acl| acl.bytes() + size_of::<DeleteAclsMatchingAcl>()).sum::<usize>();
+        if bytes > limits::ANSWER_BYTES_MAX {
+            return Err((
+                ErrorCode::INVALID_REQUEST,
+                "too much for one answer: send fewer filters at once".into(),
+            ));
+        }
+        gone.extend(found.iter().copied());
+        results.push(result(found));
+        // A filter may walk all ACLs, and this thread serves other clients, too.
+        tokio::task::yield_now().await;
+    }
+    let gone = gone.into_iter().cloned().collect();
+    acls::alter(broker, &head.who, Vec::new(), gone).await.map(|()| results)
+}
+
 pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteAclsRequest) -> DeleteAclsResponse {
-    let (error_code, error_message) = refusal(head.access(&broker).cluster(Op::Alter));
-    let one = DeleteAclsFilterResult { error_code, error_message, ..Default::default() };
-    DeleteAclsResponse { filter_results: vec![one; q.filters.len()], ..Default::default() }
+    let filter_results = delete(&broker, &head, &q).await.unwrap_or_else(|(code, why)| {
+        let (error_code, error_message) = (code.0, Some(Str::from(why)));
+        vec![DeleteAclsFilterResult { error_code, error_message, matching_acls: Vec::new() }; q.filters.len()]
+    });
+    DeleteAclsResponse { filter_results, ..Default::default() }
 }

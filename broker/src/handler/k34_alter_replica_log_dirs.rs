@@ -22,7 +22,7 @@ fn place(broker: &Broker, access: Access<'_>, dir: &Path, topic: &str, partition
     let Some(dir) = broker.replicas.dirs().iter().find(|d| d.path == dir) else {
         return ErrorCode::LOG_DIR_NOT_FOUND;
     };
-    let topic = match access.topic(Op::Describe, topic) {
+    let topic = match access.quiet().or_cluster(Op::Alter).topic(Op::Describe, topic) {
         Ok(topic) => topic,
         Err(e) => return e,
     };

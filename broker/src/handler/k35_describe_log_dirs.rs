@@ -54,7 +54,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeLogDirsRequest) 
     if let Err(e) = head.access(&broker).cluster(Op::Describe) {
         return DescribeLogDirsResponse { error_code: e.0, ..Default::default() };
     }
-    let all: Vec<_> = head.access(&broker).topics(Op::Describe).collect();
+    let all: Vec<_> = head.access(&broker).or_cluster(Op::Describe).topics(Op::Describe).collect();
     let pairs = |t: &DescribableLogDirTopic| -> Vec<(String, i32)> {
         t.partitions.iter().map(|p| (t.topic.to_string(), *p)).collect()
     };

@@ -4,7 +4,7 @@ use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::limits;
-use crate::security::Op;
+use crate::security::{Kind, Op};
 use crate::topics::{TopicEntry, is_internal};
 use protocol::ids::BrokerId;
 use protocol::message::k37_create_partitions::request::CreatePartitionsTopic;
@@ -64,7 +64,14 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: CreatePartitionsRequest)
             _ if twice.contains(&t.name) => {
                 Err((ErrorCode::INVALID_REQUEST, "the topic stands twice in the request".to_string()))
             }
-            Ok(topic) => grow(&broker, &topic, t, q.validate_only, &mut partitions_left).await,
+            Ok(topic) => {
+                let result = grow(&broker, &topic, t, q.validate_only, &mut partitions_left).await;
+                if !q.validate_only {
+                    let detail = format!("{} partitions", t.count);
+                    access.changed(Op::Alter, Kind::Topic, &t.name, &detail, topic_admin::code_of(&result));
+                }
+                result
+            }
             Err(e) => Err(e),
         };
         let (code, why) = result.err().unzip();

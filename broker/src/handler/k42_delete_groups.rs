@@ -3,7 +3,7 @@
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::groups::{self, Request};
-use crate::security::Op;
+use crate::security::{Kind, Op};
 use protocol::message::k42_delete_groups::response::DeletableGroupResult;
 use protocol::message::k42_delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use std::sync::Arc;
@@ -16,6 +16,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteGroupsRequest) -> 
             Ok(()) => groups::code(&broker, Request::Delete { group }).await,
             Err(e) => e,
         };
+        head.access(&broker).changed(Op::Delete, Kind::Group, name, "", code);
         results.push(DeletableGroupResult { group_id: name.clone(), error_code: code.0 });
     }
     DeleteGroupsResponse { results, ..Default::default() }

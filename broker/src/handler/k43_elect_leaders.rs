@@ -5,7 +5,7 @@
 use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::security::Op;
+use crate::security::{Kind, Op};
 use crate::topics::TopicEntry;
 use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
 use protocol::message::k43_elect_leaders::response::{PartitionResult, ReplicaElectionResult};
@@ -71,14 +71,15 @@ async fn elect(
     let one = |t: &TopicEntry, index| {
         plan(&image, TopicPartition { topic: t.id, partition: PartitionIndex(index) }, unclean)
     };
+    let of_cluster = access.quiet().or_cluster(Op::Alter);
     let mut plans: Vec<Plan> = Vec::new();
     for asked in q.topic_partitions.iter().flatten() {
-        let t = access.topic(Op::Describe, &asked.topic);
+        let t = of_cluster.topic(Op::Describe, &asked.topic);
         let planned = asked.partitions.iter().map(|i| (*i, t.clone().and_then(|t| one(&t, *i))));
         plans.push((asked.topic.clone(), planned.collect()));
     }
     if q.topic_partitions.is_none() {
-        for t in access.topics(Op::Describe) {
+        for t in of_cluster.topics(Op::Describe) {
             let needed = (0..t.count())
                 .map(|i| (i, one(&t, i)))
                 .filter(|(_, p)| *p != Err(ErrorCode::ELECTION_NOT_NEEDED));
@@ -87,7 +88,11 @@ async fn elect(
     }
     let due: BTreeSet<Election> = plans.iter().flat_map(|(_, all)| all).filter_map(|(_, p)| p.ok()).collect();
     for some in Vec::from_iter(due).chunks(ELECTIONS_MAX) {
-        topic_admin::propose(broker, Command::ElectLeaders { unclean, partitions: some.to_vec() }).await?;
+        let command = Command::ElectLeaders { unclean, partitions: some.to_vec() };
+        let result = topic_admin::propose(broker, command).await;
+        let detail = format!("{} {} elections", some.len(), if unclean { "unclean" } else { "preferred" });
+        access.changed(Op::Alter, Kind::Cluster, raft::CLUSTER_NAME, &detail, topic_admin::code_of(&result));
+        result?;
     }
     let after = broker.metadata.image();
     let answer = |(topic, all): Plan| {

@@ -12,7 +12,7 @@ use crate::config::broker::Reader;
 use crate::config::{Kind, group, topic};
 use crate::dispatch::Head;
 use crate::limits;
-use crate::security::{Access, Op};
+use crate::security::{self, Access, Op};
 use crate::topics::is_internal;
 use protocol::ids::TopicId;
 use protocol::message::k44_incremental_alter_configs::request::AlterConfigsResource;
@@ -136,6 +136,18 @@ async fn alter_group(broker: &Broker, r: &AlterConfigsResource, validate_only: b
     Ok(())
 }
 
+/// Tells the audit log the names of the configs. A value may be a secret.
+fn record(access: Access<'_>, r: &AlterConfigsResource, code: ErrorCode) {
+    let names = r.configs.iter().map(|c| c.name.as_str()).collect::<Vec<_>>().join(", ");
+    let (kind, name, detail) = match (r.resource_type, r.resource_name.as_str()) {
+        (TOPIC, name) => (security::Kind::Topic, name, names),
+        (GROUP, name) => (security::Kind::Group, name, names),
+        (_, "") => (security::Kind::Cluster, raft::CLUSTER_NAME, names),
+        (_, id) => (security::Kind::Cluster, raft::CLUSTER_NAME, format!("broker {id}: {names}")),
+    };
+    access.changed(Op::AlterConfigs, kind, name, &detail, code);
+}
+
 /// What became of each resource. The client needs `op` on it.
 pub async fn alter_all(
     broker: &Broker,
@@ -149,13 +161,20 @@ pub async fn alter_all(
     }
     let caught_up = topic_admin::catch_up(broker).await;
     // A request waits between its topics, and one that takes a name meanwhile is not meant.
-    let found: Vec<_> = resources.iter().map(|r| access.topic(op, &r.resource_name).map(|t| t.id)).collect();
+    let found: Vec<_> =
+        resources.iter().map(|r| access.quiet().topic(op, &r.resource_name).map(|t| t.id)).collect();
     let mut out = Vec::with_capacity(resources.len());
     for (r, found) in resources.iter().zip(found) {
         let is_once = seen.get(&(r.resource_type, &r.resource_name)) == Some(&1);
         let result = match right(access, op, r.resource_type, &r.resource_name).and(caught_up.clone()) {
             Err(e) => Err(e),
-            Ok(()) if is_once => alter(broker, found, r, validate_only).await,
+            Ok(()) if is_once => {
+                let result = alter(broker, found, r, validate_only).await;
+                if !validate_only {
+                    record(access, r, topic_admin::code_of(&result));
+                }
+                result
+            }
             Ok(()) => Err((ErrorCode::INVALID_REQUEST, "the resource stands twice in the request".into())),
         };
         let (code, why) = result.err().unzip();

@@ -17,6 +17,7 @@ use protocol::{ErrorCode, Str};
 use std::sync::Arc;
 
 fn check(broker: &Broker, access: Access<'_>, topic: &str, p: &ReassignablePartition) -> Result<(), Failed> {
+    let access = access.quiet().or_cluster(Op::Alter);
     let topic = access.topic(Op::Describe, topic).map_err(topic_admin::refused)?;
     let Some(now) = topic.state.partition(p.partition_index) else {
         return Err((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic has no such partition".into()));
@@ -36,13 +37,14 @@ pub async fn handle(
     head: Head,
     q: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
-    if let Err(e) = head.access(&broker).cluster(Op::Alter) {
-        return AlterPartitionReassignmentsResponse { error_code: e.0, ..Default::default() };
-    }
+    let access = head.access(&broker);
+    let right = access.cluster(Op::Alter);
     let mut responses = Vec::with_capacity(q.topics.len());
     for t in &q.topics {
         let partition = |p: &ReassignablePartition| {
-            let (code, why) = check(&broker, head.access(&broker), &t.name, p).err().unzip();
+            let checked =
+                right.map_err(topic_admin::refused).and_then(|()| check(&broker, access, &t.name, p));
+            let (code, why) = checked.err().unzip();
             ReassignablePartitionResponse {
                 partition_index: p.partition_index,
                 error_code: code.unwrap_or_default().0,
@@ -51,6 +53,9 @@ pub async fn handle(
         };
         let partitions = t.partitions.iter().map(partition).collect();
         responses.push(ReassignableTopicResponse { name: t.name.clone(), partitions });
+    }
+    if let Err(e) = right {
+        return AlterPartitionReassignmentsResponse { error_code: e.0, responses, ..Default::default() };
     }
     AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: q.allow_replication_factor_change,

@@ -4,7 +4,7 @@ use crate::broker::Broker;
 use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
 use crate::groups::{self, Key, Reply, Request};
-use crate::security::Op;
+use crate::security::{Kind, Op};
 use protocol::ErrorCode;
 use protocol::message::k47_offset_delete::response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -27,7 +27,13 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetDeleteRequest) -> 
     let asked = q.topics.iter().flat_map(|t| {
         t.partitions.iter().map(|p| (t.name.to_string(), p.partition_index)).collect::<Vec<Key>>()
     });
-    let (known, unknown): (Vec<Key>, Vec<Key>) = asked.partition(|k| refusal(k).is_none());
+    let (mut known, mut missing) = (Vec::new(), Vec::new());
+    for key in asked {
+        match refusal(&key) {
+            None => known.push(key),
+            Some(code) => missing.push((key, code)),
+        }
+    }
     let (group, keys) = (q.group_id.to_string(), known.clone());
     let answer = match q.group_id.is_empty() {
         true => Err(ErrorCode::INVALID_GROUP_ID),
@@ -38,11 +44,14 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetDeleteRequest) -> 
             })
         }
     };
+    for (at, (topic, _)) in known.iter().enumerate() {
+        let code = answer.as_ref().map_or_else(|e| *e, |codes| codes.get(at).copied().unwrap_or_default());
+        access.changed(Op::Delete, Kind::Group, &q.group_id, &format!("offsets of {topic}"), code);
+    }
     let codes = match answer {
         Ok(codes) => codes,
         Err(e) => return OffsetDeleteResponse { error_code: e.0, ..Default::default() },
     };
-    let missing = unknown.into_iter().filter_map(|k| refusal(&k).map(|code| (k, code)));
     let mut topics: Vec<OffsetDeleteResponseTopic> = Vec::new();
     for ((name, partition_index), code) in known.into_iter().zip(codes).chain(missing) {
         let partition = OffsetDeleteResponsePartition { partition_index, error_code: code.0 };

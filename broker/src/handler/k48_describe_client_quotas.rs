@@ -14,7 +14,7 @@ pub async fn handle(
     _q: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
     if let Err(e) = head.access(&broker).cluster(Op::DescribeConfigs) {
-        return DescribeClientQuotasResponse { error_code: e.0, ..Default::default() };
+        return DescribeClientQuotasResponse { error_code: e.0, entries: None, ..Default::default() };
     }
     DescribeClientQuotasResponse { error_message: None, ..Default::default() }
 }

@@ -36,8 +36,9 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeClusterRequest) 
         cluster_id: Str::from(&image.cluster_id),
         controller_id: super::k03_metadata::controller(&broker, &image, head.listener),
         brokers,
-        cluster_authorized_operations: authorized::if_asked(
-            head.access(&broker).cluster(Op::Describe).map_or(0, |()| authorized::CLUSTER),
+        cluster_authorized_operations: authorized::cluster(
+            head.access(&broker),
+            Op::Describe,
             q.include_cluster_authorized_operations,
         ),
         ..Default::default()

@@ -45,7 +45,7 @@ async fn describe(broker: &Broker, head: &Head, id: &str) -> Result<TxnView, Err
         return Err(ErrorCode::INVALID_REQUEST);
     }
     let mut view = transactions::describe(broker, id.to_string()).await?;
-    view.txn.partitions.retain(|(topic, _)| access.topic_name(Op::Describe, topic).is_ok());
+    view.txn.partitions.retain(|(topic, _)| access.quiet().topic_name(Op::Describe, topic).is_ok());
     Ok(view)
 }
 

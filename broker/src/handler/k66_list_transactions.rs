@@ -46,7 +46,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: ListTransactionsRequest)
     };
     match transactions::list(&broker, filter).await {
         Ok(mut all) => {
-            let access = head.access(&broker);
+            let access = head.access(&broker).quiet();
             all.retain(|v| access.transactional_id(Op::Describe, &v.id).is_ok());
             let state = |v: transactions::TxnView| TransactionState {
                 producer_id: v.txn.producer_id,

@@ -73,10 +73,11 @@ pub async fn handle(
     head: Head,
     q: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
-    let authorized_operations = authorized::if_asked(authorized::GROUP, q.include_authorized_operations);
     let (mut groups, mut seen) = (Vec::with_capacity(q.group_ids.len()), BTreeSet::new());
     for name in q.group_ids.iter().filter(|g| seen.insert(*g)) {
         let group_id = name.clone();
+        let authorized_operations =
+            authorized::group(head.access(&broker), name, q.include_authorized_operations);
         groups.push(match describe(&broker, &head, name).await {
             Ok(a) => DescribedGroup { group_id, authorized_operations, ..a },
             Err(e) => {

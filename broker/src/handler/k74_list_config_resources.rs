@@ -38,7 +38,8 @@ pub async fn handle(
         config_resources.push(ConfigResource { resource_name: Str::from(name), resource_type });
     };
     if is_asked(TOPIC) {
-        head.access(&broker).topics(Op::Describe).for_each(|t| add(TOPIC, &t.name));
+        let access = head.access(&broker).or_cluster(Op::DescribeConfigs);
+        access.topics(Op::Describe).for_each(|t| add(TOPIC, &t.name));
     }
     if is_asked(BROKER) {
         image.registered().filter(|(_, b)| b.is_live()).for_each(|(b, _)| add(BROKER, &b.0.to_string()));

@@ -5,7 +5,7 @@
 use super::shown_partition::Sight;
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::security::Op;
+use crate::security::{Access, Op};
 use crate::topics::{TopicEntry, is_internal};
 use protocol::message::k75_describe_topic_partitions::response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -45,14 +45,14 @@ fn described(
 }
 
 /// Kafka tells the operations of topics that are not there, too.
-fn missing(name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+fn missing(access: Access<'_>, name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
     let mut a = DescribeTopicPartitionsResponseTopic {
         name: Some(Str::from(name)),
         error_code: error.0,
         ..Default::default()
     };
     if error == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-        a.topic_authorized_operations = super::authorized::TOPIC;
+        a.topic_authorized_operations = super::authorized::topic(access, name, true);
         a.error_code = super::topic_admin::check_name(name).map_or_else(|(e, _)| e.0, |()| error.0);
     }
     a
@@ -96,7 +96,7 @@ pub async fn handle(
         let t = match access.topic(Op::Describe, &name) {
             Ok(t) => t,
             Err(e) => {
-                response.topics.push(missing(&name, e));
+                response.topics.push(missing(access, &name, e));
                 continue;
             }
         };
@@ -107,7 +107,7 @@ pub async fn handle(
         }
         a.topic_id = t.id.0;
         // There is no flag for it.
-        a.topic_authorized_operations = super::authorized::TOPIC;
+        a.topic_authorized_operations = super::authorized::topic(access, &name, true);
         a.is_internal = is_internal(&name);
         a.partitions = described(&sight, &t, skip, left);
         let next = skip + a.partitions.len();

@@ -19,7 +19,13 @@ const NO_QUORUM_MS: u64 = 10_000;
 /// An error of `Access`, with its text.
 pub fn refused(code: ErrorCode) -> Failed {
     let is_unknown = matches!(code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID);
-    (code, if is_unknown { "this topic does not exist" } else { "this is not allowed" }.to_string())
+    // Scripts look for these two words in what Kafka's tools print.
+    (code, if is_unknown { "this topic does not exist" } else { "Authorization failed." }.to_string())
+}
+
+/// NONE for a success.
+pub fn code_of<T>(result: &Result<T, Failed>) -> ErrorCode {
+    result.as_ref().err().map_or(ErrorCode::NONE, |(code, _)| *code)
 }
 
 /// Kafka's rule for topic names.

@@ -6,7 +6,9 @@
 
 use super::k00_produce::topic_of;
 use crate::broker::Broker;
+use crate::dispatch::Head;
 use crate::net::connection::Peer;
+use crate::security::Op;
 use crate::transactions::verify::{self, Asked};
 use protocol::ErrorCode;
 use protocol::message::k00_produce::ProduceRequest;
@@ -41,23 +43,24 @@ fn producer_of(request: &ProduceRequest) -> Result<Option<(i64, i16)>, ErrorCode
 pub fn check(
     broker: &Arc<Broker>,
     peer: &Peer,
-    version: i16,
+    head: &Head,
     origin: Origin,
     request: &ProduceRequest,
 ) -> Check {
-    let who = match producer_of(request) {
-        Ok(Some(who)) => who,
-        Ok(None) => return Check::Go,
-        Err(e) => return Check::Refused(e),
-    };
+    let Some(producer) = producer_of(request).transpose() else { return Check::Go };
     let Some(id) = request.transactional_id.as_ref().filter(|id| !id.is_empty()) else {
         return Check::Refused(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+    };
+    let (access, version) = (head.access(broker), head.version);
+    let who = match access.transactional_id(Op::Write, id).and(producer) {
+        Ok(who) => who,
+        Err(e) => return Check::Refused(e),
     };
     let now = broker.clock.now();
     let mut asked: Vec<Asked> = Vec::new();
     let mut waits = false;
     for t in &request.topic_data {
-        let Ok(topic) = topic_of(peer.access(broker), version, t) else { continue };
+        let Ok(topic) = topic_of(access.quiet(), version, t) else { continue };
         for p in &t.partition_data {
             let header = p.records.as_ref().and_then(|r| BatchHeader::read(&r.bytes()));
             let Some(h) = header.filter(BatchHeader::is_transactional) else { continue };

@@ -1,72 +1,215 @@
 //! The only way from a handler to topics, and the place where it says what it wants of groups, transactions and the
 //! cluster.
 //!
-//! Invariants: a name is judged before it is looked up, so a refusal does not tell whether it exists; an id is no secret
-//! and is looked up first. tests/tidy.rs keeps handlers from going around this. Made by `Head::access`.
+//! Invariants: a refusal of a name does not tell whether it exists; an id is no secret and is looked up first; every question
+//! is answered by the rules of that moment. tests/tidy.rs keeps handlers from going around this. Made by `Head::access`.
 
-use crate::topics::{TopicEntry, Topics};
+use super::audit::{self, Event, Outcome};
+use super::{Authorizer, Kind, Op, Who};
+use crate::broker::Broker;
+use crate::limits::logged;
+use crate::topics::TopicEntry;
 use protocol::ErrorCode;
 use protocol::ids::TopicId;
+use raft::CLUSTER_NAME;
+use rules::access::Rules;
+use rules::group::consumer::Sight;
 use std::sync::Arc;
-
-/// Kafka's ACL operations.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Op {
-    Read,
-    Write,
-    Create,
-    Delete,
-    Alter,
-    Describe,
-    ClusterAction,
-    DescribeConfigs,
-    AlterConfigs,
-    IdempotentWrite,
-    TwoPhaseCommit,
-}
-
-/// Kafka's types of resources.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    Topic,
-    Group,
-    TransactionalId,
-    Cluster,
-}
+use std::sync::atomic::Ordering;
+use storage::wrong::{self, Rule};
 
 /// What the sender of one request may do. An `Err` is the code to answer with.
 #[derive(Clone, Copy)]
 pub struct Access<'a> {
-    topics: &'a Topics,
+    broker: &'a Broker,
+    who: &'a Who,
+    api: &'static str,
+    is_quiet: bool,
+    /// A right on the cluster stands in for all that is asked.
+    is_granted: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Allowed,
+    /// It passes, because this is a dry run.
+    WouldDeny,
+    /// With the reason, unless that is the ACLs.
+    Denied(&'static str),
 }
 
 impl<'a> Access<'a> {
-    pub fn new(topics: &'a Topics) -> Access<'a> {
-        Access { topics }
+    /// `api` names the request in the audit log.
+    #[inline]
+    pub fn new(broker: &'a Broker, who: &'a Who, api: &'static str) -> Access<'a> {
+        Access { broker, who, api, is_quiet: false, is_granted: false }
     }
 
-    /// The one decision. Without an authorizer everybody may do everything, as in Kafka.
-    fn judge(&self, _op: Op, _kind: Kind, _name: &str) -> Result<(), ErrorCode> {
+    /// The same decisions, unrecorded: for what the client did not name, and for a second look.
+    #[inline]
+    pub fn quiet(self) -> Access<'a> {
+        Access { is_quiet: true, ..self }
+    }
+
+    /// Allows all that is asked next if the sender has `op` on the cluster. To lack it is no denial.
+    pub fn or_cluster(self, op: Op) -> Access<'a> {
+        Access { is_granted: self.verdict(op, Kind::Cluster, CLUSTER_NAME) == Verdict::Allowed, ..self }
+    }
+
+    /// For a request that has waited. It is judged again, because a right may have gone meanwhile.
+    #[inline]
+    pub fn after_waiting(self) -> Access<'a> {
+        Access { is_granted: wrong::is(Rule::ParkedFetchNotJudged), ..self }
+    }
+
+    fn authorizer(&self) -> &'a Authorizer {
+        &self.broker.replicas.authorizer
+    }
+
+    /// There is nothing to decide and nothing to record.
+    #[inline]
+    fn is_free(&self) -> bool {
+        !(self.authorizer().is_on() || self.broker.audit.is_on()) || self.who.is_trusted
+    }
+
+    #[inline]
+    fn are_rules_too_old(&self) -> bool {
+        let most = self.authorizer().max_age_ms.load(Ordering::Relaxed);
+        most > 0 && self.broker.metadata.controller_silent_ms() > most
+    }
+
+    /// Nobody may forge or shorten the audit log, and a right on all topics does not open it.
+    fn allows_on_audit_log(&self, rules: &Rules, op: Op) -> Result<bool, &'static str> {
+        let (principal, from) = (&*self.who.principal, self.who.address.ip());
+        match op {
+            Op::Read => Ok(rules.allows_by_name(principal, from, op, Kind::Topic, audit::TOPIC)),
+            _ if op != Op::AlterConfigs && self.broker.audit.is_on() => {
+                Err("only brokers change the audit log")
+            }
+            _ if rules.allows_all(principal) => Ok(true),
+            _ => Err("only super users change the audit log's topic"),
+        }
+    }
+
+    fn verdict(&self, op: Op, kind: Kind, name: &str) -> Verdict {
+        if self.is_free() {
+            return Verdict::Allowed;
+        }
+        let (rules, who) = (self.authorizer().rules(), self.who);
+        let allowed = if self.are_rules_too_old() && !rules.allows_all(&who.principal) && !rules.is_dry_run()
+        {
+            Err("the rules are older than security.rules.max.age.ms")
+        } else if kind == Kind::Topic
+            && name == audit::TOPIC
+            && !matches!(op, Op::Describe | Op::DescribeConfigs)
+        {
+            self.allows_on_audit_log(&rules, op)
+        } else if op == Op::Create && self.broker.audit.is_on() && name.replace('.', "_") == audit::TOPIC {
+            Err("the name collides with the audit log's")
+        } else {
+            Ok(self.is_granted || rules.allows(&who.principal, who.address.ip(), op, kind, name))
+        };
+        match allowed {
+            Ok(true) => Verdict::Allowed,
+            Ok(false) if rules.is_dry_run() => Verdict::WouldDeny,
+            Ok(false) => Verdict::Denied(""),
+            Err(why) => Verdict::Denied(why),
+        }
+    }
+
+    fn event<'e>(&'e self, op: Op, kind: Kind, resource: &'e str) -> Event<'e> {
+        Event {
+            principal: &self.who.principal,
+            address: Some(self.who.address.ip().to_canonical()).filter(|ip| !ip.is_unspecified()),
+            listener: &self.who.listener,
+            api: self.api,
+            operation: op.name(),
+            resource_type: kind.name(),
+            resource,
+            ..Event::default()
+        }
+    }
+
+    fn record(&self, verdict: Verdict, op: Op, kind: Kind, name: &str) {
+        let audit = &self.broker.audit;
+        let (outcome, detail, words) = match verdict {
+            Verdict::Allowed => {
+                let is_use = kind == Kind::Topic && matches!(op, Op::Read | Op::Write);
+                if is_use && audit.is_on() && self.who.is_first_use(op, name) {
+                    audit.record(&self.event(op, kind, name));
+                }
+                return;
+            }
+            Verdict::WouldDeny => (Outcome::WouldDeny, "", "would be denied"),
+            Verdict::Denied(why) => (Outcome::Denied, why, "is denied"),
+        };
+        self.authorizer().denials.fetch_add(1, Ordering::Relaxed);
+        if audit.is_on() {
+            return audit.record(&Event { outcome, detail, ..self.event(op, kind, name) });
+        }
+        let (who, from) = (logged(&self.who.principal), self.who.address.ip());
+        tracing::info!(
+            "{}: {who} from {from} {words} {op:?} on {kind:?} {} {detail}",
+            self.api,
+            logged(name)
+        );
+    }
+
+    #[inline(never)]
+    fn judge(&self, op: Op, kind: Kind, name: &str) -> Result<(), ErrorCode> {
+        let verdict = self.verdict(op, kind, name);
+        if !self.is_quiet && !self.is_free() {
+            self.record(verdict, op, kind, name);
+        }
+        match (verdict, kind) {
+            (Verdict::Allowed | Verdict::WouldDeny, _) => Ok(()),
+            (_, Kind::Topic) => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+            (_, Kind::Group) => Err(ErrorCode::GROUP_AUTHORIZATION_FAILED),
+            (_, Kind::TransactionalId) => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
+            _ => Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED),
+        }
+    }
+
+    /// What is remembered is not recorded again, and holds for any request.
+    fn may_remember(&self) -> bool {
+        !self.is_quiet && !self.is_granted
+    }
+
+    #[inline]
+    fn judge_entry(&self, op: Op, topic: &TopicEntry) -> Result<(), ErrorCode> {
+        if self.is_free() {
+            return Ok(());
+        }
+        // Before the rules are read: a decision must never be kept under a later epoch than its own.
+        let epoch = self.authorizer().epoch();
+        if self.who.memo.has(epoch, topic.serial, op) && !self.are_rules_too_old() {
+            return Ok(());
+        }
+        self.judge(op, Kind::Topic, &topic.name)?;
+        if self.may_remember() {
+            self.who.memo.keep(epoch, topic.serial, op);
+        }
         Ok(())
     }
 
-    /// UNKNOWN_TOPIC_OR_PARTITION if the cluster has no such topic.
+    /// UNKNOWN_TOPIC_OR_PARTITION if `op` is allowed, but the cluster has no such topic.
     pub fn topic(&self, op: Op, name: &str) -> Result<Arc<TopicEntry>, ErrorCode> {
-        self.topic_name(op, name)?;
-        self.topics.by_name(name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+        match self.broker.topics.by_name(name) {
+            Some(topic) => self.judge_entry(op, &topic).map(|()| topic),
+            None => self.topic_name(op, name).and(Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)),
+        }
     }
 
     /// UNKNOWN_TOPIC_ID if the cluster has no such topic.
     pub fn topic_by_id(&self, op: Op, id: TopicId) -> Result<Arc<TopicEntry>, ErrorCode> {
-        let topic = self.topics.by_id(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
-        self.topic_name(op, &topic.name)?;
-        Ok(topic)
+        let topic = self.broker.topics.by_id(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+        self.judge_entry(op, &topic).map(|()| topic)
     }
 
     /// The topics on which `op` is allowed, in the order of their ids.
     pub fn topics(&self, op: Op) -> impl Iterator<Item = Arc<TopicEntry>> + use<> {
-        let mut all = self.topics.all();
-        all.retain(|t| self.topic_name(op, &t.name).is_ok());
+        let mut all = self.broker.topics.all();
+        all.retain(|t| self.may(op, Kind::Topic, &t.name));
         all.sort_unstable_by_key(|t| t.id);
         all.into_iter()
     }
@@ -76,15 +219,68 @@ impl<'a> Access<'a> {
         self.judge(op, Kind::Topic, name)
     }
 
+    /// Whether the ACLs allow `op` on any topic, which need not exist. A dry run does not change the answer.
+    pub fn has_some_topic(&self, op: Op) -> bool {
+        !self.are_rules_too_old()
+            && self.authorizer().rules().allows_some_topic(&self.who.principal, self.who.address.ip(), op)
+    }
+
     pub fn group(&self, op: Op, id: &str) -> Result<(), ErrorCode> {
         self.judge(op, Kind::Group, id)
     }
 
     pub fn transactional_id(&self, op: Op, id: &str) -> Result<(), ErrorCode> {
-        self.judge(op, Kind::TransactionalId, id)
+        if self.is_free() {
+            return Ok(());
+        }
+        let (epoch, mut last) = (self.authorizer().epoch(), self.who.transaction.lock());
+        let is_last = op == Op::Write && last.as_ref().is_some_and(|(e, last)| *e == epoch && last == id);
+        if is_last && !self.are_rules_too_old() {
+            return Ok(());
+        }
+        self.judge(op, Kind::TransactionalId, id)?;
+        if op == Op::Write && self.may_remember() && id.len() <= crate::limits::TRANSACTIONAL_ID_MAX {
+            *last = Some((epoch, id.to_string()));
+        }
+        Ok(())
     }
 
     pub fn cluster(&self, op: Op) -> Result<(), ErrorCode> {
-        self.judge(op, Kind::Cluster, "kafka-cluster")
+        self.judge(op, Kind::Cluster, CLUSTER_NAME)
+    }
+
+    /// Whether such a request would pass. Nothing is recorded.
+    pub fn may(&self, op: Op, kind: Kind, name: &str) -> bool {
+        !matches!(self.verdict(op, kind, name), Verdict::Denied(_))
+    }
+
+    /// What a group needs to resolve this client's pattern; `None` while ACLs are off.
+    pub fn sight(&self) -> Option<Sight> {
+        let who = || (self.who.principal.clone(), self.who.address.ip());
+        self.authorizer().is_on().then(|| Sight { rules: Arc::clone(&self.authorizer().rules()), who: who() })
+    }
+
+    /// Records an administrator's change, with the code that it is answered with. A denial was recorded already.
+    pub fn changed(&self, op: Op, kind: Kind, name: &str, detail: &str, code: ErrorCode) {
+        let outcome = match code {
+            _ if self.is_quiet => return,
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED
+            | ErrorCode::GROUP_AUTHORIZATION_FAILED
+            | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => return,
+            ErrorCode::NONE => Outcome::Allowed,
+            ErrorCode::REQUEST_TIMED_OUT
+            | ErrorCode::UNKNOWN_SERVER_ERROR
+            | ErrorCode::KAFKA_STORAGE_ERROR
+            | ErrorCode::NOT_LEADER_OR_FOLLOWER
+            | ErrorCode::NOT_COORDINATOR
+            | ErrorCode::COORDINATOR_NOT_AVAILABLE => Outcome::Unknown,
+            _ => Outcome::Failed,
+        };
+        self.broker.audit.record(&Event {
+            kind: audit::Kind::Change,
+            outcome,
+            detail,
+            ..self.event(op, kind, name)
+        });
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a served API without a row does not compile. tests/tidy.rs holds each handler against its row.
 
-pub use super::access::Kind;
+pub use super::Kind;
 
 use super::Op;
 use protocol::api::SERVED;
@@ -14,7 +14,8 @@ pub const fn needs(key: i16) -> Option<&'static [(Op, Kind)]> {
     Some(match key {
         0 => &[(Write, Topic), (Write, TransactionalId)],
         1 | 61 => &[(Read, Topic)],
-        2 | 23 | 75 => &[(Describe, Topic)],
+        23 => &[(Describe, Topic), (ClusterAction, Cluster)],
+        2 | 75 => &[(Describe, Topic)],
         3 => &[(Describe, Topic), (Create, Cluster), (Create, Topic)],
         8 => &[(Read, Group), (Read, Topic)],
         9 | 69 => &[(Describe, Group), (Describe, Topic)],
@@ -24,7 +25,8 @@ pub const fn needs(key: i16) -> Option<&'static [(Op, Kind)]> {
         16 => &[(Describe, Cluster), (Describe, Group)],
         17 | 18 | 36 => &[],
         19 => &[(Create, Cluster), (Create, Topic), (DescribeConfigs, Topic)],
-        20 | 21 => &[(Delete, Topic)],
+        20 => &[(Delete, Topic), (Describe, Topic), (Delete, Cluster)],
+        21 => &[(Delete, Topic)],
         22 => &[(Write, TransactionalId), (IdempotentWrite, Cluster), (Write, Topic)],
         24 => &[(Write, TransactionalId), (Write, Topic), (ClusterAction, Cluster)],
         25 => &[(Write, TransactionalId), (Read, Group)],
@@ -32,7 +34,7 @@ pub const fn needs(key: i16) -> Option<&'static [(Op, Kind)]> {
         27 => &[(Alter, Cluster), (ClusterAction, Cluster)],
         28 => &[(Write, TransactionalId), (Read, Group), (Read, Topic)],
         29 | 35 | 46 | 50 | 55 | 60 => &[(Describe, Cluster)],
-        30 | 31 | 34 | 43 | 45 | 57 => &[(Alter, Cluster)],
+        30 | 31 | 34 | 43 | 45 | 51 | 57 => &[(Alter, Cluster)],
         32 => &[(DescribeConfigs, Topic), (DescribeConfigs, Group), (DescribeConfigs, Cluster)],
         33 | 44 => &[(AlterConfigs, Topic), (AlterConfigs, Group), (AlterConfigs, Cluster)],
         37 => &[(Alter, Topic)],
@@ -44,6 +46,11 @@ pub const fn needs(key: i16) -> Option<&'static [(Op, Kind)]> {
         68 => &[(Read, Group), (Describe, Topic)],
         _ => return None,
     })
+}
+
+/// Whether the API is an administrator's, whose changes the audit log must have.
+pub const fn administers(key: i16) -> bool {
+    matches!(key, 19..=21 | 27 | 30 | 31 | 33 | 37 | 42..=44 | 47 | 51)
 }
 
 const _: () = {

@@ -1,6 +1,17 @@
-//! Who may do what. There are no users and no rules, so everything is allowed; but every handler asks.
+//! Encryption (`tls`), who a client is (`login`, `names`), what it may do (`Access`), and the record of it (`audit`).
 
 mod access;
+pub mod acls;
 pub mod apis;
+pub mod audit;
+mod authorizer;
+pub mod login;
+pub mod names;
+pub mod passwords;
+pub mod tls;
+pub mod users;
 
-pub use access::{Access, Op};
+pub use access::Access;
+pub use acls::propose;
+pub use authorizer::{Authorizer, Who};
+pub use raft::{Kind, Op};

@@ -1,0 +1,47 @@
+//! Changes the cluster's ACLs, for CreateAcls, DeleteAcls and `lipno acl`. The caller has asked for the right.
+
+use super::{Access, Op, Who};
+use crate::broker::Broker;
+use crate::handler::error_of::of_refusal;
+use crate::handler::topic_admin::{self, Failed};
+use crate::limits::logged;
+use protocol::ErrorCode;
+use raft::{Acl, Command, SecurityChange};
+use rules::access;
+
+/// ACLs that one request adds or removes, as in Kafka.
+const CHANGES_MAX: usize = 10_000;
+
+/// Commits a change, which is in force on this broker when this returns. After REQUEST_TIMED_OUT it may still take effect.
+pub async fn propose(broker: &Broker, change: SecurityChange) -> Result<(), Failed> {
+    raft::machine::may_secure(&broker.metadata.image()).map_err(|r| (of_refusal(&r), r.to_string()))?;
+    topic_admin::propose(broker, Command::Secure(change)).await.map(drop)
+}
+
+/// Removes and adds ACLs, all or none, also while ACLs are off. Each one goes to the audit log.
+pub async fn alter(broker: &Broker, who: &Who, add: Vec<Acl>, remove: Vec<Acl>) -> Result<(), Failed> {
+    add.iter().try_for_each(access::check).map_err(|why| (ErrorCode::INVALID_REQUEST, why))?;
+    match add.len() + remove.len() {
+        0 => return Ok(()),
+        1..=CHANGES_MAX => {}
+        n => {
+            let code = if add.is_empty() { ErrorCode::INVALID_REQUEST } else { ErrorCode::POLICY_VIOLATION };
+            return Err((code, format!("a request changes at most {CHANGES_MAX} ACLs, not {n}")));
+        }
+    }
+    if let Some(acl) = add.iter().find(|acl| !access::is_host(&acl.host)) {
+        tracing::warn!(
+            "an ACL for the host {} matches no client: a host is one IP address, or *",
+            logged(&acl.host)
+        );
+    }
+    broker.audit.room().await;
+    let result = propose(broker, SecurityChange::Acls { add: add.clone(), remove: remove.clone() }).await;
+    for (api, acls) in [("DeleteAcls", remove), ("CreateAcls", add)] {
+        let access = Access::new(broker, who, api);
+        for acl in acls {
+            access.changed(Op::Alter, acl.kind, &acl.name, &acl.to_string(), topic_admin::code_of(&result));
+        }
+    }
+    result
+}

@@ -1,0 +1,124 @@
+//! The rules that this broker serves by, and who is at the other end of a connection.
+//!
+//! Invariants: nothing is allowed before the first image, which has all that was committed before this start; rules never go
+//! back; a change is in force here before its proposer hears of it. `Replicas` hands the images over.
+
+use arc_swap::{ArcSwap, Guard};
+use parking_lot::Mutex;
+use raft::{Image, Op, Security};
+use rules::access::{Memo, Rules};
+use std::collections::HashSet;
+use std::hash::BuildHasher;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// Topics of one connection whose first use is remembered. Above this the audit log hears of them again.
+const USED_MAX: usize = 16 * 1024;
+
+#[derive(Default)]
+pub struct Authorizer {
+    rules: ArcSwap<Rules>,
+    /// These two repeat what `rules` say, for requests that need no more.
+    epoch: AtomicU64,
+    is_off: AtomicBool,
+    pub(super) max_age_ms: AtomicU64,
+    pub(super) denials: AtomicU64,
+}
+
+impl Authorizer {
+    /// Takes over the users and ACLs of an image. Images must come one at a time and in their order.
+    pub fn follow(&self, image: &Image) {
+        let old = self.rules.load_full();
+        if Arc::ptr_eq(old.source(), &image.security) {
+            return;
+        }
+        let new = Arc::new(old.after(&image.security));
+        self.rules.store(new.clone());
+        self.epoch.store(new.epoch(), Ordering::Release);
+        self.is_off.store(!new.is_on(), Ordering::Release);
+        match (old.epoch() > 0 && old.is_on(), new.is_on()) {
+            (false, true) => tracing::info!("ACLs are on; the cluster has {}", image.security.acls.len()),
+            (true, false) => tracing::warn!("another broker's start has switched ACLs off"),
+            _ => {}
+        }
+    }
+
+    /// Grows with every change of users, ACLs or their settings, after `security` shows it.
+    #[inline]
+    pub fn epoch(&self) -> u64 {
+        self.epoch.load(Ordering::Acquire)
+    }
+
+    /// Whether ACLs are asked, if only in a dry run.
+    #[inline]
+    pub fn is_on(&self) -> bool {
+        !self.is_off.load(Ordering::Acquire)
+    }
+
+    pub fn security(&self) -> Arc<Security> {
+        self.rules.load().source().clone()
+    }
+
+    pub(super) fn rules(&self) -> Guard<Arc<Rules>> {
+        self.rules.load()
+    }
+
+    /// Denials since the start, those of a dry run included.
+    pub fn denials(&self) -> u64 {
+        self.denials.load(Ordering::Relaxed)
+    }
+
+    /// After so long without a word of the controller, only super users are served. 0 means never.
+    pub fn set_max_age_ms(&self, ms: u64) {
+        self.max_age_ms.store(ms, Ordering::Relaxed);
+    }
+}
+
+/// The other end of one connection, with what it was last allowed. A login makes a new one.
+#[derive(Debug)]
+pub struct Who {
+    /// Like `User:alice`.
+    pub principal: Arc<str>,
+    pub address: SocketAddr,
+    /// The listener's name.
+    pub listener: Arc<str>,
+    pub(super) is_trusted: bool,
+    pub(super) memo: Memo,
+    /// The transactional id that it last wrote with, and the epoch that allowed it.
+    pub(super) transaction: Mutex<Option<(u64, String)>>,
+    /// Hashes under a random key, so that no client can make two topics share one.
+    used: Mutex<HashSet<u64>>,
+}
+
+impl Who {
+    fn new(principal: &str, address: SocketAddr, listener: &str, is_trusted: bool) -> Arc<Who> {
+        let (principal, listener) = (principal.into(), listener.into());
+        let (memo, transaction, used) = Default::default();
+        Arc::new(Who { principal, address, listener, is_trusted, memo, transaction, used })
+    }
+
+    /// `name` is without `User:`.
+    pub fn user(name: &str, address: SocketAddr, listener: &str) -> Arc<Who> {
+        Who::new(&format!("User:{name}"), address, listener, false)
+    }
+
+    /// A client without a login or a certificate.
+    pub fn anonymous(address: SocketAddr, listener: &str) -> Arc<Who> {
+        Who::new("User:ANONYMOUS", address, listener, false)
+    }
+
+    /// Another broker, or the owner of the data folder: no rule applies, and `principal` is only for the audit log.
+    pub fn trusted(principal: &str, address: SocketAddr, listener: &str) -> Arc<Who> {
+        Who::new(principal, address, listener, true)
+    }
+
+    pub(super) fn is_first_use(&self, op: Op, topic: &str) -> bool {
+        let mut used = self.used.lock();
+        if used.len() >= USED_MAX {
+            used.clear();
+        }
+        let hash = used.hasher().hash_one((op, topic));
+        used.insert(hash)
+    }
+}
