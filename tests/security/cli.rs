@@ -201,3 +201,11 @@ fn the_socket_bears_a_long_path_a_crash_and_a_taken_name() {
     s.run().unwrap();
     assert!(s.log().contains("cannot reach this broker") && s.admin().is_served());
 }
+
+#[test]
+fn a_broker_without_logins_takes_commands_but_has_no_socket_file() {
+    let s = Secured::start(&["listeners=PLAINTEXT://127.0.0.1:0"]);
+    lipno(&s, "user add alice").unwrap();
+    assert!(lipno(&s, "user list").unwrap().starts_with("alice"));
+    assert!(!s.spec.data.join("admin.sock").exists());
+}

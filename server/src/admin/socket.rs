@@ -1,6 +1,8 @@
 //! Both ends of `admin.sock`. A connection carries one request and one answer in JSON, each ended by closing its direction.
 //!
 //! Invariants: the socket has mode 0600 before it listens; it is made and removed only under the lock of the metadata's folder.
+//! A broker without logins and ACLs has an abstract socket instead, because programs that copy its folder fail at a socket file. No
+//! file guards that one, so both ends check the other's user, and it serves only while ACLs are off.
 
 use super::{Reply, Request};
 use crate::broker::Broker;
@@ -9,7 +11,7 @@ use crate::config::BrokerConfig;
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,9 +49,16 @@ fn remove(path: &Path) -> io::Result<()> {
     std::fs::remove_file(path).or_else(|e| if e.kind() == ErrorKind::NotFound { Ok(()) } else { Err(e) })
 }
 
-fn listen(dir: &Path) -> io::Result<UnixListener> {
-    let (open, socket) = (File::open(dir)?, UnixSocket::new_stream()?);
+fn abstract_name(dir: &Path) -> io::Result<String> {
+    dir.metadata().map(|m| format!("\0lipno-admin-{}-{}", m.dev(), m.ino()))
+}
+
+fn listen(dir: &Path, has_file: bool) -> io::Result<UnixListener> {
     remove(&dir.join(NAME))?;
+    if !has_file {
+        return UnixListener::bind(abstract_name(dir)?);
+    }
+    let (open, socket) = (File::open(dir)?, UnixSocket::new_stream()?);
     socket.bind(short_path(&open))?;
     std::fs::set_permissions(dir.join(NAME), Permissions::from_mode(0o600))?;
     socket.listen(BACKLOG)
@@ -66,15 +75,16 @@ impl Socket {
     pub fn open(broker: &Arc<Broker>) -> Option<Socket> {
         let dir = folder(&broker.config);
         let path = dir.join(NAME);
-        let why = match listen(dir) {
+        let has_file = broker.config.security.is_secured() || broker.replicas.authorizer.is_on();
+        let why = match listen(dir, has_file) {
             Ok(listener) => {
-                return Some(Socket { path, task: tokio::spawn(accept(broker.clone(), listener)) });
+                return Some(Socket { path, task: tokio::spawn(accept(broker.clone(), listener, has_file)) });
             }
             Err(e) => {
                 format!("`lipno user` and `lipno acl` cannot reach this broker: {}: {e}", path.display())
             }
         };
-        match broker.config.security.is_secured() {
+        match has_file {
             true => tracing::warn!("{why}"),
             false => tracing::info!("{why}"),
         }
@@ -92,13 +102,13 @@ impl Drop for Socket {
 }
 
 /// One command after the other, so that two cannot both make the same user.
-async fn accept(broker: Arc<Broker>, listener: UnixListener) {
+async fn accept(broker: Arc<Broker>, listener: UnixListener, has_file: bool) {
     loop {
         let accepted = listener.accept().await;
         if accepted.is_err() {
             sleep(RETRY).await;
         }
-        if let Err(e) = async { serve(&broker, accepted?.0).await }.await {
+        if let Err(e) = async { serve(&broker, accepted?.0, has_file).await }.await {
             tracing::info!("{NAME}: a command was not answered: {e}");
         }
     }
@@ -110,10 +120,17 @@ async fn receive(stream: &mut UnixStream, bytes_max: u64) -> io::Result<Vec<u8>>
     Ok(raw)
 }
 
-async fn serve(broker: &Broker, mut stream: UnixStream) -> io::Result<()> {
+async fn serve(broker: &Broker, mut stream: UnixStream, has_file: bool) -> io::Result<()> {
     let uid = stream.peer_cred()?.uid();
+    if !has_file && ![0, rustix::process::geteuid().as_raw()].contains(&uid) {
+        return Ok(());
+    }
     let raw = timeout(TRANSFER, receive(&mut stream, REQUEST_BYTES_MAX)).await??;
     let reply = match serde_json::from_slice(&raw) {
+        Ok(_) if !has_file && broker.replicas.authorizer.is_on() => {
+            Err("another broker has turned ACLs on since this one started: ask that one, or restart this one"
+                .into())
+        }
         Ok(request) => super::answer(broker, uid, request).await,
         // The parser's own message may quote a password.
         Err(_) => Err("the broker does not understand this request: is it of another release?".into()),
@@ -121,10 +138,24 @@ async fn serve(broker: &Broker, mut stream: UnixStream) -> io::Result<()> {
     timeout(TRANSFER, stream.write_all(&serde_json::to_vec(&reply)?)).await?
 }
 
-async fn connect(dir: &Path) -> Result<UnixStream, String> {
+/// Anybody can take an abstract name, and must not be sent a password for that.
+async fn connect_abstract(config: &BrokerConfig) -> io::Result<UnixStream> {
+    let stream = UnixStream::connect(abstract_name(folder(config))?).await?;
+    let (me, other) = (rustix::process::geteuid().as_raw(), stream.peer_cred()?.uid());
+    match other == me || (me == 0 && other == config.metadata_log_dir.metadata()?.uid()) {
+        true => Ok(stream),
+        false => Err(ErrorKind::PermissionDenied.into()),
+    }
+}
+
+async fn connect(config: &BrokerConfig) -> Result<UnixStream, String> {
+    let dir = folder(config);
     let connected = async {
         let open = File::open(dir)?;
-        UnixStream::connect(short_path(&open)).await
+        match UnixStream::connect(short_path(&open)).await {
+            Err(e) if e.kind() == ErrorKind::NotFound => connect_abstract(config).await,
+            connected => connected,
+        }
     };
     connected.await.map_err(|e| {
         let advice = match e.kind() {
@@ -138,7 +169,7 @@ async fn connect(dir: &Path) -> Result<UnixStream, String> {
 /// Asks the broker that has these configs.
 pub(super) async fn ask(args: &Args, request: &Request) -> Result<Reply, String> {
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
-    let mut stream = connect(folder(&config)).await?;
+    let mut stream = connect(&config).await?;
     let talk = async {
         timeout(ANSWER, stream.write_all(&serde_json::to_vec(request)?)).await??;
         stream.shutdown().await?;
