@@ -9,6 +9,10 @@ use protocol::frame::FrameError;
 use std::io;
 use std::task::{Context, Poll};
 
+/// How long a client whose login was refused may take to close first. kafka-python throws away an answer that it reads together with
+/// the end of the stream, and would not learn of its wrong password.
+const REFUSED_MS: i64 = 500;
+
 /// Why a connection ends.
 #[derive(Debug, thiserror::Error)]
 pub enum Closed {
@@ -20,6 +24,8 @@ pub enum Closed {
     Frame(#[from] FrameError),
     #[error("{0}")]
     Request(String),
+    #[error("{0}")]
+    Login(String),
     #[error("idle for too long")]
     Idle,
     #[error("a request was begun but not completed in time")]
@@ -89,17 +95,19 @@ impl Connection {
         if closing.discards || !self.slots.is_empty() || self.out.len() + self.stream.unsent() > 0 {
             return None;
         }
-        // The client sees the end of the stream behind its last answer.
-        let shut = closing.lingers.then(|| self.stream.poll_shutdown(cx));
-        if matches!(shut, Some(Poll::Pending)) {
-            return None;
-        }
-        if matches!(shut, Some(Poll::Ready(Ok(())))) {
-            closing.discards = true;
-            closing.by_ms = closing.by_ms.min(self.broker.clock.mono_ms() + limits::LINGER_MS);
-            self.times.arm(&self.broker.clock, closing.by_ms);
-            return None;
-        }
-        self.closing.take().map(|c| c.why)
+        let wait_ms = match closing.why {
+            _ if !closing.lingers => None,
+            Closed::Login(_) => Some(REFUSED_MS),
+            // The client sees the end of the stream behind its last answer.
+            _ => match self.stream.poll_shutdown(cx) {
+                Poll::Ready(shut) => shut.is_ok().then_some(limits::LINGER_MS),
+                Poll::Pending => return None,
+            },
+        };
+        let Some(wait_ms) = wait_ms else { return self.closing.take().map(|c| c.why) };
+        closing.discards = true;
+        closing.by_ms = closing.by_ms.min(self.broker.clock.mono_ms() + wait_ms);
+        self.times.arm(&self.broker.clock, closing.by_ms);
+        None
     }
 }

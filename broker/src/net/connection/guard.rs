@@ -108,7 +108,7 @@ impl Connection {
         }
         self.answer_current(answer);
         if let Some(why) = close {
-            self.end(Closed::Request(why));
+            self.end(Closed::Login(why));
         }
         Poll::Ready(())
     }
