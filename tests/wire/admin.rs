@@ -421,6 +421,7 @@ fn nothing_at_all() {
         47: k47_offset_delete OffsetDeleteRequest OffsetDeleteResponse,
         48: k48_describe_client_quotas DescribeClientQuotasRequest DescribeClientQuotasResponse,
         50: k50_describe_user_scram_credentials DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse,
+        51: k51_alter_user_scram_credentials AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse,
         55: k55_describe_quorum DescribeQuorumRequest DescribeQuorumResponse,
         57: k57_update_features UpdateFeaturesRequest UpdateFeaturesResponse,
         60: k60_describe_cluster DescribeClusterRequest DescribeClusterResponse,

@@ -1,0 +1,24 @@
+//! Encryption, logins and rights, as clients and operators meet them at a real broker.
+//!
+//! Each test starts its own brokers on loopback (`lipno_tests::secure`) and talks to no other server.
+
+#![expect(clippy::disallowed_methods, reason = "certificates and sessions of a real broker end in real time")]
+
+mod acls;
+mod audit;
+mod brokers;
+mod cli;
+mod cluster;
+mod compose;
+mod cves;
+mod http;
+mod login;
+mod matrix;
+mod middle;
+mod names;
+mod peer;
+mod releases;
+mod tls;
+mod tls_files;
+mod users;
+mod wrong;
