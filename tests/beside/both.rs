@@ -2,7 +2,7 @@
 
 use crate::deviations;
 use lipno_tests::client::{Client, decode};
-use lipno_tests::wire::tree::Tree;
+use lipno_tests::wire::tree::{Tree, codes};
 use protocol::{Message, Uuid, api};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -12,11 +12,11 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 const PATIENCE: Duration = Duration::from_secs(30);
 
 pub struct Side {
-    /// Of brokers 1, 2 and so on.
-    addresses: Vec<String>,
+    /// Of brokers 1, 2 and so on, or of a secured broker's two listeners.
+    pub addresses: Vec<String>,
     /// The one that is asked.
     pub address: String,
-    client: Client,
+    pub client: Client,
     pub numbers: BTreeMap<&'static str, i64>,
     pub texts: BTreeMap<&'static str, String>,
     pub ids: BTreeMap<&'static str, Uuid>,
@@ -126,21 +126,6 @@ fn records(b: &[u8]) -> Tree {
         at += len;
     }
     Tree::List(out)
-}
-
-/// Every error code in an answer.
-pub fn codes(t: &Tree) -> Vec<i16> {
-    match t {
-        Tree::Struct(fields) => fields
-            .iter()
-            .flat_map(|(name, t)| match t {
-                Tree::Text(x) if name.ends_with("errorcode") => x.parse().into_iter().collect(),
-                t => codes(t),
-            })
-            .collect(),
-        Tree::List(all) => all.iter().flat_map(codes).collect(),
-        _ => Vec::new(),
-    }
 }
 
 impl Side {
@@ -271,7 +256,9 @@ impl Both {
 
     fn is_last_unexpected(&self) -> bool {
         let last = self.done.last();
-        last.is_some_and(|x| x.difference.as_ref().is_some_and(|d| deviations::find(x, d).is_none()))
+        last.is_some_and(|x| {
+            x.difference.as_ref().is_some_and(|d| deviations::find(deviations::OPEN, x, d).is_none())
+        })
     }
 
     /// The same, asked again while the answer only says "not yet".
@@ -308,8 +295,13 @@ impl Both {
         self.compare(key, version, label, &answers);
     }
 
-    fn compare<A: Debug>(&mut self, key: i16, version: i16, label: &str, answers: &[Option<A>; 2]) {
-        let [kafka, lipno] = answers.each_ref().map(|a| a.as_ref().map(|a| Tree::parse(&format!("{a:?}"))));
+    /// Notes an exchange: Kafka's answer and Lipno's, `None` for a closed connection.
+    pub fn compare<A: Debug>(&mut self, key: i16, version: i16, label: &str, answers: &[Option<A>; 2]) {
+        let trees = answers.each_ref().map(|a| a.as_ref().map(|a| Tree::parse(&format!("{a:?}"))));
+        self.compare_trees(key, version, label, trees);
+    }
+
+    pub fn compare_trees(&mut self, key: i16, version: i16, label: &str, [kafka, lipno]: [Option<Tree>; 2]) {
         let is_refused = kafka.as_ref().is_none_or(|t| codes(t).iter().any(|c| *c != 0));
         let difference = match (kafka.map(mask), lipno.map(mask)) {
             (None, None) => None,

@@ -16,7 +16,8 @@ const fn of(api: &'static str, label: &'static str, shows: &'static str, row: &'
     Deviation { api, label, shows, row }
 }
 
-pub const ALL: &[Deviation] = &[
+/// Of brokers without users and ACLs.
+pub const OPEN: &[Deviation] = &[
     of("Produce", "", "logappendtimems", "LogAppendTimeMs in the answer to a repeated batch"),
     of("Produce", "hangs", "baseoffset", "a partition that was added to a transaction but got no batch"),
     of(
@@ -47,17 +48,42 @@ pub const ALL: &[Deviation] = &[
     of("Fetch", AT_A_FOLLOWER, "", "a consumer's fetch at a follower"),
 ];
 
+/// Of brokers with users and ACLs.
+pub const SECURED: &[Deviation] = &[
+    of(
+        "Metadata",
+        "of an unknown topic",
+        r#"is Text("0"), not Text("3")"#,
+        "auto-created topics in Metadata",
+    ),
+    of("SaslAuthenticate", "two handshakes", "Lipno closes", "another request in the middle of a login"),
+    of(
+        "SaslAuthenticate",
+        "the first message of an unknown",
+        "errorcode",
+        "a SCRAM login of an unknown user",
+    ),
+    of("AlterUserScramCredentials", "both mechanisms", "errorcode", "both SCRAM mechanisms of a user"),
+    of("DescribeAcls", "the code UNKNOWN", "Kafka closes", UNKNOWN_CODE),
+    of("DescribeAcls", "a code that nobody knows", "errorcode", UNKNOWN_CODE),
+    of("DeleteAcls", "the code UNKNOWN", "Kafka closes", UNKNOWN_CODE),
+    of("CreateAcls", "the code UNKNOWN", "Kafka closes", UNKNOWN_CODE),
+    of("CreateAcls", "a filter's", r#"not Text("-1")"#, "an ACL with ANY or MATCH"),
+];
+
+const UNKNOWN_CODE: &str = "an ACL or a filter with an unknown code";
+
 /// Only a cluster has exchanges with this label.
 pub const AT_A_FOLLOWER: &str = "at a follower";
 
-pub fn find(x: &Exchange, difference: &str) -> Option<usize> {
-    ALL.iter().position(|d| d.api == x.api && x.label.starts_with(d.label) && difference.contains(d.shows))
+pub fn find(listed: &[Deviation], x: &Exchange, difference: &str) -> Option<usize> {
+    listed.iter().position(|d| d.api == x.api && x.label.starts_with(d.label) && difference.contains(d.shows))
 }
 
 /// Deviations without a row in the document.
-pub fn undocumented() -> usize {
+pub fn undocumented(listed: &[Deviation]) -> usize {
     let text = include_str!("../../docs/DEVIATIONS.md");
-    let missing: Vec<_> = ALL.iter().filter(|d| !text.contains(&format!("| {}", d.row))).collect();
+    let missing: Vec<_> = listed.iter().filter(|d| !text.contains(&format!("| {}", d.row))).collect();
     missing.iter().for_each(|d| println!("UNDOCUMENTED  {} {}: no row '{}'", d.api, d.label, d.row));
     missing.len()
 }

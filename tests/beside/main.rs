@@ -3,8 +3,11 @@
 //! `beside KAFKA LIPNO` takes the addresses of two fresh brokers and prints a table of what was compared. Ids, times, hosts and
 //! texts are masked: whether there is one is compared, not which. A difference must be listed in `deviations` with the words
 //! of docs/DEVIATIONS.md that give the reason; a listed one that does not show fails the run, as does an unlisted one.
-//! With three addresses on each side, separated by commas, it compares what only a cluster shows. Started by the ring (tests/conform).
+//! With three addresses on each side, separated by commas, it compares what only a cluster shows.
+//! `beside KAFKA LIPNO secured CA` compares users and ACLs. Each side then has two addresses: a plain listener for a super
+//! user, and SASL_SSL with a certificate of the CA in that PEM file. Started by the ring (tests/conform).
 
+mod accounts;
 mod admin;
 mod both;
 mod cluster;
@@ -13,6 +16,7 @@ mod groups;
 mod modern;
 mod probes;
 mod produce;
+mod secured;
 mod transactions;
 
 use both::Both;
@@ -26,14 +30,20 @@ const REFUSED_PER_API: usize = 3;
 fn main() -> ExitCode {
     let mut args = std::env::args().skip(1);
     let (Some(kafka), Some(lipno)) = (args.next(), args.next()) else {
-        eprintln!("usage: beside KAFKA LIPNO [AREA]   (addresses of two fresh brokers)");
+        eprintln!("usage: beside KAFKA LIPNO [AREA | secured CA]   (addresses of two fresh brokers)");
         return ExitCode::from(2);
     };
     let only = args.next();
     let mut b = Both::connect(&kafka, &lipno);
+    if let (Some("secured"), Some(ca)) = (only.as_deref(), args.next()) {
+        let tls = lipno_tests::secure::tls(&std::fs::read_to_string(ca).expect("the CA's file"), None);
+        secured::run(&mut b, &tls);
+        accounts::run(&mut b, &tls);
+        return report(&b, deviations::SECURED, true);
+    }
     if kafka.contains(',') {
         cluster::run(&mut b);
-        return report(&b, false);
+        return report(&b, deviations::OPEN, false);
     }
     let areas: [(&str, fn(&mut Both)); 7] = [
         ("produce", produce::run),
@@ -49,15 +59,15 @@ fn main() -> ExitCode {
             run(&mut b);
         }
     }
-    report(&b, only.is_none())
+    report(&b, deviations::OPEN, only.is_none())
 }
 
-fn report(b: &Both, whole: bool) -> ExitCode {
+fn report(b: &Both, listed: &[deviations::Deviation], whole: bool) -> ExitCode {
     let mut bad = 0;
     let mut used: BTreeMap<usize, usize> = BTreeMap::new();
     for x in &b.done {
         let Some(difference) = &x.difference else { continue };
-        match deviations::find(x, difference) {
+        match deviations::find(listed, x, difference) {
             Some(i) => *used.entry(i).or_default() += 1,
             None => {
                 bad += 1;
@@ -66,12 +76,12 @@ fn report(b: &Both, whole: bool) -> ExitCode {
         }
     }
     if whole {
-        let due = deviations::ALL.iter().enumerate().filter(|(_, d)| d.label != deviations::AT_A_FOLLOWER);
+        let due = listed.iter().enumerate().filter(|(_, d)| d.label != deviations::AT_A_FOLLOWER);
         for (i, d) in due.filter(|(i, _)| !used.contains_key(i)) {
             bad += 1;
             println!("GONE     deviation {i} ({}, {}) does not show any more: take it out", d.api, d.label);
         }
-        bad += deviations::undocumented();
+        bad += deviations::undocumented(listed);
     }
     println!("| API | versions | exchanges | of them refused |");
     println!("| --- | --- | --- | --- |");

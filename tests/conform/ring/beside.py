@@ -9,7 +9,8 @@ import subprocess
 from pathlib import Path
 
 from .broker import Broker, wait_for
-from .case import case
+from .case import Context, case
+from .certificates import Authority
 from .cluster import Cluster
 from .programs import Program, free_port
 
@@ -34,9 +35,9 @@ def answers(port):
         return False
 
 
-def kafka(context, port, java="java_command", node=1, voters=()):
+def kafka(context, port, java="java_command", node=1, voters=(), secured=None):
     """A Kafka node, broker and controller in one, of the version that this command has. `voters`: the controllers' ports of
-    nodes 1, 2 and so on, if there are several."""
+    nodes 1, 2 and so on, if there are several. `secured`: the port of a listener CLIENTS, and its settings."""
     folder = context.work / f"kafka-{node}"
     folder.mkdir()
     controller = voters[node - 1] if voters else free_port()
@@ -58,6 +59,11 @@ def kafka(context, port, java="java_command", node=1, voters=()):
         del settings["controller.quorum.bootstrap.servers"]
         settings["controller.quorum.voters"] = ",".join(f"{n}@127.0.0.1:{p}" for n, p in enumerate(voters, 1))
         settings.update(IN_A_CLUSTER)
+    if secured:
+        for key in ("listeners", "advertised.listeners"):
+            settings[key] += f",CLIENTS://127.0.0.1:{secured[0]}"
+        settings["listener.security.protocol.map"] += ",CLIENTS:SASL_SSL"
+        settings.update(secured[1])
     properties = folder / "server.properties"
     properties.write_text("".join(f"{k}={v}\n" for k, v in settings.items()))
     command = [*context.values[java], "kafka.tools.StorageTool", "format", *([] if voters else ["--standalone"])]
@@ -75,6 +81,39 @@ def beside(context):
         done = subprocess.run(command, capture_output=True, text=True, timeout=200)
         peer.kill()
         judge(context, done.returncode, done.stdout.splitlines())
+
+
+@case("beside: users and ACLs are Apache Kafka's", needs=["java"], limit=900, alone=True, full=True)
+def beside_secured(context: Context) -> None:
+    authority = Authority(context.work / "ca")
+    scram = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
+    both = {
+        "ssl.keystore.type": "PEM",
+        "ssl.keystore.location": authority.issue("broker"),
+        "sasl.enabled.mechanisms": "SCRAM-SHA-256,SCRAM-SHA-512",
+        "listener.name.clients.scram-sha-256.connections.max.reauth.ms": 3600000,
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        # Kafka's broker and controller reach each other without a login.
+        "super.users": "User:ANONYMOUS;User:admin",
+        "offsets.topic.num.partitions": 1,
+        "transaction.state.log.num.partitions": 1,
+        "log.retention.ms": -1,
+    }
+    theirs = {f"listener.name.clients.scram-sha-{bits}.sasl.jaas.config": scram for bits in (256, 512)}
+    theirs |= {f"{who}.append.linger.ms": "0" for who in ("controller.quorum", "group.coordinator")}
+    ours = {
+        "listeners": "PLAINTEXT://127.0.0.1:0,CLIENTS://127.0.0.1:0",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CLIENTS:SASL_SSL",
+        "lake.mode": "off",
+    }
+    with Broker(context.binary, context.work / "broker", [f"{k}={v}" for k, v in (both | ours).items()]) as broker:
+        plain, clients = free_port(), free_port()
+        with kafka(context, plain, secured=(clients, both | theirs)) as peer:
+            wait_for("Kafka to answer", lambda: answers(plain), 240)
+            command = [Path(context.binary).parent / "beside", f"127.0.0.1:{plain},127.0.0.1:{clients}", broker.bootstrap]
+            done = subprocess.run([*command, "secured", authority.certificate], capture_output=True, text=True, timeout=600)
+            peer.kill()
+    judge(context, done.returncode, (done.stdout + done.stderr).splitlines())
 
 
 def judge(context, code, shown):
