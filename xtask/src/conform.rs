@@ -85,9 +85,10 @@ fn java(conform: &Path) -> Result<(PathBuf, PathBuf), String> {
 /// The folder of the drivers that are written in Go.
 fn go(conform: &Path) -> Result<PathBuf, String> {
     let source = conform.join("drivers/go");
-    let files = ["go.mod", "go.sum", "line/line.go", "line/admin.go"];
-    let franz = ["franz/main.go", "franz/admin.go", "franz/console.go"];
-    let sarama = ["sarama/main.go", "sarama/copy.go", "sarama/admin.go", "sarama/terraform.go"];
+    let files = ["go.mod", "go.sum", "line/line.go", "line/admin.go", "line/security.go"];
+    let franz = ["franz/main.go", "franz/admin.go", "franz/console.go", "franz/security.go"];
+    let sarama =
+        ["sarama/main.go", "sarama/copy.go", "sarama/admin.go", "sarama/terraform.go", "sarama/security.go"];
     let inputs: Vec<PathBuf> = files.iter().chain(&franz).chain(&sarama).map(|f| source.join(f)).collect();
     prepared("go", &inputs, |dir| {
         let mut go = Command::new("go");
@@ -114,6 +115,17 @@ fn node(conform: &Path) -> Result<PathBuf, String> {
             "--silent",
         ]))
     })
+}
+
+/// The program, as conda-forge builds it.
+fn prometheus(conform: &Path) -> Result<PathBuf, String> {
+    let pinned = conform.join("prometheus.txt");
+    let dir = prepared("prometheus", std::slice::from_ref(&pinned), |dir| {
+        let mut mamba = Command::new("micromamba");
+        mamba.args(["create", "--quiet", "--yes", "--channel", "conda-forge", "--file"]).arg(&pinned);
+        check(mamba.arg("--prefix").arg(dir.join("env")))
+    })?;
+    Ok(dir.join("env/bin/prometheus"))
 }
 
 /// A `java` that Trino runs on: that of JAVA_HOME, of PATH, or one that a package installed.
@@ -156,6 +168,9 @@ fn missing() -> Vec<(&'static str, String)> {
     }
     if !has("kcat") {
         out.push(("kcat", "kcat (Debian's package of that name)".to_string()));
+    }
+    if !has("openssl") {
+        out.push(("openssl", "openssl: the certificates of secured brokers".to_string()));
     }
     if !has("cc") {
         out.push(("cc", "cc: the clock of lake_days.py".to_string()));
@@ -206,6 +221,11 @@ fn equip(ring: &mut Command, conform: &Path, lacks: impl Fn(&str) -> bool, full:
                 ),
             }
         }
+    }
+    if full && has("micromamba") {
+        ring.arg("--prometheus").arg(prometheus(conform)?);
+    } else if full {
+        println!("conform: Prometheus SKIPPED, not installed: micromamba");
     }
     if !lacks("python3.11") {
         let old = conform.join("requirements-librdkafka-2.0.2.txt");

@@ -30,6 +30,12 @@ import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.acl.AccessControlEntry;
+import org.apache.kafka.common.acl.AccessControlEntryFilter;
+import org.apache.kafka.common.acl.AclBinding;
+import org.apache.kafka.common.acl.AclBindingFilter;
+import org.apache.kafka.common.acl.AclOperation;
+import org.apache.kafka.common.acl.AclPermissionType;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.AuthorizationException;
 import org.apache.kafka.common.errors.FencedInstanceIdException;
@@ -38,6 +44,10 @@ import org.apache.kafka.common.errors.ProducerFencedException;
 import org.apache.kafka.common.errors.UnsupportedVersionException;
 import org.apache.kafka.common.header.Header;
 import org.apache.kafka.common.header.internals.RecordHeader;
+import org.apache.kafka.common.resource.PatternType;
+import org.apache.kafka.common.resource.ResourcePattern;
+import org.apache.kafka.common.resource.ResourcePatternFilter;
+import org.apache.kafka.common.resource.ResourceType;
 import org.apache.kafka.common.utils.AppInfoParser;
 
 public final class Driver {
@@ -74,6 +84,7 @@ public final class Driver {
             case "member" -> member(a);
             case "copy" -> copy(a);
             case "admin" -> admin(a);
+            case "acls" -> acls(a);
             default -> throw new IllegalArgumentException("no such operation: " + args[0]);
         }
         event(Map.of("event", "left"));
@@ -82,8 +93,25 @@ public final class Driver {
     /** Clients' properties: those of all operations and these pairs. */
     private static Properties properties(Map<String, Object> a, Object... pairs) {
         Map<String, Object> more = new HashMap<>();
+        if (a.get("security") instanceof Map<?, ?> security) secure(more, security);
         for (int i = 0; i < pairs.length; i += 2) more.put((String) pairs[i], pairs[i + 1]);
         return Clients.properties(Map.of("bootstrap", a.get("bootstrap"), "properties", more));
+    }
+
+    private static void secure(Map<String, Object> p, Map<?, ?> s) {
+        p.put("ssl.truststore.type", "PEM");
+        p.put("ssl.truststore.location", s.get("ca"));
+        if (s.get("mechanism") instanceof String mechanism) {
+            String module = mechanism.equals("PLAIN") ? "plain.PlainLoginModule" : "scram.ScramLoginModule";
+            p.put("security.protocol", "SASL_SSL");
+            p.put("sasl.mechanism", mechanism);
+            p.put("sasl.jaas.config", "org.apache.kafka.common.security.%s required username='%s' password='%s';"
+                .formatted(module, s.get("user"), s.get("password")));
+        } else {
+            p.put("security.protocol", "SSL");
+            p.put("ssl.keystore.type", "PEM");
+            p.put("ssl.keystore.location", s.get("certificate"));
+        }
     }
 
     private static int number(Map<String, Object> a, String name) {
@@ -235,6 +263,25 @@ public final class Driver {
             admin.deleteTopics(List.of(topic)).all().get();
             event(Map.of("event", "deleted", "topics", admin.listTopics().names().get()));
         }
+    }
+
+    private static void acls(Map<String, Object> a) throws Exception {
+        try (Admin admin = Admin.create(properties(a))) {
+            admin.createAcls(List.of(new AclBinding(
+                new ResourcePattern(ResourceType.TOPIC, (String) a.get("topic"), PatternType.PREFIXED),
+                new AccessControlEntry("User:alice", "*", AclOperation.WRITE, AclPermissionType.ALLOW)))).all().get();
+            admin.describeAcls(AclBindingFilter.ANY).values().get().forEach(acl -> tell("listed", acl));
+            AclBindingFilter bobs = new AclBindingFilter(ResourcePatternFilter.ANY,
+                new AccessControlEntryFilter("User:bob", null, AclOperation.ANY, AclPermissionType.ANY));
+            admin.deleteAcls(List.of(bobs)).all().get().forEach(acl -> tell("deleted", acl));
+        }
+    }
+
+    private static void tell(String kind, AclBinding acl) {
+        ResourcePattern r = acl.pattern();
+        AccessControlEntry e = acl.entry();
+        event(Map.of("event", kind, "acl", List.of(r.resourceType().code(), r.name(), r.patternType().code(),
+            e.principal(), e.host(), e.operation().code(), e.permissionType().code())));
     }
 
     /** The call that both versions have. */

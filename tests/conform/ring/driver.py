@@ -8,6 +8,7 @@ import sys
 import threading
 import time
 import traceback
+from types import ModuleType
 
 from . import records
 
@@ -94,15 +95,22 @@ def admin(library, a, event):
     library.admin(a["bootstrap"], a["topic"], a["filled"], event)
 
 
+def acls(library: ModuleType, a: dict[str, str], event: Events) -> None:
+    library.acls(a["bootstrap"], a["topic"], event)
+
+
 def main(client, operation, arguments):
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format="%(levelname)s %(name)s: %(message)s")
     library = importlib.import_module(f"ring.clients.{MODULES[client]}")
     event = Events()
     event(event="client", version=f"{client} {library.version()}")
-    operations = {"produce": produce, "consume": consume, "member": member, "copy": copy, "admin": admin}
+    operations = {"produce": produce, "consume": consume, "member": member, "copy": copy, "admin": admin, "acls": acls}
     code = 0
     try:
-        operations[operation](library, json.loads(arguments), event)
+        a = json.loads(arguments)
+        if "security" in a:
+            library.LOGIN.update(library.secured(a["security"]))
+        operations[operation](library, a, event)
         event(event="left")
     except Exception:
         traceback.print_exc()

@@ -12,6 +12,10 @@ Bytes are in base64. The first event is `{"event": "client", "version": ...}`.
   (`options`: configs, Python only).
 - copy (group, to, id, pause): copies the topic in transactions, offsets within; `pause` ms pass before each commit.
 - admin (filled, group): makes, grows, alters and deletes a topic, cuts the topic `filled`, lists groups; tells what it sees.
+- acls: lets alice write to topics that begin with `topic`, lists all ACLs and deletes those of bob (`listed`, `deleted`).
+
+Every operation takes `security`: the file `ca`, and either a file `certificate` that has the key too, or `mechanism`, `user`
+and `password`.
 """
 
 import itertools
@@ -90,7 +94,7 @@ CLIENTS = {
     ),
     # Their interfaces refuse a record with neither key nor value, that of kafka-python a header value of None, too.
     "kafka-python": Client(python("kafka-python"), both_null=False, null_header_values=False),
-    "aiokafka": Client(python("aiokafka"), both_null=False),
+    "aiokafka": Client(python("aiokafka"), both_null=False, lacks={"manages ACLs": "aiokafka has no calls for ACLs"}),
 }
 
 

@@ -5,6 +5,7 @@ const fs = require('node:fs')
 const readline = require('node:readline')
 const { setTimeout: sleep } = require('node:timers/promises')
 const { CompressionTypes, ConfigResourceTypes, Kafka, logLevel } = require('kafkajs')
+const { AclOperationTypes, AclPermissionTypes, AclResourceTypes, ResourcePatternTypes } = require('kafkajs')
 
 // Written at once: process.exit throws away what process.stdout still holds.
 const event = (kind, fields = {}) => fs.writeSync(1, JSON.stringify({ event: kind, ...fields }) + '\n')
@@ -13,9 +14,20 @@ const bytes = (text) => (text === null ? null : Buffer.from(text, 'base64'))
 const text = (value) => (value === null ? null : Buffer.from(value).toString('base64'))
 const stopped = () => new Promise((done) => process.stdin.resume().on('end', done))
 
+const secured = ({ ca, certificate, mechanism, user, password }) => {
+  const pem = certificate && fs.readFileSync(certificate)
+  return {
+    ssl: { ca: fs.readFileSync(ca), cert: pem, key: pem },
+    sasl: mechanism && { mechanism, username: user, password },
+    // Its default, 10 s before a session's end, would mean before every request here.
+    reauthenticationThreshold: 1000,
+  }
+}
+
 const kafka = (a) =>
   new Kafka({
     brokers: a.bootstrap.split(','),
+    ...(a.security && secured(a.security)),
     // A transaction begins while the last one's markers are still written, and is refused until then: its default
     // first pause of 300 ms would be spent on every one of them. Never giving up is what an idempotent producer needs.
     retry: { initialRetryTime: 30, retries: Number.MAX_SAFE_INTEGER },
@@ -174,9 +186,40 @@ async function admin(a) {
   await client.disconnect()
 }
 
+const tell = (kind, r) =>
+  event(kind, {
+    acl: [r.resourceType, r.resourceName, r.resourcePatternType, r.principal, r.host, r.operation, r.permissionType],
+  })
+
+async function acls(a) {
+  const client = kafka(a).admin()
+  await client.connect()
+  const write = {
+    resourceType: AclResourceTypes.TOPIC,
+    resourceName: a.topic,
+    resourcePatternType: ResourcePatternTypes.PREFIXED,
+    principal: 'User:alice',
+    host: '*',
+    operation: AclOperationTypes.WRITE,
+    permissionType: AclPermissionTypes.ALLOW,
+  }
+  await client.createAcls({ acl: [write] })
+  const all = {
+    resourceType: AclResourceTypes.ANY,
+    resourcePatternType: ResourcePatternTypes.ANY,
+    operation: AclOperationTypes.ANY,
+    permissionType: AclPermissionTypes.ANY,
+  }
+  const { resources } = await client.describeAcls(all)
+  for (const resource of resources) for (const acl of resource.acls) tell('listed', { ...resource, ...acl })
+  const { filterResponses } = await client.deleteAcls({ filters: [{ ...all, principal: 'User:bob' }] })
+  for (const acl of filterResponses[0].matchingAcls) tell('deleted', acl)
+  await client.disconnect()
+}
+
 async function main([operation, args]) {
   event('client', { version: `kafkajs ${require('kafkajs/package.json').version}` })
-  await { produce, consume, member, copy, admin }[operation](JSON.parse(args))
+  await { produce, consume, member, copy, admin, acls }[operation](JSON.parse(args))
   event('left')
 }
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from typing import Any
 
 import aiokafka
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, ConsumerRebalanceListener, TopicPartition
@@ -11,9 +12,13 @@ from aiokafka.coordinator.assignors.range import RangePartitionAssignor
 
 from .. import records
 from ..records import Record
+from . import keywords
 
 ERROR = aiokafka.errors.KafkaError
 SECONDS = 60
+# What every client of this process adds to its configs. The driver fills it from `secured`.
+LOGIN: dict[str, Any] = {}
+secured = keywords
 
 
 def version():
@@ -33,7 +38,7 @@ class Loop:
 
 async def _started(kind, *arguments, **options):
     # A client belongs to the loop in which it is made.
-    client = kind(*arguments, **options)
+    client = kind(*arguments, **LOGIN, **options)
     await client.start()
     return client
 
@@ -134,6 +139,7 @@ class Member(ConsumerRebalanceListener):
             heartbeat_interval_ms=1000,
             # Its own default is round-robin alone; range is what all libraries know.
             partition_assignment_strategy=(RangePartitionAssignor,),
+            **LOGIN,
             **options,
         )
         await c.start()

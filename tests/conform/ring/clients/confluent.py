@@ -1,20 +1,38 @@
 """confluent-kafka (librdkafka), the newest and 2.0.2."""
 
 import threading
+from collections.abc import Callable
+from typing import Any
 
 import confluent_kafka
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
-from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
+from confluent_kafka.admin import AclBinding, AclBindingFilter, AdminClient, ConfigResource, NewPartitions, NewTopic
 
 from .. import case, records
 from ..records import Record
 
 ERROR = KafkaException
 SECONDS = 60
+# What every client of this process adds to its configs. The driver fills it from `secured`.
+LOGIN: dict[str, Any] = {}
 
 
 def version():
     return f"{confluent_kafka.__version__} (librdkafka {confluent_kafka.libversion()[0]})"
+
+
+def secured(security: dict[str, str]) -> dict[str, Any]:
+    """A driver's argument `security`, as configs of librdkafka."""
+    trust = {"ssl.ca.location": security["ca"]}
+    if pem := security.get("certificate"):
+        return {**trust, "security.protocol": "SSL", "ssl.certificate.location": pem, "ssl.key.location": pem}
+    return {
+        **trust,
+        "security.protocol": "SASL_SSL",
+        "sasl.mechanism": security["mechanism"],
+        "sasl.username": security["user"],
+        "sasl.password": security["password"],
+    }
 
 
 class Sender:
@@ -24,6 +42,7 @@ class Sender:
         self.producer = Producer(
             {
                 "bootstrap.servers": bootstrap,
+                **LOGIN,
                 "compression.type": codec,
                 "enable.idempotence": idempotent,
                 "linger.ms": 5,
@@ -57,7 +76,7 @@ class Sender:
 
 def offsets_at(bootstrap, topic, partitions, time):
     """partition -> the first offset with this timestamp or a later one."""
-    c = Consumer({"bootstrap.servers": bootstrap, "group.id": f"confluent-{topic}"})
+    c = Consumer({"bootstrap.servers": bootstrap, **LOGIN, "group.id": f"confluent-{topic}"})
     found = c.offsets_for_times([TopicPartition(topic, p, time) for p in range(partitions)], timeout=SECONDS)
     c.close()
     return {p.partition: p.offset for p in found}
@@ -68,6 +87,7 @@ def consume(bootstrap, topic, partitions=records.PARTITIONS, start=None, count=N
     c = Consumer(
         {
             "bootstrap.servers": bootstrap,
+            **LOGIN,
             "group.id": f"confluent-{topic}",
             "enable.auto.commit": False,
             "logger": case.logger("librdkafka"),
@@ -94,6 +114,7 @@ class Member:
         self.stop = threading.Event()
         config = {
             "bootstrap.servers": bootstrap,
+            **LOGIN,
             "group.id": group,
             "auto.offset.reset": "earliest",
             "enable.auto.commit": False,
@@ -158,12 +179,13 @@ class Copier:
     def __init__(self, bootstrap, topic, to, group, transactional_id, options):
         self.to = to
         log = case.logger("librdkafka")
-        config = {"bootstrap.servers": bootstrap, "transactional.id": transactional_id, "logger": log}
+        config = {"bootstrap.servers": bootstrap, **LOGIN, "transactional.id": transactional_id, "logger": log}
         self.producer = Producer({**config, **options})
         _retried(self.producer.init_transactions, SECONDS)
         self.consumer = Consumer(
             {
                 "bootstrap.servers": bootstrap,
+                **LOGIN,
                 "group.id": group,
                 "auto.offset.reset": "earliest",
                 "enable.auto.commit": False,
@@ -204,7 +226,7 @@ class Copier:
 
 def admin(bootstrap, topic, filled, event):
     # Warnings and worse: it also tells of the partitions that are added here.
-    a = AdminClient({"bootstrap.servers": bootstrap, "log_level": 4})
+    a = AdminClient({"bootstrap.servers": bootstrap, **LOGIN, "log_level": 4})
     resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
 
     def done(futures):
@@ -226,3 +248,29 @@ def admin(bootstrap, topic, filled, event):
         event(event="cut", first=done(a.delete_records([TopicPartition(filled, 0, 5)])).low_watermark)
     done(a.delete_topics([topic]))
     event(event="deleted", topics=list(a.list_topics(timeout=SECONDS).topics))
+
+
+def acls_of(principal: str | None) -> AclBindingFilter:
+    return AclBindingFilter("ANY", None, "ANY", principal, None, "ANY", "ANY")
+
+
+def on_the_wire(a: AclBinding) -> list[int | str]:
+    return [
+        a.restype.value,
+        a.name,
+        a.resource_pattern_type.value,
+        a.principal,
+        a.host,
+        a.operation.value,
+        a.permission_type.value,
+    ]
+
+
+def acls(bootstrap: str, topic: str, event: Callable[..., None]) -> None:
+    a = AdminClient({"bootstrap.servers": bootstrap, **LOGIN})
+    write, bobs = AclBinding("TOPIC", topic, "PREFIXED", "User:alice", "*", "WRITE", "ALLOW"), acls_of("User:bob")
+    a.create_acls([write])[write].result(SECONDS)
+    for acl in a.describe_acls(acls_of(None)).result(SECONDS):
+        event(event="listed", acl=on_the_wire(acl))
+    for acl in a.delete_acls([bobs])[bobs].result(SECONDS):
+        event(event="deleted", acl=on_the_wire(acl))

@@ -2,6 +2,8 @@
 
 import threading
 import time
+from collections.abc import Callable
+from typing import Any
 
 import kafka
 from kafka import ConsumerRebalanceListener, KafkaAdminClient, KafkaConsumer, KafkaProducer, TopicPartition
@@ -10,8 +12,12 @@ from kafka.structs import OffsetAndMetadata
 
 from .. import records
 from ..records import Record
+from . import keywords
 
 ERROR = kafka.errors.KafkaError
+# What every client of this process adds to its configs. The driver fills it from `secured`.
+LOGIN: dict[str, Any] = {}
+secured = keywords
 
 
 def version():
@@ -24,6 +30,7 @@ class Sender:
     def __init__(self, bootstrap, codec, idempotent):
         self.producer = KafkaProducer(
             bootstrap_servers=bootstrap,
+            **LOGIN,
             compression_type=None if codec == "none" else codec,
             enable_idempotence=idempotent,
             linger_ms=5,
@@ -51,7 +58,7 @@ class Sender:
 
 def offsets_at(bootstrap, topic, partitions, time):
     """partition -> the first offset with this timestamp or a later one."""
-    c = KafkaConsumer(bootstrap_servers=bootstrap, enable_auto_commit=False)
+    c = KafkaConsumer(bootstrap_servers=bootstrap, **LOGIN, enable_auto_commit=False)
     found = c.offsets_for_times({TopicPartition(topic, p): time for p in range(partitions)})
     c.close()
     return {p.partition: o.offset for p, o in found.items()}
@@ -61,6 +68,7 @@ def consume(bootstrap, topic, partitions=records.PARTITIONS, start=None, count=N
     """`count` records from the offsets `start` on, or all from the beginning."""
     c = KafkaConsumer(
         bootstrap_servers=bootstrap,
+        **LOGIN,
         enable_auto_commit=False,
         auto_offset_reset="earliest",
         isolation_level="read_committed",
@@ -97,6 +105,7 @@ class Member(ConsumerRebalanceListener):
         self.topic = topic
         self.consumer = KafkaConsumer(
             bootstrap_servers=bootstrap,
+            **LOGIN,
             group_id=group,
             auto_offset_reset="earliest",
             enable_auto_commit=False,
@@ -136,10 +145,11 @@ class Copier:
 
     def __init__(self, bootstrap, topic, to, group, transactional_id, options):
         self.to = to
-        self.producer = KafkaProducer(bootstrap_servers=bootstrap, transactional_id=transactional_id, **options)
+        self.producer = KafkaProducer(bootstrap_servers=bootstrap, **LOGIN, transactional_id=transactional_id, **options)
         self.producer.init_transactions()
         self.consumer = KafkaConsumer(
             bootstrap_servers=bootstrap,
+            **LOGIN,
             group_id=group,
             auto_offset_reset="earliest",
             enable_auto_commit=False,
@@ -179,7 +189,7 @@ class Copier:
 
 
 def admin(bootstrap, topic, filled, event):
-    a = KafkaAdminClient(bootstrap_servers=bootstrap)
+    a = KafkaAdminClient(bootstrap_servers=bootstrap, **LOGIN)
 
     def resource(configs):
         return [ConfigResource(ConfigResourceType.TOPIC, topic, configs)]
@@ -200,4 +210,23 @@ def admin(bootstrap, topic, filled, event):
     event(event="cut", first=first[TopicPartition(filled, 0)]["low_watermark"])
     a.delete_topics([topic])
     event(event="deleted", topics=a.list_topics())
+    a.close()
+
+
+def acls(bootstrap: str, topic: str, event: Callable[..., None]) -> None:
+    a, k = KafkaAdminClient(bootstrap_servers=bootstrap, **LOGIN), kafka.admin
+
+    def of(principal: str | None) -> kafka.admin.ACLFilter:
+        anything = k.ResourcePatternFilter(k.ResourceType.ANY, None, k.ACLResourcePatternType.ANY)
+        return k.ACLFilter(principal, None, k.ACLOperation.ANY, k.ACLPermissionType.ANY, anything)
+
+    topics = k.ResourcePattern(k.ResourceType.TOPIC, topic, k.ACLResourcePatternType.PREFIXED)
+    a.create_acls([k.ACL("User:alice", "*", k.ACLOperation.WRITE, k.ACLPermissionType.ALLOW, topics)])
+    for kind, found in (("listed", a.describe_acls(of(None))[0]), ("deleted", a.delete_acls([of("User:bob")])[0][1])):
+        for e in found:
+            r = e.resource_pattern
+            event(
+                event=kind,
+                acl=[r.resource_type, r.resource_name, r.pattern_type, e.principal, e.host, e.operation, e.permission_type],
+            )
     a.close()

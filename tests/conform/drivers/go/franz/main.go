@@ -31,6 +31,8 @@ func client(a line.Arguments, options ...kgo.Opt) (*kgo.Client, error) {
 func common(a line.Arguments) []kgo.Opt {
 	return []kgo.Opt{
 		kgo.SeedBrokers(a.Brokers()...),
+		kgo.DialTLSConfig(a.Security.TLS),
+		mechanisms(a.Security),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()),
@@ -245,6 +247,6 @@ func admin(a line.Arguments) error {
 func main() {
 	line.Main("franz-go", "github.com/twmb/franz-go", map[string]line.Operation{
 		"produce": produce, "consume": consume, "member": member, "copy": copyTopic, "admin": admin,
-		"console": consolePages,
+		"console": consolePages, "acls": acls,
 	})
 }

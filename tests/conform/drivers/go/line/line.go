@@ -27,6 +27,7 @@ type Arguments struct {
 	PauseMs    int               `json:"pause"`
 	Filled     string            `json:"filled"`
 	Configs    map[string]string `json:"configs"`
+	Security   Security          `json:"security"`
 }
 
 // Brokers are the addresses of Bootstrap, which commas separate.

@@ -16,7 +16,7 @@ type administrator struct {
 }
 
 func admin(a line.Arguments) error {
-	client, err := sarama.NewClient(a.Brokers(), config())
+	client, err := sarama.NewClient(a.Brokers(), config(a))
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ func (copier) Setup(sarama.ConsumerGroupSession) error   { return nil }
 func (copier) Cleanup(sarama.ConsumerGroupSession) error { return nil }
 
 func (a copier) producer(partition int32) (sarama.AsyncProducer, error) {
-	c := config()
+	c := config(a.Arguments)
 	c.Producer.Transaction.ID = fmt.Sprintf("%s-%d", a.ID, partition)
 	// What a killed copier had committed of a group holds up the next one until its transaction ends by time: the id
 	// that would end it is only used once the partition has been given out.

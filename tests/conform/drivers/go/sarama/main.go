@@ -19,8 +19,9 @@ var codecs = map[string]sarama.CompressionCodec{
 	"zstd":   sarama.CompressionZSTD,
 }
 
-func config() *sarama.Config {
+func config(a line.Arguments) *sarama.Config {
 	c := sarama.NewConfig()
+	secure(c, a.Security)
 	c.Consumer.IsolationLevel = sarama.ReadCommitted
 	c.Consumer.Offsets.Initial = sarama.OffsetOldest
 	c.Consumer.Offsets.AutoCommit.Enable = false
@@ -49,7 +50,7 @@ func produce(a line.Arguments) error {
 				}
 			}
 			codec = b.Codec
-			c := config()
+			c := config(a)
 			c.Producer.Compression = codecs[codec]
 			var err error
 			if p, err = sarama.NewSyncProducer(a.Brokers(), c); err != nil {
@@ -71,7 +72,12 @@ func produce(a line.Arguments) error {
 			}
 			rows = append(rows, row)
 		}
-		return p.SendMessages(rows)
+		err := p.SendMessages(rows)
+		// The text of the whole list only counts its errors.
+		if each, ok := err.(sarama.ProducerErrors); ok {
+			return each[0]
+		}
+		return err
 	})
 	if err != nil {
 		return err
@@ -80,7 +86,7 @@ func produce(a line.Arguments) error {
 }
 
 func consume(a line.Arguments) error {
-	client, err := sarama.NewClient(a.Brokers(), config())
+	client, err := sarama.NewClient(a.Brokers(), config(a))
 	if err != nil {
 		return err
 	}
@@ -136,7 +142,7 @@ func consume(a line.Arguments) error {
 
 // Joins a group until standard input ends; the handler says what is done with a partition.
 func join(a line.Arguments, handler sarama.ConsumerGroupHandler) error {
-	group, err := sarama.NewConsumerGroup(a.Brokers(), a.Group, config())
+	group, err := sarama.NewConsumerGroup(a.Brokers(), a.Group, config(a))
 	if err != nil {
 		return err
 	}
@@ -215,5 +221,6 @@ func member(a line.Arguments) error { return join(a, reader{a.Topic}) }
 func main() {
 	line.Main("sarama", "github.com/IBM/sarama", map[string]line.Operation{
 		"produce": produce, "consume": consume, "member": member, "copy": copyTopic, "admin": admin, "terraform": terraform,
+		"acls": acls,
 	})
 }
