@@ -8,6 +8,7 @@ import argparse
 import contextlib
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -50,6 +51,7 @@ def arguments():
     p.add_argument("--spark-jars", help="folder of Spark's jars")
     p.add_argument("--old-spark-jars", help="folder of an older Spark's jars, with the oldest Iceberg")
     p.add_argument("--trino", nargs=2, metavar=("JAVA", "JARS"), help="java of version 25, folder of Trino's jars")
+    p.add_argument("--prometheus", help="the program")
     p.add_argument("--kcat", action="store_true")
     p.add_argument("--cc", action="store_true", help="cc is installed")
     p.add_argument("--missing", action="append", default=[], help="a toolchain that is not here, and why")
@@ -63,6 +65,7 @@ def arguments():
 
 def load_cases():
     from . import (  # noqa: F401
+        audit,
         backup,
         beside,
         compaction,
@@ -86,11 +89,14 @@ def load_cases():
         lake_truth,
         lake_truth_engines,
         lake_widening,
+        logins,
         matrix,
         mirror,
         produce_consume,
         programs,
         refusals,
+        secure_engines,
+        secure_tools,
         superset,
         tools,
         transactions,
@@ -191,10 +197,12 @@ def main():
     here = {"java"} if args.java else set()
     here |= {"kcat"} if args.kcat else set()
     here |= {"cc"} if args.cc else set()
+    here |= {"openssl"} if shutil.which("openssl") else set()
     here |= {"python3.11"} if args.old_python else set()
     here |= {"go"} if args.go else set()
     here |= {"node"} if args.node else set()
     here |= {"spark"} if args.spark_jars else set()
+    here |= {"prometheus"} if args.prometheus else set()
     here |= {"trino"} if args.trino else set()
     # Under CI a case that lacks it fails and says so.
     here |= {"root for a /tmp of its own"} if os.environ.get("CI") == "true" or private_tmp.is_possible() else set()
@@ -229,7 +237,7 @@ def main():
     # Broker data outside the project: it is large and of no use after the run.
     with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
         broker = Broker(args.broker, folder, SETTINGS)
-        jvm = Java(args.java, args.jars, args.classes, logs / "java.log") if args.java else None
+        jvm = Java(java_command(args.java, args.jars, args.classes), logs / "java.log") if args.java else None
         try:
             values = {
                 "bootstrap": broker.bootstrap,
@@ -240,6 +248,7 @@ def main():
                 "old_python": args.old_python,
                 "go": args.go,
                 "node": args.node,
+                "prometheus": args.prometheus,
                 "spark_command": args.spark_jars and spark_command(args.java, args.spark_jars, HERE / "java"),
                 "old_spark_command": args.old_spark_jars and spark_command(args.java, args.old_spark_jars, HERE / "java"),
                 "trino_command": args.trino and trino_command(args.trino[0], args.trino[1], HERE / "java"),

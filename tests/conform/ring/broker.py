@@ -41,11 +41,15 @@ class Broker:
     def lake(self):
         return self.data / "lake"
 
-    def start(self):
-        """Starts it, at the second time on the port that it had; returns when it serves."""
+    def command(self) -> list[str]:
         command = [self.binary, "--data-dir", str(self.data)]
         for s in [f"listeners=PLAINTEXT://{self.address}", "http.listeners=127.0.0.1:0", *ANY_DISK, *self.settings]:
             command += ["--set", s]
+        return command
+
+    def start(self):
+        """Starts it, at the second time on the port that it had; returns when it serves."""
+        command = self.command()
         # NO_COLOR: the log is read by programs.
         # Not ours: what a person's shell says to a broker or to the tools.
         kept = {k: v for k, v in os.environ.items() if not k.startswith("LIPNO_")}

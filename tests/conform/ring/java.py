@@ -40,9 +40,9 @@ def complaints(log, quiet):
 
 
 class Java:
-    def __init__(self, java, jars, classes, log):
+    def __init__(self, command, log):
         self.log = log
-        self.command = java_command(java, jars, classes)
+        self.command = command
         with Path(log).open("wb") as err:
             self.process = subprocess.Popen(
                 [*self.command, "Host"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=err, text=True
