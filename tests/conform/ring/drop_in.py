@@ -94,7 +94,8 @@ def compose_variables(context):
                     assert cluster.cluster_id == variables["CLUSTER_ID"]
                     produce(f"localhost:{port}", 50)
                 wait_for("the rows of both containers", lambda n=round_: rows(volume) == 100 * n)
-                assert not warned(log), log.read_text()
+                (warning,) = warned(log)
+                assert "lipno secure" in warning and "listeners.insecure.allow=" in warning, warning
                 is_new = "has no data: a new cluster begins there" in log.read_text()
                 assert is_new == (round_ == 1), log.read_text()
 
@@ -139,8 +140,8 @@ def server_properties(context):
         with started(context, folder, "--config", str(file)) as (_, log):
             produce(f"127.0.0.1:{port}", 10)
             wait_for("the rows", lambda: rows(f"{folder}/data") == 10)
-            (warning,) = warned(log)
-            assert "num.io.threads" in warning, warning
+            warnings = warned(log)
+            assert len(warnings) == 2 and all(w in "".join(warnings) for w in ("num.io.threads", "lipno secure")), warnings
             admin = AdminClient({"bootstrap.servers": f"127.0.0.1:{port}"})
             set_for_broker(admin, "log.retention.ms", "-1")
             assert retention(admin, "orders") == "-1"

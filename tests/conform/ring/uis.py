@@ -124,8 +124,7 @@ def console(context):
         shown,
         {
             "event": "shown",
-            # It hides the form for new users.
-            "missing": ["AlterUserSCRAMCredentials"],
+            "missing": [],
             "brokers": 1,
             "is controller": True,
             "broker configs": True,
