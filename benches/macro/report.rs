@@ -125,6 +125,8 @@ fn holds(g: Goal, ours: f64, kafka: Option<f64>) -> Option<bool> {
     }
     let beside = match kafka {
         Some(k) => ours <= k * g.of_kafka,
+        // Nothing is known of a goal that is only a share of Kafka's.
+        None if g.most.is_infinite() && g.least == 0.0 => return None,
         None => true,
     };
     Some(ours <= g.most && ours >= g.least && beside)
@@ -258,6 +260,12 @@ mod tests {
         let shown: Vec<String> =
             [0.0, 0.1234, 1.005, 12.34, 345.6, 17_400.0].iter().map(|v| short(*v)).collect();
         assert_eq!(shown, ["0", "0.123", "1.00", "12.3", "346", "17,400"]);
+    }
+
+    #[test]
+    fn a_share_of_kafka_is_not_judged_without_kafka() {
+        let half = crate::rows::of_kafka(0.5);
+        assert_eq!(reached((half, half), Some(1.0), None), "");
     }
 
     #[test]
