@@ -5,7 +5,7 @@
 
 use crate::clock;
 use crate::conn::Conn;
-use crate::{admin, system};
+use crate::{admin, system, tls};
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -107,6 +107,8 @@ pub struct Recipe {
     pub settings: Vec<String>,
     /// Killed with us even if we are killed; off where the extra exec would be measured.
     pub guarded: bool,
+    /// Its listener speaks TLS; see `encrypted`.
+    pub is_encrypted: bool,
     /// The clients' and that of the other brokers (Kafka's controller); the same after a restart.
     ports: (u16, u16),
     env: Vec<(&'static str, &'static str)>,
@@ -185,6 +187,7 @@ impl Recipe {
             dir,
             settings: Vec::new(),
             guarded: true,
+            is_encrypted: false,
             ports: free_ports()?,
             env: Vec::new(),
         })
@@ -193,6 +196,21 @@ impl Recipe {
     pub fn with(mut self, setting: &str) -> Recipe {
         self.settings.push(setting.into());
         self
+    }
+
+    /// With TLS for clients, and without a limit on new connections, as Kafka has it.
+    pub fn encrypted(mut self) -> Result<Recipe, String> {
+        self.is_encrypted = true;
+        self.settings.extend(tls::settings(&self.dir.with_extension("pem"))?);
+        let mut listeners = format!("listeners=SSL://127.0.0.1:{}", self.ports.0);
+        if self.system == System::Kafka {
+            listeners = format!("{listeners},CONTROLLER://127.0.0.1:{}", self.ports.1);
+            self = self
+                .with(&format!("advertised.{listeners}"))
+                .with("listener.security.protocol.map=CONTROLLER:PLAINTEXT,SSL:SSL")
+                .with("inter.broker.listener.name=SSL");
+        }
+        Ok(self.with(&listeners).with("max.connection.creation.rate=2147483647"))
     }
 
     /// Makes these the voters of one cluster, with ids from 1 on.
@@ -238,7 +256,8 @@ impl Recipe {
         command.envs(self.env.iter().copied());
         let began = clock::now();
         let child = command.spawn().map_err(|e| format!("{program}: {e}"))?;
-        let address = format!("127.0.0.1:{}", self.ports.0);
+        let scheme = if self.is_encrypted { tls::SCHEME } else { "" };
+        let address = format!("{scheme}127.0.0.1:{}", self.ports.0);
         Ok(Broker { child, address, recipe: self.clone(), began, ready: Duration::ZERO })
     }
 

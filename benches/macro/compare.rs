@@ -20,7 +20,7 @@ pub struct Options {
 }
 
 fn chosen(names: &[String]) -> Result<Vec<&'static Row>, String> {
-    let all = || ROWS.iter().chain(crate::cluster::ROWS);
+    let all = || ROWS.iter().chain(crate::cluster::ROWS).chain(crate::security::ROWS);
     let known = || all().map(|r| r.name).collect::<Vec<_>>().join(", ");
     if let Some(n) = names.iter().find(|n| !all().any(|r| r.name == n.as_str())) {
         return Err(format!("no row '{n}'; there are {}", known()));
@@ -39,9 +39,13 @@ struct Shared<'a> {
 }
 
 impl Shared<'_> {
-    fn running(&mut self) -> Result<&Broker, String> {
+    fn running(&mut self, is_encrypted: bool) -> Result<&Broker, String> {
+        if let Some(other) = self.broker.take_if(|b| b.recipe.is_encrypted != is_encrypted) {
+            other.stop()?;
+        }
         if !self.broker.as_mut().is_some_and(Broker::is_alive) {
-            self.broker = Some(self.context.recipe("shared")?.start()?);
+            let recipe = self.context.recipe("shared")?;
+            self.broker = Some(if is_encrypted { recipe.encrypted()? } else { recipe }.start()?);
         }
         self.broker.as_ref().ok_or_else(|| "no broker".into())
     }
@@ -56,8 +60,8 @@ impl Shared<'_> {
                 }
                 pass(c)?
             }
-            Run::Shared(pass) => {
-                let broker = Some(self.running()?);
+            Run::Shared(pass) | Run::Encrypted(pass) => {
+                let broker = Some(self.running(matches!(row.run, Run::Encrypted(_)))?);
                 pass(&Context { broker, ..*c })?
             }
         };
@@ -71,7 +75,7 @@ fn session(c: &Context<'_>, rows: &[&'static Row], first: Flavour, table: &mut T
         .iter()
         .copied()
         .filter(|r| runs(r, c.system, c.flavour, first))
-        .partition(|r| matches!(r.run, Run::Shared(_)));
+        .partition(|r| !matches!(r.run, Run::Own(_)));
     for row in together.into_iter().chain(own) {
         let result = shared.run(row);
         let shown = match &result {

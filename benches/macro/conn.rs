@@ -3,7 +3,7 @@
 //! Invariants: one write per request and as few reads as the kernel allows; the read buffer is reused, so the
 //! steady state allocates nothing; every read ends after `TIMEOUT`, so a dead broker never hangs a benchmark.
 
-use crate::wire;
+use crate::{tls, wire};
 use protocol::Message;
 use protocol::message::k18_api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use std::io::{ErrorKind, Write};
@@ -17,10 +17,12 @@ const FRAME_BYTES_MAX: usize = 256 << 20;
 
 pub struct Sender {
     stream: TcpStream,
+    tls: Option<tls::Session>,
 }
 
 pub struct Receiver {
     stream: TcpStream,
+    tls: Option<tls::Session>,
     buf: Vec<u8>,
     start: usize,
 }
@@ -32,13 +34,18 @@ pub struct Conn {
 }
 
 fn resolve(address: &str) -> Result<SocketAddr, String> {
-    let mut all = address.to_socket_addrs().map_err(|e| format!("{address}: {e}"))?;
+    let mut all =
+        address.trim_start_matches(tls::SCHEME).to_socket_addrs().map_err(|e| format!("{address}: {e}"))?;
     all.next().ok_or_else(|| format!("{address}: no such host"))
 }
 
 impl Sender {
     pub fn send(&mut self, frame: &[u8]) -> Result<(), String> {
-        self.stream.write_all(frame).map_err(|e| format!("sending a request: {e}"))
+        let sent = match &self.tls {
+            Some(session) => session.send(frame),
+            None => self.stream.write_all(frame),
+        };
+        sent.map_err(|e| format!("sending a request: {e}"))
     }
 }
 
@@ -63,11 +70,18 @@ impl Receiver {
             self.buf.reserve(want);
         }
         loop {
-            match rustix::io::read(&self.stream, rustix::buffer::spare_capacity(&mut self.buf)) {
+            let read = match &self.tls {
+                Some(session) => session.receive(&mut self.buf),
+                None => rustix::io::read(&self.stream, rustix::buffer::spare_capacity(&mut self.buf))
+                    .map_err(Into::into),
+            };
+            match read {
                 Ok(0) => return Err("the broker closed the connection".into()),
                 Ok(_) => return Ok(()),
-                Err(rustix::io::Errno::INTR) => {}
-                Err(rustix::io::Errno::AGAIN) => return Err(format!("no answer within {TIMEOUT:?}")),
+                Err(e) if e.kind() == ErrorKind::Interrupted => {}
+                Err(e) if e.kind() == ErrorKind::WouldBlock => {
+                    return Err(format!("no answer within {TIMEOUT:?}"));
+                }
                 Err(e) => return Err(format!("reading an answer: {e}")),
             }
         }
@@ -100,8 +114,10 @@ impl Conn {
             TcpStream::connect_timeout(&resolve(address)?, Duration::from_secs(5)).map_err(failed)?;
         stream.set_nodelay(true).map_err(failed)?;
         stream.set_read_timeout(Some(TIMEOUT)).map_err(failed)?;
-        let sender = Sender { stream: stream.try_clone().map_err(failed)? };
-        let receiver = Receiver { stream, buf: Vec::new(), start: 0 };
+        let encrypted = || tls::Session::over(stream.try_clone().map_err(failed)?);
+        let tls = address.starts_with(tls::SCHEME).then(encrypted).transpose()?;
+        let sender = Sender { stream: stream.try_clone().map_err(failed)?, tls: tls.clone() };
+        let receiver = Receiver { stream, tls, buf: Vec::new(), start: 0 };
         let mut conn = Conn { sender, receiver, versions: ApiVersionsResponse::default() };
         let asked = ApiVersionsRequest {
             client_software_name: "lipno-load".into(),
@@ -109,6 +125,14 @@ impl Conn {
         };
         conn.versions = conn.call_at(18, 3, &asked)?;
         Ok(conn)
+    }
+
+    /// Ends it in good order.
+    pub fn close(self) -> Result<(), String> {
+        self.sender
+            .tls
+            .map_or(Ok(()), |session| session.close())
+            .map_err(|e| format!("closing a connection: {e}"))
     }
 
     /// True if a broker accepts connections there; any other trouble is an error.
@@ -152,7 +176,7 @@ mod tests {
         let mut writer = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         writer.set_nodelay(true).unwrap();
         let stream = listener.accept().unwrap().0;
-        let mut r = Receiver { stream, buf: Vec::new(), start: 0 };
+        let mut r = Receiver { stream, tls: None, buf: Vec::new(), start: 0 };
         let frames: Vec<Vec<u8>> = [0usize, 1, 70_000, 5].iter().map(|n| vec![*n as u8; *n]).collect();
         let bytes: Vec<u8> =
             frames.iter().flat_map(|f| [&(f.len() as u32).to_be_bytes(), f.as_slice()].concat()).collect();

@@ -2,9 +2,10 @@
 //! `cargo xtask compare` build and call it.
 //!
 //! One mode a file: `produce`, `fetch` (with delivery to a waiting consumer), `crowd`, `transactions`, `members`,
-//! `compaction`, `lake`; `rows` is the table,
-//! `compare` runs it, `report` and `plot` show it. `wire` and `conn` are the client, `system` reads /proc.
+//! `compaction`, `lake`, `security`; `rows` is the table,
+//! `compare` runs it, `report` and `plot` show it. `wire`, `conn` and `tls` are the client, `system` reads /proc.
 
+mod acls;
 mod admin;
 mod broker;
 mod clock;
@@ -22,7 +23,9 @@ mod plot;
 mod produce;
 mod report;
 mod rows;
+mod security;
 mod system;
+mod tls;
 mod transactions;
 mod wire;
 

@@ -65,6 +65,8 @@ type Pass = fn(&Context<'_>) -> Result<Vec<f64>, String>;
 pub enum Run {
     /// One broker serves all rows of this kind, one after another.
     Shared(Pass),
+    /// The same, and its listener speaks TLS.
+    Encrypted(Pass),
     /// The row starts its own on an empty folder.
     Own(Pass),
 }
@@ -398,7 +400,7 @@ pub static ROWS: &[Row] = &[
 
 /// Runs a load on a fresh topic: warm-up, then `parts` measured ones with everything settled before each. Parts are
 /// short where much is written: the host takes free memory back within seconds.
-fn measured(
+pub fn measured(
     c: &Context<'_>,
     load: &Load,
     warm: Until,

@@ -89,9 +89,14 @@ pub fn sync_time(dir: &Path) -> Result<Histogram, String> {
 
 /// Brings the machine to the same state before each measured pass: nothing dirty, memory backed.
 pub fn settle(dir: &Path) -> Result<(), String> {
-    let f = File::open(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
-    rustix::fs::syncfs(&f).map_err(|e| format!("syncfs: {e}"))?;
+    sync(dir)?;
     touch_memory()
+}
+
+/// Returns when nothing is dirty on the file system of `dir`.
+pub fn sync(dir: &Path) -> Result<(), String> {
+    let f = File::open(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
+    rustix::fs::syncfs(&f).map_err(|e| format!("syncfs: {e}"))
 }
 
 /// A line that says what machine this is.
