@@ -24,10 +24,20 @@ pub enum FrameError {
 
 /// Takes the next frame, without its length, out of `buf`.
 pub fn cut(buf: &mut BytesMut, max: usize) -> Result<Cut, FrameError> {
+    // A request is at least a header of 8 bytes.
+    cut_between(buf, 8, max)
+}
+
+/// Like `cut`, for the bare SASL tokens that follow a SaslHandshake of version 0. They can be shorter than any request.
+pub fn cut_token(buf: &mut BytesMut, max: usize) -> Result<Cut, FrameError> {
+    cut_between(buf, 1, max)
+}
+
+#[inline]
+fn cut_between(buf: &mut BytesMut, min: i32, max: usize) -> Result<Cut, FrameError> {
     let Some(head) = buf.first_chunk::<4>() else { return Ok(Cut::Need(4 - buf.len())) };
     let size = i32::from_be_bytes(*head);
-    // A request is at least a header of 8 bytes.
-    if size < 8 {
+    if size < min {
         return Err(FrameError::BadSize(size));
     }
     let len = size as usize;

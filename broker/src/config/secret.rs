@@ -14,7 +14,13 @@ pub const BYTES_MAX: usize = 1024;
 pub struct Secret(Vec<u8>);
 
 impl Secret {
-    /// Blanks around the text do not count, because files end with a line break. The error says what a secret must be.
+    /// A password or a key, exactly as it is given.
+    pub fn new(bytes: impl Into<Vec<u8>>) -> Secret {
+        Secret(bytes.into())
+    }
+
+    /// A cluster's secret. Blanks around the text do not count, because files end with a line break.
+    /// The error says what a secret must be.
     pub fn parse(text: &[u8]) -> Result<Secret, String> {
         let text = text.trim_ascii();
         match (BYTES_MIN..=BYTES_MAX).contains(&text.len()) {
@@ -33,6 +39,11 @@ impl Secret {
 
     pub fn reveal(&self) -> &[u8] {
         &self.0
+    }
+
+    /// `None` if it is not UTF-8.
+    pub fn reveal_text(&self) -> Option<&str> {
+        str::from_utf8(&self.0).ok()
     }
 }
 

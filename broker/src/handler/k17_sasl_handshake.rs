@@ -1,4 +1,6 @@
-//! SaslHandshake (17), versions 0-1. All listeners are PLAINTEXT, so a client with SASL configured is told at once, as by Kafka.
+//! SaslHandshake (17), versions 0-1. Only one that is out of turn comes here: `security::login` answers the others.
+//!
+//! The listener has no SASL, or the client has a session without an end. It is told at once, as by Kafka.
 
 use crate::broker::Broker;
 use crate::dispatch::Head;

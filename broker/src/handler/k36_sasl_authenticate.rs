@@ -1,4 +1,4 @@
-//! SaslAuthenticate (36), versions 0-2. No listener asks for it, see SaslHandshake (17).
+//! SaslAuthenticate (36), versions 0-2. Only one that is out of turn comes here, see SaslHandshake (17).
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
@@ -13,7 +13,7 @@ pub async fn handle(
 ) -> SaslAuthenticateResponse {
     SaslAuthenticateResponse {
         error_code: ErrorCode::ILLEGAL_SASL_STATE.0,
-        error_message: Some(Str::from_static("this listener is PLAINTEXT and asks for no authentication")),
+        error_message: Some(Str::from_static("this listener has no SASL, or the login is done already")),
         ..Default::default()
     }
 }
