@@ -1,14 +1,18 @@
-//! DescribeUserScramCredentials (50), version 0. There are no users in this version: none are listed, and one that is named is unknown.
+//! DescribeUserScramCredentials (50), version 0. The mechanisms and iterations of the users that are named, or of all.
 
+use super::topic_admin::catch_up;
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::security::Op;
-use protocol::message::k50_describe_user_scram_credentials::request::UserName;
-use protocol::message::k50_describe_user_scram_credentials::response::DescribeUserScramCredentialsResult;
+use protocol::message::k50_describe_user_scram_credentials::response::{
+    CredentialInfo, DescribeUserScramCredentialsResult as Described,
+};
 use protocol::message::k50_describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
 use protocol::{ErrorCode, Str};
+use raft::machine::users::{Hash, User};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 pub async fn handle(
@@ -16,18 +20,52 @@ pub async fn handle(
     head: Head,
     q: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    if let Err(e) = head.access(&broker).cluster(Op::Describe) {
-        return DescribeUserScramCredentialsResponse { error_code: e.0, ..Default::default() };
-    }
-    let unknown = |u: &UserName| {
-        let why = format!("Attempt to describe a user credential that does not exist: {}", u.name);
-        DescribeUserScramCredentialsResult {
-            user: u.name.clone(),
-            error_code: ErrorCode::RESOURCE_NOT_FOUND.0,
-            error_message: Some(Str::from(why)),
-            ..Default::default()
-        }
+    let named = q.users.unwrap_or_default();
+    let answer = |code: ErrorCode, results| DescribeUserScramCredentialsResponse {
+        error_code: code.0,
+        error_message: None,
+        results,
+        ..Default::default()
     };
-    let results = q.users.iter().flatten().map(unknown).collect();
-    DescribeUserScramCredentialsResponse { error_message: None, results, ..Default::default() }
+    let mut allowed = head.access(&broker).cluster(Op::Describe);
+    // Tools list what they have just changed through another broker. Without a quorum they see whom this one lets in.
+    if allowed.is_ok() && broker.metadata.quorum().has_quorum {
+        allowed = catch_up(&broker).await.map_err(|(code, _)| code);
+    }
+    if let Err(code) = allowed {
+        // Kafka, too, leaves the names of these results empty.
+        return answer(code, named.iter().map(|_| refused("", code, None)).collect());
+    }
+    let security = broker.replicas.authorizer.security();
+    if named.is_empty() {
+        return answer(
+            ErrorCode::NONE,
+            security.users.iter().map(|(name, user)| described(name, user)).collect(),
+        );
+    }
+    let mut times = HashMap::<&str, usize>::new();
+    named.iter().for_each(|u| *times.entry(u.name.as_str()).or_default() += 1);
+    let results = named.iter().map(|u| u.name.as_str()).filter_map(|name| {
+        let (code, why) = match (times.remove(name)?, security.users.get(name)) {
+            (1, Some(user)) => return Some(described(name, user)),
+            (1, None) => {
+                (ErrorCode::RESOURCE_NOT_FOUND, "Attempt to describe a user credential that does not exist")
+            }
+            _ => (ErrorCode::DUPLICATE_RESOURCE, "The request names this user more than once"),
+        };
+        Some(refused(name, code, Some(format!("{why}: {name}").into())))
+    });
+    answer(ErrorCode::NONE, results.collect())
+}
+
+fn described(name: &str, user: &User) -> Described {
+    let info = |hash: Hash| {
+        Some(CredentialInfo { mechanism: hash.code(), iterations: user.credential(hash)?.iterations as i32 })
+    };
+    let credential_infos = Hash::ALL.into_iter().filter_map(info).collect();
+    Described { user: name.into(), credential_infos, ..Default::default() }
+}
+
+fn refused(name: &str, code: ErrorCode, error_message: Option<Str>) -> Described {
+    Described { user: name.into(), error_code: code.0, error_message, credential_infos: Vec::new() }
 }

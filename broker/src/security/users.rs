@@ -1,0 +1,132 @@
+//! Changes users: for Kafka's API, for the commands of `lipno user`, and for the users that configs name.
+//!
+//! Invariant: a password leaves this file only as SCRAM's keys, never in a command or a message.
+
+use crate::broker::Broker;
+use crate::config::secret::Secret;
+use crate::handler::topic_admin::catch_up;
+use protocol::ErrorCode;
+use raft::SecurityChange;
+use raft::machine::users::{AlterUsers, Credential, Hash, Key, UserChange, Users};
+use ring::digest::{SHA256, digest};
+use rules::login::{NAME_BYTES_MAX, scram};
+use std::collections::BTreeSet;
+
+/// Every snapshot of the metadata has all users, each with some 700 bytes.
+const USERS_MAX: usize = 20_000;
+const PASSWORD_BYTES_MAX: usize = 4096;
+
+/// The error says what a name must be.
+pub fn check_name(name: &str) -> Result<(), String> {
+    match (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control) {
+        true => Ok(()),
+        false => Err(format!("a user's name has 1 to {NAME_BYTES_MAX} bytes and no control characters")),
+    }
+}
+
+fn random() -> Vec<u8> {
+    digest(&SHA256, Secret::random().reveal()).as_ref().to_vec()
+}
+
+/// Takes milliseconds.
+fn credentials(name: &str, password: &Secret, hashes: &[Hash]) -> Result<Vec<Credential>, String> {
+    check_name(name)?;
+    let password = password.reveal();
+    if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains(&0) {
+        return Err(format!(
+            "the password of '{name}' must have 1 to {PASSWORD_BYTES_MAX} bytes, none of them zero"
+        ));
+    }
+    let make = |hash: &Hash| {
+        scram::of_password(*hash, scram::ITERATIONS_MIN, scram::word_of(&random()).as_bytes(), password)
+    };
+    Ok(hashes.iter().map(make).collect())
+}
+
+/// Applies all changes or none, and returns when this broker has them. REQUEST_TIMED_OUT means that the outcome is unknown.
+pub async fn alter(broker: &Broker, changes: Vec<UserChange>) -> Result<(), (ErrorCode, String)> {
+    if changes.is_empty() {
+        return Ok(());
+    }
+    if are_too_many(&broker.replicas.authorizer.security().users, &changes) {
+        return Err((ErrorCode::POLICY_VIOLATION, format!("a cluster has at most {USERS_MAX} users")));
+    }
+    super::propose(broker, SecurityChange::Users(AlterUsers { key: Key(random()), changes })).await
+}
+
+fn are_too_many(users: &Users, changes: &[UserChange]) -> bool {
+    let names = changes.iter().filter_map(|change| match change {
+        UserChange::Set { name, .. } | UserChange::Import { name, .. } => Some(name),
+        UserChange::Remove { .. } => None,
+    });
+    let new: BTreeSet<&String> = names.filter(|name| users.get(name).is_none()).collect();
+    !new.is_empty() && users.len() + new.len() > USERS_MAX
+}
+
+fn removal(name: &str) -> Vec<UserChange> {
+    Hash::ALL.map(|hash| UserChange::Remove { name: name.to_string(), hash }).to_vec()
+}
+
+/// Makes the user, or replaces all of its credentials by those of `hashes`.
+pub async fn set_password(
+    broker: &Broker,
+    name: &str,
+    password: &Secret,
+    hashes: &[Hash],
+) -> Result<(), String> {
+    let own = (name.to_string(), password.clone(), hashes.to_vec());
+    let made = tokio::task::spawn_blocking(move || credentials(&own.0, &own.1, &own.2)).await;
+    let mut changes = removal(name);
+    for credential in made.map_err(|e| e.to_string())?? {
+        changes.push(UserChange::Set { name: name.to_string(), credential });
+    }
+    alter(broker, changes).await.map_err(|(_, why)| why)
+}
+
+/// Deletes the user; false if there is none of this name. Its ACLs stay.
+pub async fn remove(broker: &Broker, name: &str) -> Result<bool, String> {
+    catch_up(broker).await.map_err(|(_, why)| why)?;
+    if broker.replicas.authorizer.security().users.get(name).is_none() {
+        return Ok(false);
+    }
+    alter(broker, removal(name)).await.map(|()| true).map_err(|(_, why)| why)
+}
+
+/// Makes the users that configs name, each name once in the life of the cluster. Returns the names that were new to this broker.
+pub async fn import(broker: &Broker, named: &[(String, Secret)]) -> Result<Vec<String>, String> {
+    if named.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (security, named) = (broker.replicas.authorizer.security(), named.to_vec());
+    let planned = tokio::task::spawn_blocking(move || plan_import(&security.users, &named)).await;
+    let (changes, new) = planned.map_err(|e| e.to_string())??;
+    alter(broker, changes).await.map(|()| new).map_err(|(_, why)| why)
+}
+
+/// The changes and the new names. Warns of passwords without effect, because whoever edits one expects the old one to stop working.
+fn plan_import(users: &Users, named: &[(String, Secret)]) -> Result<(Vec<UserChange>, Vec<String>), String> {
+    let (mut changes, mut new) = (Vec::new(), Vec::new());
+    for (at, (name, password)) in named.iter().enumerate() {
+        if let Some((_, first)) = named.iter().take(at).find(|(other, _)| other == name) {
+            if first != password {
+                tracing::warn!(
+                    "the configs give user '{name}' two passwords; only the first counts, on all listeners"
+                );
+            }
+            continue;
+        }
+        let stored = users.get(name).and_then(|u| u.credentials.last());
+        if stored.is_some_and(|c| !scram::fits(c, password.reveal())) {
+            tracing::warn!(
+                "user '{name}' keeps a password other than that in the configs, because users are imported only once; \
+                 `lipno user password` changes it"
+            );
+        }
+        if !users.was_imported(name) {
+            let credentials = credentials(name, password, &Hash::ALL)?;
+            changes.push(UserChange::Import { name: name.clone(), credentials });
+            new.extend(stored.is_none().then(|| name.clone()));
+        }
+    }
+    Ok((changes, new))
+}
