@@ -5,9 +5,11 @@
 //! again. Files in `corpus/` have the same form and are run first: put a failure there when it is fixed.
 
 mod allocator;
+mod certificates;
 mod files;
 mod mutate;
 mod records;
+mod security;
 mod wire;
 
 use lipno_sim::rng::Rng;
@@ -32,7 +34,10 @@ pub struct Target {
 }
 
 fn targets() -> Vec<Target> {
-    [wire::targets(), records::targets(), files::targets()].into_iter().flatten().collect()
+    [wire::targets(), records::targets(), files::targets(), security::targets(), certificates::targets()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn number(name: &str, default: u64) -> u64 {
@@ -100,7 +105,10 @@ macro_rules! fuzz_tests {
     };
 }
 
-fuzz_tests! { requests responses log_records headers frames varints blobs batches codecs record_walk log_dirs configs }
+fuzz_tests! {
+    requests responses log_records headers frames varints blobs batches codecs record_walk log_dirs configs
+    sasl_tokens jaas subjects mapping_rules certificates stores
+}
 
 #[test]
 fn every_target_is_run_and_often_enough() {
