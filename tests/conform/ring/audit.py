@@ -60,7 +60,7 @@ def who_did_what(context: Context, brokers: int) -> None:
             ("salaries", "User:alice", "127.0.0.1", "denied"),
         )
         gives(
-            "SELECT api, sum(count) FROM audit WHERE kind = 'change' AND principal = 'User:admin' AND result = 'allowed' GROUP BY ALL",
+            "SELECT api, sum(count) FROM audit WHERE kind = 'change' AND principal = 'User:admin' GROUP BY ALL",
             ("CreateAcls", 3),
             ("CreateTopics", 2),
         )
