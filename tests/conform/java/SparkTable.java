@@ -45,7 +45,7 @@ public final class SparkTable {
             .config("spark.sql.datetime.java8API.enabled", "true")
             .config("spark.sql.catalog.lake", "org.apache.iceberg.spark.SparkCatalog")
             .config("spark.sql.catalog.lake.type", "rest")
-            .config("spark.sql.catalog.lake.uri", "http://" + args[0])
+            .config("spark.sql.catalog.lake.uri", args[0].contains("://") ? args[0] : "http://" + args[0])
             .config("spark.sql.catalog.lake.cache-enabled", "false")
             .getOrCreate();
         ObjectMapper json = new ObjectMapper();
