@@ -83,6 +83,8 @@ pub const LOGGED_TEXT_MAX: usize = 256;
 pub const LOGGED_LINES_PER_SECOND: u32 = 10;
 /// New connections (`max.connection.creation.rate`); those above it are paced, not refused.
 pub const CONNECTIONS_PER_SECOND_MAX: u32 = 500;
+/// The TLS handshake and the login of a connection, together.
+pub const STRANGER_MS_MAX: i64 = 10 * 1000;
 /// A connection that is silent for this long is closed (`connections.max.idle.ms`).
 pub const IDLE_MS_MAX: i64 = 10 * 60 * 1000;
 /// A frame that has begun is complete within this time, or at least so many bytes of it arrive in each such time
