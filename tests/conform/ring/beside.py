@@ -110,7 +110,7 @@ def beside_secured(context: Context) -> None:
         plain, clients = free_port(), free_port()
         with kafka(context, plain, secured=(clients, both | theirs)) as peer:
             wait_for("Kafka to answer", lambda: answers(plain), 240)
-            command = [Path(context.binary).parent / "beside", f"127.0.0.1:{plain},127.0.0.1:{clients}", broker.bootstrap]
+            command = [str(Path(context.binary).parent / "beside"), f"127.0.0.1:{plain},127.0.0.1:{clients}", broker.bootstrap]
             done = subprocess.run([*command, "secured", authority.certificate], capture_output=True, text=True, timeout=600)
             peer.kill()
     judge(context, done.returncode, (done.stdout + done.stderr).splitlines())
