@@ -3,8 +3,8 @@
 import json
 import re
 
-from .broker import wait_for
-from .case import case
+from .broker import Broker, wait_for
+from .case import Context, case
 from .drivers import Driver
 
 T = "org.apache.kafka.tools."
@@ -248,7 +248,13 @@ def configs(context):
 
 
 @case("tools: kafka-configs of brokers, while they run", needs=["java"])
-def broker_configs(context):
+def broker_configs(context: Context) -> None:
+    # Other cases rely on the defaults of the shared broker.
+    with Broker(context.binary, context.work / "broker") as broker:
+        change_broker_configs(Context({**context.values, "bootstrap": broker.bootstrap}))
+
+
+def change_broker_configs(context: Context) -> None:
     one, every = ["--entity-type", "brokers", "--entity-name", "1"], ["--entity-type", "brokers", "--entity-default"]
     tool(context, TOPICS, "--create", "--topic", "t.broker", "--partitions", "1")
 
