@@ -6,6 +6,7 @@
 use crate::broker::{Broker, Flavour, Scratch, System};
 use crate::report::{self, Head, Table};
 use crate::rows::{Context, ROWS, Row, Run};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 pub struct Options {
@@ -40,9 +41,6 @@ struct Shared<'a> {
 
 impl Shared<'_> {
     fn running(&mut self, is_encrypted: bool) -> Result<&Broker, String> {
-        if let Some(other) = self.broker.take_if(|b| b.recipe.is_encrypted != is_encrypted) {
-            other.stop()?;
-        }
         if !self.broker.as_mut().is_some_and(Broker::is_alive) {
             let recipe = self.context.recipe("shared")?;
             self.broker = Some(if is_encrypted { recipe.encrypted()? } else { recipe }.start()?);
@@ -69,8 +67,15 @@ impl Shared<'_> {
     }
 }
 
-fn session(c: &Context<'_>, rows: &[&'static Row], first: Flavour, table: &mut Table) -> Result<(), String> {
-    let mut shared = Shared { context: c, broker: None };
+/// One pass of one system. A broker with TLS comes from `kept` and goes back there.
+fn session(
+    c: &Context<'_>,
+    rows: &[&'static Row],
+    first: Flavour,
+    table: &mut Table,
+    kept: &mut Option<Broker>,
+) -> Result<(), String> {
+    let mut shared = Shared { context: c, broker: kept.take() };
     let (together, own): (Vec<&Row>, Vec<&Row>) = rows
         .iter()
         .copied()
@@ -85,6 +90,7 @@ fn session(c: &Context<'_>, rows: &[&'static Row], first: Flavour, table: &mut T
         println!("{:5} {:7} {:16} {shown}", c.system.name(), c.flavour.name(), row.name);
         table.add(row.name, c.flavour, c.system, result);
     }
+    *kept = shared.broker.take_if(|b| b.recipe.is_encrypted);
     match shared.broker.take() {
         Some(b) => b.stop(),
         None => Ok(()),
@@ -98,7 +104,12 @@ pub fn run(o: &Options, head: &Head) -> Result<(), String> {
     println!("{}\ncommit {}", head.machine, head.commit);
     let first = *o.flavours.first().ok_or("no flavour")?;
     let mut table = Table::default();
-    for pair in 0..o.pairs {
+    // Rows over TLS come last, so that their brokers do not idle beside other rows.
+    let (encrypted, plain): (Vec<&Row>, Vec<&Row>) =
+        rows.iter().partition(|r| matches!(r.run, Run::Encrypted(_)));
+    let groups = [&plain, &encrypted].into_iter().filter(|group| !group.is_empty());
+    let mut kept = BTreeMap::new();
+    for (group, pair) in groups.flat_map(|group| (0..o.pairs).map(move |pair| (group, pair))) {
         for flavour in &o.flavours {
             let mut systems = o.systems.clone();
             if pair % 2 == 1 {
@@ -106,9 +117,15 @@ pub fn run(o: &Options, head: &Head) -> Result<(), String> {
             }
             for system in systems {
                 println!("-- pass {} of {}: {}, {}", pair + 1, o.pairs, system.name(), flavour.name());
-                let c =
-                    Context { system, flavour: *flavour, scratch: &scratch, quick: o.quick, broker: None };
-                session(&c, &rows, first, &mut table)?;
+                let c = Context {
+                    system,
+                    flavour: *flavour,
+                    scratch: &scratch,
+                    quick: o.quick,
+                    is_first_pass: pair == 0,
+                    broker: None,
+                };
+                session(&c, group, first, &mut table, kept.entry(system).or_default())?;
             }
         }
         if let Some(out) = &o.out {

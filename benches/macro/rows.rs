@@ -65,7 +65,7 @@ type Pass = fn(&Context<'_>) -> Result<Vec<f64>, String>;
 pub enum Run {
     /// One broker serves all rows of this kind, one after another.
     Shared(Pass),
-    /// The same, and its listener speaks TLS.
+    /// The same with TLS, and the broker lives through all passes: a JVM needs minutes to compile its cryptography.
     Encrypted(Pass),
     /// The row starts its own on an empty folder.
     Own(Pass),
@@ -92,6 +92,7 @@ pub struct Context<'a> {
     pub scratch: &'a Scratch,
     /// A tenth of the load: to see quickly, not to publish.
     pub quick: bool,
+    pub is_first_pass: bool,
     pub broker: Option<&'a Broker>,
 }
 

@@ -66,20 +66,20 @@ pub static ROWS: &[Row] = &[
     },
 ];
 
-/// Only Kafka compiles while it runs, and gets these seconds for it.
+/// Only Kafka compiles while it runs, and gets these seconds for it in its first pass.
 fn warm_up(c: &Context<'_>, seconds: u64) -> Duration {
-    c.seconds(if c.system == System::Kafka { seconds } else { 1 }, 1)
+    c.seconds(if c.system == System::Kafka && c.is_first_pass { seconds } else { 1 }, 1)
 }
 
 fn single(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let load = Load { in_flight: 5, ..Load::singles("tls-single", 100) };
-    let (done, cpu) = measured(c, &load, Until::time(warm_up(c, 18)), 1, Until::time(c.seconds(3, 1)))?;
+    let (done, cpu) = measured(c, &load, Until::time(warm_up(c, 60)), 1, Until::time(c.seconds(3, 1)))?;
     Ok(vec![cpu * 1e6 / done.requests as f64, done.requests as f64 / done.time.as_secs_f64()])
 }
 
 fn produce(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let load = Load::batches("tls-large", 1, 1_000_000, 1024);
-    let warm = Until { bytes: 1_000_000_000, time: warm_up(c, 5) };
+    let warm = Until { bytes: 3_000_000_000, time: warm_up(c, 12) };
     let (done, cpu) = measured(c, &load, warm, 1, Until { bytes: 800_000_000, time: c.seconds(4, 1) })?;
     Ok(vec![cpu / done.gb(), done.mb_per_second()])
 }
@@ -91,7 +91,7 @@ fn fetch(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let load = Load::batches(topic, 1, 1_000_000, 1024);
     Producer::open(&broker.address, &load, 0)?.saturate(Until::bytes(c.pick(320_000_000, 32_000_000)))?;
     let mut f = Fetcher::open(&broker.address, topic, 1, 16 << 20)?;
-    f.run(Until::time(warm_up(c, 4)))?;
+    f.run(Until::time(warm_up(c, 8)))?;
     system::sync(&broker.recipe.dir)?;
     let (done, cpu) = broker.cpu_of(|| f.run(Until::time(c.seconds(3, 1))))?;
     admin::delete(&mut conn, topic)?;
@@ -110,7 +110,7 @@ fn connect_for(broker: &Broker, time: Duration) -> Result<f64, String> {
 
 fn handshakes(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let broker = c.shared()?;
-    connect_for(broker, warm_up(c, 10))?;
+    connect_for(broker, warm_up(c, 60))?;
     let (count, cpu) = broker.cpu_of(|| connect_for(broker, c.seconds(3, 1)))?;
     Ok(vec![cpu * 1e6 / count, count / cpu])
 }
