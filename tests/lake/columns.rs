@@ -97,3 +97,17 @@ fn a_key_that_is_rare_in_one_partition_and_frequent_in_another_is_whole() {
     }
     home.stop(broker);
 }
+
+#[test]
+fn a_table_is_said_to_lack_columns_only_once_it_has_rows() {
+    let home = Home::new();
+    let broker = home.start(&[]);
+    let mut c = Client::connect(broker.addresses[0]);
+    c.create_topic("t", 1, &[]).unwrap();
+    let status = || ask(&broker, "GET", "/lake/v1/topics/t");
+    until("the empty table", || status().contains(r#""version":1"#));
+    assert!(status().contains(r#""warning":null"#), "{}", status());
+    c.write_one("t", b"hello").unwrap();
+    until("the warning", || status().contains("not JSON objects"));
+    home.stop(broker);
+}

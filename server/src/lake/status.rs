@@ -137,10 +137,7 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, id: TopicId) -> Status 
     }
     let format = entry.config.load().lake_format.clone();
     s.columns_max = format.columns_max;
-    s.warning = table
-        .filter(|t| t.is_in_doubt)
-        .map(|_| IN_DOUBT)
-        .or_else(|| warning(&format, &columns, s.version > 0));
+    s.warning = table.filter(|t| t.is_in_doubt).map(|_| IN_DOUBT).or_else(|| warning(&format, &columns));
     s.topic = Some(entry.name.to_string());
     s.partitions = entry.count() as usize;
     if entry.config.load().lake_mode == LakeMode::Copy {
@@ -163,17 +160,18 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, id: TopicId) -> Status 
     s
 }
 
+/// Holds only for a table with rows, which its metadata tells.
+const BARE: &str = "no typed columns, because most values are not JSON objects. For CSV, set lake.value.format=csv and \
+                    lake.csv.header; with lake.value.format=json, kafka_error has the reason for each row";
+
 /// A setting that has no effect, or a table that stays without columns for want of one.
-fn warning(format: &Format, columns: &Columns, has_rows: bool) -> Option<&'static str> {
-    let is_bare = has_rows && format.typed && !columns.living().any(|c| !c.path.is_empty());
+fn warning(format: &Format, columns: &Columns) -> Option<&'static str> {
+    let is_bare = format.typed && !columns.living().any(|c| !c.path.is_empty());
     match &format.value {
         ValueFormat::Csv(csv) if csv.header.is_empty() => {
             Some("lake.value.format=csv has no effect without lake.csv.header")
         }
-        ValueFormat::Auto if is_bare => Some(
-            "no typed columns, because most values are not JSON objects. For CSV, set lake.value.format=csv and \
-             lake.csv.header; with lake.value.format=json, kafka_error has the reason for each row",
-        ),
+        ValueFormat::Auto if is_bare => Some(BARE),
         _ => None,
     }
 }
@@ -259,6 +257,7 @@ pub async fn status(
         if let Some(t) = image.lake.get(&id).filter(|t| !t.metadata.is_empty()) {
             add_size(lake, t, &mut s, &mut is_away).await;
         }
+        s.warning = s.warning.filter(|text| *text != BARE || s.rows > 0);
         tables.push(s);
     }
     tables.sort_by(|a, b| (&a.topic, &a.table).cmp(&(&b.topic, &b.table)));
