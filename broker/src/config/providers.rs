@@ -13,11 +13,12 @@ use std::path::Path;
 /// Of a file with passwords or users.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
-#[derive(Clone, Copy)]
 enum Provider {
     Env,
     File,
     Directory,
+    /// Another Java class, by its name. A config may declare it, but not use it.
+    Foreign(String),
 }
 
 /// The usual name and Kafka's class of each.
@@ -49,9 +50,9 @@ pub fn fill(sources: &mut [&mut Values], vars: &[(OsString, OsString)]) -> Resul
     let mut names: BTreeMap<String, Provider> = PROVIDERS.map(|(name, _, p)| (name.to_string(), p)).into();
     for (key, class) in sources.iter().flat_map(|values| values.iter()) {
         if let Some(name) = key.strip_prefix("config.providers.").and_then(|k| k.strip_suffix(".class")) {
-            let known = PROVIDERS.iter().find(|(_, end, _)| class.trim().ends_with(end));
-            let why = "Lipno has only Kafka's providers for variables, files and directories";
-            names.insert(name.into(), known.ok_or_else(|| ConfigError::invalid(key, class, why))?.2);
+            let known = PROVIDERS.into_iter().find(|(_, end, _)| class.trim().ends_with(end));
+            names
+                .insert(name.into(), known.map_or_else(|| Provider::Foreign(class.clone()), |known| known.2));
         }
     }
     for values in sources {
@@ -73,7 +74,7 @@ fn filled(
     for piece in pieces {
         let reference = piece.split_once('}').and_then(|(inside, rest)| {
             let (name, place) = inside.split_once(':')?;
-            Some((*names.get(name)?, place, rest))
+            Some((names.get(name)?, place, rest))
         });
         match reference {
             Some((provider, place, rest)) => out.extend([look_up(provider, place, vars)?.as_str(), rest]),
@@ -83,8 +84,11 @@ fn filled(
     Ok(out)
 }
 
-fn look_up(provider: Provider, place: &str, vars: &[(OsString, OsString)]) -> Result<String, String> {
+fn look_up(provider: &Provider, place: &str, vars: &[(OsString, OsString)]) -> Result<String, String> {
     match (provider, place.split_once(':')) {
+        (Provider::Foreign(class), _) => Err(format!(
+            "needs {class}, but Lipno has only Kafka's providers for variables, files and directories"
+        )),
         (Provider::Env, _) => {
             let found = vars.iter().find(|(name, _)| name == place);
             let (_, value) = found.ok_or_else(|| format!("the variable {place} is not set"))?;
@@ -123,6 +127,16 @@ mod tests {
         assert!(of(&format!("${{file:{d}/f:other}}")).unwrap_err().contains("other="));
         assert_eq!(of("hunter2${env:C}").unwrap_err(), "k: the variable C is not set");
         assert!(text_of(std::io::repeat(b'x')).unwrap_err().contains("larger"));
+    }
+
+    #[test]
+    fn a_foreign_provider_is_refused_only_where_it_is_used() {
+        let with = |text: &str| {
+            let all = [("config.providers.vault.class", "com.example.Vault"), ("k", text)];
+            fill(&mut [&mut all.map(|(k, v)| (k.into(), v.into())).into()], &[]).map_err(|e| e.to_string())
+        };
+        assert_eq!(with("1"), Ok(()));
+        assert!(with("${vault:path:key}").unwrap_err().contains("com.example.Vault"));
     }
 
     #[test]
