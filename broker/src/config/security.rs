@@ -146,18 +146,25 @@ impl Reading<'_> {
         let Protocol { has_tls, has_sasl } = protocol;
         let sasl =
             has_sasl.then(|| self.sasl(name, has_tls || is_local, &mut config.first_users)).transpose();
-        let tls = has_tls.then(|| self.tls(name, has_sasl)).transpose()?;
+        let tls = has_tls.then(|| self.tls(name, None, has_sasl)).transpose()?;
         config.listeners.push(ListenerSecurity { name: name.into(), tls, sasl: sasl? });
         Ok(())
     }
 
-    fn tls(&mut self, name: &str, has_passwords: bool) -> Result<TlsConfig, ConfigError> {
+    /// `alias` is a second name of the port, whose prefix counts where that of `name` sets nothing.
+    fn tls(
+        &mut self,
+        name: &str,
+        alias: Option<&str>,
+        has_passwords: bool,
+    ) -> Result<TlsConfig, ConfigError> {
         let mut found = Values::new();
         for key in tls::KEYS {
+            let own = self.values.own(name, key).or_else(|| self.values.own(alias?, key));
             // As in Kafka, a setting for SSL listeners must not shut out the clients that have passwords.
             let value = match key == "ssl.client.auth" && has_passwords {
-                true => self.values.own(name, key),
-                false => self.values.get(name, key),
+                true => own,
+                false => own.or(self.values.general(key)),
             };
             found.extend(value.map(|value| (key.to_string(), value)));
         }
@@ -230,7 +237,7 @@ impl Reading<'_> {
 
     fn http(&mut self, config: &mut SecurityConfig) -> Result<(), ConfigError> {
         let has_tls = listeners::http(self.r)?.is_https();
-        config.http_tls = has_tls.then(|| self.tls(HTTP, true)).transpose()?;
+        config.http_tls = has_tls.then(|| self.tls(HTTP, None, true)).transpose()?;
         // Whoever has locked all of Kafka's doors does not expect this one to be open.
         let is_locked =
             !config.listeners.is_empty() && config.listeners.iter().all(ListenerSecurity::requires_login);
@@ -247,8 +254,10 @@ impl Reading<'_> {
     ) -> Result<(), ConfigError> {
         let name = peer.map(|l| l.name.as_str()).filter(|name| names.is_controller(name)).unwrap_or(PEER);
         let protocol = names.protocol(name);
-        let has_own = || tls::KEYS.iter().any(|key| self.values.own(name, key).is_some());
-        if !protocol.map_or_else(has_own, |p| p.has_tls) {
+        let mut has_own = |name| tls::KEYS.iter().any(|key| self.values.own(name, key).is_some());
+        let has_certificates = protocol.map_or_else(|| has_own(name), |p| p.has_tls);
+        // Kafka's files map the controller's listener to PLAINTEXT, which must not undo a demand for certificates.
+        if !has_certificates && (name == PEER || !has_own(PEER)) {
             return Ok(());
         }
         if self.r.optional_flag("peer.tls")? == Some(false) {
@@ -258,8 +267,9 @@ impl Reading<'_> {
                 format!("the listener {name} is set up for TLS"),
             ));
         }
-        config.peer_certificates = Some(self.tls(name, protocol.is_some_and(|p| p.has_sasl))?);
-        let algorithm = self.values.get(name, "ssl.endpoint.identification.algorithm");
+        config.peer_certificates = Some(self.tls(name, Some(PEER), protocol.is_some_and(|p| p.has_sasl))?);
+        const ALGORITHM: &str = "ssl.endpoint.identification.algorithm";
+        let algorithm = self.values.own(name, ALGORITHM).or_else(|| self.values.get(PEER, ALGORITHM));
         config.peer_checks_names = algorithm.is_none_or(|text| !text.is_empty());
         Ok(())
     }

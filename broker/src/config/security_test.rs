@@ -45,6 +45,23 @@ fn clients_with_passwords_need_certificates_only_if_their_listener_says_so() {
 }
 
 #[test]
+fn the_peer_port_keeps_its_name_where_it_is_kafkas_controller_listener() {
+    let kafkas = "listeners=PLAINTEXT://h:1,CONTROLLER://h:2
+        controller.listener.names=CONTROLLER
+        controller.quorum.voters=1@h:2,2@i:2,3@j:2
+        node.id=1
+        listener.name.peer.ssl.client.auth=required
+        listener.name.peer.ssl.truststore.location=/ca.pem";
+    for (protocol, name) in [("PLAINTEXT", "peer"), ("SSL", "controller"), ("SASL_SSL", "peer")] {
+        let map = format!("listener.security.protocol.map=CONTROLLER:{protocol}");
+        let c =
+            config(&[kafkas, &map, &format!("listener.name.{name}.ssl.keystore.location=/k.pem")]).unwrap();
+        let auth = c.security.peer_certificates.map(|tls| tls.client_auth);
+        assert_eq!(auth, Some(ClientAuth::Required), "{protocol}: {:?}", c.remarks);
+    }
+}
+
+#[test]
 fn no_setting_is_passed_over_in_silence() {
     for (line, word) in [
         ("ssl.client.aut=required", "did you mean 'ssl.client.auth'"),
