@@ -2,7 +2,10 @@
 
 use super::*;
 use crate::command::Command;
+use crate::disk::{SimDisk, Verdict};
 use crate::{Metadata, MetadataError, Start, rng};
+use openraft::storage::RaftLogStorageExt;
+use std::collections::BTreeSet;
 use storage::RealDisk;
 
 async fn start(dir: &Path, may_form: bool) -> Result<Metadata, MetadataError> {
@@ -130,4 +133,65 @@ async fn the_first_rule_puts_a_notice_for_older_releases_first() {
     let mut state = State::default();
     replay(&mut state, &notice().unwrap(), dir.path()).unwrap();
     assert!(state.records().unwrap().starts_with(&notice().unwrap()), "it outlives the entries");
+}
+
+fn entry(index: u64, command: Command) -> Entry {
+    let log_id = LogId::new(openraft::CommittedLeaderId::new(1, 7), index);
+    Entry { log_id, payload: EntryPayload::Normal(command) }
+}
+
+fn rule(index: u64) -> Entry {
+    entry(index, Command::Secure(crate::SecurityChange::Acls { add: Vec::new(), remove: Vec::new() }))
+}
+
+fn open_on(disk: &SimDisk) -> LogStore {
+    LogStore::open(Arc::new(disk.clone()), Path::new("/raft")).unwrap()
+}
+
+fn is_noted(disk: &SimDisk) -> bool {
+    disk.content(&Path::new("/raft").join(FILE)).unwrap().starts_with(&notice().unwrap())
+}
+
+/// Writes a vote and twenty entries, then a rule, of whose calls to the disk the one after `steps` gets `verdict`. Returns the
+/// disk and whether the rule was confirmed, or `None` if it took fewer calls.
+async fn first_rule(steps: u64, verdict: Verdict) -> Option<(SimDisk, bool)> {
+    let disk = SimDisk::new(0);
+    disk.create_dir(Path::new("/raft")).unwrap();
+    let mut log = open_on(&disk);
+    log.save_vote(&Vote::new(1, 7)).await.unwrap();
+    log.blocking_append((0..20).map(|i| entry(i, Command::AllocateProducerIds { count: 1 }))).await.unwrap();
+    log.save_committed(log.last()).await.unwrap();
+    log.flush().await.unwrap();
+    let struck = disk.calls() + steps + 1;
+    disk.set_hook(move |call| if call.number == struck { verdict } else { Verdict::Go });
+    let is_confirmed = log.blocking_append([rule(20)]).await.is_ok();
+    disk.set_hook(|_| Verdict::Go);
+    // One step beyond the last call is a failure right after the confirmation.
+    (disk.calls() + 1 >= struck).then_some((disk, is_confirmed))
+}
+
+#[tokio::test]
+async fn a_power_cut_or_an_error_at_any_step_of_the_first_rule_loses_nothing() {
+    let errors = [io::ErrorKind::StorageFull, io::ErrorKind::Other].map(Verdict::Fail);
+    let mut seen = BTreeSet::new();
+    for verdict in [Verdict::Crash].into_iter().chain(errors) {
+        for (steps, seed) in (0..).flat_map(|steps| (0..16).map(move |seed| (steps, seed))) {
+            let Some((disk, is_confirmed)) = first_rule(steps, verdict).await else { break };
+            let case = format!("{verdict:?} after {steps} steps, seed {seed}");
+            let disk = if seed == 0 { disk.kill() } else { disk.crash(seed) };
+            let mut log = open_on(&disk);
+            let kept = log.try_get_log_entries(..).await.unwrap().len() as u64;
+            assert!(kept == 21 || (kept == 20 && !is_confirmed), "{case}: {kept} entries");
+            assert_eq!(log.vote(), Vote::new(1, 7), "{case}");
+            // A full disk must not stop the metadata, so there the notice waits for the next start.
+            assert!(kept == 20 || is_noted(&disk) || verdict == errors[0], "{case}");
+            seen.insert((kept, is_noted(&disk)));
+
+            log.blocking_append([rule(kept)]).await.unwrap();
+            let disk = disk.crash(seed);
+            let all = open_on(&disk).try_get_log_entries(..).await.unwrap();
+            assert!(all.iter().map(|e| e.log_id.index).eq(0..=kept) && is_noted(&disk), "{case}");
+        }
+    }
+    assert_eq!(seen, [(20, false), (20, true), (21, false), (21, true)].into());
 }
