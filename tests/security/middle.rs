@@ -25,8 +25,6 @@ pub enum Way {
     OpensTls,
     /// It closes connections that begin with TLS.
     BlocksTls,
-    /// The same, and in the others it makes both ends look like releases without TLS.
-    FeignsAge,
 }
 
 #[derive(Default)]
@@ -101,7 +99,7 @@ async fn serve(state: Arc<Mutex<State>>, near: TcpStream, behind: SocketAddr) ->
     near.peek(&mut first).await?;
     let way = state.lock().way;
     match (way, first) {
-        (Way::BlocksTls | Way::FeignsAge, [TLS_HANDSHAKE]) => Ok(()),
+        (Way::BlocksTls, [TLS_HANDSHAKE]) => Ok(()),
         (Way::OpensTls, [TLS_HANDSHAKE]) => {
             let me = Authority::new("the middle").server(&[]);
             let key = PrivateKeyDer::from_pem_slice(me.key.as_bytes()).unwrap();
@@ -113,28 +111,26 @@ async fn serve(state: Arc<Mutex<State>>, near: TcpStream, behind: SocketAddr) ->
             let far = TlsConnector::from(Arc::new(client.with_no_client_auth()))
                 .connect(behind.ip().into(), far)
                 .await?;
-            join(&state, way, near, far).await
+            join(&state, near, far).await
         }
-        _ => join(&state, way, near, far).await,
+        _ => join(&state, near, far).await,
     }
 }
 
 async fn join(
     state: &Mutex<State>,
-    way: Way,
     near: impl AsyncRead + AsyncWrite,
     far: impl AsyncRead + AsyncWrite,
 ) -> io::Result<()> {
     let ((from_near, to_near), (from_far, to_far)) = (tokio::io::split(near), tokio::io::split(far));
     tokio::select! {
-        ended = carry(state, way, from_near, to_far) => ended,
-        ended = carry(state, way, from_far, to_near) => ended,
+        ended = carry(state, from_near, to_far) => ended,
+        ended = carry(state, from_far, to_near) => ended,
     }
 }
 
 async fn carry(
     state: &Mutex<State>,
-    way: Way,
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
 ) -> io::Result<()> {
@@ -146,11 +142,6 @@ async fn carry(
     let mut bytes = Vec::with_capacity(64 << 10);
     while from.read_buf(&mut bytes).await? > 0 {
         state.lock().streams[stream].extend_from_slice(&bytes);
-        if way == Way::FeignsAge
-            && let Some(at) = bytes.windows(5).position(|w| w == b"\"tls\"")
-        {
-            bytes[at + 1] = b'x';
-        }
         to.write_all(&bytes).await?;
         to.flush().await?;
         bytes.clear();

@@ -106,16 +106,11 @@ fn a_proxy_cannot_talk_members_out_of_tls() {
     middle.turn(Way::BlocksTls);
     b.cluster.spawn(2).unwrap();
     b.says(2, "instead of answering TLS");
-    assert!(!middle.saw("\"Control\""));
-    b.cluster.kill(&[2]).unwrap();
-    middle.turn(Way::FeignsAge);
-    let said = refused(&b);
-    assert!(said.contains("different secrets"), "{said}");
-    assert!(middle.saw("\"Control\"") && !middle.saw("Heartbeat"));
+    assert!(middle.saw_only_tls());
 }
 
-/// The verdict on a member of a release without TLS, which is played here as that release speaks.
-fn verdict_on_older(address: SocketAddr) -> io::Result<Value> {
+/// The verdict on a member that has the secret and speaks in clear.
+fn verdict_in_clear(address: SocketAddr) -> io::Result<Value> {
     let hear = |client: &mut Client| {
         let mut len = [0; 4];
         client.read_exact(&mut len)?;
@@ -139,15 +134,15 @@ fn verdict_on_older(address: SocketAddr) -> io::Result<Value> {
 }
 
 #[test]
-fn a_member_of_an_older_release_is_heard_unless_tls_is_set() {
+fn off_loopback_clear_text_is_heard_only_if_tls_is_switched_off() {
     let mut b = Brokers::planned(1, &[]);
     let _middle = Middle::before(&mut b, 1, true);
     b.cluster.start(&[1]).unwrap();
-    assert_eq!(verdict_on_older(b.cluster[1].ports.peer).unwrap(), json!({"Ok": null}));
+    assert!(verdict_in_clear(b.cluster[1].ports.peer).is_err());
     b.cluster.kill(&[1]).unwrap();
-    b.set(1, "peer.tls=true");
+    b.set(1, "peer.tls=false");
     b.cluster.start(&[1]).unwrap();
-    assert!(verdict_on_older(b.cluster[1].ports.peer).is_err());
+    assert_eq!(verdict_in_clear(b.cluster[1].ports.peer).unwrap(), json!({"Ok": null}));
 }
 
 /// Gives a broker mutual TLS, with a certificate of `issuer` for its own address.

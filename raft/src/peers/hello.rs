@@ -31,20 +31,13 @@ pub enum Purpose {
 pub enum Demand {
     #[default]
     No,
-    /// Except with a member whose release has none, so that a cluster can be upgraded one broker at a time. Nobody between
-    /// two brokers can make one of them look so, because the proof covers the hellos.
-    UnlessOlder,
     Always,
 }
 
 impl Demand {
     /// Whether to go on in clear with the sender of this hello, provided that it proves it.
     pub fn allows_clear(self, other: &Hello) -> bool {
-        match self {
-            Demand::No => matches!(other.tls, None | Some(Demand::No)),
-            Demand::UnlessOlder => other.tls.is_none() && !other.is_empty,
-            Demand::Always => false,
-        }
+        self == Demand::No && other.tls == Demand::No
     }
 }
 
@@ -65,8 +58,8 @@ pub struct Hello {
     /// The disk that the caller wants.
     pub to: Option<NodeId>,
     pub nonce: [u8; 16],
-    /// `None` from a release without TLS.
-    pub tls: Option<Demand>,
+    #[serde(default)]
+    pub tls: Demand,
 }
 
 /// Why a broker is turned away. The text follows "the broker at ADDRESS refuses this one: ".
@@ -233,16 +226,10 @@ mod tests {
     }
 
     #[test]
-    fn clear_text_needs_the_consent_of_both_or_a_member_of_an_older_release() {
-        let by = |tls, is_empty| {
-            let other = Hello { tls, is_empty, ..hello(2, 2) };
-            [Demand::No, Demand::UnlessOlder, Demand::Always].map(|own| own.allows_clear(&other))
-        };
-        assert_eq!(by(None, false), [true, true, false]);
-        assert_eq!(by(None, true), [true, false, false]);
-        assert_eq!(by(Some(Demand::No), false), [true, false, false]);
-        assert_eq!(by(Some(Demand::UnlessOlder), false), [false; 3]);
-        assert_eq!(by(Some(Demand::Always), false), [false; 3]);
+    fn clear_text_needs_the_consent_of_both() {
+        let both = [Demand::No, Demand::Always];
+        let by = |tls| both.map(|own| own.allows_clear(&Hello { tls, ..hello(2, 2) }));
+        assert_eq!(both.map(by), [[true, false], [false, false]]);
     }
 
     #[test]

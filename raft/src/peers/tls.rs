@@ -50,7 +50,7 @@ impl Stream for server::TlsStream<TcpStream> {
 impl Encryption {
     /// A hello that says what this end demands.
     pub fn stamp(&self, hello: Hello) -> Hello {
-        Hello { tls: self.keys.as_ref().map(|_| self.demand), ..hello }
+        Hello { tls: self.demand, ..hello }
     }
 
     /// The caller's handshake with the broker at `host:port`.

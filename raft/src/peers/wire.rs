@@ -8,7 +8,7 @@
 //! the bytes that arrive, not with the length that was announced.
 
 use super::PeerPort;
-use super::hello::{Demand, Denial, Hello, Purpose, Transcript};
+use super::hello::{Demand, Denial, Hello, Transcript};
 use super::tls::{self, Binding, Encryption};
 use crate::types::Boxed;
 use ring::rand::{SecureRandom, SystemRandom};
@@ -179,35 +179,25 @@ struct Greeted {
 
 /// Greets under TLS, unless both ends can do without.
 async fn reach(dialer: &dyn Dialer, address: &str, tls: &Encryption, own: &Hello) -> io::Result<Greeted> {
-    let greet = |hello: Hello, is_encrypted: bool| -> Boxed<'_, io::Result<Greeted>> {
+    let greet = |is_encrypted: bool| -> Boxed<'_, io::Result<Greeted>> {
         Box::pin(async move {
             let wire = dialer.dial(address).await?;
             let (mut wire, binding) =
                 if is_encrypted { tls.connect(wire, address).await? } else { (wire, None) };
-            let (said, heard) = (say(&mut wire, tls.stamp(hello)).await?, hear(&mut wire).await?);
+            let (said, heard) = (say(&mut wire, tls.stamp(own.clone())).await?, hear(&mut wire).await?);
             Ok(Greeted { other: serde_json::from_slice(&heard)?, wire, binding, said, heard })
         })
     };
-    let may_go_on = |clear: &Greeted| tls.demand.allows_clear(&clear.other);
     if tls.demand == Demand::No {
-        let clear = greet(own.clone(), false).await?;
-        if may_go_on(&clear) {
+        let clear = greet(false).await?;
+        if tls.demand.allows_clear(&clear.other) {
             return Ok(clear);
         }
     }
-    let closed = match greet(own.clone(), true).await {
-        Err(e) if is_closed(&e) => e,
-        greeted => return greeted,
-    };
-    // An empty hello asks first, so that a broken connection alone makes this broker say nothing about itself in clear.
-    if tls.demand == Demand::UnlessOlder && may_go_on(&greet(Hello::default(), false).await?) {
-        let clear = greet(own.clone(), false).await?;
-        if may_go_on(&clear) {
-            return Ok(clear);
-        }
-    }
-    let why = "it closed the connection instead of answering TLS; if its release has none, upgrade it";
-    Err(io::Error::new(closed.kind(), why))
+    greet(true).await.map_err(|e| match is_closed(&e) {
+        true => io::Error::new(e.kind(), "it closed the connection instead of answering TLS"),
+        false => e,
+    })
 }
 
 /// The caller's side; returns the other's proven hello.
@@ -229,18 +219,7 @@ pub async fn call(
                 _ => Denial::Secret,
             }));
         }
-        let verdict: Result<(), Denial> = serde_json::from_slice(&verdict)?;
-        if verdict.is_ok()
-            && binding.is_none()
-            && port.tls.demand != Demand::No
-            && own.purpose == Purpose::Control
-        {
-            tracing::warn!(
-                "connections with the broker at {address} are not encrypted, because its release has no TLS: upgrade it, or \
-                 set peer.tls=true to refuse it"
-            );
-        }
-        Ok(verdict.map(|()| (wire, other)))
+        Ok(serde_json::from_slice::<Result<(), Denial>>(&verdict)?.map(|()| (wire, other)))
     };
     match within(STALL_MS, exchange).await {
         Ok(judged) => judged.map_err(Failure::Denied),

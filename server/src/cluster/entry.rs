@@ -126,7 +126,7 @@ fn check_reachable(config: &BrokerConfig, join: &[String]) -> Result<(), String>
 fn demand(peer_tls: Option<bool>, bound: IpAddr, advertised: &str) -> Demand {
     match peer_tls {
         Some(true) => Demand::Always,
-        None if !bound.is_loopback() || !is_loopback(advertised) => Demand::UnlessOlder,
+        None if !bound.is_loopback() || !is_loopback(advertised) => Demand::Always,
         Some(false) | None => Demand::No,
     }
 }
@@ -245,8 +245,8 @@ mod tests {
         let of = |set, bound: &str, advertised| demand(set, bound.parse().unwrap(), advertised);
         assert_eq!(of(None, "127.0.0.1", "localhost:1"), Demand::No);
         assert_eq!(of(None, "::1", "[::1]:1"), Demand::No);
-        assert_eq!(of(None, "0.0.0.0", "localhost:1"), Demand::UnlessOlder);
-        assert_eq!(of(None, "127.0.0.1", "proxy.invalid:1"), Demand::UnlessOlder);
+        assert_eq!(of(None, "0.0.0.0", "localhost:1"), Demand::Always);
+        assert_eq!(of(None, "127.0.0.1", "proxy.invalid:1"), Demand::Always);
         assert_eq!(of(Some(false), "0.0.0.0", "far.invalid:1"), Demand::No);
         assert_eq!(of(Some(true), "127.0.0.1", "localhost:1"), Demand::Always);
     }
