@@ -4,7 +4,7 @@
 //! refused before anything in it changes; stopping hands partitions over and writes checkpoints.
 
 use crate::admin::socket::Socket;
-use crate::admin::start::{Files, close_folders};
+use crate::admin::start::{Files, keep_closed};
 use crate::broker::Broker;
 use crate::cleaner::Cleaner;
 use crate::clock::Clock;
@@ -99,10 +99,15 @@ fn open_logs(
     let replicas = Arc::new(Replicas::new(me, member.incarnation, &config.cluster, live.clone(), dirs));
     replicas.authorizer.set_max_age_ms(config.security.rules_max_age_ms);
     // Every new image reaches the partitions before the proposer of the change hears of it.
-    let following = replicas.clone();
-    let set = member.on_image.set(Box::new(move |image| following.follow(image, clock.now())));
+    let (following, close) = (replicas.clone(), Arc::new(keep_closed(config)));
+    let closing = close.clone();
+    let set = member.on_image.set(Box::new(move |image| {
+        closing(&image.security);
+        following.follow(image, clock.now());
+    }));
     debug_assert!(set.is_ok());
     let image = member.metadata.image();
+    close(&image.security);
     replicas.refuse_unknown(&image).map_err(StartError::Other)?;
     let found = replicas.recover(&image, clock.now())?;
     Ok((replicas, rules::boot::ready(&image, me, epoch, found)))
@@ -130,7 +135,6 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let (node, cluster_id) = (config.node_id, member.metadata.image().cluster_id.clone());
     tracing::info!("node {node} of cluster {cluster_id}: peers {}, http {http}", ports.advertised_peer);
     starting.during(member.ask_for_acls(&config, epoch)).await?;
-    close_folders(&config, &member.metadata.image().security);
     let live = Arc::new(Live::new(&config));
     let (replicas, ready) = open_logs(&config, &live, &member, epoch, clock)?;
     let ((groups, group_calls), (txns, txn_calls)) = (Groups::channel(), Txns::channel());

@@ -1,13 +1,15 @@
 //! Users by Kafka's two APIs for SCRAM credentials, and from a JAAS config.
 
 use lipno_tests::client::Client;
-use lipno_tests::secure::{PLAIN, SCRAM_256, SCRAM_512, Secured, upsertion};
+use lipno_tests::harness::process::Spec;
+use lipno_tests::secure::{PLAIN, SCRAM_256, SCRAM_512, Secured, program, upsertion};
 use protocol::message::k50_describe_user_scram_credentials::request::{
     DescribeUserScramCredentialsRequest, UserName,
 };
 use protocol::message::k51_alter_user_scram_credentials::request::{
     AlterUserScramCredentialsRequest, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
+use std::os::unix::fs::PermissionsExt;
 
 /// Each user with its error code.
 fn alter(c: &mut Client, deletions: &[(&str, i8)], upsertions: Vec<ScramCredentialUpsertion>) -> Vec<String> {
@@ -79,4 +81,18 @@ fn users_of_a_jaas_config_are_imported_once() {
         [false, false, true]
     );
     assert!(s.log().contains("user 'ann' keeps a password other than that in the configs"));
+}
+
+#[test]
+fn the_first_user_closes_the_metadata_of_a_broker_without_a_login() {
+    let mut s = Secured::planned(&[]);
+    s.spec = Spec::new(&program(), &s.spec.data, &s.spec.log);
+    s.run().unwrap();
+    let folder = s.spec.data.join("raft");
+    let mode = || folder.metadata().unwrap().permissions().mode() & 0o777;
+    std::fs::set_permissions(&folder, PermissionsExt::from_mode(0o755)).unwrap();
+    s.admin().create_topic("t", 1, &[]).unwrap();
+    assert_eq!(mode(), 0o755);
+    s.admin().set_user("ann", "one").unwrap();
+    assert_eq!(mode(), 0o700, "whoever reads it can sign tokens");
 }
