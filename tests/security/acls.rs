@@ -143,3 +143,14 @@ fn a_broker_serves_by_the_clusters_rules_from_its_first_request_until_they_are_t
     c.start(&[1]).unwrap();
     until("fresh rules again", || seen(&mut client, "open") == 0);
 }
+
+#[test]
+fn denials_cannot_flood_the_log_of_a_broker_without_an_audit_log() {
+    let s = Secured::start(&["audit.enable=false"]);
+    let names: Vec<String> = (0..5_000).map(|n| format!("t{n}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).collect();
+    let answer = s.user("ann").ask(&metadata(&names, false)).unwrap();
+    assert_eq!(answer.topics.iter().filter(|t| t.error_code == 29).count(), names.len());
+    let lines = s.log().matches("is denied Describe").count();
+    assert!((1..names.len() / 2).contains(&lines), "{lines} lines");
+}

@@ -147,9 +147,14 @@ impl<'a> Access<'a> {
         if audit.is_on() {
             return audit.record(&Event { outcome, detail, ..self.event(op, kind, name) });
         }
+        let more = match self.authorizer().may_log(self.broker.clock.mono_ms()) {
+            None => return,
+            Some(0) => String::new(),
+            Some(n) => format!(" ({n} such lines left out)"),
+        };
         let (who, from) = (logged(&self.who.principal), self.who.address.ip());
         tracing::info!(
-            "{}: {who} from {from} {words} {op:?} on {kind:?} {} {detail}",
+            "{}: {who} from {from} {words} {op:?} on {kind:?} {} {detail}{more}",
             self.api,
             logged(name)
         );

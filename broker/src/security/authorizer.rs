@@ -3,6 +3,7 @@
 //! Invariants: nothing is allowed before the first image, which has all that was committed before this start; rules never go
 //! back; a change is in force here before its proposer hears of it. `Replicas` hands the images over.
 
+use crate::net::pace::Pace;
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
 use raft::{Image, Op, Security};
@@ -15,6 +16,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Topics of one connection whose first use is remembered. Above this the audit log hears of them again.
 const USED_MAX: usize = 16 * 1024;
+/// One request can name thousands of topics, and its sender needs no right for that.
+const DENIALS_LOGGED_PER_SECOND: u32 = 100;
 
 #[derive(Default)]
 pub struct Authorizer {
@@ -24,6 +27,8 @@ pub struct Authorizer {
     is_off: AtomicBool,
     pub(super) max_age_ms: AtomicU64,
     pub(super) denials: AtomicU64,
+    /// Of log lines about denials, with how many were left out since the last one.
+    lines: Mutex<Option<(Pace, u64)>>,
 }
 
 impl Authorizer {
@@ -67,6 +72,17 @@ impl Authorizer {
     /// Denials since the start, those of a dry run included.
     pub fn denials(&self) -> u64 {
         self.denials.load(Ordering::Relaxed)
+    }
+
+    /// Whether one more denial may be logged, and how many were not since the last one.
+    pub(super) fn may_log(&self, now_ms: i64) -> Option<u64> {
+        let mut lines = self.lines.lock();
+        let (pace, unlogged) = lines.get_or_insert_with(|| (Pace::per_second(DENIALS_LOGGED_PER_SECOND), 0));
+        if pace.allows(now_ms) {
+            return Some(std::mem::take(unlogged));
+        }
+        *unlogged += 1;
+        None
     }
 
     /// After so long without a word of the controller, only super users are served. 0 means never.
