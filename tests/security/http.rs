@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use lipno_sim::rng::Rng;
 use lipno_tests::client::Client;
 use lipno_tests::secure::{Acl, Authority, On, Op, Secured, Tls, password_of, program, tls_of};
 use lipno_tests::wait::until;
@@ -428,4 +429,50 @@ fn logins_hold_on_every_broker_and_on_the_way_to_the_home() {
     assert_eq!([ask(&home, "GET /readyz", "").body, ask(&home, "GET /readyz", &bi).body], ["ready\n"; 2]);
     home.admin().delete_user("bi").unwrap();
     assert_eq!(follow("GET", target), 401);
+}
+
+/// `text` with a piece changed, cut out or doubled. The result still fits into a request's head.
+fn damaged(rng: &mut Rng, text: &str) -> String {
+    let at = rng.index(text.len());
+    let sign = rng.pick(&["", "=", "&", "?", ".", ":", "+", "%", "%00", "%ff", "é", "A", "-"]).unwrap();
+    let rest = if rng.one_in(2) { at + 1 } else { rng.index(text.len() + 1) };
+    [&text[..at], &sign.repeat(*rng.pick(&[1, 1, 2, 3_000]).unwrap()), &text[rest..]].concat()
+}
+
+#[test]
+fn damaged_logins_and_forms_are_answered_and_let_nobody_in() {
+    let s = Secured::start(&["http.login.required=true", "connection.failed.authentication.delay.ms=0"]);
+    let (login, password) = (user(&s, "bi"), password_of("bi"));
+    let mut client = Client::connect(s.http);
+    let mut ask =
+        |request: &str, login: &str, body: &str| exchange(&mut client, request, login, body).unwrap();
+    let form = format!("grant_type=client_credentials&client_id=bi&client_secret={password}");
+    let bearer = ask("POST /v1/oauth/tokens", "", &form).bearer();
+    let sealed = bearer.strip_prefix("Bearer lipno-token-").unwrap();
+    let renewal = format!("{EXCHANGE}&subject_token=lipno-token-{sealed}");
+    let mut rng = Rng::new(1);
+    for _ in 0..200 {
+        for good in [&login, &bearer, &format!("Bearer lipno-pass-{sealed}")] {
+            let bad = damaged(&mut rng, good);
+            let is_whole = [&login, &bearer]
+                .iter()
+                .any(|l| l.split_whitespace().skip(1).eq(bad.split_whitespace().skip(1)));
+            // HMAC pads its key with zeros, so a password that ends in further ones is the same password.
+            let is_padded = bad.starts_with(login.trim_end_matches('='));
+            assert!(ask("GET /metrics", &bad, "").status == 401 || is_whole || is_padded, "{bad}");
+        }
+        let ticket = damaged(&mut rng, &format!("lipno-ticket={sealed}")).replace('é', "%C3%A9");
+        assert_eq!(ask(&format!("GET /metrics?{ticket}"), "", "").status, 401, "{ticket}");
+        for (good, secret) in [(&form, password.as_str()), (&renewal, sealed)] {
+            let bad = damaged(&mut rng, good);
+            let answer = ask("POST /v1/oauth/tokens", "", &bad);
+            match answer.status {
+                200 => assert!(bad.replace('+', " ").contains(secret), "{bad}"),
+                status => {
+                    assert!(matches!(status, 400 | 401) && !answer.body.contains(secret), "{bad}: {answer:?}")
+                }
+            }
+        }
+    }
+    assert!(!s.log().contains(&password) && !s.log().contains(sealed));
 }
