@@ -163,6 +163,8 @@ fn acls_take_the_flags_of_kafka_acls() {
         ("--consumer --topic t", "--group"),
         ("--topic t --operation Reed", "one of"),
         ("--topic orders-*", "prefixed"),
+        ("--topic a,b", "repeat --topic"),
+        ("--cluster --operation Write", "all topics"),
         ("--topic t --allow-host 10.0.0.0/8", "one IP address"),
         ("--topic t --deny-host 10.0.0.1", "--deny-principal"),
         ("--topic t --deny-principal bob", "User:bob"),

@@ -181,6 +181,15 @@ fn check_effect(acl: &Acl) -> Result<(), String> {
             acl.name
         ));
     }
+    if acl.kind == Kind::Topic && acl.name.contains([',', ' ']) {
+        return Err(format!("{}: no topic can have this name; for several, repeat --topic", acl.name));
+    }
+    if acl.kind == Kind::Cluster && matches!(acl.op, Op::Read | Op::Write) {
+        return Err(format!(
+            "nothing needs {} on the cluster: for all topics, use --topic '*'",
+            acl.op.name()
+        ));
+    }
     Ok(())
 }
 
