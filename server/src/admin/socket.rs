@@ -160,7 +160,7 @@ async fn connect(config: &BrokerConfig) -> Result<UnixStream, String> {
     connected.await.map_err(|e| {
         let advice = match e.kind() {
             ErrorKind::PermissionDenied => "Run this as root or as the broker's user",
-            _ => "The broker must be running; name it by its --config or --data-dir",
+            _ => "The broker must be running and have finished its start; name it by its --config or --data-dir",
         };
         format!("no broker answers at {}: {e}. {advice}", dir.join(NAME).display())
     })
