@@ -65,6 +65,8 @@ type Pass = fn(&Context<'_>) -> Result<Vec<f64>, String>;
 pub enum Run {
     /// One broker serves all rows of this kind, one after another.
     Shared(Pass),
+    /// The same with TLS, and the broker lives through all passes: a JVM needs minutes to compile its cryptography.
+    Encrypted(Pass),
     /// The row starts its own on an empty folder.
     Own(Pass),
 }
@@ -90,6 +92,7 @@ pub struct Context<'a> {
     pub scratch: &'a Scratch,
     /// A tenth of the load: to see quickly, not to publish.
     pub quick: bool,
+    pub is_first_pass: bool,
     pub broker: Option<&'a Broker>,
 }
 
@@ -398,7 +401,7 @@ pub static ROWS: &[Row] = &[
 
 /// Runs a load on a fresh topic: warm-up, then `parts` measured ones with everything settled before each. Parts are
 /// short where much is written: the host takes free memory back within seconds.
-fn measured(
+pub fn measured(
     c: &Context<'_>,
     load: &Load,
     warm: Until,
