@@ -18,7 +18,18 @@ impl Str {
 
     /// `None` when the bytes are not UTF-8.
     pub fn from_utf8(b: Bytes) -> Option<Str> {
-        std::str::from_utf8(&b).is_ok().then_some(Str(b))
+        (b.is_ascii() || std::str::from_utf8(&b).is_ok()).then_some(Str(b))
+    }
+
+    /// Cheaper than through `as_str`, which checks the bytes again.
+    #[inline]
+    pub fn as_bytes(&self) -> &[u8] {
+        &self.0
+    }
+
+    #[inline]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     pub fn as_str(&self) -> &str {

@@ -15,8 +15,11 @@ pub struct Gap {
 }
 
 /// The longest head of `s` that the wire can carry. Only our own messages can be longer, never a client's text.
-fn fitting(s: &str) -> &str {
-    if s.len() <= STRING_BYTES_MAX { s } else { s.split_at(s.floor_char_boundary(STRING_BYTES_MAX)).0 }
+fn fitting(s: &Str) -> &[u8] {
+    match s.as_bytes() {
+        all if all.len() <= STRING_BYTES_MAX => all,
+        all => all.split_at(s.floor_char_boundary(STRING_BYTES_MAX)).0,
+    }
 }
 
 pub struct Writer<'a> {
@@ -73,13 +76,13 @@ impl<'a> Writer<'a> {
     }
 
     pub fn string(&mut self, flexible: bool, v: Option<&Str>) {
-        let v = v.map(|s| fitting(s));
+        let v = v.map(fitting);
         if flexible {
-            self.compact_len(v.map(str::len));
+            self.compact_len(v.map(<[u8]>::len));
         } else {
             self.out.put_i16(v.map_or(-1, |s| s.len() as i16));
         }
-        self.out.put_slice(v.unwrap_or_default().as_bytes());
+        self.out.put_slice(v.unwrap_or_default());
     }
 
     pub fn string_or_empty(&mut self, flexible: bool, v: Option<&Str>, null_allowed: bool) {
