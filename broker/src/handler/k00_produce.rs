@@ -37,7 +37,11 @@ use rules::error_of::of_refuse;
 use rules::partition::Ack;
 use rules::producer::Origin;
 use rules::transaction::verify::Generation;
+use smallvec::SmallVec;
 use std::sync::Arc;
+
+/// A topic of a request, or why the client cannot write it.
+type Found = Result<Arc<TopicEntry>, ErrorCode>;
 
 /// A produce request that waits for acks.
 pub struct PendingProduce {
@@ -202,10 +206,10 @@ fn name_leaders(broker: &Broker, head: &Head, response: &mut ProduceResponse) {
 }
 
 /// True if every partition of the request can take an append now; else the mailbox is woken when one can.
-fn all_ready(broker: &Broker, peer: &Peer, head: &Head, r: &ProduceRequest) -> bool {
+fn all_ready(peer: &Peer, r: &ProduceRequest, topics: &[Found]) -> bool {
     let mut ready = true;
-    for t in &r.topic_data {
-        let Ok(topic) = topic_of(head.access(broker).quiet(), head.version, t) else { continue };
+    for (t, topic) in r.topic_data.iter().zip(topics) {
+        let Ok(topic) = topic else { continue };
         for p in &t.partition_data {
             if let Some(replica) = topic.local(p.index) {
                 ready &= replica.ready_or_wake(&peer.mailbox);
@@ -218,7 +222,6 @@ fn all_ready(broker: &Broker, peer: &Peer, head: &Head, r: &ProduceRequest) -> b
 struct Request<'a> {
     broker: &'a Broker,
     peer: &'a Peer,
-    access: Access<'a>,
     number: u64,
     version: i16,
     acks: i16,
@@ -237,7 +240,7 @@ struct Done {
 
 impl Request<'_> {
     /// Every batch in the order of the request.
-    fn append_all(&self, request: &ProduceRequest) -> Done {
+    fn append_all(&self, request: &ProduceRequest, topics: &[Found]) -> Done {
         let mut response = ProduceResponse {
             responses: Vec::with_capacity(request.topic_data.len()),
             ..ProduceResponse::default()
@@ -246,10 +249,9 @@ impl Request<'_> {
         let mut waiting = 0;
         let mut failed = false;
         let mut early = self.peer.early.borrow_mut();
-        for t in &request.topic_data {
-            let topic = topic_of(self.access, self.version, t);
+        for (t, topic) in request.topic_data.iter().zip(topics) {
             if !early.is_empty()
-                && let Ok(topic) = &topic
+                && let Ok(topic) = topic
             {
                 early.tell(self.broker.clock.now(), topic);
             }
@@ -257,7 +259,7 @@ impl Request<'_> {
             for p in &t.partition_data {
                 let mut a =
                     PartitionProduceResponse { index: p.index, base_offset: -1, ..Default::default() };
-                match &topic {
+                match topic {
                     Err(e) => a.error_code = e.0,
                     Ok(topic) => {
                         waiting += u32::from(self.append(topic, p, part, &mut a));
@@ -452,7 +454,11 @@ pub fn handle(
     let partitions = request.topic_data.iter().map(|t| 1 + t.partition_data.len()).sum();
     check_items(&head.api, partitions, limits::PRODUCE_PARTITIONS_MAX)?;
     flow!("produce.3");
-    if !broker.replicas.gate.pass_or_wake(&peer.mailbox) || !all_ready(broker, peer, head, &request) {
+    let mut topics: SmallVec<[Found; 8]> = SmallVec::new();
+    for t in &request.topic_data {
+        topics.push(topic_of(head.access(broker), head.version, t));
+    }
+    if !broker.replicas.gate.pass_or_wake(&peer.mailbox) || !all_ready(peer, &request, &topics) {
         return Ok(Step::Retry);
     }
     let from_admin = head.client_id.as_ref().is_some_and(|c| *c == "__admin_client");
@@ -464,9 +470,8 @@ pub fn handle(
             return refuse_all(broker, head, &request, code);
         }
     }
-    let (access, version, acks) = (head.access(broker), head.version, request.acks);
-    let ctx = Request { broker, peer, access, number, version, acks, from_admin, origin };
-    let Done { mut response, waiting, failed } = ctx.append_all(&request);
+    let ctx = Request { broker, peer, number, version: head.version, acks: request.acks, from_admin, origin };
+    let Done { mut response, waiting, failed } = ctx.append_all(&request, &topics);
     if request.acks == 0 {
         head.started.done(broker);
         // There is no answer that could carry the error: closing tells the client.
