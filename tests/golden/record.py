@@ -40,7 +40,7 @@ NAMES = {
     60: "describe_cluster", 33: "alter_configs", 35: "describe_log_dirs", 47: "offset_delete",
     17: "sasl_handshake", 29: "describe_acls", 30: "create_acls", 31: "delete_acls", 34: "alter_replica_log_dirs",
     43: "elect_leaders", 45: "alter_partition_reassignments", 46: "list_partition_reassignments",
-    48: "describe_client_quotas", 50: "describe_user_scram_credentials", 57: "update_features",
+    48: "describe_client_quotas", 50: "describe_user_scram_credentials", 51: "alter_user_scram_credentials", 57: "update_features",
     68: "consumer_group_heartbeat", 69: "consumer_group_describe", 74: "list_config_resources", 75: "describe_topic_partitions",
 }  # fmt: skip
 
@@ -174,6 +174,8 @@ def calls_librdkafka(address, topic, proxy):
         end(10)
     acl = (a.ResourceType.TOPIC, topic, a.ResourcePatternType.LITERAL, "User:a", "*", a.AclOperation.READ)
     attempt(lambda: [f.result(10) for f in adm.create_acls([a.AclBinding(*acl, a.AclPermissionType.ALLOW)]).values()])
+    scram = a.ScramCredentialInfo(a.ScramMechanism.SCRAM_SHA_256, 4096)
+    adm.alter_user_scram_credentials([a.UserScramCredentialUpsertion("a", scram, b"b")])["a"].result(10)
     adm.list_topics(timeout=5)
     adm.describe_topics(ck.TopicCollection([topic]))[topic].result(10)
     adm.describe_cluster().result(10)

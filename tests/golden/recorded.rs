@@ -14,6 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const TRAILING: &[(&str, &str)] = &[
     // Asks for all topics with a 4-byte count and then the three flags, where the compact form has one byte.
     ("librdkafka/metadata_v13_request", "010000"),
+    // Ends with its empty list of tagged fields twice.
+    ("librdkafka/alter_user_scram_credentials_v0_request", "00"),
 ];
 
 fn codec(name: &str) -> &'static Codec {
@@ -124,7 +126,7 @@ fn answers_belong_to_their_requests() {
     }
 }
 
-/// SaslAuthenticate: clients send it after a handshake that succeeded, which no listener of ours has.
+/// SaslAuthenticate: clients send it after a handshake that succeeded, and the broker of `record.py` has no login.
 const NEVER_SENT: [i16; 1] = [36];
 
 /// Every API that is served was sent by a client of ours, in the newest version of those that speak it.
