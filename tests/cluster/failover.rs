@@ -20,7 +20,12 @@ fn a_new_leader_has_every_record_and_knows_a_repeated_batch() {
     let mut r = rig.router();
     create(&mut r, "t", &[2, 3, 1], &[]);
     let sent = write(&mut r, "t", 0..10);
-    assert_eq!(refusal_of(&rig, 3, "t"), Some(ErrorCode::NOT_LEADER_OR_FOLLOWER));
+    let refusal = eventually(
+        "3 knows the topic",
+        || refusal_of(&rig, 3, "t"),
+        |e| *e != Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
+    );
+    assert_eq!(refusal, Some(ErrorCode::NOT_LEADER_OR_FOLLOWER));
     rig.kill(&[2]).unwrap();
     assert_eq!(r.insist(&leader("t"), |c| c.produce("t", 0, sent.clone())), Ok(0));
     write(&mut r, "t", 10..20);
@@ -78,8 +83,9 @@ fn status_readyz_and_metrics_say_who_is_missing() {
         eventually(name, || rig.metric(1, &format!("lipno_{name}")), |m| *m == Some(n))
     };
     let lag = r#"follower_lag{topic="t",partition="0",follower="3"}"#;
-    assert_eq!((lipno(&status).0, readyz().0), (0, 200));
-    assert_eq!(ALL.iter().map(|id| rig.metric(*id, "lipno_controller")).sum::<Option<u64>>(), Some(1));
+    eventually("all is well", || (lipno(&status).0, readyz().0), |s| *s == (0, 200));
+    let controllers = || ALL.iter().map(|id| rig.metric(*id, "lipno_controller")).sum::<Option<u64>>();
+    eventually("one controller", controllers, |n| *n == Some(1));
 
     rig.kill(&[3]).unwrap();
     write(&mut r, "t", 10..15);
