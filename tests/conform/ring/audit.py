@@ -18,11 +18,11 @@ TEXTS = ("kind", "principal", "address", "listener", "api", "operation", "resour
 COLUMNS = {"time": "TIMESTAMP WITH TIME ZONE", "broker": "BIGINT", **dict.fromkeys(TEXTS, "VARCHAR"), "count": "BIGINT"}
 
 
-def write(s: Secured, topic: str) -> set[int]:
-    """The error codes that alice gets for a record in each partition."""
+def write(s: Secured, topic: str, partitions: int) -> set[int]:
+    """The error codes that alice gets for a record in each of the first partitions."""
     codes: set[int] = set()
     producer = Producer({"bootstrap.servers": s.bootstrap, "log_level": 0, **confluent.secured(s.security("alice"))})
-    for partition in range(PARTITIONS):
+    for partition in range(partitions):
         producer.produce(topic, b"1", partition=partition, on_delivery=lambda e, _: codes.add(e.code() if e else 0))
     assert producer.flush(60) == 0
     return codes
@@ -36,7 +36,9 @@ def who_did_what(context: Context, brokers: int) -> None:
         wait_for(
             "the rights", lambda: all(ask(url(b, "/metrics"), s.both, "alice", s.passwords["alice"])[0] == 200 for b in s.brokers)
         )
-        assert (write(s, "payments"), write(s, "salaries")) == ({0}, {KafkaError.TOPIC_AUTHORIZATION_FAILED})
+        # After a refusal, librdkafka fails the records of the topic's other partitions with a code of its own.
+        codes = (write(s, "payments", PARTITIONS), write(s, "salaries", 1))
+        assert codes == ({0}, {KafkaError.TOPIC_AUTHORIZATION_FAILED}), codes
         for broker in s.brokers:
             assert ask(url(broker, "/metrics"), s.both, "alice", s.password(f"nobody at {broker.http}"))[0] == 401
         table = url(s.brokers[0], "/v1/namespaces/lipno/tables/_lipno_audit")
