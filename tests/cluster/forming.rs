@@ -144,7 +144,7 @@ fn others_join_the_folder_of_a_release() {
     write(&mut r, "new", 0..10);
     rig.kill(&[1]).unwrap();
     write(&mut r, "new", 10..20);
-    eventually("another leads", || r.id_of(&leader("new")), |id| matches!(id, Ok(2 | 3)));
+    eventually("another leads", || r.id_of(&leader("new")), |id| matches!(id, Ok(2 | 3))).unwrap();
     rig.heal();
     holds(&mut r, "new", 20);
     assert!(read(&mut r, "plain") == old);

@@ -62,7 +62,7 @@ fn a_wiped_disk_copies_its_replicas_again_and_never_leads_empty() {
     assert!(said.contains("this disk was removed"), "{said}");
     rig.kill(&[1]).unwrap();
     write(&mut r, "t", 110..120);
-    eventually("3 leads", || r.id_of(&leader("t")), |id| *id == Ok(3));
+    eventually("3 leads", || r.id_of(&leader("t")), |id| *id == Ok(3)).unwrap();
     holds(&mut r, "t", 120);
 }
 
