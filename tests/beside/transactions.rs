@@ -151,6 +151,8 @@ fn old_flow(b: &mut Both) {
     begin(b, "an old client takes over", id, 1);
     b.settle::<_, Add>(24, 3, "its partition", |s, _| add(s, id, 1, T, &[1]), |_, _| {});
     b.settle::<_, End>(26, 3, "its end", |s, _| end(s, id, 1, false), |_, _| {});
+    // Kafka answers the next request otherwise while it still writes the markers; a repeat waits for them.
+    b.settle::<_, End>(26, 3, "its end again", |s, _| end(s, id, 1, false), |_, _| {});
     b.ask::<_, End>(26, &[5], "the end of who was fenced", |s, _| end(s, id, 0, false));
 }
 
