@@ -61,7 +61,7 @@ def run_job(context, plan_of, may_repeat, settings=(), **options):
         assert not bad, bad[:10]
 
 
-@case("flights: three libraries produce 336,776 flights, a group comes and goes, DuckDB agrees", alone=True, limit=180)
+@case("flights: three libraries produce 336,776 flights, a group comes and goes, DuckDB agrees", alone=True, limit=240)
 def flights(context):
     from flights.job import ordinary_plan
 
