@@ -40,7 +40,8 @@ NAMES = {
     60: "describe_cluster", 33: "alter_configs", 35: "describe_log_dirs", 47: "offset_delete",
     17: "sasl_handshake", 29: "describe_acls", 30: "create_acls", 31: "delete_acls", 34: "alter_replica_log_dirs",
     43: "elect_leaders", 45: "alter_partition_reassignments", 46: "list_partition_reassignments",
-    48: "describe_client_quotas", 50: "describe_user_scram_credentials", 51: "alter_user_scram_credentials", 57: "update_features",
+    48: "describe_client_quotas", 50: "describe_user_scram_credentials", 51: "alter_user_scram_credentials",
+    57: "update_features",
     68: "consumer_group_heartbeat", 69: "consumer_group_describe", 74: "list_config_resources", 75: "describe_topic_partitions",
 }  # fmt: skip
 
