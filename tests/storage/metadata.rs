@@ -43,7 +43,14 @@ async fn a_snapshot_that_does_not_fit_ends_nothing() {
         disk.set_capacity(Some(disk.used()));
         allocate(&m, 2_500).await;
         assert_eq!(disk.content(&snapshot), held, "no room for it");
-        assert!(!disk.exists(&Path::new(DIR).join("snapshot.tmp")).unwrap(), "nor is half of it left");
+        // An attempt may be running at this moment.
+        let is_removed = async {
+            while disk.exists(&Path::new(DIR).join("snapshot.tmp")).unwrap() {
+                tokio::task::yield_now().await;
+            }
+        };
+        let patience = std::time::Duration::from_secs(30);
+        assert!(tokio::time::timeout(patience, is_removed).await.is_ok(), "nor is half of it left");
         disk.set_capacity(None);
         allocate(&m, 2_500).await;
         next += 5_000;
