@@ -2,6 +2,7 @@
 
 import json
 import urllib.request
+from collections.abc import Callable
 from typing import Self
 
 from .broker import Broker, wait_for
@@ -40,6 +41,18 @@ class Cluster:
         """Kills each broker in turn. It comes back only after `meanwhile`, so the other two must do its work."""
         for broker in self.brokers:
             broker.kill()
+            meanwhile()
+            broker.start()
+            self.wait_whole()
+
+    def restarts(self, meanwhile: Callable[[], object], is_full: bool) -> None:
+        """Ends each broker in turn, by kill -9 or by SIGTERM, and by both if `is_full`. It comes back after `meanwhile`."""
+        for turn, broker in enumerate(self.brokers * (2 if is_full else 1)):
+            if turn % 2 == 0:
+                broker.kill()
+            else:
+                code = broker.stop()
+                assert code == 0, code
             meanwhile()
             broker.start()
             self.wait_whole()

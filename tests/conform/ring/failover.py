@@ -14,7 +14,8 @@ from .case import Context, case
 from .clients import kcat
 from .cluster import Cluster
 from .drivers import CLIENTS, Driver
-from .matrix import PARTITIONS, Feed, create, in_order, numbered, say
+from .feed import Feed
+from .matrix import PARTITIONS, create, in_order, numbered, say
 
 # The others run with --full.
 IN_THE_GATE = ("java-4", "confluent-kafka")

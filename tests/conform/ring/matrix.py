@@ -4,7 +4,6 @@ The drivers (drivers.py) do what a scenario asks of them; what came of it is jud
 kills a broker has one of its own.
 """
 
-import threading
 import time
 from typing import Self
 
@@ -16,6 +15,7 @@ from .broker import Broker, wait_for
 from .case import Context, case
 from .clients import confluent, kcat
 from .drivers import CLIENTS, Driver, run
+from .feed import Feed
 
 PARTITIONS = records.PARTITIONS
 # A broker that was killed says that it cut off what was not whole.
@@ -164,31 +164,6 @@ class OwnBroker:
         code = self.broker.stop()
         bad = [line for line in self.broker.complaints() if AFTER_A_KILL not in line]
         assert kind or (code == 0 and not bad), (code, bad[:5])
-
-
-class Feed(threading.Thread):
-    """Numbers 0, 1, 2... for each partition, `each` at a time, until it is stopped; `send` takes the next ones."""
-
-    def __init__(self, send, each=20, pause=0.02):
-        super().__init__(daemon=True)
-        self.send, self.each, self.pause = send, each, pause
-        self.count = 0
-        self.stopping = threading.Event()
-        self.start()
-
-    def run(self):
-        while not self.stopping.wait(self.pause):
-            try:
-                self.send(range(self.count, self.count + self.each))
-            except BrokenPipeError:
-                # Its driver was killed.
-                return
-            self.count += self.each
-
-    def stop(self):
-        self.stopping.set()
-        self.join(60)
-        return self.count
 
 
 def numbered(partition, n):

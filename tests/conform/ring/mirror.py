@@ -3,6 +3,8 @@
 One MirrorMaker copies to two brokers: at `same` the topics keep their names, at `named` they begin with the source's.
 A consumer goes on at either where it was at Kafka. A second one then copies what is new at `same` to Kafka. MirrorMaker may
 log no error, and no warning that is not listed here.
+
+Between two clusters of three it copies exactly once, while each of the six brokers is away in turn.
 """
 
 import itertools
@@ -18,11 +20,13 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
+from . import cluster
 from .beside import answers, kafka
 from .broker import Broker, wait_for
-from .case import case
+from .case import Context, case
+from .feed import Feed
 from .java import complaints
-from .programs import Program, create, free_port
+from .programs import AFTER_A_KILL, Program, Tail, create, free_port, read, replicas_of
 
 # Lines of MirrorMaker's log that say nothing about the broker, each with why.
 QUIET = [
@@ -64,12 +68,16 @@ NO_POLICY = "org.apache.kafka.connect.mirror.IdentityReplicationPolicy"
 START_MS = 1_700_000_000_000
 
 
-def fill(bootstrap, topic, numbers, partitions):
-    p = Producer({"bootstrap.servers": bootstrap, "compression.type": "zstd"})
+def send(p, topic, numbers, partitions):
     for i in numbers:
         value = None if i % 7 == 0 else f"value {i}"
         headers = [("n", str(i).encode()), ("none", None)]
         p.produce(topic, value, f"key {i}", i % partitions, timestamp=START_MS + i, headers=headers)
+
+
+def fill(bootstrap, topic, numbers, partitions):
+    p = Producer({"bootstrap.servers": bootstrap, "compression.type": "zstd"})
+    send(p, topic, numbers, partitions)
     assert p.flush(60) == 0
 
 
@@ -263,3 +271,64 @@ def from_43(context):
 @case("programs: MirrorMaker 2 moves Kafka 3.9 to Lipno and back", needs=["java"], limit=300)
 def from_39(context):
     moves(context, "old_java_command")
+
+
+def exactly_once() -> dict[str, object]:
+    """What MirrorMaker needs for that from `here` to `there`, with three replicas of every topic that it makes."""
+    return {
+        **{name: 3 for name in MAKER if name.endswith("replication.factor")},
+        "here->there.enabled": "true",
+        "here->there.replication.policy.class": NO_POLICY,
+        "here.consumer.isolation.level": "read_committed",
+        "there.exactly.once.source.support": "enabled",
+        "dedicated.mode.enable.internal.rest": "true",
+        "listeners": "http://127.0.0.1:0",
+        **{f"{c}.{k}": v for c in ("here", "there") for k, v in AFTER_A_KILL.items()},
+    }
+
+
+@case("programs: MirrorMaker 2 copies exactly once between clusters through restarts", needs=["java"], limit=300, full=True)
+def between_clusters(context: Context) -> None:
+    with (
+        cluster.Cluster(context.binary, context.work / "here") as here,
+        cluster.Cluster(context.binary, context.work / "there") as away,
+    ):
+        source, target = Cluster(here.bootstrap), Cluster(away.bootstrap)
+        create(source.admin, "orders", 2, 3, **CONFIGS["orders"])
+        producer = Producer({"bootstrap.servers": here.bootstrap, "enable.idempotence": True})
+
+        def reach(count: int) -> None:
+            wait_for(lambda: f"{count} copies: {len(tail.keys)}", lambda: len(tail.counts()) >= count, 90)
+
+        clusters = {"here": here.bootstrap, "there": away.bootstrap}
+        with mirror(context, "java_command", clusters, exactly_once()) as maker:
+            becomes(2, target.partitions, "orders")
+            tail = Tail(away.bootstrap, "orders", 2)
+            with Feed(lambda some: send(producer, "orders", some, 2), each=2, pause=0.05) as feed:
+
+                def goes_on() -> None:
+                    reach(feed.count + 10)
+
+                goes_on()
+                away.restarts(goes_on, context.full)
+                here.restarts(goes_on, context.full)
+                maker.kill()
+                maker.start()
+                goes_on()
+            assert producer.flush(60) == 0
+            assert go_on(here.bootstrap, "orders", 2) == list(range(feed.count))
+            total = feed.count + 20
+            fill(here.bootstrap, "orders", range(feed.count, total), 2)
+            reach(total)
+            target = Cluster(away.bootstrap)
+            becomes(CONFIGS["orders"], target.configs, "orders", CONFIGS["orders"])
+            wait_for("the group's offsets", lambda: min(target.committed("orders", 2)) > 0)
+            maker.kill()
+        numbers = [int(key.split()[1]) for key, _ in read(away.bootstrap, "orders", 2)]
+        # Sorting is stable, so this keeps the order within each partition.
+        assert sorted(numbers, key=lambda i: i % 2) == [*range(0, total, 2), *range(1, total, 2)], (len(numbers), total)
+        # MirrorMaker may set a group back, but never past what it has not read.
+        assert go_on(away.bootstrap, "orders", 2)[-20:] == list(range(feed.count, total))
+        found = replicas_of(away.bootstrap)
+        assert all(n == {3} for n in found.values()), found
+        context.note(f"{total:,} records")
