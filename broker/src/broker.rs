@@ -25,8 +25,6 @@ use std::sync::Arc;
 
 /// Producer ids taken from the cluster at once.
 const PRODUCER_ID_BLOCK: i64 = 1_000;
-/// Replicas of a topic for which nobody names a number, if there are so many brokers.
-const USUAL_REPLICAS: usize = 3;
 /// Between two lines that say why an internal topic cannot be made; clients ask many times a second.
 const UNMADE_TOLD_MS: i64 = 10 * 1000;
 
@@ -139,9 +137,8 @@ impl Broker {
         self.config.default_replication_factor.unwrap_or_else(|| self.usual_replicas(image))
     }
 
-    /// Voters of the configs count before they have joined, or the first client would get topics without copies.
     fn usual_replicas(&self, image: &Image) -> i16 {
-        image.registered().count().max(self.config.cluster.voters.len()).clamp(1, USUAL_REPLICAS) as i16
+        rules::placement::usual_factor(image, self.config.cluster.voters.len()) as i16
     }
 
     /// The next producer id; ids of a block that was not used up are lost with the process, never given twice.
@@ -209,6 +206,7 @@ impl Broker {
             return Err("the metadata quorum has no leader".into());
         }
         let image = self.metadata.image();
+        let is_given = factor.is_some();
         let factor = factor.unwrap_or_else(|| self.usual_replicas(&image));
         let assignment = rules::placement::place(&image, partitions as usize, factor as usize, false)
             .map_err(|e| e.to_string())?;
@@ -231,10 +229,9 @@ impl Broker {
             assignment,
             configs,
         };
-        match self.metadata.propose(command).await.map_err(|e| e.to_string())? {
-            Outcome::Refused(why) => Err(why.to_string()),
-            _ => Ok(()),
-        }
+        let command = if is_given { command } else { rules::moves::growing(&image, command) };
+        let outcome = self.metadata.propose(command).await.map_err(|e| e.to_string())?;
+        outcome.refusal().map_or(Ok(()), |why| Err(why.to_string()))
     }
 }
 

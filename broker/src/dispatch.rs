@@ -250,7 +250,9 @@ fn dispatch_probe(b: &Arc<Broker>, h: Head, r: &mut Reader<'_>) -> Result<Step, 
         45 => slow(b, h, r, k45_alter_partition_reassignments::handle, |q| {
             q.topics.iter().map(|t| 1 + t.partitions.len()).sum()
         }),
-        46 => slow(b, h, r, k46_list_partition_reassignments::handle, |_| 0),
+        46 => slow(b, h, r, k46_list_partition_reassignments::handle, |q| {
+            q.topics.iter().flatten().map(|t| 1 + t.partition_indexes.len()).sum()
+        }),
         48 => slow(b, h, r, k48_describe_client_quotas::handle, |_| 0),
         50 => slow(b, h, r, k50_describe_user_scram_credentials::handle, |q| {
             q.users.as_ref().map_or(0, Vec::len)
@@ -259,6 +261,7 @@ fn dispatch_probe(b: &Arc<Broker>, h: Head, r: &mut Reader<'_>) -> Result<Step, 
             q.deletions.len() + q.upsertions.len()
         }),
         57 => slow(b, h, r, k57_update_features::handle, |q| q.feature_updates.len()),
+        64 => slow(b, h, r, k64_unregister_broker::handle, |_| 0),
         other => Err(format!("API key {other} has no handler")),
     }
 }

@@ -65,7 +65,8 @@ mod tests {
     #[test]
     fn partitions_that_the_home_cannot_read_are_named() {
         let told = |partitions: Vec<Partition>| {
-            let topic = raft::Topic { id: TopicId::default(), name: "t".into(), partitions, number: 1 };
+            let topic =
+                raft::Topic { id: TopicId::default(), name: "t".into(), partitions, number: 1, grows: false };
             let topics = [(topic.id, Arc::new(topic))].into_iter().collect();
             unread(&Image { topics, lake_home: Some(BrokerId(1)), ..Image::default() }, TopicId::default())
         };

@@ -19,6 +19,7 @@ pub mod latency;
 pub mod limits;
 mod memory;
 pub mod metrics;
+pub mod moves;
 pub mod net;
 pub mod peer;
 pub mod replicas;

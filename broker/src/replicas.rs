@@ -127,6 +127,7 @@ impl Replicas {
         }
         self.authorizer.follow(image);
         self.follow_broker_configs(image);
+        self.set.set_rates(now, self.live.load().rates);
         let found = self.set.open(now, image, &|t| self.config_of(image, &t.name).of_partitions())?;
         self.show(&Image::default(), image);
         Ok(found)
@@ -148,6 +149,7 @@ impl Replicas {
         let former = old.topics.unshared(&image.topics).map(|(id, _)| *id);
         former.filter(|id| !image.topics.contains_key(id)).for_each(|id| self.topics.hide(id));
         self.follow_configs(&old, image);
+        self.set.set_rates(now, self.live.load().rates);
         self.set.follow(now, image, &|t| self.config_of(image, &t.name).of_partitions());
         self.show(&old, image);
     }

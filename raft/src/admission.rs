@@ -70,8 +70,13 @@ async fn change(node: &Node, change: ChangeMembers<NodeId, Member>) -> Result<()
 }
 
 fn health(node: &Node, members: &StoredMembership, vote: Vote, awake_since: u64, disk: NodeId) -> Health {
+    if node.peers.applied.borrow().image.removed.contains(&disk) {
+        return Health::Leaving {
+            has_ended: disk != node.disk && node.peers.with(disk, |p, now| !p.is_alive(now)),
+        };
+    }
     if disk == node.disk {
-        return Health::Fit;
+        return Health::Leads;
     }
     let needed = end_of(*members.log_id()).max(node.applied_end().saturating_sub(LAG_MAX));
     node.peers.with(disk, |p, now| match p.is_alive(now) {
@@ -113,9 +118,13 @@ pub async fn run(node: Arc<Node>) {
 
 /// False while the voters will change as soon as the members that are alive have caught up.
 pub fn is_settled(node: &Node) -> bool {
-    let members = node.peers.applied.borrow().members.clone();
-    let is_alive = |disk| disk == node.disk || node.peers.with(disk, |p, now| !p.is_gone(now));
-    members::plan(members.membership(), |d| if is_alive(d) { Health::Fit } else { Health::Unfit }).is_none()
+    let applied = node.peers.applied.borrow().clone();
+    let hoped = |disk| match disk == node.disk || node.peers.with(disk, |p, now| !p.is_gone(now)) {
+        _ if applied.image.removed.contains(&disk) => Health::Leaving { has_ended: false },
+        true => Health::Fit,
+        false => Health::Unfit,
+    };
+    members::plan(applied.members.membership(), hoped).is_none()
 }
 
 async fn carry_out(node: &Node, planned: Change) {

@@ -3,7 +3,7 @@
 //! Invariant: a command carries all that is random or read from a clock (ids, times), so that applying it gives
 //! the same state everywhere. Stored in the Raft log as JSON: fields may be added with a default, never renamed.
 
-use crate::image::{Broker, DeadLetters, LakeRole, Resource};
+use crate::image::{Broker, DeadLetters, Duty, LakeRole, Resource};
 use crate::security::SecurityChange;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -35,6 +35,17 @@ pub enum Command {
     ElectLeaders { unclean: bool, partitions: Vec<(TopicPartition, LeaderEpoch)> },
     /// Switches newer rules on, if every registered broker knows them.
     RaiseLevel { level: u32 },
+    /// New targets for partitions. Each is judged by itself, and the image has the answers. If an operator has chosen them
+    /// (`is_given`), their topics no longer grow by themselves.
+    MoveReplicas { moves: Vec<Reassignment>, is_given: bool },
+    /// Nobody chose the number of this topic's replicas, so it grows when there are enough brokers.
+    LetGrow { topic: TopicId },
+    /// The `raise.replication` of a broker that registered below `MOVES_LEVEL`.
+    WishGrowth { id: BrokerId, epoch: i64, raises: bool },
+    /// Begins or ends the drain of a broker.
+    SetDuty { id: BrokerId, duty: Duty },
+    /// Forgets a leaving broker that has no replica any more. Its disk is refused from then on.
+    RemoveBroker { id: BrokerId, epoch: i64 },
     /// A command that names files of the lake. Refused once the home has started again, because a start removes files.
     FromLakeHome { id: BrokerId, epoch: i64, command: Box<Command> },
     /// A table was found to equal its log, so it is no longer in doubt.
@@ -160,6 +171,7 @@ impl Command {
             Command::LoseReplicas { lost, .. } => 1 + lost.len(),
             Command::AlterPartitions { changes, .. } => 1 + changes.len(),
             Command::ElectLeaders { partitions, .. } => 1 + partitions.len(),
+            Command::MoveReplicas { moves, .. } => 1 + moves.len(),
             Command::FromLakeHome { command, .. } => command.weight(),
             Command::Many(all) => all.iter().map(Command::weight).sum(),
             Command::Secure(SecurityChange::Acls { add, remove }) => 1 + add.len() + remove.len(),
@@ -181,6 +193,18 @@ pub struct IsrChange {
     /// Instead of a new ISR: this one is to lead, if it is a live member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<BrokerId>,
+}
+
+/// The replicas that a partition is to have, the preferred leader first. Its own origin cancels a move. It is ignored unless the
+/// partition epoch is the partition's, and unless the replicas are different brokers of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reassignment {
+    pub partition: TopicPartition,
+    pub partition_epoch: i32,
+    pub to: Vec<BrokerId>,
+    /// See `Move::elects`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub elects: bool,
 }
 
 /// How far a rebuild is with a partition.
@@ -259,10 +283,20 @@ pub enum Refusal {
     StaleBrokerEpoch(i32),
     #[error("this topic was deleted")]
     TopicDeleted,
-    #[error("broker {broker} knows metadata level {knows}, but level {needed} is needed: upgrade it")]
+    #[error(
+        "broker {broker} knows metadata level {knows}, but level {needed} is needed: upgrade it, or remove its level.max"
+    )]
     Level { broker: i32, knows: u32, needed: u32 },
     #[error("{0}")]
     Security(String),
+    #[error("replicas move only in a cluster of two brokers or more")]
+    NoMoves,
+    #[error("broker {0} is the last one that takes replicas")]
+    LastBroker(i32),
+    #[error("broker {0} is still needed")]
+    BrokerInUse(i32),
+    #[error("broker {0} was decommissioned: empty its data folder to join again")]
+    Decommissioned(i32),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -277,4 +311,15 @@ pub enum Outcome {
     Refused(Refusal),
     /// What came of each of `Command::Many`.
     Many(Vec<Outcome>),
+}
+
+impl Outcome {
+    /// Why the command was refused; of `Many`, why its first part was.
+    pub fn refusal(&self) -> Option<&Refusal> {
+        match self {
+            Outcome::Refused(why) => Some(why),
+            Outcome::Many(all) => all.first()?.refusal(),
+            Outcome::Done | Outcome::ProducerIds { .. } => None,
+        }
+    }
 }

@@ -13,11 +13,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The newest rules of `machine::apply` that this release knows. Level 0 is that of the releases with one broker.
-pub const LEVEL: u32 = SECURITY_LEVEL;
+pub const LEVEL: u32 = MOVES_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
 pub const SECURITY_LEVEL: u32 = 2;
+/// Replicas move. It is reached as soon as there are two brokers and all know it, so a lone broker can go back to an older release.
+pub const MOVES_LEVEL: u32 = 3;
+/// Replicas of a topic for which nobody names a number, if there are so many brokers.
+pub const USUAL_REPLICAS: usize = 3;
 /// The leader of a partition that has none, as Kafka's protocol writes it.
 pub const NO_LEADER: BrokerId = BrokerId(-1);
 
@@ -52,6 +56,9 @@ pub struct Image {
     /// How often the cluster was recovered from one folder. Logs of unknown topics are to be expected then.
     #[serde(default, skip_serializing_if = "is_default")]
     pub recoveries: u32,
+    /// The disks of the brokers that were decommissioned last, oldest first.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub removed: Vec<u64>,
     /// Images share it for as long as nothing in it changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub security: Arc<Security>,
@@ -85,6 +92,23 @@ pub struct Broker {
     /// A disk that it had when it was last ready is gone. Until it is ready again, a log that it lacks may have had records.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_lost_dirs: bool,
+    /// It outlasts a restart.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub duty: Duty,
+    /// Its `raise.replication`; `None` until it has told it at `MOVES_LEVEL`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub raises: Option<bool>,
+}
+
+/// What an operator wants of a broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Duty {
+    #[default]
+    Serving,
+    /// Its replicas move to other brokers, and it gets no new ones.
+    Draining,
+    /// The same, and it is removed when it has none.
+    Leaving,
 }
 
 impl Broker {
@@ -139,9 +163,10 @@ impl Policy {
         self.min_isr.map_or(if replicas >= 3 { 2 } else { 1 }, |n| n.max(1) as usize)
     }
 
-    /// The copies that `acks=all` needs: at least 1, at most the replicas that are not being added.
+    /// The copies that `acks=all` needs: at least 1, at most the replicas that are not being added. A move changes it only when it ends.
     pub fn min_isr_of(&self, p: &Partition) -> usize {
-        self.min_isr_for(p.replicas.len()).min(p.replicas.len().saturating_sub(p.adding.len())).max(1)
+        let own = p.origin();
+        self.min_isr_for(own.len()).min(own.iter().filter(|b| !p.adding.contains(b)).count()).max(1)
     }
 
     /// Whether a replica outside the ISR leads when no member can.
@@ -165,6 +190,9 @@ pub struct Topic {
     /// Topics are numbered in the order in which they were made; 0 if that was before this was kept.
     #[serde(default)]
     pub number: u64,
+    /// It has fewer than `USUAL_REPLICAS` only because brokers were missing, and gets them when there are enough.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub grows: bool,
 }
 
 impl Topic {
@@ -190,9 +218,26 @@ pub struct Partition {
     /// Replicas that do not count for the min ISR until they have joined the ISR.
     #[serde(default, skip_serializing_if = "is_default")]
     pub adding: Vec<BrokerId>,
-    /// Replicas that lost their data and have not joined the ISR since. Only an operator can make one lead.
+    /// Replicas that lost their data or are new, and have not joined the ISR since. Only an operator can make one lead.
     #[serde(default, skip_serializing_if = "is_default")]
     pub gone: Vec<BrokerId>,
+    /// While it moves, `replicas` are the target and then those that are to go.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub moving: Option<Box<Move>>,
+    /// The leader epoch in which a replica was last removed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub removed_in: Option<LeaderEpoch>,
+}
+
+/// A change of a partition's replicas that has begun.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    /// The replicas before it, to which a cancellation returns.
+    pub from: Vec<BrokerId>,
+    pub to: Vec<BrokerId>,
+    /// The first of `to` leads when it ends, if it can.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub elects: bool,
 }
 
 impl Partition {
@@ -200,6 +245,16 @@ impl Partition {
     pub fn new(replicas: &[BrokerId]) -> Partition {
         let leader = replicas.first().copied().unwrap_or(NO_LEADER);
         Partition { replicas: replicas.to_vec(), isr: replicas.to_vec(), leader, ..Partition::default() }
+    }
+
+    /// The replicas that it has when its move has ended.
+    pub fn target(&self) -> &[BrokerId] {
+        self.moving.as_ref().map_or(&self.replicas, |m| &m.to)
+    }
+
+    /// The replicas that it had before its move.
+    pub fn origin(&self) -> &[BrokerId] {
+        self.moving.as_ref().map_or(&self.replicas, |m| &m.from)
     }
 
     /// The leader, if there is one.
@@ -397,7 +452,12 @@ impl Image {
         self.brokers.iter().filter(|(_, b)| b.state != BrokerState::Vacant).map(|(id, b)| (*id, b))
     }
 
-    /// No second broker has ever registered.
+    /// The registered brokers that get new replicas.
+    pub fn serving(&self) -> impl Iterator<Item = (BrokerId, &Broker)> {
+        self.registered().filter(|(_, b)| b.duty == Duty::Serving)
+    }
+
+    /// There is no second broker.
     pub fn is_alone(&self) -> bool {
         self.brokers.len() <= 1
     }

@@ -1,7 +1,7 @@
 //! Who is a member and who votes. Pure: facts in, the next change of Raft's membership out.
 //!
 //! Invariants: a member is a disk; a `node.id` belongs to one disk that is not removed; a removed disk never comes back;
-//! there are 1, 3 or 5 voters, and never fewer than before.
+//! there are 1, 3 or 5 voters, and fewer than before only when a broker is decommissioned.
 
 use crate::peers::hello::Denial;
 use crate::types::{Membership, NodeId};
@@ -94,13 +94,19 @@ pub fn admit(
 }
 
 /// How the leader sees a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
+    /// It is the leader itself.
+    Leads,
     /// It is alive and has the log.
     Fit,
     Unfit,
     /// It has been silent for so long that another may have its vote.
     GivenUp,
+    /// Its broker was decommissioned. It stays a learner while it runs, so that it hears of that.
+    Leaving {
+        has_ended: bool,
+    },
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -110,14 +116,16 @@ pub enum Change {
     Forget(NodeId),
 }
 
-/// The next change, if one is due. The leader is `Fit`, so it never loses its vote.
+/// The next change, if one is due. The leader loses its vote only if it is leaving.
 pub fn plan(members: &Membership, health: impl Fn(NodeId) -> Health) -> Option<Change> {
     let (voters, former) = members.get_joint_config().split_last()?;
     if !former.is_empty() {
         // A leader stopped between the two steps of a change.
         return Some(Change::Voters(voters.clone()));
     }
-    if let Some(disk) = members.learner_ids().find(|disk| is_removed(members, *disk)) {
+    let is_out =
+        |disk: &NodeId| is_removed(members, *disk) || health(*disk) == Health::Leaving { has_ended: true };
+    if let Some(disk) = members.learner_ids().find(is_out) {
         return Some(Change::Forget(disk));
     }
     let mut fit: Vec<_> = present(members)
@@ -125,6 +133,17 @@ pub fn plan(members: &Membership, health: impl Fn(NodeId) -> Health) -> Option<C
         .map(|(disk, m)| (m.broker, disk))
         .collect();
     fit.sort();
+    let is_leaving = |disk: &NodeId| matches!(health(*disk), Health::Leaving { .. });
+    if voters.iter().any(is_leaving) {
+        let left = present(members).filter(|(disk, _)| !is_leaving(disk)).count();
+        let wanted = voters.len().min(left.checked_sub(1 - left % 2)?);
+        let mut all: Vec<NodeId> = voters.iter().copied().filter(|v| !is_leaving(v)).collect();
+        all.sort_by_key(|v| health(*v));
+        all.extend(fit.iter().map(|(_, disk)| *disk));
+        let chosen = all.get(..wanted)?;
+        let able = chosen.iter().filter(|v| health(**v) <= Health::Fit).count();
+        return (able > wanted / 2).then(|| Change::Voters(chosen.iter().copied().collect()));
+    }
     let leaving = voters.iter().find(|v| is_removed(members, **v) || health(**v) == Health::GivenUp);
     let staying = voters.iter().filter(|v| Some(*v) != leaving).copied();
     let coming = match leaving {
@@ -179,6 +198,26 @@ pub mod tests {
         assert_eq!(plan(&of(&[1, 2, 3, 12]), but(12, Health::Unfit)), None);
         assert_eq!(plan(&of(&[1, 2, 3, 12]), but(2, Health::Unfit)), voters(&[1, 3, 12]));
         assert_eq!(plan(&members(&[&[1, 3, 12]], &[1, 2, 3, 12]), |_| Health::Fit), Some(Change::Forget(2)));
+    }
+
+    #[test]
+    fn a_decommissioned_voter_is_replaced_or_takes_another_vote_along() {
+        let leaves = |disk| but(disk, Health::Leaving { has_ended: false });
+        let of = |v: &[NodeId], n: u64| members(&[v], &Vec::from_iter(1..=n));
+        assert_eq!(plan(&of(&[1, 2, 3], 4), leaves(1)), voters(&[2, 3, 4]));
+        assert_eq!(plan(&of(&[1, 2, 3, 4, 5], 5), leaves(2)), voters(&[1, 3, 4]));
+        assert_eq!(plan(&of(&[1], 2), leaves(1)), voters(&[2]));
+        let and = |other: NodeId, health| move |d| if d == other { health } else { leaves(1)(d) };
+        assert_eq!(plan(&of(&[1, 2, 3], 3), and(3, Health::Leads)), voters(&[3]));
+        assert_eq!(plan(&of(&[1, 2, 3], 3), and(2, Health::Unfit)), voters(&[3]));
+        assert_eq!(
+            plan(&of(&[1, 2, 3], 4), and(4, Health::Unfit)),
+            None,
+            "three brokers stay, so three vote"
+        );
+        assert_eq!(plan(&of(&[1, 2, 3], 4), leaves(4)), None, "it has not heard of it yet");
+        let ended = but(4, Health::Leaving { has_ended: true });
+        assert_eq!(plan(&of(&[1, 2, 3], 4), ended), Some(Change::Forget(4)));
     }
 
     #[test]

@@ -187,6 +187,12 @@ impl Metadata {
         }
     }
 
+    /// True once this disk's broker is decommissioned and its vote is handed over: the cluster does not need it any more.
+    pub fn has_left(&self) -> bool {
+        let (applied, disk) = (self.node.peers.applied.borrow(), self.node.disk);
+        applied.image.removed.contains(&disk) && applied.members.voter_ids().all(|v| v != disk)
+    }
+
     /// True if the cluster has no other member.
     pub fn is_alone(&self) -> bool {
         self.node.is_alone()

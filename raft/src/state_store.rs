@@ -5,7 +5,7 @@
 
 use crate::command::Outcome;
 use crate::folder::Folder;
-use crate::image::{Image, SECURITY_LEVEL};
+use crate::image::{Image, MOVES_LEVEL, SECURITY_LEVEL};
 use crate::machine;
 use crate::security::NOTICE;
 use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembership, TypeConfig, end_of};
@@ -20,6 +20,9 @@ use tokio::sync::{Mutex, oneshot, watch};
 
 pub const FILE: &str = "snapshot";
 const FILE_MAX: u64 = 1 << 30;
+/// As `NOTICE`: an older release fails on this text and shows it, instead of dropping the fields that it does not know.
+const MOVES_NOTICE: &str =
+    "this folder is of a cluster whose replicas move (metadata level 3): use a newer release of Lipno";
 
 #[derive(Serialize, Deserialize)]
 pub struct Stored<I = Image> {
@@ -37,11 +40,14 @@ impl<I> Stored<I> {
     }
 }
 
-/// The stored form: CRC-32C, then `NOTICE` if there are users or ACLs, then JSON.
+/// The stored form: CRC-32C, then the notice of its level from `SECURITY_LEVEL` on, then JSON.
 fn seal(stored: &Stored) -> io::Result<Vec<u8>> {
     let mut json = Vec::new();
     if stored.image.level >= SECURITY_LEVEL {
-        serde_json::to_writer(&mut json, NOTICE)?;
+        serde_json::to_writer(
+            &mut json,
+            if stored.image.level >= MOVES_LEVEL { MOVES_NOTICE } else { NOTICE },
+        )?;
     }
     serde_json::to_writer(&mut json, stored)?;
     let mut out = crc32c::crc32c(&json).to_be_bytes().to_vec();
@@ -54,8 +60,8 @@ fn unseal<I: DeserializeOwned>(bytes: &[u8]) -> io::Result<Stored<I>> {
     if crc32c::crc32c(json) != u32::from_be_bytes(*crc) {
         return Err(io::Error::other("the snapshot fails its CRC"));
     }
-    let notice = serde_json::to_vec(NOTICE)?;
-    Ok(serde_json::from_slice(json.strip_prefix(notice.as_slice()).unwrap_or(json))?)
+    let notices = [serde_json::to_vec(NOTICE)?, serde_json::to_vec(MOVES_NOTICE)?];
+    Ok(serde_json::from_slice(notices.iter().find_map(|n| json.strip_prefix(n.as_slice())).unwrap_or(json))?)
 }
 
 fn error(e: io::Error) -> StorageError {

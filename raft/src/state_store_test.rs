@@ -100,6 +100,8 @@ fn full() -> Image {
         level: 1,
         state: BrokerState::Starting,
         has_lost_dirs: true,
+        duty: crate::Duty::Leaving,
+        raises: Some(true),
     };
     let partition = Partition {
         replicas: vec![BrokerId(1), BrokerId(2)],
@@ -110,8 +112,11 @@ fn full() -> Image {
         leader: BrokerId(1),
         leader_epoch: LeaderEpoch(8),
         partition_epoch: 9,
+        moving: Some(Box::new(crate::Move { from: vec![BrokerId(1)], to: vec![BrokerId(2)], elects: true })),
+        removed_in: Some(LeaderEpoch(2)),
     };
-    let topic = Topic { id: TopicId(id(5)), name: "t".into(), partitions: vec![partition], number: 7 };
+    let topic =
+        Topic { id: TopicId(id(5)), name: "t".into(), partitions: vec![partition], number: 7, grows: true };
     let config: BTreeMap<String, String> = [("retention.ms".into(), "5".into())].into();
     let resources = [Resource::Topic("t".into()), Resource::Broker("1".into()), Resource::Group("g".into())];
     Image {
@@ -125,7 +130,8 @@ fn full() -> Image {
         deleted: vec![TopicId(id(6))],
         version: 77,
         made: 7,
-        level: SECURITY_LEVEL,
+        level: MOVES_LEVEL,
+        removed: vec![5],
         security: Arc::new(security()),
         lake_home: Some(BrokerId(1)),
         recoveries: 1,
@@ -220,6 +226,9 @@ fn older_releases_refuse_a_snapshot_with_rules_by_name_and_read_one_without() {
         let sealed = seal(&Stored { last_applied: None, membership: Default::default(), image }).unwrap();
         serde_json::from_slice::<Stored<IgnoredAny>>(&sealed[4..]).map(drop).map_err(|e| e.to_string())
     };
-    assert!(read_as_before(full()).unwrap_err().contains("has users or ACLs"));
+    assert!(read_as_before(full()).unwrap_err().contains("whose replicas move"));
+    assert!(
+        read_as_before(Image { level: SECURITY_LEVEL, ..full() }).unwrap_err().contains("has users or ACLs")
+    );
     assert_eq!(read_as_before(Image { level: 1, ..Image::default() }), Ok(()));
 }

@@ -3,7 +3,7 @@
 //! Invariant: an image's sums follow from the rest of it, which is what is stored. Changed by the rules of `machine` together
 //! with what they are of.
 
-use crate::image::{LakeTable, Policy, Topic};
+use crate::image::{LakeTable, Partition, Policy, Topic};
 use crate::map::Map;
 use protocol::ids::BrokerId;
 use std::collections::BTreeMap;
@@ -12,6 +12,9 @@ use std::collections::BTreeMap;
 pub struct Sums {
     /// Partitions of all topics.
     pub partitions: usize,
+    /// Partitions that move, and topics that are to grow.
+    pub moving: usize,
+    pub growing: usize,
     pub(crate) defaults: Policy,
     /// Replicas of each broker that has some, and how many of them are preferred leaders.
     loads: BTreeMap<BrokerId, (usize, usize)>,
@@ -61,28 +64,46 @@ impl Sums {
         self.loads.get(&id).copied().unwrap_or_default()
     }
 
-    pub(crate) fn add_partition(&mut self, replicas: &[BrokerId]) {
+    pub(crate) fn add_partition(&mut self, p: &Partition) {
         self.partitions += 1;
-        for (place, id) in replicas.iter().enumerate() {
+        self.moving += usize::from(p.moving.is_some());
+        for (place, id) in p.replicas.iter().enumerate() {
             let (all, first) = self.load(*id);
             self.loads.insert(*id, (all + 1, first + usize::from(place == 0)));
         }
     }
 
+    fn remove_partition(&mut self, p: &Partition) {
+        self.partitions -= 1;
+        self.moving -= usize::from(p.moving.is_some());
+        for (place, id) in p.replicas.iter().enumerate() {
+            match self.load(*id) {
+                (0 | 1, _) => self.loads.remove(id),
+                (all, first) => {
+                    self.loads.insert(*id, (all - 1, first.saturating_sub(usize::from(place == 0))))
+                }
+            };
+        }
+    }
+
+    pub(crate) fn change_partition(&mut self, old: &Partition, new: &Partition) {
+        if old.replicas != new.replicas || old.moving.is_some() != new.moving.is_some() {
+            self.remove_partition(old);
+            self.add_partition(new);
+        }
+    }
+
     pub(crate) fn add(&mut self, t: &Topic) {
-        t.partitions.iter().for_each(|p| self.add_partition(&p.replicas));
+        t.partitions.iter().for_each(|p| self.add_partition(p));
+        self.growing += usize::from(t.grows);
         if let Some(folded) = Sums::fold(&t.name) {
             self.folded.insert(folded, t.name.clone());
         }
     }
 
     pub(crate) fn remove(&mut self, t: &Topic) {
-        self.partitions -= t.partitions.len();
-        for (place, id) in t.partitions.iter().flat_map(|p| p.replicas.iter().enumerate()) {
-            let (all, first) = self.load(*id);
-            self.loads.insert(*id, (all.saturating_sub(1), first.saturating_sub(usize::from(place == 0))));
-        }
-        self.loads.retain(|_, (all, _)| *all > 0);
+        t.partitions.iter().for_each(|p| self.remove_partition(p));
+        self.growing -= usize::from(t.grows);
         if let Some(folded) = Sums::fold(&t.name) {
             self.folded.remove(&folded);
         }

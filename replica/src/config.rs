@@ -1,5 +1,7 @@
 //! What a partition reads of its topic's configs.
 
+use rules::moves::pace::Throttled;
+use std::sync::Arc;
 use storage::LogConfig;
 use storage::machine::clean::CleanConfig;
 
@@ -15,4 +17,12 @@ pub struct PartitionConfig {
     pub flush_messages: i64,
     pub flush_ms: i64,
     pub write_caching: bool,
+    pub throttled: Arc<Throttles>,
+}
+
+/// The replicas that Kafka's throttles apply to, as leaders and as followers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Throttles {
+    pub leaders: Throttled,
+    pub followers: Throttled,
 }

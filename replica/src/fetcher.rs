@@ -1,16 +1,20 @@
 //! A follower's end of its connection to one leader: fetch requests out, responses in, without sockets or clocks.
 //!
 //! Invariants: one request is in flight; each partition of a response is named again once it is ready for more; a
-//! partition that is stuck holds up no other, and is tried less often the longer that lasts. The other end is `session`.
+//! partition that is stuck holds up no other, and is tried less often the longer that lasts; nor does one that
+//! is being moved, which waits for its turn (`pacing`). The other end is `session`.
 
-use crate::partition::{Ask, Partition, Stuck, Wake};
+use crate::pacing::{Lane, Line};
+use crate::partition::{Ask, Partition, Standing, Stuck, Wake};
 use crate::replicas::{Replicas, Term};
 use crate::session::partition_id;
-use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicPartition};
 use protocol::message::k01_fetch::request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
+use protocol::message::k01_fetch::response::PartitionData;
 use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
+use protocol::{ErrorCode, Records};
 use rules::clock::Now;
+use rules::moves::pace::backlog;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::Disk;
@@ -42,11 +46,70 @@ struct Slot<D: Disk, W: Wake> {
     retry_ms: i64,
     /// Its failure is in the log.
     is_reported: bool,
+    /// The pace that its last request kept.
+    lane: Option<Lane>,
+    /// The leader's, by its last answer.
+    high_watermark: Option<i64>,
+}
+
+/// A request in the making.
+struct Positions {
+    topics: Vec<FetchTopic>,
+    /// How long the partitions that it lacks let it wait.
+    wait_ms: i64,
+}
+
+impl Positions {
+    fn push(&mut self, id: TopicPartition, position: FetchPartition) {
+        match self.topics.last_mut().filter(|t| t.topic_id == id.topic.0) {
+            Some(t) => t.partitions.push(position),
+            None => self.topics.push(FetchTopic {
+                topic_id: id.topic.0,
+                partitions: vec![position],
+                ..FetchTopic::default()
+            }),
+        }
+    }
 }
 
 impl<D: Disk, W: Wake> Slot<D, W> {
     fn pause_ms(&mut self, now_ms: i64) -> i64 {
         ((now_ms - *self.stuck_ms.get_or_insert(now_ms)) / 4).clamp(PAUSE_MS.0, PAUSE_MS.1)
+    }
+
+    fn is_behind(&self) -> bool {
+        self.high_watermark.is_none_or(|leaders| self.partition.ends().log_end < leaders)
+    }
+
+    /// An operator's throttle takes the place of the pace of moves.
+    fn lane(&self, replicas: &Replicas<D, W>, standing: Standing) -> Option<Lane> {
+        let is_listed = || {
+            self.partition
+                .config
+                .load()
+                .throttled
+                .followers
+                .has(self.partition.id.partition.0, replicas.identity().0)
+        };
+        match standing {
+            Standing::InSync => None,
+            _ if is_listed() && replicas.paces.of(Lane::Throttled).lock().is_set() => Some(Lane::Throttled),
+            Standing::New => Some(Lane::Moves),
+            Standing::Behind => None,
+        }
+    }
+
+    /// The bytes of an answer that count for the pace of its lane.
+    fn paced(&self, lane: Lane, from: i64, answer: &PartitionData) -> u64 {
+        let bytes = match &answer.records {
+            Some(Records::Bytes(bytes)) => bytes.len() as u64,
+            Some(Records::External { .. }) | None => 0,
+        };
+        let produced = self.high_watermark.map_or(0, |before| answer.high_watermark - before);
+        match lane {
+            Lane::Moves => backlog(bytes, self.partition.ends().log_end - from, produced),
+            Lane::Throttled => bytes,
+        }
     }
 }
 
@@ -61,6 +124,8 @@ pub struct Fetcher<D: Disk, W: Wake> {
     /// Partitions that a request must name.
     due: BTreeSet<TopicPartition>,
     forgotten: BTreeSet<TopicPartition>,
+    /// Those that wait for their turn instead, by `Lane`.
+    lines: [Line; 2],
     /// Those of the last response that the next request waits for, and when that came.
     fresh: Vec<TopicPartition>,
     applied_ms: i64,
@@ -79,6 +144,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
             slots: BTreeMap::new(),
             due: BTreeSet::new(),
             forgotten: BTreeSet::new(),
+            lines: Default::default(),
             fresh: Vec::new(),
             applied_ms: 0,
             is_in_flight: false,
@@ -103,7 +169,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
             self.fresh.pop();
         }
         self.fresh.clear();
-        let (topics, wait_ms) = self.positions(now);
+        let Positions { topics, wait_ms } = self.positions(now);
         let mut forgotten: Vec<ForgottenTopic> = Vec::new();
         for id in std::mem::take(&mut self.forgotten) {
             match forgotten.last_mut().filter(|t| t.topic_id == id.topic.0) {
@@ -140,47 +206,73 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
             let kept = if is_same { old.remove(&id) } else { None };
             let slot = kept.unwrap_or_else(|| {
                 self.due.insert(id);
-                Slot { partition, term, asked: None, stuck_ms: None, retry_ms: i64::MIN, is_reported: false }
+                Slot {
+                    partition,
+                    term,
+                    asked: None,
+                    stuck_ms: None,
+                    retry_ms: i64::MIN,
+                    is_reported: false,
+                    lane: None,
+                    high_watermark: None,
+                }
             });
             self.slots.insert(id, slot);
         }
         self.forgotten.extend(old.into_keys());
     }
 
-    /// The positions of the due partitions that are ready, and how long the others let the request wait.
-    fn positions(&mut self, now: Now) -> (Vec<FetchTopic>, i64) {
-        let settings = self.replicas.settings();
-        let mut wait_ms = i64::from(settings.fetch_wait_ms);
-        let mut topics: Vec<FetchTopic> = Vec::new();
-        self.due.retain(|id| {
-            let Some(slot) = self.slots.get_mut(id) else { return false };
-            if now.mono_ms < slot.retry_ms {
-                wait_ms = wait_ms.min(slot.retry_ms - now.mono_ms);
-                return true;
-            }
-            match slot.partition.ask(now, slot.term.epoch, &self.token) {
-                Ask::Ready { mut position, again } => {
-                    position.partition_max_bytes = settings.fetch_max_bytes;
-                    slot.asked = Some(position.clone());
-                    match topics.last_mut().filter(|t| t.topic_id == id.topic.0) {
-                        Some(t) => t.partitions.push(position),
-                        None => topics.push(FetchTopic {
-                            topic_id: id.topic.0,
-                            partitions: vec![position],
-                            ..FetchTopic::default()
-                        }),
-                    }
-                    if !again {
-                        return false;
-                    }
+    /// The positions of the due partitions that are ready, and of those whose turn it is.
+    fn positions(&mut self, now: Now) -> Positions {
+        let mut out =
+            Positions { topics: Vec::new(), wait_ms: self.replicas.settings().fetch_wait_ms.into() };
+        let mut due = std::mem::take(&mut self.due);
+        self.lines.iter_mut().for_each(|line| due.extend(line.review(now.mono_ms)));
+        due.retain(|id| !self.name(now, *id, None, &mut out));
+        for lane in [Lane::Moves, Lane::Throttled] {
+            let Some(line) = self.lines.get_mut(lane as usize).filter(|line| !line.is_empty()) else {
+                continue;
+            };
+            let turns = line.turns(&mut self.replicas.paces.of(lane).lock(), now.mono_ms);
+            match turns {
+                Ok((ids, bytes)) => {
+                    due.extend(ids.into_iter().filter(|id| !self.name(now, *id, Some(bytes), &mut out)))
                 }
-                Ask::Busy => {}
-                Ask::Away => self.forgotten.extend(slot.asked.take().map(|_| *id)),
+                Err(ms) => out.wait_ms = out.wait_ms.min(ms),
             }
-            wait_ms = wait_ms.min(slot.pause_ms(now.mono_ms));
-            true
-        });
-        (topics, wait_ms)
+        }
+        self.due = due;
+        out
+    }
+
+    /// Adds a partition to the request or to its line. `turn` has the bytes that it may ask for. False if it is still due.
+    fn name(&mut self, now: Now, id: TopicPartition, turn: Option<i64>, out: &mut Positions) -> bool {
+        let Some(slot) = self.slots.get_mut(&id) else { return true };
+        if now.mono_ms < slot.retry_ms {
+            out.wait_ms = out.wait_ms.min(slot.retry_ms - now.mono_ms);
+            return false;
+        }
+        match slot.partition.ask(now, slot.term.epoch, &self.token) {
+            Ask::Ready { mut position, again, standing } => {
+                slot.lane = slot.lane(&self.replicas, standing);
+                let line = slot.lane.and_then(|lane| self.lines.get_mut(lane as usize));
+                if let Some(line) = line.filter(|_| turn.is_none() && slot.is_behind()) {
+                    line.join(id);
+                    return true;
+                }
+                let most = self.replicas.settings().fetch_max_bytes;
+                position.partition_max_bytes = turn.map_or(most, |bytes| bytes.min(most.into()) as i32);
+                slot.asked = Some(position.clone());
+                out.push(id, position);
+                if !again {
+                    return true;
+                }
+            }
+            Ask::Busy => {}
+            Ask::Away => self.forgotten.extend(slot.asked.take().map(|_| id)),
+        }
+        out.wait_ms = out.wait_ms.min(slot.pause_ms(now.mono_ms));
+        false
     }
 
     /// Takes the response to the request in flight. After an error the connection must be closed.
@@ -216,9 +308,20 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
                 let slot = self.slots.get_mut(&id).ok_or_else(unasked)?;
                 let asked = slot.asked.as_ref().ok_or_else(unasked)?;
                 self.due.insert(id);
-                let Err(stuck) = slot.partition.replicate(now, asked, answer, unsynced) else {
-                    (slot.stuck_ms, slot.is_reported) = (None, false);
-                    self.fresh.push(id);
+                let (from, copied) =
+                    (asked.fetch_offset, slot.partition.replicate(now, asked, answer, unsynced));
+                if let Some(lane) = slot.lane {
+                    self.lines.iter_mut().for_each(|line| line.answered(id));
+                    let bytes = slot.paced(lane, from, answer);
+                    self.replicas.paces.of(lane).lock().count(bytes, now.mono_ms);
+                }
+                let Err(stuck) = copied else {
+                    (slot.stuck_ms, slot.is_reported, slot.high_watermark) =
+                        (None, false, Some(answer.high_watermark));
+                    // Acknowledgements wait for the next request, so that must not wait for the sync of a move.
+                    if slot.lane.is_none() || !slot.is_behind() {
+                        self.fresh.push(id);
+                    }
                     continue;
                 };
                 slot.retry_ms = now.mono_ms + slot.pause_ms(now.mono_ms);

@@ -7,10 +7,13 @@
 pub mod config;
 pub mod fetcher;
 pub mod load;
+pub mod pacing;
 pub mod partition;
 pub mod replicas;
 pub mod session;
 
+#[cfg(test)]
+mod moves_test;
 #[cfg(test)]
 mod replication_test;
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Three brokers with one partition, in temporary folders and on one thread. A test moves every message itself.
 
-use crate::config::PartitionConfig;
+use crate::config::{PartitionConfig, Throttles};
 use crate::fetcher::{Fetcher, Next};
 use crate::partition::{Partition, Produced, Wake};
 use crate::replicas::{Replicas, Settings};
@@ -14,6 +14,7 @@ use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use raft::{Broker, Command, Image};
 use rules::boot;
 use rules::clock::Now;
+use rules::moves::pace::Throttled;
 use rules::partition::Ack;
 use rules::producer::Origin;
 use std::collections::BTreeMap;
@@ -74,6 +75,7 @@ pub fn config(_: &raft::Topic) -> PartitionConfig {
         flush_ms: i64::MAX,
         // It must make no difference with several replicas.
         write_caching: true,
+        throttled: Arc::new(Throttles { leaders: Throttled::parse("*"), followers: Throttled::parse("*") }),
     }
 }
 

@@ -110,6 +110,8 @@ pub struct Session<D: Disk, W: Wake> {
     slots: BTreeMap<TopicPartition, Slot<D, W>>,
     /// Partitions whose records did not fit, the longest waiting first.
     postponed: Vec<TopicPartition>,
+    /// When the throttle lets one of them go on.
+    resume_ms: Option<i64>,
     /// When the open request came, and how long it may wait.
     open: Option<(i64, i64)>,
     /// Its response so far, and the bytes of records that still fit.
@@ -134,6 +136,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
             token,
             slots: BTreeMap::new(),
             postponed: Vec::new(),
+            resume_ms: None,
             open: None,
             out: Served::default(),
             room: 0,
@@ -207,21 +210,21 @@ impl<D: Disk, W: Wake> Session<D, W> {
     pub fn deadline_ms(&self) -> Option<i64> {
         let (came_ms, wait_ms) = self.open?;
         let is_hurried = came_ms < self.replicas.changed_ms().saturating_add(HURRY_MS);
-        Some(
-            came_ms
-                + if is_hurried { wait_ms.min(self.replicas.settings().hurried_wait_ms) } else { wait_ms },
-        )
+        let wait_ms =
+            if is_hurried { wait_ms.min(self.replicas.settings().hurried_wait_ms) } else { wait_ms };
+        Some(self.resume_ms.unwrap_or(i64::MAX).min(came_ms + wait_ms))
     }
 
     /// The response to the open request; `None` while it waits, or if there is none.
     pub fn poll(&mut self, now: Now) -> Option<Served> {
+        self.resume_ms = None;
         let deadline_ms = self.deadline_ms()?;
         let mut called = std::mem::take(&mut *self.link.called.lock());
         for id in std::mem::take(&mut self.postponed) {
             called.remove(&id);
-            self.look_at(id, false);
+            self.look_at(now, id, false);
         }
-        called.into_iter().for_each(|id| self.look_at(id, false));
+        called.into_iter().for_each(|id| self.look_at(now, id, false));
         if self.out.response.responses.is_empty() && now.mono_ms < deadline_ms {
             return None;
         }
@@ -229,19 +232,30 @@ impl<D: Disk, W: Wake> Session<D, W> {
         for id in &self.postponed {
             noted.remove(id);
         }
-        noted.into_iter().for_each(|id| self.look_at(id, true));
+        noted.into_iter().for_each(|id| self.look_at(now, id, true));
         (self.open, self.answered_ms) = (None, now.mono_ms);
         Some(std::mem::take(&mut self.out))
     }
 
     /// Adds a partition's news to the response; its high watermark alone only if that `is_leaving` anyway.
-    fn look_at(&mut self, id: TopicPartition, is_leaving: bool) {
+    fn look_at(&mut self, now: Now, id: TopicPartition, is_leaving: bool) {
         let Some(slot) = self.slots.get_mut(&id) else { return };
         let Some(agreement) = slot.agreement else { return };
         if self.room == 0 {
             return self.postponed.push(id);
         }
-        let max = self.room.min(slot.asked.partition_max_bytes.max(0) as u32);
+        let mut max = self.room.min(slot.asked.partition_max_bytes.max(0) as u32);
+        let is_throttled = slot.partition.is_throttled(self.replicas.identity().0, self.link.follower);
+        let pace = &self.replicas.paces.leader;
+        if is_throttled && slot.asked.fetch_offset < slot.partition.ends().log_end {
+            match pace.lock().room(now.mono_ms) {
+                Ok(room) => max = max.min(u32::try_from(room).unwrap_or(u32::MAX)),
+                Err(ms) => {
+                    self.resume_ms = Some(now.mono_ms.saturating_add(ms));
+                    return self.postponed.push(id);
+                }
+            }
+        }
         let (data, slice) = match slot.partition.offer(
             self.link.follower,
             &slot.asked,
@@ -261,7 +275,11 @@ impl<D: Disk, W: Wake> Session<D, W> {
         }
         slot.told = is_plain.then_some((data.log_start_offset, data.high_watermark));
         slot.agreement = None;
-        self.room = self.room.saturating_sub(slice.as_ref().map_or(0, |s| s.len() as u32));
+        let bytes = slice.as_ref().map_or(0, |s| s.len() as u32);
+        if is_throttled {
+            pace.lock().count(bytes.into(), now.mono_ms);
+        }
+        self.room = self.room.saturating_sub(bytes);
         self.out.push(id, data, slice);
     }
 }

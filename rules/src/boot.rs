@@ -4,25 +4,38 @@
 //! records is named before the broker gets any role. Called by the broker's start and by the simulator.
 
 use protocol::ids::{BrokerId, TopicPartition, Uuid};
-use raft::{Broker, CLUSTER_LEVEL, Command, Image, LEVEL, Outcome, Refusal};
+use raft::{Broker, CLUSTER_LEVEL, Command, Image, LEVEL, MOVES_LEVEL, Outcome, Refusal};
 use storage::wrong::{self, Rule};
 
-/// The registration, in the place of the one that `image` shows. If that image was old it is refused: make it anew then.
+/// The registration, in the place of the one that `image` shows. If that image was old it is refused: make it anew then. A `level`
+/// of 0 stands for the newest.
 pub fn register(image: &Image, id: BrokerId, broker: &Broker) -> Command {
     let replaces = image.brokers.get(&id).map(|b| b.epoch);
-    let start = Command::StartBroker { id, broker: Broker { level: LEVEL, ..broker.clone() }, replaces };
-    // The last broker of an upgrade raises the level; for the others this part is refused.
-    let raise = (image.level < CLUSTER_LEVEL).then_some(Command::RaiseLevel { level: CLUSTER_LEVEL });
-    Command::Many([start].into_iter().chain(raise).collect())
+    let knows = if broker.level == 0 { LEVEL } else { broker.level.min(LEVEL) };
+    let start = Command::StartBroker { id, broker: Broker { level: knows, ..broker.clone() }, replaces };
+    // The last broker of an upgrade raises the level; for the others these parts are refused.
+    let has_others = image.registered().any(|(other, _)| other != id);
+    let levels = [Some(CLUSTER_LEVEL), has_others.then_some(MOVES_LEVEL)].into_iter().flatten();
+    let raises = levels
+        .filter(|level| image.level < *level && *level <= knows)
+        .map(|level| Command::RaiseLevel { level });
+    Command::Many([start].into_iter().chain(raises).collect())
 }
 
 /// A refusal of the registration that no further attempt cures.
 pub fn refusal(outcome: &Outcome) -> Option<&Refusal> {
-    match outcome {
-        Outcome::Many(all) => all.iter().find_map(refusal),
-        Outcome::Refused(why @ Refusal::Level { needed, .. }) if *needed > LEVEL => Some(why),
-        _ => None,
+    outcome.refusal().filter(|why| matches!(why, Refusal::Level { .. } | Refusal::Decommissioned(_)))
+}
+
+/// What a registered broker still has to say. Two that register at once may each take itself for alone and raise no level, and
+/// `raises` counts only at `MOVES_LEVEL`.
+pub fn remainder(image: &Image, id: BrokerId, epoch: i64, raises: bool) -> Option<Command> {
+    let own = image.brokers.get(&id).filter(|b| b.epoch == epoch)?;
+    if image.level >= MOVES_LEVEL {
+        return own.raises.is_none().then_some(Command::WishGrowth { id, epoch, raises });
     }
+    let is_due = image.registered().count() > 1 && image.registered().all(|(_, b)| b.level >= MOVES_LEVEL);
+    is_due.then_some(Command::RaiseLevel { level: MOVES_LEVEL })
 }
 
 /// The broker epoch of this start, once the image has its registration.
@@ -100,5 +113,29 @@ mod tests {
         assert_eq!(epoch(&image, ME, Uuid([2; 16])), None);
         image.level = LEVEL + 1;
         assert!(matches!(refusal(&apply(&mut image, &stale)), Some(Refusal::Level { broker: 1, .. })));
+    }
+
+    #[test]
+    fn moves_begin_with_the_second_broker_unless_one_holds_the_level_back() {
+        let (mut image, other) = (Image::default(), BrokerId(2));
+        start(&mut image, Broker { level: 2, ..broker(1, 1) });
+        let outcome = apply(&mut image.clone(), &register(&image, other, &broker(2, 2)));
+        assert_eq!(refusal(&outcome), None, "only the level is refused");
+        apply(&mut image, &register(&Image::default(), other, &broker(2, 2)));
+        assert_eq!(
+            (image.level, remainder(&image, ME, image.brokers[&ME].epoch, true)),
+            (CLUSTER_LEVEL, None)
+        );
+        start(&mut image, Broker { raises: Some(false), ..broker(3, 1) });
+        let (id, epoch) = (ME, image.brokers[&ME].epoch);
+        assert_eq!(image.level, MOVES_LEVEL);
+        let wish = remainder(&image, id, epoch, false).unwrap();
+        apply(&mut image, &wish);
+        assert_eq!((image.brokers[&ME].raises, remainder(&image, id, epoch, false)), (Some(false), None));
+        let held = register(&image, ME, &Broker { level: 2, ..broker(4, 1) });
+        assert!(matches!(
+            refusal(&apply(&mut image, &held)),
+            Some(Refusal::Level { knows: 2, needed: 3, .. })
+        ));
     }
 }

@@ -14,6 +14,7 @@ pub mod fetch_session;
 pub mod group;
 pub mod limits;
 pub mod login;
+pub mod moves;
 pub mod partition;
 pub mod placement;
 pub mod producer;

@@ -5,7 +5,7 @@
 //! topics that exist. Called by whoever creates topics or partitions.
 
 use protocol::ids::BrokerId;
-use raft::Image;
+use raft::{Duty, Image};
 
 /// Why partitions cannot be placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,8 +28,16 @@ struct Candidate<'a> {
     leaders: (usize, usize),
 }
 
+/// Replicas of a topic for which nobody names a number. `voters` of the configs count before they have joined, or the first client
+/// would get topics without copies; once a broker has been drained, they say nothing any more.
+pub fn usual_factor(image: &Image, voters: usize) -> usize {
+    let serving = image.serving().count();
+    let has_shrunk = !image.removed.is_empty() || serving < image.registered().count();
+    serving.max(if has_shrunk { 0 } else { voters }).clamp(1, raft::USUAL_REPLICAS)
+}
+
 /// Replicas of each new partition, the preferred leader first. Brokers that are not live get some only where racks or the
-/// factor need them.
+/// factor need them, and those that are drained get none.
 pub fn place(
     image: &Image,
     partitions: usize,
@@ -37,7 +45,9 @@ pub fn place(
     has_table: bool,
 ) -> Result<Vec<Vec<BrokerId>>, Unplaced> {
     let mut all = Vec::new();
-    for (id, b) in image.registered() {
+    let home =
+        raft::machine::home::pinned(image).filter(|home| has_table && (factor > 1 || image.is_live(*home)));
+    for (id, b) in image.registered().filter(|(id, b)| b.duty == Duty::Serving || Some(*id) == home) {
         let (replicas, leaders) = image.sums.load(id);
         all.push(Candidate {
             id,
@@ -53,7 +63,6 @@ pub fn place(
     if !all.iter().any(|c| c.is_live) {
         return Err(Unplaced::NobodyLive);
     }
-    let home = image.lake_home.filter(|home| has_table && (factor > 1 || image.is_live(*home)));
     Ok((0..partitions).map(|_| place_one(&mut all, factor, home)).collect())
 }
 

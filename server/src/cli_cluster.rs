@@ -1,13 +1,14 @@
-//! `lipno cluster ...`: how the cluster is, and the way out when its quorum is lost.
+//! `lipno cluster ...`: how the cluster is, moves of replicas (`cli_moves`), and the way out when its quorum is lost.
 //!
 //! Invariants: with `--json` stdout is one object, whatever happens; exit code 0: healthy, or done; 1: the cluster has problems; 2:
 //! could not tell, or not done. Called by `program`.
 
 use crate::cli::{self, SameConfigs};
 use crate::cli_lake::{Answer, table};
+use crate::cli_moves::{self, Goal};
 use crate::cluster::recover::{self, Report};
 use crate::cluster::status::Status;
-use crate::http::client::{Remote, whole};
+use crate::http::client::Remote;
 use crate::limits;
 use clap::{Args, Subcommand};
 use reqwest::Method;
@@ -17,7 +18,7 @@ use std::time::Duration;
 /// Connecting included.
 const ANSWER: Duration = Duration::from_secs(10);
 
-/// Show how the cluster is, or recover it from one broker
+/// Show how the cluster is, move its replicas, or recover it from one broker
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
     #[command(subcommand)]
@@ -36,6 +37,31 @@ enum What {
         #[command(flatten)]
         configs: SameConfigs,
     },
+    /// Even out replicas and leaders over the live brokers and their racks, as after adding a broker
+    Rebalance {
+        /// Only show what would move
+        #[arg(long)]
+        plan: bool,
+        #[command(flatten)]
+        how: Moving,
+    },
+    /// Move all replicas from a broker to others; it stays in the cluster and gets no new ones
+    Drain {
+        /// The broker's node.id
+        node: i32,
+        /// Let it take replicas again; this also stops a decommission
+        #[arg(long)]
+        cancel: bool,
+        #[command(flatten)]
+        how: Moving,
+    },
+    /// Drain a broker, running or not, and remove it from the cluster for good; it then stops by itself
+    Decommission {
+        /// The broker's node.id
+        node: i32,
+        #[command(flatten)]
+        how: Moving,
+    },
     /// Make a stopped broker a cluster of its own, after most voters were lost for good; records may be lost
     Recover {
         /// Do it; without this, nothing is changed
@@ -46,11 +72,40 @@ enum What {
     },
 }
 
+// Clap would show a doc comment as the subcommand's text.
+#[derive(Debug, Args)]
+struct Moving {
+    /// Return when the moves have begun; they go on in any case
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    remote: Remote,
+    #[command(flatten)]
+    configs: SameConfigs,
+}
+
+impl Moving {
+    async fn rebalance(self, before: cli::Args, only_plan: bool) -> Result<Answer, String> {
+        let client = self.remote.client(&self.configs.after(before)).await?;
+        cli_moves::rebalance(&client, only_plan, !self.no_wait).await
+    }
+
+    async fn change(self, before: cli::Args, node: i32, goal: Goal) -> Result<Answer, String> {
+        let client = self.remote.client(&self.configs.after(before)).await?;
+        cli_moves::change(&client, node, goal, !self.no_wait).await
+    }
+}
+
 impl ClusterArgs {
     /// Does and shows; returns the exit code. `before` are the flags that stood before the subcommand.
     pub async fn run(self, before: cli::Args) -> u8 {
         let answer = match self.what {
             What::Status { remote, configs } => status(remote, &configs.after(before)).await,
+            What::Rebalance { plan, how } => how.rebalance(before, plan).await,
+            What::Drain { node, cancel, how } => {
+                how.change(before, node, if cancel { Goal::Serve } else { Goal::Drain }).await
+            }
+            What::Decommission { node, how } => how.change(before, node, Goal::Decommission).await,
             What::Recover { yes, configs } => recover(yes, &configs.after(before)).await,
         };
         Answer::show(answer, self.json)
@@ -59,12 +114,8 @@ impl ClusterArgs {
 
 async fn status(remote: Remote, args: &cli::Args) -> Result<Answer, String> {
     let client = remote.client(args).await?;
-    let asked = async { whole(client.send(Method::GET, "/cluster/v1/status", &[]).await?).await };
-    let broker = &client.url;
-    let value = tokio::time::timeout(ANSWER, asked).await;
-    let value = value.map_err(|_| format!("no answer from {broker}: operation timed out"))??;
-    let status: Status = serde_json::from_value(value.clone())
-        .map_err(|e| format!("what answers at {broker} is not Lipno: {e}"))?;
+    let status: Status = cli_moves::ask(&client, Method::GET, "/cluster/v1/status", ANSWER).await?;
+    let value = json!(status);
     Ok(Answer { value, text: status_text(&status), code: u8::from(!status.is_healthy) })
 }
 
@@ -85,6 +136,9 @@ fn status_text(s: &Status) -> String {
             p.total, p.under_replicated, p.under_min_isr, p.offline
         ),
     ];
+    lines.extend((p.moving > 0).then(|| format!("{} partitions move", p.moving)));
+    let drained = s.brokers.iter().filter(|m| !matches!(m.duty.as_str(), "serving" | ""));
+    lines.extend(drained.map(|m| format!("broker {} is {}, and gets no new replicas", m.id, m.duty)));
     lines.extend(s.notes.iter().map(|note| format!("note: {note}")));
     lines.extend(s.problems.iter().map(|problem| format!("problem: {problem}")));
     lines.extend(s.is_healthy.then(|| "healthy".into()));

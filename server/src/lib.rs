@@ -9,6 +9,7 @@ pub mod cli;
 pub mod cli_cluster;
 pub mod cli_health;
 pub mod cli_lake;
+mod cli_moves;
 pub mod cluster;
 mod controller;
 pub mod http;

@@ -135,7 +135,12 @@ async fn run_until_told(config: crate::config::BrokerConfig) -> Result<(), Strin
     // An error means that stdout is closed, which is fine.
     drop(writeln!(std::io::stdout(), "{line}"));
     service::tell(service::READY);
-    signals.told().await;
+    tokio::select! {
+        () = signals.told() => {}
+        () = crate::cluster::mover::left(&running.broker) => {
+            tracing::info!("this broker is decommissioned; its data folder is not needed any more");
+        }
+    }
     service::tell(service::STOPPING);
     tracing::info!("stopping: requests in flight are finished first");
     tokio::select! {

@@ -6,7 +6,7 @@
 use crate::cli::Args;
 use crate::config::broker::BROKER_DEFINITIONS;
 use crate::config::definition::Definition;
-use crate::config::dynamic::{KEPT, is_dynamic};
+use crate::config::dynamic::{KEPT, THROTTLES, is_dynamic};
 use crate::config::group::GROUP_DEFINITIONS;
 use crate::config::topic::DEFINITIONS;
 use crate::http;
@@ -106,6 +106,8 @@ Those and the ones marked *dynamic* can be changed while the broker runs, with `
     let kept = format!("Tools for Kafka can also set these there, without effect: {}.", kept.join(", "));
     let _ = writeln!(out, "{}", wrapped(&kept, ""));
     sorted(&BROKER_DEFINITIONS).into_iter().for_each(|d| config(&mut out, d, is_dynamic(d.name)));
+    out.push_str("\nThese two can only be set while the broker runs, as `kafka-reassign-partitions --throttle` does.\n");
+    THROTTLES.iter().for_each(|d| config(&mut out, d, true));
     out.push_str(
         "
 ## Topics

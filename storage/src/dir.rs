@@ -191,6 +191,8 @@ pub struct LogDir<D: Disk> {
     pub queue: Queue,
     checkpoints: Mutex<Checkpoints<D>>,
     journal: Mutex<Journal<D>>,
+    /// See `former_generation`.
+    former: BTreeMap<TopicPartition, u32>,
     /// The journal has files of this run.
     writes_journal: AtomicBool,
     logs: Mutex<BTreeMap<TopicPartition, Target>>,
@@ -229,6 +231,7 @@ impl<D: Disk> LogDir<D> {
             path: path.to_path_buf(),
             queue: Queue::default(),
             checkpoints: Mutex::new(checkpoints),
+            former: journal.generations(),
             journal: Mutex::new(journal),
             writes_journal: AtomicBool::new(false),
             logs: Mutex::new(BTreeMap::new()),
@@ -280,9 +283,9 @@ impl<D: Disk> LogDir<D> {
         !self.journal_of(tp).list.is_empty()
     }
 
-    /// The highest generation in which an earlier run wrote something of the log to the journal.
-    pub fn generation_in_journal(&self, tp: &TopicPartition) -> u32 {
-        self.journal_of(tp).list.iter().map(|r| r.generation).max().unwrap_or(0)
+    /// The highest generation in which an earlier run wrote something of the log to the journal. The log may be removed since.
+    pub fn former_generation(&self, tp: &TopicPartition) -> Option<u32> {
+        self.former.get(tp).copied()
     }
 
     /// What the checkpoint says of a log; `None` if it is not listed.
@@ -404,9 +407,15 @@ impl<D: Disk> LogDir<D> {
 
     /// Removes a log for good: its record first, then its folder.
     pub fn remove(&self, tp: &TopicPartition) -> Result<(), LogError> {
-        let target = self.logs.lock().remove(tp);
+        let target = self.logs.lock().get(tp).cloned();
         // Nobody may be at work in the folder while it goes.
         let _alone = target.as_ref().map(|t| t.marks().serve_alone());
+        self.remove_served(tp)
+    }
+
+    /// The same for a caller that serves the log alone.
+    pub fn remove_served(&self, tp: &TopicPartition) -> Result<(), LogError> {
+        self.logs.lock().remove(tp);
         let folder = self.folder(tp);
         let gone = self.path.join(format!("{tp}.deleted"));
         let mut stays = false;

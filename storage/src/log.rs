@@ -89,6 +89,8 @@ pub struct Log<D: Disk> {
     /// (leader epoch, first offset), ascending in both.
     pub(crate) epochs: Vec<(i32, i64)>,
     pub(crate) cuts: Cuts,
+    /// `cuts` is written when the folder is made.
+    pub(crate) has_unsaved_cuts: bool,
     pub(crate) log_start: i64,
     pub(crate) end: i64,
     pub(crate) last_append_ms: i64,
@@ -203,6 +205,7 @@ impl<D: Disk> Log<D> {
             reserved: 0,
             epochs: Vec::new(),
             cuts: Cuts::default(),
+            has_unsaved_cuts: false,
             log_start: start,
             end: start,
             last_append_ms: -1,

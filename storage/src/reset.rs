@@ -10,6 +10,7 @@ use crate::disk::Disk;
 use crate::error::LogError;
 use crate::log::Log;
 use crate::segment::parse_name;
+use crate::wrong::{self, Rule};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -26,6 +27,27 @@ impl<D: Disk> Log<D> {
     /// For the stand-in of a log that could not be opened: the highest generation that its dir knows of it.
     pub fn set_former_generation(&mut self, generation: u32) {
         self.cuts = Cuts::of_reset(generation);
+    }
+
+    /// For a log without a folder: its records will be told from those that a removed log of the partition had up to this
+    /// generation, which the journal may still hold.
+    pub fn begin_after(&mut self, generation: u32) {
+        if !wrong::is(Rule::ReturnInSameGeneration) {
+            self.cuts = Cuts::of_reset(generation.saturating_add(1));
+            self.has_unsaved_cuts = true;
+        }
+        self.list.write().generation = generation.saturating_add(1);
+    }
+
+    /// Lets go of the files before the folder is removed. Afterwards it is a log that never had a record, but for its generation.
+    /// `NotReady` while other work runs in the folder.
+    pub fn forget(&mut self) -> Result<(), LogError> {
+        let reset = self.plan_reset(0, 0)?;
+        let generation = self.generation().max(self.list.read().generation);
+        self.finish_reset(Ok(reset))?;
+        (self.cuts, self.folder_synced, self.appended_since_checkpoint) = (Cuts::default(), false, 0);
+        self.begin_after(generation);
+        Ok(())
     }
 
     /// Plans to drop everything and to go on at `to`. What will be appended below `whole_from` is compacted already. No

@@ -4,6 +4,7 @@
 //! full disk refuses is left for later, as long as no append depends on it; a step that is run twice does no harm.
 //! Called by the broker's partition on a thread of the log dir.
 
+use crate::cuts::Cuts;
 use crate::disk::{Disk, DiskFile, write_all_at};
 use crate::error::LogError;
 use crate::files::FileCache;
@@ -22,6 +23,8 @@ pub struct Upkeep<D: Disk> {
     /// Base and generation of a file that the next append needs.
     make_active: Option<(i64, u32)>,
     sync_folder: bool,
+    /// To be written before that file.
+    cuts: Option<Cuts>,
     name: Option<Arc<Segment<D>>>,
     seal: Vec<Arc<Segment<D>>>,
     bases: Vec<(Arc<Segment<D>>, Bytes)>,
@@ -66,6 +69,7 @@ impl<D: Disk> Log<D> {
             dir: self.dir.clone(),
             make_active,
             sync_folder: !self.folder_synced,
+            cuts: self.has_unsaved_cuts.then(|| self.cuts.clone()),
             name: self.active.clone().filter(|a| a.is_unnamed()),
             seal: std::mem::take(&mut self.unsealed),
             bases: std::mem::take(&mut self.bases),
@@ -122,7 +126,7 @@ impl<D: Disk> Log<D> {
             }
         };
         if let Some(active) = done.active {
-            self.folder_synced = true;
+            (self.folder_synced, self.has_unsaved_cuts) = (true, false);
             self.list.write().segments.push(active.clone());
             self.active = Some(active);
             self.reserved = 0;
@@ -226,6 +230,9 @@ impl<D: Disk> Upkeep<D> {
     fn make_active(&self, base: i64, generation: u32) -> Result<Arc<Segment<D>>, LogError> {
         let disk = self.files.disk();
         disk.create_dir(&self.dir).map_err(LogError::of_write)?;
+        if let Some(cuts) = &self.cuts {
+            cuts.write(&**disk, &self.dir)?;
+        }
         let file = Arc::new(self.make(&log_path(&self.dir, base, generation))?);
         disk.sync_dir(&self.dir).map_err(LogError::of_dir_sync)?;
         if let Some(parent) = self.dir.parent().filter(|_| self.sync_folder) {

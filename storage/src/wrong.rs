@@ -122,6 +122,14 @@ pub enum Rule {
     FollowerBehindLakeOffline,
     /// The lake takes rows from before an unclean election.
     LakeEpochIgnored,
+    /// A replica that was moved away comes back in the same leader epoch.
+    ReturnInSameEpoch,
+    /// An unclean election takes a replica that is only being added.
+    NewcomerElected,
+    /// A move ends although fewer replicas than min ISR stay in sync.
+    MoveEndsBelowMinIsr,
+    /// A replica that comes back begins with the generation that its removed log had.
+    ReturnInSameGeneration,
     /// An ACL that allows counts although another one denies.
     AllowBeatsDeny,
     /// An ACL that denies Read denies Describe, too.
@@ -166,7 +174,7 @@ impl Rule {
     ];
 
     /// The rules that only several brokers can break.
-    pub const CLUSTER: [Rule; 30] = [
+    pub const CLUSTER: [Rule; 34] = [
         Rule::TruncateToHighWatermark,
         Rule::UnsyncedReplicaCounted,
         Rule::EpochKeptOverRestart,
@@ -197,6 +205,10 @@ impl Rule {
         Rule::LostReplicaOpensEmpty,
         Rule::FollowerBehindLakeOffline,
         Rule::LakeEpochIgnored,
+        Rule::ReturnInSameEpoch,
+        Rule::NewcomerElected,
+        Rule::MoveEndsBelowMinIsr,
+        Rule::ReturnInSameGeneration,
     ];
 
     /// The rules of encryption, logins and rights.

@@ -76,7 +76,7 @@ fn each_broker_serves_admin_requests_while_there_is_a_quorum() {
     c.ensure_topic("two", 1, &[1, 2], &[]).unwrap();
     assert_eq!(min_isr(&mut c, "two"), "1");
     assert_eq!(reassign(&mut c, "two", &[1, 2]), ErrorCode::NONE);
-    assert_eq!(reassign(&mut c, "two", &[1, 3]), ErrorCode::INVALID_REPLICA_ASSIGNMENT);
+    assert_eq!(reassign(&mut c, "two", &[1, 4]), ErrorCode::INVALID_REPLICA_ASSIGNMENT);
     let topics = vec![quorum::TopicData {
         topic_name: "__cluster_metadata".into(),
         partitions: vec![Default::default()],

@@ -12,4 +12,5 @@ mod failover;
 mod forming;
 mod lake;
 mod members;
+mod moves;
 mod rig;

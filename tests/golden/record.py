@@ -41,7 +41,7 @@ NAMES = {
     17: "sasl_handshake", 29: "describe_acls", 30: "create_acls", 31: "delete_acls", 34: "alter_replica_log_dirs",
     43: "elect_leaders", 45: "alter_partition_reassignments", 46: "list_partition_reassignments",
     48: "describe_client_quotas", 50: "describe_user_scram_credentials", 51: "alter_user_scram_credentials",
-    57: "update_features",
+    57: "update_features", 64: "unregister_broker",
     68: "consumer_group_heartbeat", 69: "consumer_group_describe", 74: "list_config_resources", 75: "describe_topic_partitions",
 }  # fmt: skip
 
@@ -349,6 +349,8 @@ def calls_java_probes(address, topic, run_class, log_dir):
         f.flush()
         tool("reassign.ReassignPartitionsCommand", "--execute", "--reassignment-json-file", f.name)
     tool("kafka.admin.ConfigCommand", "--describe", "--entity-type", "users")
+    unregister = [run_class, "org.apache.kafka.tools.ClusterTool", "unregister", "--bootstrap-server", address, "--id", "77"]
+    subprocess.run(unregister, capture_output=True, timeout=90, check=False)
     tool("FeatureCommand", "upgrade", "--feature", "transaction.version=2")
     with tempfile.NamedTemporaryFile("w", suffix=".properties") as f:
         login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=a password=b;"

@@ -115,9 +115,16 @@ fn own(s: &Secured) -> Vec<String> {
 fn matrix() -> Vec<(String, Vec<(Op, On<'static>)>, u16)> {
     let (cluster, topic) = (|| vec![(Op::Describe, On::Cluster)], |op| vec![(op, On::Topic("t"))]);
     let (lake, space) = ("/lake/v1/topics/{topic}", "/v1/namespaces/{namespace}");
+    let (node, altering) = ("/cluster/v1/brokers/{node}", || vec![(Op::Alter, On::Cluster)]);
     vec![
         ("GET /metrics".into(), cluster(), 200),
         ("GET /cluster/v1/status".into(), cluster(), 200),
+        ("GET /cluster/v1/moves".into(), cluster(), 200),
+        ("GET /cluster/v1/rebalance".into(), cluster(), 200),
+        ("POST /cluster/v1/rebalance".into(), altering(), 200),
+        (format!("POST {node}/drain"), altering(), 409),
+        (format!("DELETE {node}/drain"), altering(), 200),
+        (format!("POST {node}/decommission"), altering(), 409),
         ("GET /lake/v1/topics".into(), vec![], 200),
         (format!("GET {lake}"), topic(Op::Describe), 200),
         (format!("GET {lake}/verify"), topic(Op::Read), 200),
@@ -167,7 +174,7 @@ fn every_route_needs_its_right_and_no_other() {
         let about = |name: &str| {
             let path =
                 ["{topic}", "{table}", "{view}"].iter().fold(route.clone(), |path, n| path.replace(n, name));
-            path.replace("{namespace}", "lipno") + "?partition=0&offset=0&group=g"
+            path.replace("{namespace}", "lipno").replace("{node}", "1") + "?partition=0&offset=0&group=g"
         };
         let stranger = ask(&s, &about("t"), "");
         assert!(

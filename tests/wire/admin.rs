@@ -426,6 +426,7 @@ fn nothing_at_all() {
         57: k57_update_features UpdateFeaturesRequest UpdateFeaturesResponse,
         60: k60_describe_cluster DescribeClusterRequest DescribeClusterResponse,
         61: k61_describe_producers DescribeProducersRequest DescribeProducersResponse,
+        64: k64_unregister_broker UnregisterBrokerRequest UnregisterBrokerResponse,
         65: k65_describe_transactions DescribeTransactionsRequest DescribeTransactionsResponse,
         66: k66_list_transactions ListTransactionsRequest ListTransactionsResponse,
         68: k68_consumer_group_heartbeat ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse,

@@ -316,6 +316,7 @@ fn probe_body(key: i16, v: i16) -> Option<Bytes> {
             feature_updates: vec![Default::default()],
             ..Default::default()
         }),
+        64 => of!(k64_unregister_broker::UnregisterBrokerRequest { broker_id: 77 }),
         _ => None,
     }
 }

@@ -49,6 +49,9 @@ pub struct ClusterConfig {
     pub offsets_replication_factor: Option<i16>,
     pub transactions_replication_factor: Option<i16>,
     pub transactions_min_isr: Option<i32>,
+    pub raises_replication: bool,
+    /// The highest level of metadata that this broker says it knows.
+    pub level: u32,
 }
 
 /// `host:port` to which one can connect.
@@ -164,6 +167,8 @@ impl ClusterConfig {
                 .then_some(r.number::<i64>("leader.imbalance.check.interval.seconds")? * 1000),
             offsets_replication_factor: r.optional_number("offsets.topic.replication.factor")?,
             transactions_replication_factor: r.optional_number("transaction.state.log.replication.factor")?,
+            raises_replication: r.flag("raise.replication")?,
+            level: r.optional_number("level.max")?.map_or(raft::LEVEL, |most: u32| most.min(raft::LEVEL)),
             transactions_min_isr: r.optional_number("transaction.state.log.min.isr")?,
         })
     }

@@ -306,6 +306,13 @@ static GENERAL: &[Definition] = &[
         "",
         "Where the lake is: s3://bucket/prefix, a folder or a file:// URL. Empty: lake/ in data.dir.",
     ),
+    int(
+        "level.max",
+        "",
+        Range(2, INT),
+        "Keeps the cluster's metadata at this level or below, so that an upgrade can be taken back. Replicas move from level 3 on. \
+         Empty: the newest.",
+    ),
     long(
         "leader.imbalance.check.interval.seconds",
         "60",
@@ -431,6 +438,12 @@ static GENERAL: &[Definition] = &[
         "Memory for requests that are being read or handled. When it is full, large ones are read one \
          at a time; at a quarter more (32 MiB at least), no new ones. -1: a quarter of the memory.",
     ),
+    flag(
+        "raise.replication",
+        "true",
+        "With the third broker, give three replicas to the topics that were made with fewer because brokers were missing. \
+         False on any broker stops that.",
+    ),
     int(
         "replica.fetch.max.bytes",
         "1048576",
@@ -448,6 +461,13 @@ static GENERAL: &[Definition] = &[
         "500",
         Range(0, INT),
         "How long a follower's fetch waits for new records; at most half of the time that it may lag.",
+    ),
+    long(
+        "replica.move.max.bytes.per.second",
+        "67108864",
+        MinusOneOr(1, MAX),
+        "The pace of moves: bytes a second that a broker copies into new replicas, besides what is produced to them meanwhile. \
+         -1: no bound. Kafka's throttles take its place where they are set.",
     ),
     long(
         "replica.lag.time.max.ms",

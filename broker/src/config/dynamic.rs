@@ -9,6 +9,7 @@ use super::definition::{Allowed, Definition};
 use super::source::Values;
 use super::{ConfigError, Kind, NetConfig, TopicDefaults};
 use arc_swap::{ArcSwap, Guard};
+use replica::pacing::Rates;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ const OWN: &[&str] = &[
     "max.connections",
     "max.connections.per.ip",
     "producer.id.expiration.ms",
+    "replica.move.max.bytes.per.second",
     "transaction.partition.verification.enable",
 ];
 
@@ -36,8 +38,6 @@ const fn kept(name: &'static str, kind: Kind, least: i64) -> Definition {
 /// What tools for Kafka tune on a running broker, and nothing here acts on. It is kept and shown, as they expect.
 pub static KEPT: &[Definition] = &[
     kept("background.threads", Kind::Int, 1),
-    kept("follower.replication.throttled.rate", Kind::Long, 0),
-    kept("leader.replication.throttled.rate", Kind::Long, 0),
     kept("log.cleaner.io.buffer.load.factor", Kind::Double, 0),
     kept("log.cleaner.io.buffer.size", Kind::Int, 0),
     kept("log.cleaner.io.max.bytes.per.second", Kind::Double, 0),
@@ -48,8 +48,30 @@ pub static KEPT: &[Definition] = &[
     kept("replica.alter.log.dirs.io.max.bytes.per.second", Kind::Long, 0),
 ];
 
+const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
+const LEADER_RATE: &str = "leader.replication.throttled.rate";
+
+/// As in Kafka, these exist only on a running broker.
+pub static THROTTLES: &[Definition] = &[
+    Definition {
+        doc: "Bytes a second that this broker copies into the replicas in follower.replication.throttled.replicas while they \
+              are not in sync.",
+        ..kept(FOLLOWER_RATE, Kind::Long, 0)
+    },
+    Definition {
+        doc: "Bytes a second that this broker sends from the replicas in leader.replication.throttled.replicas to followers \
+              that are not in sync.",
+        ..kept(LEADER_RATE, Kind::Long, 0)
+    },
+];
+
+/// The configs that no file sets.
+pub fn only_dynamic() -> impl Iterator<Item = &'static Definition> {
+    KEPT.iter().chain(THROTTLES)
+}
+
 fn kept_definition(key: &str) -> Option<&'static Definition> {
-    KEPT.iter().find(|d| d.name == key)
+    only_dynamic().find(|d| d.name == key)
 }
 
 /// What is set for one broker, or for all: keys with their values.
@@ -61,7 +83,7 @@ pub fn is_dynamic(key: &str) -> bool {
 
 /// Every key that can be changed, under all its names.
 pub fn names() -> impl Iterator<Item = &'static str> {
-    known_keys().filter(|key| is_dynamic(key)).chain(KEPT.iter().map(|d| d.name))
+    known_keys().filter(|key| is_dynamic(key)).chain(only_dynamic().map(|d| d.name))
 }
 
 /// Where a broker's value comes from, the nearest first, as DescribeConfigs numbers it.
@@ -83,6 +105,7 @@ pub struct Dynamic {
     pub log_cleaner_memory: usize,
     pub producer_id_expiration_ms: i64,
     pub verify_partitions: bool,
+    pub rates: Rates,
     /// Topic configs whose default was set for this broker, for all, and before the start.
     topic_layers: [TopicDefaults; 3],
 }
@@ -106,6 +129,7 @@ impl From<BrokerConfig> for Dynamic {
             log_cleaner_memory: c.log_cleaner_memory,
             producer_id_expiration_ms: c.producer_id_expiration_ms,
             verify_partitions: c.transactions.verify_partitions,
+            rates: Rates::default(),
         }
     }
 }
@@ -142,6 +166,9 @@ impl Live {
         // Only these: listeners that came with Kafka's own keys cannot be read again without them.
         let r = Reader::new(&values);
         let of = |layer: Option<&Layer>| layer.map(topic_defaults).transpose().map(Option::unwrap_or_default);
+        let rate = |key: &str| {
+            [own, of_all].into_iter().flatten().find_map(|layer| layer.get(key)?.trim().parse().ok())
+        };
         Ok(Dynamic {
             topic_defaults: topic_defaults(&values)?,
             net: NetConfig::read(&r)?,
@@ -149,6 +176,11 @@ impl Live {
             log_cleaner_memory: r.number("log.cleaner.dedupe.buffer.size")?,
             producer_id_expiration_ms: r.number("producer.id.expiration.ms")?,
             verify_partitions: r.flag("transaction.partition.verification.enable")?,
+            rates: Rates {
+                moves: Some(r.number("replica.move.max.bytes.per.second")?).filter(|rate| *rate > 0),
+                follower: rate(FOLLOWER_RATE),
+                leader: rate(LEADER_RATE),
+            },
             topic_layers: [of(own)?, of(of_all)?, topic_defaults(&self.set)?],
         })
     }

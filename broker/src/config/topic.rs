@@ -5,7 +5,8 @@
 pub use super::definition::{Definition, delimiter, words};
 pub use super::topic_definitions::{DEFINITIONS, check, definition};
 use protocol::records::{Codec, Depth};
-use replica::config::PartitionConfig;
+use replica::config::{PartitionConfig, Throttles};
+use rules::moves::pace::Throttled;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::LogConfig;
@@ -42,6 +43,7 @@ pub struct TopicConfig {
     pub flush_ms: i64,
     pub write_caching: bool,
     pub unclean_leader_election: bool,
+    pub throttled: Arc<Throttles>,
     pub depth: Depth,
     pub lake_mode: LakeMode,
     pub lake_commit_interval_ms: i64,
@@ -63,6 +65,7 @@ impl TopicConfig {
             flush_messages: self.flush_messages,
             flush_ms: self.flush_ms,
             write_caching: self.write_caching,
+            throttled: self.throttled.clone(),
         }
     }
 }
@@ -123,6 +126,10 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         // To sync after each record and to answer before is a contradiction; Kafka's durable setting wins.
         write_caching: flag("write.caching") && long("flush.messages") > 1,
         unclean_leader_election: flag("unclean.leader.election.enable"),
+        throttled: Arc::new(Throttles {
+            leaders: Throttled::parse(text("leader.replication.throttled.replicas")),
+            followers: Throttled::parse(text("follower.replication.throttled.replicas")),
+        }),
         depth: if is_walked { Depth::Full } else { Depth::Header },
         lake_mode: if text("lake.mode") == "off" { LakeMode::Off } else { LakeMode::Copy },
         lake_commit_interval_ms: long("lake.commit.interval.ms"),

@@ -366,14 +366,16 @@ pub static DEFINITIONS: &[Definition] = &[
         Kind::List,
         "",
         "follower.replication.throttled.replicas",
-        "No effect, because replication is not throttled in this version.",
+        "Replicas that copy at follower.replication.throttled.rate while they are not in sync: * for all, or \
+         partition:broker with commas between.",
     ),
     hint(
         "leader.replication.throttled.replicas",
         Kind::List,
         "",
         "leader.replication.throttled.replicas",
-        "No effect, because replication is not throttled in this version.",
+        "Replicas that send at leader.replication.throttled.rate to followers that are not in sync: * for all, or \
+         partition:broker with commas between.",
     ),
     def(
         "local.retention.bytes",

@@ -34,6 +34,8 @@ pub fn of_refusal(r: &Refusal) -> ErrorCode {
         Refusal::PartitionCount(_) => ErrorCode::INVALID_PARTITIONS,
         Refusal::UnknownBroker(_) => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
         Refusal::StaleBrokerEpoch(_) => ErrorCode::STALE_BROKER_EPOCH,
+        Refusal::NoMoves | Refusal::LastBroker(_) | Refusal::BrokerInUse(_) => ErrorCode::INVALID_REQUEST,
+        Refusal::Decommissioned(_) => ErrorCode::BROKER_ID_NOT_REGISTERED,
         Refusal::Security(_) => ErrorCode::POLICY_VIOLATION,
         Refusal::Level { .. } => ErrorCode::UNSUPPORTED_VERSION,
         Refusal::LakeEpoch(_)

@@ -69,7 +69,7 @@ async fn create(broker: &Broker, name: &str) -> Result<TopicId, topic_admin::Fai
     let assignment = topic_admin::assignment(broker, broker.config.num_partitions, -1, has_table)?;
     let mut left = limits::CREATED_PARTITIONS_MAX;
     topic_admin::take_partitions(broker, assignment.len(), &mut left)?;
-    topic_admin::create(broker, name, assignment, Vec::new()).await
+    topic_admin::create(broker, name, assignment, Vec::new(), false).await
 }
 
 async fn named(

@@ -117,7 +117,8 @@ async fn create(
         topic_admin::rehearse(image, &Command::CreateTopic { name, id, assignment, configs })?;
         return Ok((id, p));
     }
-    let id = topic_admin::create(broker, &t.name, p.assignment.clone(), p.configs.clone()).await?;
+    let is_chosen = t.replication_factor != -1 || !t.assignments.is_empty();
+    let id = topic_admin::create(broker, &t.name, p.assignment.clone(), p.configs.clone(), is_chosen).await?;
     Ok((id, p))
 }
 

@@ -4,7 +4,7 @@ use super::topic_admin::{Failed, check_name, refused};
 use crate::broker::Broker;
 use crate::config::Kind;
 use crate::config::broker::BROKER_DEFINITIONS;
-use crate::config::dynamic::{Dynamic, KEPT, Source, is_dynamic};
+use crate::config::dynamic::{Dynamic, Source, is_dynamic, only_dynamic};
 use crate::config::group::{GROUP_DEFINITIONS, GroupDefinition};
 use crate::config::topic::{DEFINITIONS, Definition};
 use crate::dispatch::Head;
@@ -127,7 +127,7 @@ fn broker_entries(broker: &Broker) -> Vec<Entry<'_>> {
     let set = |name: &'static str| {
         layers.iter().filter_map(move |(s, l)| Some((*s as i8, name, l.as_ref()?.get(name)?.clone())))
     };
-    let kept = KEPT.iter().map(|d| entry(d.name, d.kind, d.doc, set(d.name).collect()));
+    let kept = only_dynamic().map(|d| entry(d.name, d.kind, d.doc, set(d.name).collect()));
     let own = BROKER_DEFINITIONS.iter().map(|d| {
         let fixed = broker.config.set.get(d.name).map(|v| (SOURCE_STATIC_BROKER, d.name, v.clone()));
         let sources =

@@ -31,7 +31,7 @@ async fn grow(
         return Err((ErrorCode::INVALID_PARTITIONS, format!("the topic has {have} partitions already")));
     };
     topic_admin::take_partitions(broker, added, partitions_left)?;
-    let factor = topic.state.partitions.first().map_or(1, |p| p.replicas.len());
+    let factor = topic.state.partitions.first().map_or(1, |p| p.target().len());
     let assignment: Vec<Vec<BrokerId>> = match &t.assignments {
         None => topic_admin::assignment(broker, added as i32, factor as i16, crate::lake::wants(topic))?,
         Some(a) if a.len() == added => {

@@ -72,8 +72,8 @@ pub fn assignment(
     placement::place(&image, count as usize, factor, has_table).map_err(|e| bad(e.to_string()))
 }
 
-/// The replicas that a client names for one partition: `factor` different brokers of the cluster, one of them live.
-pub fn named_replicas(image: &Image, named: &[i32], factor: usize) -> Result<Vec<BrokerId>, Failed> {
+/// The brokers that a client names for one partition, if they are different ones of the cluster.
+pub fn different_brokers(image: &Image, named: &[i32]) -> Result<Vec<BrokerId>, Failed> {
     let bad = |why: String| Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why));
     let mut replicas = Vec::new();
     for id in named.iter().map(|id| BrokerId(*id)) {
@@ -85,6 +85,13 @@ pub fn named_replicas(image: &Image, named: &[i32], factor: usize) -> Result<Vec
         }
         replicas.push(id);
     }
+    Ok(replicas)
+}
+
+/// The replicas that a client names for a new partition: `factor` different brokers of the cluster, one of them live.
+pub fn named_replicas(image: &Image, named: &[i32], factor: usize) -> Result<Vec<BrokerId>, Failed> {
+    let bad = |why: String| Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why));
+    let replicas = different_brokers(image, named)?;
     if !replicas.iter().any(|id| image.is_live(*id)) {
         return bad("each partition needs a replica on a live broker".into());
     }
@@ -132,8 +139,10 @@ pub async fn propose(broker: &Broker, command: Command) -> Result<Outcome, Faile
         ));
     }
     match broker.metadata.propose(command).await {
-        Ok(Outcome::Refused(r)) => Err((of_refusal(&r), r.to_string())),
-        Ok(o) => Ok(o),
+        Ok(outcome) => match outcome.refusal() {
+            Some(why) => Err((of_refusal(why), why.to_string())),
+            None => Ok(outcome),
+        },
         Err(e) => Err((of_metadata(&e), e.to_string())),
     }
 }
@@ -146,15 +155,19 @@ pub fn rehearse(image: &mut Image, command: &Command) -> Result<(), Failed> {
     }
 }
 
-/// Creates a topic and returns its id.
+/// Creates a topic and returns its id. `is_chosen`: its creator has named its replicas or their number.
 pub async fn create(
     broker: &Broker,
     name: &str,
     assignment: Vec<Vec<BrokerId>>,
     configs: Vec<(String, String)>,
+    is_chosen: bool,
 ) -> Result<TopicId, Failed> {
     let id = TopicId(broker.fresh_uuid());
-    propose(broker, Command::CreateTopic { name: name.to_string(), id, assignment, configs }).await?;
+    let create = Command::CreateTopic { name: name.to_string(), id, assignment, configs };
+    let is_given = is_chosen || broker.config.default_replication_factor.is_some();
+    propose(broker, if is_given { create } else { rules::moves::growing(&broker.metadata.image(), create) })
+        .await?;
     Ok(id)
 }
 

@@ -71,6 +71,8 @@ table! {
         "Partitions of the cluster with fewer live replicas in sync than acks=all needs; every broker reports all";
     PARTITIONS_OFFLINE: Gauge "lipno_partitions_offline" []
         "Partitions of the cluster without a leader; every broker reports all";
+    PARTITIONS_MOVING: Gauge "lipno_partitions_moving" []
+        "Partitions of the cluster whose replicas are being moved or added; every broker reports all";
     PARTITIONS_LED: Gauge "lipno_partitions_led" []
         "Partitions that this broker leads";
     REPLICAS_OFFLINE: Gauge "lipno_replicas_offline" []

@@ -6,9 +6,9 @@
 //! Invariants: every start has a new broker epoch and ends the broker's leader epochs; a command of another broker epoch is
 //! refused; a start becomes live only through `ready`, which says what it has lost. Called by `apply`.
 
-use super::{lake, partitions};
+use super::{lake, moves, partitions};
 use crate::command::{Outcome, Refusal};
-use crate::image::{Broker, BrokerState, Image, LakeTable, NO_LEADER};
+use crate::image::{Broker, BrokerState, Duty, Image, LakeTable, MOVES_LEVEL, NO_LEADER};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::sync::Arc;
 use storage::wrong::{self, Rule};
@@ -58,6 +58,9 @@ pub(super) fn start(
     replaces: Option<i64>,
 ) -> Result<Outcome, Refusal> {
     knows(id, broker.level, image.level)?;
+    if image.removed.contains(&broker.raft_node) {
+        return Err(Refusal::Decommissioned(id.0));
+    }
     let old = image.brokers.get(&id);
     if old.is_some_and(|o| o.incarnation == broker.incarnation) {
         return Ok(Outcome::Done);
@@ -70,9 +73,12 @@ pub(super) fn start(
             || o.raft_node != broker.raft_node
             || o.log_dirs.iter().any(|d| !broker.log_dirs.contains(d))
     });
+    // Below that level an older release would drop it, and have another image.
+    let raises = broker.raises.filter(|_| image.level >= MOVES_LEVEL);
+    let duty = old.map(|o| o.duty).unwrap_or_default();
     // The broker of a folder of level 0 has the lake, even if another one registers before it.
     image.lake_home.get_or_insert(image.brokers.keys().next().copied().unwrap_or(id));
-    put(image, id, Broker { state: BrokerState::Starting, has_lost_dirs, ..broker.clone() });
+    put(image, id, Broker { state: BrokerState::Starting, has_lost_dirs, duty, raises, ..broker.clone() });
     partitions::end_epochs(image, id);
     Ok(Outcome::Done)
 }
@@ -124,6 +130,9 @@ pub(super) fn all_know(image: &Image, level: u32) -> Result<(), Refusal> {
 
 pub(super) fn raise_level(image: &mut Image, level: u32) -> Result<Outcome, Refusal> {
     all_know(image, level)?;
+    if (image.level + 1..=level).contains(&MOVES_LEVEL) {
+        moves::find_growing(image);
+    }
     image.level = image.level.max(level);
     Ok(Outcome::Done)
 }
@@ -133,12 +142,18 @@ pub(super) fn raise_level(image: &mut Image, level: u32) -> Result<Outcome, Refu
 pub fn recover(image: &mut Image, survivor: BrokerId) {
     for (id, broker) in &mut image.brokers {
         broker.state = if *id == survivor { BrokerState::Retired } else { BrokerState::Vacant };
+        broker.duty = Duty::Serving;
     }
     image.renew_defaults();
     partitions::change_all(
         image,
         |_| true,
         |_, _, p| {
+            // Its move is over. The survivor's copy may be the only one, so it stays a replica in any case.
+            let keeps_it = |set: &Vec<BrokerId>| set.contains(&survivor) || !p.replicas.contains(&survivor);
+            if let Some(set) = p.moving.take().and_then(|m| [m.from, m.to].into_iter().find(keeps_it)) {
+                p.replicas = set;
+            }
             (p.isr, p.adding) = p.replicas.iter().copied().partition(|b| *b == survivor);
             p.gone.clone_from(&p.adding);
             p.leader = NO_LEADER;

@@ -6,17 +6,17 @@ use crate::command::{IsrChange, LakeMove};
 use crate::image::{Broker, LEVEL, Partition};
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
 
-const TOPIC: TopicId = TopicId(Uuid([1; 16]));
-const P: TopicPartition = TopicPartition { topic: TOPIC, partition: PartitionIndex(0) };
+pub const TOPIC: TopicId = TopicId(Uuid([1; 16]));
+pub const P: TopicPartition = TopicPartition { topic: TOPIC, partition: PartitionIndex(0) };
 
-struct Cluster(Image);
+pub struct Cluster(pub Image);
 
-fn create(name: &str, id: TopicId, replicas: &[i32]) -> Command {
+pub fn create(name: &str, id: TopicId, replicas: &[i32]) -> Command {
     let assignment = vec![replicas.iter().copied().map(BrokerId).collect()];
     Command::CreateTopic { name: name.into(), id, assignment, configs: vec![] }
 }
 
-fn cluster(replicas: &[i32]) -> Cluster {
+pub fn cluster(replicas: &[i32]) -> Cluster {
     let mut c = Cluster(Image::default());
     (1..=3).for_each(|id| c.restart(id, &[]));
     c.must(Command::RaiseLevel { level: LEVEL });
@@ -26,29 +26,29 @@ fn cluster(replicas: &[i32]) -> Cluster {
 }
 
 impl Cluster {
-    fn must(&mut self, command: Command) {
+    pub fn must(&mut self, command: Command) {
         assert_eq!(apply(&mut self.0, &command), Outcome::Done, "{command:?}");
         let stored = serde_json::from_slice::<Image>(&serde_json::to_vec(&self.0).unwrap()).unwrap();
         assert_eq!(stored.loaded(), self.0, "a broker that starts from a snapshot has the same");
     }
 
-    fn refusal(&mut self, command: &Command) -> Refusal {
+    pub fn refusal(&mut self, command: &Command) -> Refusal {
         let before = self.0.clone();
         let Outcome::Refused(why) = apply(&mut self.0, command) else { panic!("accepted: {command:?}") };
         assert_eq!(self.0, before);
         why
     }
 
-    fn p(&self) -> &Partition {
+    pub fn p(&self) -> &Partition {
         self.0.partition(P).unwrap()
     }
 
     #[track_caller]
-    fn has(&self, leader: i32, isr: &[i32]) {
+    pub fn has(&self, leader: i32, isr: &[i32]) {
         assert_eq!((self.p().leader.0, self.p().isr.iter().map(|b| b.0).collect()), (leader, isr.to_vec()));
     }
 
-    fn epoch(&self, id: i32) -> i64 {
+    pub fn epoch(&self, id: i32) -> i64 {
         self.0.brokers[&BrokerId(id)].epoch
     }
 
@@ -67,20 +67,20 @@ impl Cluster {
         self.must(Command::ReadyBroker { id: BrokerId(id), epoch: self.epoch(id), gone: gone.to_vec() });
     }
 
-    fn restart(&mut self, id: i32, gone: &[TopicPartition]) {
+    pub fn restart(&mut self, id: i32, gone: &[TopicPartition]) {
         self.start(id);
         self.ready(id, gone);
     }
 
-    fn fence(&mut self, id: i32) {
+    pub fn fence(&mut self, id: i32) {
         self.must(Command::FenceBroker { id: BrokerId(id), epoch: self.epoch(id) });
     }
 
-    fn unfence(&mut self, id: i32) {
+    pub fn unfence(&mut self, id: i32) {
         self.must(Command::UnfenceBroker { id: BrokerId(id), epoch: self.epoch(id) });
     }
 
-    fn isr(&self, members: &[i32]) -> Command {
+    pub fn isr(&self, members: &[i32]) -> Command {
         let Partition { leader, leader_epoch, partition_epoch, .. } = *self.p();
         let isr = members.iter().map(|b| (BrokerId(*b), self.epoch(*b))).collect();
         let changes = vec![IsrChange { partition: P, leader_epoch, partition_epoch, isr, successor: None }];
@@ -91,7 +91,7 @@ impl Cluster {
         Command::ElectLeaders { unclean, partitions: vec![(P, self.p().leader_epoch)] }
     }
 
-    fn set(&mut self, resource: Resource, key: &str, value: &str) {
+    pub fn set(&mut self, resource: Resource, key: &str, value: &str) {
         self.must(Command::AlterConfigs {
             resource,
             topic: None,

@@ -21,6 +21,11 @@ pub fn converts(image: &Image, me: BrokerId, id: TopicPartition) -> Option<Leade
     (image.lake_home == Some(me) && image.is_live(me) && p.isr.contains(&me)).then_some(p.leader_epoch)
 }
 
+/// The broker that needs a replica of every partition with a table.
+pub fn pinned(image: &Image) -> Option<BrokerId> {
+    image.lake_home
+}
+
 /// Only the home knows which files are about to be committed.
 pub fn may_remove_files(image: &Image, me: BrokerId) -> bool {
     image.lake_home == Some(me) || wrong::is(Rule::OthersFilesRemoved)

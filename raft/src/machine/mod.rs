@@ -6,6 +6,7 @@
 mod brokers;
 pub mod home;
 mod lake;
+mod moves;
 mod partitions;
 mod rebuild;
 mod security;
@@ -19,6 +20,7 @@ use std::sync::Arc;
 use storage::wrong::{self, Rule};
 
 pub use brokers::recover;
+pub use moves::{holds_lake, may_move};
 pub use partitions::{NoElection, candidate};
 pub use security::may_secure;
 
@@ -47,6 +49,11 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::LoseReplicas { id, epoch, lost } => partitions::lose(image, *id, *epoch, lost),
         Command::AlterPartitions { id, epoch, changes } => partitions::alter(image, *id, *epoch, changes),
         Command::ElectLeaders { unclean, partitions } => Ok(partitions::elect(image, *unclean, partitions)),
+        Command::MoveReplicas { moves, is_given } => moves::begin(image, moves, *is_given),
+        Command::LetGrow { topic } => moves::let_grow(image, *topic),
+        Command::WishGrowth { id, epoch, raises } => moves::wish_growth(image, *id, *epoch, *raises),
+        Command::SetDuty { id, duty } => moves::set_duty(image, *id, *duty),
+        Command::RemoveBroker { id, epoch } => moves::remove_broker(image, *id, *epoch),
         Command::TrustLakeTable { topic } => lake::trust(image, *topic),
         Command::CreateTopic { name, id, assignment, configs } => {
             topics::create(image, name, *id, assignment, configs)
@@ -129,7 +136,9 @@ fn alter_configs(
     if matches!(resource, Resource::Broker(_)) {
         image.renew_defaults();
     }
-    if changes.iter().any(|(key, _)| key == Policy::UNCLEAN) {
+    // A lower min ISR can end a move.
+    let is_min_isr = |key: &str| key == Policy::MIN_ISR && image.sums.moving > 0;
+    if changes.iter().any(|(key, _)| key == Policy::UNCLEAN || is_min_isr(key)) {
         partitions::lead_the_leaderless(image);
     }
     Ok(Outcome::Done)
@@ -148,3 +157,6 @@ mod tests;
 
 #[cfg(test)]
 mod cluster_test;
+
+#[cfg(test)]
+mod moves_test;

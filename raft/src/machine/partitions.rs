@@ -4,7 +4,7 @@
 //! an election that may lose committed records is noted in `unclean_epoch`; every change raises the partition epoch, and
 //! every change of leader the leader epoch. Only topics that change are copied, each once an entry. Called by `apply`.
 
-use super::brokers;
+use super::{brokers, moves};
 use crate::command::{IsrChange, Outcome, Refusal};
 use crate::image::{Image, NO_LEADER, Partition, Policy};
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
@@ -15,6 +15,7 @@ use storage::wrong::{self, Rule};
 fn put(image: &mut Image, id: TopicPartition, new: Partition) {
     let topic = image.topics.get_mut(&id.topic).map(Arc::make_mut);
     if let Some(p) = topic.and_then(|t| t.partitions.get_mut(id.partition.0 as usize)) {
+        image.sums.change_partition(p, &new);
         *p = Partition {
             partition_epoch: new.partition_epoch.max(p.partition_epoch.saturating_add(1)),
             ..new
@@ -23,7 +24,7 @@ fn put(image: &mut Image, id: TopicPartition, new: Partition) {
 }
 
 /// Changes one partition, if it exists and `is_meant`. Its partition epoch grows even if `how` leaves it as it is.
-fn change(
+pub(super) fn change(
     image: &mut Image,
     id: TopicPartition,
     is_meant: impl FnOnce(&Partition) -> bool,
@@ -31,7 +32,9 @@ fn change(
 ) {
     let Some(topic) = image.topics.get(&id.topic) else { return };
     let Some(mut p) = topic.partition(id.partition.0).filter(|p| is_meant(p)).cloned() else { return };
-    how(image, image.policy(topic), &mut p);
+    let policy = image.policy(topic);
+    how(image, policy, &mut p);
+    moves::finish(image, policy, &mut p);
     put(image, id, p);
 }
 
@@ -46,7 +49,9 @@ pub(super) fn change_all(
         let mut policy = None;
         for (old, index) in topic.partitions.iter().zip(0..).filter(|(p, _)| is_meant(p)) {
             let mut new = old.clone();
-            how(image, *policy.get_or_insert_with(|| image.policy(topic)), &mut new);
+            let policy = *policy.get_or_insert_with(|| image.policy(topic));
+            how(image, policy, &mut new);
+            moves::finish(image, policy, &mut new);
             if new != *old {
                 changed.push((TopicPartition { topic: topic.id, partition: PartitionIndex(index) }, new));
             }
@@ -61,7 +66,7 @@ fn set_isr(p: &mut Partition, isr: Vec<BrokerId>) {
     p.isr = isr;
 }
 
-fn set_leader(p: &mut Partition, leader: BrokerId) {
+pub(super) fn set_leader(p: &mut Partition, leader: BrokerId) {
     if leader == p.leader {
         return;
     }
@@ -86,8 +91,9 @@ fn find_leader(image: &Image, policy: Policy, p: &mut Partition) {
     set_leader(p, leader.unwrap_or(NO_LEADER));
 }
 
+/// Moves are looked at, too, because one may have waited for the same broker.
 pub(super) fn lead_the_leaderless(image: &mut Image) {
-    change_all(image, |p| p.leader == NO_LEADER, find_leader);
+    change_all(image, |p| p.leader == NO_LEADER || p.moving.is_some(), find_leader);
 }
 
 /// A broker starts again. It stays in its ISRs, because after a power cut of all the others only seem to be live.
@@ -198,7 +204,8 @@ pub fn candidate(image: &Image, p: &Partition, unclean: bool) -> Result<BrokerId
     let preferred = p.replicas.first().copied();
     let found = match unclean {
         true if p.leader != NO_LEADER => return Err(NoElection::NotNeeded),
-        true => best_outsider(image, p).or_else(|| p.replicas.iter().copied().find(|b| image.is_live(*b))),
+        true => best_outsider(image, p)
+            .or_else(|| p.origin().iter().chain(&p.replicas).copied().find(|b| image.is_live(*b))),
         false if preferred == Some(p.leader) => return Err(NoElection::NotNeeded),
         false => preferred.filter(|b| p.isr.contains(b) && image.is_live(*b)),
     };

@@ -2,7 +2,7 @@
 
 use super::known_brokers;
 use crate::command::{Outcome, Refusal};
-use crate::image::{Image, NO_LEADER, Partition, Resource, Topic};
+use crate::image::{Image, MOVES_LEVEL, NO_LEADER, Partition, Resource, Topic};
 use protocol::ids::{BrokerId, TopicId};
 use std::sync::Arc;
 use storage::wrong::{self, Rule};
@@ -40,7 +40,9 @@ pub(super) fn create(
     known_brokers(image, assignment)?;
     let partitions = assignment.iter().map(|r| partition(image, r)).collect();
     image.made += 1;
-    let topic = Topic { id, name: name.to_string(), partitions, number: image.made };
+    // Below that level, raising it finds the topics of a lone broker.
+    let grows = image.level >= MOVES_LEVEL && image.is_alone();
+    let topic = Topic { id, name: name.to_string(), partitions, number: image.made, grows };
     image.sums.add(&topic);
     image.topics.insert(id, Arc::new(topic));
     image.names.insert(name.to_string(), id);
@@ -77,9 +79,16 @@ pub(super) fn add_partitions(
         return Err(Refusal::PartitionCount(old.partitions.len()));
     }
     let mut topic = (**old).clone();
+    let first_new = topic.partitions.len();
+    // The proposer may have counted the replicas before the topic grew.
+    let has_grown = |r: &Vec<BrokerId>| topic.partition(0).is_some_and(|p| r.len() < p.target().len());
+    let is_behind = image.level >= MOVES_LEVEL && added.iter().any(has_grown);
     topic.partitions.extend(added.iter().map(|r| partition(image, r)));
-    added.iter().for_each(|replicas| image.sums.add_partition(replicas));
+    topic.partitions.iter().skip(first_new).for_each(|p| image.sums.add_partition(p));
     image.topics.insert(id, Arc::new(topic));
+    if is_behind {
+        return super::moves::let_grow(image, id);
+    }
     Ok(Outcome::Done)
 }
 

@@ -187,7 +187,11 @@ impl Table {
     }
 
     pub fn is_removed(&self, disk: NodeId) -> bool {
-        members::is_removed(self.applied.borrow().members.membership(), disk)
+        let applied = self.applied.borrow();
+        let members = applied.members.membership();
+        // A decommissioned one is needed until its vote is handed over.
+        members::is_removed(members, disk)
+            || (applied.image.removed.contains(&disk) && members.get_node(&disk).is_none())
     }
 
     fn hello(&self) -> Hello {
@@ -200,6 +204,9 @@ impl Table {
         let is_running = |p: &&Peer| p.is_calling() && now < p.asked_at + ALIVE_MS;
         let running = self.peers.lock().get(&other.disk).filter(is_running).and_then(|p| p.hello.clone());
         hello::judge(&self.own, other, members.membership(), running.as_ref())?;
+        if self.is_removed(other.disk) {
+            return Err(Denial::Removed);
+        }
         // The log first: it is cut only after the vote has moved.
         let last = self.log.last();
         if hello::is_outdated(self.own.disk, self.log.vote(), last, other.last_log) {

@@ -3,7 +3,7 @@
 //! Invariant: nothing at or above the last stable offset, the durable end or what the lake still needs is touched. Called by
 //! the cleaner's thread, one partition at a time.
 
-use super::{Partition, Wake};
+use super::{Partition, State, Wake};
 use storage::LogError;
 use storage::clean::{Cleaned, Cleaning};
 use storage::disk::Disk;
@@ -37,7 +37,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             let ends = s.machine.ends();
             // A follower that compaction passes must copy the log anew, so one that is on its way is waited for.
             let copied = s.machine.isr().and_then(|isr| isr.slowest_copy()).unwrap_or(i64::MAX);
-            if copied < s.compacted_to() || s.copy.repair.is_some() {
+            if copied < s.compacted_to() || s.is_to_be_cut() {
                 return Ok(None);
             }
             let below = below.min(ends.last_stable).min(ends.durable_end).min(copied);
@@ -47,8 +47,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             planned
         };
         let Some(cleaning) = planned else { return Ok(None) };
-        let done = self.run_clean(cleaning, &|| go_on() && self.state.lock().copy.repair.is_none());
+        let done = self.run_clean(cleaning, &|| go_on() && !self.state.lock().is_to_be_cut());
         self.state.lock().log.end_clean(done.as_ref().ok().and_then(Option::as_ref));
+        self.submit_removal();
         // A topic that was deleted meanwhile took its folder along.
         if done.is_err() && self.state.lock().machine.is_offline() {
             return Ok(None);
@@ -72,5 +73,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             exchange.settle()?;
         }
         Ok(None)
+    }
+}
+
+impl<D: Disk, W: Wake> State<D, W> {
+    fn is_to_be_cut(&self) -> bool {
+        self.copy.repair.is_some() || self.is_leaving
     }
 }

@@ -53,10 +53,19 @@ impl Copying {
     }
 }
 
+/// What a follower is to its partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    InSync,
+    /// It has been in the ISR.
+    Behind,
+    New,
+}
+
 /// Whether a follower can ask for more.
 pub(crate) enum Ask {
     /// With `again` it has more to tell soon: its log start is on the way to the disk.
-    Ready { position: FetchPartition, again: bool },
+    Ready { position: FetchPartition, again: bool, standing: Standing },
     /// It waits for its disk; the token is woken.
     Busy,
     /// It is offline, or does not follow in this epoch.
@@ -132,7 +141,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                 log_start_offset: s.copy.saved_start,
                 ..FetchPartition::default()
             };
-            Ask::Ready { position, again }
+            let standing = match s.machine.view() {
+                view if view.is_in_isr => Standing::InSync,
+                view if view.is_new => Standing::New,
+                _ => Standing::Behind,
+            };
+            Ask::Ready { position, again, standing }
         } else {
             s.fetcher = Some(token.clone());
             Ask::Busy

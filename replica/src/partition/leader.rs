@@ -56,7 +56,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let mut wake: Readable<W> = SmallVec::new();
         let mut state = self.state.lock();
         let s = &mut *state;
-        let before = s.machine.ends();
+        let (before, was_caching) = (s.machine.ends(), s.machine.write_caching());
         let is_new = s.machine.follow(view, now.mono_ms, |t, a| moved.push((t, a)));
         s.in_lake = in_lake.unwrap_or(0);
         if is_new {
@@ -67,7 +67,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
         // Who waits for the followers' log start may have waited for a member that is none any more.
         let is_more = is_new || s.machine.isr().is_some() || s.machine.ends() != before;
+        // It has got its first follower, so what is in the page cache must be synced.
+        let sync = was_caching && !s.machine.write_caching() && before.durable_end < before.log_end;
         self.announce(state, is_more);
+        self.after_append(sync, false);
         moved.into_iter().for_each(|(t, a)| W::acked(t, a));
         wake.iter().for_each(W::readable);
     }
@@ -133,6 +136,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     pub fn low_watermark(&self) -> Option<i64> {
         let s = self.state.lock();
         s.machine.check_epoch(-1).ok().map(|()| s.low_watermark())
+    }
+
+    /// Whether this broker's throttle for leaders applies to what it sends to a follower.
+    pub(crate) fn is_throttled(&self, me: BrokerId, follower: BrokerId) -> bool {
+        self.config.load().throttled.leaders.has(self.id.partition.0, me)
+            && !self.state.lock().machine.is_member(follower)
     }
 
     /// Empty unless it leads.

@@ -8,6 +8,7 @@ mod clean;
 mod flush;
 mod follower;
 mod leader;
+mod leave;
 pub mod mailbox;
 pub mod open;
 mod repair;
@@ -20,7 +21,7 @@ mod sync {
     pub use std::sync::atomic::{AtomicBool, Ordering};
 }
 
-pub(crate) use follower::{Ask, Stuck};
+pub(crate) use follower::{Ask, Standing, Stuck};
 pub use leader::Leading;
 pub(crate) use leader::Wish;
 
@@ -81,6 +82,8 @@ struct State<D: Disk, W: Wake> {
     /// As a follower: how the copy stands, and the fetcher while that waits for this log's disk.
     copy: Copying,
     fetcher: Option<W::Fetch>,
+    /// It was moved away, and its log is not removed yet.
+    is_leaving: bool,
 }
 
 /// Ends that readers take without the lock.
@@ -138,6 +141,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             cleanings: 0,
             in_lake: 0,
             fetcher: None,
+            is_leaving: false,
         };
         Arc::new_cyclic(|me| {
             let p = Partition {

@@ -52,7 +52,7 @@ pub fn place<D: Disk>(
     }
     let dir = match folder.or_else(|| dirs.iter().find(|d| d.is_in_journal(tp))) {
         Some(d) => d.clone(),
-        None => dirs.iter().min_by_key(|d| (d.is_failed(), d.placed()))?.clone(),
+        None => emptiest(dirs)?.clone(),
     };
     Some(Placement { dir, is_listed: false, has_folder: folder.is_some() })
 }
@@ -94,7 +94,7 @@ pub fn open<D: Disk>(
     });
     opened.unwrap_or_else(|e| {
         let mut log = Log::empty(at.dir.files.clone(), at.dir.folder(tp), config, start);
-        log.set_former_generation(generation.max(at.dir.generation_in_journal(tp)));
+        log.set_former_generation(generation.max(at.dir.former_generation(tp).unwrap_or(0)));
         Opened {
             log,
             producers: Producers::default(),
@@ -103,6 +103,34 @@ pub fn open<D: Disk>(
             why_offline: Some(e.to_string()),
         }
     })
+}
+
+/// Where a replica goes that is being added: to what is left of a former life of it, or like any new one. Unlike `place`, it does
+/// not keep the journal's runs of that life.
+pub fn place_new<D: Disk>(dirs: &[Arc<LogDir<D>>], tp: &TopicPartition) -> Option<Placement<D>> {
+    // After an error the log is opened, which tells the reason.
+    let has_folder = |d: &LogDir<D>| d.disk.exists(&d.folder(tp)).unwrap_or(true);
+    let found = dirs.iter().find(|d| !d.is_failed() && has_folder(d));
+    let traced = || dirs.iter().find(|d| d.is_listed(tp) || d.former_generation(tp).is_some());
+    let dir = found.or_else(traced).or_else(|| emptiest(dirs))?.clone();
+    Some(Placement { is_listed: dir.is_listed(tp), has_folder: found.is_some(), dir })
+}
+
+fn emptiest<D: Disk>(dirs: &[Arc<LogDir<D>>]) -> Option<&Arc<LogDir<D>>> {
+    dirs.iter().min_by_key(|d| (d.is_failed(), d.placed()))
+}
+
+/// The log of a replica that is being added and has no folder. What the dir knows of it is from a former life, and void.
+pub fn begin<D: Disk>(at: &Placement<D>, tp: &TopicPartition, config: LogConfig) -> Opened<D> {
+    let mut log = Log::empty(at.dir.files.clone(), at.dir.folder(tp), config, 0);
+    let (listed, why_offline) = match at.dir.checkpoint_of(tp) {
+        Ok(record) => (record.map(|c| c.generation), None),
+        Err(e) => (None, Some(e.to_string())),
+    };
+    if let Some(generation) = listed.max(at.dir.former_generation(tp)) {
+        log.begin_after(generation);
+    }
+    Opened { log, producers: Producers::default(), stable: 0, cut_bytes: 0, why_offline }
 }
 
 pub(super) fn behind_lake(in_lake: i64, end: i64) -> String {

@@ -1,12 +1,13 @@
-//! The replicas on this broker: opened, given their roles and removed as the metadata image says.
+//! The replicas on this broker: opened, given their roles, moved and removed as the metadata image says.
 //!
 //! Invariants: an image gives roles only if it shows this start of the broker, unfenced; a replica stays the same object
-//! as long as its topic lives; what two images share is not looked at; no lock is held while a disk is used. `open` and
+//! as long as its topic lives, also if it is moved away and back; what two images share is not looked at; no lock is held while a disk is used. `open` and
 //! `follow` are called by one thread.
 
 mod start;
 
 use crate::config::PartitionConfig;
+use crate::pacing::{Paces, Rates};
 use crate::partition::open::Folders;
 use crate::partition::{Partition, Wake, Wish};
 use arc_swap::ArcSwap;
@@ -18,6 +19,7 @@ use rules::clock::Now;
 use rules::partition::{REPEAT_MS, Role, View};
 use slab::Slab;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use storage::Disk;
@@ -72,6 +74,11 @@ pub(crate) struct Term {
     since: u64,
 }
 
+fn range_of(topic: TopicId) -> RangeInclusive<TopicPartition> {
+    let id = |index| TopicPartition { topic, partition: PartitionIndex(index) };
+    id(0)..=id(i32::MAX)
+}
+
 pub struct Replicas<D: Disk, W: Wake> {
     me: BrokerId,
     incarnation: Uuid,
@@ -79,6 +86,9 @@ pub struct Replicas<D: Disk, W: Wake> {
     dirs: Vec<Arc<LogDir<D>>>,
     settings: Settings,
     all: RwLock<BTreeMap<TopicPartition, Arc<Partition<D, W>>>>,
+    /// Those that were moved away since the start. They have no role and no log.
+    left: Mutex<BTreeMap<TopicPartition, Arc<Partition<D, W>>>>,
+    pub(crate) paces: Paces,
     /// Those that have other replicas.
     shared: RwLock<BTreeMap<TopicPartition, (Arc<Partition<D, W>>, Role, Term)>>,
     /// How often `shared` changed, and when it did last.
@@ -101,6 +111,8 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             dirs,
             settings,
             all: RwLock::default(),
+            left: Mutex::default(),
+            paces: Paces::default(),
             shared: RwLock::default(),
             changes: AtomicU64::new(0),
             changed_ms: AtomicI64::new(i64::MIN),
@@ -125,8 +137,18 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
 
     /// In the order of their numbers.
     pub fn of_topic(&self, topic: TopicId) -> Vec<Arc<Partition<D, W>>> {
-        let id = |index| TopicPartition { topic, partition: PartitionIndex(index) };
-        self.all.read().range(id(0)..=id(i32::MAX)).map(|(_, p)| p.clone()).collect()
+        self.all.read().range(range_of(topic)).map(|(_, p)| p.clone()).collect()
+    }
+
+    /// One replica of a topic, perhaps one that was moved away. All share its name and configs.
+    fn any_of(&self, topic: TopicId) -> Option<Arc<Partition<D, W>>> {
+        let here = self.all.read().range(range_of(topic)).next().map(|(_, p)| p.clone());
+        here.or_else(|| self.left.lock().range(range_of(topic)).next().map(|(_, p)| p.clone()))
+    }
+
+    /// How fast replicas outside the ISR are copied from now on.
+    pub fn set_rates(&self, now: Now, rates: Rates) {
+        self.paces.set(rates, now.mono_ms);
     }
 
     pub fn all(&self) -> Vec<Arc<Partition<D, W>>> {
@@ -194,6 +216,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         let changed: Vec<&Arc<Topic>> =
             unshared.filter(|t| !old.topics.get(&t.id).is_some_and(|o| Arc::ptr_eq(o, t))).collect();
         for t in &changed {
+            self.take_back(t);
             let opened =
                 self.unopened(image, t, &Folders::new(), config_of).into_iter().map(|u| u.open(now).0);
             self.insert(opened.collect());
@@ -207,6 +230,28 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             is_new |= self.remove_topic(*id);
         }
         self.show(now, image, is_new);
+    }
+
+    /// Replicas that were moved away and are added again.
+    fn take_back(&self, topic: &Topic) {
+        let is_back = |id: &TopicPartition, _: &mut _| {
+            topic.partition(id.partition.0).is_some_and(|p| p.replicas.contains(&self.me))
+        };
+        let back: Vec<_> = self.left.lock().extract_if(range_of(topic.id), is_back).map(|(_, p)| p).collect();
+        for p in &back {
+            p.come_back();
+            p.dir().place();
+            p.configs_changed();
+        }
+        self.insert(back);
+    }
+
+    /// Takes out a replica that has just lost its role for good.
+    fn give_up(&self, replica: Arc<Partition<D, W>>) {
+        self.all.write().remove(&replica.id);
+        replica.dir().unplace();
+        replica.leave();
+        self.left.lock().insert(replica.id, replica);
     }
 
     fn insert(&self, opened: Vec<Arc<Partition<D, W>>>) {
@@ -224,12 +269,11 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
     }
 
     fn configure(&self, topic: &Topic, config_of: ConfigOf<'_>) {
-        let here = self.of_topic(topic.id);
-        let Some(first) = here.first() else { return };
+        let Some(first) = self.any_of(topic.id) else { return };
         let (config, held): (_, &ArcSwap<PartitionConfig>) = (config_of(topic), &first.config);
         if **held.load() != config {
             held.store(Arc::new(config));
-            here.iter().for_each(|p| p.configs_changed());
+            self.of_topic(topic.id).iter().for_each(|p| p.configs_changed());
         }
     }
 
@@ -251,7 +295,12 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                 let view = View::of(image, p, self.me, has_roles, min_isr, self.settings.lag_ms);
                 let (role, epoch) = (view.role, view.leader_epoch);
                 replica.follow(now, view, lake.and_then(|l| l.offsets.get(&index).copied()));
-                if is_shared {
+                if !p.replicas.contains(&self.me) {
+                    is_new |= self.shared.write().remove(&replica.id).is_some();
+                    self.give_up(replica);
+                } else if !is_shared {
+                    is_new |= p.removed_in.is_some() && self.shared.write().remove(&replica.id).is_some();
+                } else {
                     let mut shared = self.shared.write();
                     if shared.get(&replica.id).is_none_or(|(_, r, t)| (*r, t.epoch) != (role, epoch)) {
                         shared.insert(replica.id, (replica, role, Term { epoch, since: self.changes() }));
@@ -266,6 +315,8 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
     /// Returns whether it had partitions with several replicas here.
     fn remove_topic(&self, topic: TopicId) -> bool {
         let mut was_shared = false;
+        // The removal of their logs is queued already.
+        self.left.lock().extract_if(range_of(topic), |_, _| true).for_each(drop);
         for p in self.of_topic(topic) {
             let id = p.id;
             self.all.write().remove(&id);

@@ -1,7 +1,7 @@
 //! Opening the replicas of an image, and what becomes of logs that it does not have.
 //!
 //! Invariants: logs are judged only by an image that shows this start's registration, which lies behind every entry that
-//! made a log here; only the log of a topic that is known to be deleted is removed.
+//! made a log here; only the log of a topic that is known to be deleted is removed, or of a partition that was moved away.
 
 use super::{ConfigOf, Replicas};
 use crate::config::PartitionConfig;
@@ -30,14 +30,19 @@ pub(super) struct Unopened<D: Disk> {
     at: Placement<D>,
     /// The partition has no other replica.
     is_only: bool,
+    /// The replica is being added.
+    is_new: bool,
     in_lake: Option<i64>,
 }
 
 impl<D: Disk> Unopened<D> {
     pub(super) fn open<W: Wake>(self, now: Now) -> (Arc<Partition<D, W>>, Found) {
-        let Unopened { id, topic, config, at, is_only, in_lake } = self;
+        let Unopened { id, topic, config, at, is_only, is_new, in_lake } = self;
         // One of several replicas may be behind the lake until it is to lead.
-        let opened = open::open(&at, &id, config.load().log, in_lake.filter(|_| is_only), now);
+        let opened = match is_new && !at.has_folder {
+            true => open::begin(&at, &id, config.load().log),
+            false => open::open(&at, &id, config.load().log, in_lake.filter(|_| is_only), now),
+        };
         if opened.cut_bytes > 0 {
             tracing::warn!("{topic}-{}: cut {} torn bytes", id.partition.0, opened.cut_bytes);
         }
@@ -113,7 +118,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         config_of: ConfigOf<'_>,
     ) -> Vec<Unopened<D>> {
         let here = self.of_topic(t.id);
-        let mut shared = here.first().map(|p| (p.topic.clone(), p.config.clone()));
+        let mut shared = self.any_of(t.id).map(|p| (p.topic.clone(), p.config.clone()));
         let lake = image.lake.get(&t.id);
         let mut out = Vec::new();
         for (index, p) in (0..).zip(&t.partitions).filter(|(_, p)| p.replicas.contains(&self.me)) {
@@ -121,13 +126,16 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             if here.binary_search_by_key(&id, |p| p.id).is_ok() {
                 continue;
             }
-            let Some(at) = open::place(&self.dirs, folders, &id) else { break };
+            let is_new = p.adding.contains(&self.me);
+            let at =
+                if is_new { open::place_new(&self.dirs, &id) } else { open::place(&self.dirs, folders, &id) };
+            let Some(at) = at else { break };
             at.dir.place();
             let first = || (Arc::from(t.name.as_str()), Arc::new(ArcSwap::from_pointee(config_of(t))));
             let (topic, config) = shared.get_or_insert_with(first).clone();
             let in_lake =
                 lake.and_then(|l| l.offsets.get(&index).copied()).filter(|_| p.unclean_epoch.is_none());
-            out.push(Unopened { id, topic, config, at, is_only: p.replicas.len() == 1, in_lake });
+            out.push(Unopened { id, topic, config, at, is_only: p.replicas.len() == 1, is_new, in_lake });
         }
         out
     }
@@ -172,7 +180,9 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         for (tp, dir) in all.into_iter().filter(|(tp, _)| self.get(*tp).is_none()) {
             let folder = dir.folder(&tp);
             let is_deleted = image.deleted.contains(&tp.topic) || wrong::is(Rule::StrayRemovedByOldImage);
-            if !is_deleted && folders.contains_key(&tp) {
+            // A partition's replicas change only by moves, and the image is newer than all that this broker did.
+            let is_moved = image.level >= raft::MOVES_LEVEL && image.partition(tp).is_some();
+            if !is_deleted && !is_moved && folders.contains_key(&tp) {
                 tracing::warn!(
                     "{} holds records of a partition that the metadata does not place on this broker. It is kept and not \
                      served; remove it if its topic was deleted",
@@ -180,11 +190,14 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                 );
                 continue;
             }
-            tracing::info!("{tp}: its topic is gone, removing the log");
+            tracing::info!(
+                "{tp}: {}, removing the log",
+                if is_moved { "it was moved away" } else { "its topic is gone" }
+            );
             match dir.remove(&tp) {
                 // It is tried again at the next start, and nobody is served from it.
                 Err(LogError::Io(e)) => {
-                    tracing::error!("{}: the log of a deleted topic stays: {e}", folder.display())
+                    tracing::error!("{}: the log is not needed any more, but stays: {e}", folder.display())
                 }
                 removed => removed?,
             }

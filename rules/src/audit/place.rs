@@ -1,14 +1,13 @@
 //! Where the audit log's rows go: to the last partition of its topic.
 //!
-//! The first event often comes before other brokers have joined, and a partition keeps its replicas. So the topic gets a new
-//! partition whenever the cluster can give it more copies.
+//! The first event often comes before other brokers have joined. The topic grows to three replicas like others; until then, or
+//! if that is switched off, it gets a new partition whenever the cluster can give it more copies.
 
 use super::TOPIC;
 use crate::placement::{self, Unplaced};
 use protocol::ids::TopicId;
 use raft::{Command, Image};
 
-const REPLICAS_MAX: usize = 3;
 const NINETY_DAYS_MS: &str = "7776000000";
 /// The table has all of these from its first row on, also those that are seldom set.
 pub const COLUMNS: &str = "time timestamptz, broker long, kind string, principal string, address string, listener string, \
@@ -30,9 +29,11 @@ const CONFIGS: [(&str, &str); 9] = [
 /// The command that makes the topic with this `id`, or a better partition; `None` if the last one is good. `voters` of the
 /// configs count before they have joined. Of brokers that propose it at once, all but one are refused.
 pub fn missing(image: &Image, voters: usize, id: TopicId) -> Result<Option<Command>, Unplaced> {
-    let factor = image.registered().count().max(voters).clamp(1, REPLICAS_MAX);
+    let factor = placement::usual_factor(image, voters);
     let topic = image.topic(TOPIC);
-    if topic.and_then(|t| t.partitions.last()).is_some_and(|p| p.replicas.len() >= factor) {
+    if topic.is_some_and(|t| t.grows && crate::moves::is_growth_wanted(image))
+        || topic.and_then(|t| t.partitions.last()).is_some_and(|p| p.target().len() >= factor)
+    {
         return Ok(None);
     }
     let assignment = placement::place(image, 1, factor, true)?;
@@ -40,7 +41,7 @@ pub fn missing(image: &Image, voters: usize, id: TopicId) -> Result<Option<Comma
         Some(t) => Command::CreatePartitions { id: t.id, added: assignment, have: Some(t.partitions.len()) },
         None => {
             let configs = CONFIGS.map(|(key, value)| (key.to_string(), value.to_string())).to_vec();
-            Command::CreateTopic { name: TOPIC.into(), id, assignment, configs }
+            crate::moves::growing(image, Command::CreateTopic { name: TOPIC.into(), id, assignment, configs })
         }
     }))
 }

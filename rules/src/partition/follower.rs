@@ -75,6 +75,10 @@ impl<A, F> PartitionMachine<A, F> {
     pub fn plan_repair(&self, epoch: i32, at: i64, whole_from: i64) -> Result<Repair, LeaderLacksRecords> {
         let committed = self.ends.high_watermark;
         let was_unclean = self.view.unclean_epoch.is_some_and(|unclean| epoch < unclean || at == 0);
+        if at < committed && self.view.is_new {
+            // A leader that was alone with `write.caching` may have lost what it had shown.
+            return Ok(Repair::ANEW);
+        }
         if at < committed && !was_unclean {
             return Err(LeaderLacksRecords { at, committed });
         }

@@ -123,6 +123,8 @@ impl Isr {
         (is_same_start || wrong::is(Rule::JoinWithOldBrokerEpoch))
             && (has_epoch || wrong::is(Rule::JoinBeforeEpochStart))
             && f.last.end >= ends.high_watermark
+            // While it was alone with `write.caching`, the leader may have shown records that it has not synced yet.
+            && ends.durable_end >= ends.high_watermark
             && f.last.log_start >= ends.log_start
     }
 

@@ -34,6 +34,8 @@ pub struct View {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub is_in_isr: bool,
+    /// It is being added, and has never been in the ISR.
+    pub is_new: bool,
     pub others: Vec<Peer>,
     pub min_isr: usize,
     /// The first epoch of the last leader that was elected outside the ISR.
@@ -67,6 +69,7 @@ impl View {
             leader_epoch: p.leader_epoch.0,
             partition_epoch: p.partition_epoch,
             is_in_isr: p.isr.contains(&me),
+            is_new: p.adding.contains(&me),
             others: p.replicas.iter().filter(|id| **id != me).map(peer).collect(),
             min_isr,
             unclean_epoch: p.unclean_epoch.map(|e| e.0),
@@ -117,7 +120,7 @@ impl<A, F> PartitionMachine<A, F> {
         }
         match self.view.role {
             Role::Leader if self.view.others.is_empty() => {
-                (self.isr, self.doubt, self.limit) = (None, None, i64::MAX)
+                (self.isr, self.doubt, self.limit, self.is_cut_off) = (None, None, i64::MAX, false)
             }
             Role::Leader => self.isr.get_or_insert_default().follow(&self.view, now_ms),
             Role::Idle | Role::Follower(_) => {}

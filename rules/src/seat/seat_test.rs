@@ -104,7 +104,13 @@ impl<M: Stored> Rig<M> {
         let (image, id) = (Arc::make_mut(&mut self.image), TopicId(Uuid([id; 16])));
         image.topics.insert(
             id,
-            Arc::new(raft::Topic { id, name: name.into(), partitions: vec![partition], number: 0 }),
+            Arc::new(raft::Topic {
+                id,
+                name: name.into(),
+                partitions: vec![partition],
+                number: 0,
+                grows: false,
+            }),
         );
         image.names.insert(name.into(), id);
         image.version += 1;

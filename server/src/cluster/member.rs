@@ -192,6 +192,8 @@ impl Member {
             raft_node: identity.raft_node,
             http,
             defaults: raft::Policy::of(&config.set),
+            level: config.cluster.level,
+            raises: Some(config.cluster.raises_replication),
             ..raft::Broker::default()
         };
         // Changes nothing in a formatted cluster, but after it the image is new enough to refuse other log dirs by it.

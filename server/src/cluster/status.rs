@@ -3,6 +3,7 @@
 //! Invariant: it follows from an image and a view of the quorum alone, and `/readyz`, the metrics, the log and `lipno cluster
 //! status` all say the same; `Status::at` adds the failed logs of its broker. Field names are those of the JSON.
 
+use super::progress;
 use crate::broker::Broker;
 use crate::config::listeners::authority;
 use protocol::ids::BrokerId;
@@ -26,6 +27,9 @@ pub struct Status {
     pub is_healthy: bool,
     pub term: u64,
     pub metadata_version: u64,
+    /// The rules by which the metadata changes; an upgrade raises it.
+    #[serde(default)]
+    pub level: u32,
     pub voters: usize,
     pub brokers: Vec<Member>,
     pub partitions: Partitions,
@@ -44,6 +48,9 @@ pub struct Member {
     pub state: String,
     /// In Raft: `leader`, `voter`, `learner` or `none`.
     pub role: String,
+    /// `serving`, `draining` or `leaving`.
+    #[serde(default)]
+    pub duty: String,
     pub epoch: i64,
     /// `host:port` of its first listener.
     pub kafka: String,
@@ -60,6 +67,8 @@ pub struct Partitions {
     pub under_replicated: usize,
     pub under_min_isr: usize,
     pub offline: usize,
+    #[serde(default)]
+    pub moving: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +102,7 @@ fn members(image: &Image, quorum: &QuorumView) -> Vec<Member> {
             id: id.0,
             state: state.into(),
             role: role.into(),
+            duty: progress::duty_name(b.duty).into(),
             epoch: b.epoch,
             kafka: b.listeners.first().map(|l| authority(&l.host, l.port)).unwrap_or_default(),
             peer: view.map(|m| m.address.clone()).unwrap_or_default(),
@@ -125,7 +135,8 @@ pub fn missing(image: &Image, quorum: &QuorumView) -> Vec<String> {
         };
         out.push(format!("broker {} ({}) is missing: {how}", m.id, m.kafka));
     }
-    for m in quorum.members.iter().filter(|m| image.registered().all(|(id, _)| id != m.broker)) {
+    let members = quorum.members.iter().filter(|m| !image.removed.contains(&m.raft_node));
+    for m in members.filter(|m| image.registered().all(|(id, _)| id != m.broker)) {
         out.push(format!(
             "broker {} ({}) is missing: it has joined, but not registered",
             m.broker.0, m.address
@@ -145,6 +156,18 @@ fn named(names: impl Iterator<Item = String>, count: usize) -> String {
     if count > NAMED_MAX { format!("{first} and {} more", count - NAMED_MAX) } else { first }
 }
 
+/// Topics that are on their way to three replicas. No broker should be stopped meanwhile, so the cluster is not healthy yet.
+fn growth(image: &Image) -> Option<String> {
+    let is_wanted = rules::moves::is_growth_wanted(image);
+    let gains = |p: &raft::Partition| p.target().len() > p.origin().len();
+    let growing =
+        || image.topics.values().filter(|t| (t.grows && is_wanted) || t.partitions.iter().any(gains));
+    let count = if is_wanted || image.sums.moving > 0 { growing().count() } else { 0 };
+    (count > 0).then(|| {
+        format!("topics are still getting more replicas: {}", named(growing().map(|t| t.name.clone()), count))
+    })
+}
+
 /// What can be wrong with a partition, the worst first. Each partition is named under one of them.
 const TROUBLES: [&str; 4] = [
     "offline, because every replica that was in sync lost its data (only an unclean election helps)",
@@ -156,15 +179,17 @@ const TROUBLES: [&str; 4] = [
 impl Status {
     /// As this broker sees it now. The image does not show that the last replica in sync has failed: only its broker knows.
     pub fn at(broker: &Broker) -> Status {
-        let mut status = Status::of(broker.me, &broker.metadata.image(), &broker.metadata.quorum());
+        let image = broker.metadata.image();
+        let mut status = Status::of(broker.me, &image, &broker.metadata.quorum());
+        status.problems.extend(progress::waiting(broker, &image).into_iter().chain(growth(&image)));
         let mut failed = broker.replicas.set().all();
         failed.retain(|r| r.why_offline().is_some());
         if !failed.is_empty() {
             let names =
                 named(failed.iter().map(|r| format!("{}-{}", r.topic, r.id.partition.0)), failed.len());
             status.problems.push(format!("logs on this broker are offline: {names}"));
-            status.is_healthy = false;
         }
+        status.is_healthy = status.problems.is_empty();
         status
     }
 
@@ -178,6 +203,7 @@ impl Status {
             is_current: quorum.has_quorum,
             term: quorum.term,
             metadata_version: image.version,
+            level: image.level,
             voters: quorum.voters.len(),
             brokers,
             problems: missing(image, quorum),
@@ -199,8 +225,9 @@ impl Status {
                     m.leaders += usize::from(p.leader.0 == m.id);
                 }
                 let (in_sync, is_offline) = (image.in_sync(p).count(), p.led_by().is_none());
-                let (is_below_min, is_short) = (in_sync < policy.min_isr_of(p), in_sync < p.replicas.len());
+                let (is_below_min, is_short) = (in_sync < policy.min_isr_of(p), in_sync < p.origin().len());
                 self.partitions.total += 1;
+                self.partitions.moving += usize::from(p.moving.is_some());
                 self.partitions.offline += usize::from(is_offline);
                 self.partitions.under_min_isr += usize::from(is_below_min);
                 self.partitions.under_replicated += usize::from(is_short);
@@ -237,6 +264,9 @@ impl Status {
             self.notes.push(
                 "the metadata has one copy that counts: three brokers are needed to outlast a failure".into(),
             );
+        }
+        if let Err(why) = raft::machine::may_move(image) {
+            self.notes.push(format!("replicas cannot move yet: {why}"));
         }
         let single = || image.topics.values().filter(|t| t.partitions.iter().any(|p| p.replicas.len() == 1));
         if single().next().is_some() {
@@ -300,7 +330,7 @@ mod tests {
         let s = status(2);
         assert_eq!(
             s.partitions,
-            Partitions { total: 201, under_replicated: 201, under_min_isr: 1, offline: 1 }
+            Partitions { total: 201, under_replicated: 201, under_min_isr: 1, offline: 1, moving: 0 }
         );
         assert_eq!((s.is_healthy, s.troubled.len(), s.troubled[0].topic.as_str()), (false, 100, "last"));
         let said = s.problems.join("\n");

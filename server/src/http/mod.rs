@@ -7,6 +7,7 @@
 mod bounded;
 mod catalog;
 pub(crate) mod client;
+mod cluster_api;
 mod connection;
 mod door;
 mod guard;
@@ -31,17 +32,17 @@ pub use starting::Starting;
 pub use thread::HttpThread;
 
 use crate::broker::Broker;
-use crate::cluster::status::{self, Status};
+use crate::cluster::status;
 use crate::config::Secret;
 use crate::lake::Lake;
 use crate::limits;
+use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
 use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::{Extension, Json};
 use lipno_broker::security::Op;
 use metrics_exporter_prometheus::PrometheusHandle;
 use rights::Caller;
@@ -56,7 +57,7 @@ struct Http {
     metrics: PrometheusHandle,
 }
 
-static ROUTES: [Route<Http>; 4] = [
+static ROUTES: [Route<Http>; 3] = [
     route("GET", "/metrics", Need::Cluster(Op::Describe), "", "all metrics as Prometheus text", || {
         get(render)
     }),
@@ -72,19 +73,11 @@ static ROUTES: [Route<Http>; 4] = [
          lines name brokers that are missing. Reasons and names need Describe on the cluster",
         || get(ready),
     ),
-    route(
-        "GET",
-        "/cluster/v1/status",
-        Need::Cluster(Op::Describe),
-        "",
-        "brokers, voters and problems as JSON, as `lipno cluster status --json` prints them",
-        || get(|State(h): State<Http>| async move { Json(Status::at(&h.broker)) }),
-    ),
 ];
 
 /// The routes of the port, but for the catalog's.
 pub fn routes() -> impl Iterator<Item = &'static Doc> {
-    ROUTES.iter().map(|r| &r.doc).chain(lake_api::documented())
+    ROUTES.iter().map(|r| &r.doc).chain(cluster_api::documented()).chain(lake_api::documented())
 }
 
 /// All routes of a broker that serves. `secret` is the cluster's.
@@ -95,6 +88,7 @@ pub fn service(broker: Arc<Broker>, lake: Arc<Lake>, metrics: PrometheusHandle, 
     let api = lake_api::router(broker.clone(), lake.clone()).layer(axum::middleware::from_fn(in_time));
     let router = routes::router(&ROUTES)
         .with_state(Http { broker: broker.clone(), lake, metrics })
+        .merge(cluster_api::router(broker.clone()))
         .merge(tables)
         .merge(api)
         .layer(axum::middleware::from_fn_with_state(broker, lake_home::point))

@@ -1,7 +1,7 @@
 //! One row of a table of routes: what it takes and answers, and who serves it.
 //!
 //! Invariant: the routers are built from such tables, so every route has a right that is asked before it runs, and
-//! docs/reference/http.md has them all. The tables are in the listener's own module and in `lake_api`; the catalog has one with
+//! docs/reference/http.md has them all. The tables are in the listener's own module, in `cluster_api` and in `lake_api`; the catalog has one with
 //! Iceberg's paths.
 
 use super::rights::{self, Need};

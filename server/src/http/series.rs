@@ -31,6 +31,7 @@ pub fn cluster(out: &mut String, broker: &Broker) {
     table::PARTITIONS_UNDER_REPLICATED.single(out, s.partitions.under_replicated);
     table::PARTITIONS_UNDER_MIN_ISR.single(out, s.partitions.under_min_isr);
     table::PARTITIONS_OFFLINE.single(out, s.partitions.offline);
+    table::PARTITIONS_MOVING.single(out, s.partitions.moving);
     table::PARTITIONS_LED.single(out, s.brokers.iter().find(|m| m.id == s.node_id).map_or(0, |m| m.leaders));
     table::REPLICAS_OFFLINE
         .single(out, broker.replicas.locals().iter().filter_map(|r| r.why_offline()).count());

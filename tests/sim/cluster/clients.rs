@@ -235,13 +235,12 @@ async fn create(w: &Rc<World>, t: Topic) {
         let mut brokers: Vec<BrokerId> = w.image().brokers.keys().copied().collect();
         w.rng.borrow_mut().shuffle(&mut brokers);
         brokers.sort_by_key(|b| Some(*b) != home);
-        brokers.truncate(t.replicas);
+        brokers.truncate(if t.begins_alone { 1 } else { t.replicas });
         w.rng.borrow_mut().shuffle(&mut brokers);
         brokers
     };
     let mut configs = vec![("unclean.leader.election.enable".to_string(), t.allows_unclean.to_string())];
-    // Three replicas have min ISR 2 by default.
-    if (t.replicas, t.min_isr) != (3, 2) {
+    if !t.has_usual_min_isr() {
         configs.push(("min.insync.replicas".into(), t.min_isr.to_string()));
     }
     let topic = Command::CreateTopic {

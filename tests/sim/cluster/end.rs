@@ -10,6 +10,7 @@ use protocol::ids::TopicPartition;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use storage::Disk;
 
 /// Simulated seconds in which the cluster must come to rest.
 const PATIENCE: u64 = 90;
@@ -52,6 +53,12 @@ impl World {
         }
         self.check_all(|id, l| {
             ensure!(l.state.led_by().is_some(), "has no leader");
+            ensure!(l.state.moving.is_none(), "still moves: {:?}", l.state);
+            for p in self.processes().filter(|p| !l.state.replicas.contains(&p.id) && !p.had_disk_fault.get())
+            {
+                let is_kept = p.dir.is_listed(&id) || p.disk.exists(&p.dir.folder(&id)).unwrap_or(true);
+                ensure!(!is_kept, "broker {} keeps a log that was moved away", p.machine);
+            }
             for broker in &l.state.replicas {
                 let (m, replica) = (broker.0, self.replica(machine_of(*broker), id)?);
                 let (e, offline) = (replica.ends(), replica.why_offline());
@@ -60,6 +67,7 @@ impl World {
             }
             Ok(())
         })?;
+        ensure!(!rules::moves::is_growth_wanted(&image), "topics have not grown");
         let waiting: Vec<String> = self.clients.borrow().keys().cloned().collect();
         ensure!(waiting.is_empty(), "clients are not served: {}", waiting.join(", "));
         self.check_all(|id, l| {

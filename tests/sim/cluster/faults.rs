@@ -70,7 +70,7 @@ fn extend(fault: &Cell<u64>, until: u64) {
 
 /// Whether every ISR that can follow keeps a whole copy if one more is destroyed.
 fn has_spare_copy(l: &Ledger) -> bool {
-    l.topic.min_isr > 1 && l.state.isr.len() > 1 && l.copies.iter().all(|c| c.lost_for.is_none())
+    l.min_isr() > 1 && l.state.isr.len() > 1 && l.copies.iter().all(|c| c.lost_for.is_none())
 }
 
 impl World {
@@ -141,7 +141,7 @@ impl World {
         is_held
     }
 
-    fn strike(self: &Rc<World>, fault: Fault, m: usize, us: u64) {
+    pub fn strike(self: &Rc<World>, fault: Fault, m: usize, us: u64) {
         let Some(p) = self.process(m).filter(|_| !self.is_healing.get()) else { return };
         self.log(|| format!("fault: {fault:?} at broker {m} for {} ms", us / MILLI));
         let (machine, until, all) = (&self.machines[m], self.now_us() + us, 0..self.machines.len());

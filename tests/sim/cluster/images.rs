@@ -75,8 +75,9 @@ impl World {
         self.log(|| {
             let (leader, epochs) = (p.leader.0, (p.leader_epoch.0, p.partition_epoch));
             let rest = format!(
-                "ISR {isr:?} of {:?}, unclean {:?}",
+                "ISR {isr:?} of {:?}, to {:?}, unclean {:?}",
                 numbers(&p.replicas),
+                p.moving.as_ref().map(|m| numbers(&m.to)),
                 p.unclean_epoch.map(|e| e.0)
             );
             format!("{} image {}: leader {leader}, epochs {epochs:?}, {rest}", l.name, image.version)
@@ -101,12 +102,17 @@ impl World {
             let is_asked =
                 l.topic.allows_unclean || matches!(command, Command::ElectLeaders { unclean: true, .. });
             ensure!(is_asked, "an election is unclean, and nobody asked for that");
+            let is_forced = matches!(command, Command::ElectLeaders { unclean: true, .. });
+            ensure!(
+                is_forced || !old.adding.contains(&p.leader),
+                "a replica that was being added is elected"
+            );
             l.give_up(0);
             return Ok(());
         }
         let reports_loss = matches!(command, Command::ReadyBroker { .. } | Command::LoseReplicas { .. });
         ensure!(
-            reports_loss || isr.len() >= l.topic.min_isr.min(old.isr.len()),
+            reports_loss || isr.len() >= l.min_isr().min(old.isr.len()),
             "the ISR shrinks to {isr:?}, below min ISR"
         );
         ensure!(l.topic.is_expendable || !isr.is_empty(), "the ISR is empty, though a copy was left");

@@ -146,7 +146,15 @@ impl Ledger {
 
     /// It acknowledges what is only in its page cache.
     fn is_cached(&self) -> bool {
-        self.topic.is_cached && self.topic.replicas == 1
+        self.topic.is_cached && self.state.origin().len() == 1 && self.state.isr.len() == 1
+    }
+
+    /// By the replicas that it had before its move, if it moves.
+    pub fn min_isr(&self) -> usize {
+        match self.state.origin().len() {
+            replicas if self.topic.has_usual_min_isr() && replicas < 3 => 1,
+            replicas => self.topic.min_isr.min(replicas),
+        }
     }
 
     /// Whether a replica was copied anew when the producer's batches had expired. As in Kafka, it cannot know the sequence.
@@ -163,9 +171,10 @@ impl Ledger {
 
     /// Takes note of a replica as it is now, and judges it.
     pub fn observe(&mut self, p: &Process, replica: &Replica) -> Result<(), String> {
-        let (m, e) = (p.machine, replica.ends());
+        let (m, e, is_new) = (p.machine, replica.ends(), self.state.adding.contains(&p.id));
         if let Some(why) = replica.why_offline() {
-            let has_reason = self.copies[m].is_damaged || p.had_disk_fault.get();
+            // A new replica's start may find half a folder, and the journal of a former life.
+            let has_reason = self.copies[m].is_damaged || p.had_disk_fault.get() || is_new;
             ensure!(has_reason, "broker {m} is offline though nothing is wrong with its disk: {why}");
             return Ok(());
         }
@@ -209,7 +218,11 @@ impl Ledger {
         if is_opened && self.is_cached() && p.host().had_power_cut.get() && e.log_end < self.end() {
             self.give_up(e.log_end.max(old.durable_end));
         }
-        if self.counts(None) || self.counts(replica.confirmed_epoch()) {
+        // A new replica may have heard of records that its leader had only in the cache. Nobody reads them there.
+        let is_unread = self.topic.is_cached
+            && role.0 != Role::Leader
+            && (is_new || !self.state.replicas.contains(&p.id));
+        if !is_unread && (self.counts(None) || self.counts(replica.confirmed_epoch())) {
             self.shown(&p.w, m, role.0)?;
         }
         self.check_isr()
@@ -340,7 +353,7 @@ impl Ledger {
     fn commit(&mut self, w: &World, i: usize) -> Result<(), String> {
         let Written { header: h, synced_on, .. } = self.written[i];
         let copies = synced_on.count_ones() as usize;
-        ensure!(copies >= self.topic.min_isr || self.is_cached(), "only {copies} disks have it");
+        ensure!(copies >= self.min_isr() || self.is_cached(), "only {copies} disks have it");
         if h.has_producer() && h.base_sequence >= 0 && !h.is_control() && !self.has_lost {
             let due = self
                 .sequences

@@ -1,6 +1,6 @@
 //! The world of a cluster: three or five brokers, the network between them, and a metadata log that loses answers.
 //!
-//! `tasks` runs everything, `net` and `metadata` carry messages, `faults` breaks things. A broker is a `process` with its
+//! `tasks` runs everything, `net` and `metadata` carry messages, `faults` breaks things, `moves` moves replicas. A broker is a `process` with its
 //! `copying`, `handlers`, `seats` and `lake`. `ledger`, `images`, `story` and `end` judge.
 
 mod clients;
@@ -13,6 +13,7 @@ mod images;
 mod lake;
 mod ledger;
 mod metadata;
+mod moves;
 mod net;
 mod options;
 mod process;
@@ -52,6 +53,8 @@ fn run(w: &Rc<World>, seconds: u64) -> Result<Report, String> {
     w.spawn(w.clone().control());
     w.spawn(clients::operate(w.clone()));
     w.spawn(w.clone().disturb());
+    w.spawn(w.clone().move_replicas());
+    w.spawn(w.clone().keep_moving());
     w.pass(seconds * SECOND);
     w.heal();
     w.settle()?;

@@ -6,9 +6,12 @@
 use super::faults::Fault;
 use lipno_sim::rng::Rng;
 use lipno_sim::timeline::{MILLI, SECOND};
-use replica::config::PartitionConfig;
+use replica::config::{PartitionConfig, Throttles};
+use replica::pacing::Rates;
 use replica::replicas::Settings;
+use rules::moves::pace::Throttled;
 use rules::seat::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use std::sync::Arc;
 use storage::LogConfig;
 use storage::machine::clean::CleanConfig;
 
@@ -31,6 +34,15 @@ pub struct Topic {
     pub allows_unclean: bool,
     /// A disk may be wiped that has its last copy.
     pub is_expendable: bool,
+    /// It is made with one replica, and grows.
+    pub begins_alone: bool,
+}
+
+impl Topic {
+    /// It sets no min ISR, so that the default for its number of replicas counts.
+    pub fn has_usual_min_isr(&self) -> bool {
+        (self.replicas, self.min_isr) == (3, 2)
+    }
 }
 
 /// Times are virtual microseconds, chances are of 1,000.
@@ -58,6 +70,13 @@ pub struct Options {
     pub checkpoint_us: u64,
     pub balance_ms: i64,
     pub replication: Settings,
+    /// `None`: no replica moves.
+    pub move_every_us: Option<u64>,
+    pub rates: Rates,
+}
+
+fn loses_disks(faults: &[Fault]) -> bool {
+    faults.contains(&Fault::Wipe) || faults.contains(&Fault::LoseLog)
 }
 
 fn of<T: Copy>(r: &mut Rng, values: &[T]) -> T {
@@ -108,10 +127,10 @@ impl Options {
         let mut faults = Fault::ALL.to_vec();
         r.shuffle(&mut faults);
         faults.truncate(of(r, &[3, 5, 8, usize::MAX]));
-        Options {
+        let mut options = Options {
             seed,
             brokers: of(r, &[3, 3, 5]),
-            topics: topics(r, faults.contains(&Fault::Wipe) || faults.contains(&Fault::LoseLog)),
+            topics: topics(r, loses_disks(&faults)),
             faults,
             fault_every_us: of(r, &[2, 3, 5]) * SECOND,
             fault_us: of(r, &[1, 5, 9]) * SECOND,
@@ -135,7 +154,20 @@ impl Options {
                 openers: 1,
                 ..Settings::default()
             },
-        }
+            move_every_us: of(r, &[None, Some(SECOND / 2), Some(SECOND), Some(3 * SECOND)]),
+            rates: Rates {
+                moves: of(r, &[None, Some(5_000), Some(50_000)]),
+                follower: of(r, &[None, None, Some(10_000)]),
+                leader: of(r, &[None, None, Some(10_000)]),
+            },
+        };
+        let grows = options.move_every_us.is_some() && r.one_in(2);
+        options.topics.iter_mut().for_each(|t| t.begins_alone = grows && t.replicas == 3 && r.one_in(2));
+        options
+    }
+
+    pub fn loses_disks(&self) -> bool {
+        loses_disks(&self.faults)
     }
 
     pub fn topic(&self, name: &str) -> Topic {
@@ -144,6 +176,7 @@ impl Options {
 
     pub fn config_of(&self, topic: &raft::Topic) -> PartitionConfig {
         let (t, segment_bytes) = (self.topic(&topic.name), self.segment_bytes);
+        let throttled = Throttled::parse(if t.has_transactions { "*" } else { "" });
         let clean = CleanConfig {
             min_dirty_permille: 300,
             min_lag_ms: 0,
@@ -158,6 +191,7 @@ impl Options {
             flush_messages: 20,
             flush_ms: i64::MAX,
             write_caching: t.is_cached,
+            throttled: Arc::new(Throttles { leaders: throttled.clone(), followers: throttled }),
         }
     }
 }

@@ -207,6 +207,7 @@ impl Process {
             Ok(found) => found,
             Err(e) => return w.fail(format!("broker {} does not open its logs: {e}", self.machine)),
         };
+        self.replicas.set_rates(self.now(), w.options.rates);
         self.is_open.set(true);
         self.watch();
         self.spawn(self.clone().serve_dir());
@@ -252,7 +253,8 @@ impl Process {
             if w.mishap(w.options.unsure / 2) {
                 w.sleep(w.within(0, SECOND)).await;
             }
-            if image.made != self.image().made {
+            let is_added = |t: &Arc<raft::Topic>| t.partitions.iter().any(|p| p.adding.contains(&self.id));
+            if image.made != self.image().made || image.topics.values().any(is_added) {
                 self.between_turns().await;
             }
             self.image.replace(image.clone());

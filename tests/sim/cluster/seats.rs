@@ -177,7 +177,10 @@ impl Process {
     async fn append_for<M: Seated>(self: Rc<Process>) {
         let desk = M::desk(&self.seats);
         while let Some((term, number, (bytes, h))) = desk.appends.take(&self.w, NEVER).await {
-            let replica = self.local(M::TOPIC, term.partition).expect("a coordinator has its replica");
+            let Ok(replica) = self.local(M::TOPIC, term.partition) else {
+                self.tell::<M>(Event::Appended(number, Outcome::Refused(ErrorCode::NOT_COORDINATOR)));
+                continue;
+            };
             self.ready(&replica).await;
             if !desk.seat.borrow().awaits(number) {
                 continue;

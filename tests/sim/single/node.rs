@@ -148,8 +148,13 @@ pub fn id_of(part: usize) -> TopicPartition {
 /// The metadata with the data's topic.
 fn image() -> Arc<Image> {
     let partition = raft::Partition::new(&[BrokerId(1)]);
-    let topic =
-        raft::Topic { id: id_of(0).topic, name: "t".into(), partitions: vec![partition; DATA], number: 1 };
+    let topic = raft::Topic {
+        id: id_of(0).topic,
+        name: "t".into(),
+        partitions: vec![partition; DATA],
+        number: 1,
+        grows: false,
+    };
     let mut image = Image { version: 1, ..Image::default() };
     image.names.insert(topic.name.clone(), topic.id);
     image.topics.insert(topic.id, Arc::new(topic));
@@ -164,6 +169,7 @@ fn config_of(part: usize, o: &Options) -> PartitionConfig {
         delete_retention_ms: DELETE_RETENTION_MS as i64,
     };
     PartitionConfig {
+        throttled: Default::default(),
         log: LogConfig {
             segment_bytes: o.segment_bytes,
             index_interval_bytes: o.index_interval,

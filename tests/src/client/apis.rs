@@ -64,6 +64,7 @@ requests! {
     50 v 0 in k50_describe_user_scram_credentials: DescribeUserScramCredentialsRequest => DescribeUserScramCredentialsResponse;
     51 v 0 in k51_alter_user_scram_credentials: AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse;
     55 v 2 in k55_describe_quorum: DescribeQuorumRequest => DescribeQuorumResponse;
+    64 v 0 in k64_unregister_broker: UnregisterBrokerRequest => UnregisterBrokerResponse;
     57 v 2 in k57_update_features: UpdateFeaturesRequest => UpdateFeaturesResponse;
     60 v 2 in k60_describe_cluster: DescribeClusterRequest => DescribeClusterResponse;
     61 v 0 in k61_describe_producers: DescribeProducersRequest => DescribeProducersResponse;

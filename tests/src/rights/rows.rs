@@ -431,6 +431,12 @@ fn cluster() -> Vec<Row> {
         Row::new("of all", quotas).needs(DescribeConfigs, Cluster).on(Nothing),
         Row::new("of the metadata", quorum).needs(Describe, Cluster).on(Nothing),
         Row::new("as it is", features).needs(Alter, Cluster).on(Nothing),
+        Row::new("of an unknown broker", |_| k64_unregister_broker::UnregisterBrokerRequest {
+            broker_id: 77,
+        })
+        .needs(Alter, Cluster)
+        .on(Nothing)
+        .answered(102),
         Row::new("with its operations", brokers).on(Nothing),
     ]
 }

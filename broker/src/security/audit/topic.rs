@@ -18,7 +18,7 @@ use protocol::primitive::Records;
 use protocol::records::batch::wrap_sequence;
 use protocol::records::validate::{Depth, validate};
 use protocol::records::{BatchBuilder, Codec, Limits, NewRecord};
-use raft::{Image, Outcome};
+use raft::Image;
 use rules::audit::{TOPIC, place};
 use rules::error_of::of_refuse;
 use rules::partition::Ack;
@@ -65,10 +65,8 @@ async fn provide(broker: &Broker) -> Result<(), String> {
     let (voters, id) = (broker.config.cluster.voters.len(), TopicId(broker.fresh_uuid()));
     let missing = place::missing(&broker.metadata.image(), voters, id).map_err(|e| e.to_string())?;
     let Some(command) = missing else { return Ok(()) };
-    match broker.metadata.propose(command).await.map_err(|e| e.to_string())? {
-        Outcome::Refused(why) => Err(why.to_string()),
-        _ => Ok(()),
-    }
+    let outcome = broker.metadata.propose(command).await.map_err(|e| e.to_string())?;
+    outcome.refusal().map_or(Ok(()), |why| Err(why.to_string()))
 }
 
 impl Producer {

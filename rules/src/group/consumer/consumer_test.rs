@@ -25,6 +25,7 @@ fn topics(all: &[(&str, u8, usize)], version: u64) -> Topics {
     for (name, n, partitions) in all {
         let partition = raft::Partition::new(&[protocol::ids::BrokerId(1)]);
         let topic = raft::Topic {
+            grows: false,
             id: TopicId(id(*n)),
             name: name.to_string(),
             partitions: vec![partition; *partitions],

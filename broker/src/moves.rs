@@ -1,0 +1,96 @@
+//! What operators ask of moves, through Kafka's APIs or the HTTP port: reassignments, rebalancing, drains.
+//!
+//! Invariant: a call returns when the moves have begun; the cluster carries them out, whatever becomes of this broker. The
+//! decisions are in `rules::moves`.
+
+use crate::broker::Broker;
+use crate::handler::topic_admin::{self, Failed};
+use protocol::ErrorCode;
+use protocol::ids::{BrokerId, TopicPartition};
+use raft::machine::may_move;
+use raft::{Command, Duty, Image, Partition, Reassignment, Topic};
+use rules::moves::{self, Obstacle};
+
+/// How often a reassignment is proposed. It is ignored whenever its partition's ISR or leader changes at the same moment.
+const ATTEMPTS: usize = 8;
+
+/// Whether a topic is to have a table. One that this broker does not show yet counts as having one, which is the careful guess.
+pub fn has_table(broker: &Broker, topic: &Topic) -> bool {
+    broker.topics.by_id(topic.id).is_none_or(|t| crate::lake::wants(&t))
+}
+
+/// What the cluster does by itself next, by this image.
+pub fn due(broker: &Broker, image: &Image) -> Vec<Command> {
+    moves::due(image, &|t| has_table(broker, t))
+}
+
+/// Why the replicas of a broker cannot all move to others.
+pub fn obstacle(broker: &Broker, image: &Image, id: BrokerId) -> Option<Obstacle> {
+    moves::may_drain(image, id, &|t| has_table(broker, t)).err()
+}
+
+fn invalid(why: impl ToString) -> Failed {
+    (ErrorCode::INVALID_REQUEST, why.to_string())
+}
+
+/// Gives partitions new targets, and returns those for which that did not work. `is_given` as in `Command::MoveReplicas`.
+pub async fn reassign(
+    broker: &Broker,
+    mut wanted: Vec<Reassignment>,
+    is_given: bool,
+) -> Result<Vec<TopicPartition>, Failed> {
+    for _ in 0..ATTEMPTS {
+        for command in moves::commands(&wanted, is_given).collect::<Vec<_>>() {
+            topic_admin::propose(broker, command).await?;
+        }
+        let image = broker.metadata.image();
+        wanted.retain_mut(|m| {
+            let missed = image.partition(m.partition).filter(|p: &&Partition| p.target() != m.to);
+            missed.inspect(|p| m.partition_epoch = p.partition_epoch).is_some()
+        });
+    }
+    Ok(wanted.into_iter().map(|m| m.partition).collect())
+}
+
+/// The moves that even out replicas and leaders, with the image that they were planned by. Nothing is changed.
+pub async fn plan(broker: &Broker) -> Result<(std::sync::Arc<Image>, Vec<Reassignment>), Failed> {
+    topic_admin::catch_up(broker).await?;
+    let image = broker.metadata.image();
+    let moves = moves::rebalance(&image, &|t| has_table(broker, t));
+    Ok((image, moves))
+}
+
+/// Begins the moves of a plan.
+pub async fn rebalance(broker: &Broker, planned: Vec<Reassignment>) -> Result<(), Failed> {
+    if planned.is_empty() {
+        return Ok(());
+    }
+    may_move(&broker.metadata.image()).map_err(invalid)?;
+    match reassign(broker, planned, false).await?.len() {
+        0 => Ok(()),
+        n => Err((
+            ErrorCode::REQUEST_TIMED_OUT,
+            format!("{n} partitions kept changing and were not moved: rebalance again"),
+        )),
+    }
+}
+
+/// Drains or decommissions a broker, or lets it serve again. Then its moves that have begun are cancelled.
+pub async fn set_duty(broker: &Broker, id: BrokerId, duty: Duty) -> Result<(), Failed> {
+    topic_admin::catch_up(broker).await?;
+    let image = broker.metadata.image();
+    let Some(before) = image.brokers.get(&id).map(|b| b.duty) else {
+        return Err((ErrorCode::BROKER_ID_NOT_REGISTERED, Obstacle::Unknown(id.0).to_string()));
+    };
+    if before == duty {
+        return Ok(());
+    }
+    if let Some(why) = obstacle(broker, &image, id).filter(|_| duty != Duty::Serving) {
+        return Err(invalid(why));
+    }
+    topic_admin::propose(broker, Command::SetDuty { id, duty }).await?;
+    if duty == Duty::Serving {
+        reassign(broker, moves::returning(&broker.metadata.image(), id), false).await?;
+    }
+    Ok(())
+}

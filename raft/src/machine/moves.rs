@@ -1,0 +1,183 @@
+//! Moves of replicas, the growth of topics to three replicas, and brokers that leave.
+//!
+//! ```text
+//!  replicas [1 2 3] ─ move to [4 2 3] ─► [4 2 3 1], 4 is being added ─ 4 joins the ISR ─► [4 2 3]
+//! ```
+//! Invariants: a replica that is being added never leads by itself and counts for no min ISR; a member of the ISR goes only when
+//! those that stay are enough for min ISR and one of them can lead; a replica that comes back finds another leader epoch than it
+//! left, because the leader would otherwise believe what it last heard of the removed log. Called by `apply`.
+
+use super::partitions::{self, set_leader};
+use super::{brokers, home};
+use crate::command::{Outcome, Reassignment, Refusal};
+use crate::image::{Duty, Image, MOVES_LEVEL, Move, Partition, Policy, Topic, USUAL_REPLICAS};
+use protocol::ids::{BrokerId, TopicId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use storage::wrong::{self, Rule};
+
+/// Removed disks that are remembered. An older one is turned away by Raft's membership alone.
+const REMOVED_MAX: usize = 256;
+
+/// Why replicas cannot move in this cluster yet.
+pub fn may_move(image: &Image) -> Result<(), Refusal> {
+    if image.level >= MOVES_LEVEL {
+        return Ok(());
+    }
+    brokers::all_know(image, MOVES_LEVEL).and(Err(Refusal::NoMoves))
+}
+
+fn is_sound(image: &Image, to: &[BrokerId]) -> bool {
+    let different: BTreeSet<&BrokerId> = to.iter().filter(|id| image.brokers.contains_key(id)).collect();
+    !to.is_empty() && different.len() == to.len()
+}
+
+pub(super) fn begin(image: &mut Image, moves: &[Reassignment], is_given: bool) -> Result<Outcome, Refusal> {
+    may_move(image)?;
+    let mut topics = BTreeSet::new();
+    for m in moves {
+        let is_seen = |p: &Partition| p.partition_epoch == m.partition_epoch;
+        if is_sound(image, &m.to) && image.partition(m.partition).is_some_and(is_seen) {
+            partitions::change(image, m.partition, |_| true, |_, _, p| aim(p, m));
+            topics.insert(m.partition.topic);
+        }
+    }
+    for id in topics {
+        if image.topics.get(&id).is_some_and(|t| t.grows && (is_given || !is_short(t))) {
+            set_grows(image, id, false);
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+/// Gives a partition its new target. What an earlier target added goes at once, unless it is in the ISR.
+fn aim(p: &mut Partition, m: &Reassignment) {
+    let from = p.moving.take().map_or_else(|| p.replicas.clone(), |earlier| earlier.from);
+    let stay = p.replicas.iter().filter(|b| !m.to.contains(b) && (from.contains(b) || p.isr.contains(b)));
+    let replicas: Vec<BrokerId> = m.to.iter().chain(stay).copied().collect();
+    let new: Vec<BrokerId> = m.to.iter().copied().filter(|b| !p.replicas.contains(b)).collect();
+    if !new.is_empty() && p.removed_in == Some(p.leader_epoch) && !wrong::is(Rule::ReturnInSameEpoch) {
+        p.leader_epoch.0 = p.leader_epoch.0.saturating_add(1);
+    }
+    set_replicas(p, replicas);
+    p.adding.extend(&new);
+    if !wrong::is(Rule::NewcomerElected) {
+        p.gone.extend(&new);
+    }
+    p.moving = Some(Box::new(Move { from, to: m.to.clone(), elects: m.elects }));
+}
+
+fn set_replicas(p: &mut Partition, replicas: Vec<BrokerId>) {
+    if p.replicas.iter().any(|b| !replicas.contains(b)) {
+        p.removed_in = Some(p.leader_epoch);
+    }
+    for list in [&mut p.isr, &mut p.adding, &mut p.gone] {
+        list.retain(|b| replicas.contains(b));
+    }
+    p.isr.sort_by_key(|b| replicas.iter().position(|r| r == b));
+    p.replicas = replicas;
+}
+
+/// Ends a partition's move if that is safe now. Called after every change of a partition.
+pub(super) fn finish(image: &Image, policy: Policy, p: &mut Partition) {
+    let Some(m) = &p.moving else { return };
+    if m.to.iter().any(|b| !m.from.contains(b) && !p.isr.contains(b)) {
+        return;
+    }
+    let able: Vec<BrokerId> =
+        m.to.iter().copied().filter(|b| p.isr.contains(b) && image.is_live(*b)).collect();
+    let needed = policy.min_isr_for(m.to.len()).min(m.to.len());
+    let needed = if wrong::is(Rule::MoveEndsBelowMinIsr) { 1 } else { needed };
+    if p.isr.iter().any(|b| !m.to.contains(b)) && able.len() < needed {
+        return;
+    }
+    let preferred = able.first().copied().filter(|b| m.elects && m.to.first() == Some(b));
+    let successor = able.first().copied().filter(|_| !m.to.contains(&p.leader));
+    let to = m.to.clone();
+    p.moving = None;
+    set_replicas(p, to);
+    if let Some(leader) = preferred.or(successor) {
+        set_leader(p, leader);
+    }
+}
+
+/// Whether a partition of the topic has fewer replicas than usual, and no move gives it more.
+fn is_short(t: &Topic) -> bool {
+    t.partitions.iter().any(|p| p.target().len() < USUAL_REPLICAS)
+}
+
+fn set_grows(image: &mut Image, id: TopicId, grows: bool) {
+    if let Some(t) = image.topics.get_mut(&id).filter(|t| t.grows != grows) {
+        Arc::make_mut(t).grows = grows;
+        image.sums.growing = if grows { image.sums.growing + 1 } else { image.sums.growing - 1 };
+    }
+}
+
+pub(super) fn let_grow(image: &mut Image, id: TopicId) -> Result<Outcome, Refusal> {
+    may_move(image)?;
+    let grows = is_short(image.topics.get(&id).ok_or(Refusal::UnknownTopic)?);
+    set_grows(image, id, grows);
+    Ok(Outcome::Done)
+}
+
+/// The level was raised just now. While no other broker has a replica, every topic is from the time of one broker. Otherwise that is
+/// known only of those without a number, and the coordinators' topics grow in any case.
+pub(super) fn find_growing(image: &mut Image) {
+    let was_alone =
+        image.brokers.keys().all(|id| Some(*id) == image.lake_home || image.sums.load(*id).0 == 0);
+    let is_internal = |t: &Topic| ["__consumer_offsets", "__transaction_state"].contains(&t.name.as_str());
+    let found =
+        image.topics.values().filter(|t| (was_alone || t.number == 0 || is_internal(t)) && is_short(t));
+    for id in found.map(|t| t.id).collect::<Vec<_>>() {
+        set_grows(image, id, true);
+    }
+}
+
+pub(super) fn wish_growth(
+    image: &mut Image,
+    id: BrokerId,
+    epoch: i64,
+    raises: bool,
+) -> Result<Outcome, Refusal> {
+    may_move(image)?;
+    brokers::state(image, id, epoch)?;
+    image.brokers.entry(id).and_modify(|b| b.raises = Some(raises));
+    Ok(Outcome::Done)
+}
+
+pub(super) fn set_duty(image: &mut Image, id: BrokerId, duty: Duty) -> Result<Outcome, Refusal> {
+    may_move(image)?;
+    if duty != Duty::Serving && image.serving().all(|(other, _)| other == id) {
+        return Err(Refusal::LastBroker(id.0));
+    }
+    image.brokers.get_mut(&id).ok_or(Refusal::UnknownBroker(id.0))?.duty = duty;
+    Ok(Outcome::Done)
+}
+
+/// Whether the broker has tables in a folder that no other can read.
+pub fn holds_lake(image: &Image, id: BrokerId) -> bool {
+    home::pinned(image) == Some(id) && image.lake.values().any(|table| !table.dropped)
+}
+
+pub(super) fn remove_broker(image: &mut Image, id: BrokerId, epoch: i64) -> Result<Outcome, Refusal> {
+    may_move(image)?;
+    let broker = image.brokers.get(&id).ok_or(Refusal::UnknownBroker(id.0))?;
+    if broker.epoch != epoch {
+        return Err(Refusal::StaleBrokerEpoch(id.0));
+    }
+    if broker.duty != Duty::Leaving || image.sums.load(id).0 > 0 || holds_lake(image, id) {
+        return Err(Refusal::BrokerInUse(id.0));
+    }
+    let heir = image.serving().min_by_key(|(_, b)| !b.is_live()).ok_or(Refusal::LastBroker(id.0))?.0;
+    image.removed.push(broker.raft_node);
+    image.removed.drain(..image.removed.len().saturating_sub(REMOVED_MAX));
+    image.brokers.remove(&id);
+    // A later broker with this id is another machine.
+    image.configs.remove(&crate::Resource::Broker(id.0.to_string()));
+    if image.security.wishes.contains_key(&id) {
+        Arc::make_mut(&mut image.security).wishes.remove(&id);
+    }
+    image.lake_home = image.lake_home.map(|home| if home == id { heir } else { home });
+    image.renew_defaults();
+    Ok(Outcome::Done)
+}

@@ -1,0 +1,116 @@
+//! Replicas that are moved away and back: their logs, what their leader believes of them, and their pace.
+
+use crate::pacing::Rates;
+use crate::rig_test::{Cluster, ID};
+use protocol::ids::BrokerId;
+use raft::{Command, Reassignment};
+use rules::partition::Ack;
+
+impl Cluster {
+    fn move_to(&mut self, to: &[i32]) {
+        let (partition_epoch, to) =
+            (self.image.partition(ID).unwrap().partition_epoch, to.iter().copied().map(BrokerId).collect());
+        let moves = vec![Reassignment { partition: ID, partition_epoch, to, elects: false }];
+        self.apply(Command::MoveReplicas { moves, is_given: true });
+    }
+
+    /// Broker 3 has lost its replica, and its log is removed.
+    fn without_third() -> Cluster {
+        let mut c = Cluster::new();
+        c.move_to(&[1, 2]);
+        c.disk(3);
+        assert!(c.nodes[&3].get(ID).is_none() && !c.folder(3).exists() && !c.nodes[&3].is_replicated());
+        c
+    }
+}
+
+#[test]
+fn a_replica_comes_back_before_or_after_its_log_is_removed() {
+    for mut c in [Cluster::without_third(), Cluster::new()] {
+        c.move_to(&[1, 2]);
+        c.put(1, "b");
+        c.move_to(&[1, 2, 3]);
+        c.converges_at(2);
+    }
+}
+
+#[test]
+fn a_log_that_was_moved_away_during_a_stop_goes_at_the_start() {
+    let mut c = Cluster::new();
+    c.checkpoint(3);
+    c.kill(3);
+    c.move_to(&[1, 2]);
+    c.start(3);
+    assert!(!c.folder(3).exists() && c.nodes[&3].dirs()[0].listed().is_empty());
+    c.move_to(&[1, 2, 3]);
+    c.converges_at(1);
+}
+
+#[test]
+fn the_journal_brings_nothing_back_from_a_former_life() {
+    for restarts in [false, true] {
+        let mut c = Cluster::new();
+        // Only broker 3 gets it, by the journal; it is lost when 2 leads.
+        c.put(1, "x");
+        c.catch_up(3, 1);
+        c.move_to(&[2]);
+        c.disk(1);
+        c.disk(3);
+        if restarts {
+            c.start(3);
+        }
+        c.move_to(&[1, 2, 3]);
+        c.catch_up(3, 2);
+        c.start(3);
+        assert_eq!((c.at(3).why_offline(), c.at(3).ends().log_end), (None, 1));
+        c.converges_at(1);
+    }
+}
+
+#[test]
+fn a_leader_that_missed_the_removal_does_not_believe_the_former_log() {
+    let mut c = Cluster::new();
+    let leader = c.nodes.remove(&1).unwrap();
+    c.move_to(&[1, 2]);
+    c.disk(3);
+    c.nodes.insert(1, leader);
+    c.move_to(&[1, 2, 3]);
+    c.tick(1, 200).into_iter().for_each(|command| c.apply(command));
+    assert_eq!((c.isr(), c.at(3).ends().log_end), (vec![1, 2], 0));
+    c.converges_at(1);
+}
+
+#[test]
+fn a_cached_log_is_synced_when_it_gets_followers() {
+    let mut c = Cluster::new();
+    c.move_to(&[1]);
+    assert_eq!(
+        *c.put(1, "b").lock(),
+        Some(Ack::Stored { base_offset: 1 }),
+        "alone, it answers from the cache"
+    );
+    c.move_to(&[1, 2, 3]);
+    c.converges_at(2);
+}
+
+#[test]
+fn each_pace_holds_a_newcomer_back_but_no_member() {
+    let (none, slow) = (Rates::default(), Some(100));
+    for (at, rates) in [
+        (3, Rates { moves: slow, ..none }),
+        (3, Rates { follower: slow, ..none }),
+        (1, Rates { leader: slow, ..none }),
+    ] {
+        let mut c = Cluster::without_third();
+        let acks: Vec<_> = ["b", "c", "d", "e"].iter().map(|key| c.put(1, key)).collect();
+        [at, 2].iter().for_each(|n| c.nodes[n].set_rates(c.now, rates));
+        c.move_to(&[1, 2, 3]);
+        c.catch_up(2, 1);
+        assert!(acks.iter().all(|ack| ack.lock().is_some()), "{rates:?}");
+        // A batch has some 170 bytes, and this takes 3.6 s.
+        c.settle();
+        assert!((1..5).contains(&c.at(3).ends().log_end), "{rates:?}: {:?}", c.at(3).ends());
+        c.nodes[&at].set_rates(c.now, none);
+        c.converges_at(5);
+    }
+}

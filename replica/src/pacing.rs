@@ -1,0 +1,98 @@
+//! Whose turn it is among the replicas that are far behind one leader, and the paces of a broker.
+//!
+//! Invariants: a few partitions are copied at a time, the lowest first, so that moves end one after the other; one that waits
+//! costs a fetch nothing. Used by `fetcher` and `session`.
+
+use parking_lot::Mutex;
+use protocol::ids::TopicPartition;
+use rules::moves::pace::Pace;
+use std::collections::BTreeSet;
+
+/// Partitions that are copied from one leader at a time.
+const TURNS_MAX: usize = 4;
+/// After this time all that wait are looked at again, because configs may have changed or an answer may never come.
+const REVIEW_MS: i64 = 1_000;
+
+/// Bytes per second; `None`: no bound.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Rates {
+    /// What a broker's new replicas receive.
+    pub moves: Option<i64>,
+    /// Kafka's `follower.replication.throttled.rate` and `leader.replication.throttled.rate`.
+    pub follower: Option<i64>,
+    pub leader: Option<i64>,
+}
+
+/// One for each of `Rates`.
+#[derive(Default)]
+pub(crate) struct Paces {
+    moves: Mutex<Pace>,
+    follower: Mutex<Pace>,
+    pub leader: Mutex<Pace>,
+}
+
+/// Which pace a follower keeps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    Moves,
+    Throttled,
+}
+
+impl Paces {
+    pub fn set(&self, rates: Rates, now_ms: i64) {
+        self.moves.lock().set(rates.moves, now_ms);
+        self.follower.lock().set(rates.follower, now_ms);
+        self.leader.lock().set(rates.leader, now_ms);
+    }
+
+    pub fn of(&self, lane: Lane) -> &Mutex<Pace> {
+        match lane {
+            Lane::Moves => &self.moves,
+            Lane::Throttled => &self.follower,
+        }
+    }
+}
+
+/// The partitions of one fetcher in one lane.
+#[derive(Default)]
+pub(crate) struct Line {
+    waiting: BTreeSet<TopicPartition>,
+    /// They have had their turn, and no answer yet.
+    asked: Vec<TopicPartition>,
+    reviewed_ms: i64,
+}
+
+impl Line {
+    pub fn join(&mut self, id: TopicPartition) {
+        self.waiting.insert(id);
+    }
+
+    pub fn answered(&mut self, id: TopicPartition) {
+        self.asked.retain(|other| *other != id);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Now and then: those that waited, to be judged anew.
+    pub fn review(&mut self, now_ms: i64) -> BTreeSet<TopicPartition> {
+        if self.is_empty() || now_ms - self.reviewed_ms < REVIEW_MS {
+            return BTreeSet::new();
+        }
+        self.reviewed_ms = now_ms;
+        self.asked.clear();
+        std::mem::take(&mut self.waiting)
+    }
+
+    /// Those whose turn it is, with the bytes for each; or the milliseconds after which to ask again.
+    pub fn turns(&mut self, pace: &mut Pace, now_ms: i64) -> Result<(Vec<TopicPartition>, i64), i64> {
+        let room = pace.room(now_ms)?;
+        // Under a very low rate, only one gets the whole batch that it may always have.
+        let free = TURNS_MAX.saturating_sub(self.asked.len()).min(usize::try_from(room).unwrap_or(TURNS_MAX));
+        let turns: Vec<TopicPartition> = std::iter::from_fn(|| self.waiting.pop_first()).take(free).collect();
+        self.asked.extend(&turns);
+        let each = room.checked_div(turns.len() as i64).ok_or(REVIEW_MS)?;
+        Ok((turns, each))
+    }
+}

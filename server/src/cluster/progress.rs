@@ -1,0 +1,173 @@
+//! How far moves are, and what a plan would move, as the HTTP port and the command line show it.
+//!
+//! Field names are those of the JSON.
+
+use crate::broker::Broker;
+use lipno_broker::moves::obstacle;
+use protocol::ids::BrokerId;
+use raft::{Duty, Image, Reassignment};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Moves that `Progress` lists.
+const LISTED_MAX: usize = 100;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    pub topic: String,
+    pub partition: i32,
+    /// The preferred leader first.
+    pub from: Vec<i32>,
+    pub to: Vec<i32>,
+}
+
+impl Move {
+    fn new(topic: &str, partition: i32, from: &[BrokerId], to: &[BrokerId]) -> Move {
+        let numbers = |ids: &[BrokerId]| ids.iter().map(|id| id.0).collect();
+        Move { topic: topic.into(), partition, from: numbers(from), to: numbers(to) }
+    }
+
+    /// Replicas that it copies.
+    pub fn copies(&self) -> usize {
+        self.to.iter().filter(|id| !self.from.contains(id)).count()
+    }
+}
+
+/// What a broker has, or will have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    pub id: i32,
+    /// `serving`, `draining` or `leaving`.
+    pub duty: String,
+    pub replicas: usize,
+    /// Partitions that prefer it as their leader.
+    pub leaders: usize,
+}
+
+/// The word for a duty.
+pub fn duty_name(duty: Duty) -> &'static str {
+    match duty {
+        Duty::Serving => "serving",
+        Duty::Draining => "draining",
+        Duty::Leaving => "leaving",
+    }
+}
+
+fn shares(image: &Image, load: impl Fn(BrokerId) -> (usize, usize)) -> Vec<Share> {
+    let share = |(id, b): (&BrokerId, &raft::Broker)| {
+        let (replicas, leaders) = load(*id);
+        Share { id: id.0, duty: duty_name(b.duty).into(), replicas, leaders }
+    };
+    image.brokers.iter().map(share).collect()
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Plan {
+    /// Of the broker that answers, when it does.
+    pub metadata_version: u64,
+    pub moves: Vec<Move>,
+    /// After the moves.
+    pub brokers: Vec<Share>,
+}
+
+impl Plan {
+    /// `planned` was made by `image`.
+    pub fn of(image: &Image, planned: &[Reassignment]) -> Plan {
+        let targets: BTreeMap<_, _> =
+            planned.iter().map(|m| ((m.partition.topic, m.partition.partition.0), &m.to)).collect();
+        let (mut moves, mut loads) = (Vec::new(), BTreeMap::<BrokerId, (usize, usize)>::new());
+        for t in image.names.values().filter_map(|id| image.topics.get(id)) {
+            for (index, p) in (0..).zip(&t.partitions) {
+                let planned = targets.get(&(t.id, index));
+                moves.extend(planned.map(|to| Move::new(&t.name, index, p.target(), to)));
+                for (place, id) in planned.map_or(p.target(), |to| to).iter().enumerate() {
+                    let (replicas, leaders) = loads.entry(*id).or_default();
+                    (*replicas, *leaders) = (*replicas + 1, *leaders + usize::from(place == 0));
+                }
+            }
+        }
+        Plan {
+            metadata_version: image.version,
+            moves,
+            brokers: shares(image, |id| loads.get(&id).copied().unwrap_or_default()),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// False without a quorum: the rest may be old, and no move ends.
+    pub is_current: bool,
+    pub metadata_version: u64,
+    /// Partitions that move.
+    pub moving: usize,
+    /// The first 100 of them.
+    pub moves: Vec<Move>,
+    /// Replicas that are being added count, too.
+    pub brokers: Vec<Share>,
+    /// Decommissioned brokers whose vote is not handed over yet.
+    pub still_voting: Vec<i32>,
+    /// Why something stands still, in sentences.
+    pub waiting: Vec<String>,
+}
+
+impl Progress {
+    /// As this broker sees it now. It walks all partitions.
+    pub fn at(broker: &Broker) -> Progress {
+        let (image, quorum) = (broker.metadata.image(), broker.metadata.quorum());
+        let still_voting =
+            quorum.members.iter().filter(|m| m.is_voter && image.removed.contains(&m.raft_node));
+        let mut progress = Progress {
+            is_current: quorum.has_quorum,
+            metadata_version: image.version,
+            moving: image.sums.moving,
+            brokers: shares(&image, |id| image.sums.load(id)),
+            still_voting: still_voting.map(|m| m.broker.0).collect(),
+            waiting: waiting(broker, &image),
+            ..Progress::default()
+        };
+        let topics = image.names.values().filter_map(|id| image.topics.get(id));
+        let all = topics.flat_map(|t| (0..).zip(&t.partitions).map(move |(index, p)| (t, index, p)));
+        let moves = all
+            .filter_map(|(t, index, p)| p.moving.as_ref().map(|m| Move::new(&t.name, index, &m.from, &m.to)));
+        progress.moves = moves.take(LISTED_MAX.min(progress.moving)).collect();
+        if !quorum.has_quorum {
+            progress.waiting.push("the metadata quorum has no leader".into());
+        }
+        progress
+    }
+}
+
+/// Why moves and drains stand still, in sentences.
+pub fn waiting(broker: &Broker, image: &Image) -> Vec<String> {
+    let (mut awaited, mut offline) = (BTreeSet::new(), Vec::new());
+    for t in image.topics.values().filter(|_| image.sums.moving > 0) {
+        for (index, p) in t.partitions.iter().enumerate().filter(|(_, p)| p.moving.is_some()) {
+            awaited.extend(p.target().iter().filter(|id| !image.is_live(**id)));
+            offline.extend(p.led_by().is_none().then_some((&t.name, index)));
+        }
+    }
+    let mut out: Vec<String> = awaited
+        .iter()
+        .map(|id: &&BrokerId| format!("moves wait for broker {}, which is not live", id.0))
+        .collect();
+    if let Some((topic, index)) = offline.first() {
+        out.push(format!(
+            "{} partitions cannot be copied because they have no leader, such as {topic}-{index}: start a broker that has \
+             them, or delete the topic",
+            offline.len()
+        ));
+    }
+    for (id, _) in image.brokers.iter().filter(|(_, b)| b.duty != Duty::Serving) {
+        out.extend(
+            obstacle(broker, image, *id).map(|why| format!("broker {} cannot be drained: {why}", id.0)),
+        );
+    }
+    let is_draining =
+        |(id, b): (&BrokerId, &raft::Broker)| b.duty != Duty::Serving && image.sums.load(*id).0 > 0;
+    if out.is_empty() && image.sums.moving == 0 && image.brokers.iter().any(is_draining) {
+        let away = image.serving().filter(|(_, b)| !b.is_live());
+        out.extend(away.map(|(id, _)| format!("the drain may need broker {}, which is not live", id.0)));
+    }
+    out
+}

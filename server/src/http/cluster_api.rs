@@ -1,0 +1,117 @@
+//! The routes under /cluster/v1: status, rebalancing, drains and their progress. Any broker serves them.
+//!
+//! Invariant: a request that changes something is answered when its moves have begun, and stands in the audit log.
+
+use super::rights::{Caller, Need};
+use super::routes::{self, Doc, Route, route};
+use crate::broker::Broker;
+use crate::cluster::progress::{Plan, Progress, duty_name};
+use crate::cluster::status::Status;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{delete, get, post};
+use axum::{Extension, Json, Router};
+use lipno_broker::moves;
+use lipno_broker::security::{Kind, Op};
+use protocol::ErrorCode;
+use protocol::ids::BrokerId;
+use raft::Duty;
+use serde::Serialize;
+use serde_json::json;
+use std::sync::Arc;
+
+const REBALANCE: &str = "/cluster/v1/rebalance";
+const DRAIN: &str = "/cluster/v1/brokers/{node}/drain";
+const DECOMMISSION: &str = "/cluster/v1/brokers/{node}/decommission";
+const DESCRIBE: Need = Need::Cluster(Op::Describe);
+const ALTER: Need = Need::Cluster(Op::Alter);
+
+type Api = State<Arc<Broker>>;
+
+static ROUTES: [Route<Arc<Broker>>; 7] = [
+    route(
+        "GET",
+        "/cluster/v1/status",
+        DESCRIBE,
+        "",
+        "brokers, voters and problems as JSON, as `lipno cluster status --json` prints them",
+        || get(|State(broker): Api| async move { Json(Status::at(&broker)) }),
+    ),
+    route("GET", "/cluster/v1/moves", DESCRIBE, "", "the progress of moves, and what they wait for", || {
+        get(|State(broker): Api| async move { Json(Progress::at(&broker)) })
+    }),
+    route("GET", REBALANCE, DESCRIBE, "", "the moves that would even out replicas and leaders", || get(plan)),
+    route("POST", REBALANCE, ALTER, "", "begins these moves, and lists them", || post(rebalance)),
+    route("POST", DRAIN, ALTER, "", "begins to move all replicas from a broker; the progress", || {
+        post(|caller, node| set_duty(caller, node, DRAIN, Duty::Draining))
+    }),
+    route("DELETE", DRAIN, ALTER, "", "cancels a drain or a decommission; the progress", || {
+        delete(|caller, node| set_duty(caller, node, DRAIN, Duty::Serving))
+    }),
+    route(
+        "POST",
+        DECOMMISSION,
+        ALTER,
+        "",
+        "begins a drain after which the broker is removed; the progress",
+        || post(|caller, node| set_duty(caller, node, DECOMMISSION, Duty::Leaving)),
+    ),
+];
+
+pub fn documented() -> impl Iterator<Item = &'static Doc> {
+    ROUTES.iter().map(|r| &r.doc)
+}
+
+pub fn router(broker: Arc<Broker>) -> Router {
+    routes::router(&ROUTES).with_state(broker)
+}
+
+fn answer(result: Result<impl Serialize, (ErrorCode, String)>) -> Response {
+    let (code, why) = match result {
+        Ok(body) => return Json(body).into_response(),
+        Err(failed) => failed,
+    };
+    let status = match code {
+        ErrorCode::BROKER_ID_NOT_REGISTERED => StatusCode::NOT_FOUND,
+        ErrorCode::REQUEST_TIMED_OUT => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::CONFLICT,
+    };
+    (status, Json(json!({ "error": why }))).into_response()
+}
+
+fn audit<T>(caller: &Caller, path: &'static str, detail: &str, result: &Result<T, (ErrorCode, String)>) {
+    let code = result.as_ref().err().map_or(ErrorCode::NONE, |(code, _)| *code);
+    caller.access(path).changed(Op::Alter, Kind::Cluster, raft::CLUSTER_NAME, detail, code);
+}
+
+async fn plan(State(broker): Api) -> Response {
+    answer(moves::plan(&broker).await.map(|(image, planned)| Plan::of(&image, &planned)))
+}
+
+async fn rebalance(Extension(caller): Extension<Caller>) -> Response {
+    let begun = async {
+        let (image, planned) = moves::plan(&caller.broker).await?;
+        let plan = Plan::of(&image, &planned);
+        moves::rebalance(&caller.broker, planned).await?;
+        Ok(Plan { metadata_version: caller.broker.metadata.image().version, ..plan })
+    };
+    let result = begun.await;
+    audit(&caller, REBALANCE, "rebalance", &result);
+    answer(result)
+}
+
+async fn set_duty(
+    Extension(caller): Extension<Caller>,
+    Path(node): Path<String>,
+    path: &'static str,
+    duty: Duty,
+) -> Response {
+    let Ok(id) = node.parse().map(BrokerId) else {
+        return (StatusCode::BAD_REQUEST, Json(json!({ "error": "a broker is named by its node.id" })))
+            .into_response();
+    };
+    let result = moves::set_duty(&caller.broker, id, duty).await;
+    audit(&caller, path, &format!("broker {} is {}", id.0, duty_name(duty)), &result);
+    answer(result.map(|()| Progress::at(&caller.broker)))
+}
