@@ -51,6 +51,8 @@ pub struct Broker {
     pub audit: Audit,
     /// Topics that wait for their last rows to be in the lake.
     pub hurry: Hurry,
+    /// As it registered them. The image lacks them once this broker is decommissioned, and its clients still need the others.
+    listeners: Vec<Listener>,
     /// Next id and end of the block in hand.
     producer_ids: tokio::sync::Mutex<(i64, i64)>,
     /// Held while an internal topic is made: the time before which a failure is not logged again.
@@ -80,8 +82,10 @@ impl Broker {
         groups: Groups,
         txns: Txns,
     ) -> Broker {
+        let me = BrokerId(config.node_id);
         Broker {
-            me: BrokerId(config.node_id),
+            me,
+            listeners: metadata.image().brokers.get(&me).map(|b| b.listeners.clone()).unwrap_or_default(),
             live,
             clock,
             incarnation,
@@ -128,7 +132,7 @@ impl Broker {
     /// The address of one broker, live or not; `None` if it has no listener of that name.
     pub fn endpoint(&self, image: &Image, id: BrokerId, listener: usize) -> Option<Endpoint> {
         let b = image.brokers.get(&id)?;
-        let l = counterpart(&image.brokers.get(&self.me)?.listeners, listener, &b.listeners)?;
+        let l = counterpart(&self.listeners, listener, &b.listeners)?;
         Some((id.0, Str::from(&l.host), i32::from(l.port), b.rack.as_ref().map(Str::from)))
     }
 

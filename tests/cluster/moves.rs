@@ -201,6 +201,11 @@ fn a_broker_gets_its_share_is_drained_and_leaves() {
     // The controller is the hardest to let go, and it is asked itself.
     let leaving = rig.controller().unwrap();
     assert_eq!(shares(&rig.must(leaving, &format!("decommission {leaving}"))), [4; 3]);
+    // It answers for a moment more, unless this machine is slow.
+    assert!(
+        rig.metadata(leaving).map_or(true, |m| m.brokers.len() == 3),
+        "its clients are told of the others"
+    );
     assert_eq!(rig.take(leaving).unwrap().wait_exit().unwrap().code(), Some(0));
     for id in rig.up() {
         rig.until(id, "three are whole", |s| {
