@@ -233,6 +233,9 @@ fn a_dead_broker_is_decommissioned_and_the_voters_become_fewer() {
     let (code, said) = rig.operate(2, "drain 1");
     assert!(code == 2 && said["error"].as_str().unwrap().contains("lake"), "{said}");
     assert_eq!(rig.operate(2, "decommission 9").0, 2);
+    create(&mut r, "beyond", &[3], &[]);
+    rig.until(2, "a table without rows is named", |s| s["notes"].to_string().contains("a rebalance: beyond"))
+        .unwrap();
     rig.kill(&[5]).unwrap();
     rig.must(2, "decommission 5");
     rig.until(2, "four brokers, of which three vote", |s| s["is_healthy"] == true && s["voters"] == 3)

@@ -168,6 +168,21 @@ fn growth(image: &Image) -> Option<String> {
     })
 }
 
+/// Topics with a table that were assigned past the only broker that can write it.
+fn beyond_the_lake(broker: &Broker, image: &Image) -> Option<String> {
+    let home = raft::machine::home::pinned(image)?;
+    let is_beyond = |t: &raft::Topic| t.partitions.iter().any(|p| !p.replicas.contains(&home));
+    let found = image.topics.values().filter(|t| is_beyond(t) && lipno_broker::moves::has_table(broker, t));
+    let names: Vec<String> = found.map(|t| t.name.clone()).collect();
+    (!names.is_empty()).then(|| {
+        let names = named(names.iter().cloned(), names.len());
+        format!(
+            "tables get no rows of partitions without a replica on broker {}, until a rebalance: {names}",
+            home.0
+        )
+    })
+}
+
 /// What can be wrong with a partition, the worst first. Each partition is named under one of them.
 const TROUBLES: [&str; 4] = [
     "offline, because every replica that was in sync lost its data (only an unclean election helps)",
@@ -182,6 +197,7 @@ impl Status {
         let image = broker.metadata.image();
         let mut status = Status::of(broker.me, &image, &broker.metadata.quorum());
         status.problems.extend(progress::waiting(broker, &image).into_iter().chain(growth(&image)));
+        status.notes.extend(beyond_the_lake(broker, &image));
         let mut failed = broker.replicas.set().all();
         failed.retain(|r| r.why_offline().is_some());
         if !failed.is_empty() {
