@@ -114,3 +114,14 @@ fn each_pace_holds_a_newcomer_back_but_no_member() {
         c.converges_at(5);
     }
 }
+
+#[test]
+fn a_returned_replica_that_was_elected_empty_opens_empty() {
+    let mut c = Cluster::without_third();
+    c.move_to(&[1, 2, 3]);
+    [1, 2].into_iter().for_each(|n| c.fence(n));
+    let partitions = vec![(ID, c.image.partition(ID).unwrap().leader_epoch)];
+    c.apply(Command::ElectLeaders { unclean: true, partitions });
+    c.start(3);
+    assert_eq!((c.at(3).why_offline(), c.isr()), (None, vec![3]));
+}

@@ -30,7 +30,7 @@ pub(super) struct Unopened<D: Disk> {
     at: Placement<D>,
     /// The partition has no other replica.
     is_only: bool,
-    /// The replica is being added.
+    /// The replica is being added, so it has nothing unless it has a folder.
     is_new: bool,
     in_lake: Option<i64>,
 }
@@ -130,6 +130,8 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             let at =
                 if is_new { open::place_new(&self.dirs, &id) } else { open::place(&self.dirs, folders, &id) };
             let Some(at) = at else { break };
+            // An operator may have elected it before it had a folder. What the journal has is then of its former life, too.
+            let is_new = is_new || (p.removed_in.is_some() && p.unclean_epoch.is_some() && !at.is_listed);
             at.dir.place();
             let first = || (Arc::from(t.name.as_str()), Arc::new(ArcSwap::from_pointee(config_of(t))));
             let (topic, config) = shared.get_or_insert_with(first).clone();
