@@ -1,4 +1,4 @@
-//! Three brokers of each: answers of brokers that do not lead, redirects, a failover and an election.
+//! Three brokers of each: answers of brokers that do not lead, redirects, a failover, moves and an election.
 //!
 //! Whoever started the brokers also kills them: it reads `do kill N` and `do start N` from standard output, and says with a line
 //! on standard input that both sides are done.
@@ -26,13 +26,23 @@ use protocol::message::k26_end_txn::EndTxnResponse;
 use protocol::message::k42_delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use protocol::message::k43_elect_leaders::request::TopicPartitions;
 use protocol::message::k43_elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
+use protocol::message::k45_alter_partition_reassignments::request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use protocol::message::k45_alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
+use protocol::message::k46_list_partition_reassignments::request::ListPartitionReassignmentsTopics;
+use protocol::message::k46_list_partition_reassignments::{
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
+};
 use protocol::message::k61_describe_producers::request::TopicRequest;
 use protocol::message::k61_describe_producers::{DescribeProducersRequest, DescribeProducersResponse};
 use protocol::message::k68_consumer_group_heartbeat::ConsumerGroupHeartbeatResponse;
 
 /// Topics of one partition: its replicas, and `min.insync.replicas`. Broker 3 is the one that dies.
-const TOPICS: [(&str, &[i32], &str); 3] =
-    [("everywhere", &[3, 1, 2], "2"), ("alone", &[3], "1"), ("pair", &[1, 3], "2")];
+const TOPICS: [(&str, &[i32], &str); 4] =
+    [("moving", &[1], "1"), ("everywhere", &[3, 1, 2], "2"), ("alone", &[3], "1"), ("pair", &[1, 3], "2")];
 
 pub fn run(b: &mut Both) {
     topics(b);
@@ -45,6 +55,7 @@ pub fn run(b: &mut Both) {
     coordinators(b);
     b.turn_to(1);
     failover(b);
+    reassignments(b);
     election(b);
 }
 
@@ -85,14 +96,17 @@ fn until(b: &mut Both, what: &str, holds: impl Fn(&mut Side) -> bool) {
 
 /// Waits for a leader and a size of the ISR, and compares what Metadata says then.
 fn wait(b: &mut Both, topic: &'static str, leader: i32, in_sync: usize) {
-    let what = format!("{topic} has leader {leader} and {in_sync} in sync");
-    until(b, &what, |s| {
+    wait_as(b, &format!("{topic} has leader {leader} and {in_sync} in sync"), topic, leader, in_sync);
+}
+
+fn wait_as(b: &mut Both, what: &str, topic: &'static str, leader: i32, in_sync: usize) {
+    until(b, what, |s| {
         let answer: Option<MetadataResponse> = s.call(3, 13, &metadata(topic));
         let Some(t) = answer.and_then(|a| a.topics.into_iter().next()) else { return false };
         s.ids.insert(topic, t.topic_id);
         t.partitions.first().is_some_and(|p| p.leader_id == leader && p.isr_nodes.len() == in_sync)
     });
-    b.ask::<_, MetadataResponse>(3, &[5, 13], &what, |_, _| metadata(topic));
+    b.ask::<_, MetadataResponse>(3, &[5, 13], what, |_, _| metadata(topic));
 }
 
 /// Everything that clients ask of a partition's leader.
@@ -159,6 +173,10 @@ fn old_epoch(b: &mut Both, label: &str) {
 
 fn failover(b: &mut Both) {
     have_done("kill 3");
+    // Each lists it for some seconds more.
+    until(b, "broker 3 is not listed", |s| {
+        s.call::<_, MetadataResponse>(3, 13, &metadata("everywhere")).is_some_and(|a| a.brokers.len() == 2)
+    });
     wait(b, "everywhere", 1, 2);
     wait(b, "alone", -1, 0);
     wait(b, "pair", 1, 1);
@@ -173,6 +191,50 @@ fn failover(b: &mut Both) {
     });
     elect(b, "everywhere", 0, "the preferred one is dead");
     elect(b, "alone", 1, "unclean, and all are dead");
+}
+
+/// Gives a partition of `moving` a target, or cancels its move.
+fn reassign(b: &mut Both, partition_index: i32, to: Option<&[i32]>, may_change_factor: bool, label: &str) {
+    b.ask::<_, AlterPartitionReassignmentsResponse>(45, &[1], label, |_, _| {
+        let partitions = vec![ReassignablePartition { partition_index, replicas: to.map(<[i32]>::to_vec) }];
+        AlterPartitionReassignmentsRequest {
+            timeout_ms: 30_000,
+            allow_replication_factor_change: may_change_factor,
+            topics: vec![ReassignableTopic { name: "moving".into(), partitions }],
+        }
+    });
+}
+
+/// The same for its only partition. When so many replicas are in sync, the lists of moves are compared, too.
+fn moves(b: &mut Both, to: Option<&[i32]>, (leader, in_sync): (i32, usize), label: &str) {
+    reassign(b, 0, to, true, label);
+    wait_as(b, &format!("{}{label}", crate::deviations::MOVES), "moving", leader, in_sync);
+    let named = ["moving", "pair", "nowhere"]
+        .map(|name| ListPartitionReassignmentsTopics { name: name.into(), partition_indexes: vec![0, 7] });
+    for topics in [None, Some(named.to_vec())] {
+        b.ask::<_, ListPartitionReassignmentsResponse>(46, &[0], label, |_, _| {
+            ListPartitionReassignmentsRequest { timeout_ms: 30_000, topics: topics.clone() }
+        });
+    }
+}
+
+/// Broker 3 is dead, so a move onto it stays open.
+fn reassignments(b: &mut Both) {
+    reassign(b, 0, None, true, "nothing to cancel");
+    reassign(b, 7, Some(&[1]), true, "an unknown partition");
+    reassign(b, 0, Some(&[]), true, "no replicas");
+    reassign(b, 0, Some(&[1, 1]), true, "twice on a broker");
+    reassign(b, 0, Some(&[1, 9]), true, "on an unknown broker");
+    reassign(b, 0, Some(&[1, 2]), false, "another number of replicas is forbidden");
+    moves(b, Some(&[1]), (1, 1), "where it is");
+    moves(b, Some(&[3]), (1, 1), "onto a dead broker");
+    moves(b, None, (1, 1), "cancelled");
+    moves(b, Some(&[1, 2]), (1, 2), "one more replica");
+    moves(b, Some(&[2, 1]), (1, 2), "another order");
+    moves(b, Some(&[3, 2]), (1, 2), "one of two onto a dead broker");
+    moves(b, Some(&[1, 3]), (1, 2), "another target");
+    moves(b, None, (1, 2), "cancelled after another target");
+    moves(b, Some(&[2]), (2, 1), "the leader goes");
 }
 
 fn election(b: &mut Both) {

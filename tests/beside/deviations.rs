@@ -44,6 +44,13 @@ pub const OPEN: &[Deviation] = &[
         "errorcode",
         "an unknown operation in IncrementalAlterConfigs",
     ),
+    of("Metadata", MOVES, "leaderepoch", "the leader epoch after a move"),
+    of(
+        "Metadata",
+        "moves: cancelled after another",
+        "replicanodes[0]",
+        "the order of replicas after a cancellation",
+    ),
     of("Metadata", "of an unknown topic", "errorcode", "auto-created topics in Metadata"),
     of("Fetch", AT_A_FOLLOWER, "", "a consumer's fetch at a follower"),
 ];
@@ -75,6 +82,8 @@ const UNKNOWN_CODE: &str = "an ACL or a filter with an unknown code";
 
 /// Only a cluster has exchanges with this label.
 pub const AT_A_FOLLOWER: &str = "at a follower";
+/// The same of the labels that begin so.
+pub const MOVES: &str = "moves: ";
 
 pub fn find(listed: &[Deviation], x: &Exchange, difference: &str) -> Option<usize> {
     listed.iter().position(|d| d.api == x.api && x.label.starts_with(d.label) && difference.contains(d.shows))

@@ -76,7 +76,10 @@ fn report(b: &Both, listed: &[deviations::Deviation], whole: bool) -> ExitCode {
         }
     }
     if whole {
-        let due = listed.iter().enumerate().filter(|(_, d)| d.label != deviations::AT_A_FOLLOWER);
+        let due = listed
+            .iter()
+            .enumerate()
+            .filter(|(_, d)| d.label != deviations::AT_A_FOLLOWER && !d.label.starts_with(deviations::MOVES));
         for (i, d) in due.filter(|(i, _)| !used.contains_key(i)) {
             bad += 1;
             println!("GONE     deviation {i} ({}, {}) does not show any more: take it out", d.api, d.label);
