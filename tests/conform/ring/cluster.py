@@ -1,6 +1,7 @@
 """Three brokers of one's own, made as the README makes them: the second and third join the first one's folder."""
 
 import json
+import subprocess
 import urllib.request
 from collections.abc import Callable
 from typing import Self
@@ -11,24 +12,43 @@ from .broker import Broker, wait_for
 class Cluster:
     """`brokers[n - 1]` is the broker with the id n. The first one writes the tables."""
 
-    def __init__(self, binary, folder, settings=()):
-        self.brokers = []
+    def __init__(self, binary, folder, settings=(), first=None):
+        """`first`: a broker that runs already, alone so far."""
+        self.binary, self.folder, self.settings = binary, folder, settings
+        self.brokers = [first] if first else []
         try:
-            for name in "abc":
-                join = [f"cluster.join={b.data}" for b in self.brokers[:1]]
-                self.brokers.append(Broker(binary, folder / name, ["peer.listener=127.0.0.1:0", *join, *settings]))
+            while len(self.brokers) < 3:
+                self.add()
             self.wait_whole()
         except BaseException:
             self.kill()
             raise
 
+    def add(self) -> Broker:
+        """One more broker with an empty folder."""
+        join = [f"cluster.join={b.data}" for b in self.brokers[:1]]
+        folder = self.folder / "abcd"[len(self.brokers)]
+        self.brokers.append(Broker(self.binary, folder, ["peer.listener=127.0.0.1:0", *join, *self.settings]))
+        return self.brokers[-1]
+
+    def command(self, *words: str) -> dict:
+        """What `lipno cluster ... --json` says at the first broker; fails unless it ends with 0."""
+        first = self.brokers[0]
+        command = [first.binary, "cluster", *words, "--json", "--http", first.http]
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120)
+        assert done.returncode == 0, f"{' '.join(words)}: exit {done.returncode}\n{done.stdout}\n{done.stderr}"
+        return json.loads(done.stdout)
+
     @property
     def bootstrap(self):
         return ",".join(b.address for b in self.brokers)
 
+    def status(self, broker: Broker) -> dict:
+        return json.load(urllib.request.urlopen(f"http://{broker.http}/cluster/v1/status", timeout=30))
+
     def statuses(self):
         """What each broker says of the cluster."""
-        return [json.load(urllib.request.urlopen(f"http://{b.http}/cluster/v1/status", timeout=30)) for b in self.brokers]
+        return [self.status(b) for b in self.brokers]
 
     def wait_whole(self):
         """Returns when any one broker may be lost: three vote, and every replica is in sync."""
@@ -71,4 +91,4 @@ class Cluster:
         codes = [b.stop() for b in self.brokers]
         # A broker that is away is worth a warning, but no error.
         bad = [line for b in self.brokers for line in b.complaints() if " WARN " not in line]
-        assert codes == [0, 0, 0] and not bad, (codes, bad[:5])
+        assert not any(codes) and not bad, (codes, bad[:5])

@@ -42,7 +42,7 @@ class Opened(Broker):
 
 def opened(context, name):
     """The broker on a released folder, which was left by a kill."""
-    private_tmp.enter(context.binary, context.work, sys.prefix, FOLDERS)
+    private_tmp.enter(context.binary, context.work, sys.prefix, FOLDERS.parents[1])
     with (FOLDERS / f"{name}.tar.zst").open("rb") as f:
         with tarfile.open(fileobj=zstandard.ZstdDecompressor().stream_reader(f), mode="r|") as archive:
             archive.extractall("/tmp", filter="data")

@@ -1,0 +1,119 @@
+"""A cluster's life with real clients: the first release's folder grows to three brokers, and three brokers are upgraded.
+
+An upgrade begins with the program that OLDER_LIPNO names, or with today's, held back by `level.max`.
+"""
+
+import os
+
+from confluent_kafka import Producer
+
+from . import compat, programs
+from . import compat_world as world
+from .broker import Broker, wait_for
+from .case import Context, case
+from .cluster import Cluster
+from .drivers import CLIENTS, Driver
+from .failover import Progress, check_numbers
+from .feed import Feed
+from .lake_engines import create as create_alone
+from .lake_engines import wait_for_lake
+from .matrix import PARTITIONS, create, numbered, say
+
+# The level of the last release.
+HELD_BACK = "level.max=2"
+
+
+def in_transaction(broker: Broker, name: str) -> Producer:
+    """A producer that has written its name to `pending`, and has not committed."""
+    # It knows of one broker, and has to hear of the others before that one is gone.
+    settings = {"topic.metadata.refresh.interval.ms": 100, "transaction.timeout.ms": 300_000}
+    p = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": name, **settings})
+    p.init_transactions(60)
+    p.begin_transaction()
+    p.produce("pending", name, partition=0)
+    assert p.flush(60) == 0
+    return p
+
+
+@case("compat: the data of a93799e grows to three brokers and outlasts the first", needs=compat.NEEDS, limit=240)
+def grows(context: Context) -> None:
+    with compat.opened(context, "a93799e") as first:
+        create_alone(first.bootstrap, "pending")
+        kept, dropped = in_transaction(first, "committed"), in_transaction(first, "aborted")
+        with Cluster(context.binary, context.work, compat.SETTINGS, first) as cluster:
+            found = programs.replicas_of(cluster.bootstrap)
+            assert found == {t: {3} for t in [*world.TOPICS, "pending", "__consumer_offsets", "__transaction_state"]}, found
+            # Any broker's catalog has the tables.
+            second = cluster.brokers[1]
+            compat.check_tables(second)
+            first.kill()
+            wait_for("the others to lead", lambda: has_taken_over(cluster, second))
+            compat.check_groups(second)
+            compat.check_logs(second)
+            assert compat.read(second, "pending", 1) == []
+            kept.commit_transaction(60)
+            dropped.abort_transaction(60)
+            wait_for("the commit", lambda: [r.value for _, r in compat.read(second, "pending", 1)] == [b"committed"])
+            first.start()
+            cluster.wait_whole()
+            compat.go_on(second)
+            wait_for_lake(first.lake_command, "pending")
+            verdict = first.lake_command("verify", "pending")
+            assert verdict["ok"] and sum(p["rows"] for p in verdict["partitions"]) == 1, verdict
+
+
+def has_taken_over(cluster: Cluster, witness: Broker) -> bool:
+    status = cluster.status(witness)
+    return status["brokers"][0]["leaders"] == 0 and status["partitions"]["offline"] == 0 and status["is_current"]
+
+
+def upgrade(context: Context, cluster: Cluster, goes_on) -> None:
+    """One broker after the other, as docs/CLUSTER.md says it. The level rises with the last one, and no sooner."""
+    for broker in cluster.brokers:
+        # The last release does not tell its level.
+        levels = [s.get("level", 0) for s in cluster.statuses()]
+        assert max(levels) <= 2, levels
+        assert broker.stop() == 0
+        goes_on()
+        broker.binary, broker.settings = context.binary, [s for s in broker.settings if s != HELD_BACK]
+        broker.start()
+        cluster.wait_whole()
+    wait_for("the new level", lambda: all(s["level"] > 2 for s in cluster.statuses()))
+    cluster.binary, cluster.settings = context.binary, [s for s in cluster.settings if s != HELD_BACK]
+
+
+@case("cluster: a rolling upgrade under load, and replicas move afterwards", needs=["java"], limit=240)
+def rolling_upgrade(context: Context) -> None:
+    """librdkafka produces, and Java copies that in transactions."""
+    older = os.environ.get("OLDER_LIPNO")
+    settings = ["lake.commit.interval.ms=500", *([] if older else [HELD_BACK])]
+    with Cluster(older or context.binary, context.work, settings) as cluster:
+        own = Context({**context.values, "bootstrap": cluster.bootstrap})
+        create(own, "source", "target", replicas=3)
+        copying = {"topic": "source", "to": "target", "group": "copying", "id": "copying", "pause": 20}
+        with (
+            Driver(own, "confluent-kafka", "produce", topic="source") as producer,
+            Driver(own, "java-4", "copy", options=CLIENTS["java-4"].copying, **copying) as copier,
+            Driver(own, "confluent-kafka", "member", topic="target", group="readers") as reader,
+        ):
+            progress = Progress(reader, producer, copier)
+            with Feed(lambda some: say(producer, [numbered(p, i) for i in some for p in range(PARTITIONS)]), 5, 0.05) as feed:
+
+                def goes_on() -> None:
+                    progress.reach(feed.count + 10)
+
+                goes_on()
+                upgrade(context, cluster, goes_on)
+                cluster.add()
+                shares = cluster.command("rebalance")["brokers"]
+                assert all(share["replicas"] > 0 for share in shares) and len(shares) == 4, shares
+                goes_on()
+            progress.reach(feed.count)
+            producer.leave()
+            copier.leave()
+        for topic in ("source", "target"):
+            check_numbers(cluster, topic, feed.count)
+            wait_for_lake(cluster.brokers[0].lake_command, topic)
+            verdict = cluster.brokers[0].lake_command("verify", topic)
+            assert verdict["ok"] and sum(p["rows"] for p in verdict["partitions"]) == feed.count * PARTITIONS, verdict
+    context.note(f"from {older or HELD_BACK}, {feed.count * PARTITIONS:,} records")
