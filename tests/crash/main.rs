@@ -26,14 +26,16 @@ use std::time::Duration;
 
 const USAGE: &str = "crash --judge FILE
 crash --broker PROGRAM --dir DIR [--kills N] [--power-cuts M] [--faults] [--sync-off] [--history SECONDS] [--wrong]
-      [--cluster KILLS] [--only FAULTS] [--resume FILE] [--stop-after SECONDS] [--seed S]
+      [--cluster KILLS] [--changes KILLS] [--only FAULTS] [--resume FILE] [--stop-after SECONDS] [--seed S]
   --kills N        kill -9 under load until N rounds are done
   --power-cuts M   power cuts until M are done, ext4 and XFS in turn
   --faults         failed syncs and a full disk
   --sync-off       power cuts of a broker whose syncs do nothing: loss must be found
   --history S      clients do everything at once under all faults for S seconds; what they saw is judged
   --cluster N      histories of three brokers, each with every fault, until N brokers got kill -9
-  --only A,B       only the cluster's faults whose names begin so; without a kill, one history of N faults
+  --changes N      histories of clusters that grow, move, shrink and are upgraded, until N brokers got kill -9;
+                   every other upgrade is from the program in OLDER_LIPNO, if that is set
+  --only A,B       only the cluster's faults or changes whose names begin so; without a kill, one history of N faults
   --wrong          histories with brokers that are wrong on purpose: each must be found
   --judge FILE     judges a history that was kept; needs no broker
   --resume FILE    counts of earlier runs; goes on from there and keeps them up to date
@@ -49,6 +51,7 @@ struct Args {
     sync_off: bool,
     history: u64,
     cluster: u64,
+    changes: u64,
     only: String,
     wrong: bool,
     judge: Option<PathBuf>,
@@ -71,6 +74,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--sync-off" => a.sync_off = true,
             "--history" => a.history = number(value()?)?,
             "--cluster" => a.cluster = number(value()?)?,
+            "--changes" => a.changes = number(value()?)?,
             "--only" => a.only = value()?,
             "--wrong" => a.wrong = true,
             "--judge" => a.judge = Some(value()?.into()),
@@ -167,6 +171,17 @@ fn run(a: &Args) -> Result<(), String> {
     }
     if (a.history > 0 || a.cluster > 0 || a.wrong) && more() {
         histories(a, &dir, missing.as_deref(), &mut progress, &more)?;
+    }
+    if a.changes > 0 && more() {
+        let run = history::Run {
+            program: &a.broker,
+            dir: &dir,
+            seed: a.seed,
+            has_power_cuts: false,
+            shim: None,
+            env: Vec::new(),
+        };
+        run.until_changed(a.changes, &a.only, &mut progress, &more)?;
     }
     wait::check_interrupt()?;
     println!("{} s; {}", began.elapsed().as_secs(), progress.summary());

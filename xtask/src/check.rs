@@ -189,6 +189,9 @@ pub fn run(args: &[String]) -> Result<(), String> {
         });
         gate.step("histories: 60 s", &[], |_| crashes(&["--history", "60"], Vec::new()));
         gate.step("three brokers: every fault once", &[], |_| crashes(&["--cluster", "11"], Vec::new()));
+        gate.step("a cluster that changes: every change once", &[], |_| {
+            crashes(&["--changes", "1"], Vec::new())
+        });
         gate.step("real clients", &["python3"], |step| real_clients(step, tools, &[]));
     }
     gate.end()
@@ -215,6 +218,9 @@ fn long_parts(gate: &mut Gate, tools: JoinHandle<()>) {
     });
     gate.step("three brokers: 1,000 kills", &[], |step| {
         crashes(&["--cluster", "1000"], step.kept.resume("cluster"))
+    });
+    gate.step("clusters that change: 1,000 kills", &[], |step| {
+        crashes(&["--changes", "1000"], step.kept.resume("changes"))
     });
     gate.step("histories: an hour", &[], |step| {
         crashes(&["--history", "3600"], step.kept.resume("histories"))

@@ -15,6 +15,7 @@ const USAGE: &str = "usage: cargo xtask crash [--kills N] [--power-cuts M] [--re
       [--stop-after SECONDS] [--no-faults] [--sync-off]
    or: cargo xtask crash --history SECONDS [--resume FILE] [--seed S] [--stop-after SECONDS]
    or: cargo xtask crash --cluster KILLS [--only FAULTS] [--resume FILE] [--seed S] [--stop-after SECONDS]
+   or: cargo xtask crash --changes KILLS [--only CHANGES] [--resume FILE] [--seed S] [--stop-after SECONDS]
    or: cargo xtask crash --wrong
    or: cargo xtask crash --judge FILE
   without numbers: 10 kills and 5 power cuts, as `check` does
@@ -24,7 +25,9 @@ const USAGE: &str = "usage: cargo xtask crash [--kills N] [--power-cuts M] [--re
   --sync-off      only shows that power cuts find a broker whose syncs do nothing
   --history       only judges what clients see while everything goes wrong
   --cluster       the same with three brokers, until so many got kill -9; each history has every fault
-  --only          of the cluster's faults only those whose names begin so: kill,power,stop,freeze,net,disk
+  --changes       the same while a cluster grows, moves replicas, loses brokers and is upgraded, also from OLDER_LIPNO
+  --only          of the cluster's faults only those whose names begin so: kill,power,stop,freeze,net,disk;
+                  of the changes: reassign,rebalance,drain,decommission
   --wrong         only shows that this finds brokers that are wrong on purpose
   --judge         only judges a history that an earlier run kept";
 
@@ -45,7 +48,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
 fn harness_args(args: &[String]) -> Vec<String> {
     let given = |name: &str| args.iter().any(|a| a == name);
     let mut out: Vec<String> = args.iter().filter(|a| *a != "--no-faults").cloned().collect();
-    if ["--sync-off", "--history", "--cluster", "--wrong", "--judge"].into_iter().any(given) {
+    if ["--sync-off", "--history", "--cluster", "--changes", "--wrong", "--judge"].into_iter().any(given) {
         return out;
     }
     if !given("--kills") && !given("--power-cuts") {
@@ -74,6 +77,7 @@ mod tests {
         assert_eq!(of(&["--sync-off"]), "--sync-off");
         assert_eq!(of(&["--history", "60"]), "--history 60");
         assert_eq!(of(&["--cluster", "9"]), "--cluster 9");
+        assert_eq!(of(&["--changes", "9"]), "--changes 9");
         assert_eq!(of(&["--kills", "3", "--no-faults"]), "--kills 3");
         assert_eq!(of(&["--power-cuts", "3"]), "--power-cuts 3 --sync-off --faults");
     }

@@ -49,7 +49,9 @@ struct Topics {
 pub struct Board {
     pub mode: Mode,
     /// The brokers of a cluster; empty with one broker, which is at `place`.
-    pub seeds: Vec<SocketAddr>,
+    seeds: Mutex<Vec<SocketAddr>>,
+    /// Brokers come and go, so no topic names its own.
+    is_changing: AtomicBool,
     began: Instant,
     place: Mutex<Option<Place>>,
     topics: Mutex<Topics>,
@@ -61,16 +63,6 @@ pub struct Board {
 
 pub fn topic_name(number: u32) -> String {
     format!("history-{number}")
-}
-
-/// The brokers of a topic in a cluster; none for all three. Some topics have two replicas, so that coordinators meet
-/// partitions that are not with them. The first broker has all, because it makes the tables.
-pub fn brokers_of(topic: u32) -> &'static [i32] {
-    match topic % 8 {
-        2 => &[2, 1],
-        6 => &[3, 1],
-        _ => &[],
-    }
 }
 
 pub fn leader(key: Key) -> To {
@@ -97,7 +89,8 @@ impl Board {
     pub fn new(mode: Mode, seeds: Vec<SocketAddr>) -> Board {
         Board {
             mode,
-            seeds,
+            seeds: Mutex::new(seeds),
+            is_changing: AtomicBool::new(false),
             began: wait::now(),
             place: Mutex::default(),
             topics: Mutex::default(),
@@ -109,7 +102,28 @@ impl Board {
     }
 
     pub fn is_cluster(&self) -> bool {
-        !self.seeds.is_empty()
+        !self.seeds.lock().is_empty()
+    }
+
+    pub fn seeds(&self) -> Vec<SocketAddr> {
+        self.seeds.lock().clone()
+    }
+
+    /// These are the cluster's brokers now.
+    pub fn change_seeds(&self, seeds: Vec<SocketAddr>) {
+        self.is_changing.store(true, Ordering::Release);
+        *self.seeds.lock() = seeds;
+    }
+
+    /// The brokers of a new topic; none if the cluster chooses. Among three fixed brokers some topics have two replicas, so
+    /// that coordinators meet partitions that are not with them. The first broker has all, because it makes the tables.
+    pub fn brokers_of(&self, topic: u32) -> &'static [i32] {
+        match topic % 8 {
+            _ if !self.is_cluster() || self.is_changing.load(Ordering::Acquire) => &[],
+            2 => &[2, 1],
+            6 => &[3, 1],
+            _ => &[],
+        }
     }
 
     /// One broker has fewer reasons to say "later" than a cluster has.

@@ -83,13 +83,18 @@ impl Fault {
 
 /// The faults whose names begin with one of the words between commas; all for an empty text.
 pub fn named(words: &str) -> Result<Vec<Fault>, String> {
+    chosen(ALL, words)
+}
+
+/// The same of any table of names.
+pub fn chosen<T: Copy>(all: &[(T, &str)], words: &str) -> Result<Vec<T>, String> {
     let mut out = Vec::new();
     for word in words.split(',') {
         let before = out.len();
-        out.extend(ALL.iter().filter(|(_, name)| name.starts_with(word)).map(|(f, _)| *f));
+        out.extend(all.iter().filter(|(_, name)| name.starts_with(word)).map(|(f, _)| *f));
         if out.len() == before {
-            let names: Vec<&str> = ALL.iter().map(|(_, name)| *name).collect();
-            return Err(format!("no fault begins with {word}; there are {}", names.join(", ")));
+            let names: Vec<&str> = all.iter().map(|(_, name)| *name).collect();
+            return Err(format!("no name begins with {word}; there are {}", names.join(", ")));
         }
     }
     Ok(out)

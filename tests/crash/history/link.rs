@@ -11,6 +11,7 @@ use lipno_tests::history::outcome::Asked;
 use lipno_tests::history::{Key, Outcome};
 use protocol::ErrorCode;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Shorter than the longest time for which a broker is frozen, so that answers get lost.
@@ -26,6 +27,8 @@ pub struct Link<'a> {
     client: Option<Client>,
     /// To a cluster.
     router: Option<Router>,
+    /// The brokers that the router was given.
+    seeds: Vec<SocketAddr>,
     /// One without gives a request up when it is not answered.
     is_patient: bool,
     /// After so many more requests one is sent whose answer nobody waits for.
@@ -52,8 +55,22 @@ impl<T> Settled<T> {
 
 impl<'a> Link<'a> {
     pub fn new(board: &'a Board, is_patient: bool) -> Link<'a> {
-        let router = board.is_cluster().then(|| Router::new(board.seeds.clone(), CLUSTER_ANSWER_BOUND));
-        Link { board, client: None, router, is_patient, vanishes_in: None }
+        let mut link =
+            Link { board, client: None, router: None, seeds: Vec::new(), is_patient, vanishes_in: None };
+        link.follow_seeds();
+        link
+    }
+
+    /// Learns of brokers that have joined or left. The routes stay, so that it still asks brokers that have given a replica away.
+    fn follow_seeds(&mut self) {
+        let seeds = self.board.seeds();
+        if seeds != self.seeds {
+            self.seeds.clone_from(&seeds);
+            match &mut self.router {
+                Some(router) => router.change_seeds(seeds),
+                None => self.router = Some(Router::new(seeds, CLUSTER_ANSWER_BOUND)),
+            }
+        }
     }
 
     fn connected(&mut self) -> Option<&mut Client> {
@@ -89,6 +106,7 @@ impl<'a> Link<'a> {
         to: &To,
         f: impl FnOnce(&mut Client) -> Result<T, CallError>,
     ) -> Option<Result<T, CallError>> {
+        self.follow_seeds();
         let result = match &mut self.router {
             Some(router) => router.with(to, f),
             None => self.connected().map(f),

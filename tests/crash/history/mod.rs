@@ -1,15 +1,19 @@
 //! Histories: clients that do everything at once while one broker (`host`) or three (`trio`) are killed, frozen and lose
-//! their power, judged in the manner of Jepsen's Kafka workload.
+//! their power, or while a cluster grows and shrinks (`changes`), judged in the manner of Jepsen's Kafka workload.
 //!
 //! Invariants: a history has its own data folder and seed; after its last fault everything is read again, and only then is
 //! it judged. One with a broken promise is kept as text, for `crash --judge`. The judge is `lipno_tests::history`.
 
 mod board;
+mod changes;
 mod fault;
+mod fleet;
 mod host;
 mod link;
+mod probe;
 mod producer;
 mod reader;
+mod reassign;
 mod report;
 mod trio;
 mod visible;
@@ -21,6 +25,7 @@ use crate::lake;
 use crate::progress::Progress;
 use crate::wait;
 use board::{Board, number_of, topic_name};
+use changes::Changes;
 use fault::Fault;
 use host::Host;
 use link::Link;
@@ -41,6 +46,9 @@ const HISTORY_S: u64 = 60;
 const HISTORY_KILLS: u64 = 77;
 /// The count that `--cluster` goes by.
 const CLUSTER_KILLS: &str = "kills in clusters";
+/// The same two for `--changes`.
+const CHANGING_HISTORY_KILLS: u64 = 100;
+const CHANGING_KILLS: &str = "kills in changing clusters";
 /// Transactions that are open at the heal end by their time-out.
 const STABLE_BOUND: Duration = Duration::from_secs(20);
 /// The tables get nothing new for so long: what is missing now stays away.
@@ -116,6 +124,27 @@ impl Run<'_> {
             if faults.iter().all(|f| f.kills() == 0) {
                 break;
             }
+        }
+        println!("{}", report::table(progress));
+        Ok(())
+    }
+
+    /// Histories of clusters that change until `kills` are done; saved like those of `until_kills`.
+    pub fn until_changed(
+        &self,
+        kills: u64,
+        only: &str,
+        progress: &mut Progress,
+        more: &dyn Fn() -> bool,
+    ) -> Result<(), String> {
+        while progress.get(CHANGING_KILLS) < kills && more() {
+            let seed = self.seed + progress.get("histories of changing clusters");
+            let due = CHANGING_HISTORY_KILLS.min(kills - progress.get(CHANGING_KILLS));
+            let mut rng = Rng::new(seed);
+            let mut stage = Changes::new(self, only, due, seed, &mut rng)?;
+            self.judged(seed, "a cluster that changes", &mut stage, rng, progress)?;
+            progress.add("histories of changing clusters", 1);
+            progress.save()?;
         }
         println!("{}", report::table(progress));
         Ok(())

@@ -5,7 +5,7 @@
 //! request of one may still be on its way the producer is given up: the next one's epoch keeps the late request out.
 //! Driven by `worker`.
 
-use super::board::{GROUP_NAME, PARTITIONS, brokers_of, group, leader, topic_name};
+use super::board::{GROUP_NAME, PARTITIONS, group, leader, topic_name};
 use super::link::{Link, Settled};
 use crate::value::{self, Value};
 use crate::wait;
@@ -259,7 +259,7 @@ impl Producer {
 /// Makes the next topic; another client may be doing the same.
 pub fn make_topic(link: &mut Link<'_>) {
     let number = link.board.next_topic();
-    let on = if link.board.is_cluster() { brokers_of(number) } else { &[] };
+    let on = link.board.brokers_of(number);
     // After any other outcome, whoever comes next tries again.
     if let Some(Ok(())) =
         link.with(&To::Any, |c| c.ensure_topic(&topic_name(number), PARTITIONS as i32, on, &[]))

@@ -4,39 +4,31 @@
 //! the clients get acknowledgements again, so that each fault meets load. Rounds wait for such events, not for times. At
 //! the end all replicas are in sync and equal. Driven by the main thread.
 
-use super::board::{Board, GROUP, GROUP_NAME, brokers_of, group, leader};
+use super::board::{Board, group, leader};
 use super::fault::Fault;
-use super::{Run, Stage, note, reader};
+use super::probe::{
+    self, PROBE, STRAGGLER_BOUND, STRAGGLER_PACE, at, batch, mark, ms, router, sees_fenced, straggle,
+};
+use super::{Run, Stage, note};
 use crate::disk::{Disk, FileSystem};
 use crate::process::Spec;
 use crate::progress::Progress;
 use crate::rounds::remove_dir;
 use crate::wait;
-use bytes::Bytes;
 use lipno_sim::rng::Rng;
 use lipno_tests::harness::cluster::Cluster;
 use lipno_tests::harness::proxy::{Proxy, Trouble};
-use lipno_tests::harness::router::{PATIENCE, Router, To};
-use lipno_tests::history::{Kind, Op, Outcome, Step};
-use protocol::records::{BatchBuilder, Codec, NewRecord};
+use lipno_tests::harness::router::{PATIENCE, To};
+use lipno_tests::history::{Kind, Op, Step};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs::File;
-use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const ALL: [i32; 3] = [1, 2, 3];
 const IMAGE_BYTES: u64 = 1 << 30;
-/// A topic beside the history, to which the harness itself writes.
-const PROBE: &str = "probe";
-const PROBE_PARTITIONS: i32 = 3;
-/// So many sends of the clients succeed before the next thing happens, and as many transactions.
-const LOAD_OPS: usize = 4;
-/// How long `straggle` waits for an answer, and before its next question.
-const STRAGGLER_BOUND: Duration = Duration::from_millis(300);
-const STRAGGLER_PACE: Duration = Duration::from_millis(50);
 
 pub struct Trio {
     // Before the disks: the brokers must be gone when those are unmounted.
@@ -47,22 +39,8 @@ pub struct Trio {
     faults: Vec<Fault>,
 }
 
-fn ms(rng: &mut Rng, from: u64, to: u64) -> Duration {
-    Duration::from_millis(rng.within(from, to))
-}
-
 fn others(id: i32) -> Vec<i32> {
     ALL.into_iter().filter(|other| *other != id).collect()
-}
-
-fn batch(len: usize) -> Result<Bytes, String> {
-    let mut b = BatchBuilder::new(Codec::None);
-    b.push(NewRecord { value: Some(&vec![1; len]), ..Default::default() });
-    b.finish().map_err(|e| e.to_string())
-}
-
-fn at(path: &Path) -> impl Fn(std::io::Error) -> String {
-    move |e| format!("{}: {e}", path.display())
 }
 
 impl Trio {
@@ -98,29 +76,11 @@ impl Trio {
         Ok(trio)
     }
 
-    /// Writes a line into every broker's log, so that logs and history can be read side by side.
-    fn mark(&self, line: &str) -> Result<(), String> {
-        self.cluster.logs().into_iter().try_for_each(|log| {
-            let file = File::options().append(true).open(log);
-            file.and_then(|mut f| f.write_all(format!("-- {line}\n").as_bytes())).map_err(at(log))
-        })
-    }
-
-    fn router(&self, ids: &[i32]) -> Router {
-        Router::new(ids.iter().map(|id| self.cluster[*id].ports.kafka).collect(), Duration::from_secs(2))
-    }
-
     /// These brokers make progress.
     fn goes_on(&self, board: &Board, ids: &[i32]) -> Result<(), String> {
-        let (mut router, batch, before) = (self.router(ids), batch(10)?, board.now());
-        for p in 0..PROBE_PARTITIONS {
-            let written = router.insist(&To::Leader(PROBE.into(), p), |c| c.produce(PROBE, p, batch.clone()));
-            written.map_err(|e| format!("brokers {ids:?} take no writes: {e}"))?;
-        }
-        self.await_clients(ids, "acknowledgements", || {
-            let done = |kind| board.done_since(before, |op| op.kind == kind && op.sends().next().is_some());
-            done(Kind::Send).min(done(Kind::Txn)) >= LOAD_OPS
-        })
+        let before = board.now();
+        probe::write(&self.cluster, ids)?;
+        self.await_clients(ids, "acknowledgements", || probe::has_load(board, before))
     }
 
     /// Waits for what the clients get from these brokers. They need get nothing while a partition with two replicas waits
@@ -131,7 +91,7 @@ impl Trio {
             let waits =
                 |p: &Value| p["leader"].is_null() && p["replicas"].as_array().is_some_and(|r| r.len() == 2);
             if status["troubled"].as_array().is_some_and(|all| all.iter().any(waits)) {
-                return self.mark("a partition with two replicas is offline");
+                return mark(&self.cluster, "a partition with two replicas is offline");
             }
         }
         wait::until(&format!("{what} for the clients of brokers {ids:?}"), PATIENCE, || {
@@ -139,15 +99,9 @@ impl Trio {
         })
     }
 
-    fn sees_fenced(&self, witness: i32, id: i32) -> Result<(), String> {
-        let is_fenced = |b: &Value| b["id"] == id && b["state"] != "live" && b["state"] != "silent";
-        let shows = |s: &Value| s["brokers"].as_array().is_some_and(|all| all.iter().any(is_fenced));
-        self.cluster.until(witness, &format!("broker {id} is fenced"), shows).map(drop)
-    }
-
     /// The others give a broker up and make progress without it.
     fn goes_on_without(&self, board: &Board, id: i32) -> Result<(), String> {
-        others(id).into_iter().try_for_each(|other| self.sees_fenced(other, id))?;
+        others(id).into_iter().try_for_each(|other| sees_fenced(&self.cluster, other, id))?;
         self.goes_on(board, &others(id))
     }
 
@@ -164,20 +118,21 @@ impl Trio {
 
     /// Of several, the first one leads a partition that is written to.
     fn victims(&self, fault: Fault, board: &Board, rng: &mut Rng) -> Result<Vec<i32>, String> {
-        let keys: Vec<_> = board.keys(false).into_iter().filter(|k| brokers_of(k.topic).is_empty()).collect();
+        let keys: Vec<_> =
+            board.keys(false).into_iter().filter(|k| board.brokers_of(k.topic).is_empty()).collect();
         let key = *rng.pick(&keys).ok_or("no topic")?;
         let mut all = ALL.to_vec();
         rng.shuffle(&mut all);
         let one = match fault {
             Fault::Kill(n) | Fault::PowerCut(n) => {
-                let first = self.router(&all).id_of(&leader(key))?;
+                let first = router(&self.cluster, &all).id_of(&leader(key))?;
                 all.sort_by_key(|id| *id != first);
                 return Ok(all[..n].to_vec());
             }
-            Fault::KillLeader | Fault::KillTwice => self.router(&all).id_of(&leader(key))?,
-            Fault::KillFollower => others(self.router(&all).id_of(&leader(key))?)[rng.index(2)],
+            Fault::KillLeader | Fault::KillTwice => router(&self.cluster, &all).id_of(&leader(key))?,
+            Fault::KillFollower => others(router(&self.cluster, &all).id_of(&leader(key))?)[rng.index(2)],
             Fault::KillRaftLeader => self.cluster.controller()?,
-            Fault::KillCoordinator => self.router(&all).id_of(&group())?,
+            Fault::KillCoordinator => router(&self.cluster, &all).id_of(&group())?,
             // The first one has the only copy of the lake.
             Fault::WipedDisk => rng.within(2, 3),
             _ => {
@@ -217,7 +172,7 @@ impl Trio {
             Fault::CutOneWay => {
                 let mut ends = [id, others(id)[rng.index(2)]];
                 rng.shuffle(&mut ends);
-                self.mark(&format!("nothing from {} reaches {}", ends[0], ends[1]))?;
+                mark(&self.cluster, &format!("nothing from {} reaches {}", ends[0], ends[1]))?;
                 self.proxy.trouble(ends[0], ends[1], Trouble::Cut);
                 wait::pass(ms(rng, 1_000, 5_000))?;
             }
@@ -247,7 +202,7 @@ impl Trio {
             return Err("nothing went through the proxy".into());
         }
         self.bring_back(id, board, rng)?;
-        self.mark("healed")?;
+        mark(&self.cluster, "healed")?;
         // Otherwise the next fault meets followers that are catching up. A new disk must be a voter before it.
         if fault == Fault::WipedDisk || rng.chance(700) {
             self.cluster.whole()?;
@@ -268,7 +223,7 @@ impl Trio {
             self.cluster.spawn(last)?;
             wait::pass(ms(rng, 0, 300))?;
             self.cluster.kill(&[last])?;
-            self.mark(&format!("broker {last} was killed at its start"))?;
+            mark(&self.cluster, &format!("broker {last} was killed at its start"))?;
         }
         self.cluster.start(&ALL)
     }
@@ -278,7 +233,7 @@ impl Trio {
         for slow in ids.iter().map(|id| self.cluster[*id].spec.log.with_extension("slow")) {
             File::create(&slow).and_then(|f| f.set_len(by_ms)).map_err(at(&slow))?;
         }
-        self.mark(&format!("syncs of {ids:?} are {by_ms} ms late"))
+        mark(&self.cluster, &format!("syncs of {ids:?} are {by_ms} ms late"))
     }
 
     /// A second broker dies when the third has heard of new leaders, but has not fetched from it. Gives its id.
@@ -287,11 +242,11 @@ impl Trio {
         rng.shuffle(&mut rest);
         self.cluster.kill(&[first])?;
         self.proxy.trouble(rest[0], rest[1], Trouble::Delay(Duration::from_millis(100)));
-        self.sees_fenced(rest[1], first)?;
+        sees_fenced(&self.cluster, rest[1], first)?;
         self.proxy.trouble(rest[0], rest[1], Trouble::Cut);
         self.cluster.kill(&rest[..1])?;
         self.proxy.reset(rest[0], rest[1]);
-        self.mark(&format!("broker {} was killed, too", rest[0]))?;
+        mark(&self.cluster, &format!("broker {} was killed, too", rest[0]))?;
         Ok(rest[0])
     }
 
@@ -309,7 +264,7 @@ impl Trio {
 
     fn isolate(&self, id: i32, board: &Board, rng: &mut Rng) -> Result<(), String> {
         let (is_mute, is_deaf) = [(true, true), (true, false), (false, true)][rng.index(3)];
-        self.mark(&format!("mute: {is_mute}, deaf: {is_deaf}"))?;
+        mark(&self.cluster, &format!("mute: {is_mute}, deaf: {is_deaf}"))?;
         for other in others(id) {
             if is_mute {
                 self.proxy.trouble(id, other, Trouble::Cut);
@@ -327,7 +282,7 @@ impl Trio {
             self.proxy.reset(id, others(id)[rng.index(2)]);
             wait::pass(ms(rng, 0, 200))?;
         }
-        self.mark("connections are rejected")?;
+        mark(&self.cluster, "connections are rejected")?;
         for other in others(id) {
             self.proxy.trouble(id, other, Trouble::Rejected);
             self.proxy.trouble(other, id, Trouble::Rejected);
@@ -340,7 +295,7 @@ impl Trio {
     fn fill(&self, id: i32, rng: &mut Rng) -> Result<(), String> {
         self.cluster.whole()?;
         let (disk, large) = (&self.disks[id as usize - 1], batch(500_000)?);
-        let mut router = self.router(&ALL);
+        let mut router = router(&self.cluster, &ALL);
         let ballast = wait::until("a write that the full disk stops", PATIENCE, || {
             let ballast = disk.fill()?;
             let written = router.with(&To::Leader(PROBE.into(), 0), |c| c.produce(PROBE, 0, large.clone()));
@@ -371,7 +326,7 @@ impl Trio {
             let (begun, ops) = (board.now(), board.ops());
             let what =
                 format!("{:>7.3} s, {ops:>6} operations: {} {ids:?}", begun as f64 / 1e6, fault.name());
-            self.mark(&what)?;
+            mark(&self.cluster, &what)?;
             let done = self.round(fault, &ids, board, rng);
             note(board, Kind::Down, begun, Vec::new());
             self.cluster.all_live().and(done).map_err(|e| format!("{what}: {e}"))?;
@@ -380,29 +335,6 @@ impl Trio {
             progress.add(super::CLUSTER_KILLS, fault.kills());
         }
         self.cluster.whole()
-    }
-}
-
-/// Asks one broker for the group's offsets whether or not it coordinates, as a client does that has missed a move. It
-/// asks anew so often that a frozen broker finds a recent question when it wakes.
-fn straggle(board: &Board, address: SocketAddr) {
-    let mut router = Router::new(vec![address], STRAGGLER_BOUND);
-    let process = board.new_process();
-    while !board.stopped() {
-        let begun = board.now();
-        if let Some(Ok(found)) = router.with(&To::Any, |c| c.committed(GROUP_NAME, None)) {
-            let told = |(key, offset)| Step::Committed { group: GROUP, key, offset };
-            let steps = reader::by_key(found).map(told).collect();
-            board.write(Op {
-                process,
-                begun,
-                ended: board.now(),
-                kind: Kind::Debug,
-                outcome: Outcome::Ok,
-                steps,
-            });
-        }
-        wait::pause(STRAGGLER_PACE);
     }
 }
 
@@ -415,8 +347,7 @@ impl Stage for Trio {
         self.cluster.start(&[1])?;
         self.cluster.start(&ALL)?;
         self.cluster.whole()?;
-        let mut router = self.cluster.router();
-        router.insist(&To::Any, |c| c.ensure_topic(PROBE, PROBE_PARTITIONS, &[], &[("lake.mode", "off")]))
+        probe::create(&self.cluster, &ALL)
     }
 
     fn faults(&mut self, board: &Board, rng: &mut Rng, progress: &mut Progress) -> Result<(), String> {

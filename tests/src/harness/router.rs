@@ -76,6 +76,11 @@ impl Router {
         Router { seeds, rng, timeout, clients: BTreeMap::new(), routes: BTreeMap::new() }
     }
 
+    /// From now on it asks these brokers for routes; they must not be none.
+    pub fn change_seeds(&mut self, seeds: Vec<SocketAddr>) {
+        self.seeds = seeds;
+    }
+
     /// The known route, or what one broker says; `None` if that one does not answer or knows of nobody.
     pub fn find(&mut self, to: &To) -> Option<Route> {
         match to {
