@@ -1,16 +1,17 @@
 //! The seam to the file system: `Disk`, `DiskFile`, and the real ones. The faulty ones live in tests/.
 //!
 //! Invariants: a write may be short and the caller loops; a failed sync is never retried; bytes of a mapped file
-//! are only handed to `writev`, where the kernel answers EFAULT instead of SIGBUS. Called by `log`, `dir` and the
-//! Raft log.
+//! are only handed to system calls, where the kernel answers with an error instead of SIGBUS. Called by `log`, `dir` and
+//! the Raft log.
 
 use crate::wrong::{self, Rule};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::fs as sys;
+use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, IoSlice, Read, Write};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -211,7 +212,7 @@ impl Map {
 }
 
 /// Bytes of a log on their way to a socket. There is no `Deref`: touching a mapped page in user space could
-/// raise SIGBUS, so the bytes only go into `writev`, or the kernel copies them.
+/// raise SIGBUS, so the bytes only go into `writev` or `sendfile`, or the kernel copies them.
 #[derive(Clone)]
 pub enum Slice {
     Mapped { map: Arc<Map>, at: usize, len: usize },
@@ -256,6 +257,23 @@ impl Slice {
             }
             Slice::Bytes(b) => b.get(skip..).unwrap_or_default().read(into),
         }
+    }
+
+    /// Sends bytes from `skip` on without copying them, and returns their number, which is above 0 unless none were left.
+    /// It is an error if the file ends before them.
+    pub fn send(&self, skip: usize, socket: BorrowedFd<'_>) -> io::Result<usize> {
+        if let Slice::Mapped { map, at, len } = self
+            && let Some(file) = map.file.upgrade().filter(|_| skip < *len)
+        {
+            match sys::sendfile(socket, &*file, Some(&mut ((at + skip) as u64)), len - skip) {
+                Ok(0) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a log's file was cut")),
+                // Some file systems and sandboxes do not have it.
+                Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {}
+                sent => return Ok(sent?),
+            }
+        }
+        // The map outlives its file, which may be closed or deleted by now.
+        Ok(rustix::io::writev(socket, &[self.for_writev(skip)])?)
     }
 
     /// The bytes from `skip` on, for a vectored write and nothing else.
@@ -389,7 +407,7 @@ impl DiskFile for RealFile {
     fn allocate(&self, at: u64, len: u64) -> io::Result<()> {
         match sys::fallocate(&self.file, sys::FallocateFlags::KEEP_SIZE, at, len) {
             // Blocks ahead are a speed-up; a file system that has none is fine.
-            Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
+            Err(Errno::OPNOTSUPP) => Ok(()),
             r => Ok(r?),
         }
     }
@@ -451,6 +469,31 @@ mod tests {
         };
         check();
         drop((f, dir));
+        check();
+    }
+
+    #[test]
+    fn a_slice_is_sent_from_a_file_that_is_gone_and_fails_if_that_was_cut() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("f");
+        let f = RealDisk.create(&path).unwrap();
+        let content: Vec<u8> = (0..30_000u32).map(|i| (i % 251) as u8).collect();
+        write_all_at(&f, &[&content], 0).unwrap();
+        let [kept, cut] = [5_000, 20_000].map(|at| f.slice(at, 9_000, 1 << 30).unwrap());
+        File::options().write(true).open(&path).unwrap().set_len(16_000).unwrap();
+        let (socket, mut other) = std::os::unix::net::UnixStream::pair().unwrap();
+        let mut check = || {
+            let mut got = vec![0; kept.send(7, socket.as_fd()).unwrap()];
+            other.read_exact(&mut got).unwrap();
+            assert!(got == content[5_007..14_000]);
+            // Beyond the last page that the file has, whatever the size of pages.
+            let is_cut = rustix::param::page_size() > 16_384 || cut.send(0, socket.as_fd()).is_err();
+            assert!(is_cut, "an error, not a signal");
+        };
+        check();
+        std::fs::remove_file(&path).unwrap();
+        check();
+        drop(f);
         check();
     }
 

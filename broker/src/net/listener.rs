@@ -8,7 +8,7 @@ use super::buffers;
 use super::connection::Connection;
 use super::handshake;
 use super::strangers::Stranger;
-use super::transport::Transport;
+use super::transport::{Transport, unpace_loopback};
 use crate::broker::Broker;
 use crate::security::Who;
 use crate::security::login::SaslConfig;
@@ -115,6 +115,7 @@ async fn accept(
 
 async fn hand_over(stream: TcpStream, arrival: Arrival, thread: &NetworkThread) -> io::Result<()> {
     stream.set_nodelay(true)?;
+    unpace_loopback(&stream);
     let accepted = (stream.into_std()?, arrival);
     thread.clients.send(accepted).await.map_err(|_| io::Error::other("the network thread is gone"))
 }

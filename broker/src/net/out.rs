@@ -14,6 +14,8 @@ use storage::Slice;
 
 /// Slices handed to one `writev`.
 const IOVECS_MAX: usize = 64;
+/// A slice of the log with this many bytes leaves by `sendfile`. Below it, the copy costs less than two more system calls.
+const SENT_ALONE_BYTES: usize = 128 << 10;
 /// Slices of one answer.
 pub type Slices = SmallVec<[Slice; 2]>;
 
@@ -30,6 +32,15 @@ pub struct Out {
     gap_done: usize,
     gap_bytes: usize,
     scratch: Vec<Gap>,
+}
+
+/// What one system call is to write.
+pub enum Piece<'a> {
+    Parts(&'a [IoSlice<'a>]),
+    /// The same, and a `Slice` follows at once.
+    Heads(&'a [IoSlice<'a>]),
+    /// A large slice of the log, and how many of its bytes have left.
+    Slice(&'a Slice, usize),
 }
 
 /// One encoded answer that waits for its turn.
@@ -162,30 +173,33 @@ impl Out {
         }
     }
 
-    /// Hands what fits into one vectored write to `write` and takes note of how much was taken.
-    pub fn write(&mut self, write: impl FnOnce(&[IoSlice<'_>]) -> io::Result<usize>) -> io::Result<usize> {
+    /// Hands the next piece to `write` and takes note of how much was taken.
+    pub fn write(&mut self, write: impl FnOnce(Piece<'_>) -> io::Result<usize>) -> io::Result<usize> {
+        let n = self.with_front(write)?;
+        self.advance(n);
+        Ok(n)
+    }
+
+    fn with_front<T>(&self, take: impl FnOnce(Piece<'_>) -> T) -> T {
         let mut parts: SmallVec<[IoSlice<'_>; IOVECS_MAX]> = SmallVec::new();
         let mut at = 0usize;
         for (i, (place, slice)) in self.gaps.iter().enumerate() {
-            let until = (place - self.base) as usize;
+            let (until, done) = ((place - self.base) as usize, if i == 0 { self.gap_done } else { 0 });
             if let Some(head) = self.buf.get(at..until).filter(|h| !h.is_empty()) {
                 parts.push(IoSlice::new(head));
             }
             at = until;
-            parts.push(slice.for_writev(if i == 0 { self.gap_done } else { 0 }));
+            if slice.len() >= SENT_ALONE_BYTES && matches!(slice, Slice::Mapped { .. }) {
+                let is_first = parts.iter().all(|p| p.is_empty());
+                return take(if is_first { Piece::Slice(slice, done) } else { Piece::Heads(&parts) });
+            }
+            parts.push(slice.for_writev(done));
             if parts.len() + 2 > IOVECS_MAX {
-                break;
+                return take(Piece::Parts(&parts));
             }
         }
-        if parts.len() < IOVECS_MAX
-            && let Some(rest) = self.buf.get(at..).filter(|r| !r.is_empty() && parts.len() + 2 <= IOVECS_MAX)
-        {
-            parts.push(IoSlice::new(rest));
-        }
-        let n = write(&parts)?;
-        drop(parts);
-        self.advance(n);
-        Ok(n)
+        parts.extend(self.buf.get(at..).filter(|rest| !rest.is_empty()).map(IoSlice::new));
+        take(Piece::Parts(&parts))
     }
 
     /// Moves as much of the front into `buffer` as fits, and returns that part of it. Fails if the log cannot be read.
@@ -288,7 +302,8 @@ mod tests {
                 got.extend_from_slice(out.fill(&mut vec![0; step]).unwrap());
             }
             while !out.is_empty() {
-                out.write(|parts| {
+                out.write(|piece| {
+                    let Piece::Parts(parts) = piece else { panic!("these slices are small") };
                     let all: Vec<u8> = parts.iter().flat_map(|p| p.iter().copied()).collect();
                     let n = step.min(all.len());
                     got.extend_from_slice(&all[..n]);
@@ -298,5 +313,37 @@ mod tests {
             }
             assert_eq!(got, want, "step {step}");
         }
+    }
+
+    #[tokio::test]
+    async fn large_slices_of_a_file_arrive_in_their_places_through_a_small_socket() {
+        use crate::net::transport::Transport;
+        use storage::disk::{Disk, DiskFile, RealDisk, write_all_at};
+        use tokio::io::AsyncReadExt;
+
+        let large = SENT_ALONE_BYTES as u32;
+        let lens = [large + 1, 0, 3 * large + 2, 5, large - 1, large + 3];
+        let dir = tempfile::tempdir().unwrap();
+        let stored = |len: &u32| {
+            let file = RealDisk.create(&dir.path().join(len.to_string())).unwrap();
+            write_all_at(&file, &[&[0xff; 9], &vec![*len as u8; *len as usize], &[0xff]], 0).unwrap();
+            (file.slice(9, *len as usize, 0).unwrap(), file)
+        };
+        let (mut slices, mut files): (Slices, Vec<_>) = lens.iter().map(stored).unzip();
+        files.pop();
+        let mut out = Out::default();
+        out.push(7, 1, &response(&lens), 12, &mut slices);
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        rustix::net::sockopt::set_socket_send_buffer_size(&socket, 40_000).unwrap();
+        let (mut client, mut got) = (listener.accept().await.unwrap().0, Vec::new());
+        let send = async move {
+            let mut transport = Transport::Plain(socket);
+            while !out.is_empty() {
+                std::future::poll_fn(|cx| transport.poll_write(cx, &mut out)).await.unwrap();
+            }
+        };
+        tokio::join!(send, client.read_to_end(&mut got)).1.unwrap();
+        assert!(got == inline(&lens));
     }
 }

@@ -3,12 +3,14 @@
 //! Invariant: bytes that left `Out` are with the kernel or counted by `unsent`.
 
 use super::encrypted::Encrypted;
-use super::out::Out;
+use super::out::{Out, Piece};
 use bytes::BufMut;
+use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg, sockopt};
 use std::io;
+use std::os::fd::AsFd;
 use std::pin::{Pin, pin};
-use std::task::{Context, Poll};
-use tokio::io::{AsyncReadExt, AsyncWrite, ReadBuf};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncReadExt, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 
 pub enum Transport {
@@ -60,7 +62,7 @@ impl Transport {
             Transport::Plain(socket) => socket,
             Transport::Tls(tls) => return tls.poll_write(cx, out),
         };
-        let written = out.write(|parts| match Pin::new(socket).poll_write_vectored(cx, parts) {
+        let written = out.write(|piece| match poll_send(socket, cx, &piece) {
             Poll::Ready(Ok(0)) => Err(io::ErrorKind::WriteZero.into()),
             Poll::Ready(r) => r,
             Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
@@ -78,4 +80,43 @@ impl Transport {
             Transport::Tls(tls) => tls.poll_shutdown(cx),
         }
     }
+}
+
+/// For a socket that will carry records. BBR spreads packets over time with a timer for each, which makes `sendfile` up to three
+/// times as expensive. Inside one machine there is no link to spare, so such a socket gets an algorithm that does not pace.
+pub fn unpace_loopback(socket: &TcpStream) {
+    let is_local = socket.peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback());
+    if is_local
+        && sockopt::tcp_congestion(socket).is_ok_and(|name| name.starts_with("bbr"))
+        && let Err(e) = sockopt::set_tcp_congestion(socket, "reno")
+    {
+        tracing::debug!("a connection over loopback stays paced: {e}");
+    }
+}
+
+fn poll_send(socket: &mut TcpStream, cx: &mut Context<'_>, piece: &Piece<'_>) -> Poll<io::Result<usize>> {
+    loop {
+        let sent = match piece {
+            Piece::Parts(parts) => return Pin::new(socket).poll_write_vectored(cx, parts),
+            // The heads wait for the records, or the other side would wake up for them alone.
+            Piece::Heads(parts) => ready!(poll_io(socket, cx, || {
+                Ok(sendmsg(&*socket, parts, &mut SendAncillaryBuffer::default(), SendFlags::MORE)?)
+            })),
+            Piece::Slice(slice, done) => ready!(poll_io(socket, cx, || slice.send(*done, socket.as_fd()))),
+        };
+        if !matches!(&sent, Err(e) if matches!(e.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted))
+        {
+            return Poll::Ready(sent);
+        }
+    }
+}
+
+/// Calls `write` if the socket may have room. After `WouldBlock` the next call waits.
+fn poll_io(
+    socket: &TcpStream,
+    cx: &mut Context<'_>,
+    write: impl FnOnce() -> io::Result<usize>,
+) -> Poll<io::Result<usize>> {
+    ready!(socket.poll_write_ready(cx))?;
+    Poll::Ready(socket.try_io(Interest::WRITABLE, write))
 }

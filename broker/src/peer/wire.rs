@@ -6,7 +6,7 @@
 use crate::clock::Clock;
 use crate::limits;
 use crate::net::out::{Answer, Out};
-use crate::net::transport::Transport;
+use crate::net::transport::{Transport, unpace_loopback};
 use bytes::{Buf, Bytes, BytesMut};
 use protocol::Message;
 use protocol::api::{self, Api};
@@ -120,6 +120,7 @@ impl Wire {
 
     /// The end that was dialled.
     pub fn serving(socket: Socket, clock: Clock) -> Wire {
+        unpace_loopback(&socket.tcp);
         Wire { serves: true, ..Wire::asking(socket, clock) }
     }
 
