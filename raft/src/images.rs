@@ -48,6 +48,11 @@ impl Images {
         Ok(images)
     }
 
+    /// True if the listener has returned from an image of `end` entries or more.
+    pub fn has(&self, end: u64) -> bool {
+        *self.end.borrow() >= end
+    }
+
     /// Waits until the listener has returned from an image of `end` entries or more. False if the thread ended before.
     pub async fn reach(&self, end: u64) -> bool {
         self.end.clone().wait_for(|e| *e >= end).await.is_ok()

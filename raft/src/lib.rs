@@ -4,7 +4,7 @@
 //! rules (`apply`: state and command in, outcome out), `metadata` the handle that the broker holds. `log_store`,
 //! `state_store` and `network` are openraft's adapters, `peers` is the port on which brokers talk to each other.
 //! `campaign` decides when to stand for election and `members` who is a member and who votes; `election` and
-//! `admission` do what they decide.
+//! `admission` do what they decide. `succession` hands the lead over at a stop.
 
 mod admission;
 mod campaign;
@@ -27,6 +27,7 @@ mod recover;
 mod security;
 mod start;
 mod state_store;
+mod succession;
 mod sums;
 mod types;
 

@@ -11,7 +11,8 @@ use crate::peers::wire::{self, Tcp, pause};
 use crate::peers::{ANSWER_MS, Peers};
 use crate::propose::{self, Asked, Proposal};
 use crate::start::{self, Cluster, Start};
-use crate::types::{Boxed, NodeId};
+use crate::succession;
+use crate::types::{Boxed, NodeId, end_of};
 use protocol::ids::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -136,6 +137,12 @@ impl Metadata {
     /// Images after the listener has returned from them.
     pub fn images(&self) -> watch::Receiver<Arc<Image>> {
         self.node.images.followed.clone()
+    }
+
+    /// If this node's log has entries that the listener has not had: what waits for them. They may never be committed.
+    pub fn arriving(&self) -> Option<Boxed<'static, bool>> {
+        let (node, end) = (self.node.clone(), end_of(self.node.peers.log.last()));
+        if node.images.has(end) { None } else { Some(Box::pin(async move { node.images.reach(end).await })) }
     }
 
     /// What Raft has applied, also while the listener is busy with an older image.
@@ -271,6 +278,12 @@ impl Metadata {
     /// or the cluster refuses this disk for good. An orderly stop is no failure.
     pub fn failed(&self) -> Boxed<'_, String> {
         Box::pin(self.node.failed())
+    }
+
+    /// For a node that is about to stop: if it leads Raft, it lets another voter take over, within a second. True if one did.
+    /// That needs three voters; of five, the others elect a leader once this one has stopped.
+    pub fn hand_over(&self) -> Boxed<'_, bool> {
+        Box::pin(succession::hand_over(&self.node))
     }
 
     /// Answers what was proposed before, refuses what comes later, closes the peer port and lets go of the folder.

@@ -10,6 +10,7 @@ use crate::peers::wire::pause;
 use crate::peers::{ALIVE_MS, Table, link};
 use crate::start::Times;
 use crate::state_store::Snapshots;
+use crate::succession::Succession;
 use crate::types::{Boxed, NodeId, StoredMembership, TypeConfig, Vote, end_of};
 use crate::{admission, election, meet};
 use openraft::error::Fatal;
@@ -52,6 +53,7 @@ pub struct Node {
     pub snapshots: Arc<Snapshots>,
     pub images: Images,
     pub campaign: Mutex<Campaign>,
+    pub succession: Succession,
     /// Held from reading the membership until its change is committed.
     pub changing: tokio::sync::Mutex<()>,
     reign: Mutex<Reign>,
@@ -80,6 +82,7 @@ impl Node {
             peers,
             snapshots,
             images,
+            succession: Succession::default(),
             changing: Default::default(),
             reign: Mutex::default(),
             lease_at: AtomicU64::new(0),
@@ -222,6 +225,11 @@ impl Node {
         (self.peers.now() < followed_at.unwrap_or(reign.at) + STUCK_MS).then_some(reign.vote)
     }
 
+    /// For how long this node has led.
+    pub fn reign_ms(&self) -> Option<u64> {
+        self.reign().map(|(reign, _)| self.peers.now().saturating_sub(reign.at))
+    }
+
     pub fn lead(&self) -> Option<Lead> {
         let (reign, followed_at) = self.reign()?;
         let age_ms = self.peers.now().saturating_sub(followed_at?);
@@ -304,6 +312,6 @@ async fn tick(node: Arc<Node>) {
         if std::mem::replace(&mut seen, leader) != leader {
             node.peers.changed();
         }
-        pause(TICK_MS).await;
+        node.peers.next_beat(TICK_MS).await;
     }
 }

@@ -135,7 +135,7 @@ pub async fn forward(node: &Node, leader: NodeId, request: Request) -> Answer {
 
 /// Gives a command its place in the log, if this node leads. What it returns waits for the outcome.
 pub async fn append(node: Arc<Node>, command: Command) -> Boxed<'static, Answer> {
-    if node.lead().is_none() {
+    if node.lead().is_none() || node.succession.is_under_way() {
         return Box::pin(async { Answer::NotTaken });
     }
     let written = node.raft.client_write_ff(command).await;

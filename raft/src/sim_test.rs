@@ -273,6 +273,30 @@ fn a_killed_leader_is_seen_to_be_gone_and_has_a_successor() {
 }
 
 #[test]
+fn a_leader_that_stops_hands_over_to_a_voter_that_stays() {
+    each(0..3, |seed| {
+        let mut w = World::new(seed, 3);
+        w.machines.iter_mut().for_each(|m| m.setup.is_busy = true);
+        w.run(3);
+        w.await_voters(&[0, 1, 2]);
+        let leader = w.leader();
+        let hands_over = |w: &World, n: usize| w.runtime.block_on(w.metadata(n).unwrap().hand_over());
+        let (stopping, staying) =
+            ((leader + 1 + seed as usize % 2) % 3, (leader + 2 - seed as usize % 2) % 3);
+        hands_over(&w, stopping);
+        // Its process goes on, so nothing else would take the lead from it.
+        w.until("the lead has moved", |w| {
+            let now = w.leader();
+            now == staying || (hands_over(w, now) && w.leader() == staying)
+        });
+        assert!(!hands_over(&w, staying), "both others stop");
+        w.until("it takes commands again", |w| w.write(leader) == Some(true));
+        w.settle();
+        true
+    });
+}
+
+#[test]
 fn one_folder_is_recovered_and_grows_again() {
     let mut w = three(7);
     (0..3).for_each(|n| w.kill(n));

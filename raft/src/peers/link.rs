@@ -168,14 +168,14 @@ async fn beat(node: &Arc<Node>, to: NodeId, wake: &Notify) {
         while on_the_way.try_join_next().is_some() {}
         let (leads, sent_at, sender) = (node.claim(), node.peers.now(), node.clone());
         on_the_way.spawn(async move {
-            let request = Request::Heartbeat { leads, applied: sender.applied_end() };
+            let request = Request::Heartbeat { leads, applied: sender.applied_end(), hands_over: false };
             if let Answer::Lease { age_ms, end } = sender.peers.call(to, request).await {
                 sender.renew_lease(sent_at.saturating_sub(age_ms), end).await;
             }
         });
         let is_urgent = leads.is_some() || (node.leader() == Some(to) && node.lease_age_ms() > 1_000);
         tokio::select! {
-            () = pause(if is_urgent { TICK_MS } else { node.times.heartbeat_ms.clamp(50, 500) }) => {}
+            () = node.peers.next_beat(if is_urgent { TICK_MS } else { node.times.heartbeat_ms.clamp(50, 500) }) => {}
             () = wake.notified() => {}
         }
     }

@@ -10,7 +10,7 @@ use super::{DataConnection, link};
 use crate::members::Applicant;
 use crate::node::Node;
 use crate::types::{Boxed, Vote};
-use crate::{admission, election, propose};
+use crate::{admission, election, propose, succession};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
@@ -169,7 +169,10 @@ async fn control(node: &Arc<Node>, wire: Wire, other: &Hello) -> io::Result<()> 
 async fn begin(node: Arc<Node>, other: &Hello, request: Request) -> Boxed<'static, Answer> {
     let at_once = |answer| -> Boxed<'static, Answer> { Box::pin(std::future::ready(answer)) };
     match request {
-        Request::Heartbeat { leads, applied } => {
+        Request::Heartbeat { leads: Some(vote), hands_over: true, .. } => {
+            Box::pin(async move { succession::accept(&node, vote).await })
+        }
+        Request::Heartbeat { leads, applied, .. } => {
             leads.into_iter().for_each(|vote| node.hear_leader(vote));
             let silent_ms = node.peers.with(other.disk, |p, now| {
                 p.applied = applied;

@@ -14,6 +14,9 @@ pub enum Request {
     Heartbeat {
         leads: Option<Vote>,
         applied: u64,
+        /// The leader stops, and the receiver is to stand for election now. An older release passes over it.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        hands_over: bool,
     },
     Append(AppendEntriesRequest<TypeConfig>),
     PreVote {
@@ -30,6 +33,8 @@ pub enum Request {
 #[derive(Serialize, Deserialize)]
 pub enum Answer {
     Heard,
+    /// Only to a heartbeat that hands over.
+    Stands,
     /// To a heartbeat, by the leader: at most `age_ms` ago it had a majority and took the sender for alive.
     Lease {
         age_ms: u64,

@@ -165,6 +165,12 @@ impl Table {
         (1 << 32) + self.began.elapsed().as_millis() as u64
     }
 
+    /// Waits for the next multiple of `period_ms`. Timers that keep to it wake the thread together, which is most of what an idle
+    /// broker pays for.
+    pub async fn next_beat(&self, period_ms: u64) {
+        wire::pause(period_ms - self.now() % period_ms).await;
+    }
+
     pub fn changed(&self) {
         self.changes.send_replace(());
     }

@@ -279,6 +279,10 @@ pub async fn hand_over(broker: &Broker) {
     if !broker.metadata.image().registered().any(|(id, b)| id != broker.me && b.is_live()) {
         return;
     }
+    // First, because writes go on meanwhile, and a controller that stays tells the new leaders.
+    if broker.metadata.hand_over().await {
+        tracing::info!("this broker has handed the controller's work over");
+    }
     broker.replicas.hold_writes().await;
     let retired = timeout(Duration::from_millis(limits::RETIRE_MS_MAX), retire(broker)).await;
     broker.replicas.release_writes();
