@@ -7,7 +7,7 @@
 //! A batch that waits when its broker stops leading gets NOT_LEADER_OR_FOLLOWER, as in Kafka, and may be stored or not.
 
 use super::error_of::of_log;
-use super::leader_hint::Hints;
+use super::leader_hint::{Hints, awaits_news};
 use super::stored_batch;
 use super::transactional::{self, Check};
 use crate::broker::Broker;
@@ -206,17 +206,18 @@ fn name_leaders(broker: &Broker, head: &Head, response: &mut ProduceResponse) {
 }
 
 /// True if every partition of the request can take an append now; else the mailbox is woken when one can.
-fn all_ready(peer: &Peer, r: &ProduceRequest, topics: &[Found]) -> bool {
-    let mut ready = true;
+fn all_ready(broker: &Broker, peer: &Peer, r: &ProduceRequest, topics: &[Found]) -> bool {
+    let (mut ready, mut is_follower) = (true, false);
     for (t, topic) in r.topic_data.iter().zip(topics) {
         let Ok(topic) = topic else { continue };
         for p in &t.partition_data {
             if let Some(replica) = topic.local(p.index) {
                 ready &= replica.ready_or_wake(&peer.mailbox);
+                is_follower |= topic.state.partition(p.index).is_some_and(|p| p.leader != broker.me);
             }
         }
     }
-    ready
+    ready && (peer.has_awaited_news.take() || !is_follower || !awaits_news(broker, peer))
 }
 
 struct Request<'a> {
@@ -458,7 +459,7 @@ pub fn handle(
     for t in &request.topic_data {
         topics.push(topic_of(head.access(broker), head.version, t));
     }
-    if !broker.replicas.gate.pass_or_wake(&peer.mailbox) || !all_ready(peer, &request, &topics) {
+    if !broker.replicas.gate.pass_or_wake(&peer.mailbox) || !all_ready(broker, peer, &request, &topics) {
         return Ok(Step::Retry);
     }
     let from_admin = head.client_id.as_ref().is_some_and(|c| *c == "__admin_client");

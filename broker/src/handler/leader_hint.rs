@@ -1,11 +1,33 @@
 //! Tells a client that asked the wrong broker who leads now and where that is (KIP-951), so that it need not ask for
-//! metadata first. Called by Produce and Fetch, only for answers with a refusal.
+//! metadata first. Called by Produce and Fetch, only for requests that would be refused.
 
 use crate::broker::{Broker, Endpoint};
+use crate::net::connection::Peer;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use raft::Image;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// Half of what clients wait after a refusal (`retry.backoff.ms`).
+const NEWS_WAIT: Duration = Duration::from_millis(50);
+
+/// A client that follows a hint can arrive before the entry that elects this broker has taken effect here. True if metadata is
+/// on its way: the request is to be handled again when the mailbox is woken, and must not wait a second time.
+#[cold]
+pub fn awaits_news(broker: &Broker, peer: &Peer) -> bool {
+    let Some(arrived) = broker.metadata.arriving() else { return false };
+    let mailbox = peer.mailbox.clone();
+    peer.has_awaited_news.set(true);
+    tokio::spawn(async move {
+        tokio::select! {
+            _ = arrived => {}
+            () = tokio::time::sleep(NEWS_WAIT) => {}
+        }
+        mailbox.wake();
+    });
+    true
+}
 
 /// The leaders that one answer names.
 pub struct Hints {

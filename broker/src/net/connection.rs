@@ -32,7 +32,7 @@ use guard::Guard;
 use protocol::frame::{self, Cut};
 use protocol::ids::BrokerId;
 use replica::partition::wake::{AckMail, Mailbox};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -51,6 +51,8 @@ pub struct Peer {
     pub who: Arc<Who>,
     pub mailbox: Arc<Mailbox>,
     pub early: RefCell<EarlyBatches>,
+    /// The request at the front has waited for metadata; see `leader_hint::awaits_news`.
+    pub has_awaited_news: Cell<bool>,
 }
 
 /// A request whose answer is not written yet.
@@ -64,7 +66,7 @@ enum Slot {
 /// The request that holds back those behind it.
 enum Current {
     None,
-    /// Waits for a log's first segment, a coordinator's word or a handover; handled from the start again then.
+    /// Waits for a log's first segment, a coordinator's word, a handover or metadata; handled from the start again then.
     Retry(Bytes),
     Fetch(Box<ParkedFetch>),
     Slow(Pin<Box<dyn Future<Output = Answer> + Send>>, dispatch::Started),
@@ -128,7 +130,15 @@ impl Connection {
         let mailbox = ticket.mailbox.clone();
         Connection {
             broker,
-            peer: Peer { address, listener, from: None, who, mailbox, early: RefCell::default() },
+            peer: Peer {
+                address,
+                listener,
+                from: None,
+                who,
+                mailbox,
+                early: RefCell::default(),
+                has_awaited_news: Cell::new(false),
+            },
             ticket,
             stream,
             input: BytesMut::new(),

@@ -49,6 +49,7 @@ pub async fn serve(
         from: Some(from),
         mailbox: Arc::default(),
         early: Default::default(),
+        has_awaited_news: Default::default(),
     };
     let mut waiting = FuturesUnordered::new();
     loop {
