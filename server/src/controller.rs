@@ -12,6 +12,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 const TICK: Duration = Duration::from_millis(50);
+/// While nothing is to be done, and no broker refuses connections.
+const CALM_TICK: Duration = Duration::from_millis(250);
 /// Proposals without an answer. Further ones are dropped, because the controller repeats what the image does not show.
 const PROPOSED_MAX: usize = 64;
 
@@ -63,8 +65,12 @@ pub async fn run(metadata: Metadata, mut controller: Controller, clock: Clock) {
         while proposed.try_join_next().is_some() {}
         let (all, now_ms) = (metadata.liveness(), clock.mono_ms());
         let commands = controller.tick(now_ms, &image, |id| contact(&all, id, now_ms));
+        let is_calm = commands.is_empty() && all.iter().all(|l| l.refused_ms.is_none());
         for command in commands.into_iter().take(PROPOSED_MAX.saturating_sub(proposed.len())) {
             proposed.spawn(propose(metadata.clone(), term, command));
+        }
+        if is_calm && tokio::time::timeout(CALM_TICK, changes.changed()).await.is_err() {
+            continue;
         }
         tokio::time::sleep(TICK).await;
     }
