@@ -44,6 +44,13 @@ pub fn led(c: &mut Conn, topic: &str) -> Result<usize, String> {
     Ok(partitions.filter(|p| p.error_code == 0 && p.leader_id >= 0).count())
 }
 
+/// True if all replicas of a topic are in sync.
+pub fn is_in_sync(c: &mut Conn, topic: &str) -> Result<bool, String> {
+    let m = metadata(c, Some(topic))?;
+    let mut partitions = m.topics.iter().flat_map(|t| &t.partitions).peekable();
+    Ok(partitions.peek().is_some() && partitions.all(|p| p.isr_nodes.len() == p.replica_nodes.len()))
+}
+
 /// Makes a topic and returns once Metadata shows a leader for each of its partitions.
 pub fn create(c: &mut Conn, topic: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<(), String> {
     let configs =
@@ -53,6 +60,17 @@ pub fn create(c: &mut Conn, topic: &str, partitions: i32, configs: &[(&str, &str
         num_partitions: partitions,
         replication_factor: 1,
         configs: configs.collect(),
+        ..CreatableTopic::default()
+    };
+    create_as(c, topic, wanted, partitions)
+}
+
+/// The same with three replicas each, wherever the cluster places them.
+pub fn create_replicated(c: &mut Conn, topic: &str, partitions: i32) -> Result<(), String> {
+    let wanted = CreatableTopic {
+        name: topic.into(),
+        num_partitions: partitions,
+        replication_factor: 3,
         ..CreatableTopic::default()
     };
     create_as(c, topic, wanted, partitions)
@@ -123,6 +141,11 @@ pub fn wait_serving(c: &mut Conn, topic: &str, partitions: i32) -> Result<(), St
     clock::poll(&format!("{topic} to take requests"), Duration::from_secs(60), || {
         Ok(ends(c, topic, partitions)?.iter().all(Result::is_ok))
     })
+}
+
+/// How many partitions of a topic this broker takes requests for.
+pub fn served(c: &mut Conn, topic: &str, partitions: i32) -> Result<usize, String> {
+    Ok(ends(c, topic, partitions)?.iter().flatten().count())
 }
 
 /// The offset behind the last readable record of each partition, or an error code.

@@ -6,17 +6,14 @@ use crate::broker::{Broker, Recipe};
 use crate::conn::Conn;
 use crate::histogram::Histogram;
 use crate::produce::{Load, Producer};
+use crate::retrying::{BACKOFF, PATIENCE, Retrying};
 use crate::rows::{ANY, Context, Row, Run, metric, most, ms, of_kafka, pace};
-use crate::wire::{self, PRODUCE_VERSION, Produce};
 use crate::{admin, clock, system};
 use protocol::message::k55_describe_quorum::request::{PartitionData, TopicData};
 use protocol::message::k55_describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-/// What Java's client and librdkafka wait before they try again (`retry.backoff.ms`).
-const BACKOFF: Duration = Duration::from_millis(100);
-const PATIENCE: Duration = Duration::from_secs(90);
 /// Producers go on for this long after a kill, because a second pause may follow the first.
 const WATCHED: Duration = Duration::from_secs(4);
 
@@ -55,7 +52,7 @@ pub static ROWS: &[Row] = &[
 ];
 
 /// Brokers 1, 2 and 3. They start together, because none serves without a quorum.
-fn start(c: &Context<'_>) -> Result<Vec<Broker>, String> {
+pub fn start(c: &Context<'_>) -> Result<Vec<Broker>, String> {
     let mut recipes = (1..=3).map(|n| c.recipe(&format!("node-{n}"))).collect::<Result<Vec<_>, _>>()?;
     Recipe::make_voters(&mut recipes);
     let spawned = recipes.iter().map(Recipe::spawn).collect::<Result<Vec<_>, _>>()?;
@@ -63,7 +60,7 @@ fn start(c: &Context<'_>) -> Result<Vec<Broker>, String> {
 }
 
 /// Waits until the cluster is whole; the id of the Raft leader.
-fn whole(conn: &mut Conn) -> Result<i32, String> {
+pub fn whole(conn: &mut Conn) -> Result<i32, String> {
     let partitions = vec![PartitionData { partition_index: 0 }];
     let q = DescribeQuorumRequest {
         topics: vec![TopicData { topic_name: "__cluster_metadata".into(), partitions }],
@@ -73,7 +70,7 @@ fn whole(conn: &mut Conn) -> Result<i32, String> {
         let a: DescribeQuorumResponse = conn.call(55, 1, &q)?;
         let quorum = a.topics.iter().flat_map(|t| &t.partitions).find(|p| p.current_voters.len() == 3);
         leader = quorum.map_or(-1, |p| p.leader_id);
-        Ok(leader > 0 && admin::metadata(conn, None)?.brokers.len() == 3)
+        Ok(leader > 0 && admin::metadata(conn, None)?.brokers.len() >= 3)
     })?;
     Ok(leader)
 }
@@ -119,62 +116,16 @@ fn ack(c: &Context<'_>) -> Result<Vec<f64>, String> {
     Ok(vec![h.ms(50.0), h.ms(99.0), over(f.ms(50.0)), over(shared), shared, f.ms(50.0), f.ms(99.0), trip])
 }
 
-/// A producer of one partition that looks for the leader again after each error, as client libraries do.
-struct Retrying {
-    topic: String,
-    /// A broker that stays.
-    guide: Conn,
-    leader: Option<Conn>,
-    request: Produce,
-    errors: u32,
-}
-
-impl Retrying {
-    /// Makes a topic on these brokers and returns after its first acknowledgement.
-    fn of_new_topic(guide: &Broker, topic: String, replicas: &[i32]) -> Result<Retrying, String> {
-        let mut guide = guide.connect()?;
-        admin::create_on(&mut guide, &topic, replicas)?;
-        let batch = wire::batch(1, 100, clock::wall().as_millis() as i64)?;
-        let request = Produce::new(&topic, 0, -1, &batch, guide.version(0, PRODUCE_VERSION)?)?;
-        let mut producer = Retrying { topic, guide, leader: None, request, errors: 0 };
+/// The longest time between two acknowledgements, and the number of errors.
+fn watch(mut producer: Retrying, killed: &OnceLock<Instant>) -> Result<(Duration, u32), String> {
+    let (mut last, mut longest) = (clock::now(), Duration::ZERO);
+    while killed.get().is_none_or(|at| last < *at + WATCHED) {
+        clock::sleep(Duration::from_millis(10));
         producer.acknowledged()?;
-        Ok(Retrying { errors: 0, ..producer })
+        longest = longest.max(last.elapsed());
+        last = clock::now();
     }
-
-    fn find_leader(&mut self) -> Result<Conn, String> {
-        let m = admin::metadata(&mut self.guide, Some(&self.topic))?;
-        let id = m.topics.iter().flat_map(|t| &t.partitions).map(|p| p.leader_id).next();
-        let leader = m.brokers.iter().find(|b| Some(b.node_id) == id).ok_or("no leader")?;
-        Conn::open(&format!("{}:{}", leader.host.as_str(), leader.port))
-    }
-
-    fn attempt(&mut self) -> Result<(), String> {
-        let mut conn = self.leader.take().map_or_else(|| self.find_leader(), Ok)?;
-        conn.sender.send(&self.request.frame)?;
-        self.request.check.answer(conn.receiver.receive()?)?;
-        self.leader = Some(conn);
-        Ok(())
-    }
-
-    fn acknowledged(&mut self) -> Result<(), String> {
-        clock::poll_every(BACKOFF, "an acknowledgement", PATIENCE, || {
-            let is_acknowledged = self.attempt().is_ok();
-            self.errors += u32::from(!is_acknowledged);
-            Ok(is_acknowledged)
-        })
-    }
-
-    /// The longest time between two acknowledgements, and the number of errors.
-    fn watch(mut self, killed: &OnceLock<Instant>) -> Result<(Duration, u32), String> {
-        let (mut last, mut longest) = (clock::now(), Duration::ZERO);
-        while killed.get().is_none_or(|at| last < *at + WATCHED) {
-            clock::sleep(Duration::from_millis(10));
-            self.acknowledged()?;
-            longest = longest.max(last.elapsed());
-            last = clock::now();
-        }
-        Ok((longest, self.errors))
-    }
+    Ok((longest, producer.errors))
 }
 
 /// Kills a broker under load: the longest pause of any partition, and the errors of one that has no replica there. Only the
@@ -192,7 +143,7 @@ fn kill_one(brokers: &mut Vec<Broker>, is_raft_leader: bool) -> Result<(Duration
     }
     let killed = OnceLock::new();
     let seen = std::thread::scope(|s| {
-        let threads: Vec<_> = producers.into_iter().map(|p| s.spawn(|| p.watch(&killed))).collect();
+        let threads: Vec<_> = producers.into_iter().map(|p| s.spawn(|| watch(p, &killed))).collect();
         clock::sleep(Duration::from_secs(2));
         killed.get_or_init(clock::now);
         victim.kill()?;

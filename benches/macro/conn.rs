@@ -6,6 +6,7 @@
 use crate::{tls, wire};
 use protocol::Message;
 use protocol::message::k18_api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use rustix::net::RecvFlags;
 use std::io::{ErrorKind, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
@@ -133,6 +134,13 @@ impl Conn {
             .tls
             .map_or(Ok(()), |session| session.close())
             .map_err(|e| format!("closing a connection: {e}"))
+    }
+
+    /// False if the broker has closed it. Nothing may be in flight.
+    pub fn is_open(&self) -> bool {
+        let peeked =
+            rustix::net::recv(&self.receiver.stream, &mut [0u8], RecvFlags::PEEK | RecvFlags::DONTWAIT);
+        peeked.is_err_and(|e| e == rustix::io::Errno::AGAIN)
     }
 
     /// True if a broker accepts connections there; any other trouble is an error.

@@ -14,6 +14,8 @@ use std::time::Instant;
 
 /// A consumer's long poll, as clients have it by default.
 const POLL_WAIT_MS: i32 = 500;
+const USUAL: FetchBounds =
+    FetchBounds { partition_bytes: 1 << 20, max_bytes: 50 << 20, min_bytes: 1, max_wait_ms: POLL_WAIT_MS };
 
 pub struct Fetcher {
     conn: Conn,
@@ -84,6 +86,24 @@ impl Fetcher {
     }
 }
 
+/// Reads `bytes` of a topic's first partition from `offset` on while they are written, as a consumer with default settings.
+pub fn tail(address: &str, topic: &str, mut offset: i64, bytes: u64) -> Result<(), String> {
+    let (mut conn, mut request) = (Conn::open(address)?, Fetch::new(topic, 0..1, &USUAL)?);
+    let (began, mut got) = (clock::now(), 0);
+    while got < bytes {
+        if began.elapsed() > Until::bytes(bytes).time {
+            return Err(format!("the consumer got {got} of {bytes} bytes"));
+        }
+        request.set_offset(0, offset)?;
+        conn.sender.send(&request.frame)?;
+        wire::fetched(conn.receiver.receive()?, |_, records| {
+            got += wire::whole_len(records) as u64;
+            offset = wire::next_offset(records).unwrap_or(offset);
+        })?;
+    }
+    Ok(())
+}
+
 /// Produces at a fixed rate and measures, for each record, from its due time until a waiting consumer has it.
 pub fn delivery(address: &str, load: &Load, pace: &Pace) -> Result<(Done, Histogram), String> {
     let single = Load { records: 1, partitions: 1, record_size: load.record_size.max(8), ..load.clone() };
@@ -91,13 +111,7 @@ pub fn delivery(address: &str, load: &Load, pace: &Pace) -> Result<(Done, Histog
     let mut conn = Conn::open(address)?;
     let start = admin::latest(&mut conn, &single.topic, 1)?;
     let start = start.first().copied().ok_or("no partition")?;
-    let bounds = FetchBounds {
-        partition_bytes: 1 << 20,
-        max_bytes: 50 << 20,
-        min_bytes: 1,
-        max_wait_ms: POLL_WAIT_MS,
-    };
-    let mut request = Fetch::new(&single.topic, 0..1, &bounds)?;
+    let mut request = Fetch::new(&single.topic, 0..1, &USUAL)?;
     request.set_offset(0, start)?;
     let total = (pace.rate * (pace.warm_up + pace.time).as_secs_f64()) as u64;
     let (tell, told) = mpsc::sync_channel(1);

@@ -2,12 +2,13 @@
 //! `cargo xtask compare` build and call it.
 //!
 //! One mode a file: `produce`, `fetch` (with delivery to a waiting consumer), `crowd`, `transactions`, `members`,
-//! `compaction`, `lake`, `security`; `rows` is the table,
+//! `compaction`, `lake`, `security`, and on three brokers `cluster`, `replicated` and `changes`; `rows` is the table,
 //! `compare` runs it, `report` and `plot` show it. `wire`, `conn` and `tls` are the client, `system` reads /proc.
 
 mod acls;
 mod admin;
 mod broker;
+mod changes;
 mod clock;
 mod cluster;
 mod compaction;
@@ -21,7 +22,9 @@ mod many;
 mod members;
 mod plot;
 mod produce;
+mod replicated;
 mod report;
+mod retrying;
 mod rows;
 mod security;
 mod system;

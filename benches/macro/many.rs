@@ -13,7 +13,7 @@ use std::time::Duration;
 
 const TOPIC: &str = "of.groups";
 /// Kafka refuses to make 10,000 partitions with one request.
-const AT_ONCE: i32 = 2_000;
+pub const AT_ONCE: i32 = 2_000;
 
 /// `n` partitions of topics with 2,000 each: made, then led after a restart.
 pub fn partitions(c: &Context<'_>, n: i32) -> Result<Vec<f64>, String> {

@@ -140,17 +140,20 @@ impl Producer {
         Ok(Producer { conn, requests, load: load.clone(), correlation: 0, at })
     }
 
+    /// Bytes of the batch in each request.
+    pub fn batch_len(&self) -> u64 {
+        self.requests.first().map_or(0, Produce::batch_len) as u64
+    }
+
     fn count(&self, done: &mut Done) {
-        let batch = self.requests.first().map_or(0, Produce::batch_len);
         done.records = done.requests * self.load.records as u64;
-        done.bytes = done.requests * batch as u64;
+        done.bytes = done.requests * self.batch_len();
     }
 
     /// Keeps `in_flight` requests on the wire until the bound is reached and everything is answered.
     pub fn saturate(&mut self, until: Until) -> Result<Done, String> {
         let mut done = Done::default();
-        let batch = self.requests.first().map_or(1, Produce::batch_len) as u64;
-        let wanted = (until.bytes / batch.max(1)).max(1);
+        let wanted = (until.bytes / self.batch_len().max(1)).max(1);
         let mut sent = 0u64;
         let mut waiting: VecDeque<Instant> = VecDeque::with_capacity(self.load.in_flight);
         let began = clock::now();

@@ -54,6 +54,10 @@ impl Metric {
     pub const fn durable(self, floor: Goal, aim: Goal) -> Metric {
         Metric { durable: (floor, aim), ..self }
     }
+    /// The same goals, relaxed or durable.
+    pub const fn always(self, floor: Goal, aim: Goal) -> Metric {
+        self.relaxed(floor, aim).durable(floor, aim)
+    }
     pub fn goals(&self, flavour: Flavour) -> (Goal, Goal) {
         if flavour == Flavour::Relaxed { self.relaxed } else { self.durable }
     }
@@ -115,7 +119,7 @@ impl Context<'_> {
     }
 }
 
-const CPU_GB: &str = "CPU-s/GB";
+pub const CPU_GB: &str = "CPU-s/GB";
 
 pub static ROWS: &[Row] = &[
     Row {
@@ -167,7 +171,7 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "fetch-16mib",
         title: "fetch, hot, 16 MiB a partition",
-        metrics: &[metric("cpu", CPU_GB).relaxed(most(0.22), most(0.15)), metric("rate", "MB/s")],
+        metrics: &[metric("cpu", CPU_GB).relaxed(both(0.22, 0.9), both(0.15, 0.75)), metric("rate", "MB/s")],
         only_lipno: false,
         once: true,
         run: Run::Shared(|c| fetch_hot(c, 16 << 20)),

@@ -250,6 +250,13 @@ impl ProduceCheck {
         code.map(|c| i16::from_be_bytes(*c)).ok_or_else(|| "an answer to produce is too short".into())
     }
 
+    /// The leader's id and epoch that a refusal names (KIP-951).
+    pub fn hint(&self, frame: &[u8]) -> Option<(i32, i32)> {
+        let a: ProduceResponse = answer(0, self.version, frame).ok()?;
+        let leader = &a.responses.first()?.partition_responses.first()?.current_leader;
+        (leader.leader_id >= 0).then_some((leader.leader_id, leader.leader_epoch))
+    }
+
     /// Refuses an answer that carries an error.
     pub fn answer(&self, answer: &[u8]) -> Result<(), String> {
         let one_topic = answer.get(5) == Some(&2);
@@ -290,17 +297,24 @@ pub fn stamps(records: &[u8], value_len: usize, mut each: impl FnMut(u64)) -> Re
     Ok(())
 }
 
+/// The header and the length of each whole batch in `records`.
+fn whole_batches(mut records: &[u8]) -> impl Iterator<Item = (BatchHeader, usize)> {
+    std::iter::from_fn(move || {
+        let h = BatchHeader::read(records)?;
+        let len = h.total_len()?;
+        records = records.get(len..)?;
+        Some((h, len))
+    })
+}
+
 /// The offset behind the last whole batch in `records`.
 pub fn next_offset(records: &[u8]) -> Option<i64> {
-    let (mut rest, mut next) = (records, None);
-    while let Some((h, len)) = BatchHeader::read(rest).and_then(|h| Some((h, h.total_len()?))) {
-        if rest.len() < len {
-            break;
-        }
-        next = Some(h.next_offset());
-        rest = rest.get(len..).unwrap_or_default();
-    }
-    next
+    whole_batches(records).last().map(|(h, _)| h.next_offset())
+}
+
+/// Bytes of the whole batches in `records`.
+pub fn whole_len(records: &[u8]) -> usize {
+    whole_batches(records).map(|(_, len)| len).sum()
 }
 
 /// A fetch request for some partitions of one topic, without a session.
