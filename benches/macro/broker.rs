@@ -265,6 +265,12 @@ impl Recipe {
         self.dir.with_extension("log")
     }
 
+    fn last_words(&self) -> String {
+        let printed = self.printed().unwrap_or_else(|e| e);
+        let lines: Vec<&str> = printed.lines().filter(|line| !line.starts_with('\t')).collect();
+        lines.get(lines.len().saturating_sub(10)..).unwrap_or_default().join("\n")
+    }
+
     /// What the broker printed.
     pub fn printed(&self) -> Result<String, String> {
         fs::read_to_string(self.log_path()).map_err(|e| format!("{}: {e}", self.log_path().display()))
@@ -282,7 +288,8 @@ impl Broker {
 
     /// Returns once it answers Metadata.
     pub fn answering(mut self) -> Result<Broker, String> {
-        self.wait_ready().map_err(|e| format!("{e}; see {}", self.recipe.log_path().display()))?;
+        // The log goes with the scratch folder, so its end is shown here.
+        self.wait_ready().inspect_err(|_| eprintln!("{}", self.recipe.last_words()))?;
         self.ready = self.began.elapsed();
         Ok(self)
     }

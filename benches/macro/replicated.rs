@@ -69,6 +69,9 @@ fn write(leader: &Broker, producer: &mut Producer, bytes: u64, is_read: bool) ->
 fn cost(c: &Context<'_>, brokers: &[Broker]) -> Result<(f64, f64), String> {
     let leader = brokers.first().ok_or("no broker")?;
     admin::wait_serving(&mut leader.connect()?, TOPIC, 1)?;
+    // A JVM compiles what was called some thousand times, which large batches alone would take long to reach.
+    let small = Until { bytes: 400_000_000, time: c.seconds(15, 1) };
+    Producer::open(&leader.address, &Load::batches(TOPIC, 1, 16_384, 1024), 0)?.saturate(small)?;
     let mut producer = Producer::open(&leader.address, &Load::batches(TOPIC, 1, 1_000_000, 1024), 0)?;
     write(leader, &mut producer, c.pick(1_200_000_000, 50_000_000), true)?;
     let (mut alone, mut read) = (Vec::new(), Vec::new());
