@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 /// Longest wait for a broker's first answer.
 const START_MAX: Duration = Duration::from_secs(180);
 const STOP_MAX: Duration = Duration::from_secs(60);
+const SECRET: (&str, &str) = ("LIPNO_CLUSTER_SECRET", "only for a benchmark on loopback");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
 pub enum System {
@@ -222,9 +223,44 @@ impl Recipe {
             r.settings.push(format!("controller.quorum.voters={}", voters.join(",")));
             if r.system != System::Kafka {
                 r.settings.push(format!("peer.listener=127.0.0.1:{}", r.ports.1));
-                r.env.push(("LIPNO_CLUSTER_SECRET", "only for a benchmark on loopback"));
+                r.env.push(SECRET);
             }
         }
+    }
+
+    /// Makes this a further broker of the cluster in which `voter` votes.
+    pub fn joining(mut self, id: i32, voter: &Recipe) -> Recipe {
+        self.settings.push(format!("node.id={id}"));
+        if self.system != System::Kafka {
+            self.env.push(SECRET);
+            let own = format!("peer.listener=127.0.0.1:{}", self.ports.1);
+            return self.with(&own).with(&format!("cluster.join=127.0.0.1:{}", voter.ports.1));
+        }
+        let voters = voter.settings.iter().filter(|s| s.starts_with("controller.quorum.voters="));
+        self.settings.extend(voters.cloned());
+        let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{}", self.ports.0);
+        self.with("process.roles=broker").with(&listeners).with(&format!("advertised.{listeners}"))
+    }
+
+    /// Runs `lipno cluster WORDS` on this broker's folder, to its end.
+    pub fn cluster_command(&self, words: &[&str]) -> Result<(), String> {
+        let mut command = self.command(&lipno_binary(self.system)?.display().to_string());
+        let out = command.arg("--data-dir").arg(&self.dir).arg("cluster").args(words).output();
+        let out = out.map_err(|e| format!("lipno cluster: {e}"))?;
+        let why = || format!("lipno cluster {}: {}", words.join(" "), String::from_utf8_lossy(&out.stderr));
+        out.status.success().then_some(()).ok_or_else(why)
+    }
+
+    fn command(&self, program: &str) -> Command {
+        let mut command = Command::new(program);
+        // To the broker every LIPNO_* variable is a config, and ours are not.
+        for (name, _) in std::env::vars_os() {
+            if name.to_string_lossy().starts_with("LIPNO_") {
+                command.env_remove(name);
+            }
+        }
+        command.envs(self.env.iter().copied()).stdin(Stdio::null());
+        command
     }
 
     /// Starts the broker and returns once it answers Metadata.
@@ -245,15 +281,8 @@ impl Recipe {
         let (program, args) = words.split_first().ok_or("no command to start the broker")?;
         let log = fs::File::create(self.log_path()).map_err(|e| e.to_string())?;
         let err = log.try_clone().map_err(|e| e.to_string())?;
-        let mut command = Command::new(program);
-        command.args(args).stdin(Stdio::null()).stdout(log).stderr(err);
-        // To the broker every LIPNO_* variable is a config, and ours are not.
-        for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("LIPNO_") {
-                command.env_remove(name);
-            }
-        }
-        command.envs(self.env.iter().copied());
+        let mut command = self.command(program);
+        command.args(args).stdout(log).stderr(err);
         let began = clock::now();
         let child = command.spawn().map_err(|e| format!("{program}: {e}"))?;
         let scheme = if self.is_encrypted { tls::SCHEME } else { "" };

@@ -3,15 +3,22 @@
 //! Invariant: the producers run through all steps of a row, and a record counts for the step in which it was acknowledged.
 //! Called by `compare`.
 
-use crate::broker::Broker;
+use crate::broker::{Broker, System};
 use crate::cluster::{start, whole};
 use crate::conn::Conn;
 use crate::histogram::Histogram;
+use crate::produce::{Load, Producer, Until};
 use crate::retrying::{BACKOFF, PATIENCE, Retrying};
 use crate::rows::{Context, Row, Run, metric, most, ms};
-use crate::{admin, clock};
+use crate::{admin, clock, system};
 use protocol::message::k43_elect_leaders::request::TopicPartitions;
 use protocol::message::k43_elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
+use protocol::message::k45_alter_partition_reassignments::request::{
+    ReassignablePartition, ReassignableTopic,
+};
+use protocol::message::k45_alter_partition_reassignments::{
+    AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
+};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -19,20 +26,43 @@ use std::time::Duration;
 const OVER: usize = usize::MAX;
 /// Producers go on for this long after a step, because a pause may follow it.
 const WATCHED: Duration = Duration::from_secs(1);
+/// The replicas of eight topics on three brokers, and on four. Kafka has no planner, so it is given the second.
+const ON_THREE: [[i32; 3]; 8] =
+    [[1, 2, 3], [2, 3, 1], [3, 1, 2], [1, 3, 2], [2, 1, 3], [3, 2, 1], [1, 2, 3], [2, 3, 1]];
+const ON_FOUR: [[i32; 3]; 8] =
+    [[1, 2, 4], [2, 3, 4], [3, 1, 4], [1, 3, 4], [2, 1, 3], [3, 2, 1], [4, 2, 3], [4, 2, 1]];
 
-pub static ROWS: &[Row] = &[Row {
-    name: "cluster-restart",
-    title: "three replicas: longest time without an ack in a clean restart",
-    metrics: &[
-        metric("of a broker", "ms").always(most(300.0), most(100.0)),
-        metric("of the Raft leader", "ms").always(most(300.0), most(100.0)),
-        metric("while preferred leaders return", "ms").always(most(300.0), most(100.0)),
-        metric("without a change", "ms"),
-    ],
-    only_lipno: false,
-    once: true,
-    run: Run::Own(restart),
-}];
+pub static ROWS: &[Row] = &[
+    Row {
+        name: "cluster-restart",
+        title: "three replicas: longest time without an ack in a clean restart",
+        metrics: &[
+            metric("of a broker", "ms").always(most(300.0), most(100.0)),
+            metric("of the Raft leader", "ms").always(most(300.0), most(100.0)),
+            metric("while preferred leaders return", "ms").always(most(300.0), most(100.0)),
+            metric("without a change", "ms"),
+        ],
+        only_lipno: false,
+        once: true,
+        run: Run::Own(restart),
+    },
+    Row {
+        name: "cluster-moves",
+        title: "three replicas: p99 of produce at 1,000/s while replicas move",
+        metrics: &[
+            metric("a broker is added, over without", "x").always(most(2.0), most(1.3)),
+            metric("it is drained, over without", "x").always(most(2.0), most(1.3)),
+            metric("p99 without", "ms"),
+            metric("p99 while it is added", "ms"),
+            metric("p99 while it is drained", "ms"),
+            metric("adding takes", "s"),
+            metric("draining takes", "s"),
+        ],
+        only_lipno: false,
+        once: true,
+        run: Run::Own(moves),
+    },
+];
 
 /// What the producers saw in one step.
 #[derive(Clone, Default)]
@@ -140,4 +170,79 @@ fn restart(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let [calm, broker, back] = restart_one(&mut brokers, false)?.map(|seen| seen.pause);
     let [calm_again, leader, back_again] = restart_one(&mut brokers, true)?.map(|seen| seen.pause);
     Ok([broker, leader, back.max(back_again), calm.max(calm_again)].map(ms).to_vec())
+}
+
+/// Gives each topic these replicas, as `kafka-reassign-partitions` does, and returns when it has them.
+fn reassign(conn: &mut Conn, topics: &[String], plan: [[i32; 3]; 8]) -> Result<(), String> {
+    let wanted = |(topic, replicas): (&String, [i32; 3])| ReassignableTopic {
+        name: topic.as_str().into(),
+        partitions: vec![ReassignablePartition { partition_index: 0, replicas: Some(replicas.to_vec()) }],
+    };
+    let q = AlterPartitionReassignmentsRequest {
+        timeout_ms: 60_000,
+        topics: topics.iter().zip(plan).map(wanted).collect(),
+        ..Default::default()
+    };
+    let a: AlterPartitionReassignmentsResponse = conn.call(45, 0, &q)?;
+    let mut codes =
+        a.responses.iter().flat_map(|t| &t.partitions).map(|p| p.error_code).chain([a.error_code]);
+    if let Some(code) = codes.find(|code| *code != 0) {
+        return Err(format!("moving replicas: error {code}"));
+    }
+    topics.iter().zip(plan).try_for_each(|(topic, replicas)| {
+        clock::poll_every(BACKOFF, "the end of a move", PATIENCE, || {
+            let m = admin::metadata(conn, Some(topic))?;
+            Ok(m.topics.iter().flat_map(|t| &t.partitions).any(|p| p.replica_nodes == replicas))
+        })
+    })
+}
+
+/// Replicas of the topics on broker 4.
+fn on_fourth(conn: &mut Conn, topics: &[String]) -> Result<usize, String> {
+    let all = topics.iter().map(|topic| admin::metadata(conn, Some(topic))).collect::<Result<Vec<_>, _>>()?;
+    let partitions = all.iter().flat_map(|m| &m.topics).flat_map(|t| &t.partitions);
+    Ok(partitions.filter(|p| p.replica_nodes.contains(&4)).count())
+}
+
+fn moves(c: &Context<'_>) -> Result<Vec<f64>, String> {
+    let brokers = start(c)?;
+    let guide = brokers.first().ok_or("no broker")?;
+    let mut conn = guide.connect()?;
+    whole(&mut conn)?;
+    let topics: Vec<String> = (0..ON_THREE.len()).map(|i| format!("moved-{i}")).collect();
+    let mut producers = Vec::new();
+    for (topic, replicas @ [leader, ..]) in topics.iter().zip(ON_THREE) {
+        producers.push(Retrying::of_new_topic(guide, topic.clone(), &replicas)?);
+        let leader = brokers.get(leader as usize - 1).ok_or("no broker")?;
+        let backlog = Until::bytes(c.pick(100_000_000, 30_000_000));
+        Producer::open(&leader.address, &Load::batches(topic, 1, 1_000_000, 1024), 0)?.saturate(backlog)?;
+    }
+    // Before the load, because on a machine of its own its start would take nobody's processor.
+    let _fourth = c.recipe("node-4")?.joining(4, &guide.recipe).start()?;
+    clock::poll("four brokers", PATIENCE, || Ok(admin::metadata(&mut conn, None)?.brokers.len() == 4))?;
+    system::settle(&guide.recipe.dir)?;
+    let mut took = Vec::new();
+    let seen = under_load(producers, Duration::from_millis(8), |begin| {
+        clock::sleep(c.seconds(8, 1));
+        begin(0);
+        clock::sleep(c.seconds(8, 3));
+        for (step, words, plan) in [(1, &["rebalance"][..], ON_FOUR), (2, &["drain", "4"][..], ON_THREE)] {
+            let began = clock::now();
+            begin(step);
+            match c.system {
+                System::Kafka => reassign(&mut conn, &topics, plan)?,
+                System::Lipno | System::Before => guide.recipe.cluster_command(words)?,
+            }
+            took.push(began.elapsed().as_secs_f64());
+            let (is, planned) =
+                (on_fourth(&mut conn, &topics)?, plan.iter().filter(|p| p.contains(&4)).count());
+            if is != planned {
+                return Err(format!("the fourth broker has {is} replicas instead of {planned}"));
+            }
+            clock::sleep(WATCHED / 2);
+        }
+        Ok(())
+    })?;
+    let [without, added, drained] = seen.map(|seen| seen.latency.ms(99.0));
+    Ok([added / without, drained / without, without, added, drained].into_iter().chain(took).collect())
 }
