@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 /// Longest wait for a broker's first answer.
 const START_MAX: Duration = Duration::from_secs(180);
 const STOP_MAX: Duration = Duration::from_secs(60);
+const HTTP: &str = "http.listeners=127.0.0.1:0";
 const SECRET: (&str, &str) = ("LIPNO_CLUSTER_SECRET", "only for a benchmark on loopback");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
@@ -148,7 +149,7 @@ fn lipno_command(r: &Recipe) -> Result<Vec<String>, String> {
     out.push(r.dir.display().to_string());
     let mut set = vec![
         format!("listeners=PLAINTEXT://127.0.0.1:{}", r.ports.0),
-        "http.listeners=127.0.0.1:0".into(),
+        HTTP.into(),
         format!("write.caching={}", r.flavour == Flavour::Relaxed),
     ];
     if !r.settings.iter().any(|s| s.starts_with("lake.mode=")) {
@@ -245,7 +246,9 @@ impl Recipe {
     /// Runs `lipno cluster WORDS` on this broker's folder, to its end.
     pub fn cluster_command(&self, words: &[&str]) -> Result<(), String> {
         let mut command = self.command(&lipno_binary(self.system)?.display().to_string());
-        let out = command.arg("--data-dir").arg(&self.dir).arg("cluster").args(words).output();
+        // With the broker's own setting it finds the port in the folder; without, it would ask whoever has the default port.
+        command.arg("--data-dir").arg(&self.dir).args(["--set", HTTP]);
+        let out = command.arg("cluster").args(words).output();
         let out = out.map_err(|e| format!("lipno cluster: {e}"))?;
         let why = || format!("lipno cluster {}: {}", words.join(" "), String::from_utf8_lossy(&out.stderr));
         out.status.success().then_some(()).ok_or_else(why)

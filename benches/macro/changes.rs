@@ -73,24 +73,26 @@ struct Seen {
     pause: Duration,
 }
 
-/// Sends a record each `every`, the first after `delay`.
+/// A record is due each `every`, the first after `delay`. One request stands for all that are due, because clients batch.
 fn produce<const STEPS: usize>(
     mut producer: Retrying,
     (delay, every): (Duration, Duration),
     step: &AtomicUsize,
 ) -> Result<[Seen; STEPS], String> {
-    let mut seen = std::array::from_fn(|_| Seen::default());
+    let (mut seen, mut unrecorded) = (std::array::from_fn(|_| Seen::default()), Seen::default());
     let (mut due, mut last) = (clock::now() + delay, clock::now());
     clock::be_punctual()?;
     while step.load(Ordering::Acquire) != OVER {
         clock::wait_until(due);
+        let sent = clock::now();
         producer.acknowledged()?;
         let now = clock::now();
-        if let Some(seen) = seen.get_mut(step.load(Ordering::Acquire)) {
+        let seen = seen.get_mut(step.load(Ordering::Acquire)).unwrap_or(&mut unrecorded);
+        while due <= sent {
             seen.latency.record(now - due);
-            seen.pause = seen.pause.max(now - last);
+            due += every;
         }
-        (due, last) = (due + every, now);
+        (seen.pause, last) = (seen.pause.max(now - last), now);
     }
     Ok(seen)
 }

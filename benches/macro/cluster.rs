@@ -7,7 +7,7 @@ use crate::conn::Conn;
 use crate::histogram::Histogram;
 use crate::produce::{Load, Producer};
 use crate::retrying::{BACKOFF, PATIENCE, Retrying};
-use crate::rows::{ANY, Context, Row, Run, metric, most, ms, of_kafka, pace};
+use crate::rows::{ANY, Context, Goal, Metric, Row, Run, metric, most, ms, of_kafka, pace};
 use crate::{admin, clock, system};
 use protocol::message::k55_describe_quorum::request::{PartitionData, TopicData};
 use protocol::message::k55_describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
@@ -16,6 +16,13 @@ use std::time::{Duration, Instant};
 
 /// Producers go on for this long after a kill, because a second pause may follow the first.
 const WATCHED: Duration = Duration::from_secs(4);
+
+impl Metric {
+    /// The same goals, relaxed or durable.
+    pub const fn always(self, floor: Goal, aim: Goal) -> Metric {
+        self.relaxed(floor, aim).durable(floor, aim)
+    }
+}
 
 pub static ROWS: &[Row] = &[
     Row {
@@ -39,10 +46,8 @@ pub static ROWS: &[Row] = &[
         name: "cluster-failover",
         title: "three replicas: longest time without an ack after kill -9",
         metrics: &[
-            metric("of a broker", "ms").relaxed(most(3e3), most(1e3)).durable(most(3e3), most(1e3)),
-            metric("of the Raft leader", "ms")
-                .relaxed(most(4e3), most(1.5e3))
-                .durable(most(4e3), most(1.5e3)),
+            metric("of a broker", "ms").always(most(3e3), most(1e3)),
+            metric("of the Raft leader", "ms").always(most(4e3), most(1.5e3)),
             metric("errors of a partition without a replica there", ""),
         ],
         only_lipno: false,

@@ -54,10 +54,6 @@ impl Metric {
     pub const fn durable(self, floor: Goal, aim: Goal) -> Metric {
         Metric { durable: (floor, aim), ..self }
     }
-    /// The same goals, relaxed or durable.
-    pub const fn always(self, floor: Goal, aim: Goal) -> Metric {
-        self.relaxed(floor, aim).durable(floor, aim)
-    }
     pub fn goals(&self, flavour: Flavour) -> (Goal, Goal) {
         if flavour == Flavour::Relaxed { self.relaxed } else { self.durable }
     }
