@@ -23,6 +23,8 @@ use storage::Disk;
 pub const VERSION: i16 = 17;
 /// How long the next request waits for the syncs of what the last response brought.
 const GATHER_MS: i64 = 50;
+/// A replica outside the ISR gets no more at once, because acknowledgements of other partitions wait behind its records.
+const CATCH_UP_BYTES_MAX: i32 = 1 << 20;
 /// The shortest and the longest pause of a partition that cannot go on.
 const PAUSE_MS: (i64, i64) = (5, 1_000);
 
@@ -261,6 +263,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
                     return true;
                 }
                 let most = self.replicas.settings().fetch_max_bytes;
+                let most = if standing == Standing::InSync { most } else { most.min(CATCH_UP_BYTES_MAX) };
                 position.partition_max_bytes = turn.map_or(most, |bytes| bytes.min(most.into()) as i32);
                 slot.asked = Some(position.clone());
                 out.push(id, position);

@@ -446,9 +446,10 @@ static GENERAL: &[Definition] = &[
     ),
     int(
         "replica.fetch.max.bytes",
-        "1048576",
+        "4194304",
         Range(1, INT),
-        "Bytes of one partition that a follower fetches at once. A larger batch is fetched whole.",
+        "Bytes of one partition that a follower fetches and syncs at once; 1 MiB at most while it is not in sync. A larger batch \
+         is fetched whole.",
     ),
     int(
         "replica.fetch.response.max.bytes",
