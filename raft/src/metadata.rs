@@ -396,6 +396,22 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn an_entry_is_arriving_until_the_listener_has_returned_from_it() {
+        let (dir, may_return) = (tempfile::tempdir().unwrap(), Arc::new(tokio::sync::Mutex::new(())));
+        let asked = may_return.clone();
+        let listener: Listener = Arc::new(move |_| drop(asked.blocking_lock()));
+        let dir = dir.path().to_path_buf();
+        let start = Start { disk: Arc::new(RealDisk), dir, raft_node: 7, listener, may_form: true };
+        let m = Metadata::start(start).await.unwrap();
+        let busy = may_return.lock().await;
+        m.propose_here(m.leads().unwrap(), Command::AllocateProducerIds { count: 1 }).await.unwrap();
+        let mut arrived = m.arriving().unwrap();
+        assert!(arrived.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        drop(busy);
+        assert!(arrived.await && m.arriving().is_none());
+    }
+
+    #[tokio::test]
     async fn snapshots_replace_the_log() {
         let dir = tempfile::tempdir().unwrap();
         let m = start(dir.path()).await;

@@ -126,6 +126,58 @@ fn an_idle_session_names_nothing_and_an_append_wakes_it() {
     assert_eq!(c.ask(2, 1).unwrap().responses.len(), 1);
 }
 
+/// No broker looks at the partition any more, and a minute has passed.
+fn at_rest() -> Cluster {
+    let mut c = Cluster::new();
+    for n in [1, 2, 3, 1, 2, 3] {
+        assert_eq!(c.tick(n, 10_000), []);
+    }
+    assert!(c.nodes.values().all(|replicas| replicas.is_at_rest()));
+    c
+}
+
+#[test]
+fn a_rest_does_not_count_as_lag_but_what_follows_an_append_does() {
+    let mut c = at_rest();
+    let answer = c.put(1, "b");
+    assert_eq!((c.tick(1, 200), c.tick(1, 9_000), heard(&answer)), (vec![], vec![], None));
+    c.catch_up(2, 1);
+    c.tick(1, 2_000).into_iter().for_each(|command| c.apply(command));
+    assert_eq!((c.isr(), heard(&answer)), (vec![1, 2], stored(1)));
+}
+
+#[test]
+fn a_closed_session_a_failed_log_and_a_silent_controller_each_end_a_rest() {
+    let mut c = at_rest();
+    c.kill(3);
+    assert_eq!((c.tick(1, 200).len(), c.tick(1, 10_001).len()), (0, 1));
+
+    let mut c = at_rest();
+    c.at(2).set_offline("a test");
+    assert!(matches!(c.tick(2, 200)[..], [Command::LoseReplicas { .. }]));
+
+    let mut c = at_rest();
+    c.nodes[&1].tick(c.now, None);
+    assert_eq!(heard(&c.put(1, "b")), Some(Ack::Refused(Refuse::NotLeader)));
+    c.tick(1, 200);
+    assert_eq!(heard(&c.put(1, "b")), None);
+}
+
+#[test]
+fn a_fetch_waits_least_just_after_roles_changed() {
+    let mut c = at_rest();
+    c.fence(1);
+    c.unfence(1);
+    c.catch_up(3, 2);
+    let wait_ms = |c: &mut Cluster| c.connection(3, 2).session.deadline_ms().unwrap() - c.now.mono_ms;
+    let waits = [0, 10, 100, 1_000].map(|ms| {
+        c.tick(2, ms);
+        c.catch_up(3, 2);
+        wait_ms(&mut c)
+    });
+    assert_eq!(waits, [2, 5, 20, 500]);
+}
+
 /// KIP-101 and KIP-207.
 #[test]
 fn what_was_acknowledged_survives_although_no_follower_knew_that() {
@@ -264,6 +316,7 @@ fn the_isr_shrinks_to_min_isr_and_no_further() {
     assert_eq!(c.tick(1, 60_000), [], "nobody lags behind an idle leader");
     let answer = c.put(1, "b");
     c.disk(1);
+    assert_eq!(c.tick(1, 200), [], "the lag counts from here");
     c.tick(1, 10_001).into_iter().for_each(|command| c.apply(command));
     assert_eq!((c.isr().len(), c.tick(1, 10_001), heard(&answer)), (2, vec![], None));
     assert_eq!(heard(&c.produce(1, &numbered(0))), Some(Ack::Refused(Refuse::NotEnoughReplicas)));

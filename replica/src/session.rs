@@ -26,6 +26,8 @@ const WAIT_MS_MAX: i32 = 30_000;
 const BYTES_MAX: i32 = 64 << 20;
 /// For so long after roles changed, the follower may learn that it has more to ask for.
 const HURRY_MS: i64 = 1_000;
+/// Most followers learn it within a moment, and acknowledgements wait for them, so the first waits are the shortest.
+const HURRIED_WAIT_MS_MIN: i64 = 2;
 
 pub(crate) fn partition_id(topic: Uuid, partition: i32) -> TopicPartition {
     TopicPartition { topic: TopicId(topic), partition: PartitionIndex(partition) }
@@ -209,9 +211,10 @@ impl<D: Disk, W: Wake> Session<D, W> {
     /// The monotonic time at which the open request is answered at the latest. It can move closer with each poll.
     pub fn deadline_ms(&self) -> Option<i64> {
         let (came_ms, wait_ms) = self.open?;
-        let is_hurried = came_ms < self.replicas.changed_ms().saturating_add(HURRY_MS);
-        let wait_ms =
-            if is_hurried { wait_ms.min(self.replicas.settings().hurried_wait_ms) } else { wait_ms };
+        let since_ms = came_ms.saturating_sub(self.replicas.changed_ms());
+        let hurried_ms =
+            (since_ms / 2).max(HURRIED_WAIT_MS_MIN).min(self.replicas.settings().hurried_wait_ms);
+        let wait_ms = if since_ms < HURRY_MS { wait_ms.min(hurried_ms) } else { wait_ms };
         Some(self.resume_ms.unwrap_or(i64::MAX).min(came_ms + wait_ms))
     }
 

@@ -4,7 +4,7 @@
 //! the same after they were read; a follower is attached in the lock hold of its fetch, so that it misses no append.
 
 use super::open::behind_lake;
-use super::{Partition, Readable, Released, State, Wake};
+use super::{Awake, Partition, Readable, Released, State, Wake};
 use crate::session::Link;
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch};
@@ -152,6 +152,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     /// Has the followers' parked fetches look at this partition; their tokens are added to `wake`.
     #[inline]
     pub(super) fn call_followers(&self, s: &State<D, W>, wake: &mut Readable<W>) {
+        self.stir(s);
         for (link, token) in &s.links {
             if link.call(self.id) {
                 wake.push(token.clone());
@@ -169,6 +170,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     ) -> Result<Agreement, ErrorCode> {
         let by = link.follower;
         let mut s = self.state.lock();
+        self.stir(&s);
         if q.current_leader_epoch < q.last_fetched_epoch.max(0) || q.fetch_offset < 0 {
             return Err(ErrorCode::INVALID_REQUEST);
         }
@@ -205,6 +207,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if let Some(at) = s.links.iter().position(|(l, _)| Arc::ptr_eq(l, link)) {
             s.links.swap_remove(at);
             s.machine.follower_left(link.follower);
+            self.stir(&s);
         }
     }
 
@@ -271,19 +274,24 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         ErrorCode::KAFKA_STORAGE_ERROR
     }
 
-    /// Looks at the clocks. `me` is this broker with its epoch.
+    /// Looks at the clocks. `me` is this broker with its epoch. It adds itself to `awake` when it needs the next tick.
     pub(crate) fn tick(
         &self,
         now: Now,
         me: (BrokerId, i64),
         controller_heard_ms: Option<i64>,
         cut_off_ms: i64,
+        awake: &Arc<Awake>,
     ) -> Option<Wish> {
         let mut s = self.state.lock();
+        s.resting.set(Some(awake.clone()));
         let view = s.machine.view();
         let (leader_epoch, partition_epoch) = (LeaderEpoch(view.leader_epoch), view.partition_epoch);
         if s.machine.is_offline() || self.dir.is_failed() {
             let may_leave = view.is_in_isr && view.others.iter().any(|p| p.is_in_isr);
+            if may_leave {
+                self.stir(&s);
+            }
             return may_leave.then_some(Wish::Leave(partition_epoch));
         }
         s.machine.isr()?;
@@ -292,6 +300,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let is_more = s.machine.review(now.mono_ms);
         let successor = s.machine.successor(now.mono_ms);
         let followers = s.machine.proposal(now.mono_ms);
+        if !s.machine.rests() {
+            self.stir(&s);
+        }
         if is_more {
             self.announce(s, true);
         }

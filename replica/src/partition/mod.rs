@@ -12,6 +12,7 @@ mod leave;
 pub mod mailbox;
 pub mod open;
 mod repair;
+mod rest;
 mod transactions;
 pub mod wake;
 
@@ -24,6 +25,7 @@ mod sync {
 pub(crate) use follower::{Ask, Standing, Stuck};
 pub use leader::Leading;
 pub(crate) use leader::Wish;
+pub(crate) use rest::Awake;
 
 use crate::config::PartitionConfig;
 use crate::session::Link;
@@ -36,6 +38,7 @@ use rules::clock::Now;
 use rules::partition::{Ack, Ends, PartitionMachine, Plan, Refuse, Until};
 use rules::producer::{Aborted, Origin, Producers};
 use smallvec::SmallVec;
+use std::cell::Cell;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use storage::dir::LogDir;
@@ -77,6 +80,8 @@ struct State<D: Disk, W: Wake> {
     /// As a leader: the sessions of its followers, and how many compactions it began.
     links: Vec<(Arc<Link>, W::Fetch)>,
     cleanings: i32,
+    /// While it is not ticked: where it says that it must be again.
+    resting: Cell<Option<Arc<Awake>>>,
     /// The lake has the offsets below this: none of them is given to a new record.
     in_lake: i64,
     /// As a follower: how the copy stands, and the fetcher while that waits for this log's disk.
@@ -139,6 +144,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             why_offline: String::new(),
             links: Vec::new(),
             cleanings: 0,
+            resting: Cell::new(None),
             in_lake: 0,
             fetcher: None,
             is_leaving: false,
@@ -173,6 +179,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let mut released: Released<W> = SmallVec::new();
         let s = &mut *state;
         let ends = s.machine.ends();
+        self.stir(s);
         if is_more {
             readable.extend(s.machine.parked().cloned());
             s.links.iter().for_each(|(link, _)| link.note(self.id));

@@ -9,7 +9,7 @@ mod start;
 use crate::config::PartitionConfig;
 use crate::pacing::{Paces, Rates};
 use crate::partition::open::Folders;
-use crate::partition::{Partition, Wake, Wish};
+use crate::partition::{Awake, Partition, Wake, Wish};
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use protocol::Uuid;
@@ -54,7 +54,7 @@ impl Default for Settings {
             cut_off_ms: 3_000,
             fetch_wait_ms: 500,
             hurried_wait_ms: 20,
-            fetch_max_bytes: 1 << 20,
+            fetch_max_bytes: 4 << 20,
             response_max_bytes: 10 << 20,
             openers: 8,
         }
@@ -91,6 +91,7 @@ pub struct Replicas<D: Disk, W: Wake> {
     pub(crate) paces: Paces,
     /// Those that have other replicas.
     shared: RwLock<BTreeMap<TopicPartition, (Arc<Partition<D, W>>, Role, Term)>>,
+    awake: Arc<Awake>,
     /// How often `shared` changed, and when it did last.
     changes: AtomicU64,
     changed_ms: AtomicI64,
@@ -114,6 +115,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             left: Mutex::default(),
             paces: Paces::default(),
             shared: RwLock::default(),
+            awake: Arc::default(),
             changes: AtomicU64::new(0),
             changed_ms: AtomicI64::new(i64::MIN),
             watchers: Mutex::default(),
@@ -303,6 +305,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                 } else {
                     let mut shared = self.shared.write();
                     if shared.get(&replica.id).is_none_or(|(_, r, t)| (*r, t.epoch) != (role, epoch)) {
+                        self.awake.lock().insert(replica.id);
                         shared.insert(replica.id, (replica, role, Term { epoch, since: self.changes() }));
                         is_new = true;
                     }
@@ -333,14 +336,31 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         was_shared
     }
 
+    /// Those that do not rest; all while this broker may be cut off or has a failed dir, because nothing tells them of that.
+    fn to_tick(&self, now: Now, controller_heard_ms: Option<i64>) -> Vec<Arc<Partition<D, W>>> {
+        let is_heard =
+            controller_heard_ms.is_some_and(|ms| ms >= now.mono_ms.saturating_sub(self.settings.cut_off_ms));
+        let awake = std::mem::take(&mut *self.awake.lock());
+        let shared = self.shared.read();
+        if is_heard && !self.dirs.iter().any(|d| d.is_failed()) {
+            awake.iter().filter_map(|id| shared.get(id)).map(|(p, ..)| p.clone()).collect()
+        } else {
+            shared.values().map(|(p, ..)| p.clone()).collect()
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn is_at_rest(&self) -> bool {
+        self.awake.lock().is_empty()
+    }
+
     /// Judges followers and leases by the clock, and returns what is to be proposed. Outcomes do not matter: a command comes
     /// again until an image answers it. `controller_heard_ms` is monotonic.
     pub fn tick(&self, now: Now, controller_heard_ms: Option<i64>) -> Vec<Command> {
         let (id, epoch) = self.identity();
-        let shared: Vec<_> = self.shared.read().values().map(|(p, ..)| p.clone()).collect();
         let (mut changes, mut lost) = (Vec::new(), Vec::new());
-        for p in shared {
-            match p.tick(now, (id, epoch), controller_heard_ms, self.settings.cut_off_ms) {
+        for p in self.to_tick(now, controller_heard_ms) {
+            match p.tick(now, (id, epoch), controller_heard_ms, self.settings.cut_off_ms, &self.awake) {
                 Some(Wish::Isr(change)) => changes.push(change),
                 Some(Wish::Leave(partition_epoch)) => lost.push((p.id, partition_epoch)),
                 None => {}

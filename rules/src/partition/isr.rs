@@ -44,6 +44,14 @@ struct Follower {
     target: (i64, i64),
     /// When its end changed.
     moved_ms: i64,
+    /// It had everything when the reviews paused, so it is caught up until the next one.
+    is_credited: bool,
+}
+
+impl Follower {
+    fn has_all(&self, ends: &Ends) -> bool {
+        self.is_asking && self.last.end >= ends.log_end
+    }
 }
 
 #[derive(Debug)]
@@ -82,6 +90,7 @@ impl Isr {
                     caught_up_ms: if peer.is_in_isr { now_ms } else { i64::MIN },
                     target: (i64::MIN, i64::MAX),
                     moved_ms: i64::MIN,
+                    is_credited: false,
                 }),
             }
         }
@@ -131,8 +140,10 @@ impl Isr {
     /// Looks at the clocks, and makes a proposal if the ISR should change and none is open.
     pub(super) fn review(&mut self, ends: &Ends, epoch_start: i64, may_shrink: bool, now_ms: i64) {
         self.now_ms = self.now_ms.max(now_ms);
-        for f in self.followers.iter_mut().filter(|f| f.is_asking && f.last.end >= ends.log_end) {
-            f.caught_up_ms = self.now_ms;
+        for f in &mut self.followers {
+            if std::mem::take(&mut f.is_credited) || f.has_all(ends) {
+                f.caught_up_ms = self.now_ms;
+            }
         }
         let is_wanted = |f: &Follower| match f.peer.is_in_isr {
             true => self.keeps_up(f),
@@ -155,6 +166,17 @@ impl Isr {
             let members = wanted.iter().map(|f| (f.peer.id, f.last.broker_epoch)).collect();
             self.proposal = Some(Proposal { members, sent_ms: None });
         }
+    }
+
+    /// After a review: true if time alone changes nothing, so that reviews may pause until something else does.
+    pub(super) fn rests(&mut self, ends: &Ends) -> bool {
+        let is_settled = |f: &Follower| match f.peer.is_in_isr {
+            true => f.has_all(ends) || (f.peer.live_epoch.is_none() && !f.is_asking),
+            false => !f.is_asking,
+        };
+        let rests = self.proposal.is_none() && self.followers.iter().all(is_settled);
+        self.followers.iter_mut().for_each(|f| f.is_credited = rests && f.has_all(ends));
+        rests
     }
 
     /// The followers of the open proposal, if it is to be sent now.

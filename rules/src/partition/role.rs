@@ -168,6 +168,12 @@ impl<A, F> PartitionMachine<A, F> {
         self.advance()
     }
 
+    /// After `review`: true if no further one is needed until the log, the image or a follower changes, or contact is lost.
+    pub fn rests(&mut self) -> bool {
+        let is_waiting = self.doubt.is_some() || self.is_cut_off || self.is_repairing;
+        self.isr.as_mut().is_none_or(|isr| !is_waiting && isr.rests(&self.ends))
+    }
+
     /// A leader that others can replace takes no writes once it has heard nobody since `since_ms`. `heard_ms` is when it
     /// last heard the controller or any follower.
     pub fn check_contact(&mut self, heard_ms: Option<i64>, since_ms: i64) {
