@@ -125,3 +125,15 @@ fn a_returned_replica_that_was_elected_empty_opens_empty() {
     c.start(3);
     assert_eq!((c.at(3).why_offline(), c.isr()), (None, vec![3]));
 }
+
+#[test]
+fn a_return_after_a_restart_begins_above_a_life_that_left_no_trace() {
+    let mut c = Cluster::without_third();
+    c.checkpoint(3);
+    c.checkpoint(3);
+    c.start(3);
+    c.move_to(&[1, 2, 3]);
+    c.converges_at(1);
+    c.start(3);
+    assert!(c.at(3).reader().generation() > 1);
+}

@@ -191,8 +191,6 @@ pub struct LogDir<D: Disk> {
     pub queue: Queue,
     checkpoints: Mutex<Checkpoints<D>>,
     journal: Mutex<Journal<D>>,
-    /// See `former_generation`.
-    former: BTreeMap<TopicPartition, u32>,
     /// The journal has files of this run.
     writes_journal: AtomicBool,
     logs: Mutex<BTreeMap<TopicPartition, Target>>,
@@ -231,7 +229,6 @@ impl<D: Disk> LogDir<D> {
             path: path.to_path_buf(),
             queue: Queue::default(),
             checkpoints: Mutex::new(checkpoints),
-            former: journal.generations(),
             journal: Mutex::new(journal),
             writes_journal: AtomicBool::new(false),
             logs: Mutex::new(BTreeMap::new()),
@@ -283,9 +280,9 @@ impl<D: Disk> LogDir<D> {
         !self.journal_of(tp).list.is_empty()
     }
 
-    /// The highest generation in which an earlier run wrote something of the log to the journal. The log may be removed since.
-    pub fn former_generation(&self, tp: &TopicPartition) -> Option<u32> {
-        self.former.get(tp).copied()
+    /// The highest generation in which an earlier run wrote something of the log to the journal.
+    pub fn generation_in_journal(&self, tp: &TopicPartition) -> u32 {
+        self.journal_of(tp).list.iter().map(|r| r.generation).max().unwrap_or(0)
     }
 
     /// What the checkpoint says of a log; `None` if it is not listed.

@@ -157,9 +157,6 @@ impl<D: Disk> Journal<D> {
             if file.len()? > FILE_MAX {
                 return Err(LogError::Corrupt(format!("{}: too large for a journal", path.display())));
             }
-            // A mark that empties it may still be in the page cache. A power cut must not bring back runs that this start did
-            // not see, because a replica that returns takes a generation above those that it saw.
-            file.sync_data().map_err(LogError::Sync)?;
             let salt = format::read_head(&path, &file)?;
             if let Some(salt) = salt {
                 let found = format::read_groups(&path, &file, salt)?;
@@ -191,12 +188,6 @@ impl<D: Disk> Journal<D> {
         found.wanted.insert(*tp);
         let list = found.runs.get(tp).cloned().unwrap_or_default();
         Runs { files: found.files.clone(), list }
-    }
-
-    /// The highest generation of each log in what an earlier run left.
-    pub fn generations(&self) -> BTreeMap<TopicPartition, u32> {
-        let all = self.found.iter().flat_map(|found| &found.runs);
-        all.filter_map(|(tp, runs)| Some((*tp, runs.iter().map(|r| r.generation).max()?))).collect()
     }
 
     /// The log has everything itself now, synced.

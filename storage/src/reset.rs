@@ -29,8 +29,8 @@ impl<D: Disk> Log<D> {
         self.cuts = Cuts::of_reset(generation);
     }
 
-    /// For a log without a folder: its records will be told from those that a removed log of the partition had up to this
-    /// generation, which the journal may still hold.
+    /// For a log without files: its records will be told from those that a removed log of the partition had up to this
+    /// generation. The journal may still hold these, also where it was emptied: a torn write uncovers what lies behind it.
     pub fn begin_after(&mut self, generation: u32) {
         if !wrong::is(Rule::ReturnInSameGeneration) {
             self.cuts = Cuts::of_reset(generation.saturating_add(1));

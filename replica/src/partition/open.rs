@@ -94,7 +94,7 @@ pub fn open<D: Disk>(
     });
     opened.unwrap_or_else(|e| {
         let mut log = Log::empty(at.dir.files.clone(), at.dir.folder(tp), config, start);
-        log.set_former_generation(generation.max(at.dir.former_generation(tp).unwrap_or(0)));
+        log.set_former_generation(generation.max(at.dir.generation_in_journal(tp)));
         Opened {
             log,
             producers: Producers::default(),
@@ -111,7 +111,7 @@ pub fn place_new<D: Disk>(dirs: &[Arc<LogDir<D>>], tp: &TopicPartition) -> Optio
     // After an error the log is opened, which tells the reason.
     let has_folder = |d: &LogDir<D>| d.disk.exists(&d.folder(tp)).unwrap_or(true);
     let found = dirs.iter().find(|d| !d.is_failed() && has_folder(d));
-    let traced = || dirs.iter().find(|d| d.is_listed(tp) || d.former_generation(tp).is_some());
+    let traced = || dirs.iter().find(|d| d.is_listed(tp));
     let dir = found.or_else(traced).or_else(|| emptiest(dirs))?.clone();
     Some(Placement { is_listed: dir.is_listed(tp), has_folder: found.is_some(), dir })
 }
@@ -120,17 +120,35 @@ fn emptiest<D: Disk>(dirs: &[Arc<LogDir<D>>]) -> Option<&Arc<LogDir<D>>> {
     dirs.iter().min_by_key(|d| (d.is_failed(), d.placed()))
 }
 
-/// The log of a replica that is being added and has no folder. What the dir knows of it is from a former life, and void.
-pub fn begin<D: Disk>(at: &Placement<D>, tp: &TopicPartition, config: LogConfig) -> Opened<D> {
-    let mut log = Log::empty(at.dir.files.clone(), at.dir.folder(tp), config, 0);
-    let (listed, why_offline) = match at.dir.checkpoint_of(tp) {
-        Ok(record) => (record.map(|c| c.generation), None),
-        Err(e) => (None, Some(e.to_string())),
+/// The log of a replica that is being added. Without a folder it is empty, whatever the dir knows of a former life. `former` is
+/// above all generations of such a life, if there can have been one.
+pub fn open_new<D: Disk>(
+    at: &Placement<D>,
+    tp: &TopicPartition,
+    config: LogConfig,
+    former: Option<u32>,
+    now: Now,
+) -> Opened<D> {
+    let mut opened = if at.has_folder {
+        open(at, tp, config, None, now)
+    } else {
+        let log = Log::empty(at.dir.files.clone(), at.dir.folder(tp), config, 0);
+        Opened { log, producers: Producers::default(), stable: 0, cut_bytes: 0, why_offline: None }
     };
-    if let Some(generation) = listed.max(at.dir.former_generation(tp)) {
-        log.begin_after(generation);
+    // A crash can leave a folder that has nothing yet.
+    let is_blank = !opened.has_data() && opened.log.generation() == 0;
+    if let Some(former) = former.filter(|_| is_blank || opened.why_offline.is_some()) {
+        opened.log.begin_after(former.max(opened.log.generation()));
     }
-    Opened { log, producers: Producers::default(), stable: 0, cut_bytes: 0, why_offline }
+    opened
+}
+
+/// A generation above those of all logs that a broker has had of a partition and removed. Each cut needs an election, and each
+/// election and move raises the partition epoch, so this needs no note on disk.
+pub fn former_generation(p: &raft::Partition) -> Option<u32> {
+    const PER_EPOCH: u32 = 256;
+    const EPOCHS: u32 = (1 << 31) / PER_EPOCH;
+    p.removed_in.map(|_| p.partition_epoch.unsigned_abs() % EPOCHS * PER_EPOCH)
 }
 
 pub(super) fn behind_lake(in_lake: i64, end: i64) -> String {

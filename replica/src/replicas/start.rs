@@ -32,15 +32,16 @@ pub(super) struct Unopened<D: Disk> {
     is_only: bool,
     /// The replica is being added, so it has nothing unless it has a folder.
     is_new: bool,
+    former_generation: Option<u32>,
     in_lake: Option<i64>,
 }
 
 impl<D: Disk> Unopened<D> {
     pub(super) fn open<W: Wake>(self, now: Now) -> (Arc<Partition<D, W>>, Found) {
-        let Unopened { id, topic, config, at, is_only, is_new, in_lake } = self;
+        let Unopened { id, topic, config, at, is_only, is_new, former_generation, in_lake } = self;
         // One of several replicas may be behind the lake until it is to lead.
-        let opened = match is_new && !at.has_folder {
-            true => open::begin(&at, &id, config.load().log),
+        let opened = match is_new {
+            true => open::open_new(&at, &id, config.load().log, former_generation, now),
             false => open::open(&at, &id, config.load().log, in_lake.filter(|_| is_only), now),
         };
         if opened.cut_bytes > 0 {
@@ -120,6 +121,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         let here = self.of_topic(t.id);
         let mut shared = self.any_of(t.id).map(|p| (p.topic.clone(), p.config.clone()));
         let lake = image.lake.get(&t.id);
+        let has_lost_dirs = image.brokers.get(&self.me).is_some_and(|b| b.has_lost_dirs);
         let mut out = Vec::new();
         for (index, p) in (0..).zip(&t.partitions).filter(|(_, p)| p.replicas.contains(&self.me)) {
             let id = TopicPartition { topic: t.id, partition: PartitionIndex(index) };
@@ -131,13 +133,26 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                 if is_new { open::place_new(&self.dirs, &id) } else { open::place(&self.dirs, folders, &id) };
             let Some(at) = at else { break };
             // An operator may have elected it before it had a folder. What the journal has is then of its former life, too.
-            let is_new = is_new || (p.removed_in.is_some() && p.unclean_epoch.is_some() && !at.is_listed);
+            let is_new = is_new
+                || (p.removed_in.is_some() && p.unclean_epoch.is_some() && !at.is_listed && !at.has_folder);
             at.dir.place();
             let first = || (Arc::from(t.name.as_str()), Arc::new(ArcSwap::from_pointee(config_of(t))));
             let (topic, config) = shared.get_or_insert_with(first).clone();
-            let in_lake =
-                lake.and_then(|l| l.offsets.get(&index).copied()).filter(|_| p.unclean_epoch.is_none());
-            out.push(Unopened { id, topic, config, at, is_only: p.replicas.len() == 1, is_new, in_lake });
+            // A replica that was on a lost disk is reported as gone, and must be able to lead by an unclean election.
+            let is_lost = has_lost_dirs && !image.is_alone() && !at.is_listed && !at.has_folder;
+            let in_lake = lake
+                .and_then(|l| l.offsets.get(&index).copied())
+                .filter(|_| p.unclean_epoch.is_none() && !is_lost);
+            out.push(Unopened {
+                id,
+                topic,
+                config,
+                at,
+                is_only: p.replicas.len() == 1,
+                is_new,
+                former_generation: open::former_generation(p),
+                in_lake,
+            });
         }
         out
     }

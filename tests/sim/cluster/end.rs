@@ -81,7 +81,7 @@ impl World {
                 );
             }
             ensure!(
-                !l.topic.has_table || l.in_lake == l.end(),
+                !l.topic.has_table || l.in_lake == l.end() || (l.has_lost && l.in_lake > l.end()),
                 "the table is at {} of {}",
                 l.in_lake,
                 l.end()
