@@ -8,6 +8,7 @@ use crate::config::topic::LakeMode;
 use crate::replicas::Replica;
 use crate::topics::TopicEntry;
 use protocol::ids::{BrokerId, TopicId};
+use raft::machine::home;
 use raft::{Image, Partition};
 use rules::partition::Role;
 
@@ -27,14 +28,15 @@ pub fn acknowledged(p: &Replica) -> i64 {
     }
 }
 
-/// The broker that writes the lake, its home, if it is another one.
+/// The broker that alone writes the lake, its home, if that is another one and the lake is not shared.
 pub fn other_home(broker: &Broker) -> Option<BrokerId> {
-    broker.metadata.image().lake_home.filter(|home| *home != broker.me)
+    let image = broker.metadata.image();
+    image.lake_home.filter(|home| *home != broker.me && image.shared_lake.is_none())
 }
 
-/// Why the home cannot read all partitions of a topic, with their numbers.
+/// Why some partitions of a topic have nobody to convert them, with their numbers.
 pub fn unread(image: &Image, topic: TopicId) -> Option<String> {
-    let (home, topic) = (image.lake_home?, image.topics.get(&topic)?);
+    let topic = image.topics.get(&topic)?;
     let named = |is_meant: &dyn Fn(&Partition) -> bool| {
         let mut all =
             topic.partitions.iter().enumerate().filter(|(_, p)| is_meant(p)).map(|(n, _)| n.to_string());
@@ -46,11 +48,16 @@ pub fn unread(image: &Image, topic: TopicId) -> Option<String> {
             (_, more) => Some(format!("partitions {} and {more} more", first.join(", "))),
         }
     };
+    if image.shared_lake.is_some() {
+        let stuck = named(&|p| home::converter(image, p).is_none())?;
+        return Some(format!("no live broker that writes the lake has an in-sync replica of {stuck}"));
+    }
+    let home = image.lake_home?;
     let id = home.0;
     if let Some(absent) = named(&|p| !p.replicas.contains(&home)) {
         return Some(format!(
             "broker {id} writes the lake and has no replica of {absent}, so their records do not reach the table and retention \
-             keeps them. Create the topic with replicas on broker {id}, or set lake.mode=off"
+             keeps them. Move a replica to broker {id}, share the lake, or set lake.mode=off"
         ));
     }
     named(&|p| !p.isr.contains(&home))

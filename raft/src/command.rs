@@ -5,6 +5,7 @@
 
 use crate::image::{Broker, DeadLetters, Duty, LakeRole, Resource};
 use crate::security::SecurityChange;
+use crate::shared_lake::LakeSharing;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +49,12 @@ pub enum Command {
     RemoveBroker { id: BrokerId, epoch: i64 },
     /// A command that names files of the lake. Refused once the home has started again, because a start removes files.
     FromLakeHome { id: BrokerId, epoch: i64, command: Box<Command> },
+    /// The same from a writer of a shared lake. Refused unless it still has the term in which it began to store the files.
+    FromLakeWriter { id: BrokerId, epoch: i64, term: u64, command: Box<Command> },
+    /// A broker shares, joins or leaves the lake whose root is `uri`.
+    ShareLake { id: BrokerId, epoch: i64, uri: String, change: LakeSharing },
+    /// The owner of a table has listed files that may be unused. Brokers that are not live lose their terms.
+    SweepLakeTable { topic: TopicId },
     /// A table was found to equal its log, so it is no longer in doubt.
     TrustLakeTable { topic: TopicId },
     CreateTopic {
@@ -172,7 +179,9 @@ impl Command {
             Command::AlterPartitions { changes, .. } => 1 + changes.len(),
             Command::ElectLeaders { partitions, .. } => 1 + partitions.len(),
             Command::MoveReplicas { moves, .. } => 1 + moves.len(),
-            Command::FromLakeHome { command, .. } => command.weight(),
+            Command::FromLakeHome { command, .. } | Command::FromLakeWriter { command, .. } => {
+                command.weight()
+            }
             Command::Many(all) => all.iter().map(Command::weight).sum(),
             Command::Secure(SecurityChange::Acls { add, remove }) => 1 + add.len() + remove.len(),
             Command::Secure(SecurityChange::Users(users)) => 1 + users.changes.len(),
@@ -228,6 +237,9 @@ pub struct LakeMove {
     /// The partition's leader epoch before the rows were read; none in logs of level 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader_epoch: Option<LeaderEpoch>,
+    /// The append time of the last row; only in a shared lake.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub append_ms: Option<i64>,
 }
 
 /// A typed column before it has an id; the fields mean what those of `LakeColumn` do.
@@ -279,6 +291,10 @@ pub enum Refusal {
     LakeEpoch(i32),
     #[error("broker {0} is not the lake's home")]
     NotLakeHome(i32),
+    #[error("broker {0} does not write this lake, or did not do so all the time since it stored these files")]
+    NotLakeWriter(i32),
+    #[error("broker {0} does not own this table any more")]
+    NotLakeOwner(i32),
     #[error("broker {0} has started again meanwhile")]
     StaleBrokerEpoch(i32),
     #[error("this topic was deleted")]

@@ -6,6 +6,7 @@
 
 use crate::map::Map;
 use crate::security::Security;
+use crate::shared_lake::SharedLake;
 use crate::sums::Sums;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
@@ -50,9 +51,12 @@ pub struct Image {
     /// The rules by which commands are applied; see `LEVEL`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub level: u32,
-    /// The broker that alone writes and cleans the lake: the first one that registered.
+    /// The broker that alone writes and cleans the lake unless that is shared: the first one that registered.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lake_home: Option<BrokerId>,
+    /// Set once the home has shared the lake with the other brokers.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub shared_lake: Option<Arc<SharedLake>>,
     /// How often the cluster was recovered from one folder. Logs of unknown topics are to be expected then.
     #[serde(default, skip_serializing_if = "is_default")]
     pub recoveries: u32,
@@ -296,6 +300,9 @@ pub struct LakeTable {
     pub location: String,
     /// Next offset of each partition.
     pub offsets: BTreeMap<i32, i64>,
+    /// In a shared lake, the append time of each partition's last row.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub append_ms: BTreeMap<i32, i64>,
     /// Where the current metadata file is, below the lake's root; empty before the first.
     #[serde(default)]
     pub metadata: String,

@@ -25,6 +25,7 @@ mod peers;
 mod propose;
 mod recover;
 mod security;
+mod shared_lake;
 mod start;
 mod state_store;
 mod succession;
@@ -42,6 +43,7 @@ pub use peers::wire::Socket;
 pub use peers::{DataConnection, PeerPort, Peers};
 pub use recover::{Recovered, recover};
 pub use security::{Acl, AclSettings, AclWish, CLUSTER_NAME, Kind, Op, Security, SecurityChange};
+pub use shared_lake::{LakeSharing, SharedLake, WriterTerm};
 pub use start::{Cluster, Start, Times};
 
 // By path, because the simulator's package depends on this crate.

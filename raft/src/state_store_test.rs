@@ -41,6 +41,7 @@ fn table() -> LakeTable {
         is_in_doubt: true,
         location: "ns/t".into(),
         offsets: [(3, 40)].into(),
+        append_ms: [(3, 8)].into(),
         metadata: "ns/t/metadata/1".into(),
         version: 5,
         columns: vec![
@@ -63,6 +64,16 @@ fn table() -> LakeTable {
             offsets: [(3, 30)].into(),
             log_from: [(3, 20)].into(),
         }),
+    }
+}
+
+fn shared_lake() -> crate::SharedLake {
+    crate::SharedLake {
+        uri: "s3://b/p".into(),
+        namespace: "ns".into(),
+        since_ms: 9,
+        members: [(BrokerId(1), Some(crate::WriterTerm { epoch: 2, number: 3 }))].into(),
+        troubles: [(BrokerId(2), "away".into())].into(),
     }
 }
 
@@ -134,6 +145,7 @@ fn full() -> Image {
         removed: vec![5],
         security: Arc::new(security()),
         lake_home: Some(BrokerId(1)),
+        shared_lake: Some(Arc::new(shared_lake())),
         recoveries: 1,
         sums: Default::default(),
     }

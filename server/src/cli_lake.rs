@@ -304,6 +304,8 @@ fn status(value: Value) -> Answer {
     let mut text = table(&head, &rows);
     let of_all = value.get("store_error").and_then(Value::as_str);
     text.extend(items(&value, "tables").iter().flat_map(|t| remarks(t, of_all)));
+    let writers: Vec<String> = items(&value, "writers").iter().map(Value::to_string).collect();
+    text.extend((writers.len() > 1).then(|| format!("brokers {} write the lake\n", writers.join(", "))));
     text.extend(of_all.map(|why| format!("all tables: {}\n", one_line(why))));
     Answer { value, text, code: 0 }
 }

@@ -156,6 +156,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         housekeeping::start(broker.clone()),
         tokio::spawn(cluster::mover::run(broker.clone())),
         tokio::spawn(tier_link::run(broker.clone(), lake.clone())),
+        tokio::spawn(crate::lake::sharing::run(broker.clone(), lake.clone())),
         tokio::spawn(crate::lake::upkeep::run(broker.clone(), lake.clone())),
     ]);
     let net = Net::new(live, broker.metrics.connections.clone());

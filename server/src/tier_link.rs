@@ -5,8 +5,8 @@
 //! converted by the pool. No failure of the lake stops the broker. `run::start` runs it, `Running::stop` stops it.
 
 use crate::broker::Broker;
-use crate::lake::commit::TableCommits;
-use crate::lake::conversions::{Job, Order, Report, send};
+use crate::lake::commit::{TableCommits, propose, write_rows};
+use crate::lake::conversions::{Job, Order, Report, discard, send};
 use crate::lake::held::TABLE;
 use crate::lake::part::{Part, wait_ms};
 use crate::lake::view::{committed, has_new, view};
@@ -16,6 +16,7 @@ use crate::replicas::Replica;
 use crate::topics::TopicEntry;
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use raft::Image;
+use raft::machine::home;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -86,9 +87,9 @@ struct Link {
     effects: JoinSet<()>,
 }
 
-/// Runs until the lake stops; returns at once on a broker that is not the lake's home.
+/// Runs until the lake stops; it only waits while this broker does not write the lake.
 pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
-    if lake::home::other(&broker).is_some() {
+    if !lake::home::until_writer(&broker).await {
         return;
     }
     let _running = lake.running.lock().await;
@@ -149,7 +150,9 @@ impl Link {
         let parts: Vec<TopicPartition> = self.parts.keys().copied().collect();
         for id in parts {
             let Some(part) = self.parts.get_mut(&id) else { continue };
-            part.follow(&image, self.broker.me);
+            if !part.follow(&image, self.broker.me, self.watch.topic(id.topic)) {
+                continue;
+            }
             let Some(t) = self.watch.topic(id.topic) else {
                 // Partitions of topics that are gone, or switched off, finish what is on its way.
                 self.on(id, Event::Observe(View::default()));
@@ -157,7 +160,10 @@ impl Link {
             };
             let committed = committed(&image, id);
             // One that has nothing to do is forgotten.
-            if has_new(&part.replica, committed) || !part.machine.is_idle() {
+            if part.epoch.is_none() && part.machine.is_idle() {
+                // Another broker converts it, but may die before it has.
+                seen.extend(has_new(&part.replica, committed).then_some(id));
+            } else if has_new(&part.replica, committed) || !part.machine.is_idle() {
                 let mut view = view(t, &part.replica, part.epoch.is_some(), committed);
                 let since_ms = match part.machine.is_idle() {
                     true => {
@@ -225,6 +231,7 @@ impl Link {
         missing.sort_by_cached_key(|(t, _)| (is_other(t), number(t), t.name.clone()));
         let mut names = BTreeSet::new();
         missing.retain(|(t, is_known)| *is_known || names.insert(table_name(&t.name)));
+        missing.retain(|(t, _)| home::owner(image, t.id) == Some(self.broker.me));
         self.missing = missing.into_iter().map(|(t, _)| t).collect();
     }
 
@@ -243,8 +250,9 @@ impl Link {
         let image = self.broker.metadata.image();
         for _ in 0..room {
             let Some(t) = self.missing.pop_front() else { return };
-            // Made meanwhile, or switched off.
-            if !wants(&t) || image.lake.get(&t.id).is_some_and(|l| !l.metadata.is_empty()) {
+            // Made meanwhile, switched off, or another broker's.
+            let is_made = image.lake.get(&t.id).is_some_and(|l| !l.metadata.is_empty());
+            if !wants(&t) || is_made || home::owner(&image, t.id) != Some(self.broker.me) {
                 continue;
             }
             if matches!(self.tables.get(&t.id), Some(TableState::Ready)) {
@@ -284,7 +292,7 @@ impl Link {
             Action::Sync => part.replica.request_sync(),
             Action::Convert { start, to } => {
                 steps::reached(steps::CUT);
-                part.began = self.broker.clock.instant_now();
+                (part.began, part.term) = (self.broker.clock.instant_now(), lake::home::term(&self.broker));
                 self.line_up(Cut { id, start, to });
             }
             Action::Propose { from, to } => self.propose(id, from, to),
@@ -293,8 +301,17 @@ impl Link {
                 let record = image.lake.get(&id.topic).and_then(|l| l.offsets.get(&id.partition.0).copied());
                 return Some(Event::Record(record));
             }
-            Action::Discard(files) => self.discard(id, files),
+            Action::Discard(files) => {
+                self.effects.spawn(discard(
+                    self.broker.clone(),
+                    self.lake.clone(),
+                    id,
+                    files,
+                    self.reports.clone(),
+                ));
+            }
             Action::Committed { rows, files } => {
+                self.lake.failures.forget(id.topic);
                 let took = self.broker.clock.instant_now() - part.began;
                 self.broker.metrics.lake.committed(&part.replica.topic, rows, files as u64, took);
             }
@@ -308,7 +325,7 @@ impl Link {
         let (start, files, dead) = part.converted.clone();
         let (partition, name) = (id.partition.0, part.replica.topic.clone());
         let table = self.commits.entry(id.topic).or_insert_with(|| TableCommits::new(name));
-        table.hold(partition, part.epoch, files, dead);
+        table.hold(partition, part.origin(&self.broker.metadata.image()), files, dead);
         let piece = Piece { partition, from, start, to, with: partition };
         match &mut self.shared {
             Some(all) => all.push(piece),
@@ -364,31 +381,24 @@ impl Link {
         match action {
             commit::Action::Write(pieces) => {
                 let attempts = self.lake.held.range(TopicPartition { topic, partition: TABLE });
-                let write = match self.lake.store() {
-                    Ok(store) => Ok(table.write(&broker, store, attempts, topic, pieces)),
-                    Err(e) => Err(e),
-                };
+                let write =
+                    self.lake.store().map(|store| table.write(&broker, store, attempts, topic, pieces));
                 let (turn, lake, writes) = (self.lake.turn(topic), self.lake.clone(), self.writes.clone());
+                let is_starved = table.is_starved();
                 let store = async move {
-                    let result = match write {
-                        Ok(w) => {
-                            lake::commit::write_rows(&broker, &lake, &turn, &writes, w).await.map(Box::new)
-                        }
-                        Err(e) => Err(e),
-                    };
-                    send(&reports, Report::Written(topic, result)).await;
+                    let stored =
+                        async { write_rows(&broker, &lake, &turn, &writes, is_starved, write?).await };
+                    send(&reports, Report::Written(topic, stored.await.map(Box::new))).await;
                 };
                 self.effects.spawn_on(store, &self.lake.tasks.handle());
             }
             commit::Action::Propose { base, metadata, pieces } => {
                 let (dead, settled) = table.beside(&metadata);
-                let (lake, moves) = (self.lake.clone(), table.moves(&pieces));
+                let (lake, moves, of) = (self.lake.clone(), table.moves(&pieces), (topic, table.term));
                 self.effects.spawn(async move {
-                    let answer = lake::commit::propose(
-                        &broker, &lake, topic, base, metadata, moves, dead, None, settled,
-                    )
-                    .await;
-                    send(&reports, Report::Commit(topic, commit::Event::Proposed(answer))).await;
+                    let answer =
+                        propose(&broker, &lake, of, base, metadata, moves, dead, None, settled).await;
+                    send(&reports, Report::Commit(topic, answer)).await;
                 });
             }
             commit::Action::ReadRecord => {
@@ -414,41 +424,9 @@ impl Link {
             return;
         };
         let (broker, lake, record) = (self.broker.clone(), self.lake.clone(), record.clone());
-        let tasks = self.lake.tasks.handle();
-        let copy = async move {
-            let copied = match dead {
-                Some((d, bytes)) => lake.copies.copy(&store, &d.location, record.version, bytes).await,
-                None => Ok(()),
-            };
-            let main = lake.copies.copy(&store, &record.location, record.version, bytes).await;
-            if let Err(e) = copied.and(main) {
-                broker.metrics.lake.failed(&format!(
-                    "table {}: copying its metadata for readers without a catalog: {e}",
-                    record.table
-                ));
-            }
-        };
-        self.effects.spawn_on(copy, &tasks);
-    }
-
-    fn discard(&mut self, id: TopicPartition, files: Vec<String>) {
-        let (broker, lake, reports) = (self.broker.clone(), self.lake.clone(), self.reports.clone());
-        self.effects.spawn(async move {
-            let mut gone = true;
-            for file in &files {
-                let result = match lake.store() {
-                    // The sweep has it later.
-                    Ok(store) if !store.is_folder() => Ok(()),
-                    Ok(store) => store.delete(file).await.map_err(|e| e.to_string()),
-                    Err(e) => Err(e),
-                };
-                if let Err(e) = result {
-                    broker.metrics.lake.failed(&format!("removing {file}, which was not committed: {e}"));
-                    gone = false;
-                }
-            }
-            send(&reports, Report::Event(id, Event::Discarded(gone))).await;
-        });
+        let copy =
+            async move { lake::copies::publish(&broker, &lake, &store, (topic, &record), bytes, dead).await };
+        self.effects.spawn_on(copy, &self.lake.tasks.handle());
     }
 
     fn take(&mut self, report: Report) {
@@ -467,9 +445,13 @@ impl Link {
                 if e != lake::widen::WIDER {
                     self.lake.failed(&self.broker, topic, &e);
                 }
+                self.commits.get_mut(&topic).into_iter().for_each(TableCommits::let_others_go_on);
                 self.on_commit(topic, commit::Event::WriteFailed);
             }
-            Report::Commit(topic, event) => self.on_commit(topic, event),
+            Report::Commit(topic, answer) => {
+                self.commits.get_mut(&topic).into_iter().for_each(|table| table.answered(answer));
+                self.on_commit(topic, commit::Event::Proposed(answer));
+            }
             Report::Table(topic, result) => {
                 self.asked = self.asked.saturating_sub(1);
                 self.take_table(topic, result);
@@ -556,7 +538,8 @@ impl Link {
                     self.line_up(cut);
                     continue;
                 };
-                let (replica, append_floor_ms) = (part.replica.clone(), part.append_floor_ms);
+                let append_floor_ms = home::last_append_ms(&image, id).or(part.append_floor_ms);
+                let replica = part.replica.clone();
                 let location = table.location.clone();
                 if job.add(Order { replica, start, to, append_floor_ms, location }).is_err() {
                     self.waiting.push_front(Cut { id, start, to });

@@ -55,6 +55,17 @@ impl Chunk {
         Chunk { aborted, ..self }
     }
 
+    /// What `new` and `with_aborted` make it of again.
+    pub fn into_parts(self) -> (Bytes, Vec<(usize, i64)>, Vec<AbortedTxn>) {
+        (self.bytes, self.appended, self.aborted)
+    }
+
+    /// The same with no append time after `last_ms`.
+    pub fn appended_by(mut self, last_ms: i64) -> Chunk {
+        self.appended.iter_mut().for_each(|(_, ms)| *ms = last_ms.min(*ms));
+        self
+    }
+
     /// True for a batch of a transaction that was aborted: nobody who reads committed records may see it.
     pub fn is_aborted(&self, h: &BatchHeader) -> bool {
         if self.aborted.is_empty() || !h.is_transactional() || wrong::is(Rule::AbortedRowsInLake) {

@@ -106,6 +106,10 @@ pub enum Rule {
     RepeatedCasIsRefusal,
     /// A broker removes files of the lake that another one wrote.
     OthersFilesRemoved,
+    /// The sweep of a shared lake asks no other broker which files it holds.
+    SweepAsksNobody,
+    /// A commit counts although a sweep has ended its broker's term.
+    EndedTermCounts,
     /// A partition on another broker gets no marker.
     RemoteMarkerSkipped,
     /// Offsets of a topic on other brokers are refused.
@@ -174,7 +178,7 @@ impl Rule {
     ];
 
     /// The rules that only several brokers can break.
-    pub const CLUSTER: [Rule; 34] = [
+    pub const CLUSTER: [Rule; 36] = [
         Rule::TruncateToHighWatermark,
         Rule::UnsyncedReplicaCounted,
         Rule::EpochKeptOverRestart,
@@ -197,6 +201,8 @@ impl Rule {
         Rule::CoordinatorBeforeHighWatermark,
         Rule::RepeatedCasIsRefusal,
         Rule::OthersFilesRemoved,
+        Rule::SweepAsksNobody,
+        Rule::EndedTermCounts,
         Rule::RemoteMarkerSkipped,
         Rule::RemoteOffsetsRefused,
         Rule::OwnInternalPartitionCount,

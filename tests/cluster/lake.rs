@@ -1,4 +1,4 @@
-//! The lake of a cluster, whose home is broker 1: what the other brokers answer, and who removes files.
+//! A lake that is not shared, whose home is broker 1: what the other brokers answer, and who removes files.
 
 use crate::clients::{batch, create, write};
 use crate::rig::{ALL, Rig, eventually, lipno, lipno_json};
@@ -9,17 +9,17 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 
 /// `lipno lake`, through one broker.
-fn lake(rig: &Rig, id: i32, args: &[&str]) -> (i32, Value) {
+pub fn lake(rig: &Rig, id: i32, args: &[&str]) -> (i32, Value) {
     lipno_json(&[&["lake"], args, &["--http", &rig[id].ports.http.to_string()]].concat())
 }
 
 #[track_caller]
-fn gets_rows(rig: &Rig, id: i32, rows: i64) -> Value {
+pub fn gets_rows(rig: &Rig, id: i32, rows: i64) -> Value {
     eventually("the rows", || lake(rig, id, &["status", "t"]).1["tables"][0].take(), |t| t["rows"] == rows)
 }
 
 /// Stores a file with rows of topic t that no commit names yet.
-fn upload(lake: &Path) -> PathBuf {
+pub fn upload(lake: &Path) -> PathBuf {
     let folder = lake.join("lipno/t/data/dt=2020-01-01/kp=00000");
     std::fs::create_dir_all(&folder).unwrap();
     let file = folder.join(format!("{:020}-{:020}-0-0badf00d.parquet", 1_000, 2_000));

@@ -11,6 +11,7 @@ mod coordinators;
 mod failover;
 mod forming;
 mod lake;
+mod lake_shared;
 mod members;
 mod moves;
 mod rig;

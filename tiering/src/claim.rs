@@ -47,6 +47,11 @@ fn read(bytes: &[u8]) -> Option<String> {
     value.split_once('"').map(|(id, _)| id.to_string())
 }
 
+/// Whether any cluster has marked the namespace.
+pub async fn is_claimed(store: &Store, namespace: &str) -> Result<bool, StoreError> {
+    Ok(store.get(&format!("{namespace}/{NAME}"), BYTES_MAX).await?.is_some())
+}
+
 /// Makes sure that the namespace is this cluster's; marks it if it is nobody's and has no rows of ours.
 pub async fn claim(
     store: &Arc<Store>,

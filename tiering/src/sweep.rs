@@ -57,8 +57,8 @@ pub(crate) async fn read(store: &Store, uri: &str) -> Result<bytes::Bytes, Sweep
     store.get(&path, OBJECT_BYTES_MAX).await?.ok_or_else(|| missing("is missing"))
 }
 
-/// Sweeps one table. `current` gives the version and the path of its metadata file, as the record has them when asked;
-/// `held` are paths that somebody in this process is about to commit; `seen` is what former sweeps read of this table.
+/// Sweeps one table that nobody else writes. `current` gives the version and the path of its metadata file, as the record has
+/// them when asked; `held` are paths that somebody in this process is about to commit; `seen` is what former sweeps read of it.
 pub async fn sweep(
     store: &Store,
     location: &str,
@@ -71,18 +71,37 @@ pub async fn sweep(
     let found = store.list_all(location).await?;
     // Before the version is read: what is let go later was committed before, so that a version read now names it.
     let held = held();
-    let Some((version, metadata)) = current() else { return Ok(Swept::default()) };
-    let mut candidates: Vec<&Found> = found.iter().filter(|f| may_go(f, now_ms, ages, version)).collect();
+    let unused = unused(store, found, &held, current(), (now_ms, ages), (seen, stop)).await?;
+    remove(store, unused, stop).await
+}
+
+/// Those of a table's objects that are old enough, not held, and not needed by its version `current`. The caller must have listed
+/// them first, asked who holds some next, and read the version last.
+pub async fn unused(
+    store: &Store,
+    mut candidates: Vec<Found>,
+    held: &BTreeSet<String>,
+    current: Option<(u64, String)>,
+    (now_ms, ages): (i64, &Ages),
+    (seen, stop): (&mut Seen, &StopFlag),
+) -> Result<Vec<Found>, SweepError> {
+    let Some((version, metadata)) = current else { return Ok(Vec::new()) };
+    candidates.retain(|f| may_go(f, now_ms, ages, version));
     if candidates.is_empty() {
-        return Ok(Swept::default());
+        return Ok(candidates);
     }
     let uri = store.uri(&metadata);
     let table: TableMetadata = serde_json::from_slice(&read(store, &uri).await?)
         .map_err(|e| SweepError::Unreadable(uri.clone(), e.to_string()))?;
     let live = seen.live(store, &table, stop).await?;
     candidates.retain(|f| f.path != metadata && !live.has(&store.uri(&f.path)) && !held.contains(&f.path));
+    Ok(candidates)
+}
+
+/// Removes objects for good.
+pub async fn remove(store: &Store, unused: Vec<Found>, stop: &StopFlag) -> Result<Swept, SweepError> {
     let mut swept = Swept::default();
-    for f in candidates {
+    for f in unused {
         if stop.is_set() {
             return Err(SweepError::Stopped);
         }

@@ -288,6 +288,12 @@ static GENERAL: &[Definition] = &[
         "lake.s3.secret.access.key",
         "Secret of the access key. Empty: AWS_SECRET_ACCESS_KEY, a profile or a role.",
     ),
+    flag(
+        "lake.shared",
+        "false",
+        "The folder in lake.url is the same one on all brokers of the cluster, so that each of them writes tables. A lake \
+         in S3 is always shared.",
+    ),
     long(
         "lake.upkeep.interval.ms",
         "600000",

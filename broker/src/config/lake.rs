@@ -19,6 +19,8 @@ pub enum ClientConfig {
 #[derive(Clone, Debug)]
 pub struct LakeConfig {
     pub url: Option<String>,
+    /// `lake.shared`, which only a folder needs.
+    pub is_shared: bool,
     pub namespace: String,
     pub s3: S3Config,
     pub client_config: ClientConfig,
@@ -34,6 +36,7 @@ impl LakeConfig {
         check_quotes("lake.url", r.text("lake.url"))?;
         Ok(LakeConfig {
             url: r.optional("lake.url"),
+            is_shared: r.flag("lake.shared")?,
             namespace: r.text("lake.namespace").to_string(),
             s3: s3_config(r)?,
             client_config: client_config(r)?,

@@ -40,6 +40,8 @@ pub fn of_refusal(r: &Refusal) -> ErrorCode {
         Refusal::Level { .. } => ErrorCode::UNSUPPORTED_VERSION,
         Refusal::LakeEpoch(_)
         | Refusal::NotLakeHome(_)
+        | Refusal::NotLakeWriter(_)
+        | Refusal::NotLakeOwner(_)
         | Refusal::LakeConflict { .. }
         | Refusal::LakeVersion { .. }
         | Refusal::LakeColumns { .. }

@@ -1,6 +1,6 @@
 //! DeleteTopics (20), versions 1-6. By name, or from version 6 by id. A table that stays gets the topic's last rows first.
 //!
-//! Only the lake's home can write those, so other brokers hand such topics to it.
+//! Unless the lake is shared only its home can write those, so other brokers hand such topics to it.
 
 use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
@@ -89,8 +89,7 @@ async fn last_rows(
 ) -> Outcomes {
     topics.retain(|t| lake::wants(t) && !t.config.load().lake_drop_on_delete);
     let image = broker.metadata.image();
-    let home =
-        image.lake_home.filter(|home| *home != broker.me && image.is_live(*home) && head.from.is_none());
+    let home = lake::other_home(broker).filter(|home| image.is_live(*home) && head.from.is_none());
     let done = match home {
         Some(home) if !topics.is_empty() => delete_at(broker, home, &topics, patience).await,
         _ => Outcomes::new(),

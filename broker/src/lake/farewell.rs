@@ -1,28 +1,40 @@
 //! A topic that is about to be deleted brings its last rows into its table first, if that stays (`lake.on.topic.delete`).
 //!
 //! Invariants: the deletion waits for a bounded time, whatever the store does; what did not make it is said, with its
-//! number. Called by DeleteTopics; the tier link asks who is in a hurry.
+//! number. Called by DeleteTopics, and in a shared lake by the other brokers; the tier link asks who is in a hurry.
 
 use super::{acknowledged, other_home, unread, wants};
 use crate::broker::Broker;
 use crate::topics::TopicEntry;
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
+use raft::machine::home;
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::sync::Notify;
 
 /// How often the record is looked at.
 const LOOK: Duration = Duration::from_millis(20);
 
+/// Has the other writers of a shared lake do `own_rows` for a topic. Gives why rows may be missing.
+pub type AskOthers = Box<dyn Fn(TopicId, Duration) -> BoxFuture<'static, Vec<String>> + Send + Sync>;
+
 /// Topics whose rows are committed without waiting for `lake.commit.interval.ms`.
 #[derive(Default)]
 pub struct Hurry {
     topics: Mutex<BTreeSet<TopicId>>,
     told: Notify,
+    others: OnceLock<AskOthers>,
 }
 
 impl Hurry {
+    /// Names the way to the other writers.
+    pub fn ask_others_with(&self, ask: AskOthers) {
+        self.others.get_or_init(|| ask);
+    }
+
     pub fn has(&self, topic: TopicId) -> bool {
         self.topics.lock().contains(&topic)
     }
@@ -33,7 +45,7 @@ impl Hurry {
     }
 }
 
-/// Records that the table lacks.
+/// Records that the table lacks; in a shared lake, those that this broker is to convert.
 fn behind(broker: &Broker, topic: &TopicEntry) -> i64 {
     let image = broker.metadata.image();
     let offsets = image.lake.get(&topic.id).map(|t| &t.offsets);
@@ -48,7 +60,8 @@ fn behind(broker: &Broker, topic: &TopicEntry) -> i64 {
         };
         (end - from).max(0)
     };
-    topic.locals().map(of).sum()
+    let is_mine = |id| image.shared_lake.is_none() || home::converts(&image, broker.me, id).is_some();
+    topic.locals().filter(|p| is_mine(p.id)).map(of).sum()
 }
 
 /// Waits until the table has what the topic has, for `patience` at most.
@@ -61,8 +74,32 @@ pub async fn last_rows(broker: &Broker, topic: &TopicEntry, patience: Duration) 
     if let Some(why) = away.clone().or_else(|| unread(&broker.metadata.image(), topic.id)) {
         tracing::warn!("topic {} is deleted, and its table may lack its last records: {why}", topic.name);
     }
-    if away.is_some() || behind(broker, topic) == 0 {
+    if away.is_some() {
         return;
+    }
+    let others = async {
+        match broker.hurry.others.get() {
+            Some(ask) => ask(topic.id, patience).await,
+            None => Vec::new(),
+        }
+    };
+    let (records, troubles) = tokio::join!(own_rows(broker, topic, patience), others);
+    let name = &topic.name;
+    if records > 0 {
+        tracing::warn!(
+            "topic {name} is deleted, but its last {records} records are not in its table: writing them took longer than {} s",
+            patience.as_secs()
+        );
+    }
+    for why in troubles {
+        tracing::warn!("topic {name} is deleted, and its table may lack its last records: {why}");
+    }
+}
+
+/// Commits at once what this broker has for a topic's table. Returns how many records are left after `patience`.
+pub async fn own_rows(broker: &Broker, topic: &TopicEntry, patience: Duration) -> i64 {
+    if behind(broker, topic) == 0 {
+        return 0;
     }
     broker.hurry.topics.lock().insert(topic.id);
     broker.hurry.told.notify_one();
@@ -73,11 +110,5 @@ pub async fn last_rows(broker: &Broker, topic: &TopicEntry, patience: Duration) 
     };
     let in_time = tokio::time::timeout(patience, all).await;
     broker.hurry.topics.lock().remove(&topic.id);
-    if in_time.is_err() {
-        let (name, records) = (&topic.name, behind(broker, topic));
-        tracing::warn!(
-            "topic {name} is deleted, but its last {records} records are not in its table: writing them took longer than {} s",
-            patience.as_secs()
-        );
-    }
+    in_time.map_or_else(|_| behind(broker, topic), |()| 0)
 }

@@ -4,6 +4,7 @@
 //! order; those that still wait end with the connection.
 
 use super::calls::IN_FLIGHT_MAX;
+use super::questions;
 use super::wire::{Form, Wire, invalid};
 use crate::broker::Broker;
 use crate::dispatch::{self, Step};
@@ -69,6 +70,7 @@ pub async fn serve(
         }
         let mut handler = match frame.first_chunk() {
             Some([0, 0]) => audit_rows(broker.clone(), &frame)?,
+            Some(&questions::KEY) => questions::answer(broker, &frame)?,
             Some([0, 1]) => return Err(invalid("Fetch is not served on this lane")),
             _ => match dispatch::dispatch(broker, &peer, 0, &frame, None).map_err(invalid)? {
                 Step::Slow(handler, _) => handler,

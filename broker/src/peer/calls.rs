@@ -1,8 +1,9 @@
-//! Sends Kafka requests to other brokers: markers, questions to a transaction's coordinator, commits of offsets.
+//! Sends requests to other brokers: markers, questions to a transaction's coordinator, commits of offsets, questions of the lake.
 //!
 //! Invariants: a request is sent at most once; those for one broker leave in the order of their calls, on one connection;
 //! `NotSent` is said only if no byte of the request left.
 
+use super::questions::{self, Answerer};
 use super::wire::{Form, Wire, invalid};
 use super::{CALL_LANE, Runtimes, Task};
 use crate::broker::Broker;
@@ -59,6 +60,7 @@ pub struct Calls {
     dialler: OnceLock<Dialler>,
     links: Mutex<BTreeMap<BrokerId, (mpsc::Sender<Call>, Task)>>,
     next: AtomicI32,
+    pub(super) answerer: OnceLock<Answerer>,
 }
 
 impl Calls {
@@ -80,11 +82,34 @@ impl Calls {
     ) -> Result<A, CallError> {
         let form = Form::new(key, version).map_err(|e| CallError::NotSent(e.to_string()))?;
         let correlation = self.next.fetch_add(1, Ordering::Relaxed) & i32::MAX;
+        let frame = self.exchange(to, correlation, form.request(correlation, request), timeout).await?;
+        form.read_answer(correlation, &frame).map_err(|e| CallError::Unknown(format!("broker {}: {e}", to.0)))
+    }
+
+    /// Sends a question of the lake and waits for the answer. The other broker must know `MOVES_LEVEL`.
+    pub async fn ask(&self, to: BrokerId, question: &[u8], timeout: Duration) -> Result<Bytes, CallError> {
+        let correlation = self.next.fetch_add(1, Ordering::Relaxed) & i32::MAX;
+        let frame = self.exchange(to, correlation, questions::frame(correlation, question), timeout).await?;
+        Ok(questions::body(&frame))
+    }
+
+    /// Names who answers the questions of the lake. Until then their answers are empty.
+    pub fn answer_with(&self, answerer: Answerer) {
+        self.answerer.get_or_init(|| answerer);
+    }
+
+    async fn exchange(
+        &self,
+        to: BrokerId,
+        correlation: i32,
+        frame: BytesMut,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
         let (reply, answer) = oneshot::channel();
-        self.queue(to, Call { correlation, frame: form.request(correlation, request), reply })?;
+        self.queue(to, Call { correlation, frame, reply })?;
         let unknown = |why: &str| CallError::Unknown(format!("broker {}: {why}", to.0));
         match tokio::time::timeout(timeout, answer).await {
-            Ok(Ok(frame)) => form.read_answer(correlation, &frame?).map_err(|e| unknown(&e.to_string())),
+            Ok(Ok(frame)) => frame,
             Ok(Err(_)) => Err(unknown("the connection broke")),
             Err(_) => Err(unknown("the time is up")),
         }

@@ -9,6 +9,7 @@ mod calls;
 mod follower;
 mod isr;
 mod leader;
+mod questions;
 mod wire;
 
 pub use calls::{CallError, Calls};

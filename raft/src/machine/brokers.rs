@@ -166,7 +166,7 @@ pub fn recover(image: &mut Image, survivor: BrokerId) {
         lake::put(image, *topic, LakeTable { is_in_doubt: true, ..(**table).clone() });
     }
     Arc::make_mut(&mut image.security).wishes.retain(|id, _| *id == survivor);
-    image.lake_home = Some(survivor);
+    (image.lake_home, image.shared_lake) = (Some(survivor), None);
     image.next_producer_id = image.next_producer_id.saturating_add(PRODUCER_IDS_SKIPPED);
     image.recoveries = image.recoveries.saturating_add(1);
     image.version += 1;

@@ -1,34 +1,94 @@
-//! What the image says to the lake: who writes and cleans it, and what became of a commit.
+//! What the image says to the lake: who converts a partition, who owns a table, and what became of a commit.
 //!
-//! Invariants: only the home stores and removes files; rows are read only from a replica in the ISR; the files of a commit may
-//! go only once no copy of it counts or ever will. Called by the broker's lake and by the simulator.
+//! A lake is its home's alone until the home shares it. Invariants: rows are read only from a replica in the ISR; the files of a
+//! commit may go only once no copy of it counts or ever will. Called by `apply`, the broker's lake and the simulator.
 
-use super::brokers;
-use crate::command::{Outcome, Refusal};
-use crate::image::Image;
+use crate::command::{Command, Outcome, Refusal};
+use crate::image::{Image, Partition};
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 use storage::wrong::{self, Rule};
 
-pub(super) fn check(image: &Image, id: BrokerId, epoch: i64) -> Result<(), Refusal> {
-    brokers::state(image, id, epoch)?;
-    (image.lake_home == Some(id)).then_some(()).ok_or(Refusal::NotLakeHome(id.0))
+/// The cluster's brokers that have proved once that they reach the shared lake.
+pub fn members(image: &Image) -> impl Iterator<Item = BrokerId> {
+    let is_member = |id: &BrokerId| image.shared_lake.as_ref().is_some_and(|s| s.members.contains_key(id));
+    image.registered().map(|(id, _)| id).filter(is_member)
 }
 
-/// The leader epoch for a `LakeMove`, if this broker may convert the partition. Ask before reading the high watermark: outside
+/// The broker that needs a replica of every partition with a table, because no other one reaches the lake.
+pub fn pinned(image: &Image) -> Option<BrokerId> {
+    if image.shared_lake.is_none() {
+        return image.lake_home;
+    }
+    let mut all = members(image);
+    all.next().filter(|_| all.next().is_none())
+}
+
+/// The term in which a broker's present start may commit files, live or not. Read it before the first of them is stored.
+pub fn term(image: &Image, id: BrokerId) -> Option<u64> {
+    let Some(shared) = &image.shared_lake else { return (image.lake_home == Some(id)).then_some(0) };
+    let term = (*shared.members.get(&id)?)?;
+    (image.brokers.get(&id)?.epoch == term.epoch).then_some(term.number)
+}
+
+/// The broker is live and has a term.
+pub fn writes(image: &Image, id: BrokerId) -> bool {
+    image.is_live(id) && term(image, id).is_some()
+}
+
+/// The brokers that `writes` holds for.
+pub fn writers(image: &Image) -> impl Iterator<Item = BrokerId> {
+    image.brokers.keys().copied().filter(|id| writes(image, *id))
+}
+
+/// Who turns a partition's records into rows: its leader, or if that one does not write the lake, another member of the ISR.
+pub fn converter(image: &Image, p: &Partition) -> Option<BrokerId> {
+    p.led_by().into_iter().chain(p.isr.iter().copied()).find(|id| writes(image, *id))
+}
+
+/// The leader epoch for a `LakeMove`, if this broker is to convert the partition. Ask before reading the high watermark: outside
 /// the ISR a replica may still have records that an unclean election has replaced.
 pub fn converts(image: &Image, me: BrokerId, id: TopicPartition) -> Option<LeaderEpoch> {
     let p = image.partition(id)?;
-    (image.lake_home == Some(me) && image.is_live(me) && p.isr.contains(&me)).then_some(p.leader_epoch)
+    (converter(image, p) == Some(me)).then_some(p.leader_epoch)
 }
 
-/// The broker that needs a replica of every partition with a table.
-pub fn pinned(image: &Image) -> Option<BrokerId> {
-    image.lake_home
+/// Who merges, widens, expires, rebuilds and sweeps a table. In a shared lake it is the converter of the lowest partition that has
+/// one, and otherwise the first writer.
+pub fn owner(image: &Image, topic: TopicId) -> Option<BrokerId> {
+    if image.shared_lake.is_none() {
+        return image.lake_home;
+    }
+    let mut partitions = image.topics.get(&topic).into_iter().flat_map(|t| &t.partitions);
+    partitions.find_map(|p| converter(image, p)).or_else(|| writers(image).next())
 }
 
-/// Only the home knows which files are about to be committed.
+/// Whether this broker knows by itself which files are about to be committed. In a shared lake nobody does: there the owner lists
+/// files, proposes `SweepLakeTable`, asks the `keepers` what they hold, and reads the table after their answers.
 pub fn may_remove_files(image: &Image, me: BrokerId) -> bool {
-    image.lake_home == Some(me) || wrong::is(Rule::OthersFilesRemoved)
+    (image.shared_lake.is_none() && image.lake_home == Some(me)) || wrong::is(Rule::OthersFilesRemoved)
+}
+
+/// The other brokers that may still commit files. Not only live ones: one that was fenced after `SweepLakeTable` has kept its term.
+pub fn keepers(image: &Image, me: BrokerId) -> Vec<BrokerId> {
+    let is_one = |id: &BrokerId| *id != me && term(image, *id).is_some() && !wrong::is(Rule::SweepAsksNobody);
+    image.brokers.keys().copied().filter(is_one).collect()
+}
+
+/// The append time of a partition's last row, or a later one. Each replica has times of its own, and those of a table must not go
+/// back when another one takes over. `None` if the lake is not shared or the partition has no rows.
+pub fn last_append_ms(image: &Image, id: TopicPartition) -> Option<i64> {
+    let (shared, table) = (image.shared_lake.as_ref()?, image.lake.get(&id.topic)?);
+    table.offsets.get(&id.partition.0)?;
+    Some(table.append_ms.get(&id.partition.0).copied().unwrap_or(shared.since_ms))
+}
+
+/// A command that names files, as a start of a broker sends it that began to store them in `term`.
+pub fn signed(id: BrokerId, epoch: i64, term: u64, command: Command) -> Command {
+    let command = Box::new(command);
+    match term {
+        0 => Command::FromLakeHome { id, epoch, command },
+        _ => Command::FromLakeWriter { id, epoch, term, command },
+    }
 }
 
 /// What became of a `CommitLakeTable`, of which several copies may have been sent.
@@ -49,7 +109,11 @@ pub fn fate(image: &Image, topic: TopicId, base: u64, metadata: &str, outcome: O
         // A copy gets these answers also if an earlier one was accepted.
         None
         | Some(Outcome::Refused(
-            Refusal::LakeVersion { .. } | Refusal::StaleBrokerEpoch(_) | Refusal::NotLakeHome(_),
+            Refusal::LakeVersion { .. }
+            | Refusal::StaleBrokerEpoch(_)
+            | Refusal::NotLakeHome(_)
+            | Refusal::NotLakeWriter(_)
+            | Refusal::NotLakeOwner(_),
         )) => next.map_or(Fate::Open, |t| if t.metadata == metadata { Fate::Committed } else { Fate::Lost }),
         Some(Outcome::Refused(_)) => Fate::Lost,
         Some(_) => Fate::Committed,

@@ -143,6 +143,7 @@ pub(super) fn commit_table(
             add_gap(table.gaps.entry(m.partition).or_default(), from, m.start);
         }
         table.offsets.insert(m.partition, m.to);
+        table.append_ms.extend(m.append_ms.map(|ms| (m.partition, ms)));
     }
     table.version += 1;
     table.metadata = metadata.to_string();

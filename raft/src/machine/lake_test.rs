@@ -90,8 +90,14 @@ fn with_table() -> (Image, TopicId) {
 fn a_table_moves_whole_or_not_at_all() {
     let (mut i, topic) = with_table();
     let commit = |base, metadata: &str, moves: &[(i32, Option<i64>, i64, i64)]| {
-        let one =
-            |&(partition, from, start, to): &_| LakeMove { partition, from, start, to, leader_epoch: None };
+        let one = |&(partition, from, start, to): &_| LakeMove {
+            partition,
+            from,
+            start,
+            to,
+            leader_epoch: None,
+            append_ms: None,
+        };
         let moves = moves.iter().map(one).collect();
         Command::CommitLakeTable {
             topic,

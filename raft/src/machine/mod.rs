@@ -12,6 +12,7 @@ mod rebuild;
 mod security;
 mod topics;
 pub mod users;
+mod writers;
 
 use crate::command::{Command, Outcome, RebuildStep, Refusal};
 use crate::image::{Image, Policy, Resource};
@@ -35,8 +36,13 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
     match command {
         Command::Many(all) => Ok(Outcome::Many(all.iter().map(|c| apply(image, c)).collect())),
         Command::FromLakeHome { id, epoch, command } => {
-            home::check(image, *id, *epoch).and_then(|()| change(image, command))
+            writers::check(image, *id, *epoch, 0, command).and_then(|()| change(image, command))
         }
+        Command::FromLakeWriter { id, epoch, term, command } => {
+            writers::check(image, *id, *epoch, *term, command).and_then(|()| change(image, command))
+        }
+        Command::ShareLake { id, epoch, uri, change } => writers::share(image, *id, *epoch, uri, change),
+        Command::SweepLakeTable { topic } => writers::sweep(image, *topic),
         Command::FormatCluster { cluster_id } => Ok(format_cluster(image, cluster_id)),
         Command::RegisterBroker { id, broker } => brokers::register_at_level_0(image, *id, broker),
         Command::StartBroker { id, broker, replaces } => brokers::start(image, *id, broker, *replaces),

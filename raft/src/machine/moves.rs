@@ -8,7 +8,7 @@
 //! left, because the leader would otherwise believe what it last heard of the removed log. Called by `apply`.
 
 use super::partitions::{self, set_leader};
-use super::{brokers, home};
+use super::{brokers, home, writers};
 use crate::command::{Outcome, Reassignment, Refusal};
 use crate::image::{Duty, Image, MOVES_LEVEL, Move, Partition, Policy, Topic, USUAL_REPLICAS};
 use protocol::ids::{BrokerId, TopicId};
@@ -178,6 +178,7 @@ pub(super) fn remove_broker(image: &mut Image, id: BrokerId, epoch: i64) -> Resu
         Arc::make_mut(&mut image.security).wishes.remove(&id);
     }
     image.lake_home = image.lake_home.map(|home| if home == id { heir } else { home });
+    writers::forget(image, id);
     image.renew_defaults();
     Ok(Outcome::Done)
 }

@@ -1,7 +1,7 @@
 //! `/lake/v1`: what `lipno lake` asks, for people and programs. `ROUTES` lists it.
 //!
 //! Invariants: errors are `{"error": text}` with a status that fits; only `seek` and `rebuild` change anything, and a
-//! `verify` that ends the doubt after a recovery. Mounted by the listener; other brokers point to the lake's home.
+//! `verify` that ends the doubt after a recovery. Mounted by the listener; brokers without the lake point to one that has it.
 
 use super::rights::{self, Caller, Need};
 use super::routes::{self, Doc, Route, route};
@@ -218,7 +218,7 @@ async fn snapshot(
     entry.place(partition).ok_or_else(|| snapshots::no_partition(&entry, partition))?;
     let offset = match (number(&q, "offset")?, number(&q, "time")?) {
         (Some(offset), None) => offset,
-        (None, Some(time)) => snapshots::offset_of_time(&entry, partition, time).await?,
+        (None, Some(time)) => snapshots::offset_of_time(&api.broker, &entry, partition, time).await?,
         _ => return Err(bad("give either offset or time (in milliseconds since 1970)")),
     };
     let history = snapshots::history(&api.broker, &api.lake, &entry).await?;
@@ -268,6 +268,11 @@ async fn rebuild_table(
     Path(topic): Path<String>,
 ) -> Result<Response, Failure> {
     let entry = api.topic(&topic)?;
+    if let Some(answer) =
+        super::lake_home::to_owner(&api.broker, entry.id, &REBUILD.replace("{topic}", &entry.name))
+    {
+        return Ok(answer);
+    }
     let pool = api.lake.rebuilds.clone();
     api.broker.audit.room().await;
     Ok(lines_of(pool, move |job| async move {

@@ -1,7 +1,7 @@
-//! Points requests about the lake to the broker that has it.
+//! Points requests about the lake to a broker that has it, and rebuilds to the owner of their table.
 //!
-//! Invariant: a request is redirected only to another address than this broker's own, never out of TLS, and only while the home is
-//! live. Mounted by the listener before the lake's answers and the catalog.
+//! Invariant: a request is redirected only to another address than this broker's own, never out of TLS, and only to a live
+//! one. Mounted by the listener before the lake's answers and the catalog.
 
 use super::rights::Caller;
 use super::{catalog, client, door};
@@ -11,8 +11,9 @@ use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use protocol::ids::BrokerId;
+use protocol::ids::{BrokerId, TopicId};
 use raft::Image;
+use raft::machine::home;
 use serde_json::json;
 use std::sync::Arc;
 use tiering::store::bucket_of;
@@ -41,31 +42,58 @@ fn ticket(request: &Request, target: &str) -> Option<String> {
     Some(token.as_ref()?.ticket(security.users.key(), target, broker.clock.now().wall_ms))
 }
 
-/// Answers 307 or 503 where only the home can answer. A lake in a bucket has its catalog on every broker.
+/// The broker to ask instead of this one: the home, or a writer if this broker is not known to reach the shared lake.
+fn elsewhere(image: &Image, me: BrokerId) -> Option<BrokerId> {
+    let Some(shared) = &image.shared_lake else { return image.lake_home.filter(|home| *home != me) };
+    if shared.members.contains_key(&me) && !shared.troubles.contains_key(&me) {
+        return None;
+    }
+    // Without a writer, a member knows best what is wrong.
+    let any = || (!shared.members.contains_key(&me)).then(|| home::members(image).next()).flatten();
+    home::writers(image).next().or_else(any).filter(|other| *other != me)
+}
+
+fn as_json(why: String) -> Response {
+    ([(CONTENT_TYPE, "application/json")], json!({ "error": why }).to_string()).into_response()
+}
+
+fn redirect(to: BrokerId, at: &str, target: &str, body: impl Fn(String) -> Response) -> Response {
+    let why = format!("broker {} has the lake: ask {at}", to.0);
+    (StatusCode::TEMPORARY_REDIRECT, [(LOCATION, format!("{at}{target}"))], body(why)).into_response()
+}
+
+/// 307 or 503 for a request to `path` that only the owner of a table can answer; `None` if that is this broker.
+pub fn to_owner(broker: &Broker, topic: TopicId, path: &str) -> Option<Response> {
+    let image = broker.metadata.image();
+    let unavailable = |why: String| Some((StatusCode::SERVICE_UNAVAILABLE, as_json(why)).into_response());
+    match home::owner(&image, topic) {
+        Some(owner) if owner == broker.me => None,
+        Some(owner) => match address(&image, broker.me, owner).map(client::url) {
+            Ok(at) => Some(redirect(owner, &at, path, as_json)),
+            Err(why) => unavailable(why),
+        },
+        None => unavailable("no live broker writes the lake: see lipno lake status".into()),
+    }
+}
+
+/// Answers 307 or 503 where only another broker can answer. A lake in a bucket has its catalog on every broker.
 pub async fn point(State(broker): State<Arc<Broker>>, request: Request, next: Next) -> Response {
-    let path = request.uri().path_and_query().map_or("/", |p| p.as_str());
+    let (image, path) = (broker.metadata.image(), request.uri().path_and_query().map_or("/", |p| p.as_str()));
     let is_catalog = path.starts_with("/v1/");
-    let is_shared = broker.config.lake.url.as_deref().and_then(bucket_of).is_some();
-    let needs_home = path.starts_with("/lake/v1/") || (is_catalog && !is_shared);
-    let Some(home) = crate::lake::home::other(&broker).filter(|_| needs_home) else {
+    let is_in_bucket = broker.config.lake.url.as_deref().and_then(bucket_of).is_some();
+    let needs_lake =
+        path.starts_with("/lake/v1/") || (is_catalog && (!is_in_bucket || image.shared_lake.is_some()));
+    let Some(other) = needs_lake.then(|| elsewhere(&image, broker.me)).flatten() else {
+        drop(image);
         return next.run(request).await;
     };
-    let body = |why: String| match is_catalog {
-        true => catalog::unavailable(why),
-        false => ([(CONTENT_TYPE, "application/json")], json!({ "error": why }).to_string()).into_response(),
-    };
+    let body = |why: String| if is_catalog { catalog::unavailable(why) } else { as_json(why) };
     let is_config = request.method() == Method::GET && request.uri().path() == catalog::CONFIG;
-    match address(&broker.metadata.image(), broker.me, home).map(client::url) {
+    match address(&image, broker.me, other).map(client::url) {
         // Engines that go by this answer need no redirect afterwards.
         Ok(at) if is_config && door::is_watched(&broker) => catalog::elsewhere(&at),
         Ok(at) => {
-            let why = format!("broker {} has the lake: ask {at}", home.0);
-            (
-                StatusCode::TEMPORARY_REDIRECT,
-                [(LOCATION, format!("{at}{path}{}", ticket(&request, path).unwrap_or_default()))],
-                body(why),
-            )
-                .into_response()
+            redirect(other, &at, &format!("{path}{}", ticket(&request, path).unwrap_or_default()), body)
         }
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, body(why)).into_response(),
     }

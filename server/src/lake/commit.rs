@@ -6,6 +6,7 @@
 //! commit machines decide.
 
 use crate::broker::Broker;
+use crate::lake::pauses::{self, Pause};
 use crate::lake::{Lake, columns, home, read, widen};
 use protocol::ids::{LeaderEpoch, TopicId};
 use raft::machine::home::{Fate, fate};
@@ -23,6 +24,19 @@ use tiering::steps;
 use tiering::store::Store;
 use tiering::typed::{ALL, Column, Columns};
 use tokio::sync::{RwLock, Semaphore};
+
+/// Commits that a broker loses in a row before it asks the others to wait.
+const LOST_MAX: u32 = 3;
+
+/// What a commit says of a range besides its offsets.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Origin {
+    /// The leader epoch and the broker's term in which it was cut.
+    pub epoch: Option<LeaderEpoch>,
+    pub term: u64,
+    /// Append time of its last row, if the lake is shared.
+    pub append_ms: Option<i64>,
+}
 
 /// What the Raft record says of a table, for its machine.
 pub fn record(image: &Image, topic: TopicId) -> Option<Record> {
@@ -50,8 +64,11 @@ pub struct TableCommits {
     stored: Option<Stored>,
     /// Data files of each partition's range, and of its dead letters.
     files: BTreeMap<i32, (Vec<DataFile>, Vec<DataFile>)>,
-    /// The leader epoch in which each range was cut.
-    epochs: BTreeMap<i32, Option<LeaderEpoch>>,
+    origins: BTreeMap<i32, Origin>,
+    /// The term in which the oldest file of the version that is under way was stored.
+    pub term: u64,
+    /// Commits that were lost in a row.
+    lost: u32,
 }
 
 impl TableCommits {
@@ -64,48 +81,59 @@ impl TableCommits {
             known: None,
             stored: None,
             files: BTreeMap::new(),
-            epochs: BTreeMap::new(),
+            origins: BTreeMap::new(),
+            term: 0,
+            lost: 0,
         }
     }
 
     /// Takes the files of a range that is about to be added.
-    pub fn hold(
-        &mut self,
-        partition: i32,
-        epoch: Option<LeaderEpoch>,
-        files: Vec<DataFile>,
-        dead: Vec<DataFile>,
-    ) {
+    pub fn hold(&mut self, partition: i32, origin: Origin, files: Vec<DataFile>, dead: Vec<DataFile>) {
         self.files.insert(partition, (files, dead));
-        self.epochs.insert(partition, epoch);
+        self.origins.insert(partition, origin);
         self.had_rows = true;
     }
 
     pub fn release(&mut self, partition: i32) {
         self.files.remove(&partition);
-        self.epochs.remove(&partition);
+        self.origins.remove(&partition);
+        self.let_others_go_on();
+    }
+
+    /// Ends the pause that the last version asked other brokers for.
+    pub fn let_others_go_on(&mut self) {
+        self.stored.iter_mut().for_each(|s| s.pause = None);
+    }
+
+    /// Notes what came of a proposal.
+    pub fn answered(&mut self, answer: Answer) {
+        self.lost = if answer == Answer::Conflict { self.lost.saturating_add(1) } else { 0 };
+    }
+
+    /// Other brokers have been faster so often that they are to wait for the next version.
+    pub fn is_starved(&self) -> bool {
+        self.lost >= LOST_MAX
     }
 
     /// Ranges that are held, as a commit names them.
     pub fn moves(&self, pieces: &[Piece]) -> Vec<LakeMove> {
-        let one = |&Piece { partition, from, start, to, .. }: &Piece| LakeMove {
-            partition,
-            from,
-            start,
-            to,
-            leader_epoch: self.epochs.get(&partition).copied().flatten(),
+        let one = |&Piece { partition, from, start, to, .. }: &Piece| {
+            let Origin { epoch, append_ms, .. } = self.origins.get(&partition).copied().unwrap_or_default();
+            LakeMove { partition, from, start, to, leader_epoch: epoch, append_ms }
         };
         pieces.iter().map(one).collect()
     }
 
     pub fn write(
-        &self,
+        &mut self,
         broker: &Arc<Broker>,
         store: Arc<Store>,
         attempts: Attempts,
         topic: TopicId,
         pieces: Vec<Piece>,
     ) -> Write {
+        let terms = pieces.iter().filter_map(|p| self.origins.get(&p.partition)).map(|o| o.term);
+        self.term = terms.min().unwrap_or_else(|| home::term(broker));
         let held = || pieces.iter().filter_map(|p| self.files.get(&p.partition));
         let files = held().flat_map(|(files, _)| files).cloned().collect();
         let dead = held().flat_map(|(_, dead)| dead).cloned().collect();
@@ -214,6 +242,8 @@ pub struct Stored {
     pub dead_letters: Option<(DeadLetters, bytes::Bytes)>,
     /// Columns that no file lacks any more.
     pub settled: Vec<i32>,
+    /// Other brokers wait for this version.
+    pub pause: Option<Pause>,
 }
 
 /// Stores a version with new rows, once the older ones have the columns that these need.
@@ -222,13 +252,18 @@ pub async fn write_rows(
     lake: &Arc<Lake>,
     turn: &RwLock<()>,
     writes: &Semaphore,
+    is_starved: bool,
     mut w: Write,
 ) -> Result<Stored, String> {
     w.shows_open = widen::before_rows(broker, lake, w.topic).await?;
+    if !is_starved {
+        lake.pauses.wait(broker, w.topic).await;
+    }
     drop(turn.read().await);
+    let pause = if is_starved { pauses::ask_for(broker, lake, w.topic).await } else { None };
     // The semaphore is never closed.
     let _one = writes.acquire().await;
-    write(w).await
+    Ok(Stored { pause, ..write(w).await? })
 }
 
 /// Builds and stores a version on top of the record as it is now.
@@ -285,7 +320,7 @@ pub async fn write(w: Write) -> Result<Stored, String> {
     };
     let (metadata, next) = store_all(&w.store, &w.attempts, base, addition).await?;
     let (base, bytes) = (table.version, metadata.bytes);
-    Ok(Stored { base, metadata: metadata.path, next, bytes, dead_letters, settled })
+    Ok(Stored { base, metadata: metadata.path, next, bytes, dead_letters, settled, pause: None })
 }
 
 /// The columns that a table shows: those that some files still lack only if it has shown them before, or has to.
@@ -442,7 +477,7 @@ pub struct Ended {
 pub async fn propose(
     broker: &Broker,
     lake: &Lake,
-    topic: TopicId,
+    (topic, term): (TopicId, u64),
     base: u64,
     metadata: String,
     moves: Vec<LakeMove>,
@@ -456,7 +491,7 @@ pub async fn propose(
     let file = metadata.clone();
     let commit =
         Command::CommitLakeTable { topic, base, metadata, moves, dead_letters, rebuild, passed_to, settled };
-    let answer = home::propose(broker, lake, commit).await;
+    let answer = home::propose(broker, lake, term, commit).await;
     steps::reached(steps::APPLIED);
     let name = || super::name_of(&broker.metadata.image(), topic);
     if let Ok(home::Answered { outcome, is_repeated: true }) = &answer {
@@ -468,8 +503,16 @@ pub async fn propose(
     }
     match answer.map(|a| a.outcome) {
         Ok(Outcome::Refused(e @ (Refusal::LakeVersion { .. } | Refusal::LakeConflict { .. }))) => {
-            tracing::info!("lake: table of {}: a commit is repeated, because {e}", name());
+            match broker.metadata.image().shared_lake {
+                // The brokers of a shared lake race all the time.
+                Some(_) => tracing::debug!("lake: table of {}: a commit is repeated, because {e}", name()),
+                None => tracing::info!("lake: table of {}: a commit is repeated, because {e}", name()),
+            }
             Answer::Conflict
+        }
+        Ok(Outcome::Refused(e @ (Refusal::NotLakeWriter(_) | Refusal::NotLakeOwner(_)))) => {
+            tracing::info!("lake: table of {}: a commit is given up, because {e}", name());
+            Answer::Refused
         }
         Ok(Outcome::Refused(e)) => {
             broker.metrics.lake.failed(&format!("table of {}: a commit was refused: {e}", name()));

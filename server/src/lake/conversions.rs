@@ -32,7 +32,8 @@ pub enum Report {
     Table(TopicId, Result<(), String>),
     /// A version of a table was stored, or not.
     Written(TopicId, Result<Box<commit::Stored>, String>),
-    Commit(TopicId, tiering::machine::commit::Event),
+    /// What came of proposing one.
+    Commit(TopicId, tiering::machine::commit::Answer),
 }
 
 pub async fn send(to: &mpsc::Sender<Report>, report: Report) {
@@ -40,6 +41,27 @@ pub async fn send(to: &mpsc::Sender<Report>, report: Report) {
     if to.send(report).await.is_err() {
         tracing::debug!("a report of the lake came after its end");
     }
+}
+
+/// Removes the files of a range that was not committed, from a folder that is not shared. Elsewhere the sweep has them later: once
+/// another broker has committed later rows, the offsets no longer tell whether a commit with an unknown outcome named these files.
+pub async fn discard(
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    id: TopicPartition,
+    files: Vec<String>,
+    reports: mpsc::Sender<Report>,
+) {
+    let is_alone = raft::machine::home::may_remove_files(&broker.metadata.image(), broker.me);
+    let mut gone = true;
+    for file in files.iter().filter(|_| is_alone && !lake.is_in_s3()) {
+        let removed = async { lake.store()?.delete(file).await.map_err(|e| e.to_string()) };
+        if let Err(e) = removed.await {
+            broker.metrics.lake.failed(&format!("removing {file}, which was not committed: {e}"));
+            gone = false;
+        }
+    }
+    send(&reports, Report::Event(id, upload::Event::Discarded(gone))).await;
 }
 
 /// Bytes of log that ranges of one job have together, if they are several.

@@ -1,8 +1,13 @@
 //! Copies of table versions for readers without a catalog: `v<N>.metadata.json` and `version-hint.text`.
 //!
 //! Invariants: best effort, nothing of ours reads them; the hint of a table never goes back while this broker runs,
-//! however the copies of two commits overlap. Called after each commit, by the tier link and the upkeep.
+//! however the copies of two commits overlap, and one that another broker's commit has overtaken is written again.
+//! Called after each commit, by the tier link and the upkeep.
 
+use super::{Lake, read};
+use crate::broker::Broker;
+use protocol::ids::TopicId;
+use raft::{DeadLetters, LakeTable};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::store::Store;
@@ -15,6 +20,8 @@ const KEPT: u64 = 20;
 const HINT_BYTES_MAX: u64 = 64;
 /// Older ones are removed every so many versions.
 const REMOVED: u64 = 16;
+/// A table that is committed to during each of so many copies gets a new hint soon anyway.
+const MENDS_MAX: usize = 3;
 
 /// The version that was copied last, by the table's location.
 #[derive(Default)]
@@ -25,8 +32,63 @@ async fn is_torn(store: &Store, location: &str, version: u64) -> bool {
     if !store.is_folder() {
         return false;
     }
-    let copy = super::read::fetch(store, &store.uri(&layout::metadata_copy(location, version))).await;
+    let copy = read::fetch(store, &store.uri(&layout::metadata_copy(location, version))).await;
     !copy.is_ok_and(|bytes| serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok())
+}
+
+/// Copies a version that has just become the table's, and that of its dead letters if it changed them. A failure is counted.
+pub async fn publish(
+    broker: &Broker,
+    lake: &Lake,
+    store: &Store,
+    (topic, record): (TopicId, &LakeTable),
+    bytes: bytes::Bytes,
+    dead: Option<(DeadLetters, bytes::Bytes)>,
+) {
+    let dead = dead.map(|(d, bytes)| (d.location, bytes));
+    for (location, bytes) in dead.into_iter().chain([(record.location.clone(), bytes)]) {
+        if let Err(e) = lake.copies.copy(store, &location, record.version, bytes).await {
+            let table = &record.table;
+            broker
+                .metrics
+                .lake
+                .failed(&format!("table {table}: copying its metadata for readers without a catalog: {e}"));
+        }
+    }
+    let image = broker.metadata.image();
+    if image.shared_lake.is_some() && image.lake.get(&topic).is_some_and(|t| t.version > record.version) {
+        mend(broker, lake, store, topic).await;
+    }
+}
+
+/// Makes up for copies that failed, that a kill cut short, or whose hint a slower broker has replaced: readers without a catalog
+/// would stay behind until the next commit. False if that fails, which is counted.
+pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -> bool {
+    let record =
+        || broker.metadata.image().lake.get(&topic).filter(|t| !t.metadata.is_empty() && !t.dropped).cloned();
+    let one = async |location: &str, metadata: &str, version: u64| {
+        let uri = store.uri(metadata);
+        let bytes = async || read::fetch(store, &uri).await;
+        let copied = lake.copies.catch_up(store, location, version, bytes).await;
+        if let Err(why) = &copied {
+            broker.metrics.lake.failed(&format!("copying the metadata of the table at {location}: {why}"));
+        }
+        copied.is_ok()
+    };
+    for _ in 0..MENDS_MAX {
+        let Some(table) = record() else { return true };
+        let mut is_copied = one(&table.location, &table.metadata, table.version).await;
+        if let Some(dead) = &table.dead_letters {
+            // Most commits leave dead letters as they are: with the table's version, every look would copy them again.
+            let version = layout::parse_metadata_file(&dead.metadata).unwrap_or(table.version);
+            is_copied &= one(&dead.location, &dead.metadata, version).await;
+        }
+        let is_overtaken = record().is_some_and(|now| now.version != table.version);
+        if !is_copied || !is_overtaken || broker.metadata.image().shared_lake.is_none() {
+            return is_copied;
+        }
+    }
+    false
 }
 
 impl Copies {

@@ -44,6 +44,11 @@ impl Failures {
         tables.get(&topic).filter(|f| f.version == version(image, topic)).map(|f| f.why.clone())
     }
 
+    /// The last failure of a topic's table, whatever was committed to it since.
+    pub fn last(&self, topic: TopicId) -> Option<String> {
+        self.tables.lock().get(&topic).map(|f| f.why.clone())
+    }
+
     /// What came of asking the store for something that all tables need.
     pub fn asked_store<T>(&self, answer: Result<T, String>) -> Result<T, String> {
         *self.store.lock() = answer.as_ref().err().cloned();

@@ -77,6 +77,14 @@ impl Held {
         all.ranges.keys().any(|id| id.topic == topic) || all.jobs.iter().any(|(id, _)| *id == topic)
     }
 
+    /// The names of one table and of its dead letters.
+    pub fn of(&self, topic: TopicId) -> BTreeSet<String> {
+        let all = self.0.lock();
+        let ranges = all.ranges.iter().filter(|(id, _)| id.topic == topic).map(|(_, names)| names);
+        let jobs = all.jobs.iter().filter(|(id, _)| *id == topic).map(|(_, names)| names);
+        ranges.chain(jobs).flat_map(|names| names.lock().clone()).collect()
+    }
+
     pub fn all(&self) -> BTreeSet<String> {
         let all = self.0.lock();
         let lists = all.ranges.values().chain(all.jobs.iter().map(|(_, names)| names));
@@ -100,6 +108,7 @@ mod tests {
         drop(second);
         assert!(!held.is_rebuilt(topic));
         assert_eq!(held.all(), ["a".to_string(), "c".to_string()].into());
+        assert!(held.of(topic) == held.all() && held.of(TopicId::default()).is_empty());
         drop(first);
         assert!(held.has(topic));
         held.release(TopicPartition { topic, partition: TABLE });

@@ -1,26 +1,54 @@
-//! The lake in a cluster: one broker, its home, writes and cleans all tables, from its own replicas.
+//! The lake in a cluster: what this broker may do to it, and how its commands reach the metadata.
 //!
-//! Invariants: the home changes only in a recovery, while no broker runs; whoever proposes a command that names files holds them
-//! until no copy of the command can be applied any more. The rules are in `raft::machine::home`. Called by the rest of the lake.
+//! Invariant: whoever proposes a command that names files holds them until no copy of the command can be applied any more. The
+//! rules are in `raft::machine::home`. Called by the rest of the lake.
 
-pub use lipno_broker::lake::{other_home as other, unread};
+pub use lipno_broker::lake::unread;
 
 use super::Lake;
 use crate::broker::Broker;
 use protocol::ids::TopicId;
 use raft::machine::home;
-use raft::{Command, MetadataError, Outcome};
+use raft::{Command, LakeSharing, MetadataError, Outcome, Refusal};
 use std::time::Duration;
+use tokio::sync::RwLockReadGuard;
 
 /// The wait before a command with an unknown outcome is sent again.
 const AGAIN: Duration = Duration::from_millis(200);
 /// Without news from the controller for so long, the image may name files that are no longer the tables'.
 const STALE_MS: u64 = 10_000;
 
-/// Whether files that this broker's image does not name, and that nobody here holds, may be removed from a table.
+/// The term for work that begins now. Without one it is 0, which `apply` refuses then.
+pub fn term(broker: &Broker) -> u64 {
+    home::term(&broker.metadata.image(), broker.me).unwrap_or(0)
+}
+
+/// Whether this broker is the one that merges, widens, expires, rebuilds and sweeps a table.
+pub fn owns(broker: &Broker, topic: TopicId) -> bool {
+    home::owner(&broker.metadata.image(), topic) == Some(broker.me)
+}
+
+/// Whether this broker owns a table, and work that it began in `term` can still count.
+pub fn is_in_charge(broker: &Broker, topic: TopicId, term: u64) -> bool {
+    owns(broker, topic) && home::term(&broker.metadata.image(), broker.me) == Some(term)
+}
+
+/// Returns when this broker has a term: at once on the home, never on the other brokers of a lake that is not shared. False: the
+/// metadata has stopped.
+pub async fn until_writer(broker: &Broker) -> bool {
+    broker.metadata.images().wait_for(|image| home::term(image, broker.me).is_some()).await.is_ok()
+}
+
+/// `Some` on the home of a lake that is not shared. It does not share the lake until this is dropped.
+pub async fn alone<'a>(broker: &Broker, lake: &'a Lake) -> Option<RwLockReadGuard<'a, ()>> {
+    let guard = lake.alone.read().await;
+    home::may_remove_files(&broker.metadata.image(), broker.me).then_some(guard)
+}
+
+/// Whether this broker may look for unused files of a table.
 pub fn may_sweep(broker: &Broker, topic: TopicId) -> bool {
     let image = broker.metadata.image();
-    home::may_remove_files(&image, broker.me)
+    owns(broker, topic)
         && image.gives_roles(broker.me, broker.incarnation)
         && broker.metadata.controller_silent_ms() < STALE_MS
         && image.lake.get(&topic).is_some_and(|t| !t.is_in_doubt)
@@ -34,14 +62,38 @@ pub struct Answered {
 }
 
 /// Proposes a compare-and-set until a copy is answered; later copies then change nothing. After an error the outcome is unknown
-/// and the broker stops, and its next start makes all copies void before it removes a file.
-pub async fn propose(broker: &Broker, lake: &Lake, command: Command) -> Result<Answered, MetadataError> {
-    let command = Command::FromLakeHome { id: broker.me, epoch: broker.epoch, command: Box::new(command) };
-    let stop = lake.pool.stop_flag();
-    until_answered(|| broker.metadata.propose(command.clone()), || stop.is_set()).await
+/// and the broker stops, and its next start makes all copies void before it removes a file. `term` is that in which the
+/// first file was stored that the command names.
+pub async fn propose(
+    broker: &Broker,
+    lake: &Lake,
+    term: u64,
+    command: Command,
+) -> Result<Answered, MetadataError> {
+    let (id, epoch) = (broker.me, broker.epoch);
+    let answered = until_answered(broker, lake, home::signed(id, epoch, term, command)).await?;
+    let is_deposed = matches!(answered.outcome, Outcome::Refused(Refusal::NotLakeOwner(_)));
+    // An earlier copy could arrive when this broker owns the table again. A new term makes it void.
+    if let Some(shared) =
+        broker.metadata.image().shared_lake.as_ref().filter(|_| is_deposed && answered.is_repeated)
+    {
+        let join = Command::ShareLake { id, epoch, uri: shared.uri.clone(), change: LakeSharing::Join };
+        until_answered(broker, lake, join).await?;
+    }
+    Ok(answered)
 }
 
-async fn until_answered<F: Future<Output = Result<Outcome, MetadataError>>>(
+/// Proposes a command until a copy is answered, or the broker stops.
+pub async fn until_answered(
+    broker: &Broker,
+    lake: &Lake,
+    command: Command,
+) -> Result<Answered, MetadataError> {
+    let stop = lake.pool.stop_flag();
+    repeat(|| broker.metadata.propose(command.clone()), || stop.is_set()).await
+}
+
+async fn repeat<F: Future<Output = Result<Outcome, MetadataError>>>(
     mut send: impl FnMut() -> F,
     is_stopped: impl Fn() -> bool,
 ) -> Result<Answered, MetadataError> {
@@ -69,9 +121,9 @@ mod tests {
     async fn a_commit_is_repeated_until_it_is_answered_or_the_broker_stops() {
         let unknown = || Err(MetadataError::Unknown("the connection broke".into()));
         let mut answers = vec![Ok(Outcome::Done), Err(MetadataError::NotLeader), unknown()];
-        let answered = until_answered(|| ready(answers.pop().unwrap()), || false).await.unwrap();
+        let answered = repeat(|| ready(answers.pop().unwrap()), || false).await.unwrap();
         assert!(answered.is_repeated && answers.is_empty());
-        assert!(!until_answered(|| ready(Ok(Outcome::Done)), || false).await.unwrap().is_repeated);
-        assert!(until_answered(|| ready(unknown()), || true).await.is_err());
+        assert!(!repeat(|| ready(Ok(Outcome::Done)), || false).await.unwrap().is_repeated);
+        assert!(repeat(|| ready(unknown()), || true).await.is_err());
     }
 }

@@ -1,8 +1,10 @@
 //! The lake of this broker: its store, its tables' places, and what a start finds in them.
 //!
-//! Invariants: nothing is written into a namespace before it is known to be this cluster's, nor into a table before
-//! files of it at or past the record are gone. Called by the tier link and by whoever shows tables.
+//! Invariants: nothing is written into a namespace before it is known to be this cluster's, nor into a table in a
+//! folder that is not shared before files of it at or past the record are gone. Called by the tier link and by whoever
+//! shows tables.
 
+pub(crate) mod ask;
 pub(crate) mod columns;
 pub(crate) mod commit;
 pub(crate) mod conversions;
@@ -10,11 +12,16 @@ pub(crate) mod copies;
 pub(crate) mod failures;
 pub(crate) mod held;
 pub(crate) mod home;
+pub(crate) mod lags;
+pub(crate) mod logs;
 pub(crate) mod part;
+pub(crate) mod pauses;
 pub(crate) mod read;
 pub(crate) mod rebuild;
+pub(crate) mod sharing;
 pub(crate) mod snapshots;
 pub(crate) mod status;
+pub(crate) mod sweeps;
 pub(crate) mod tidy;
 pub(crate) mod upkeep;
 pub(crate) mod verify;
@@ -27,7 +34,6 @@ pub(crate) use lipno_broker::lake::wants;
 use crate::broker::Broker;
 use crate::config::BrokerConfig;
 use crate::config::source::Values;
-use crate::replicas::Replica;
 use lipno_broker::lake::space;
 use protocol::ids::TopicId;
 use raft::{Command, Image, LakeTable, Outcome};
@@ -88,6 +94,12 @@ pub struct Lake {
     pub(crate) seen: parking_lot::Mutex<BTreeMap<String, Seen>>,
     /// By table: held for writing by upkeep that lost its race against appends; those wait then.
     turns: parking_lot::Mutex<BTreeMap<TopicId, Arc<RwLock<()>>>>,
+    /// The same between brokers.
+    pub(crate) pauses: pauses::Pauses,
+    /// Read by whoever removes files because no other broker writes the lake; written while the home shares it.
+    pub(crate) alone: RwLock<()>,
+    /// The main thread's, which answers and asks other brokers.
+    pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) pool: Pool,
     /// For what commits do between two answers of the store.
     pub(crate) tasks: Tasks,
@@ -107,6 +119,10 @@ pub struct Lake {
 }
 
 impl Lake {
+    pub(crate) fn is_in_s3(&self) -> bool {
+        matches!(self.place, Place::S3(..))
+    }
+
     /// The lake's folder is nearly full.
     pub(crate) fn must_pause(&self) -> bool {
         match &self.place {
@@ -196,8 +212,7 @@ impl Lake {
 
 /// Offsets that a partition's table does not have because the log lost them first, those included that the next commit will
 /// put on record.
-pub(crate) fn gaps(table: &LakeTable, p: &Replica) -> Vec<(i64, i64)> {
-    let (partition, log_start) = (p.id.partition.0, p.ends().log_start);
+pub(crate) fn gaps(table: &LakeTable, partition: i32, log_start: i64) -> Vec<(i64, i64)> {
     let mut gaps = table.gaps.get(&partition).cloned().unwrap_or_default();
     let committed = table.offsets.get(&partition).copied().unwrap_or(0);
     if committed < log_start {
@@ -261,6 +276,9 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
         copies: copies::Copies::default(),
         seen: parking_lot::Mutex::default(),
         turns: parking_lot::Mutex::default(),
+        pauses: pauses::Pauses::default(),
+        alone: RwLock::new(()),
+        runtime: tokio::runtime::Handle::current(),
         pool: Pool::new((cores / 4).clamp(1, 4) as u32),
         tasks: Tasks::default(),
         audits: Arc::new(Pool::new(1)),
@@ -280,6 +298,7 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
             look_into_folder(broker, &lake).await;
         }
     }
+    ask::listen(broker, &lake);
     Ok(lake)
 }
 
@@ -308,7 +327,7 @@ async fn look_into_folder(broker: &Broker, lake: &Lake) {
     }
     for (topic, table) in image.lake.iter() {
         // A table that cannot be cleaned now is cleaned before the first write into it.
-        if let Err(e) = clean(lake, &image, table).await {
+        if let Err(e) = clean(broker, lake, &image, table).await {
             lake.failed(broker, *topic, &format!("looking for files that were never committed failed: {e}"));
         }
     }
@@ -329,11 +348,13 @@ async fn find_moved(lake: &Lake, image: &Image) -> Result<(), String> {
 
 /// Removes a table's files that are not below their partition's committed offset, and what cut-off puts left. Only in a
 /// folder, where globs may look: in S3 a list of all files would hold the first commit up, and the sweep has them later.
-async fn clean(lake: &Lake, image: &Image, table: &LakeTable) -> Result<(), String> {
+/// So it is in a shared folder, where they may be another broker's.
+async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -> Result<(), String> {
     let store = lake.store_of(image, layout::namespace(&table.location)).await?;
     if !store.is_folder() || table.is_in_doubt {
         return Ok(());
     }
+    let Some(_alone) = home::alone(broker, lake).await else { return Ok(()) };
     let text = |e: tiering::store::StoreError| e.to_string();
     for day in store.list(&layout::data_prefix(&table.location)).await.map_err(text)?.folders {
         for folder in store.list(&day).await.map_err(text)?.folders {
@@ -372,8 +393,12 @@ pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result
 
 async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), String> {
     let image = broker.metadata.image();
+    if image.shared_lake.is_some() {
+        // Another broker may have removed a dropped table from the same place.
+        lake.store()?.forget_folders();
+    }
     if let Some(table) = image.lake.get(&topic) {
-        return clean(lake, &image, table).await;
+        return clean(broker, lake, &image, table).await;
     }
     let Some(entry) = broker.topics.by_id(topic) else { return Err("the topic was deleted".into()) };
     let table = layout::table_name(&entry.name);

@@ -2,8 +2,10 @@
 //!
 //! Invariant: a range is committed with a leader epoch that was read before the high watermark at which it was cut.
 
+use super::commit::Origin;
 use super::view::committed;
 use crate::replicas::Replica;
+use crate::topics::TopicEntry;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId};
 use raft::Image;
 use std::sync::Arc;
@@ -17,8 +19,10 @@ const FIRST_MS: i64 = 5_000;
 pub struct Part {
     pub machine: UploadMachine,
     pub replica: Arc<Replica>,
-    /// The leader epoch in which the machine cuts its ranges; none while this broker is not in sync.
+    /// The leader epoch in which the machine cuts its ranges; none while this broker is not to convert the partition.
     pub epoch: Option<LeaderEpoch>,
+    /// The term in which the last range was cut.
+    pub term: u64,
     /// Append time of the last row, once one was converted.
     pub append_floor_ms: Option<i64>,
     pub began: Instant,
@@ -29,17 +33,41 @@ pub struct Part {
 impl Part {
     pub fn new(replica: Arc<Replica>, committed: Option<i64>, began: Instant) -> Part {
         let machine = UploadMachine::new(committed);
-        Part { machine, replica, epoch: None, append_floor_ms: None, began, converted: (0, vec![], vec![]) }
+        Part {
+            machine,
+            replica,
+            epoch: None,
+            term: 0,
+            append_floor_ms: None,
+            began,
+            converted: (0, vec![], vec![]),
+        }
     }
 
-    /// Between two ranges, takes over a new epoch and forgets an end that was chosen in the old one.
-    pub fn follow(&mut self, image: &Image, me: BrokerId) {
+    /// What the commit of the converted range says of it.
+    pub fn origin(&self, image: &Image) -> Origin {
+        let append_ms = self.append_floor_ms.filter(|_| image.shared_lake.is_some());
+        Origin { epoch: self.epoch, term: self.term, append_ms }
+    }
+
+    /// Between two ranges, takes over a new epoch, a new replica and what other brokers have committed, and forgets an end that was
+    /// chosen before. False: the replica has moved away, and there is nothing left to do.
+    pub fn follow(&mut self, image: &Image, me: BrokerId, topic: Option<&Arc<TopicEntry>>) -> bool {
+        if !self.machine.is_idle() {
+            return true;
+        }
+        if let Some(topic) = topic {
+            let Some(replica) = topic.local(self.replica.id.partition.0) else { return false };
+            self.replica = replica.clone();
+        }
         let epoch = raft::machine::home::converts(image, me, self.replica.id);
         // The replica takes an image over a moment later, and may be cutting its log until then.
         let epoch = epoch.filter(|e| self.replica.confirmed_epoch() == Some(e.0));
-        if epoch != self.epoch && self.machine.is_idle() {
-            (self.machine, self.epoch) = (UploadMachine::new(committed(image, self.replica.id)), epoch);
+        let committed = committed(image, self.replica.id);
+        if epoch != self.epoch || committed > self.machine.committed() {
+            (self.machine, self.epoch) = (UploadMachine::new(committed), epoch);
         }
+        true
     }
 }
 

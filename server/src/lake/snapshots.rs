@@ -2,10 +2,9 @@
 //!
 //! Invariant: offsets are those that the snapshot's own summary or manifest list names. Called by the HTTP listener.
 
-use super::{Lake, read};
+use super::{Lake, logs, read};
 use crate::broker::Broker;
 use crate::groups::{self, CommitItem, CommitRequest};
-use crate::handler::k02_list_offsets;
 use crate::topics::TopicEntry;
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -128,25 +127,31 @@ impl History {
 }
 
 /// The offset of the first record at or after a time.
-pub async fn offset_of_time(topic: &TopicEntry, partition: i32, time_ms: i64) -> Result<i64, NoAnswer> {
+pub async fn offset_of_time(
+    broker: &Broker,
+    topic: &TopicEntry,
+    partition: i32,
+    time_ms: i64,
+) -> Result<i64, NoAnswer> {
     let absent = || {
         NoAnswer::NotFound(format!("the broker that writes the lake has no replica of partition {partition}"))
     };
-    let replica = topic.local(partition).ok_or_else(absent)?;
-    let log_start = replica.ends().log_start;
-    match k02_list_offsets::offset_of_time(replica, time_ms).await {
+    if broker.metadata.image().shared_lake.is_none() {
+        topic.local(partition).ok_or_else(absent)?;
+    }
+    match logs::offset_of_time(broker, topic, partition, time_ms).await {
         // What the log has no more may be as young.
-        Ok(Some(offset)) if offset == log_start && log_start > 0 => Err(NoAnswer::NotFound(format!(
-            "the log may no longer have the first record of that time: partition {partition} begins at offset {log_start}. \
+        Ok((log_start, Some(offset))) if offset == log_start && log_start > 0 => {
+            Err(NoAnswer::NotFound(format!(
+                "the log may no longer have the first record of that time: partition {partition} begins at offset {log_start}. \
              Ask with --offset"
-        ))),
-        Ok(Some(offset)) => Ok(offset),
-        Ok(None) => {
+            )))
+        }
+        Ok((_, Some(offset))) => Ok(offset),
+        Ok((_, None)) => {
             Err(NoAnswer::NotFound(format!("partition {partition} has no record at or after {time_ms}")))
         }
-        Err(e) => {
-            Err(NoAnswer::Unavailable(format!("the time could not be looked up: Kafka error code {}", e.0)))
-        }
+        Err(why) => Err(NoAnswer::Unavailable(format!("the time could not be looked up: {why}"))),
     }
 }
 

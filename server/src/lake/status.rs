@@ -2,15 +2,15 @@
 //!
 //! Invariant: what is told is of one moment of the record; a lag is never negative. Called by the HTTP listener.
 
-use super::{Lake, columns, home, read, view};
+use super::lags::{self, Lag};
+use super::{Lake, columns, read, sharing};
 use crate::broker::Broker;
 use crate::config::topic::LakeMode;
-use crate::replicas::Replica;
 use crate::topics::TopicEntry;
 use protocol::ids::TopicId;
 use raft::{Image, LakeTable};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::iceberg::metadata::TableMetadata;
@@ -27,6 +27,8 @@ pub struct Status {
     pub mode: &'static str,
     pub version: u64,
     pub partitions: usize,
+    /// The broker that maintains the table.
+    pub owner: Option<i32>,
     /// Records that could be in the table and are not, over all partitions.
     pub lag_offsets: i64,
     /// Age of the oldest of these.
@@ -68,36 +70,10 @@ impl Status {
 #[derive(Clone, Debug, Serialize)]
 pub struct Overview {
     pub tables: Vec<Status>,
-    /// Why the store takes or gives nothing.
+    /// The live brokers that write the lake.
+    pub writers: Vec<i32>,
+    /// Why the store takes or gives nothing, or which brokers do not reach it.
     pub store_error: Option<String>,
-}
-
-/// What one partition has and its table does not.
-fn lag(p: &Replica, committed: Option<i64>, now_ms: i64) -> (i64, i64, u64) {
-    let (from, end) = view::lacking(p, committed);
-    if from >= end {
-        return (0, 0, 0);
-    }
-    let age_ms = match p.reader().batch_at(from, end) {
-        Ok(Some(b)) => now_ms.saturating_sub(b.append_ms).max(0),
-        // The log moves on beneath us; the next look tells.
-        Ok(None) | Err(_) => 0,
-    };
-    (end - from, age_ms, p.reader().available(from, end, u64::MAX).unwrap_or(0))
-}
-
-/// Why records of a topic are not in its table, if there is more to it than that their time has not come.
-pub fn obstacle(lake: &Lake, image: &Image, t: &TopicEntry) -> Option<String> {
-    if !super::wants(t) {
-        return Some("lake.mode=off".into());
-    }
-    let suspended = || {
-        let table = image.lake.get(&t.id)?;
-        t.locals().find_map(|p| view::suspended(t, table, p))
-    };
-    let open = || t.locals().find_map(|p| view::transaction(p));
-    let failed = lake.failures.of(image, t.id).or_else(|| lake.trouble());
-    failed.or_else(|| home::unread(image, t.id)).or_else(suspended).or_else(open)
 }
 
 /// Whether a table may get more columns by itself.
@@ -116,7 +92,7 @@ pub fn crowded(lake: &Lake, t: &TopicEntry, columns: &Columns) -> usize {
 const IN_DOUBT: &str =
     "the cluster was recovered, so unused files stay until lipno lake verify has passed for this topic";
 
-fn of_topic(broker: &Broker, lake: &Lake, image: &Image, id: TopicId) -> Status {
+fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     let mut s = Status { topic_id: id.to_string(), mode: "off", ..Status::default() };
     let table = image.lake.get(&id);
     let columns = table.map(|t| columns::of_table(t)).unwrap_or_default();
@@ -127,13 +103,13 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, id: TopicId) -> Status 
         s.columns_incomplete = incomplete(&columns);
         s.gaps = t.gaps.values().map(Vec::len).sum();
     }
-    let Some(entry) = broker.topics.by_id(id) else {
-        s.error = lake.failures.of(image, id);
-        return s;
-    };
-    s.keys_without_column = crowded(lake, &entry, &columns);
-    if let Some(t) = table {
-        s.gaps = entry.locals().map(|p| super::gaps(t, p).len()).sum();
+    s.owner = raft::machine::home::owner(image, id).map(|id| id.0);
+    s.error = lag.why;
+    let Some(entry) = broker.topics.by_id(id) else { return s };
+    (s.lag_offsets, s.lag_ms, s.lag_bytes) = (lag.offsets, lag.ms, lag.bytes);
+    s.keys_without_column = lag.keys_without_column;
+    if table.is_some() {
+        s.gaps += lag.new_gaps;
     }
     let format = entry.config.load().lake_format.clone();
     s.columns_max = format.columns_max;
@@ -142,20 +118,6 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, id: TopicId) -> Status 
     s.partitions = entry.count() as usize;
     if entry.config.load().lake_mode == LakeMode::Copy {
         s.mode = "copy";
-    }
-    let now_ms = broker.clock.now().wall_ms;
-    for p in entry.locals() {
-        let committed = table.and_then(|t| t.offsets.get(&p.id.partition.0).copied());
-        let (offsets, age_ms, bytes) = lag(p, committed, now_ms);
-        s.lag_offsets += offsets;
-        s.lag_ms = s.lag_ms.max(age_ms);
-        s.lag_bytes += bytes;
-    }
-    if super::wants(&entry) {
-        s.error = match s.lag_offsets {
-            0 => lake.failures.of(image, id).or_else(|| home::unread(image, id)),
-            _ => obstacle(lake, image, &entry),
-        };
     }
     s
 }
@@ -244,16 +206,11 @@ pub async fn status(
     is_wanted: impl Fn(&Image, TopicId) -> bool + Send + 'static,
 ) -> Result<Overview, String> {
     let image = broker.metadata.image();
-    let (b, l, i) = (broker.clone(), lake.clone(), image.clone());
-    // Looks into logs, which may have to be read from disk.
-    let found = tokio::task::spawn_blocking(move || {
-        let topics = i.topics.values().map(|t| t.id).chain(i.lake.keys().copied());
-        let ids: std::collections::BTreeSet<TopicId> = topics.filter(|id| is_wanted(&i, *id)).collect();
-        ids.into_iter().map(|id| (id, of_topic(&b, &l, &i, id))).collect::<Vec<_>>()
-    });
-    let found = found.await.map_err(|e| e.to_string())?;
-    let (mut tables, mut is_away) = (Vec::with_capacity(found.len()), false);
-    for (id, mut s) in found {
+    let topics = image.topics.keys().chain(image.lake.keys()).copied();
+    let ids = Vec::from_iter(topics.filter(|id| is_wanted(&image, *id)).collect::<BTreeSet<_>>());
+    let (mut tables, mut is_away) = (Vec::with_capacity(ids.len()), false);
+    for (id, lag) in lags::all(broker, lake, &image, &ids).await {
+        let mut s = of_topic(broker, &image, id, lag);
         if let Some(t) = image.lake.get(&id).filter(|t| !t.metadata.is_empty()) {
             add_size(lake, t, &mut s, &mut is_away).await;
         }
@@ -262,7 +219,9 @@ pub async fn status(
     }
     tables.sort_by(|a, b| (&a.topic, &a.table).cmp(&(&b.topic, &b.table)));
     let store_error = lake.trouble().or_else(|| is_away.then(|| AWAY.to_string()));
-    Ok(Overview { tables, store_error })
+    let store_error = store_error.or_else(|| sharing::troubles(&image));
+    let writers = raft::machine::home::writers(&image).map(|id| id.0).collect();
+    Ok(Overview { tables, writers, store_error })
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use super::commit::{self, Stored, Write};
 use super::conversions::may_share;
-use super::{Lake, columns, read};
+use super::{Lake, columns, copies, home, pauses, read};
 use crate::broker::Broker;
 use crate::topics::TopicEntry;
 use protocol::ids::TopicId;
@@ -111,6 +111,8 @@ pub(super) struct Tidying<'a> {
     pub(super) lake: &'a Lake,
     pub(super) store: Arc<Store>,
     pub(super) topic: TopicId,
+    /// The term in which the work began.
+    pub(super) term: u64,
     pub(super) attempts: Attempts,
     pub(super) stop: &'a StopFlag,
 }
@@ -124,7 +126,9 @@ pub async fn tidy(
     stop: &StopFlag,
 ) -> Result<Tidied, Option<String>> {
     let (store, held) = (lake.store().map_err(Some)?, lake.held.job(topic));
-    Tidying { broker, lake, store, topic, attempts: held.names.clone(), stop }.run(apart).await
+    Tidying { broker, lake, store, topic, term: home::term(broker), attempts: held.names.clone(), stop }
+        .run(apart)
+        .await
 }
 
 /// Commits nothing, so that the history begins with the files as they are now: readers of changes who start anew would get
@@ -132,7 +136,8 @@ pub async fn tidy(
 pub(super) async fn begin_history(broker: &Arc<Broker>, lake: &Lake, topic: TopicId, stop: &StopFlag) {
     let Ok(store) = lake.store() else { return };
     let held = lake.held.job(topic);
-    let t = Tidying { broker, lake, store, topic, attempts: held.names.clone(), stop };
+    let t =
+        Tidying { broker, lake, store, topic, term: home::term(broker), attempts: held.names.clone(), stop };
     if let Err(Some(why)) = t.commit(Change::default()).await {
         let table = super::name_of(&broker.metadata.image(), topic);
         tracing::info!(
@@ -224,6 +229,7 @@ impl Tidying<'_> {
             let Some(table) = image.lake.get(&self.topic).filter(|t| !t.metadata.is_empty()) else {
                 return Ok(done);
             };
+            self.check_charge()?;
             let now_ms = self.broker.clock.now().wall_ms;
             let files = self.files(table).await.map_err(Some)?;
             if !files.have(&merges) {
@@ -270,6 +276,12 @@ impl Tidying<'_> {
         let has_moved = done.merged + done.expired > 0 || done.apart.len() > known;
         done.is_unfinished = self.commit_merges(merges).await? && has_moved;
         Ok(done)
+    }
+
+    /// Fails if no commit of this work can count any more.
+    pub(super) fn check_charge(&self) -> Result<(), Option<String>> {
+        let is_in_charge = home::is_in_charge(self.broker, self.topic, self.term);
+        is_in_charge.then_some(()).ok_or_else(|| Some("the table has got another owner".into()))
     }
 
     /// What the retention takes.
@@ -384,7 +396,7 @@ impl Tidying<'_> {
                 return Err(None);
             }
             if attempt > 0 && held.is_none() {
-                held = Some(turn.write().await);
+                held = Some((turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic).await));
             }
             let stored = commit::write(Write {
                 broker: self.broker.clone(),
@@ -403,11 +415,10 @@ impl Tidying<'_> {
                 is_overwrite: false,
             });
             let Stored { base, metadata, bytes, dead_letters, settled, .. } = stored.await.map_err(Some)?;
-            let (letters, letter_bytes) = dead_letters.unzip();
-            let (at, of) = (metadata.clone(), letters.clone());
+            let (at, of, by) =
+                (metadata.clone(), dead_letters.as_ref().map(|(d, _)| d.clone()), (self.topic, self.term));
             let answer =
-                commit::propose(self.broker, self.lake, self.topic, base, at, Vec::new(), of, None, settled)
-                    .await;
+                commit::propose(self.broker, self.lake, by, base, at, Vec::new(), of, None, settled).await;
             let image = self.broker.metadata.image();
             let record = image.lake.get(&self.topic);
             match answer {
@@ -421,17 +432,15 @@ impl Tidying<'_> {
                 Answer::Unknown => {}
             }
             if let Some(record) = record.filter(|r| r.metadata == metadata) {
-                let (copies, mut of) = (&self.lake.copies, vec![(record.location.clone(), bytes)]);
-                of.extend(letters.map(|d| d.location).zip(letter_bytes));
-                for (location, bytes) in of {
-                    if let Err(e) = copies.copy(&self.store, &location, record.version, bytes).await {
-                        let failed = format!(
-                            "table {}: copying its metadata for readers without a catalog: {e}",
-                            record.table
-                        );
-                        self.broker.metrics.lake.failed(&failed);
-                    }
-                }
+                copies::publish(
+                    self.broker,
+                    self.lake,
+                    &self.store,
+                    (self.topic, record),
+                    bytes,
+                    dead_letters,
+                )
+                .await;
             }
             return Ok(true);
         }

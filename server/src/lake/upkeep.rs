@@ -1,5 +1,5 @@
-//! Looks after tables that have changed: what nothing refers to any more is removed, small files become large ones, old
-//! rows go.
+//! Looks after the tables that this broker owns and that have changed: what nothing refers to any more is removed, small files
+//! become large ones, old rows go.
 //!
 //! Invariants: runs on the lake's pool, one table at a time; a table whose version is the one that was looked after last
 //! and that left nothing behind is not looked at again; a failure of one table is counted and stops no other. Started and
@@ -7,22 +7,16 @@
 
 use crate::broker::Broker;
 use crate::lake::tidy::{Tidied, tidy};
-use crate::lake::{Lake, home, read, rebuild, verify, widen};
+use crate::lake::{Lake, copies, home, sweeps, verify, widen};
 use protocol::ids::TopicId;
-use raft::{Command, LakeTable, Outcome};
+use raft::LakeTable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tiering::layout;
 use tiering::pool::StopFlag;
-use tiering::seen::Seen;
-use tiering::store::Store;
-use tiering::sweep::{Ages, SweepError, Swept, sweep};
+use tiering::sweep::Swept;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-
-/// Metadata files of former versions stay for this long, or for `lake.orphan.age.ms` if that is less.
-const FORMER_MS: i64 = 3_600_000;
 
 /// Files that could not be merged are tried again after this long: somebody may have restored them.
 const APART_MS: i64 = 86_400_000;
@@ -42,9 +36,9 @@ struct Look {
     is_done: bool,
 }
 
-/// Runs until the broker stops; returns at once on a broker that is not the lake's home.
+/// Runs until the broker stops; it only waits while this broker does not write the lake.
 pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
-    if raft::machine::home::may_remove_files(&broker.metadata.image(), broker.me) {
+    if home::until_writer(&broker).await {
         look_after_all(broker, lake).await;
     }
 }
@@ -64,25 +58,23 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
             tokio::time::sleep(every).await;
         }
         let image = broker.metadata.image();
-        looked.retain(|id, _| image.lake.contains_key(id));
+        let (term, owns) = (home::term(&broker), |id: &TopicId| home::owns(&broker, *id));
+        looked.retain(|id, _| image.lake.contains_key(id) && owns(id));
         let oldest_ms = broker.clock.now().mono_ms.saturating_sub(APART_MS);
         apart.retain(|_, (since_ms, files)| *since_ms > oldest_ms && !files.is_empty());
-        let places =
-            |t: &LakeTable| [Some(t.location.clone()), t.dead_letters.as_ref().map(|d| d.location.clone())];
-        let there: BTreeSet<String> = image.lake.values().flat_map(|t| places(t)).flatten().collect();
-        lake.copies.retain(|location| there.contains(location));
-        lake.seen.lock().retain(|location, _| there.contains(location));
+        forget_gone(&lake, &image);
         removals.retain(|_, r| !r.is_finished());
         fillings.retain(|_, r| !r.is_finished());
-        lake.tallies.retain(|id| image.lake.contains_key(id));
         // What is under way ends first: nothing may be stored after the removal.
         let is_due =
             |id: &TopicId, t: &LakeTable| t.dropped && !lake.held.has(*id) && !removals.contains_key(id);
-        let due: Vec<_> = image.lake.iter().filter(|(id, t)| is_due(id, t)).collect();
+        let due: Vec<_> = image.lake.iter().filter(|(id, t)| is_due(id, t) && owns(id)).collect();
         for (id, table) in due {
             removals.insert(*id, tokio::spawn(remove(broker.clone(), lake.clone(), *id, table.clone())));
         }
-        for (id, table) in image.lake.iter().filter(|(_, t)| !t.metadata.is_empty() && !t.dropped) {
+        for (id, table) in
+            image.lake.iter().filter(|(id, t)| !t.metadata.is_empty() && !t.dropped && owns(id))
+        {
             let now_ms = broker.clock.now().mono_ms;
             let expires = broker.topics.by_id(*id).is_some_and(|t| t.config.load().lake_retention_ms >= 0);
             let is_due =
@@ -107,7 +99,7 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
                     *known = tidied.apart;
                 }
                 Err(Some(why)) => {
-                    broker.metrics.lake.failed(&format!("maintenance of table {}: {why}", table.table))
+                    failed(&broker, *id, term, &format!("maintenance of table {}: {why}", table.table))
                 }
                 // The broker stops.
                 Err(None) => return,
@@ -116,6 +108,24 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
         if !look_closely(&broker, &lake).await {
             return;
         }
+    }
+}
+
+/// Forgets what is remembered of tables that are no more.
+fn forget_gone(lake: &Lake, image: &raft::Image) {
+    let places =
+        |t: &LakeTable| [Some(t.location.clone()), t.dead_letters.as_ref().map(|d| d.location.clone())];
+    let there: BTreeSet<String> = image.lake.values().flat_map(|t| places(t)).flatten().collect();
+    lake.copies.retain(|location| there.contains(location));
+    lake.seen.lock().retain(|location, _| there.contains(location));
+    lake.tallies.retain(|id| image.lake.contains_key(id));
+}
+
+/// Counts and logs a failure, unless the table has got another owner since the work began in `term`.
+fn failed(broker: &Broker, topic: TopicId, term: u64, why: &str) {
+    match home::is_in_charge(broker, topic, term) {
+        true => broker.metrics.lake.failed(why),
+        false => tracing::info!("lake: the table's next owner goes on: {why}"),
     }
 }
 
@@ -140,11 +150,8 @@ async fn look_closely(broker: &Arc<Broker>, lake: &Arc<Lake>) -> bool {
     let with_rows: Vec<_> =
         topics.iter().filter(|t| image.lake.get(&t.id).is_some_and(|l| !l.offsets.is_empty())).collect();
     let topic = a.checked_rem(with_rows.len() as u64).and_then(|at| with_rows.get(at as usize));
-    let Some(topic) =
-        topic.filter(|t| rows > 0 && home::unread(&image, t.id).is_none()).map(|t| Arc::clone(t))
-    else {
-        return true;
-    };
+    let is_writer = raft::machine::home::writes(&image, broker.me);
+    let Some(topic) = topic.filter(|_| rows > 0 && is_writer).map(|t| Arc::clone(t)) else { return true };
     let (stop, name) = (lake.pool.stop_flag(), topic.name.clone());
     let job = {
         let (broker, lake, stop) = (broker.clone(), lake.clone(), stop.clone());
@@ -188,36 +195,24 @@ async fn on_the_pool<T: Send + 'static>(
 async fn complete(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId) {
     let is_due =
         || broker.metadata.image().lake.get(&topic).is_some_and(|t| widen::is_due(&broker, topic, t));
+    let term = home::term(&broker);
     let repaired = widen::repair(&broker, &lake, topic).await.map_err(Some);
     let done = match repaired {
         Ok(()) if is_due() => widen::on_a_thread(&broker, &lake, &lake.widens, topic).await.map(|_| ()),
         done => done,
     };
-    if let Err(Some(why)) = done {
+    if let Err(Some(why)) = done
+        && home::is_in_charge(&broker, topic, term)
+    {
         lake.failed(&broker, topic, &format!("adding columns to its older files: {why}"));
     }
 }
 
 /// Removes a dropped table, and says so if that fails: the next look tries again.
 async fn remove(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId, table: Arc<LakeTable>) {
-    if let Err(e) = remove_files(&broker, &lake, topic, &table).await {
-        broker.metrics.lake.failed(&format!("deleting table {}, which is tried again: {e}", table.table));
-    }
-}
-
-/// Removes a dropped table's files, then its record.
-async fn remove_files(broker: &Broker, lake: &Lake, topic: TopicId, table: &LakeTable) -> Result<(), String> {
-    let store = lake.store()?;
-    let dead = table.dead_letters.as_ref().map(|d| &d.location);
-    for location in dead.into_iter().chain([&table.location]) {
-        let removed = store.remove_all(location).await.map_err(|e| e.to_string())?;
-        tracing::info!("lake: deleted {removed} files of the dropped table at {location}");
-    }
-    // A late copy would free the place for another table while the next attempt empties it.
-    match home::propose(broker, lake, Command::ForgetLakeTable { topic }).await.map(|a| a.outcome) {
-        Ok(Outcome::Refused(e)) => Err(e.to_string()),
-        Ok(_) => Ok(()),
-        Err(e) => Err(e.to_string()),
+    let term = home::term(&broker);
+    if let Err(e) = sweeps::dropped(&broker, &lake, topic, &table).await {
+        failed(&broker, topic, term, &format!("deleting table {}, which is tried again: {e}", table.table));
     }
 }
 
@@ -234,18 +229,6 @@ async fn look_after(
     on_the_pool(lake, async move || sweep_and_tidy(&broker, &of, topic, &location, apart, &stop).await).await
 }
 
-/// What sweeps may remember of all tables together.
-const SEEN_BYTES: usize = 16 << 20;
-
-/// What former sweeps read of a table. If there is too much of all, everything is forgotten and read again.
-fn take_seen(lake: &Lake, location: &str) -> Seen {
-    let mut all = lake.seen.lock();
-    if all.values().map(Seen::bytes).sum::<usize>() > SEEN_BYTES {
-        all.clear();
-    }
-    all.remove(location).unwrap_or_default()
-}
-
 /// Sweeps a table, then merges and expires. A sweep needs every object and snapshot, so it may fail where the rest does not:
 /// that is counted, and the look is not done.
 async fn sweep_and_tidy(
@@ -256,81 +239,17 @@ async fn sweep_and_tidy(
     apart: BTreeSet<String>,
     stop: &StopFlag,
 ) -> Result<Look, Option<String>> {
-    let store = lake.store().map_err(Some)?;
-    let swept = match home::may_sweep(broker, topic) {
-        true => sweep_both(broker, lake, topic, location, stop).await.map(Some),
-        false => Ok(None),
-    };
-    let swept = match swept {
+    let (store, term) = (lake.store().map_err(Some)?, home::term(broker));
+    let swept = match sweeps::table(broker, lake, topic, location, stop).await {
         Ok(swept) => swept,
         Err(Some(why)) => {
-            broker.metrics.lake.failed(&format!("deleting unused files of the table at {location}: {why}"));
+            failed(broker, topic, term, &format!("deleting unused files of the table at {location}: {why}"));
             None
         }
         Err(None) => return Err(None),
     };
-    let is_copied = catch_up(broker, lake, &store, topic).await;
+    let is_copied = copies::mend(broker, lake, &store, topic).await;
     let tidied = tidy(broker, lake, topic, apart, stop).await?;
     let is_done = swept.is_some() && is_copied && !tidied.is_unfinished;
     Ok(Look { swept: swept.unwrap_or_default(), tidied, is_done })
-}
-
-/// Makes up for copies that failed or that a kill cut short: readers without a catalog would stay behind until the next
-/// commit. False if that fails, which is counted.
-async fn catch_up(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -> bool {
-    let record = broker.metadata.image().lake.get(&topic).cloned();
-    let Some(table) = record.filter(|t| !t.metadata.is_empty()) else { return true };
-    let one = async |location: &str, metadata: &str, version: u64| {
-        let uri = store.uri(metadata);
-        let bytes = async || read::fetch(store, &uri).await;
-        let copied = lake.copies.catch_up(store, location, version, bytes).await;
-        if let Err(why) = &copied {
-            broker.metrics.lake.failed(&format!("copying the metadata of the table at {location}: {why}"));
-        }
-        copied.is_ok()
-    };
-    let is_copied = one(&table.location, &table.metadata, table.version).await;
-    let Some(dead) = &table.dead_letters else { return is_copied };
-    // Most commits leave dead letters as they are: with the table's version, every look would copy them again.
-    let version = layout::parse_metadata_file(&dead.metadata).unwrap_or(table.version);
-    one(&dead.location, &dead.metadata, version).await && is_copied
-}
-
-/// Sweeps a table and its dead letters.
-async fn sweep_both(
-    broker: &Broker,
-    lake: &Lake,
-    topic: TopicId,
-    location: &str,
-    stop: &StopFlag,
-) -> Result<Swept, Option<String>> {
-    let orphan_ms = broker.config.lake.orphan_age_ms;
-    let ages = Ages { orphan_ms, former_ms: orphan_ms.min(FORMER_MS) };
-    let record = || broker.metadata.image().lake.get(&topic).cloned();
-    let failed = |e: SweepError| match e {
-        SweepError::Stopped => None,
-        e => Some(e.to_string()),
-    };
-    let store = lake.store().map_err(Some)?;
-    let now_ms = broker.clock.now().wall_ms;
-    let current = || record().map(|t| (t.version, t.metadata.clone()));
-    // What a rebuild holds now it may have made its own by the time that the sweep asks.
-    let mut kept = lake.held.all();
-    if let Some(table) = record() {
-        kept.extend(rebuild::needed(&store, &table).await.map_err(Some)?);
-    }
-    let held = || lake.held.all().union(&kept).cloned().collect();
-    let mut seen = take_seen(lake, location);
-    let done = sweep(&store, location, current, held, now_ms, &ages, (&mut seen, stop)).await;
-    lake.seen.lock().insert(location.to_string(), seen);
-    let mut swept = done.map_err(failed)?;
-    if let Some(dead) = record().and_then(|t| t.dead_letters.clone()) {
-        let current = || record().and_then(|t| Some((t.version, t.dead_letters.as_ref()?.metadata.clone())));
-        let mut seen = take_seen(lake, &dead.location);
-        let more = sweep(&store, &dead.location, current, held, now_ms, &ages, (&mut seen, stop)).await;
-        lake.seen.lock().insert(dead.location, seen);
-        let more = more.map_err(failed)?;
-        swept = Swept { objects: swept.objects + more.objects, bytes: swept.bytes + more.bytes };
-    }
-    Ok(swept)
 }

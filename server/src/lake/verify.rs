@@ -4,10 +4,9 @@
 //! low priority and holds nothing back; what retention takes meanwhile is no fault. Called by the HTTP listener and the
 //! upkeep.
 
-use super::view::lacking;
-use super::{Lake, columns, home, read, status};
+use super::logs::{self, Log, Reach};
+use super::{Lake, columns, lags, read};
 use crate::broker::Broker;
-use crate::replicas::{Replica, chunk_at};
 use crate::topics::TopicEntry;
 use raft::{Command, DeadLetters, LakeTable};
 use serde::Serialize;
@@ -102,38 +101,41 @@ fn is_current(broker: &Broker, topic: &TopicEntry, seen: &View) -> bool {
     broker.metadata.image().lake.get(&topic.id).is_some_and(|t| t.version == seen.table.version)
 }
 
+/// Why records of a topic are not in its table, if there is more to it than that their time has not come.
+async fn obstacle(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: &TopicEntry) -> Option<String> {
+    if !super::wants(topic) {
+        return Some("lake.mode=off".into());
+    }
+    lags::all(broker, lake, &broker.metadata.image(), &[topic.id]).await.remove(&topic.id)?.why
+}
+
 /// Proves a topic's table, partition after partition. An error says that nobody can tell.
 pub async fn prove(
-    broker: &Broker,
-    lake: &Lake,
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
     topic: &TopicEntry,
     is_stopped: impl Fn() -> bool,
     mut progress: impl FnMut(Progress),
 ) -> Result<Verdict, String> {
-    if let Some(why) = home::unread(&broker.metadata.image(), topic.id)
-        .filter(|_| broker.metadata.image().lake.contains_key(&topic.id))
-    {
-        return Err(format!("the table of topic {} cannot be compared with its log: {why}", topic.name));
+    if !broker.metadata.image().lake.contains_key(&topic.id) {
+        let why = obstacle(broker, lake, topic).await.or_else(|| lake.trouble());
+        why.map_or(Ok(()), |why| Err(format!("topic {} has no table: {why}", topic.name)))?;
     }
-    let obstacle = || status::obstacle(lake, &broker.metadata.image(), topic);
-    if !broker.metadata.image().lake.contains_key(&topic.id)
-        && let Some(why) = obstacle()
-    {
-        return Err(format!("topic {} has no table: {why}", topic.name));
-    }
+    let unread = |why| format!("the table of topic {} cannot be compared with its log: {why}", topic.name);
+    let logs = logs::all(broker, lake, topic).await.map_err(unread)?;
     let store = lake.store()?;
     let mut seen = view(broker, &store, topic).await?;
     let mut reports = Vec::new();
     let mut rows = 0;
-    for (n, replica) in topic.locals().enumerate() {
+    for (n, log) in logs.iter().enumerate() {
         let at = |rows| Progress { partition: n + 1, partitions: topic.count() as usize, rows };
         progress(at(rows));
         let one = async |v: &View| {
-            let partition = replica.id.partition.0;
+            let partition = log.partition();
             let range = Offsets { first: v.starts.get(&partition).copied().unwrap_or(0), to: None };
             let files = v.files.get(&partition).map_or(&[][..], Vec::as_slice);
             let files = (files, &v.shared);
-            prove_partition(&store, topic, v, replica, files, range, &is_stopped, |n| progress(at(rows + n)))
+            prove_partition(&store, topic, v, log, files, range, &is_stopped, |n| progress(at(rows + n)))
                 .await
         };
         let load = async || view(broker, &store, topic).await;
@@ -141,15 +143,15 @@ pub async fn prove(
         rows += report.rows;
         reports.push(report);
     }
-    let known = |p: &&i32| topic.locals().any(|r| r.id.partition.0 == **p);
+    let known = |p: &&i32| topic.has(**p);
     if let Some(other) = seen.files.keys().find(|p| !known(p)) {
         return Err(format!("the table has files of partition {other}, which the topic does not have"));
     }
-    let lag = |(p, r): (&Arc<Replica>, &Report)| {
-        let (from, end) = lacking(p, Some(r.end));
-        end - from
+    let lag = |(log, r): (&Log, &Report)| {
+        let Reach { log_start, end, .. } = log.reach();
+        (end - r.end.max(log_start)).max(0)
     };
-    let lag_offsets = topic.locals().zip(&reports).map(lag).sum();
+    let lag_offsets = logs.iter().zip(&reports).map(lag).sum();
     if seen.table.is_in_doubt && reports.iter().all(Report::is_ok) {
         let trusted = broker.metadata.propose(Command::TrustLakeTable { topic: topic.id }).await;
         trusted.map_err(|e| {
@@ -158,7 +160,7 @@ pub async fn prove(
     }
     Ok(Verdict {
         lag_offsets,
-        lag_reason: (lag_offsets > 0).then(obstacle).flatten(),
+        lag_reason: if lag_offsets > 0 { obstacle(broker, lake, topic).await } else { None },
         ok: reports.iter().all(Report::is_ok),
         topic: topic.name.to_string(),
         table: seen.table.table.clone(),
@@ -181,12 +183,13 @@ pub async fn sample(
 ) -> Result<Option<Report>, String> {
     let store = lake.store()?;
     let mut seen = view(broker, &store, topic).await?;
+    let logs = logs::here(broker, topic);
     let one = async |v: &View| {
-        let chosen = choose(&store, topic, v, rows, random).await?;
-        let Some(Chosen { replica, file, shared, first, to }) = chosen else { return Ok(None) };
+        let chosen = choose(&store, &logs, v, rows, random).await?;
+        let Some(Chosen { log, file, shared, first, to }) = chosen else { return Ok(None) };
         let range = Offsets { first, to: Some(to) };
         let files = (file.map_or(&[][..], std::slice::from_ref), &shared);
-        prove_partition(&store, topic, v, replica, files, range, &is_stopped, |_| {}).await.map(Some)
+        prove_partition(&store, topic, v, log, files, range, &is_stopped, |_| {}).await.map(Some)
     };
     let load = async || view(broker, &store, topic).await;
     let is_ok = |r: &Option<Report>| r.as_ref().is_none_or(Report::is_ok);
@@ -195,7 +198,7 @@ pub async fn sample(
 
 /// Some offsets of a file whose log is still there.
 struct Chosen<'a> {
-    replica: &'a Arc<Replica>,
+    log: &'a Log,
     /// The file, if it is the partition's own; else it is the shared one.
     file: Option<&'a DataFile>,
     shared: SharedFiles,
@@ -205,18 +208,18 @@ struct Chosen<'a> {
 
 async fn choose<'a>(
     store: &Store,
-    topic: &'a TopicEntry,
+    logs: &'a [Log],
     seen: &'a View,
     rows: u64,
     random: u64,
 ) -> Result<Option<Chosen<'a>>, String> {
     let mut candidates = Vec::new();
-    for replica in topic.locals() {
-        let files = seen.files.get(&replica.id.partition.0).map_or(&[][..], Vec::as_slice);
+    for log in logs {
+        let files = seen.files.get(&log.partition()).map_or(&[][..], Vec::as_slice);
         for file in files.iter().filter(|f| f.bytes <= SAMPLED_BYTES_MAX) {
             let name = store.path_of(&file.path).and_then(|path| FileName::parse(&path));
-            let Some(name) = name.filter(|n| n.base.max(replica.whole_from()) < n.end) else { continue };
-            candidates.push((replica, Some(file), name.base, name.end));
+            let Some(name) = name.filter(|n| n.base.max(log.whole_from()) < n.end) else { continue };
+            candidates.push((log, Some(file), name.base, name.end));
         }
     }
     // A shared file is one of the files that there are; which of its ranges is seen once it was chosen.
@@ -228,18 +231,18 @@ async fn choose<'a>(
         let spans = shared.spans(store).await.map_err(|e| e.to_string())?;
         candidates.clear();
         for s in spans.iter().flatten() {
-            let replica = topic.locals().find(|r| r.id.partition.0 == s.partition);
-            let replica = replica.filter(|r| s.base.max(r.whole_from()) < s.end);
-            candidates.extend(replica.map(|r| (r, None, s.base, s.end)));
+            let log = logs.iter().find(|log| log.partition() == s.partition);
+            let log = log.filter(|log| s.base.max(log.whole_from()) < s.end);
+            candidates.extend(log.map(|log| (log, None, s.base, s.end)));
         }
     }
     let Some(at) = (random >> 16).checked_rem(candidates.len() as u64) else { return Ok(None) };
-    let Some((replica, file, base, end)) = candidates.get(at as usize).copied() else { return Ok(None) };
-    let first = base.max(replica.whole_from());
+    let Some((log, file, base, end)) = candidates.get(at as usize).copied() else { return Ok(None) };
+    let first = base.max(log.whole_from());
     let room = u64::try_from(end - first).unwrap_or(0).saturating_sub(rows);
     let first = first + ((random >> 32) % (room + 1)) as i64;
     let to = end.min(first.saturating_add(rows as i64));
-    Ok(Some(Chosen { replica, file, shared, first, to }))
+    Ok(Some(Chosen { log, file, shared, first, to }))
 }
 
 type ByPartition = BTreeMap<i32, Vec<DataFile>>;
@@ -273,42 +276,42 @@ async fn prove_partition(
     store: &Store,
     topic: &TopicEntry,
     seen: &View,
-    replica: &Arc<Replica>,
+    log: &Log,
     (files, shared): (&[DataFile], &SharedFiles),
     range: Offsets,
     is_stopped: impl Fn() -> bool,
     mut progress: impl FnMut(u64),
 ) -> Result<Report, String> {
-    let partition = replica.id.partition.0;
+    let partition = log.partition();
     let (columns, format) = (columns::of_table(&seen.table), topic.config.load().lake_format.clone());
-    let gaps = super::gaps(&seen.table, replica);
+    let gaps = super::gaps(&seen.table, partition, log.reach().log_start);
     let dead = seen.dead.get(&partition).map_or(&[][..], Vec::as_slice);
     // What lake.retention.ms took out is not looked for.
-    let start = replica.whole_from().max(range.first);
+    let start = log.whole_from().max(range.first);
     // Nothing committed, nothing to prove; and rows of a log that is gone are all there is.
     let committed = seen.table.offsets.get(&partition).copied().unwrap_or(start);
     let end = range.to.map_or(committed, |to| to.min(committed)).max(start);
     let is_part = range.to.is_some();
     let (gaps, columns, format) = (&gaps[..], &columns, &format);
     let of = Partition { partition, start, end, gaps, files, shared, dead, is_part, columns, format };
-    let mut source = Committed { replica, end: committed };
+    let mut source = Committed { log, end: committed };
     let report = verify(store, &of, &mut source, &is_stopped, &mut progress).await;
     report.map_err(|e| format!("partition {partition}: {e}"))
 }
 
 /// What of a log is in its table, too.
 struct Committed<'a> {
-    replica: &'a Replica,
+    log: &'a Log,
     end: i64,
 }
 
 impl Source for Committed<'_> {
     fn start(&self) -> i64 {
-        self.replica.whole_from()
+        self.log.whole_from()
     }
 
     fn read(&mut self, from: i64) -> Result<Option<Chunk>, LogError> {
-        chunk_at(self.replica, from, self.end)
+        self.log.chunk_at(from, self.end)
     }
 }
 

@@ -3,14 +3,16 @@
 //! Invariants: a file is replaced by one with the same rows and more columns, in commits of their own; the commit after
 //! which no file lacks a column gives it the name that it waits for (`commit::write`); a kill loses the files under way and
 //! nothing else. Rows that need a wider column wait until a table below `WAIT_BYTES` has it everywhere, so that no reader
-//! sees a sum without them; larger tables show them at once and say what is missing. Called before rows are committed and
-//! by the upkeep, on a thread of low priority.
+//! sees a sum without them; larger tables show them at once and say what is missing. Only the table's owner fills, on a
+//! thread of low priority. Called before rows are committed and by the upkeep.
 
+use super::ask::{self, Question, SOON};
 use super::tidy::{Change, Tidying, named};
-use super::{Lake, columns, read};
+use super::{Lake, columns, home, read};
 use crate::broker::Broker;
 use protocol::ids::TopicId;
 use raft::LakeTable;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tiering::compact::Named;
@@ -76,11 +78,50 @@ pub async fn before_rows(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId)
     if metadata.bytes() > WAIT_BYTES {
         return Ok(true);
     }
-    match on_a_thread(broker, lake, &lake.fills, topic).await {
-        Ok(_) => Ok(record().is_some_and(|t| is_due(&t))),
-        Err(Some(why)) => Err(why),
-        Err(None) => Err("the broker is stopping".into()),
+    loop {
+        let filled = match raft::machine::home::owner(&broker.metadata.image(), topic) {
+            Some(owner) if owner == broker.me => fill_here(broker, lake, topic).await,
+            Some(owner) => ask::one(broker, owner, &Question::Fill { topic }, 3 * SOON)
+                .await
+                .unwrap_or(Filled::Elsewhere),
+            None => Filled::Elsewhere,
+        };
+        match filled {
+            Filled::Done => return Ok(record().is_some_and(|t| is_due(&t))),
+            Filled::Busy => {}
+            Filled::Elsewhere => return Err(WIDER.into()),
+            Filled::Failed(why) => return Err(why),
+        }
     }
+}
+
+/// How far the owner of a table is with its older files.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Filled {
+    Done,
+    /// Ask again.
+    Busy,
+    /// The table has got another owner, or will.
+    Elsewhere,
+    Failed(String),
+}
+
+async fn fill_here(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Filled {
+    let term = home::term(broker);
+    match on_a_thread(broker, lake, &lake.fills, topic).await {
+        Ok(_) => Filled::Done,
+        Err(Some(why)) if home::is_in_charge(broker, topic, term) => Filled::Failed(why),
+        Err(_) => Filled::Elsewhere,
+    }
+}
+
+/// Fills a table's files because another broker's rows wait for that. It goes on after the answer `Busy`.
+pub async fn for_another(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Filled {
+    if !home::owns(broker, topic) {
+        return Filled::Elsewhere;
+    }
+    // A fill that has begun has a thread of its own, and one that still waits for its slot is given up.
+    tokio::time::timeout(SOON, fill_here(broker, lake, topic)).await.unwrap_or(Filled::Busy)
 }
 
 /// Fills a table's files on a thread of this pool; how many were replaced. An error of `None`: the broker stops.
@@ -125,7 +166,8 @@ async fn widen(
     stop: &StopFlag,
 ) -> Result<usize, Option<String>> {
     let (store, held) = (lake.store().map_err(Some)?, lake.held.job(topic));
-    run(&Tidying { broker, lake, store, topic, attempts: held.names.clone(), stop }).await
+    run(&Tidying { broker, lake, store, topic, term: home::term(broker), attempts: held.names.clone(), stop })
+        .await
 }
 
 async fn run(t: &Tidying<'_>) -> Result<usize, Option<String>> {
@@ -141,6 +183,7 @@ async fn run(t: &Tidying<'_>) -> Result<usize, Option<String>> {
             }
             return Ok(replaced);
         };
+        t.check_charge()?;
         let format = format_of(t.broker, t.topic);
         let all = format.marked(&columns::of_table(table));
         let files = named(&t.store, table).await.map_err(Some)?;

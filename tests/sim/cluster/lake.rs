@@ -1,18 +1,18 @@
 //! The lake without Parquet: a file is a list of batches, and a commit names one file.
 //!
 //! Who converts, what became of a commit and who may remove files are production's decisions. What must hold: a table has
-//! every committed record once, and every file that it names is there.
+//! every committed record once, and every file that it names is there. With an odd seed the brokers share the lake.
 
 use super::handlers::Batch;
 use super::ledger::rows;
 use super::process::{Process, Replica};
-use super::world::{World, ensure};
+use super::world::{World, ensure, machine_of};
 use lipno_sim::timeline::SECOND;
-use protocol::ids::TopicPartition;
+use protocol::ids::{TopicId, TopicPartition, Uuid};
 use raft::machine::home::{self, Fate};
-use raft::{Command, Image, LakeMove};
+use raft::{Command, Image, LakeMove, LakeSharing, MOVES_LEVEL, Outcome};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -23,11 +23,26 @@ struct File {
     rows: Vec<Batch>,
     /// The table's version from which on it is named.
     named_in: Option<u64>,
+    /// The start of a broker that may still propose it.
+    held_by: Option<Uuid>,
+}
+
+impl File {
+    fn is_named(&self, image: &Image) -> bool {
+        let version = image.lake.get(&self.partition.topic).map_or(0, |t| t.version);
+        self.named_in.is_some_and(|v| v <= version)
+    }
 }
 
 /// The object store, which all brokers reach.
 #[derive(Default)]
 pub struct Store(RefCell<BTreeMap<String, File>>);
+
+impl Store {
+    fn names(&self, is_meant: impl Fn(&File) -> bool) -> BTreeSet<String> {
+        self.0.borrow().iter().filter(|(_, f)| is_meant(f)).map(|(name, _)| name.clone()).collect()
+    }
+}
 
 /// Up to where the table has the partition.
 pub fn offset(image: &Image, id: TopicPartition) -> i64 {
@@ -53,20 +68,65 @@ impl Process {
         let w = &self.w;
         loop {
             w.sleep(w.within(0, if w.is_healing.get() { SECOND } else { 4 * SECOND })).await;
-            self.sweep();
+            self.share(epoch).await;
+            self.sweep(epoch).await;
             for replica in self.image().lake.iter().flat_map(|(topic, _)| self.replicas.of_topic(*topic)) {
                 self.convert(&replica, epoch).await;
             }
         }
     }
 
-    /// Removes the files that no table of the own image names. This process has no commit open meanwhile.
-    fn sweep(&self) {
+    /// The home shares the lake as soon as it may, while it has no commit open. Brokers without a term join.
+    async fn share(&self, epoch: i64) {
+        let image = self.image();
+        let change = match (&image.shared_lake, home::term(&image, self.id)) {
+            _ if self.w.options.seed.is_multiple_of(2) || image.level < MOVES_LEVEL => return,
+            (None, Some(_)) => LakeSharing::Begin { namespace: "lipno".into(), now_ms: 0 },
+            (Some(_), None) => LakeSharing::Join,
+            _ => return,
+        };
+        let command = Command::ShareLake { id: self.id, epoch, uri: "lake".into(), change };
+        while self.propose(command.clone()).await.is_none() {}
+        self.w.log(|| format!("broker {} writes the shared lake", self.machine));
+    }
+
+    /// Removes the files that no table names. This process has no commit open meanwhile.
+    async fn sweep(&self, epoch: i64) {
         let image = self.image();
         if home::may_remove_files(&image, self.id) {
-            let version = |f: &File| image.lake.get(&f.partition.topic).map_or(0, |t| t.version);
-            self.remove_files(|_, f| f.named_in.is_none_or(|v| v > version(f)));
+            return self.remove_files(|_, f| !f.is_named(&image));
         }
+        for topic in image.lake.keys().filter(|topic| home::owner(&image, **topic) == Some(self.id)) {
+            let listed = self.w.store.names(|f| f.partition.topic == *topic && !f.is_named(&image));
+            if listed.is_empty() {
+                continue;
+            }
+            let Some(held) = self.held_anywhere(*topic, epoch).await else { continue };
+            let image = self.image();
+            // The table may get another owner before the files are gone.
+            self.w.sleep(self.w.within(1, SECOND)).await;
+            self.remove_files(|name, f| listed.contains(name) && !held.contains(name) && !f.is_named(&image));
+        }
+    }
+
+    /// What the other brokers may still commit; `None` if that cannot be told.
+    async fn held_anywhere(&self, topic: TopicId, epoch: i64) -> Option<BTreeSet<String>> {
+        let term = home::term(&self.image(), self.id)?;
+        let outcome =
+            self.propose(home::signed(self.id, epoch, term, Command::SweepLakeTable { topic })).await;
+        outcome.filter(|o| *o == Outcome::Done)?;
+        let mut held = BTreeSet::new();
+        for id in home::keepers(&self.image(), self.id) {
+            let ask = async |p: Rc<Process>| {
+                Ok((p.w.store.names(|f| f.held_by == Some(p.incarnation)), p.image().version))
+            };
+            let (theirs, version) = self.w.call(Some(self.machine), machine_of(id), ask).await.ok()?;
+            held.extend(theirs);
+            while self.image().version < version {
+                self.next_image().await;
+            }
+        }
+        Some(held)
     }
 
     fn remove_files(&self, is_meant: impl Fn(&str, &File) -> bool) {
@@ -88,17 +148,21 @@ impl Process {
         let (w, image, id) = (&self.w, self.image(), replica.id);
         let (leader_epoch, e) = (home::converts(&image, self.id, id), replica.ends());
         let (start, to) = (offset(&image, id).max(e.log_start), e.last_stable.min(e.durable_end));
+        let Some(term) = home::term(&image, self.id) else { return };
         if leader_epoch.is_none() || to <= start || replica.why_offline().is_some() {
             return;
         }
         // A log that stays unreadable shows as a table that does not catch up.
         let (Some(table), Ok(rows)) = (image.lake.get(&id.topic), rows(replica, start, to)) else { return };
         let (name, partition) = (format!("file-{}", w.fresh()), id.partition.0);
-        let file = File { partition: id, machine: self.machine, offsets: start..to, rows, named_in: None };
+        let (machine, held_by) = (self.machine, Some(self.incarnation));
+        let file = File { partition: id, machine, offsets: start..to, rows, named_in: None, held_by };
         w.store.0.borrow_mut().insert(name.clone(), file);
         w.aim_at_home(self.machine, &w.ledger(id).borrow());
-        w.sleep(w.within(1, SECOND)).await;
-        let command = Box::new(Command::CommitLakeTable {
+        // The store is slow now and then, so that the table gets another owner meanwhile.
+        let is_slow = image.shared_lake.is_some() && w.mishap(150);
+        w.sleep(w.within(1, if is_slow { 10 * SECOND } else { SECOND })).await;
+        let command = Command::CommitLakeTable {
             topic: id.topic,
             base: table.version,
             metadata: name.clone(),
@@ -108,20 +172,22 @@ impl Process {
                 start,
                 to,
                 leader_epoch,
+                append_ms: None,
             }],
             dead_letters: None,
             rebuild: None,
             passed_to: None,
             settled: Vec::new(),
-        });
+        };
         loop {
-            let outcome =
-                self.propose(Command::FromLakeHome { id: self.id, epoch, command: command.clone() }).await;
+            let outcome = self.propose(home::signed(self.id, epoch, term, command.clone())).await;
             match home::fate(&self.image(), id.topic, table.version, &name, outcome.as_ref()) {
-                Fate::Committed => return,
-                Fate::Lost => return self.remove_files(|n, _| n == name),
-                Fate::Open => {}
+                Fate::Lost => break self.remove_files(|n, _| n == name),
+                Fate::Open if outcome.is_none() => {}
+                // If later versions hide what became of it, a sweep finds out.
+                Fate::Committed | Fate::Open => break,
             }
         }
+        w.store.0.borrow_mut().entry(name).and_modify(|f| f.held_by = None);
     }
 }

@@ -7,6 +7,7 @@
 //! `object_store` like any other store; only syncing and the sweep of staging files are its own.
 
 mod group;
+mod leftovers;
 mod profile;
 mod put;
 mod s3;

@@ -6,18 +6,19 @@
 //! merges go on meanwhile. Called by the HTTP listener, on a thread of low priority.
 
 mod next;
+mod place;
 mod quiet;
 mod shadow;
+mod times;
 mod types;
 
-use super::commit::{self, Stored, Write};
+use super::commit::{self, Write};
+use super::logs::{self, Log};
 use super::tidy::{begin_history, named};
-use super::{Lake, columns, read};
+use super::{Lake, columns, home, pauses, read};
 use crate::broker::Broker;
 use crate::lake::columns::TableColumns;
 use crate::lake::verify::Progress;
-use crate::lake::view::append_ms_before;
-use crate::replicas::{Replica, chunk_at};
 use crate::topics::TopicEntry;
 use next::{Exchange, Known, Next, Unfit};
 use raft::{Command, LakeRebuild, LakeTable, Outcome, RebuildStep};
@@ -29,10 +30,8 @@ use tiering::compact::{CompactError, Named};
 use tiering::convert::{Attempts, Converted, Range};
 use tiering::iceberg::commit::Base;
 use tiering::iceberg::manifest::DataFile;
-use tiering::iceberg::schema::id_by_name;
 use tiering::jobs::{convert, extract, retype};
 use tiering::layout::FileName;
-use tiering::machine::commit::Answer;
 use tiering::pool::StopFlag;
 use tiering::retype::RetypeError;
 use tiering::shared::{self, SharedError};
@@ -87,6 +86,9 @@ struct Job<'a, P> {
     lake: &'a Arc<Lake>,
     store: Arc<Store>,
     topic: &'a Arc<TopicEntry>,
+    logs: Arc<[Log]>,
+    /// The term in which this attempt began.
+    term: u64,
     format: Arc<Format>,
     attempts: Attempts,
     stop: &'a StopFlag,
@@ -169,6 +171,7 @@ async fn begin<'a, P: FnMut(Progress)>(
     let image = broker.metadata.image();
     let table = image.lake.get(&topic.id).filter(|t| !t.metadata.is_empty());
     let table = table.ok_or_else(|| format!("topic {} has no table yet", topic.name))?;
+    let (term, logs) = (home::term(broker), logs::all(broker, lake, topic).await?.into());
     let store = lake.store_of(&image, tiering::layout::namespace(&table.location)).await?;
     let format = topic.config.load().lake_format.clone();
     let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
@@ -187,6 +190,8 @@ async fn begin<'a, P: FnMut(Progress)>(
         lake,
         store,
         topic,
+        logs,
+        term,
         format,
         attempts,
         stop,
@@ -205,6 +210,10 @@ struct View {
     partitions: BTreeMap<i32, Known>,
     /// Files with rows of several partitions, and how many ranges each has.
     shared: BTreeMap<String, usize>,
+    /// In a shared lake, the append time that the next rows of each partition will not be before.
+    last_append_ms: BTreeMap<i32, i64>,
+    /// The append time of each file's youngest row, by its URI.
+    youngest_ms: BTreeMap<String, i64>,
 }
 
 /// Files by their partition, in the order of their offsets.
@@ -235,14 +244,16 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     async fn all(&mut self, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
         let mut seen = self.view().await?;
         // Before hours of work: rows may have gone while the rebuild was stopped.
-        self.outlived(&seen, &self.files().await?).await?;
+        let ours = self.files().await?;
+        self.outlived(&seen, &ours).await?;
+        self.resume_times(&seen, ours).await?;
         self.quiet(&seen, is_stopped).await?;
         let mut tries = 0;
-        for (n, replica) in self.topic.locals().enumerate() {
+        for (n, log) in self.logs.clone().iter().enumerate() {
             loop {
                 self.may_go_on(is_stopped)?;
                 self.tell(n + 1);
-                match self.step(&seen, replica).await {
+                match self.step(&seen, log).await {
                     Ok(true) => {}
                     Ok(false) => break,
                     Err(Stop::Merged) if tries < TRIES => {
@@ -260,7 +271,10 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         if self.stop.is_set() || is_stopped() {
             return Err("the rebuild was interrupted. Run it again to continue".into());
         }
-        super::home::unread(&self.broker.metadata.image(), self.topic.id).map_or(Ok(()), Err)?;
+        if !home::is_in_charge(self.broker, self.topic.id, self.term) {
+            return Err("the table has got another owner. Run it again to continue".into());
+        }
+        home::unread(&self.broker.metadata.image(), self.topic.id).map_or(Ok(()), Err)?;
         // Else new rows and this would give each other's columns new names in turns.
         match self.topic.config.load().lake_format == self.format {
             true => Ok(()),
@@ -275,34 +289,41 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     }
 
     fn record(&self) -> Result<Arc<LakeTable>, Stop> {
-        let image = self.broker.metadata.image();
+        self.record_in(&self.broker.metadata.image())
+    }
+
+    fn record_in(&self, image: &raft::Image) -> Result<Arc<LakeTable>, Stop> {
         let table = image.lake.get(&self.topic.id).filter(|t| !t.dropped);
         Ok(table.ok_or_else(|| format!("the table of topic {} was deleted", self.topic.name))?.clone())
     }
 
     async fn view(&self) -> Result<View, Stop> {
-        let table = self.record()?;
+        let image = self.broker.metadata.image();
+        let table = self.record_in(&image)?;
+        let last = |log: &Log| Some((log.partition(), raft::machine::home::last_append_ms(&image, log.id)?));
+        let last_append_ms = self.logs.iter().filter_map(last).collect();
         let files = named(&self.store, &table).await?;
         let starts = read::metadata(&self.store, &table).await?.starts();
         let dead = match &table.dead_letters {
             Some(d) => named(&self.store, &read::as_table(d)).await?,
             None => Vec::new(),
         };
+        let youngest_ms = times::of_files(&files);
         let (files, shared) = self.parted(files).await?;
         let (mut files, mut dead) = (by_partition(files), by_partition(dead));
         let mut partitions = BTreeMap::new();
-        for replica in self.topic.locals() {
-            let p = replica.id.partition.0;
+        for log in self.logs.iter() {
+            let p = log.partition();
             let known = Known {
                 files: files.remove(&p).unwrap_or_default(),
                 dead: dead.remove(&p).unwrap_or_default(),
                 committed: table.offsets.get(&p).copied().unwrap_or(0),
-                log_start: replica.whole_from(),
+                log_start: log.whole_from(),
                 expired: starts.get(&p).copied().unwrap_or(0),
             };
             partitions.insert(p, known);
         }
-        Ok(View { table, partitions, shared })
+        Ok(View { table, partitions, shared, last_append_ms, youngest_ms })
     }
 
     /// Files with their ranges: a shared one stands there once for each, and is counted.
@@ -329,8 +350,8 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     }
 
     /// Rebuilds one range of a partition and makes it last; false if there is none left.
-    async fn step(&mut self, seen: &View, replica: &Replica) -> Result<bool, Stop> {
-        let p = replica.id.partition.0;
+    async fn step(&mut self, seen: &View, log: &Log) -> Result<bool, Stop> {
+        let p = log.partition();
         let Some(known) = seen.partitions.get(&p) else { return Ok(false) };
         let at = self.shadow.offsets.get(&p).copied();
         match next::next(known, at, self.shadow.log_from.contains_key(&p)) {
@@ -340,7 +361,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
                 self.keep(vec![RebuildStep { partition: p, to, from_log: None }], Vec::new()).await?
             }
             Next::Log { start, to } => {
-                let done = self.read_log(&seen.table, replica, start, to).await?;
+                let done = self.read_log(seen, log, start, to).await?;
                 self.floors.insert(p, done.append_floor_ms);
                 self.rows += done.rows;
                 let files = done.data.into_iter().chain(done.dead).collect();
@@ -349,7 +370,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             }
             Next::File { index, start, to } => {
                 let Some((name, file)) = known.files.get(index) else { return Ok(false) };
-                let files = match self.read_file(&seen.table, replica, file, (start, to)).await? {
+                let files = match self.read_file(&seen.table, log, file, (start, to)).await? {
                     Some(done) => {
                         self.rows += done.rows;
                         done.data.into_iter().chain(done.dead).collect()
@@ -360,20 +381,17 @@ impl<P: FnMut(Progress)> Job<'_, P> {
                     }
                     None => vec![file.clone()],
                 };
-                let youngest = file.upper.get(&id_by_name(tiering::schema::APPEND_TIME));
-                if let Some(us) = youngest.and_then(|b| b.first_chunk()).map(|b| i64::from_le_bytes(*b)) {
-                    self.floors.insert(p, us.div_euclid(1000));
-                }
+                self.floors.extend(times::youngest_ms(file).map(|ms| (p, ms)));
                 self.keep(vec![RebuildStep { partition: p, to, from_log: None }], files).await?;
             }
         }
         Ok(true)
     }
 
-    fn range(&self, table: &LakeTable, replica: &Replica, start: i64, to: i64) -> Range {
+    fn range(&self, table: &LakeTable, log: &Log, start: i64, to: i64) -> Range {
         let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
-        let floor = self.floors.get(&replica.id.partition.0).copied().unwrap_or(0);
-        Range { location: table.location.clone(), id: replica.id, start, to, append_floor_ms: floor, random }
+        let floor = self.floors.get(&log.partition()).copied().unwrap_or(0);
+        Range { location: table.location.clone(), id: log.id, start, to, append_floor_ms: floor, random }
     }
 
     fn shaper(&self) -> Shaper<AnyColumns> {
@@ -382,19 +400,12 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         Shaper::new(self.format.clone(), AnyColumns::new(source))
     }
 
-    async fn read_log(
-        &self,
-        table: &LakeTable,
-        replica: &Replica,
-        start: i64,
-        to: i64,
-    ) -> Result<Converted, Stop> {
-        let mut range = self.range(table, replica, start, to);
-        range.append_floor_ms = range.append_floor_ms.max(append_ms_before(replica, start));
-        let read = |from| chunk_at(replica, from, to);
+    async fn read_log(&self, seen: &View, log: &Log, start: i64, to: i64) -> Result<Converted, Stop> {
+        let range = self.range_of_log(seen, log, (start, to), log.glance(start, to)?.append_ms_before);
+        let read = |from| seen.chunk_at(log, from, to);
         let done = convert(&range, self.shaper(), &read, &self.store, &self.attempts, self.stop).await;
         // Retention or compaction took records meanwhile, which the table still has.
-        if replica.whole_from() > start {
+        if log.whole_from() > start {
             return Err(Stop::Anew(LOST));
         }
         done.map_err(|e| e.to_string().into())
@@ -415,13 +426,13 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     async fn read_file(
         &self,
         table: &LakeTable,
-        replica: &Replica,
+        log: &Log,
         file: &DataFile,
         (start, to): (i64, i64),
     ) -> Result<Option<Converted>, Stop> {
         let path =
             self.store.path_of(&file.path).ok_or_else(|| format!("{} is not in this lake", file.path))?;
-        let range = self.range(table, replica, start, to);
+        let range = self.range(table, log, start, to);
         let (columns, shaper) = (columns::of_table(table), self.shaper());
         match retype(&range, &path, &columns, shaper, &self.store, &self.attempts, self.stop).await {
             Ok(done) => Ok(done),
@@ -484,7 +495,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     async fn swap(&mut self) -> Result<Option<Rebuilt>, Stop> {
         // Appends wait: else a table that is committed to all the time would never take the new files.
         let turn = self.lake.turn(self.topic.id);
-        let _held = turn.write().await;
+        let _held = (turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic.id).await);
         let seen = self.view().await?;
         let ours = self.files().await?;
         let paths: BTreeSet<String> = ours.iter().map(|(_, f)| f.path.clone()).collect();
@@ -536,47 +547,6 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         };
         done.version = stored.base + 1;
         Ok(self.take_place(stored, kept == 0).await?.then_some(done))
-    }
-
-    /// Proposes the version with the new files; false if another one was faster.
-    async fn take_place(&self, stored: Stored, read_all: bool) -> Result<bool, Stop> {
-        let Stored { base, metadata, bytes, dead_letters, settled, .. } = stored;
-        let (letters, letter_bytes) = dead_letters.unzip();
-        let saw_all = read_all && self.format.sees_all();
-        let ends = Some(commit::Ended { location: self.shadow.location.clone(), saw_all });
-        let (topic, at, of) = (self.topic.id, metadata.clone(), letters.clone());
-        let answer =
-            commit::propose(self.broker, self.lake, topic, base, at, vec![], of, ends, settled).await;
-        let record = self.record()?;
-        match answer {
-            Answer::Conflict => return Ok(false),
-            Answer::Refused => {
-                return Err("the commit of the new files was refused; the broker's log has the reason".into());
-            }
-            Answer::Unknown if record.metadata != metadata && record.rebuild.is_some() => {
-                return Err(
-                    "it is unknown whether the new files were committed. Run it again to continue".into()
-                );
-            }
-            Answer::Unknown | Answer::Done => {}
-        }
-        let mut copied = Ok(());
-        if record.metadata == metadata {
-            copied = self.lake.copies.copy(&self.store, &record.location, record.version, bytes).await;
-            if let (Some(d), Some(bytes)) = (letters, letter_bytes) {
-                let more = self.lake.copies.copy(&self.store, &d.location, record.version, bytes).await;
-                copied = copied.and(more);
-            }
-        }
-        let removed =
-            self.store.remove_all(&self.shadow.location).await.map(|_| ()).map_err(|e| e.to_string());
-        if let Err(e) = copied.and(removed) {
-            self.broker
-                .metrics
-                .lake
-                .failed(&format!("cleaning up after the rebuild of table {}: {e}", record.table));
-        }
-        Ok(true)
     }
 }
 

@@ -6,23 +6,23 @@
 use super::next::{Next, next};
 use super::{Job, LOST, Stop, View};
 use crate::lake::conversions::may_share;
+use crate::lake::logs::Log;
 use crate::lake::verify::Progress;
-use crate::lake::view::append_ms_before;
-use crate::replicas::{Replica, chunk_at};
 use raft::RebuildStep;
-use std::sync::Arc;
 use tiering::convert::{Attempts, Range};
 use tiering::jobs::convert_many;
-use tiering::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN};
+use tiering::shared::{Many, RANGES_MIN};
 
 /// Ranges that are offered for one file.
 const RANGES_MAX: usize = 1_024;
 
 /// What is to be rebuilt of a partition, all of it from the log.
 struct Small<'a> {
-    replica: &'a Arc<Replica>,
+    log: &'a Log,
     start: i64,
     to: i64,
+    /// Append time of the record before the first range.
+    before_ms: i64,
 }
 
 impl<P: FnMut(Progress)> Job<'_, P> {
@@ -31,9 +31,8 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         if !may_share(self.broker, self.topic.id) {
             return Ok(());
         }
-        let topic = self.topic.clone();
-        let mut small: Vec<Small<'_>> =
-            topic.locals().filter_map(|replica| self.small(seen, replica)).collect();
+        let logs = self.logs.clone();
+        let mut small: Vec<Small<'_>> = logs.iter().filter_map(|log| self.small(seen, log)).collect();
         while small.len() >= RANGES_MIN {
             self.may_go_on(is_stopped)?;
             let rest = small.split_off(small.len().min(RANGES_MAX));
@@ -44,15 +43,15 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         Ok(())
     }
 
-    fn small<'a>(&self, seen: &View, replica: &'a Arc<Replica>) -> Option<Small<'a>> {
-        let p = replica.id.partition.0;
+    fn small<'a>(&self, seen: &View, log: &'a Log) -> Option<Small<'a>> {
+        let p = log.partition();
         let at = self.shadow.offsets.get(&p).copied();
         let known = seen.partitions.get(&p)?;
         let Next::Log { start, to } = next(known, at, self.shadow.log_from.contains_key(&p)) else {
             return None;
         };
-        let bytes = replica.reader().available(start, to, RANGE_BYTES_MAX).ok()?;
-        (bytes < RANGE_BYTES_MAX).then_some(Small { replica, start, to })
+        let glance = log.glance(start, to).ok()?;
+        glance.is_small.then_some(Small { log, start, to, before_ms: glance.append_ms_before })
     }
 
     /// Makes one file of as many ranges as fit; returns what is left of them, and true if nothing fits.
@@ -61,15 +60,11 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         seen: &View,
         small: Vec<Small<'a>>,
     ) -> Result<(Vec<Small<'a>>, bool), Stop> {
-        let range = |s: &Small<'_>| {
-            let range = self.range(&seen.table, s.replica, s.start, s.to);
-            let append_floor_ms = range.append_floor_ms.max(append_ms_before(s.replica, s.start));
-            Range { append_floor_ms, ..range }
-        };
+        let range = |s: &Small<'_>| self.range_of_log(seen, s.log, (s.start, s.to), s.before_ms);
         let ranges: Vec<Range> = small.iter().map(range).collect();
         let attempts: Vec<Attempts> = vec![self.attempts.clone(); small.len()];
         let read = |n: usize, from| match small.get(n) {
-            Some(s) => chunk_at(s.replica, from, s.to),
+            Some(s) => seen.chunk_at(s.log, from, s.to),
             None => Ok(None),
         };
         let now_ms = self.broker.clock.now().wall_ms;
@@ -84,10 +79,10 @@ impl<P: FnMut(Progress)> Job<'_, P> {
                 continue;
             };
             // Retention or compaction took records meanwhile, which the table still has.
-            if s.replica.whole_from() > s.start {
+            if s.log.whole_from() > s.start {
                 return Err(Stop::Anew(LOST));
             }
-            let partition = s.replica.id.partition.0;
+            let partition = s.log.partition();
             self.floors.insert(partition, part.append_floor_ms);
             self.rows += part.rows;
             steps.push(RebuildStep { partition, to: part.end, from_log: Some(s.start) });

@@ -91,8 +91,9 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             from_log,
             more: steps.collect(),
         };
-        let answer =
-            accepted(crate::lake::home::propose(self.broker, self.lake, step).await.map(|a| a.outcome));
+        let answer = accepted(
+            crate::lake::home::propose(self.broker, self.lake, self.term, step).await.map(|a| a.outcome),
+        );
         let now = self.record()?.rebuild.clone().ok_or("the rebuild was cancelled")?;
         if now.metadata != metadata.path {
             return Err(answer

@@ -1,0 +1,49 @@
+//! The frames of what the lakes of two brokers ask each other. They travel among Kafka's requests, under a key that no API has.
+//!
+//! ```text
+//! question: length i32, key ff ff, correlation i32, body        answer: length i32, correlation i32, body
+//! ```
+//! Invariant: bodies are passed on unread. The server's lake writes and answers them.
+
+use super::wire::invalid;
+use crate::broker::Broker;
+use crate::net::out::Answer;
+use bytes::{BufMut, Bytes, BytesMut};
+use futures::future::BoxFuture;
+use std::io;
+
+pub const KEY: [u8; 2] = [0xff; 2];
+
+/// Gives the body of an answer for that of a question. It runs on a network thread, so it must not block.
+pub type Answerer = Box<dyn Fn(Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
+
+fn framed(parts: &[&[u8]]) -> BytesMut {
+    let len: usize = parts.iter().map(|p| p.len()).sum();
+    let mut frame = BytesMut::with_capacity(4 + len);
+    frame.put_u32(len as u32);
+    parts.iter().for_each(|p| frame.put_slice(p));
+    frame
+}
+
+/// The whole frame of a question.
+pub fn frame(correlation: i32, body: &[u8]) -> BytesMut {
+    framed(&[&KEY, &correlation.to_be_bytes(), body])
+}
+
+/// The body of an answer that has no length before it.
+pub fn body(answer: &Bytes) -> Bytes {
+    answer.slice(answer.len().min(4)..)
+}
+
+/// The handler of a question that has no length before it.
+pub fn answer(broker: &Broker, frame: &Bytes) -> io::Result<BoxFuture<'static, Answer>> {
+    let &[_, _, a, b, c, d] = frame.first_chunk().ok_or_else(|| invalid("a question has no header"))?;
+    let asked = broker.calls.answerer.get().map(|answer| answer(frame.slice(6..)));
+    Ok(Box::pin(async move {
+        let body = match asked {
+            Some(answer) => answer.await,
+            None => Bytes::new(),
+        };
+        Answer { head: framed(&[&[a, b, c, d], &body]), ..Answer::default() }
+    }))
+}

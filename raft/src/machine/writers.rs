@@ -1,0 +1,133 @@
+//! Who writes a shared lake: how brokers join and leave it, and whose commands count.
+//!
+//! Invariants: a command counts only in the term in which its files were stored; whatever is not new rows counts only from the
+//! table's owner; after `SweepLakeTable` every broker with a term is live, so it can be asked what it holds. Called by `apply`.
+
+use super::{brokers, home, lake};
+use crate::command::{Command, Outcome, Refusal};
+use crate::image::{Image, LakeTable, MOVES_LEVEL};
+use crate::shared_lake::{LakeSharing, SharedLake, WriterTerm};
+use protocol::ids::{BrokerId, TopicId};
+use std::sync::Arc;
+use storage::wrong::{self, Rule};
+
+pub(super) fn share(
+    image: &mut Image,
+    id: BrokerId,
+    epoch: i64,
+    uri: &str,
+    change: &LakeSharing,
+) -> Result<Outcome, Refusal> {
+    brokers::state(image, id, epoch)?;
+    if image.level < MOVES_LEVEL {
+        return Err(Refusal::Level { broker: id.0, knows: image.level, needed: MOVES_LEVEL });
+    }
+    if let LakeSharing::Begin { namespace, now_ms } = change {
+        return begin(image, id, epoch, uri, namespace, *now_ms);
+    }
+    let number = image.version.saturating_add(1);
+    let shared = image.shared_lake.as_mut().filter(|s| s.uri == uri).ok_or(Refusal::NotLakeWriter(id.0))?;
+    let shared = Arc::make_mut(shared);
+    match change {
+        LakeSharing::Trouble { why } | LakeSharing::Leave { why } => shared.troubles.insert(id, why.clone()),
+        _ => {
+            shared.members.insert(id, Some(WriterTerm { epoch, number }));
+            shared.troubles.remove(&id)
+        }
+    };
+    if matches!(change, LakeSharing::Leave { .. }) {
+        shared.members.remove(&id);
+        if home::members(image).next().is_none() {
+            (image.shared_lake, image.lake_home) = (None, Some(id));
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+fn begin(
+    image: &mut Image,
+    id: BrokerId,
+    epoch: i64,
+    uri: &str,
+    namespace: &str,
+    since_ms: i64,
+) -> Result<Outcome, Refusal> {
+    if image.shared_lake.is_some() {
+        return Ok(Outcome::Done);
+    }
+    if image.lake_home != Some(id) {
+        return Err(Refusal::NotLakeHome(id.0));
+    }
+    // They are of an earlier sharing, and the home has written later rows since.
+    for (topic, table) in image.lake.clone().iter().filter(|(_, t)| !t.append_ms.is_empty()) {
+        lake::put(image, *topic, LakeTable { append_ms: Default::default(), ..(**table).clone() });
+    }
+    image.shared_lake = Some(Arc::new(SharedLake {
+        uri: uri.to_string(),
+        namespace: namespace.to_string(),
+        since_ms,
+        members: [(id, Some(WriterTerm { epoch, number: 0 }))].into(),
+        troubles: Default::default(),
+    }));
+    Ok(Outcome::Done)
+}
+
+/// A broker was decommissioned. If it was the last member, the lake is its home's alone again.
+pub(super) fn forget(image: &mut Image, id: BrokerId) {
+    let Some(shared) = image.shared_lake.as_mut().map(Arc::make_mut) else { return };
+    shared.members.remove(&id);
+    shared.troubles.remove(&id);
+    if home::members(image).next().is_none() {
+        image.shared_lake = None;
+    }
+}
+
+/// The table that a command needs its sender to own.
+fn owned(command: &Command) -> Option<TopicId> {
+    match command {
+        Command::CommitLakeTable { topic, moves, .. } => moves.is_empty().then_some(*topic),
+        Command::CommitLakeRebuild { topic, .. }
+        | Command::ForgetLakeTable { topic }
+        | Command::SweepLakeTable { topic } => Some(*topic),
+        _ => None,
+    }
+}
+
+/// Whether a command that names files counts, which this start of a broker began to store in `term`.
+pub(super) fn check(
+    image: &Image,
+    id: BrokerId,
+    epoch: i64,
+    term: u64,
+    command: &Command,
+) -> Result<(), Refusal> {
+    brokers::state(image, id, epoch)?;
+    if image.shared_lake.is_none() {
+        return (image.lake_home == Some(id) && term == 0).then_some(()).ok_or(Refusal::NotLakeHome(id.0));
+    }
+    if home::term(image, id) != Some(term) && !wrong::is(Rule::EndedTermCounts) {
+        return Err(Refusal::NotLakeWriter(id.0));
+    }
+    match owned(command) {
+        Some(topic) if home::owner(image, topic) != Some(id) => Err(Refusal::NotLakeOwner(id.0)),
+        _ => Ok(()),
+    }
+}
+
+/// Ends the terms of the brokers that are not live, because nobody can ask them which files they are about to commit.
+pub(super) fn sweep(image: &mut Image, topic: TopicId) -> Result<Outcome, Refusal> {
+    if !image.lake.contains_key(&topic) {
+        return Err(Refusal::UnknownTopic);
+    }
+    let all = image.shared_lake.iter().flat_map(|s| &s.members);
+    let away: Vec<BrokerId> =
+        all.filter(|(id, term)| term.is_some() && !image.is_live(**id)).map(|(id, _)| *id).collect();
+    if let Some(shared) = image.shared_lake.as_mut().filter(|_| !away.is_empty()) {
+        Arc::make_mut(shared).members.extend(away.into_iter().map(|id| (id, None)));
+    }
+    Ok(Outcome::Done)
+}
+
+#[cfg(test)]
+#[path = "writers_test.rs"]
+mod tests;
