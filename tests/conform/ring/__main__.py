@@ -79,6 +79,7 @@ def load_cases():
         growth,
         host_faults,
         lake,
+        lake_cluster,
         lake_columns,
         lake_days,
         lake_engines,

@@ -10,7 +10,7 @@ from .broker import Broker, wait_for
 
 
 class Cluster:
-    """`brokers[n - 1]` is the broker with the id n. The first one writes the tables."""
+    """`brokers[n - 1]` is the broker with the id n. Unless the lake is shared, the first one writes the tables."""
 
     def __init__(self, binary, folder, settings=(), first=None):
         """`first`: a broker that runs already, alone so far."""

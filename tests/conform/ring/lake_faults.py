@@ -35,10 +35,16 @@ TOPIC = "load"
 PAD = "some text that compresses well " * 16
 
 
+def value_of(n):
+    """Most are objects with a column that comes and goes; some are no objects at all."""
+    return json.dumps({"n": n, f"c{n // 5_000 % 40}": n / 2, "pad": PAD}) if n % 50 else f"text {n}"
+
+
 class Load:
     """Produces numbered records until it is told to stop, through whatever happens to the broker."""
 
-    def __init__(self, bootstrap, rate):
+    def __init__(self, bootstrap, rate, value=value_of):
+        self.value = value
         self.acked = []
         self.sent = 0
         self.rate = rate
@@ -66,9 +72,8 @@ class Load:
 
     def run(self):
         while not self.stopping.is_set():
-            # Most are objects with a column that comes and goes; some are no objects at all.
             n = self.sent
-            value = json.dumps({"n": n, f"c{n // 5_000 % 40}": n / 2, "pad": PAD}) if n % 50 else f"text {n}"
+            value = self.value(n)
             try:
                 self.producer.produce(TOPIC, value=value.encode(), partition=n % PARTITIONS, on_delivery=self.told)
                 self.sent += 1

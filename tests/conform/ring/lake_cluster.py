@@ -1,0 +1,187 @@
+"""The lake of three brokers: each dies at every named step, under load; no row is lost or twice.
+
+`LAKE_KILLS` sets how many deaths at a step each campaign has. Without it, each step has one; with --full there are 500.
+"""
+
+import contextlib
+import json
+import os
+import random
+import shutil
+import tempfile
+import time
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+
+from confluent_kafka import ElectionType, KafkaException, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
+
+from . import engines, s3
+from .broker import Broker, wait_for
+from .case import case, logger
+from .cluster import Cluster
+from .lake_faults import PAD, PARTITIONS, STEPS, TOPIC, Load, check
+
+SETTINGS = [
+    "lake.commit.interval.ms=300",
+    "log.roll.ms=1000",
+    "log.retention.bytes=200000",
+    "log.retention.check.interval.ms=200",
+    # Younger than most files are at their commit: only what the brokers tell each other protects these.
+    "lake.orphan.age.ms=100",
+    "lake.upkeep.interval.ms=1000",
+]
+WIDENED = 20
+KILLS = int(os.environ.get("LAKE_KILLS", "0"))
+
+
+def widened(n):
+    """The name and value of a field that has whole numbers first, and later fractions in one partition."""
+    return f"w{n // 6_000 % WIDENED}", n + 0.5 if n % 6_000 > 3_000 and n % PARTITIONS == n // 6_000 % PARTITIONS else n
+
+
+def value_of(n):
+    name, value = widened(n)
+    return json.dumps({"n": n, name: value, "pad": PAD})
+
+
+@contextlib.contextmanager
+def world(context, on) -> Iterator[tuple[Cluster, s3.Moto | None]]:
+    """Three brokers and their lake. All that may write it do."""
+    context.allow_lost_connections()
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder, contextlib.ExitStack() as stack:
+        moto, settings = None, list(SETTINGS)
+        if on == "S3":
+            moto = s3.Moto()
+            stack.callback(moto.stop)
+            # The three would keep moto busy with commits that lose.
+            settings += [*s3.settings(moto.port, "cluster"), "lake.commit.interval.ms=1000"]
+        if on == "shared folder":
+            settings += [f"lake.url={folder}/lake", "lake.shared=true"]
+        cluster = Cluster(context.binary, Path(folder), settings)
+        for n, broker in enumerate(cluster.brokers, 1):
+            stack.callback(shutil.copy, broker.log, context.work / f"broker-{n}.log")
+        with cluster:
+            wait_for_writers(cluster.brokers[0], [1] if on == "private folder" else [1, 2, 3])
+            yield cluster, moto
+
+
+def wait_for_writers(broker, ids):
+    wait_for(f"brokers {ids} write the lake", lambda: broker.lake_command("status")["writers"] == ids)
+
+
+def die_at(broker, order, admin):
+    """Restarts the broker with the order to die at a step, and gives it its partitions back until it has."""
+    broker.kill()
+    broker.crash_at = order
+    broker.start()
+    broker.crash_at = None
+    until = time.monotonic() + 150
+    while broker.process.poll() is None:
+        assert time.monotonic() < until, f"the broker never came to {order}"
+        partitions = [TopicPartition(TOPIC, p) for p in range(PARTITIONS)]
+        # It is not in sync yet, or has just died.
+        with contextlib.suppress(KafkaException, TimeoutError):
+            admin.elect_leaders(ElectionType.PREFERRED, partitions).result(2)
+        time.sleep(0.2)
+    assert broker.process.returncode == -9, f"it ended with {broker.process.returncode}"
+    broker.process.stdout.close()
+
+
+def goes_on(broker):
+    """The table gets all that is written from now on, while a broker is dead."""
+
+    def offsets():
+        return broker.lake_command("offsets", TOPIC)["offsets"]
+
+    wait_for("the first rows", lambda: broker.lake_command("status", TOPIC)["tables"][0]["rows"] > 0)
+    before = offsets()
+    wait_for(
+        lambda: f"more rows of each partition than {before}: {broker.lake_command('status', TOPIC)}",
+        lambda: sum(to > before.get(p, 0) for p, to in offsets().items()) == PARTITIONS,
+    )
+
+
+def check_columns(broker, sent):
+    """Each typed column has every value, whichever broker widened it."""
+    wanted: Counter[str] = Counter()
+    for name, value in map(widened, range(sent)):
+        wanted[name] += value
+    d = engines.attached(broker.http, s3.secret_of(broker))
+    found = d.execute(f"SELECT {', '.join(f'sum({name})' for name in wanted)} FROM lake.lipno.{TOPIC}").fetchone()
+    assert list(found) == list(wanted.values()), (found, wanted)
+
+
+def campaign(context, on, replicas):
+    kills, r = KILLS or (500 if context.full else len(STEPS)), random.Random(7)
+    with world(context, on) as (cluster, _):
+        admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "logger": logger("librdkafka")})
+        admin.create_topics([NewTopic(TOPIC, PARTITIONS, replicas)])[TOPIC].result(30)
+        load = Load(cluster.bootstrap, 400, value_of)
+        try:
+            for n in range(kills):
+                step, (victim, other) = STEPS[n % len(STEPS)], (cluster.brokers[(n + i) % 3] for i in (0, 1))
+                if on == "private folder" and step != "local-release":
+                    victim = cluster.brokers[0]
+                die_at(victim, f"{step}:{r.randrange(1, 4)}", admin)
+                # Otherwise it is back before anybody has noticed.
+                if on != "private folder" and n % 2 == 0:
+                    goes_on(other)
+                victim.start()
+                cluster.wait_whole()
+                if n % len(STEPS) == len(STEPS) // 2:
+                    assert other.lake_command("verify", TOPIC)["ok"]
+        except BaseException:
+            load.stopping.set()
+            raise
+        acked = load.stop()
+        rows = check(cluster.brokers[0], acked)
+        check_columns(cluster.brokers[0], load.sent)
+        for broker in cluster.brokers[1:]:
+            assert broker.lake_command("verify", TOPIC)["ok"]
+        context.note(f"{kills} kills at steps, {rows:,} rows")
+
+
+def limits():
+    return {"limit": 300 + 30 * KILLS, "full_limit": 300 + 30 * (KILLS or 500)}
+
+
+# With two replicas, each broker lacks a partition: `verify` reads that one from another broker.
+@case("lake cluster: killed at every named step, shared folder", **limits())
+def kills_on_shared_folder(context):
+    campaign(context, "shared folder", 2)
+
+
+@case("lake cluster: killed at every named step, private folder", **limits())
+def kills_on_private_folder(context):
+    campaign(context, "private folder", 3)
+
+
+@case("lake cluster: killed at every named step, S3", **limits())
+def kills_on_s3(context):
+    campaign(context, "S3", 3)
+
+
+@case("lake cluster: a broker whose store only looks like the cluster's writes nothing and says so")
+def look_alike(context):
+    with world(context, "S3") as (cluster, moto), contextlib.ExitStack() as stack:
+        assert moto
+        copy = s3.Moto()
+        stack.callback(copy.stop)
+        claim = "cluster/lipno/_lipno-cluster.json"
+        body = moto.client().get_object(Bucket=s3.BUCKET, Key=claim)["Body"].read()
+        copy.client().put_object(Bucket=s3.BUCKET, Key=claim, Body=body)
+        third: Broker = cluster.brokers[2]
+        right = third.settings
+        third.stop()
+        third.settings = [*right, f"lake.s3.endpoint=http://127.0.0.1:{copy.port}"]
+        third.start()
+        why = wait_for("the reason", lambda: third.lake_command("status")["store_error"])
+        assert "broker 3 writes no tables" in why and "a file that it has just written" in why, why
+        wait_for_writers(third, [1, 2])
+        third.stop()
+        assert {k for k in s3.keys(copy.port) if "_lipno-" not in k} == set()
+        third.settings = right
+        third.start()
+        wait_for_writers(third, [1, 2, 3])
