@@ -68,6 +68,26 @@ fn the_journal_brings_nothing_back_from_a_former_life() {
 }
 
 #[test]
+fn a_kill_between_the_new_folder_and_its_generation_brings_nothing_back() {
+    // The journal has the former log's end, or all of it.
+    for checkpoints in [true, false] {
+        let mut c = Cluster::new();
+        if checkpoints {
+            c.checkpoint(3);
+        }
+        c.put(1, "b");
+        c.catch_up(3, 1);
+        c.move_to(&[1, 2]);
+        c.disk(3);
+        c.move_to(&[1, 2, 3]);
+        std::fs::create_dir(c.folder(3)).unwrap();
+        c.start(3);
+        assert_eq!((c.at(3).why_offline(), c.at(3).ends().log_end), (None, 0));
+        c.converges_at(2);
+    }
+}
+
+#[test]
 fn a_leader_that_missed_the_removal_does_not_believe_the_former_log() {
     let mut c = Cluster::new();
     let leader = c.nodes.remove(&1).unwrap();

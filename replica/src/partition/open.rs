@@ -120,7 +120,15 @@ fn emptiest<D: Disk>(dirs: &[Arc<LogDir<D>>]) -> Option<&Arc<LogDir<D>>> {
     dirs.iter().min_by_key(|d| (d.is_failed(), d.placed()))
 }
 
-/// The log of a replica that is being added. Without a folder it is empty, whatever the dir knows of a former life. `former` is
+/// Whether the log's folder tells its generation, by a segment or by `cuts`. A kill can come before either is written, and the log
+/// would then take the journal's runs of a former life for its own.
+fn has_begun<D: Disk>(at: &Placement<D>, tp: &TopicPartition) -> bool {
+    let tells = |name: &String| name == storage::cuts::FILE || storage::segment::parse_name(name).is_some();
+    // After an error the log is opened, which tells the reason.
+    at.has_folder && at.dir.disk.list(&at.dir.folder(tp)).map_or(true, |names| names.iter().any(tells))
+}
+
+/// The log of a replica that is being added. Until it has begun it is empty, whatever the dir knows of a former life. `former` is
 /// above all generations of such a life, if there can have been one.
 pub fn open_new<D: Disk>(
     at: &Placement<D>,
@@ -129,7 +137,7 @@ pub fn open_new<D: Disk>(
     former: Option<u32>,
     now: Now,
 ) -> Opened<D> {
-    let mut opened = if at.has_folder {
+    let mut opened = if has_begun(at, tp) {
         open(at, tp, config, None, now)
     } else {
         let log = Log::empty(at.dir.files.clone(), at.dir.folder(tp), config, 0);
