@@ -405,6 +405,7 @@ impl Stage for Changes {
         let fleet = &mut self.fleet;
         fleet.rest()?;
         reassign::none_listed(fleet)?;
+        fleet.no_log_failed()?;
         fleet.no_strays()?;
         progress.add("batches equal on all replicas", fleet.cluster.equal_replicas()?);
         fleet.cluster.equal_metadata()?;

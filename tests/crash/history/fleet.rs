@@ -297,6 +297,15 @@ impl Fleet {
         })
     }
 
+    /// No disk fails here, so no log may ever have been offline. Clients would not notice, because it is copied anew.
+    pub fn no_log_failed(&self) -> Result<(), String> {
+        self.cluster.logs().into_iter().try_for_each(|log| {
+            let said = std::fs::read_to_string(log).map_err(at(log))?;
+            let failed = said.lines().find(|line| line.contains(" ERROR ") && line.contains(" is offline: "));
+            failed.map_or(Ok(()), |line| Err(format!("{}: {line}", log.display())))
+        })
+    }
+
     /// Adds a broker with an empty folder and log, which is not started yet. Gives its id.
     pub fn add(&mut self, spec: Spec) -> Result<i32, String> {
         remove_dir(&spec.data)?;
