@@ -195,9 +195,13 @@ impl Node {
         if leader == self.disk {
             return self.lead().map(|_| leader);
         }
+        self.heard_leader().filter(|who| *who == leader)
+    }
+
+    /// The other node that says it leads. Raft here does not learn of it while this disk hangs.
+    pub fn heard_leader(&self) -> Option<NodeId> {
         let (who, at) = self.campaign.lock().heard?;
-        (who == leader && self.peers.with(leader, |p, now| now < at + ALIVE_MS && p.answers(now)))
-            .then_some(leader)
+        self.peers.with(who, |p, now| now < at + ALIVE_MS && p.answers(now)).then_some(who)
     }
 
     pub fn hear_leader(&self, vote: Vote) {

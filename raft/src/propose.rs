@@ -101,8 +101,10 @@ pub fn result(node: &Node, answer: Answer) -> Result<(Outcome, u64), MetadataErr
 
 async fn leader(node: &Node, deadline: u64) -> Option<NodeId> {
     let left = deadline.saturating_sub(node.peers.now());
-    node.peers.until(left, || node.live_leader().is_some() || node.fatal().is_some()).await;
-    node.live_leader()
+    // A broker whose disk hangs must still be able to give its partitions away.
+    let taker = || node.live_leader().or_else(|| node.heard_leader());
+    node.peers.until(left, || taker().is_some() || node.fatal().is_some()).await;
+    taker()
 }
 
 async fn commit(node: &Arc<Node>, entry: Command, deadline: u64) -> Answer {
