@@ -1,17 +1,18 @@
-//! What must happen now and then: retention, `flush.ms`, expiry of silent producers.
+//! What must happen now and then: retention, `flush.ms`, expiry of silent producers, a look at the disks.
 //!
 //! Deleting runs on the dirs' threads, so that nothing here waits for a disk. Every replica deletes for itself, below its
 //! own high watermark, and keeps what the lake needs: any of them may be elected and be the only source of those rows.
 
 use crate::broker::Broker;
 use crate::config::topic::LakeMode;
+use crate::disks::Watched;
 use crate::lake::space;
 use crate::topics::{TopicEntry, is_internal};
 use rules::clock::Now;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often `flush.ms` is looked at; its resolution.
+/// How often `flush.ms` and the disks are looked at.
 const FLUSH_CHECK: Duration = Duration::from_millis(500);
 
 /// Runs until the returned task is aborted.
@@ -24,10 +25,14 @@ async fn run(broker: Arc<Broker>) {
     let every = Duration::from_millis(broker.config.log_retention_check_ms);
     let mut retention = tokio::time::interval_at(tokio::time::Instant::now() + every, every);
     let mut flush = tokio::time::interval(FLUSH_CHECK);
+    let mut disks = Watched::all(&broker);
     loop {
         tokio::select! {
             _ = retention.tick() => check_retention(&broker),
-            _ = flush.tick() => check_flush(&broker),
+            _ = flush.tick() => {
+                check_flush(&broker);
+                disks.iter_mut().for_each(|disk| disk.look(broker.clock));
+            }
         }
     }
 }

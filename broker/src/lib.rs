@@ -9,6 +9,7 @@ pub mod cleaner;
 pub mod clock;
 pub mod config;
 pub mod coordinator_log;
+mod disks;
 pub mod dispatch;
 pub mod flow;
 pub mod groups;

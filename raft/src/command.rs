@@ -199,7 +199,7 @@ pub struct IsrChange {
     pub partition_epoch: i32,
     /// All members, each with the broker epoch in which it fetched. Only those of newcomers are checked.
     pub isr: Vec<(BrokerId, i64)>,
-    /// Instead of a new ISR: this one is to lead, if it is a live member.
+    /// This one is to lead, if it is a live member. From `MOVES_LEVEL` on `isr` counts, too, unless it is empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<BrokerId>,
 }

@@ -19,8 +19,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::Disk;
 
-/// The version of Fetch between brokers.
+/// The version of Fetch between brokers, and the one in which a follower can ask for each new high watermark.
 pub const VERSION: i16 = 17;
+pub const PROMPT_VERSION: i16 = 18;
+/// How often partitions without new records are looked at for something that the leader should know.
+const REVIEW_MS: i64 = 1_000;
 /// How long the next request waits for the syncs of what the last response brought.
 const GATHER_MS: i64 = 50;
 /// A replica outside the ISR gets no more at once, because acknowledgements of other partitions wait behind its records.
@@ -131,6 +134,7 @@ pub struct Fetcher<D: Disk, W: Wake> {
     /// Those of the last response that the next request waits for, and when that came.
     fresh: Vec<TopicPartition>,
     applied_ms: i64,
+    reviewed_ms: i64,
     is_in_flight: bool,
 }
 
@@ -149,6 +153,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
             lines: Default::default(),
             fresh: Vec::new(),
             applied_ms: 0,
+            reviewed_ms: 0,
             is_in_flight: false,
         }
     }
@@ -171,6 +176,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
             self.fresh.pop();
         }
         self.fresh.clear();
+        self.review(now);
         let Positions { topics, wait_ms } = self.positions(now);
         let mut forgotten: Vec<ForgottenTopic> = Vec::new();
         for id in std::mem::take(&mut self.forgotten) {
@@ -222,6 +228,20 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
             self.slots.insert(id, slot);
         }
         self.forgotten.extend(old.into_keys());
+    }
+
+    /// Makes partitions due whose own retention has moved the log start, since the leader sends consumers here by it, and
+    /// those whose disk ails.
+    fn review(&mut self, now: Now) {
+        if now.mono_ms - self.reviewed_ms < REVIEW_MS {
+            return;
+        }
+        self.reviewed_ms = now.mono_ms;
+        let has_news = |s: &Slot<D, W>| {
+            s.asked.as_ref().is_some_and(|a| a.log_start_offset < s.partition.ends().log_start)
+                || s.partition.dir().health.trouble().is_some()
+        };
+        self.due.extend(self.slots.iter().filter(|(_, s)| has_news(s)).map(|(id, _)| *id));
     }
 
     /// The positions of the due partitions that are ready, and of those whose turn it is.

@@ -13,6 +13,8 @@ pub mod replicas;
 pub mod session;
 
 #[cfg(test)]
+mod aside_test;
+#[cfg(test)]
 mod moves_test;
 #[cfg(test)]
 mod replication_test;

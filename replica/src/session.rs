@@ -2,7 +2,8 @@
 //!
 //! A request names only the partitions whose position changed, and partitions mark themselves when they have news, so a
 //! poll costs what changed. Invariants: a partition that was in a response is silent until a request names it again; a new
-//! high watermark alone ends no wait; what did not fit into a response comes first in the next.
+//! high watermark alone ends a wait only where the follower serves consumers; what did not fit into a response comes
+//! first in the next.
 
 use crate::partition::{Partition, Wake};
 use crate::replicas::Replicas;
@@ -31,6 +32,11 @@ const HURRIED_WAIT_MS_MIN: i64 = 2;
 
 pub(crate) fn partition_id(topic: Uuid, partition: i32) -> TopicPartition {
     TopicPartition { topic: TopicId(topic), partition: PartitionIndex(partition) }
+}
+
+/// True if the follower waits for each new high watermark. It says so by naming its own (KIP-1166).
+pub(crate) fn is_prompt(asked: &FetchPartition) -> bool {
+    asked.high_watermark != i64::MAX
 }
 
 /// What the partitions of a session share with it.
@@ -273,7 +279,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
         let is_plain = agreement == Agreement::Agrees && data.error_code == 0;
         match slot.told.filter(|(start, _)| is_plain && slice.is_none() && *start == data.log_start_offset) {
             Some((_, high_watermark)) if high_watermark == data.high_watermark => return,
-            Some(_) if !is_leaving => return self.link.note(id),
+            Some(_) if !is_leaving && !is_prompt(&slot.asked) => return self.link.note(id),
             _ => {}
         }
         slot.told = is_plain.then_some((data.log_start_offset, data.high_watermark));

@@ -9,6 +9,7 @@ pub mod clock;
 pub mod controller;
 pub mod coordinator;
 pub mod departures;
+pub mod disk;
 pub mod error_of;
 pub mod fetch_session;
 pub mod group;

@@ -4,7 +4,10 @@
 //! is refused; after the first failed sync nothing in the dir is acknowledged until a restart; a full disk never
 //! poisons. The dir's own thread runs calls and checkpoints, helpers sync (`flush`). Owned by the broker.
 
+mod health;
 mod threads;
+
+pub use health::{Health, Signs, Trouble};
 
 use crate::checkpoint::{Checkpoints, LogCheckpoint};
 use crate::disk::{Disk, RealDisk, read_file, replace_file};
@@ -189,6 +192,7 @@ pub struct LogDir<D: Disk> {
     pub files: Arc<FileCache<D>>,
     pub path: PathBuf,
     pub queue: Queue,
+    pub health: Health,
     checkpoints: Mutex<Checkpoints<D>>,
     journal: Mutex<Journal<D>>,
     /// The journal has files of this run.
@@ -228,6 +232,7 @@ impl<D: Disk> LogDir<D> {
             disk,
             path: path.to_path_buf(),
             queue: Queue::default(),
+            health: Health::default(),
             checkpoints: Mutex::new(checkpoints),
             journal: Mutex::new(journal),
             writes_journal: AtomicBool::new(false),
@@ -340,6 +345,7 @@ impl<D: Disk> LogDir<D> {
     /// Poisons the dir if the error says so.
     pub fn fail_if_fatal<T>(&self, r: Result<T, LogError>) -> Result<T, LogError> {
         let Err(e) = &r else { return r };
+        self.health.note(e);
         if e.is_fatal() && !self.failed.swap(true, Ordering::AcqRel) {
             let why = format!("{}: {e}", self.why_failed());
             tracing::error!("{why}; its partitions are offline until a restart");

@@ -104,6 +104,33 @@ fn a_follower_and_a_broker_without_a_replica_name_the_leader() {
 }
 
 #[test]
+fn a_hint_has_the_leaders_rack_and_also_answers_an_old_epoch() {
+    let mut rig = Rig::three(&["broker.rack=here"]);
+    let mut r = rig.router();
+    create(&mut r, "t", &[2, 3, 1], &[]);
+    write(&mut r, "t", 0..10);
+    rig.take(2).unwrap().terminate().unwrap();
+    let mut c = at(&rig, 1);
+    let hinted = || c.ask_version(&produce(10..11, LONG_MS), 10).unwrap();
+    let hinted = eventually("3 leads", hinted, |a| of_produce(a.clone()) == redirect_to(&rig, 3, 1));
+    assert_eq!(hinted.node_endpoints[0].rack, Some("here".into()));
+    let older = c.ask_version(&produce(10..11, LONG_MS), 9).unwrap();
+    assert_eq!(of_produce(older), (NOT_LEADER, -1, -1, vec![]));
+
+    let mut q = fetch_request(0, 1 << 20, by_topic([("t".into(), 0, 0)]));
+    q.topics[0].topic_id = c.metadata(Some(&["t"])).unwrap().topics[0].topic_id;
+    q.topics[0].partitions[0].current_leader_epoch = 0;
+    let fenced = (ErrorCode::FENCED_LEADER_EPOCH, 3, 1, redirect_to(&rig, 3, 1).3);
+    for id in [1, 3] {
+        let mut c = at(&rig, id);
+        let hinted =
+            eventually("a hint", || c.ask_version(&q, 16).unwrap(), |a| of_fetch(a.clone()) == fenced);
+        assert_eq!(hinted.node_endpoints[0].rack, Some("here".into()));
+        assert_eq!(of_fetch(c.ask_version(&q, 15).unwrap()), (fenced.0, -1, -1, vec![]));
+    }
+}
+
+#[test]
 fn who_waits_at_the_old_leader_is_sent_on_and_the_new_one_shows_no_earlier_end() {
     // The frozen follower stays in the ISR, and so holds the high watermark.
     let mut rig = Rig::three(&["broker.session.timeout.ms=120000", "replica.lag.time.max.ms=120000"]);

@@ -77,7 +77,7 @@ fn a_member_of_the_new_protocol_keeps_its_epoch_when_the_coordinator_moves() {
 const TOPICS: [&str; 3] = ["on-1", "on-2", "on-3"];
 
 /// A producer for one transaction.
-struct Txn {
+pub struct Txn {
     id: Str,
     coordinator: To,
     producer_id: i64,
@@ -87,7 +87,7 @@ struct Txn {
 }
 
 impl Txn {
-    fn begin(r: &mut Router, id: &str, is_new: bool) -> Txn {
+    pub fn begin(r: &mut Router, id: &str, is_new: bool) -> Txn {
         let coordinator = To::Txn(id.into());
         let request = InitProducerIdRequest {
             transactional_id: Some(id.into()),
@@ -130,7 +130,7 @@ impl Txn {
     }
 
     /// Writes the number to a topic, and commits it as the group's offset there.
-    fn send(&self, r: &mut Router, topic: &str, n: i64) {
+    pub fn send(&self, r: &mut Router, topic: &str, n: i64) {
         let Txn { producer_id, producer_epoch, .. } = *self;
         if !self.is_new {
             self.add(r, topic);
@@ -161,7 +161,7 @@ impl Txn {
         sent.unwrap();
     }
 
-    fn end(&self, r: &mut Router, committed: bool) {
+    pub fn end(&self, r: &mut Router, committed: bool) {
         let Txn { producer_id, producer_epoch, .. } = *self;
         let request =
             EndTxnRequest { transactional_id: self.id.clone(), producer_id, producer_epoch, committed };

@@ -6,6 +6,7 @@
 
 mod admin;
 mod answers;
+mod bad_days;
 mod clients;
 mod coordinators;
 mod failover;
@@ -14,4 +15,5 @@ mod lake;
 mod lake_shared;
 mod members;
 mod moves;
+mod nearest;
 mod rig;

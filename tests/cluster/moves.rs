@@ -75,7 +75,7 @@ impl Rig {
 }
 
 /// The error code for the first partition of `t`; `None` cancels.
-fn reassign(c: &mut Client, replicas: Option<&[i32]>) -> i16 {
+pub fn reassign(c: &mut Client, replicas: Option<&[i32]>) -> i16 {
     let partitions =
         vec![ReassignablePartition { partition_index: 0, replicas: replicas.map(<[i32]>::to_vec) }];
     let topics = vec![ReassignableTopic { name: "t".into(), partitions }];

@@ -2,9 +2,10 @@
 
 use crate::brokers::{ALL, Brokers, eventually};
 use crate::middle::Middle;
-use lipno_tests::client::Client;
+use lipno_tests::client::{Client, requests};
 use lipno_tests::secure::{Acl, On, Op, password_of};
 use protocol::ErrorCode;
+use protocol::message::k01_fetch::FetchRequest;
 
 fn right(user: &str) -> [Acl; 1] {
     [Acl::allow(user, Op::Write, On::Topic("t"))]
@@ -73,4 +74,30 @@ fn users_and_acls_hold_on_every_broker_through_failover_snapshot_and_join() {
     b.cluster.kill(&[1, 2, 3, 4]).unwrap();
     b.cluster.start(&ALL).unwrap();
     assert_eq!(ALL.map(|id| standing(&b, id)), [now; 3]);
+}
+
+#[test]
+fn a_follower_serves_and_a_leader_names_it_only_to_who_may_read() {
+    let mut b = Brokers::planned(3, &["replica.selector.class=RackAwareReplicaSelector"]);
+    b.set(2, "broker.rack=near");
+    b.heal();
+    b.insist(&ALL, |c| c.ensure_topic("t", 1, &ALL, &[]));
+    b.insist(&[1], |c| c.write_one("t", b"x"));
+    welcome(&b, 1, "alice");
+    let request = FetchRequest { rack_id: "near".into(), max_wait_ms: 0, ..requests::fetch("t", 0) };
+    let gets = |id: i32, wanted: (ErrorCode, i32, bool)| {
+        eventually("the answer", || {
+            let answer = b.login(id, "alice").ask_version(&request, 12).unwrap();
+            let p = &answer.responses[0].partitions[0];
+            let has_records = p.records.as_ref().is_some_and(|r| !r.is_empty());
+            let got = (ErrorCode(p.error_code), p.preferred_read_replica, has_records);
+            if got == wanted { Ok(()) } else { Err(format!("{got:?}")) }
+        })
+    };
+    let reading = [Acl::allow("alice", Op::Read, On::Topic("t"))];
+    b.insist(&[1], |c| c.create_acls(&reading));
+    gets(1, (ErrorCode::NONE, 2, false));
+    gets(2, (ErrorCode::NONE, -1, true));
+    b.insist(&[1], |c| c.delete_acls(&reading));
+    [1, 2].into_iter().for_each(|id| gets(id, (ErrorCode::TOPIC_AUTHORIZATION_FAILED, -1, false)));
 }

@@ -358,7 +358,7 @@ impl BrokerConfig {
         if security.has_tls() || security.is_secured() {
             refused.extend(prefixed.mistakes(of_kafka));
         }
-        remarks.extend(prefixed.remark());
+        remarks.extend(prefixed.remark().into_iter().chain(super::cluster::other_selector(&r)));
         refused.extend(mistakes(&values));
         if let Some(refused) = ConfigError::all(refused) {
             return Err(refused);

@@ -11,6 +11,9 @@ use super::{ConfigError, ListenerAddress, Secret};
 use std::path::PathBuf;
 
 const VOTERS: &str = "controller.quorum.voters";
+const SELECTOR: &str = "replica.selector.class";
+const BY_RACK: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
+const LEADER: &str = "org.apache.kafka.common.replica.LeaderSelector";
 
 /// Where a broker without data finds its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +45,10 @@ pub struct ClusterConfig {
     /// Of one partition.
     pub fetch_max_bytes: i32,
     pub fetch_response_max_bytes: i32,
+    /// Leaders send consumers to a follower in their rack.
+    pub selects_by_rack: bool,
+    /// A sync that takes so long makes its disk slow.
+    pub slow_sync_ms: i64,
     pub voter_replace_ms: u64,
     /// How often partitions return to their preferred leaders; `None`: never.
     pub balance_ms: Option<i64>,
@@ -161,6 +168,8 @@ impl ClusterConfig {
             fetch_wait_ms: fetch_wait_ms as i32,
             fetch_max_bytes: r.number("replica.fetch.max.bytes")?,
             fetch_response_max_bytes: r.number("replica.fetch.response.max.bytes")?,
+            selects_by_rack: r.optional(SELECTOR).is_some_and(|class| is_class(&class, BY_RACK)),
+            slow_sync_ms: r.number("log.dir.slow.sync.ms")?,
             voter_replace_ms: r.number("controller.quorum.voter.replace.ms")?,
             balance_ms: r
                 .flag("auto.leader.rebalance.enable")?
@@ -172,6 +181,17 @@ impl ClusterConfig {
             transactions_min_isr: r.optional_number("transaction.state.log.min.isr")?,
         })
     }
+}
+
+/// The package may be left out.
+fn is_class(text: &str, class: &str) -> bool {
+    text == class || class.rsplit('.').next() == Some(text)
+}
+
+/// A warning if the selector is not one of Kafka's own. It is not refused, because consumers lose nothing without it.
+pub fn other_selector(r: &Reader<'_>) -> Option<String> {
+    let class = r.optional(SELECTOR).filter(|class| !is_class(class, BY_RACK) && !is_class(class, LEADER))?;
+    Some(format!("{SELECTOR}={class} cannot be loaded, so leaders serve all consumers: Lipno has {BY_RACK}"))
 }
 
 /// A warning if the only voter is another node: that one is never asked.
@@ -232,6 +252,17 @@ mod tests {
         assert_eq!(of("replica.lag.time.max.ms", "500").fetch_wait_ms, 250);
         assert_eq!(of("replica.fetch.max.bytes", "2147483647").fetch_max_bytes, i32::MAX);
         assert_eq!(of("replica.fetch.response.max.bytes", "2147483647").fetch_response_max_bytes, i32::MAX);
+    }
+
+    #[test]
+    fn kafkas_selectors_are_known_and_others_are_named() {
+        let of = |class: &str| {
+            let c = config(&[(SELECTOR, class)]).unwrap();
+            (c.cluster.selects_by_rack, c.remarks.iter().any(|r| r.contains("cannot be loaded")))
+        };
+        assert_eq!([BY_RACK, "RackAwareReplicaSelector"].map(of), [(true, false); 2]);
+        assert_eq!(["", LEADER, "LeaderSelector"].map(of), [(false, false); 3]);
+        assert_eq!(of("com.example.RackAwareReplicaSelector"), (false, true));
     }
 
     #[test]

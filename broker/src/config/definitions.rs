@@ -331,6 +331,12 @@ static GENERAL: &[Definition] = &[
         "Addresses on which Kafka clients are accepted, each as NAME://host:port. The name is a protocol (PLAINTEXT, SSL, \
          SASL_PLAINTEXT, SASL_SSL), or gets one from listener.security.protocol.map=NAME:PROTOCOL.",
     ),
+    int(
+        "log.dir.slow.sync.ms",
+        "5000",
+        Range(1000, INT),
+        "A log dir whose sync takes this long gives its partitions to other replicas in sync, until it is fast again.",
+    ),
     list("log.dirs", "", "Folders for partitions, one for each disk. Empty: logs/ in data.dir."),
     list(
         "log.dirs.forget",
@@ -481,6 +487,12 @@ static GENERAL: &[Definition] = &[
         "10000",
         Range(1, limits::INTERVAL_MS_MAX),
         "A follower that has not caught up for this long leaves the in-sync replicas.",
+    ),
+    text(
+        "replica.selector.class",
+        "",
+        "With org.apache.kafka.common.replica.RackAwareReplicaSelector, a consumer reads from a replica in sync whose \
+         broker.rack is its client.rack. Empty or LeaderSelector: from the leader.",
     ),
     int(
         "socket.receive.buffer.bytes",

@@ -1,12 +1,13 @@
 //! Fetch (1), versions 4-18. Slices of the log, straight from the map to the socket.
 //!
 //! Like Kafka 4: partitions in the order asked, at least one whole batch, long poll until min bytes, incremental
-//! sessions (KIP-227), leader epochs and diverging epochs, records empty and never null. Differs: answers end at a
-//! batch where that is known cheaply; only a leader serves consumers; a fetch with a replica id closes the connection,
-//! because followers fetch on the peer port (`peer::leader`).
+//! sessions (KIP-227), leader epochs and diverging epochs, records empty and never null, the nearest replica (`rack`).
+//! Differs: answers end at a batch where that is known cheaply; a follower serves only consumers of its own rack; a fetch
+//! with a replica id closes the connection, because followers fetch on the peer port (`peer::leader`).
 
 use super::error_of::of_log;
 use super::leader_hint::Hints;
+use super::rack::{Rack, Source};
 use crate::broker::Broker;
 use crate::dispatch::{Head, Step, check_items};
 use crate::flow;
@@ -54,6 +55,7 @@ struct Plan {
     max_bytes: u32,
     min_bytes: u64,
     read_committed: bool,
+    rack: Option<Rack>,
 }
 
 /// One reading of all partitions.
@@ -61,7 +63,7 @@ struct Reading {
     partitions: Vec<PartitionData>,
     slices: Slices,
     bytes: u64,
-    /// Something that must be answered now: an error or a diverging epoch.
+    /// Something that must be answered now: an error, a diverging epoch or another replica.
     urgent: bool,
 }
 
@@ -151,9 +153,35 @@ impl Plan {
         r: &mut Reading,
     ) -> Result<PartitionData, ErrorCode> {
         let topic = topic_of(access, &key.name, key.id)?;
+        let lent = match self.rack.as_ref().and_then(|rack| rack.source(&topic, key.partition, w)) {
+            Some(Source::Broker(id)) => {
+                r.urgent = true;
+                let data = failed(key.partition, ErrorCode::NONE);
+                return Ok(PartitionData { preferred_read_replica: id.0, ..data });
+            }
+            Some(Source::Follower(lent)) => Some(lent),
+            None => None,
+        };
         let replica = topic.replica(key.partition)?;
-        replica.check_epoch(w.leader_epoch).map_err(|e| of_refuse(&e))?;
-        let ends = replica.ends();
+        let Some(lent) = lent else {
+            replica.check_epoch(w.leader_epoch).map_err(|e| of_refuse(&e))?;
+            return self.read_log((replica, replica.ends()), key, w, left, first, r);
+        };
+        let data = self.read_log((replica, lent.ends), key, w, left, first, r)?;
+        let is_uncut = replica.reader().generation() == lent.generation;
+        is_uncut.then_some(data).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+    }
+
+    /// Reads a replica that may serve up to these ends.
+    fn read_log(
+        &self,
+        (replica, ends): (&Replica, Ends),
+        key: &Key,
+        w: &Wanted,
+        left: u32,
+        first: bool,
+        r: &mut Reading,
+    ) -> Result<PartitionData, ErrorCode> {
         flow!("fetch.5");
         let diverging = diverging(replica, w, &ends)?;
         let mut data = PartitionData {
@@ -276,6 +304,7 @@ impl Plan {
             let has_data = data.records.as_ref().is_some_and(|x| !x.is_empty());
             let news = has_data
                 || data.error_code != 0
+                || data.preferred_read_replica >= 0
                 || data.diverging_epoch != EpochEndOffset::default()
                 || data.high_watermark != w.told_high_watermark
                 || data.log_start_offset != w.told_log_start;
@@ -426,6 +455,7 @@ pub fn handle(
         max_bytes,
         min_bytes: u64::from(q.min_bytes.max(0) as u32).min(max_bytes.into()),
         read_committed: q.isolation_level == 1,
+        rack: Rack::of(broker, head.listener, &q.rack_id, now_ms),
     };
     let reading = plan.read_all(head.access(broker));
     if q.max_wait_ms <= 0 || plan.wanted.is_empty() || plan.is_enough(&reading) {

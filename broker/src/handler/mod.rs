@@ -59,6 +59,7 @@ pub mod k69_consumer_group_describe;
 pub mod k74_list_config_resources;
 pub mod k75_describe_topic_partitions;
 mod leader_hint;
+mod rack;
 mod shown_partition;
 mod stored_batch;
 pub mod topic_admin;

@@ -12,6 +12,13 @@ pub fn free_percent(path: &Path) -> Option<u64> {
     percent(s.f_blocks, s.f_bfree, s.f_bavail)
 }
 
+/// The same in bytes: those that are free, and all.
+pub fn bytes(path: &Path) -> Option<(u64, u64)> {
+    let s = rustix::fs::statvfs(path).ok()?;
+    let ours = s.f_blocks.saturating_sub(s.f_bfree).saturating_add(s.f_bavail);
+    (ours > 0).then(|| (s.f_bavail.saturating_mul(s.f_frsize), ours.saturating_mul(s.f_frsize)))
+}
+
 fn percent(blocks: u64, free: u64, available: u64) -> Option<u64> {
     let ours = blocks.saturating_sub(free).saturating_add(available);
     (ours > 0).then(|| available.saturating_mul(100) / ours)

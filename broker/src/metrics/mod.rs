@@ -111,6 +111,9 @@ impl Metrics {
     pub fn new() -> Metrics {
         let last = protocol::api::SERVED.iter().max().copied().unwrap_or(0);
         let apis = (0..=last).map(|_| Latency::new()).collect();
+        // An alert sees the first fault only if the series was there before it.
+        table::LAKE_ERRORS.counter(&[]).increment(0);
+        table::LAKE_SAMPLED_FAULTS.gauge(&[]).increment(0.0);
         Metrics {
             apis,
             connections: table::CONNECTIONS.gauge(&[]),

@@ -65,6 +65,18 @@ table! {
         "Records fetched from a topic; each fetch counts";
     LOG_SIZE: Gauge "lipno_log_size_bytes" ["topic" "partition"]
         "Size of a partition's log";
+    LOG_DIR_SIZE: Gauge "lipno_log_dir_size_bytes" ["dir"]
+        "Size of the file system of a log dir, without what is kept for root";
+    LOG_DIR_FREE: Gauge "lipno_log_dir_free_bytes" ["dir"]
+        "Free space on the file system of a log dir";
+    LOG_DIR_FULL: Gauge "lipno_log_dir_full" ["dir"]
+        "1 from a write that found no space until the disk has had room for a while";
+    LOG_DIR_SLOW: Gauge "lipno_log_dir_slow" ["dir"]
+        "1 from a sync that took log.dir.slow.sync.ms until the disk has been fast for a while";
+    BROKER_INFO: Gauge "lipno_broker_info" ["cluster_id" "node_id" "rack"]
+        "Always 1; the labels say who this broker is";
+    CLOCK: Gauge "lipno_clock_seconds" []
+        "This broker's wall clock, since 1970";
     PARTITIONS_UNDER_REPLICATED: Gauge "lipno_partitions_under_replicated" []
         "Partitions of the cluster with a replica that is not in sync; every broker reports all";
     PARTITIONS_UNDER_MIN_ISR: Gauge "lipno_partitions_under_min_isr" []
@@ -95,6 +107,10 @@ table! {
         "Brokers of the cluster that are stopped, starting or not heard";
     METADATA_QUORUM: Gauge "lipno_metadata_quorum" []
         "1 while this broker is in contact with a majority's leader, 0 while its metadata may be old";
+    VOTERS: Gauge "lipno_voters" []
+        "Brokers that vote on the metadata; a majority of them is needed";
+    VOTERS_HEARD: Gauge "lipno_voters_heard" []
+        "Voters that this broker hears, itself included";
     METADATA_TERM: Gauge "lipno_metadata_term" []
         "Raft's term; it grows with each election of a controller";
     METADATA_VERSION: Gauge "lipno_metadata_version" []

@@ -10,7 +10,7 @@ use crate::clock::Clock;
 use bytes::Bytes;
 use protocol::ids::BrokerId;
 use protocol::message::k01_fetch::FetchResponse;
-use replica::fetcher::{Fetcher, Next, VERSION};
+use replica::fetcher::{Fetcher, Next, PROMPT_VERSION, VERSION};
 use replica::partition::wake::Mailbox;
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -43,7 +43,7 @@ pub async fn run(broker: Arc<Broker>, leader: BrokerId) {
 /// Fetches over one connection for as long as it works. Each good answer sets `failures` back.
 async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Result<Infallible> {
     let clock = broker.clock;
-    let form = Form::new(1, VERSION)?;
+    let mut form = Form::new(1, VERSION)?;
     let mut wire = Wire::asking(broker.metadata.peers().connect(leader, FETCH_LANE).await?, clock);
     let mailbox = Arc::new(Mailbox::default());
     let mut fetcher = Fetcher::new(broker.replicas.set().clone(), leader, mailbox.clone());
@@ -58,6 +58,10 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
                 }
             }
         };
+        // Leaders of the last release know only the older version.
+        if form.version == VERSION && broker.metadata.image().level >= raft::MOVES_LEVEL {
+            form = Form::new(1, PROMPT_VERSION)?;
+        }
         correlation = correlation.wrapping_add(1);
         wire.send(form.request(correlation, &request));
         let silence_ms = i64::from(request.max_wait_ms) + broker.config.cluster.session_timeout_ms as i64;

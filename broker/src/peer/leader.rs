@@ -11,6 +11,7 @@ use protocol::ids::{BrokerId, Uuid};
 use protocol::message::k01_fetch::FetchRequest;
 use protocol::message::k01_fetch::request::ReplicaState;
 use raft::Image;
+use replica::fetcher::{PROMPT_VERSION, VERSION};
 use replica::partition::wake::Mailbox;
 use replica::session::{Served, Session};
 use std::future::poll_fn;
@@ -27,7 +28,8 @@ fn is_proven(image: &Image, follower: BrokerId, incarnation: Uuid, named: &Repli
 
 /// Answers one fetch after the other, until the connection fails or has been silent for long.
 pub async fn serve(broker: &Broker, follower: BrokerId, incarnation: Uuid, mut wire: Wire) -> io::Result<()> {
-    let form = Form::new(1, replica::fetcher::VERSION)?;
+    let (plain, prompt) = (Form::new(1, VERSION)?, Form::new(1, PROMPT_VERSION)?);
+    let mut form = plain;
     let mailbox = Arc::new(Mailbox::default());
     let mut session = Session::new(broker.replicas.set().clone(), follower, mailbox.clone());
     let mut correlation = 0;
@@ -38,8 +40,10 @@ pub async fn serve(broker: &Broker, follower: BrokerId, incarnation: Uuid, mut w
         tokio::select! {
             biased;
             frame = wire.next() => {
+                let frame = frame?;
+                form = if frame.get(2..4) == Some(&PROMPT_VERSION.to_be_bytes()) { prompt } else { plain };
                 let request: FetchRequest;
-                (correlation, request) = form.read_request(&frame?)?;
+                (correlation, request) = form.read_request(&frame)?;
                 if !is_proven(&broker.metadata.image(), follower, incarnation, &request.replica_state) {
                     return Err(invalid("a fetch names another replica than the hello proved"));
                 }

@@ -166,6 +166,11 @@ pub(super) fn alter(
         change(image, c.partition, is_current, |image, policy, p| {
             if let Some(next) = c.successor.filter(|b| p.isr.contains(b) && image.is_live(*b)) {
                 set_leader(p, next);
+                if image.level >= crate::MOVES_LEVEL
+                    && let Some(isr) = allowed_isr(image, policy, p, &c.isr)
+                {
+                    set_isr(p, isr);
+                }
             } else if let Some(isr) = allowed_isr(image, policy, p, &c.isr) {
                 set_isr(p, isr);
             }

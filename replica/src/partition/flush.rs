@@ -52,7 +52,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                 (result, wake)
             };
             unready.iter().for_each(W::readable);
-            result?;
+            result.inspect_err(|e| self.dir.health.note(e))?;
         }
     }
 

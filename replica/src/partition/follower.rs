@@ -9,7 +9,7 @@ use protocol::message::k01_fetch::request::FetchPartition;
 use protocol::message::k01_fetch::response::{PartitionData, SnapshotId};
 use protocol::{ErrorCode, Records};
 use rules::clock::Now;
-use rules::partition::{Repair, Role};
+use rules::partition::{Aside, Repair, Role};
 use rules::producer::Aborted;
 use std::sync::Arc;
 use storage::journal::RUN_MAX;
@@ -44,6 +44,11 @@ impl Copying {
         Copying { saved_start, ..Copying::default() }
     }
 
+    /// The leader of this epoch has agreed with the log, and no repair is due.
+    pub fn is_confirmed(&self) -> bool {
+        self.leader_start.is_some() && self.repair.is_none()
+    }
+
     /// What an earlier leader said is void.
     pub fn begin_epoch(&mut self, role: Role, high_watermark: i64) {
         (self.repair, self.leader_start, self.compaction, self.needs_file) = (None, None, None, false);
@@ -68,7 +73,7 @@ pub(crate) enum Ask {
     Ready { position: FetchPartition, again: bool, standing: Standing },
     /// It waits for its disk; the token is woken.
     Busy,
-    /// It is offline, or does not follow in this epoch.
+    /// It is offline, rests because its disk ails, or does not follow in this epoch.
     Away,
 }
 
@@ -108,7 +113,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     pub(crate) fn ask(&self, now: Now, epoch: i32, token: &W::Fetch) -> Ask {
         let mut state = self.state.lock();
         let s = &mut *state;
-        if !s.follows_in(epoch) || self.dir.is_failed() {
+        let aside = self.dir.health.trouble().and_then(|_| s.machine.step_aside());
+        if !s.follows_in(epoch) || self.dir.is_failed() || aside == Some(Aside::Rests) {
             return Ask::Away;
         }
         if s.machine.is_offline() {
@@ -138,7 +144,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                 current_leader_epoch: epoch,
                 fetch_offset: ends.log_end,
                 last_fetched_epoch: s.log.last_epoch().unwrap_or(-1),
-                log_start_offset: s.copy.saved_start,
+                log_start_offset: if aside.is_some() { -1 } else { s.copy.saved_start },
+                high_watermark: if s.has_readers(now.mono_ms) { ends.high_watermark } else { i64::MAX },
                 ..FetchPartition::default()
             };
             let standing = match s.machine.view() {

@@ -5,7 +5,7 @@
 
 use super::open::behind_lake;
 use super::{Awake, Partition, Readable, Released, State, Wake};
-use crate::session::Link;
+use crate::session::{Link, is_prompt};
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch};
 use protocol::message::k01_fetch::request::FetchPartition;
@@ -194,6 +194,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             s.links.retain(|(l, _)| l.follower != by);
             s.links.push((link.clone(), token.clone()));
         }
+        s.prompt.retain(|id| *id != by);
+        s.prompt.extend(is_prompt(q).then_some(by));
         let low = s.low_watermark();
         let fetched = Fetched { by, broker_epoch, end: q.fetch_offset, log_start: q.log_start_offset };
         let is_more = s.machine.fetched(fetched, now.mono_ms) || s.low_watermark() > low;
@@ -300,11 +302,19 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let is_more = s.machine.review(now.mono_ms);
         let successor = s.machine.successor(now.mono_ms);
         let followers = s.machine.proposal(now.mono_ms);
+        let ails = successor.is_none() && self.dir.health.trouble().is_some();
+        let heirs = if ails { s.machine.resign(now.mono_ms) } else { None };
         if !s.machine.rests() {
             self.stir(&s);
         }
         if is_more {
             self.announce(s, true);
+        }
+        let change = |isr, successor| {
+            Wish::Isr(IsrChange { partition: self.id, leader_epoch, partition_epoch, isr, successor })
+        };
+        if let Some((next, isr)) = heirs {
+            return Some(change(isr, Some(next)));
         }
         let isr = match successor {
             Some(BrokerId(next)) => {
@@ -316,7 +326,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             }
             None => std::iter::once(me).chain(followers?).collect(),
         };
-        Some(Wish::Isr(IsrChange { partition: self.id, leader_epoch, partition_epoch, isr, successor }))
+        Some(change(isr, successor))
     }
 }
 

@@ -10,6 +10,7 @@ mod follower;
 mod leader;
 mod leave;
 pub mod mailbox;
+mod nearest;
 pub mod open;
 mod repair;
 mod rest;
@@ -25,6 +26,7 @@ mod sync {
 pub(crate) use follower::{Ask, Standing, Stuck};
 pub use leader::Leading;
 pub(crate) use leader::Wish;
+pub use nearest::Lent;
 pub(crate) use rest::Awake;
 
 use crate::config::PartitionConfig;
@@ -32,7 +34,7 @@ use crate::session::Link;
 use arc_swap::ArcSwap;
 use follower::Copying;
 use parking_lot::{Mutex, MutexGuard};
-use protocol::ids::TopicPartition;
+use protocol::ids::{BrokerId, TopicPartition};
 use protocol::records::BatchHeader;
 use rules::clock::Now;
 use rules::partition::{Ack, Ends, PartitionMachine, Plan, Refuse, Until};
@@ -82,6 +84,8 @@ struct State<D: Disk, W: Wake> {
     cleanings: i32,
     /// While it is not ticked: where it says that it must be again.
     resting: Cell<Option<Arc<Awake>>>,
+    /// The followers that serve consumers, and so wait for each new high watermark.
+    prompt: SmallVec<[BrokerId; 2]>,
     /// The lake has the offsets below this: none of them is given to a new record.
     in_lake: i64,
     /// As a follower: how the copy stands, and the fetcher while that waits for this log's disk.
@@ -89,6 +93,8 @@ struct State<D: Disk, W: Wake> {
     fetcher: Option<W::Fetch>,
     /// It was moved away, and its log is not removed yet.
     is_leaving: bool,
+    /// When it last served a consumer as a follower.
+    read_ms: Option<i64>,
 }
 
 /// Ends that readers take without the lock.
@@ -148,6 +154,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             in_lake: 0,
             fetcher: None,
             is_leaving: false,
+            prompt: SmallVec::new(),
+            read_ms: None,
         };
         Arc::new_cyclic(|me| {
             let p = Partition {
@@ -182,7 +190,13 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         self.stir(s);
         if is_more {
             readable.extend(s.machine.parked().cloned());
-            s.links.iter().for_each(|(link, _)| link.note(self.id));
+            for (link, token) in &s.links {
+                if !s.prompt.contains(&link.follower) {
+                    link.note(self.id);
+                } else if link.call(self.id) {
+                    readable.push(token.clone());
+                }
+            }
         }
         if ends.log_start != self.published.log_start.load(Ordering::Relaxed) {
             self.call_followers(s, &mut readable);
@@ -390,6 +404,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     fn refused(&self, state: MutexGuard<'_, State<D, W>>, why: LogError) -> LogError {
         let upkeep = state.log.wants_upkeep();
         drop(state);
+        self.dir.health.note(&why);
         self.after_append(false, upkeep);
         why
     }
@@ -445,10 +460,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
 
     /// Registers a fetcher and says whether `moved` holds already, both in one lock hold, so that no wake-up is lost:
     /// one that finds the partition moved may still have too little, and waits for the next move. `None`: it is offline,
-    /// or does not lead.
+    /// or serves nobody.
     pub fn park_fetch(&self, token: W::Fetch, moved: impl FnOnce(&Ends) -> bool) -> Option<(usize, bool)> {
         let mut s = self.state.lock();
-        s.machine.check_epoch(-1).ok()?;
+        if s.machine.check_epoch(-1).is_err() && !s.lends() {
+            return None;
+        }
         if wrong::is(Rule::WaiterOutsideLock) {
             let moved = moved(&s.machine.ends());
             MutexGuard::unlocked(&mut s, wrong::gap);

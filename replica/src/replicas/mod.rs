@@ -336,13 +336,14 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         was_shared
     }
 
-    /// Those that do not rest; all while this broker may be cut off or has a failed dir, because nothing tells them of that.
+    /// Those that do not rest; all while this broker may be cut off or a dir has failed or ails, because nothing tells
+    /// them of that.
     fn to_tick(&self, now: Now, controller_heard_ms: Option<i64>) -> Vec<Arc<Partition<D, W>>> {
         let is_heard =
             controller_heard_ms.is_some_and(|ms| ms >= now.mono_ms.saturating_sub(self.settings.cut_off_ms));
         let awake = std::mem::take(&mut *self.awake.lock());
         let shared = self.shared.read();
-        if is_heard && !self.dirs.iter().any(|d| d.is_failed()) {
+        if is_heard && !self.dirs.iter().any(|d| d.is_failed() || d.health.trouble().is_some()) {
             awake.iter().filter_map(|id| shared.get(id)).map(|(p, ..)| p.clone()).collect()
         } else {
             shared.values().map(|(p, ..)| p.clone()).collect()

@@ -199,6 +199,11 @@ impl Isr {
         self.followers.iter().filter(move |f| f.peer.is_in_isr || is_proposed(f.peer.id)).map(|f| &f.last)
     }
 
+    /// The last fetch of each member of the ISR that keeps up and still asks for more, in the order of the assignment.
+    pub(super) fn copying(&self) -> impl Iterator<Item = &Fetched> {
+        self.followers.iter().filter(|f| f.peer.is_in_isr && f.is_asking && self.keeps_up(f)).map(|f| &f.last)
+    }
+
     /// True if a member of the ISR has agreed with the leader's log, or there is none to ask.
     pub(super) fn confirms_leader(&self) -> bool {
         let ends = self.followers.iter().filter(|f| f.peer.is_in_isr).map(|f| f.last.end);

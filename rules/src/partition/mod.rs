@@ -6,11 +6,14 @@
 //! rest on is below it; the last stable offset never exceeds it, nor the first record of a transaction that is open or
 //! whose marker is not below it yet. `plan` changes nothing, `commit` follows a successful append in the same lock hold. `A` and `F` are the tokens of waiting producers and fetchers.
 
+mod ailing;
 mod doubt;
 mod follower;
 mod isr;
+mod nearest;
 mod role;
 
+pub use ailing::Aside;
 pub use follower::{Agreement, LeaderLacksRecords, Repair};
 pub use isr::{Fetched, FollowerState, Isr, REPEAT_MS};
 pub use role::{Peer, Role, View};
@@ -102,6 +105,8 @@ pub struct PartitionMachine<A, F> {
     epoch_ms: i64,
     is_cut_off: bool,
     doubt: Option<doubt::Doubt>,
+    /// When it last proposed a successor because its disk ails.
+    resigned_ms: Option<i64>,
     is_repairing: bool,
     offline: bool,
     write_caching: bool,
@@ -134,6 +139,7 @@ impl<A, F> PartitionMachine<A, F> {
             epoch_ms: 0,
             is_cut_off: false,
             doubt: None,
+            resigned_ms: None,
             is_repairing: false,
             offline: false,
             write_caching,

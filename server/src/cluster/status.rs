@@ -1,7 +1,7 @@
 //! How the cluster is, as one broker sees it.
 //!
 //! Invariant: it follows from an image and a view of the quorum alone, and `/readyz`, the metrics, the log and `lipno cluster
-//! status` all say the same; `Status::at` adds the failed logs of its broker. Field names are those of the JSON.
+//! status` all say the same; `Status::at` adds the logs and disks of its broker. Field names are those of the JSON.
 
 use super::progress;
 use crate::broker::Broker;
@@ -9,6 +9,7 @@ use crate::config::listeners::authority;
 use protocol::ids::BrokerId;
 use raft::{BrokerState, Image, QuorumView};
 use serde::{Deserialize, Serialize};
+use storage::dir::Trouble;
 
 /// Partitions that are listed by name.
 const TROUBLED_MAX: usize = 100;
@@ -204,6 +205,11 @@ impl Status {
             let names =
                 named(failed.iter().map(|r| format!("{}-{}", r.topic, r.id.partition.0)), failed.len());
             status.problems.push(format!("logs on this broker are offline: {names}"));
+        }
+        for dir in broker.replicas.dirs() {
+            let said =
+                |t: Trouble| format!("the disk of {} on this broker is {}", dir.path.display(), t.word());
+            status.problems.extend(dir.health.trouble().map(said));
         }
         status.is_healthy = status.problems.is_empty();
         status

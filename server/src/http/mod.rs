@@ -118,6 +118,7 @@ async fn render(State(h): State<Http>) -> impl IntoResponse {
     h.broker.metrics.render(&mut text);
     let topics = h.broker.topics.all();
     series::cluster(&mut text, &h.broker);
+    series::disks(&mut text, &h.broker);
     series::followers(&mut text, &topics);
     series::topics(&mut text, &topics);
     series::partitions(&mut text, &h.broker, &topics);

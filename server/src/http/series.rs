@@ -9,9 +9,12 @@ use crate::lake::Lake;
 use crate::lake::columns::of_table;
 use crate::lake::status::crowded;
 use crate::metrics::table::{self, Metric};
+use crate::replicas::Dir;
 use crate::topics::TopicEntry;
+use lipno_broker::lake::space;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use storage::dir::Trouble;
 use tiering::typed::Columns;
 
 type Pick = fn(&TopicEntry) -> &AtomicU64;
@@ -26,7 +29,14 @@ const TOPIC_COUNTERS: [(&Metric, Pick); 4] = [
 /// Brokers, partitions and the quorum.
 pub fn cluster(out: &mut String, broker: &Broker) {
     let image = broker.metadata.image();
-    let s = Status::of(broker.me, &image, &broker.metadata.quorum());
+    let quorum = broker.metadata.quorum();
+    let s = Status::of(broker.me, &image, &quorum);
+    let rack = broker.config.rack.as_deref().unwrap_or_default();
+    table::BROKER_INFO.begin(out);
+    table::BROKER_INFO.line(out, &[&s.cluster_id, &s.node_id.to_string(), rack], 1);
+    table::CLOCK.single(out, broker.clock.now().wall_ms as f64 / 1000.0);
+    table::VOTERS.single(out, s.voters);
+    table::VOTERS_HEARD.single(out, quorum.members.iter().filter(|m| m.is_voter && m.is_alive).count());
     let live = s.brokers.iter().filter(|m| m.state == "live").count();
     table::PARTITIONS_UNDER_REPLICATED.single(out, s.partitions.under_replicated);
     table::PARTITIONS_UNDER_MIN_ISR.single(out, s.partitions.under_min_isr);
@@ -46,6 +56,23 @@ pub fn cluster(out: &mut String, broker: &Broker) {
     table::METADATA_TERM.single(out, s.term);
     table::METADATA_VERSION.single(out, s.metadata_version);
     table::METADATA_CHECKSUM.single(out, if image.is_alone() { 0 } else { image.checksum() });
+}
+
+/// Space and troubles of each log dir.
+pub fn disks(out: &mut String, broker: &Broker) {
+    let of = |dir: &Arc<Dir>| {
+        let (free, size) = space::bytes(&dir.path).unzip();
+        let is = |trouble| Some(u64::from(dir.health.trouble() == Some(trouble)));
+        (dir.path.display().to_string(), [size, free, is(Trouble::Full), is(Trouble::Slow)])
+    };
+    let dirs: Vec<_> = broker.replicas.dirs().iter().map(of).collect();
+    let metrics = [&table::LOG_DIR_SIZE, &table::LOG_DIR_FREE, &table::LOG_DIR_FULL, &table::LOG_DIR_SLOW];
+    for (at, metric) in metrics.into_iter().enumerate() {
+        metric.begin(out);
+        for (path, n) in dirs.iter().filter_map(|(path, values)| Some((path, (*values.get(at)?)?))) {
+            metric.line(out, &[path], n);
+        }
+    }
 }
 
 /// How far the followers of what this broker leads are behind.

@@ -30,7 +30,7 @@ impl<D: Disk> LogDir<D> {
             return;
         }
         let began = monotonic();
-        let served = self.queue.serve(t);
+        let served = self.health.watch(|| self.queue.serve(t));
         match self.fail_if_fatal(served) {
             Ok(true) => (self.on_round)(began.elapsed()),
             Ok(false) => {}
@@ -46,7 +46,7 @@ impl<D: Disk> LogDir<D> {
         }
         let began = monotonic();
         let mut journal = self.journal.lock();
-        let done = self.queue.round(targets, &mut journal);
+        let done = self.health.watch(|| self.queue.round(targets, &mut journal));
         // Segments that wait for their sync stay open.
         let is_crowded = journal.take_crowded() || self.files.is_crowded();
         drop(journal);

@@ -182,6 +182,7 @@ public final class Driver {
         p.put("enable.auto.commit", "false");
         p.put("session.timeout.ms", "6000");
         p.put("heartbeat.interval.ms", "1000");
+        if (a.get("rack") instanceof String rack) p.put("client.rack", rack);
         return p;
     }
 

@@ -12,23 +12,23 @@ from .broker import Broker, wait_for
 class Cluster:
     """`brokers[n - 1]` is the broker with the id n. Unless the lake is shared, the first one writes the tables."""
 
-    def __init__(self, binary, folder, settings=(), first=None):
-        """`first`: a broker that runs already, alone so far."""
+    def __init__(self, binary, folder, settings=(), first=None, envs=(None, None, None)):
+        """`first`: a broker that runs already, alone so far. `envs`: more variables for each of the three."""
         self.binary, self.folder, self.settings = binary, folder, settings
         self.brokers = [first] if first else []
         try:
             while len(self.brokers) < 3:
-                self.add()
+                self.add(envs[len(self.brokers)])
             self.wait_whole()
         except BaseException:
             self.kill()
             raise
 
-    def add(self) -> Broker:
+    def add(self, env=None) -> Broker:
         """One more broker with an empty folder."""
         join = [f"cluster.join={b.data}" for b in self.brokers[:1]]
         folder = self.folder / "abcd"[len(self.brokers)]
-        self.brokers.append(Broker(self.binary, folder, ["peer.listener=127.0.0.1:0", *join, *self.settings]))
+        self.brokers.append(Broker(self.binary, folder, ["peer.listener=127.0.0.1:0", *join, *self.settings], env))
         return self.brokers[-1]
 
     def command(self, *words: str) -> dict:

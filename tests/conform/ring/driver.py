@@ -64,7 +64,8 @@ def until_stopped(stop):
 
 
 def member(library, a, event):
-    m = library.Member(a["bootstrap"], a["topic"], a["group"], a.get("options", {}), event)
+    options = a.get("options", {}) | ({"client.rack": a["rack"]} if "rack" in a else {})
+    m = library.Member(a["bootstrap"], a["topic"], a["group"], options, event)
     until_stopped(m.stop)
     m.run()
 

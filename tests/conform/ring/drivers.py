@@ -9,7 +9,7 @@ Bytes are in base64. The first event is `{"event": "client", "version": ...}`.
 - consume (partitions, count, time): reads `count` committed records, from the beginning or from the first at `time` on
   (`start`, `record`).
 - member (group): joins; tells `assigned`, `revoked`, `lost`, `records`, and `has` when that changes; commits what it read
-  (`options`: configs, Python only).
+  (`options`: configs, Python only; `rack`: its `client.rack`, for Java, librdkafka and franz-go).
 - copy (group, to, id, pause): copies the topic in transactions, offsets within; `pause` ms pass before each commit.
 - admin (filled, group): makes, grows, alters and deletes a topic, cuts the topic `filled`, lists groups; tells what it sees.
 - acls: lets alice write to topics that begin with `topic`, lists all ACLs and deletes those of bob (`listed`, `deleted`).

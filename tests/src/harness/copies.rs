@@ -1,6 +1,6 @@
 //! The replicas of a partition as their files have them: they must be equal, batch by batch.
 //!
-//! Invariant: the files are read, not the brokers asked, because no client can read from a follower. Each broker compacts
+//! Invariant: the files are read, not the brokers asked, because a follower serves only consumers of its rack. Each broker compacts
 //! at its own time, so only what none has compacted is compared. Called by `cluster` when nobody writes.
 
 use protocol::records::BatchHeader;

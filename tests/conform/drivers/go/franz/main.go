@@ -31,6 +31,7 @@ func client(a line.Arguments, options ...kgo.Opt) (*kgo.Client, error) {
 func common(a line.Arguments) []kgo.Opt {
 	return []kgo.Opt{
 		kgo.SeedBrokers(a.Brokers()...),
+		kgo.Rack(a.Rack),
 		kgo.DialTLSConfig(a.Security.TLS),
 		mechanisms(a.Security),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelWarn, nil)),

@@ -19,6 +19,7 @@ type Arguments struct {
 	Bootstrap  string            `json:"bootstrap"`
 	Topic      string            `json:"topic"`
 	Group      string            `json:"group"`
+	Rack       string            `json:"rack"`
 	Partitions int32             `json:"partitions"`
 	Count      int               `json:"count"`
 	Time       *int64            `json:"time"`

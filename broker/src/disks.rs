@@ -1,0 +1,86 @@
+//! Watches the disks of the log dirs: the doing around `rules::disk`.
+//!
+//! Invariants: a disk is probed only while it is in trouble, by one probe at a time, and never on the caller's thread; a
+//! probe leaves no file. Called by the housekeeping; replicas, status and metrics read the verdict in the dir's `health`.
+
+use crate::broker::Broker;
+use crate::clock::Clock;
+use crate::lake::space;
+use crate::replicas::Dir;
+use futures::FutureExt;
+use rules::disk::{DiskWatch, has_room};
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::task::JoinHandle;
+
+const PROBE_FILE: &str = ".probe";
+const PROBE_BYTES: usize = 64 << 10;
+
+/// The disk of one log dir.
+pub struct Watched {
+    dir: Arc<Dir>,
+    watch: DiskWatch,
+    probe: Option<JoinHandle<Option<i64>>>,
+}
+
+fn write_and_sync(folder: &Path) -> io::Result<()> {
+    let path = folder.join(PROBE_FILE);
+    let file = File::create(&path)?;
+    std::fs::remove_file(&path)?;
+    // Zeros would take no space on a file system that compresses.
+    file.write_all_at(&[0x5a; PROBE_BYTES], 0)?;
+    file.sync_data()
+}
+
+/// How many milliseconds a small write and its sync take; `None` without room for it. Free space alone says nothing of quotas.
+fn probe(folder: &Path, clock: Clock) -> Option<i64> {
+    if space::bytes(folder).is_some_and(|(free, size)| !has_room(free, size)) {
+        return None;
+    }
+    let began_ms = clock.mono_ms();
+    let done = write_and_sync(folder);
+    done.inspect_err(|e| tracing::debug!("{}: the probe failed: {e}", folder.display())).ok()?;
+    Some(clock.mono_ms() - began_ms)
+}
+
+impl Watched {
+    /// One for each log dir.
+    pub fn all(broker: &Broker) -> Vec<Watched> {
+        let watch = || DiskWatch::new(broker.config.cluster.slow_sync_ms);
+        broker
+            .replicas
+            .dirs()
+            .iter()
+            .map(|d| Watched { dir: d.clone(), watch: watch(), probe: None })
+            .collect()
+    }
+
+    /// Call it at least once a second.
+    pub fn look(&mut self, clock: Clock) {
+        let (now_ms, health) = (clock.mono_ms(), &self.dir.health);
+        self.watch.look(now_ms, health.signs());
+        if let Some(done) = self.probe.as_mut().and_then(FutureExt::now_or_never) {
+            self.probe = None;
+            self.watch.probed(now_ms, done.ok().flatten());
+        }
+        let (trouble, path) = (self.watch.trouble(), &self.dir.path);
+        if trouble != health.trouble() {
+            health.set_trouble(trouble);
+            match trouble {
+                Some(t) => tracing::warn!(
+                    "the disk of {} is {}: partitions with enough other replicas in sync go on without it",
+                    path.display(),
+                    t.word()
+                ),
+                None => tracing::info!("the disk of {} is well again", path.display()),
+            }
+        }
+        if trouble.is_some() && self.probe.is_none() && !self.dir.is_failed() {
+            let folder = path.clone();
+            self.probe = Some(tokio::task::spawn_blocking(move || probe(&folder, clock)));
+        }
+    }
+}

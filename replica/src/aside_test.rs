@@ -1,0 +1,140 @@
+//! Followers that serve consumers, and replicas whose disks ail.
+
+use crate::rig_test::{Cluster, ID};
+use protocol::ids::BrokerId;
+use raft::Command;
+use rules::partition::Ack;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use storage::dir::Trouble;
+
+fn lent_to(c: &Cluster, n: i32, offset: i64) -> Option<i64> {
+    c.at(n).lend(c.now.mono_ms, -1, offset).map(|l| l.ends.high_watermark)
+}
+
+fn nearest(c: &Cluster, near: &[i32], offset: i64) -> Option<i32> {
+    let near: Vec<BrokerId> = near.iter().map(|n| BrokerId(*n)).collect();
+    c.at(1).nearest(-1, &near, offset).map(|id| id.0)
+}
+
+fn ail(c: &Cluster, n: i32, trouble: Option<Trouble>) {
+    c.nodes[&n].dirs()[0].health.set_trouble(trouble);
+}
+
+/// Longer than a follower may lag.
+fn settle_long(c: &mut Cluster) {
+    (0..5).for_each(|_| c.settle());
+}
+
+fn leader(c: &Cluster) -> (i32, i32) {
+    let p = c.image.partition(ID).unwrap();
+    (p.leader.0, p.leader_epoch.0)
+}
+
+#[test]
+fn only_a_follower_with_readers_hears_of_a_high_watermark_at_once() {
+    let mut c = Cluster::new();
+    assert_eq!(lent_to(&c, 2, 1), Some(1));
+    c.put(1, "b");
+    c.catch_up(2, 1);
+    assert_eq!(lent_to(&c, 2, 2), Some(1), "broker 3 lacks the record");
+    let reader = Arc::default();
+    c.at(2).park_fetch(Arc::clone(&reader), |_| false).unwrap();
+    c.connection(2, 1).session_woken.store(false, Ordering::Relaxed);
+    c.catch_up(3, 1);
+    assert!(c.connection(2, 1).session_woken.load(Ordering::Relaxed));
+    c.fetch(2, 1);
+    assert_eq!([2, 3].map(|n| c.at(n).ends().high_watermark), [2, 1]);
+    assert!(reader.load(Ordering::Relaxed));
+
+    // A minute without a reader.
+    (0..17).for_each(|_| c.settle());
+    c.put(1, "c");
+    c.catch_up(2, 1);
+    c.catch_up(3, 1);
+    c.fetch(2, 1);
+    assert_eq!([1, 2].map(|n| c.at(n).ends().high_watermark), [3, 2]);
+}
+
+#[test]
+fn the_leader_names_the_furthest_follower_that_would_serve() {
+    let mut c = Cluster::new();
+    c.put(1, "b");
+    c.catch_up(3, 1);
+    assert_eq!([0, 2, 3].map(|offset| nearest(&c, &[2, 3], offset)), [Some(3), Some(3), None]);
+    assert_eq!([1, 2].map(|offset| nearest(&c, &[2], offset)), [Some(2), None]);
+    assert_eq!([1, 2].map(|offset| lent_to(&c, 2, offset)), [Some(1), None]);
+    assert!(c.at(2).lend(0, 7, 0).is_none() && c.at(1).nearest(7, &[BrokerId(2)], 0).is_none());
+    c.fence(3);
+    c.unfence(3);
+    c.catch_up(3, 1);
+    assert_eq!((nearest(&c, &[3], 0), lent_to(&c, 3, 0)), (None, None), "it is not in the ISR");
+}
+
+#[test]
+fn a_follower_serves_nothing_until_the_new_leader_has_agreed() {
+    let mut c = Cluster::new();
+    c.fence(1);
+    assert_eq!((leader(&c).0, lent_to(&c, 3, 0)), (2, None));
+    c.catch_up(3, 2);
+    assert_eq!(lent_to(&c, 3, 0), Some(1));
+}
+
+#[test]
+fn the_leader_learns_what_an_idle_follower_has_deleted() {
+    let mut c = Cluster::new();
+    for _ in 0..4 {
+        c.put(1, "bcdefghijk");
+        c.settle();
+    }
+    let brief = crate::config::PartitionConfig { retention_bytes: 1, ..(**c.at(2).config.load()).clone() };
+    c.at(2).config.store(Arc::new(brief));
+    assert!(c.at(2).enforce_retention(c.now.wall_ms, i64::MAX).unwrap() > 0);
+    assert_eq!(lent_to(&c, 2, 0), None);
+    c.settle();
+    assert_eq!([0, 41].map(|offset| nearest(&c, &[2], offset)), [None, Some(2)]);
+}
+
+#[test]
+fn an_ailing_leader_leaves_lead_and_isr_in_one_entry_and_returns_when_it_is_well() {
+    let mut c = Cluster::new();
+    c.put(1, "b");
+    c.catch_up(3, 1);
+    ail(&c, 1, Some(Trouble::Slow));
+    let [command] = &c.tick(1, 0)[..] else { panic!("one command") };
+    assert!(c.tick(1, 200).is_empty(), "it is not repeated at once");
+    c.apply(command.clone());
+    assert_eq!((leader(&c), c.isr()), ((3, 1), vec![2, 3]));
+    let answer = c.put(3, "c");
+    settle_long(&mut c);
+    assert_eq!(*answer.lock(), Some(Ack::Stored { base_offset: 2 }));
+    let partitions = vec![(ID, c.image.partition(ID).unwrap().leader_epoch)];
+    c.apply(Command::ElectLeaders { unclean: false, partitions });
+    assert_eq!((leader(&c), c.isr(), c.at(1).ends().log_end), ((3, 1), vec![2, 3], 3));
+    ail(&c, 1, None);
+    c.converges_at(3);
+}
+
+#[test]
+fn an_ailing_follower_leaves_an_idle_partition_and_returns_when_it_is_needed() {
+    let mut c = Cluster::new();
+    ail(&c, 3, Some(Trouble::Slow));
+    settle_long(&mut c);
+    assert_eq!(c.isr(), [1, 2]);
+    c.kill(2);
+    c.fence(2);
+    c.settle();
+    assert_eq!(c.isr(), [1, 3]);
+}
+
+#[test]
+fn brokers_that_all_ail_keep_the_partition_going_and_the_lead_at_rest() {
+    let mut c = Cluster::new();
+    (1..=3).for_each(|n| ail(&c, n, Some(Trouble::Slow)));
+    settle_long(&mut c);
+    let settled = leader(&c);
+    let answer = c.put(settled.0, "b");
+    settle_long(&mut c);
+    assert_eq!((leader(&c), c.isr().len()), (settled, 2));
+    assert_eq!(*answer.lock(), Some(Ack::Stored { base_offset: 1 }));
+}

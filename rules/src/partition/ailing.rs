@@ -1,0 +1,41 @@
+//! A replica whose disk is full or slow steps aside: it gives the lead away, and stays out of the ISR until that is over.
+//!
+//! Invariants: it does so only while min ISR other members are alive, so it never makes a partition refuse writes, and
+//! brokers that all ail do not pass the lead around; outside the ISR it cannot be elected, so the balance leaves it alone.
+//! Whether a disk ails is decided in `rules::disk`.
+
+use super::{PartitionMachine, REPEAT_MS};
+use protocol::ids::BrokerId;
+use std::cmp::Reverse;
+
+/// What a follower on an ailing disk does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Aside {
+    /// It stops fetching, so that its leader drops it from the ISR.
+    Rests,
+    /// It copies what it can, and tells no log start, without which nobody joins the ISR.
+    StaysOut,
+}
+
+impl<A, F> PartitionMachine<A, F> {
+    /// On a follower whose disk ails. `None`: the partition needs it, and it goes on as well as it can.
+    pub fn step_aside(&self) -> Option<Aside> {
+        let members = self.view.others.iter().filter(|p| p.is_in_isr && p.live_epoch.is_some());
+        let how = if self.view.is_in_isr { Aside::Rests } else { Aside::StaysOut };
+        (members.count() >= self.view.min_isr.max(1)).then_some(how)
+    }
+
+    /// On a leader whose disk ails: who should lead instead, and the ISR without this replica, if that is to be proposed now.
+    pub fn resign(&mut self, now_ms: i64) -> Option<(BrokerId, Vec<(BrokerId, i64)>)> {
+        let is_due = self.resigned_ms.is_none_or(|ms| now_ms.saturating_sub(ms) >= REPEAT_MS);
+        let isr = self.isr().filter(|_| is_due)?;
+        if isr.copying().count() < self.view.min_isr {
+            return None;
+        }
+        // The furthest one loses the fewest records of `acks=1`.
+        let next = isr.copying().min_by_key(|f| Reverse(f.end))?.by;
+        let members = isr.copying().map(|f| (f.by, f.broker_epoch)).collect();
+        self.resigned_ms = Some(now_ms);
+        Some((next, members))
+    }
+}

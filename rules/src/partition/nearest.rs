@@ -1,0 +1,33 @@
+//! Consumers that read from a follower in their rack (KIP-392): whom a leader sends them to, and what a follower serves.
+//!
+//! Invariants: a leader names only a follower that would serve the offset, so nobody is sent to and fro for longer than
+//! their images differ; a follower never judges an offset, because its ends are not the partition's.
+
+use super::{PartitionMachine, Role};
+use protocol::ids::BrokerId;
+use std::cmp::Reverse;
+
+impl<A, F> PartitionMachine<A, F> {
+    /// On the leader: of the brokers `near` a consumer, the follower in sync that has `offset` and is furthest.
+    pub fn nearest(&self, near: &[BrokerId], offset: i64) -> Option<BrokerId> {
+        let isr = self.isr().filter(|_| offset >= self.ends.log_start)?;
+        let able = isr.copying().filter(|f| near.contains(&f.by) && f.log_start >= 0);
+        able.filter(|f| (f.log_start..=f.end).contains(&offset)).min_by_key(|f| Reverse(f.end)).map(|f| f.by)
+    }
+
+    /// True on a follower that is in the ISR and whose log can be read.
+    pub fn is_sound_follower(&self) -> bool {
+        matches!(self.view.role, Role::Follower(_))
+            && self.view.is_in_isr
+            && !self.offline
+            && !self.is_repairing
+    }
+
+    /// Whether this follower serves a consumer that knows leader epoch `epoch` (-1: none) and asks for `offset`. Above its
+    /// high watermark that consumer waits.
+    pub fn serves_as_follower(&self, epoch: i32, offset: i64) -> bool {
+        self.is_sound_follower()
+            && (epoch == -1 || epoch == self.view.leader_epoch)
+            && (self.ends.log_start..=self.ends.log_end).contains(&offset)
+    }
+}

@@ -1,0 +1,78 @@
+//! What a log dir shows of its disk, and what the broker has concluded from that.
+//!
+//! Invariant: nothing here reads a clock or decides; `rules::disk` does. Written by the dir's threads and its partitions.
+
+use crate::error::LogError;
+use parking_lot::Mutex;
+use smallvec::SmallVec;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+
+/// What is wrong with a disk that has lost nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trouble {
+    Full = 1,
+    Slow = 2,
+}
+
+impl Trouble {
+    /// As messages say it.
+    pub fn word(self) -> &'static str {
+        match self {
+            Trouble::Full => "full",
+            Trouble::Slow => "slow",
+        }
+    }
+}
+
+/// A dir at one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Signs {
+    /// Writes since the start that found no space.
+    pub refusals: u64,
+    /// The number of the oldest round, or work on one log, that has not ended.
+    pub oldest_sync: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+pub struct Health {
+    refusals: AtomicU64,
+    /// How many syncs have begun, and the numbers of those that run, ascending.
+    syncs: Mutex<(u64, SmallVec<[u64; 8]>)>,
+    trouble: AtomicU8,
+}
+
+impl Health {
+    /// Counts the error if it says that there is no space.
+    pub fn note(&self, e: &LogError) {
+        if e.is_full() {
+            self.refusals.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Shows `sync` as running until it returns.
+    pub(super) fn watch<T>(&self, sync: impl FnOnce() -> T) -> T {
+        let number = {
+            let (begun, running) = &mut *self.syncs.lock();
+            *begun += 1;
+            running.push(*begun);
+            *begun
+        };
+        let done = sync();
+        self.syncs.lock().1.retain(|n| *n != number);
+        done
+    }
+
+    pub fn signs(&self) -> Signs {
+        let oldest_sync = self.syncs.lock().1.first().copied();
+        Signs { refusals: self.refusals.load(Ordering::Relaxed), oldest_sync }
+    }
+
+    pub fn trouble(&self) -> Option<Trouble> {
+        let now = self.trouble.load(Ordering::Relaxed);
+        [Trouble::Full, Trouble::Slow].into_iter().find(|t| *t as u8 == now)
+    }
+
+    pub fn set_trouble(&self, trouble: Option<Trouble>) {
+        self.trouble.store(trouble.map_or(0, |t| t as u8), Ordering::Relaxed);
+    }
+}
