@@ -172,6 +172,12 @@ fn missing() -> Vec<(&'static str, String)> {
     if !has("openssl") {
         out.push(("openssl", "openssl: the certificates of secured brokers".to_string()));
     }
+    if !has("promtool") {
+        out.push((
+            "promtool",
+            "promtool (in Debian's package prometheus): the tests of the alerts".to_string(),
+        ));
+    }
     if !has("cc") {
         out.push(("cc", "cc: the clock of lake_days.py".to_string()));
     }
@@ -222,9 +228,9 @@ fn equip(ring: &mut Command, conform: &Path, lacks: impl Fn(&str) -> bool, full:
             }
         }
     }
-    if full && has("micromamba") {
+    if has("micromamba") {
         ring.arg("--prometheus").arg(prometheus(conform)?);
-    } else if full {
+    } else {
         println!("conform: Prometheus SKIPPED, not installed: micromamba");
     }
     if !lacks("python3.11") {

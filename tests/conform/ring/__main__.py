@@ -95,6 +95,8 @@ def load_cases():
         logins,
         matrix,
         mirror,
+        monitoring,
+        nearest,
         produce_consume,
         programs,
         refusals,
@@ -200,7 +202,7 @@ def main():
     here = {"java"} if args.java else set()
     here |= {"kcat"} if args.kcat else set()
     here |= {"cc"} if args.cc else set()
-    here |= {"openssl"} if shutil.which("openssl") else set()
+    here |= {program for program in ("openssl", "promtool") if shutil.which(program)}
     here |= {"python3.11"} if args.old_python else set()
     here |= {"go"} if args.go else set()
     here |= {"node"} if args.node else set()

@@ -1,0 +1,133 @@
+# Alerts for the brokers of the job "lipno". Each runbook is an entry of Lipno's manual.
+groups:
+  - name: lipno
+    rules:
+      - alert: LipnoBrokerDown
+        expr: up{job="lipno"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer: it is down, was refused by its cluster, or waits for it"
+          runbook: docs/OPERATIONS.md#a-broker-is-missing
+      - alert: LipnoBrokerMissing
+        expr: min by (job) (lipno_brokers_missing) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The cluster goes on without {{ $value }} of its brokers"
+          runbook: docs/OPERATIONS.md#a-broker-is-missing
+      - alert: LipnoVoterMissing
+        expr: max by (job) (lipno_voters) > max by (job) (lipno_voters_heard)
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A voter of the metadata is away, and no other broker has taken its vote"
+          runbook: docs/OPERATIONS.md#a-voter-never-returns
+      - alert: LipnoQuorumLost
+        expr: max by (job) (lipno_metadata_quorum) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No broker has a controller: no leaders are elected and no topics change"
+          runbook: docs/OPERATIONS.md#the-quorum-is-lost
+      - alert: LipnoBrokerCutOff
+        expr: lipno_metadata_quorum == 0 and on (job) max by (job) (lipno_metadata_quorum) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} runs, but does not reach the majority"
+          runbook: docs/OPERATIONS.md#a-broker-is-on-the-minority-side
+      - alert: LipnoTwoClusters
+        expr: count by (job) (count by (job, cluster_id) (lipno_broker_info)) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The brokers belong to {{ $value }} different clusters"
+          runbook: docs/OPERATIONS.md#a-disk-was-wiped-or-cloned
+      - alert: LipnoPartitionsOffline
+        expr: max by (job) (lipno_partitions_offline and on (instance) lipno_metadata_quorum == 1) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions without a leader: {{ $value }}"
+          runbook: docs/OPERATIONS.md#other-messages
+      - alert: LipnoPartitionsUnderMinIsr
+        expr: max by (job) (lipno_partitions_under_min_isr and on (instance) lipno_metadata_quorum == 1) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions that refuse acks=all: {{ $value }}"
+          runbook: docs/OPERATIONS.md#other-messages
+      - alert: LipnoPartitionsUnderReplicated
+        expr: min by (job) (lipno_partitions_under_replicated) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Partitions with a replica that is not in sync: {{ $value }}"
+          runbook: docs/OPERATIONS.md#other-messages
+      - alert: LipnoReplicasOffline
+        expr: lipno_replicas_offline > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Logs on {{ $labels.instance }} have failed"
+          runbook: docs/OPERATIONS.md#other-messages
+      - alert: LipnoUncleanElection
+        expr: increase(lipno_unclean_leader_elections_total[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} leads by an unclean election, so acknowledged records may be lost"
+          runbook: docs/OPERATIONS.md#other-messages
+      - alert: LipnoDiskFillsUp
+        expr: lipno_log_dir_free_bytes / lipno_log_dir_size_bytes < 0.2
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Less than a fifth of {{ $labels.dir }} on {{ $labels.instance }} is free"
+          runbook: docs/OPERATIONS.md#a-disk-is-full
+      - alert: LipnoDiskFull
+        expr: lipno_log_dir_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }} is full"
+          runbook: docs/OPERATIONS.md#a-disk-is-full
+      - alert: LipnoDiskSlow
+        expr: max_over_time(lipno_log_dir_slow[10m]) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "Syncs of {{ $labels.dir }} on {{ $labels.instance }} took seconds"
+          runbook: docs/OPERATIONS.md#a-disk-is-slow
+      - alert: LipnoClockOff
+        expr: abs(lipno_clock_seconds - timestamp(lipno_clock_seconds)) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clocks of {{ $labels.instance }} and of Prometheus differ by more than a minute"
+          runbook: docs/OPERATIONS.md#a-clock-jumps
+      - alert: LipnoLakeFails
+        expr: increase(lipno_lake_errors_total[10m]) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to write tables"
+          runbook: docs/OPERATIONS.md#the-lake
+      - alert: LipnoTableDiffers
+        expr: lipno_lake_sampled_faults > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} found rows that differ from the log: run lipno lake verify"
+          runbook: docs/OPERATIONS.md#the-lake
+      - alert: LipnoConnectionsRefused
+        expr: increase(lipno_connections_refused_total[5m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is at a limit on connections"
+          runbook: docs/OPERATIONS.md#watch
+      - alert: LipnoCertificateExpires
+        expr: lipno_tls_expiry_seconds < 7 * 86400
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within a week"
+          runbook: docs/OPERATIONS.md#watch

@@ -1,0 +1,248 @@
+# `promtool test rules alerts_test.yml`: each alert is silent for 20 minutes, and fires in the trouble that follows.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="lipno", instance="a"}', values: 1x19 0x40}
+      - {series: 'up{job="lipno", instance="b"}', values: 1x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoBrokerDown, eval_time: 19m}
+      - alertname: LipnoBrokerDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a does not answer: it is down, was refused by its cluster, or waits for it"
+              runbook: docs/OPERATIONS.md#a-broker-is-missing
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_brokers_missing{job="lipno", instance="a"}', values: 0x19 1x40}
+      - {series: 'lipno_brokers_missing{job="lipno", instance="b"}', values: 2x19 2x40}
+    alert_rule_test:
+      - {alertname: LipnoBrokerMissing, eval_time: 19m}
+      - alertname: LipnoBrokerMissing
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, severity: warning}
+            exp_annotations:
+              summary: "The cluster goes on without 1 of its brokers"
+              runbook: docs/OPERATIONS.md#a-broker-is-missing
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_voters{job="lipno", instance="a"}', values: 3x19 3x40}
+      - {series: 'lipno_voters{job="lipno", instance="b"}', values: 3x19 3x40}
+      - {series: 'lipno_voters_heard{job="lipno", instance="a"}', values: 3x19 2x40}
+      - {series: 'lipno_voters_heard{job="lipno", instance="b"}', values: 1x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoVoterMissing, eval_time: 19m}
+      - alertname: LipnoVoterMissing
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, severity: warning}
+            exp_annotations:
+              summary: "A voter of the metadata is away, and no other broker has taken its vote"
+              runbook: docs/OPERATIONS.md#a-voter-never-returns
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_metadata_quorum{job="lipno", instance="a"}', values: 1x19 0x40}
+      - {series: 'lipno_metadata_quorum{job="lipno", instance="b"}', values: 0x19 0x40}
+    alert_rule_test:
+      - {alertname: LipnoQuorumLost, eval_time: 19m}
+      - alertname: LipnoQuorumLost
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, severity: critical}
+            exp_annotations:
+              summary: "No broker has a controller: no leaders are elected and no topics change"
+              runbook: docs/OPERATIONS.md#the-quorum-is-lost
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_metadata_quorum{job="lipno", instance="a"}', values: 0x19 0x40}
+      - {series: 'lipno_metadata_quorum{job="lipno", instance="b"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoBrokerCutOff, eval_time: 19m}
+      - alertname: LipnoBrokerCutOff
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a runs, but does not reach the majority"
+              runbook: docs/OPERATIONS.md#a-broker-is-on-the-minority-side
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_broker_info{job="lipno", instance="a", cluster_id="x"}', values: 1x19 1x40}
+      - {series: 'lipno_broker_info{job="lipno", instance="b", cluster_id="x"}', values: 1x19 stale}
+      - {series: 'lipno_broker_info{job="lipno", instance="b", cluster_id="y"}', values: _x20 1x40}
+    alert_rule_test:
+      - {alertname: LipnoTwoClusters, eval_time: 19m}
+      - alertname: LipnoTwoClusters
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, severity: critical}
+            exp_annotations:
+              summary: "The brokers belong to 2 different clusters"
+              runbook: docs/OPERATIONS.md#a-disk-was-wiped-or-cloned
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_partitions_offline{job="lipno", instance="a"}', values: 0x19 1x40}
+      - {series: 'lipno_partitions_offline{job="lipno", instance="b"}', values: 7x19 7x40}
+      - {series: 'lipno_metadata_quorum{job="lipno", instance="a"}', values: 1x19 1x40}
+      - {series: 'lipno_metadata_quorum{job="lipno", instance="b"}', values: 0x19 0x40}
+    alert_rule_test:
+      - {alertname: LipnoPartitionsOffline, eval_time: 19m}
+      - alertname: LipnoPartitionsOffline
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, severity: critical}
+            exp_annotations:
+              summary: "Partitions without a leader: 1"
+              runbook: docs/OPERATIONS.md#other-messages
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_partitions_under_min_isr{job="lipno", instance="a"}', values: 0x19 1x40}
+      - {series: 'lipno_partitions_under_min_isr{job="lipno", instance="b"}', values: 7x19 7x40}
+      - {series: 'lipno_metadata_quorum{job="lipno", instance="a"}', values: 1x19 1x40}
+      - {series: 'lipno_metadata_quorum{job="lipno", instance="b"}', values: 0x19 0x40}
+    alert_rule_test:
+      - {alertname: LipnoPartitionsUnderMinIsr, eval_time: 19m}
+      - alertname: LipnoPartitionsUnderMinIsr
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, severity: critical}
+            exp_annotations:
+              summary: "Partitions that refuse acks=all: 1"
+              runbook: docs/OPERATIONS.md#other-messages
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_partitions_under_replicated{job="lipno", instance="a"}', values: 0x19 1x40}
+      - {series: 'lipno_partitions_under_replicated{job="lipno", instance="b"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoPartitionsUnderReplicated, eval_time: 19m}
+      - alertname: LipnoPartitionsUnderReplicated
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, severity: warning}
+            exp_annotations:
+              summary: "Partitions with a replica that is not in sync: 1"
+              runbook: docs/OPERATIONS.md#other-messages
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_replicas_offline{job="lipno", instance="a"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoReplicasOffline, eval_time: 19m}
+      - alertname: LipnoReplicasOffline
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: critical}
+            exp_annotations:
+              summary: "Logs on a have failed"
+              runbook: docs/OPERATIONS.md#other-messages
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_unclean_leader_elections_total{job="lipno", instance="a"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoUncleanElection, eval_time: 19m}
+      - alertname: LipnoUncleanElection
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: critical}
+            exp_annotations:
+              summary: "a leads by an unclean election, so acknowledged records may be lost"
+              runbook: docs/OPERATIONS.md#other-messages
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_log_dir_free_bytes{job="lipno", instance="a", dir="/d"}', values: 21x19 19x40}
+      - {series: 'lipno_log_dir_size_bytes{job="lipno", instance="a", dir="/d"}', values: 100x19 100x40}
+    alert_rule_test:
+      - {alertname: LipnoDiskFillsUp, eval_time: 19m}
+      - alertname: LipnoDiskFillsUp
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, dir: /d, severity: warning}
+            exp_annotations:
+              summary: "Less than a fifth of /d on a is free"
+              runbook: docs/OPERATIONS.md#a-disk-is-full
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_log_dir_full{job="lipno", instance="a", dir="/d"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoDiskFull, eval_time: 19m}
+      - alertname: LipnoDiskFull
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, dir: /d, severity: critical}
+            exp_annotations:
+              summary: "/d on a is full"
+              runbook: docs/OPERATIONS.md#a-disk-is-full
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_log_dir_slow{job="lipno", instance="a", dir="/d"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoDiskSlow, eval_time: 19m}
+      - alertname: LipnoDiskSlow
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, dir: /d, severity: warning}
+            exp_annotations:
+              summary: "Syncs of /d on a took seconds"
+              runbook: docs/OPERATIONS.md#a-disk-is-slow
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_clock_seconds{job="lipno", instance="a"}', values: 5+60x19 0+60x40}
+    alert_rule_test:
+      - {alertname: LipnoClockOff, eval_time: 19m}
+      - alertname: LipnoClockOff
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: warning}
+            exp_annotations:
+              summary: "The clocks of a and of Prometheus differ by more than a minute"
+              runbook: docs/OPERATIONS.md#a-clock-jumps
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_lake_errors_total{job="lipno", instance="a"}', values: 0 0 1x17 2+1x40}
+    alert_rule_test:
+      - {alertname: LipnoLakeFails, eval_time: 19m}
+      - alertname: LipnoLakeFails
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a keeps failing to write tables"
+              runbook: docs/OPERATIONS.md#the-lake
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_lake_sampled_faults{job="lipno", instance="a"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoTableDiffers, eval_time: 19m}
+      - alertname: LipnoTableDiffers
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: critical}
+            exp_annotations:
+              summary: "a found rows that differ from the log: run lipno lake verify"
+              runbook: docs/OPERATIONS.md#the-lake
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_connections_refused_total{job="lipno", instance="a"}', values: 0x19 1+1x40}
+    alert_rule_test:
+      - {alertname: LipnoConnectionsRefused, eval_time: 19m}
+      - alertname: LipnoConnectionsRefused
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a is at a limit on connections"
+              runbook: docs/OPERATIONS.md#watch
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_tls_expiry_seconds{job="lipno", instance="a", listener="SSL"}', values: 700000x19 600000x40}
+    alert_rule_test:
+      - {alertname: LipnoCertificateExpires, eval_time: 19m}
+      - alertname: LipnoCertificateExpires
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, listener: SSL, severity: warning}
+            exp_annotations:
+              summary: "The certificate of SSL on a expires within a week"
+              runbook: docs/OPERATIONS.md#watch
