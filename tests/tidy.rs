@@ -312,6 +312,48 @@ fn nothing_is_left_half_done() {
     }
 }
 
+/// True if the file has a test, a case of the ring or a fault of the histories by this name.
+fn has_test(path: &str, text: &str, name: &str) -> bool {
+    if path.ends_with(".py") {
+        return text.split("case(").skip(1).any(|rest| rest.trim_start().starts_with(&format!("\"{name}")));
+    }
+    // `cargo xtask crash` is a program: it runs its functions and faults by itself.
+    let is_run = path.starts_with("../tests/crash/")
+        && [format!("pub fn {name}("), format!(", \"{name}\")")].iter().any(|named| text.contains(named));
+    let mut tests = text.split("#[test]").skip(1).chain(text.split("#[tokio::test").skip(1));
+    is_run || tests.any(|rest| rest.split("fn ").nth(1).is_some_and(|f| f.starts_with(&format!("{name}("))))
+}
+
+#[test]
+fn every_fault_names_tests_that_exist() {
+    let docs = root().join("docs");
+    let page = std::fs::read_to_string(docs.join("TESTING.md")).unwrap();
+    let section = page.split("\n## ").find(|s| s.starts_with("Faults and their tests")).unwrap();
+    let rows: Vec<&str> = section.lines().filter(|l| l.starts_with("| ")).skip(1).collect();
+    assert_eq!(rows.len(), 50);
+    for (row, number) in rows.into_iter().zip(1..) {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        assert_eq!(cells[1], number.to_string());
+        assert!(cells[4].starts_with("[`") || cells[4].starts_with("does not exist: "), "no test: {row}");
+        for link in cells[4].split("[`").skip(1) {
+            let (name, rest) = link.split_once("`](").unwrap();
+            let path = rest.split(')').next().unwrap();
+            let text = std::fs::read_to_string(docs.join(path)).unwrap_or_default();
+            assert!(
+                has_test(path, &text, name),
+                "row {number} of docs/TESTING.md: {path} has no test `{name}`"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_function_that_is_no_test_does_not_count() {
+    let text = "fn helper() {}\n#[test]\nfn one_test() {}\nfn later() {}";
+    let found = ["one_test", "one", "helper", "later"].map(|name| has_test("a.rs", text, name));
+    assert_eq!(found, [true, false, false, false]);
+}
+
 #[test]
 fn function_lengths_are_measured() {
     let text = "fn a() {\n    x();\n}\n\npub(crate) async fn b() -> u8 {\n    1\n}\n    fn c();\n";
