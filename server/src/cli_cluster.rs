@@ -86,12 +86,12 @@ struct Moving {
 
 impl Moving {
     async fn rebalance(self, before: cli::Args, only_plan: bool) -> Result<Answer, String> {
-        let client = self.remote.client(&self.configs.after(before)).await?;
+        let client = self.remote.client_for_change(&self.configs.after(before)).await?;
         cli_moves::rebalance(&client, only_plan, !self.no_wait).await
     }
 
     async fn change(self, before: cli::Args, node: i32, goal: Goal) -> Result<Answer, String> {
-        let client = self.remote.client(&self.configs.after(before)).await?;
+        let client = self.remote.client_for_change(&self.configs.after(before)).await?;
         cli_moves::change(&client, node, goal, !self.no_wait).await
     }
 }

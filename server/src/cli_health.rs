@@ -58,13 +58,31 @@ pub(crate) async fn own(args: &Args) -> Result<Client, String> {
     let config = config(args)?;
     let asked = config.http_listeners.port;
     let may_move = asked == 0 || !config.set.contains_key("http.listeners");
-    let moved = Addresses::read(&config.metadata_log_dir).http_port.instead_of(asked).filter(|_| may_move);
-    let url = url_of(&ListenerAddress { port: moved.unwrap_or(asked), ..config.http_listeners.clone() })?;
+    let (noted, is_named) =
+        (Addresses::read(&config.metadata_log_dir), identity::named_folder(&config).is_some());
+    let moved = noted.http_port.instead_of(asked).filter(|_| may_move);
+    // The broker may have been given its address by a flag that this command lacks.
+    let url = match is_named && !config.set.contains_key("http.listeners") && !noted.http_url.is_empty() {
+        true => noted.http_url,
+        false => url_of(&ListenerAddress { port: moved.unwrap_or(asked), ..config.http_listeners.clone() })?,
+    };
     let client = Client::new(url, Some(&config));
-    if may_move && identity::named_folder(&config).is_some() {
+    if may_move && is_named {
         refuse_stranger(&client, &config.metadata_log_dir).await?;
     }
     Ok(client)
+}
+
+/// A mistyped folder must not send a command that changes a cluster to whoever has the usual port.
+pub(crate) fn refuse_empty_folder(args: &Args) -> Result<(), String> {
+    let config = config(args)?;
+    let is_guess = !config.set.contains_key("http.listeners");
+    match identity::named_folder(&config).filter(|_| is_guess) {
+        Some(dir) if matches!(Meta::read(&RealDisk, &config.metadata_log_dir), Ok(None)) => {
+            Err(format!("{} is no broker's data folder; --http=HOST:PORT names a broker, too", dir.display()))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// While the broker of the metadata in `dir` is stopped, another one may take its port. If the folder or the port does not say

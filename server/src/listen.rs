@@ -94,6 +94,7 @@ pub async fn bind_ports(config: &BrokerConfig) -> Result<Ports, StartError> {
         peer: authority(&host, told_port),
         peer_port: Port { asked: p.port, bound: port },
         http_port: Port { asked: h.port, bound: http_address.port() },
+        http_url: ListenerAddress { port: http_address.port(), ..h.clone() }.url().unwrap_or_default(),
     };
     // A broker must start on a full disk, too.
     if let Err(e) = now.write(dir, &before) {

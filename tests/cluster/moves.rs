@@ -191,8 +191,12 @@ fn a_broker_gets_its_share_is_drained_and_leaves() {
     assert_eq!(shares(&rig.must(2, "rebalance --plan")), [3; 4]);
     assert_eq!(member(&rig.status(2).unwrap(), 4)["replicas"], 0, "a plan changes nothing");
     assert_eq!(shares(&rig.must(2, "rebalance")), [3; 4]);
-    let text = lipno(&["cluster", "rebalance", "--http", &rig[2].ports.http.to_string()]);
+    // By its folder alone, although a flag has chosen its address.
+    let text = lipno(&["cluster", "rebalance", "--data-dir", rig[2].spec.data.to_str().unwrap()]);
     assert!(text.0 == 0 && text.1.starts_with("nothing to move"), "{text:?}");
+    let text =
+        lipno(&["cluster", "drain", "2", "--data-dir", rig.dir.path().join("mistyped").to_str().unwrap()]);
+    assert!(text.0 == 2 && text.1.contains("is no broker's data folder"), "{text:?}");
     assert_eq!(shares(&rig.must(3, "drain 2")), [4, 0, 4, 4]);
     eventually("its logs are removed", || rig.folders_of_logs(2), |n| *n == 0);
     let (code, said) = rig.operate(3, "drain 1");

@@ -35,6 +35,8 @@ pub struct Addresses {
     pub peer: String,
     pub peer_port: Port,
     pub http_port: Port,
+    /// At which the HTTP port is reached from this machine; empty if unknown.
+    pub http_url: String,
 }
 
 impl Addresses {
@@ -47,6 +49,7 @@ impl Addresses {
             peer: value("peer").unwrap_or_default().to_string(),
             peer_port: Port { asked: number("peer.asked"), bound: number("peer.port") },
             http_port: Port { asked: number("http.asked"), bound: number("http.port") },
+            http_url: value("http.url").unwrap_or_default().to_string(),
         }
     }
 
@@ -55,9 +58,9 @@ impl Addresses {
         if self == before {
             return Ok(());
         }
-        let Addresses { peer, peer_port: p, http_port: h } = self;
+        let Addresses { peer, peer_port: p, http_port: h, http_url } = self;
         let text = format!(
-            "peer={peer}\npeer.asked={}\npeer.port={}\nhttp.asked={}\nhttp.port={}\n",
+            "peer={peer}\npeer.asked={}\npeer.port={}\nhttp.asked={}\nhttp.port={}\nhttp.url={http_url}\n",
             p.asked, p.bound, h.asked, h.bound
         );
         replace(dir, ADDRESSES, text.as_bytes(), 0o666)
@@ -108,8 +111,12 @@ mod tests {
     fn ports_are_remembered_for_the_same_configs() {
         let dir = tempfile::tempdir().unwrap();
         let moved = Port { asked: 8181, bound: 8183 };
-        let all =
-            Addresses { peer: "[::1]:7".into(), peer_port: Port { asked: 0, bound: 7 }, http_port: moved };
+        let all = Addresses {
+            peer: "[::1]:7".into(),
+            peer_port: Port { asked: 0, bound: 7 },
+            http_port: moved,
+            http_url: "http://h:9".into(),
+        };
         all.write(dir.path(), &Addresses::default()).unwrap();
         assert_eq!(Addresses::read(dir.path()), all);
         assert_eq!((moved.instead_of(8181), moved.instead_of(9000)), (Some(8183), None));

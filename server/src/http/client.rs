@@ -51,6 +51,14 @@ pub struct Remote {
 }
 
 impl Remote {
+    /// The same as `client`, for a command that changes the cluster.
+    pub async fn client_for_change(self, args: &cli::Args) -> Result<Client, String> {
+        if self.http.is_none() {
+            cli_health::refuse_empty_folder(args)?;
+        }
+        self.client(args).await
+    }
+
     /// The client for these flags. `args` name the broker's configs.
     pub async fn client(self, args: &cli::Args) -> Result<Client, String> {
         let mut client = match &self.http {
