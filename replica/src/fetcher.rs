@@ -249,7 +249,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
         let mut out =
             Positions { topics: Vec::new(), wait_ms: self.replicas.settings().fetch_wait_ms.into() };
         let mut due = std::mem::take(&mut self.due);
-        self.lines.iter_mut().for_each(|line| due.extend(line.review(now.mono_ms)));
+        self.lines.iter_mut().for_each(|line| due.extend(line.review(now.mono_ms).into_keys()));
         due.retain(|id| !self.name(now, *id, None, &mut out));
         for lane in [Lane::Moves, Lane::Throttled] {
             let Some(line) = self.lines.get_mut(lane as usize).filter(|line| !line.is_empty()) else {
@@ -279,7 +279,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
                 slot.lane = slot.lane(&self.replicas, standing);
                 let line = slot.lane.and_then(|lane| self.lines.get_mut(lane as usize));
                 if let Some(line) = line.filter(|_| turn.is_none() && slot.is_behind()) {
-                    line.join(id);
+                    line.join(id, slot.high_watermark.is_some());
                     return true;
                 }
                 let most = self.replicas.settings().fetch_max_bytes;

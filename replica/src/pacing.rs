@@ -6,9 +6,9 @@
 use parking_lot::Mutex;
 use protocol::ids::TopicPartition;
 use rules::moves::pace::Pace;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-/// Partitions that are copied from one leader at a time.
+/// Partitions of unknown size that are asked for at a time. Most of many are small.
 const TURNS_MAX: usize = 4;
 /// After this time all that wait are looked at again, because configs may have changed or an answer may never come.
 const REVIEW_MS: i64 = 1_000;
@@ -56,15 +56,16 @@ impl Paces {
 /// The partitions of one fetcher in one lane.
 #[derive(Default)]
 pub(crate) struct Line {
-    waiting: BTreeSet<TopicPartition>,
+    /// Each with whether it is known to be behind.
+    waiting: BTreeMap<TopicPartition, bool>,
     /// They have had their turn, and no answer yet.
     asked: Vec<TopicPartition>,
     reviewed_ms: i64,
 }
 
 impl Line {
-    pub fn join(&mut self, id: TopicPartition) {
-        self.waiting.insert(id);
+    pub fn join(&mut self, id: TopicPartition, is_known: bool) {
+        self.waiting.insert(id, is_known);
     }
 
     pub fn answered(&mut self, id: TopicPartition) {
@@ -76,9 +77,9 @@ impl Line {
     }
 
     /// Now and then: those that waited, to be judged anew.
-    pub fn review(&mut self, now_ms: i64) -> BTreeSet<TopicPartition> {
+    pub fn review(&mut self, now_ms: i64) -> BTreeMap<TopicPartition, bool> {
         if self.is_empty() || now_ms - self.reviewed_ms < REVIEW_MS {
-            return BTreeSet::new();
+            return BTreeMap::new();
         }
         self.reviewed_ms = now_ms;
         self.asked.clear();
@@ -88,9 +89,12 @@ impl Line {
     /// Those whose turn it is, with the bytes for each; or the milliseconds after which to ask again.
     pub fn turns(&mut self, pace: &mut Pace, now_ms: i64) -> Result<(Vec<TopicPartition>, i64), i64> {
         let room = pace.room(now_ms)?;
-        // Under a very low rate, only one gets the whole batch that it may always have.
-        let free = TURNS_MAX.saturating_sub(self.asked.len()).min(usize::try_from(room).unwrap_or(TURNS_MAX));
-        let turns: Vec<TopicPartition> = std::iter::from_fn(|| self.waiting.pop_first()).take(free).collect();
+        // One piece costs one sync. And under a very low rate, only one gets the whole batch that it may always have.
+        let is_known = self.waiting.first_key_value().is_some_and(|(_, is_known)| *is_known);
+        let most = if is_known { 1 } else { TURNS_MAX.min(usize::try_from(room).unwrap_or(TURNS_MAX)) };
+        let free = most.saturating_sub(self.asked.len());
+        let turns: Vec<TopicPartition> =
+            std::iter::from_fn(|| self.waiting.pop_first()).take(free).map(|(id, _)| id).collect();
         self.asked.extend(&turns);
         let each = room.checked_div(turns.len() as i64).ok_or(REVIEW_MS)?;
         Ok((turns, each))

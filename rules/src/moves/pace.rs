@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 
 /// What was not used counts for so long, so that the time of a sync is made up for, but a pause brings no flood.
 const SAVED_MS: i64 = 100;
-/// One fetch takes the bytes of this time.
-const FETCH_MS: i64 = 20;
+/// One fetch takes the bytes of the first time, and up to those of the second to make up for a delay. Acknowledgements of other
+/// partitions wait for the disk while such a piece is synced, so it is small.
+const FETCH_MS: (i128, i128) = (4, 20);
 
 /// A bound on bytes per second.
 #[derive(Clone, Copy, Debug, Default)]
@@ -48,7 +49,10 @@ impl Pace {
         match self.rate {
             None => Ok(i64::MAX),
             Some(0) => Err(i64::MAX),
-            Some(rate) if self.ahead <= 0 => Ok((rate / (1_000 / FETCH_MS)).max(1)),
+            Some(rate) if self.ahead <= 0 => {
+                let [least, most] = [FETCH_MS.0, FETCH_MS.1].map(|ms| i128::from(rate) * ms);
+                Ok(((-self.ahead).clamp(least, most) / 1_000).max(1) as i64)
+            }
             Some(rate) => Err(i64::try_from((self.ahead - 1) / i128::from(rate) + 1).unwrap_or(i64::MAX)),
         }
     }
@@ -123,8 +127,9 @@ mod tests {
         pace.count(1_100, 60_000);
         assert_eq!(pace.room(60_000), Err(1_000));
         pace.set(Some(100_000), 60_000);
-        assert_eq!((pace.room(60_000), pace.room(60_010)), (Err(10), Ok(2_000)));
-        pace.set(Some(0), 60_010);
+        assert_eq!((pace.room(60_000), pace.room(60_010)), (Err(10), Ok(400)));
+        assert_eq!((pace.room(60_020), pace.room(61_000)), (Ok(1_000), Ok(2_000)));
+        pace.set(Some(0), 61_000);
         assert_eq!(pace.room(i64::MAX), Err(i64::MAX));
         pace.set(Some(i64::MAX), 0);
         assert!(pace.room(i64::MAX).is_ok());
