@@ -80,7 +80,13 @@ pub async fn set_duty(broker: &Broker, id: BrokerId, duty: Duty) -> Result<(), F
     topic_admin::catch_up(broker).await?;
     let image = broker.metadata.image();
     let Some(before) = image.brokers.get(&id).map(|b| b.duty) else {
-        return Err((ErrorCode::BROKER_ID_NOT_REGISTERED, Obstacle::Unknown(id.0).to_string()));
+        let mut members = broker.metadata.quorum().members.into_iter().filter(|_| duty == Duty::Leaving);
+        return match members.find(|m| m.broker == id && !image.removed.contains(&m.raft_node)) {
+            Some(m) => {
+                topic_admin::propose(broker, Command::RemoveMember { id, disk: m.raft_node }).await.map(drop)
+            }
+            None => Err((ErrorCode::BROKER_ID_NOT_REGISTERED, Obstacle::Unknown(id.0).to_string())),
+        };
     };
     if before == duty {
         return Ok(());

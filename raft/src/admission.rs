@@ -39,9 +39,13 @@ pub async fn admit(node: &Arc<Node>, applicant: Applicant) -> Answer {
     let own = nodes.entry(node.disk).or_default();
     (own.broker, own.addr) = (Some(node.broker), node.peers.own.address.clone());
     let known = Membership::new(before.get_joint_config().clone(), nodes.clone());
-    let reserved: Vec<_> = node.peers.port.voters.iter().map(|(id, _)| *id).collect();
+    let image = node.peers.applied.borrow().image.clone();
+    let reserved: Vec<_> =
+        node.peers.port.voters.iter().map(|(id, _)| id).chain(&image.former_ids).copied().collect();
     let is_gone = |disk| disk != node.disk && node.peers.with(disk, |p, now| p.is_gone(now));
-    let member = match members::admit(&known, &applicant, &reserved, is_gone) {
+    let admitted = members::check_level(&applicant, image.level)
+        .and_then(|()| members::admit(&known, &applicant, &reserved, is_gone));
+    let member = match admitted {
         Ok(member) => member,
         Err(denial) => return Answer::Denied(denial),
     };

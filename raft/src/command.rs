@@ -47,6 +47,8 @@ pub enum Command {
     SetDuty { id: BrokerId, duty: Duty },
     /// Forgets a leaving broker that has no replica any more. Its disk is refused from then on.
     RemoveBroker { id: BrokerId, epoch: i64 },
+    /// The same for a member of Raft that has joined, but never registered.
+    RemoveMember { id: BrokerId, disk: u64 },
     /// A command that names files of the lake. Refused once the home has started again, because a start removes files.
     FromLakeHome { id: BrokerId, epoch: i64, command: Box<Command> },
     /// The same from a writer of a shared lake. Refused unless it still has the term in which it began to store the files.

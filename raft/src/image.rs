@@ -63,6 +63,9 @@ pub struct Image {
     /// The disks of the brokers that were decommissioned last, oldest first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed: Vec<u64>,
+    /// Their ids. Only a broker that asks for one gets it, so that a decommission that is repeated meets no other broker.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub former_ids: Vec<BrokerId>,
     /// Images share it for as long as nothing in it changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub security: Arc<Security>,

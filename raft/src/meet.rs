@@ -32,6 +32,8 @@ pub struct Newcomer {
     pub incarnation: Uuid,
     /// `None` lets the cluster choose.
     pub broker: Option<BrokerId>,
+    /// The highest level of metadata that it will say it knows.
+    pub level: u32,
     /// If set, no other cluster is joined.
     pub cluster_id: Option<String>,
     /// While it waits, this has a sentence that says for whom.
@@ -153,6 +155,7 @@ pub fn meet_over<'a>(
             incarnation: newcomer.incarnation,
             address: port.advertised.clone(),
             purpose: Purpose::Join,
+            level: newcomer.level,
             ..Hello::default()
         };
         let found = tokio::select! {

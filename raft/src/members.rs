@@ -57,6 +57,19 @@ pub struct Applicant {
     pub broker: Option<BrokerId>,
     pub address: String,
     pub is_empty: bool,
+    /// As in its hello.
+    #[serde(default)]
+    pub level: u32,
+}
+
+/// Turns away an empty disk that could never register, because it would stay a member that nobody hears.
+pub fn check_level(a: &Applicant, needed: u32) -> Result<(), Denial> {
+    match a.level {
+        knows if !a.is_empty || knows.max(crate::SECURITY_LEVEL) >= needed => Ok(()),
+        // The only fitting answer that such a release can read.
+        0 => Err(Denial::Version),
+        _ => Err(Denial::Level(needed)),
+    }
 }
 
 /// What the membership is to say about the applicant. `reserved` ids go only to those who ask for them.
@@ -233,7 +246,8 @@ pub mod tests {
     fn an_id_has_one_disk() {
         let m = members(&[&[1]], &[1, 12]);
         let ask = |disk, broker: Option<i32>, is_empty, is_gone| {
-            let a = Applicant { disk, broker: broker.map(BrokerId), address: "new:1".into(), is_empty };
+            let a =
+                Applicant { disk, broker: broker.map(BrokerId), address: "new:1".into(), is_empty, level: 0 };
             admit(&m, &a, &[BrokerId(3)], |_| is_gone).map(|m| (m.broker.unwrap().0, m.replaced))
         };
         assert_eq!(ask(7, None, true, true), Ok((4, vec![])));
@@ -243,8 +257,13 @@ pub mod tests {
         assert_eq!(ask(7, Some(2), true, true), Ok((2, vec![12, 2])));
         assert_eq!(ask(2, Some(2), true, true), Err(Denial::Removed));
         assert_eq!(ask(7, Some(7), false, true), Err(Denial::Removed));
-        let heir = Applicant { disk: 7, broker: None, address: "h:12".into(), is_empty: true };
+        let heir = Applicant { disk: 7, broker: None, address: "h:12".into(), is_empty: true, level: 0 };
         assert_eq!(admit(&m, &heir, &[], |_| true), Err(Denial::AddressOfMember(2)));
+        let at = |level, needed| check_level(&Applicant { level, ..heir.clone() }, needed).err();
+        assert_eq!(
+            [at(0, 2), at(3, 3), at(0, 3), at(2, 3)],
+            [None, None, Some(Denial::Version), Some(Denial::Level(3))]
+        );
     }
 
     #[test]

@@ -368,6 +368,7 @@ async fn over_tcp(n: u8, join: Vec<String>) -> (Metadata, String) {
         directory_id: id,
         incarnation: id,
         broker: None,
+        level: crate::LEVEL,
         cluster_id: None,
         waits_for: Arc::default(),
     };

@@ -268,7 +268,8 @@ async fn probe(node: &Node, through: Option<&String>) -> Result<(), String> {
 async fn be_admitted(node: &Arc<Node>) -> Result<(), String> {
     let peers = &node.peers;
     let address = peers.own.address.clone();
-    let applicant = Applicant { disk: node.disk, broker: Some(node.broker), address, is_empty: false };
+    let applicant =
+        Applicant { disk: node.disk, broker: Some(node.broker), address, is_empty: false, level: 0 };
     // The clone of the only voter has a majority by itself. Only the learners can tell it what it is.
     let is_tried = |disk| peers.with(disk, |p, now| p.answers(now) || p.trouble.is_some());
     peers.until(500, || node.others().into_iter().all(is_tried)).await;

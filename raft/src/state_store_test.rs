@@ -143,6 +143,7 @@ fn full() -> Image {
         made: 7,
         level: MOVES_LEVEL,
         removed: vec![5],
+        former_ids: vec![BrokerId(5)],
         security: Arc::new(security()),
         lake_home: Some(BrokerId(1)),
         shared_lake: Some(Arc::new(shared_lake())),

@@ -161,8 +161,14 @@ async fn boot(
     let (cable, incarnation) = (Cable(s.clone(), n), s.uuid());
     if meta_of(&disk).is_none() {
         let (folder, directory_id) = (OnDisk(&*disk, DIR.into()), s.uuid());
-        let newcomer =
-            Newcomer { directory_id, incarnation, broker, cluster_id: None, waits_for: Arc::default() };
+        let newcomer = Newcomer {
+            directory_id,
+            incarnation,
+            broker,
+            level: crate::LEVEL,
+            cluster_id: None,
+            waits_for: Arc::default(),
+        };
         let meta = match meet::meet_over(&folder, &cable, listen(), &port, newcomer).await? {
             Met::Founder => (s.number().to_string(), broker.unwrap_or(BrokerId(1)), directory_id),
             Met::Joined { cluster_id, broker, directory_id } => (cluster_id, broker, directory_id),

@@ -43,7 +43,8 @@ pub async fn ask<T: DeserializeOwned>(
 fn shares_text(shares: &[Share]) -> String {
     let row =
         |s: &Share| vec![s.id.to_string(), s.duty.clone(), s.replicas.to_string(), s.leaders.to_string()];
-    table(&["broker", "duty", "replicas", "leads"], &shares.iter().map(row).collect::<Vec<_>>()) + "\n"
+    table(&["broker", "duty", "replicas", "preferred leader of"], &shares.iter().map(row).collect::<Vec<_>>())
+        + "\n"
 }
 
 fn plan_text(plan: &Plan) -> String {
@@ -134,6 +135,7 @@ fn left(progress: &Progress, node: i32, goal: Goal) -> Result<Option<String>, St
             Err(format!("broker {node} is only drained now, and stays"))
         }
         Goal::Drain if share.replicas == 0 => Ok(None),
+        _ if share.replicas == 0 => Ok(Some(format!("broker {node} is being removed"))),
         _ => Ok(Some(format!("broker {node} still has {} replicas", share.replicas))),
     }
 }

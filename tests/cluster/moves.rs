@@ -242,6 +242,7 @@ fn a_dead_broker_is_decommissioned_and_the_voters_become_fewer() {
         .unwrap();
     rig.kill(&[5]).unwrap();
     rig.must(2, "decommission 5");
+    rig.must(3, "decommission 5");
     rig.until(2, "four brokers, of which three vote", |s| s["is_healthy"] == true && s["voters"] == 3)
         .unwrap();
     assert_eq!(rig.replicas_of(2, "t"), [1, 2, 4]);
@@ -249,6 +250,23 @@ fn a_dead_broker_is_decommissioned_and_the_voters_become_fewer() {
     rig.spawn(5).unwrap();
     assert!(refused(rig.take(5).unwrap()).contains("empty its data folder"));
     rig.wipe(5);
+    let usual = rig[5].spec.clone();
+    rig[5].spec = usual.clone().set("level.max=2");
+    rig.spawn(5).unwrap();
+    assert!(refused(rig.take(5).unwrap()).contains("remove level.max"));
+    assert_eq!(rig.status(2).unwrap()["problems"], serde_json::json!([]), "it has not become a member");
+    rig[5].spec = usual;
     rig.start(&[5]).unwrap();
     rig.until(2, "its id is free for a new broker", |s| s["is_healthy"] == true && s["voters"] == 5).unwrap();
+}
+
+#[test]
+fn a_drained_first_broker_without_tables_hands_the_lake_on() {
+    let rig = Rig::three(&[]);
+    rig.must(2, "drain 1");
+    let mut r = rig.router();
+    r.insist(&To::At(rig[2].ports.kafka), |c| c.ensure_topic("t", 1, &[], &[])).unwrap();
+    write(&mut r, "t", 0..10);
+    assert_eq!(rig.replicas_of(2, "t"), [2, 3]);
+    crate::lake::gets_rows(&rig, 3, 10);
 }

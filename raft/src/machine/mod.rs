@@ -59,6 +59,7 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::LetGrow { topic } => moves::let_grow(image, *topic),
         Command::WishGrowth { id, epoch, raises } => moves::wish_growth(image, *id, *epoch, *raises),
         Command::SetDuty { id, duty } => moves::set_duty(image, *id, *duty),
+        Command::RemoveMember { id, disk } => moves::remove_member(image, *id, *disk),
         Command::RemoveBroker { id, epoch } => moves::remove_broker(image, *id, *epoch),
         Command::TrustLakeTable { topic } => lake::trust(image, *topic),
         Command::CreateTopic { name, id, assignment, configs } => {

@@ -106,6 +106,11 @@ fn is_short(t: &Topic) -> bool {
     t.partitions.iter().any(|p| p.target().len() < USUAL_REPLICAS)
 }
 
+/// The topics that brokers make for themselves.
+fn is_internal(t: &Topic) -> bool {
+    ["__consumer_offsets", "__transaction_state", "_lipno_audit"].contains(&t.name.as_str())
+}
+
 fn set_grows(image: &mut Image, id: TopicId, grows: bool) {
     if let Some(t) = image.topics.get_mut(&id).filter(|t| t.grows != grows) {
         Arc::make_mut(t).grows = grows;
@@ -121,11 +126,10 @@ pub(super) fn let_grow(image: &mut Image, id: TopicId) -> Result<Outcome, Refusa
 }
 
 /// The level was raised just now. While no other broker has a replica, every topic is from the time of one broker. Otherwise that is
-/// known only of those without a number, and the coordinators' topics grow in any case.
+/// known only of those without a number, and internal topics grow in any case.
 pub(super) fn find_growing(image: &mut Image) {
     let was_alone =
         image.brokers.keys().all(|id| Some(*id) == image.lake_home || image.sums.load(*id).0 == 0);
-    let is_internal = |t: &Topic| ["__consumer_offsets", "__transaction_state"].contains(&t.name.as_str());
     let found =
         image.topics.values().filter(|t| (was_alone || t.number == 0 || is_internal(t)) && is_short(t));
     for id in found.map(|t| t.id).collect::<Vec<_>>() {
@@ -151,6 +155,35 @@ pub(super) fn set_duty(image: &mut Image, id: BrokerId, duty: Duty) -> Result<Ou
         return Err(Refusal::LastBroker(id.0));
     }
     image.brokers.get_mut(&id).ok_or(Refusal::UnknownBroker(id.0))?.duty = duty;
+    // The home gets a replica of each new topic with a table. While there is no table, any broker can be the home.
+    if duty != Duty::Serving
+        && image.lake_home == Some(id)
+        && image.shared_lake.is_none()
+        && image.lake.is_empty()
+    {
+        image.lake_home = heir(image).or(image.lake_home);
+    }
+    Ok(Outcome::Done)
+}
+
+fn heir(image: &Image) -> Option<BrokerId> {
+    image.serving().min_by_key(|(_, b)| !b.is_live()).map(|(id, _)| id)
+}
+
+fn remember_removed(image: &mut Image, id: BrokerId, disk: u64) {
+    image.removed.push(disk);
+    image.removed.drain(..image.removed.len().saturating_sub(REMOVED_MAX));
+    image.former_ids.retain(|other| *other != id);
+    image.former_ids.push(id);
+    image.former_ids.drain(..image.former_ids.len().saturating_sub(REMOVED_MAX));
+}
+
+pub(super) fn remove_member(image: &mut Image, id: BrokerId, disk: u64) -> Result<Outcome, Refusal> {
+    may_move(image)?;
+    if image.brokers.contains_key(&id) {
+        return Err(Refusal::BrokerInUse(id.0));
+    }
+    remember_removed(image, id, disk);
     Ok(Outcome::Done)
 }
 
@@ -168,9 +201,8 @@ pub(super) fn remove_broker(image: &mut Image, id: BrokerId, epoch: i64) -> Resu
     if broker.duty != Duty::Leaving || image.sums.load(id).0 > 0 || holds_lake(image, id) {
         return Err(Refusal::BrokerInUse(id.0));
     }
-    let heir = image.serving().min_by_key(|(_, b)| !b.is_live()).ok_or(Refusal::LastBroker(id.0))?.0;
-    image.removed.push(broker.raft_node);
-    image.removed.drain(..image.removed.len().saturating_sub(REMOVED_MAX));
+    let heir = heir(image).ok_or(Refusal::LastBroker(id.0))?;
+    remember_removed(image, id, broker.raft_node);
     image.brokers.remove(&id);
     // A later broker with this id is another machine.
     image.configs.remove(&crate::Resource::Broker(id.0.to_string()));
@@ -179,6 +211,11 @@ pub(super) fn remove_broker(image: &mut Image, id: BrokerId, epoch: i64) -> Resu
     }
     image.lake_home = image.lake_home.map(|home| if home == id { heir } else { home });
     writers::forget(image, id);
+    // They were given fewer replicas only so that the cluster could shrink.
+    if image.serving().count() < USUAL_REPLICAS {
+        let short = image.topics.values().filter(|t| is_internal(t) && is_short(t));
+        short.map(|t| t.id).collect::<Vec<_>>().into_iter().for_each(|id| set_grows(image, id, true));
+    }
     image.renew_defaults();
     Ok(Outcome::Done)
 }

@@ -190,3 +190,16 @@ fn a_recovery_ends_a_move_and_keeps_the_survivors_copy() {
         c.rests_on(&replicas);
     }
 }
+
+#[test]
+fn internal_topics_grow_again_after_the_cluster_has_shrunk() {
+    let mut c = cluster(&[1]);
+    c.must(create("__consumer_offsets", TopicId(Uuid([3; 16])), &[1, 2]));
+    let id = BrokerId(3);
+    assert_eq!(c.refusal(&Command::RemoveMember { id, disk: 9 }), Refusal::BrokerInUse(3));
+    c.must(Command::SetDuty { id, duty: Duty::Leaving });
+    c.must(Command::RemoveBroker { id, epoch: c.epoch(3) });
+    assert_eq!((c.grows("t"), c.grows("__consumer_offsets"), &c.0.former_ids), (false, true, &vec![id]));
+    c.must(Command::RemoveMember { id: BrokerId(7), disk: 9 });
+    assert!(c.0.removed.contains(&9));
+}

@@ -60,6 +60,9 @@ pub struct Hello {
     pub nonce: [u8; 16],
     #[serde(default)]
     pub tls: Demand,
+    /// Of a disk that asks for a place: the highest level of metadata that it knows. Releases up to level 2 leave it out.
+    #[serde(default)]
+    pub level: u32,
 }
 
 /// Why a broker is turned away. The text follows "the broker at ADDRESS refuses this one: ".
@@ -101,6 +104,8 @@ pub enum Denial {
          the same node.id"
     )]
     Outdated,
+    #[error("the cluster is at metadata level {0}: remove level.max, or use a newer release")]
+    Level(u32),
     #[error("a cluster has at most {MEMBERS_MAX} brokers")]
     TooMany,
 }

@@ -122,7 +122,13 @@ fn hand_over(
 
 async fn join(node: &Arc<Node>, mut wire: Wire, other: &Hello) -> io::Result<()> {
     let address = other.address.clone();
-    let applicant = Applicant { disk: other.disk, broker: other.broker, address, is_empty: other.is_empty };
+    let applicant = Applicant {
+        disk: other.disk,
+        broker: other.broker,
+        address,
+        is_empty: other.is_empty,
+        level: other.level,
+    };
     wire::write(&mut wire, &admission::ask(node, applicant).await).await
 }
 

@@ -31,8 +31,11 @@ const CONFIGS: [(&str, &str); 9] = [
 pub fn missing(image: &Image, voters: usize, id: TopicId) -> Result<Option<Command>, Unplaced> {
     let factor = placement::usual_factor(image, voters);
     let topic = image.topic(TOPIC);
-    if topic.is_some_and(|t| t.grows && crate::moves::is_growth_wanted(image))
-        || topic.and_then(|t| t.partitions.last()).is_some_and(|p| p.target().len() >= factor)
+    // It is growing, or has grown, or an operator has chosen its replicas.
+    let is_settled = |t: &raft::Topic| {
+        image.level >= raft::MOVES_LEVEL && (!t.grows || crate::moves::is_growth_wanted(image))
+    };
+    if topic.is_some_and(|t| is_settled(t) || t.partitions.last().is_some_and(|p| p.target().len() >= factor))
     {
         return Ok(None);
     }
@@ -67,5 +70,12 @@ mod tests {
         }
         let copies = image.topic(TOPIC).unwrap().partitions.iter().map(|p| p.replicas.len());
         assert_eq!(Vec::from_iter(copies), [1, 2, 3]);
+        image.level = raft::MOVES_LEVEL;
+        let partition =
+            protocol::ids::TopicPartition { topic: id, partition: protocol::ids::PartitionIndex(2) };
+        let moves =
+            vec![raft::Reassignment { partition, partition_epoch: 0, to: vec![BrokerId(1)], elects: false }];
+        apply(&mut image, &Command::MoveReplicas { moves, is_given: true });
+        assert!(missing(&image, 0, id).unwrap().is_none(), "a cluster that is to shrink gets no more");
     }
 }

@@ -197,6 +197,7 @@ impl Entry {
                 directory_id: random_uuid(),
                 incarnation,
                 broker: config.set.contains_key("node.id").then_some(BrokerId(config.node_id)),
+                level: config.cluster.level,
                 cluster_id: config.cluster_id.clone(),
                 waits_for: waits_for.clone(),
             };

@@ -163,6 +163,17 @@ pub fn waiting(broker: &Broker, image: &Image) -> Vec<String> {
             obstacle(broker, image, *id).map(|why| format!("broker {} cannot be drained: {why}", id.0)),
         );
     }
+    let members = broker.metadata.quorum().members;
+    let has_left = |m: &&raft::MemberView| image.removed.contains(&m.raft_node);
+    if let Some(voter) = members.iter().filter(has_left).find(|m| m.is_voter) {
+        let away = members.iter().filter(|m| !has_left(m) && !m.is_alive).map(|m| m.broker.0);
+        out.extend(away.map(|id| {
+            format!(
+                "broker {} still votes, and waits for broker {id}: start or decommission that one",
+                voter.broker.0
+            )
+        }));
+    }
     let is_draining =
         |(id, b): (&BrokerId, &raft::Broker)| b.duty != Duty::Serving && image.sums.load(*id).0 > 0;
     if out.is_empty() && image.sums.moving == 0 && image.brokers.iter().any(is_draining) {

@@ -139,7 +139,7 @@ pub fn missing(image: &Image, quorum: &QuorumView) -> Vec<String> {
     let members = quorum.members.iter().filter(|m| !image.removed.contains(&m.raft_node));
     for m in members.filter(|m| image.registered().all(|(id, _)| id != m.broker)) {
         out.push(format!(
-            "broker {} ({}) is missing: it has joined, but not registered",
+            "broker {} ({}) is missing: it has joined, but not registered; start or decommission it",
             m.broker.0, m.address
         ));
     }

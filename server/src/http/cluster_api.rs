@@ -111,7 +111,11 @@ async fn set_duty(
         return (StatusCode::BAD_REQUEST, Json(json!({ "error": "a broker is named by its node.id" })))
             .into_response();
     };
-    let result = moves::set_duty(&caller.broker, id, duty).await;
+    let is_done = || duty == Duty::Leaving && caller.broker.metadata.image().former_ids.contains(&id);
+    let result = match moves::set_duty(&caller.broker, id, duty).await {
+        Err((ErrorCode::BROKER_ID_NOT_REGISTERED, _)) if is_done() => Ok(()),
+        result => result,
+    };
     audit(&caller, path, &format!("broker {} is {}", id.0, duty_name(duty)), &result);
     answer(result.map(|()| Progress::at(&caller.broker)))
 }
