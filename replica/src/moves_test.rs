@@ -157,3 +157,13 @@ fn a_return_after_a_restart_begins_above_a_life_that_left_no_trace() {
     c.start(3);
     assert!(c.at(3).reader().generation() > 1);
 }
+
+#[test]
+fn a_returned_replica_has_a_folder_before_it_counts() {
+    let mut c = Cluster::without_third();
+    c.move_to(&[1, 2, 3]);
+    assert!(c.ask(3, 1).is_none_or(|answer| answer.responses.is_empty()), "it asks for nothing yet");
+    c.disk(3);
+    assert!(c.folder(3).join("cuts").exists());
+    c.converges_at(1);
+}

@@ -39,6 +39,11 @@ impl<D: Disk> Log<D> {
         self.list.write().generation = generation.saturating_add(1);
     }
 
+    /// True from `begin_after` until the log has a folder.
+    pub fn has_unsaved_generation(&self) -> bool {
+        self.has_unsaved_cuts
+    }
+
     /// Lets go of the files before the folder is removed. Afterwards it is a log that never had a record, but for its generation.
     /// `NotReady` while other work runs in the folder.
     pub fn forget(&mut self) -> Result<(), LogError> {

@@ -138,6 +138,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
         let is_synced = ends.durable_end >= ends.log_end || wrong::is(Rule::UnsyncedReplicaCounted);
         let is_repaired = s.copy.repair.is_none() && !s.machine.is_repairing();
+        // Without a folder that has its generation, a start would take the journal's runs of its former life for lost records.
+        let makes_file =
+            is_repaired && s.log.has_unsaved_generation() && !std::mem::replace(&mut s.copy.needs_file, true);
         let ask = if is_synced && is_repaired && !s.copy.needs_file {
             let position = FetchPartition {
                 partition: self.id.partition.0,
@@ -161,6 +164,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         self.announce(state, start > ends.log_start);
         if submits {
             self.submit_repair(now);
+        }
+        if makes_file && let Some(me) = self.me() {
+            self.dir.register(me);
+            self.after_append(false, true);
         }
         ask
     }
