@@ -302,7 +302,8 @@ pub enum Refusal {
     #[error("this topic was deleted")]
     TopicDeleted,
     #[error(
-        "broker {broker} knows metadata level {knows}, but level {needed} is needed: upgrade it, or remove its level.max"
+        "broker {broker} knows metadata level {knows}, but level {needed} is needed: upgrade it, or remove its level.max. If it \
+         is gone, start an empty folder with its node.id"
     )]
     Level { broker: i32, knows: u32, needed: u32 },
     #[error("{0}")]
