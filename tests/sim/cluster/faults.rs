@@ -145,6 +145,11 @@ impl World {
         let Some(p) = self.process(m).filter(|_| !self.is_healing.get()) else { return };
         self.log(|| format!("fault: {fault:?} at broker {m} for {} ms", us / MILLI));
         let (machine, until, all) = (&self.machines[m], self.now_us() + us, 0..self.machines.len());
+        if matches!(fault, Fault::StallDisk | Fault::FillDisk) {
+            let dir = p.dir.clone();
+            dir.health.set_trouble(Some(storage::dir::Trouble::Slow));
+            p.spawn_at(until, async move { dir.health.set_trouble(None) });
+        }
         match fault {
             Fault::Kill | Fault::PowerCut => self.take_down(m, fault == Fault::PowerCut, us),
             Fault::CrashAtCall => p.disk.set_crash_at(Some(p.disk.calls() + self.within(1, 100))),
