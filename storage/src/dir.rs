@@ -410,7 +410,7 @@ impl<D: Disk> LogDir<D> {
 
     /// Removes a log for good: its record first, then its folder.
     pub fn remove(&self, tp: &TopicPartition) -> Result<(), LogError> {
-        let target = self.logs.lock().get(tp).cloned();
+        let target = self.logs.lock().remove(tp);
         // Nobody may be at work in the folder while it goes.
         let _alone = target.as_ref().map(|t| t.marks().serve_alone());
         self.remove_served(tp)
