@@ -138,3 +138,16 @@ fn brokers_that_all_ail_keep_the_partition_going_and_the_lead_at_rest() {
     assert_eq!((leader(&c), c.isr().len()), (settled, 2));
     assert_eq!(*answer.lock(), Some(Ack::Stored { base_offset: 1 }));
 }
+
+#[test]
+fn an_ailing_leader_does_not_count_on_a_member_that_came_back_with_less() {
+    let mut c = Cluster::new();
+    c.kill(2);
+    std::fs::remove_dir_all(c.folder(2).parent().unwrap()).unwrap();
+    c.start(2);
+    c.ask(2, 1);
+    assert_eq!((c.isr(), c.at(1).followers()[0].end), (vec![1, 2, 3], 0));
+    ail(&c, 1, Some(Trouble::Full));
+    c.tick(1, 200).into_iter().for_each(|command| c.apply(command));
+    assert_eq!(leader(&c), (1, 0));
+}

@@ -29,12 +29,15 @@ impl<A, F> PartitionMachine<A, F> {
     pub fn resign(&mut self, now_ms: i64) -> Option<(BrokerId, Vec<(BrokerId, i64)>)> {
         let is_due = self.resigned_ms.is_none_or(|ms| now_ms.saturating_sub(ms) >= REPEAT_MS);
         let isr = self.isr().filter(|_| is_due)?;
-        if isr.copying().count() < self.view.min_isr {
+        // A member that came back from an old copy lacks committed records, and without this replica nobody would notice.
+        let committed = self.ends.high_watermark.max(self.epoch_start);
+        let whole = || isr.copying().filter(|f| f.end >= committed);
+        if whole().count() < self.view.min_isr {
             return None;
         }
         // The furthest one loses the fewest records of `acks=1`.
-        let next = isr.copying().min_by_key(|f| Reverse(f.end))?.by;
-        let members = isr.copying().map(|f| (f.by, f.broker_epoch)).collect();
+        let next = whole().min_by_key(|f| Reverse(f.end))?.by;
+        let members = whole().map(|f| (f.by, f.broker_epoch)).collect();
         self.resigned_ms = Some(now_ms);
         Some((next, members))
     }
