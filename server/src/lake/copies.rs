@@ -92,6 +92,13 @@ pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -
 }
 
 impl Copies {
+    /// What was copied there may be of a table that another broker has removed since, and the next one begins at version 1.
+    pub fn forget(&self, table: &LakeTable) {
+        let mut all = self.0.lock();
+        all.remove(&table.location);
+        table.dead_letters.iter().for_each(|dead| drop(all.remove(&dead.location)));
+    }
+
     /// Copies a version, unless a later one has been. If it fails, the next commit or `catch_up` does it again.
     pub async fn copy(
         &self,

@@ -384,6 +384,8 @@ async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -
 pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), String> {
     let Err(why) = make_or_clean(broker, lake, topic).await else {
         lake.failures.forget(topic);
+        let image = broker.metadata.image();
+        image.lake.get(&topic).filter(|_| image.shared_lake.is_some()).inspect(|t| lake.copies.forget(t));
         return Ok(());
     };
     let image = broker.metadata.image();
