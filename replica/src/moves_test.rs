@@ -60,7 +60,7 @@ fn the_journal_brings_nothing_back_from_a_former_life() {
             c.start(3);
         }
         c.move_to(&[1, 2, 3]);
-        c.catch_up(3, 2);
+        c.settle();
         c.start(3);
         assert_eq!((c.at(3).why_offline(), c.at(3).ends().log_end), (None, 1));
         c.converges_at(1);
@@ -162,7 +162,11 @@ fn a_return_after_a_restart_begins_above_a_life_that_left_no_trace() {
 fn a_returned_replica_has_a_folder_before_it_counts() {
     let mut c = Cluster::without_third();
     c.move_to(&[1, 2, 3]);
-    assert!(c.ask(3, 1).is_none_or(|answer| answer.responses.is_empty()), "it asks for nothing yet");
+    for _ in 0..3 {
+        c.fetch(3, 1);
+        c.tick(1, 200);
+    }
+    assert_eq!(c.at(1).followers().last().map(|f| (f.id.0, f.end)), Some((3, -1)), "it has not asked yet");
     c.disk(3);
     assert!(c.folder(3).join("cuts").exists());
     c.converges_at(1);

@@ -215,7 +215,12 @@ impl Ledger {
         {
             self.written[*i].synced_on |= 1 << m;
         }
-        if is_opened && self.is_cached() && p.host().had_power_cut.get() && e.log_end < self.end() {
+        if is_opened
+            && self.is_cached()
+            && self.state.isr.contains(&p.id)
+            && p.host().had_power_cut.get()
+            && e.log_end < self.end()
+        {
             self.give_up(e.log_end.max(old.durable_end));
         }
         // A new replica may have heard of records that its leader had only in the cache. Nobody reads them there.
