@@ -73,7 +73,8 @@ fn what_is_read_counts_once_and_what_is_deleted_is_gone() {
     case.finish();
 }
 
-/// Every series of every gauge but those that only grow: the metadata's version, and the logs of internal topics.
+/// Every series of every gauge but those that only grow: the clock, the metadata's version, and the logs of internal topics. The
+/// space of the file system is left out, too, because others write to it.
 fn gauges(http: SocketAddr) -> BTreeMap<String, String> {
     let text = metrics(http);
     let names: Vec<&str> =
@@ -81,7 +82,9 @@ fn gauges(http: SocketAddr) -> BTreeMap<String, String> {
     assert!(names.contains(&"lipno_connections") && names.contains(&"lipno_log_size_bytes"), "{names:?}");
     let of = |series: &str| names.contains(&series.split('{').next().unwrap_or_default());
     let series = text.lines().filter(|l| !l.starts_with('#')).filter_map(|l| l.rsplit_once(' '));
+    let is_space = |name: &str| name.starts_with("lipno_log_dir_") && name.contains("_bytes");
     let ours = series
+        .filter(|(name, _)| !is_space(name) && *name != "lipno_clock_seconds")
         .filter(|(name, _)| of(name) && *name != "lipno_metadata_version" && !name.contains("topic=\"__"));
     ours.map(|(name, value)| (name.to_string(), value.to_string())).collect()
 }
