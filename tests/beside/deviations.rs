@@ -52,7 +52,7 @@ pub const OPEN: &[Deviation] = &[
         "the order of replicas after a cancellation",
     ),
     of("Metadata", "of an unknown topic", "errorcode", "auto-created topics in Metadata"),
-    of("Fetch", AT_A_FOLLOWER, "", "a consumer's fetch at a follower"),
+    of("Fetch", AT_A_FOLLOWER, "", "a fetch at a follower (KIP-392)"),
 ];
 
 /// Of brokers with users and ACLs.
