@@ -14,6 +14,8 @@ QUIET = [
     r"DeleteRecords request for topic partition t.delete-0 failed .* OFFSET_OUT_OF_RANGE",
     # A case restarts its broker on purpose.
     r"groupId=restart\] .*(could not be established|disconnected|Connection to node)",
+    # A case unregisters a broker that does not exist, and one that a topic still needs.
+    r"Unregister broker request for broker ID \d+ failed: (there is no broker|topic .* would remain)",
 ]
 
 
