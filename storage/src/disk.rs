@@ -4,6 +4,8 @@
 //! are only handed to system calls, where the kernel answers with an error instead of SIGBUS. Called by `log`, `dir` and
 //! the Raft log.
 
+mod reclaim;
+
 use crate::wrong::{self, Rule};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -11,10 +13,14 @@ use rustix::fs as sys;
 use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, IoSlice, Read, Write};
+use std::num::NonZeroU64;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Arc, Weak};
+
+/// The most bytes that the page cache holds as one unit (a folio), where pages have 4 KiB.
+const CACHE_UNIT: u64 = 2 << 20;
 
 pub trait Disk: Send + Sync + 'static {
     type File: DiskFile;
@@ -33,7 +39,11 @@ pub trait Disk: Send + Sync + 'static {
     }
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a folder with all that is in it.
+    /// The same for a file that may be large. Its space may come back some seconds later.
+    fn remove_large_file(&self, path: &Path) -> io::Result<()> {
+        self.remove_file(path)
+    }
+    /// Removes a folder with all that is in it, each file as `remove_large_file` does.
     fn remove_dir(&self, dir: &Path) -> io::Result<()>;
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Bytes that may still be written, and the size of the file system.
@@ -49,6 +59,11 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Drops the file's cached pages that the kernel thinks are on disk, so that reads come from there. Dirty ones stay.
     /// Always all of them, because the kernel keeps a large page of which only a part is named.
     fn forget_clean_pages(&self) -> io::Result<()>;
+    /// A hint that nobody will read the synced bytes below `end` soon, so that the page cache keeps other things. The last ones
+    /// stay, because an append would have to read its first block back.
+    fn uncache(&self, _end: u64) -> io::Result<()> {
+        Ok(())
+    }
     /// Reserves blocks without changing the file's length.
     fn allocate(&self, at: u64, len: u64) -> io::Result<()>;
     fn set_len(&self, len: u64) -> io::Result<()>;
@@ -372,8 +387,11 @@ impl Disk for RealDisk {
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         std::fs::remove_file(path)
     }
+    fn remove_large_file(&self, path: &Path) -> io::Result<()> {
+        reclaim::remove(path)
+    }
     fn remove_dir(&self, dir: &Path) -> io::Result<()> {
-        std::fs::remove_dir_all(dir)
+        reclaim::remove_dir(dir)
     }
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let dir = File::open(dir)?;
@@ -403,6 +421,10 @@ impl DiskFile for RealFile {
     }
     fn forget_clean_pages(&self) -> io::Result<()> {
         Ok(sys::fadvise(&self.file, 0, None, sys::Advice::DontNeed)?)
+    }
+    fn uncache(&self, end: u64) -> io::Result<()> {
+        let Some(len) = NonZeroU64::new(end / CACHE_UNIT * CACHE_UNIT) else { return Ok(()) };
+        Ok(sys::fadvise(&self.file, 0, Some(len), sys::Advice::DontNeed)?)
     }
     fn allocate(&self, at: u64, len: u64) -> io::Result<()> {
         match sys::fallocate(&self.file, sys::FallocateFlags::KEEP_SIZE, at, len) {

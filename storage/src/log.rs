@@ -117,6 +117,14 @@ impl<D: Disk> Capture<D> {
     pub fn sync(&self) -> Result<(), LogError> {
         self.segments.iter().try_for_each(|s| s.sync())
     }
+
+    /// After `sync`: lets the page cache go of the files, but for their last bytes.
+    pub fn uncache(&self) -> Result<(), LogError> {
+        self.segments.iter().try_for_each(|s| {
+            let size = s.state.read().size;
+            Ok(s.file()?.uncache(size.into())?)
+        })
+    }
 }
 
 /// What a log has past its durable end, captured before a round of the journal.
@@ -533,7 +541,7 @@ pub fn unlink<D: Disk>(disk: &D, dir: &Path, segments: &Segments<D>) -> Result<(
     for s in segments {
         for path in crate::segment::paths(dir, s.base, s.generation) {
             if disk.exists(&path)? {
-                disk.remove_file(&path)?;
+                disk.remove_large_file(&path)?;
             }
         }
     }

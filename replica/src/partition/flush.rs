@@ -71,7 +71,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
 
     fn sync(&self) -> Result<i64, LogError> {
         loop {
-            let capture = {
+            let (capture, is_backlog) = {
                 let mut s = self.state.lock();
                 if s.machine.is_offline() {
                     return Ok(s.machine.ends().durable_end);
@@ -81,7 +81,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                     s.unsynced_records = 0;
                     s.unsynced_since_ms = None;
                 }
-                capture
+                (capture, s.copy.copies_backlog)
             };
             let Some(capture) = capture else {
                 // The active segment has no lasting name yet.
@@ -89,6 +89,10 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                 continue;
             };
             capture.sync()?;
+            // Else a move would push what consumers read out of the page cache, and wait for fresh memory with each write.
+            if is_backlog && let Err(e) = capture.uncache() {
+                tracing::debug!("{}-{} stays in the page cache: {e}", self.topic, self.id.partition.0);
+            }
             return Ok(capture.end);
         }
     }

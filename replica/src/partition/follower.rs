@@ -33,6 +33,8 @@ pub(super) struct Copying {
     pub saved_start: i64,
     /// The leader has records and the log has no file for them.
     pub needs_file: bool,
+    /// It is a new replica, and what it got last is not yet the leader's newest.
+    pub copies_backlog: bool,
     /// The leader's log start, once it has agreed with this log in this epoch.
     leader_start: Option<i64>,
     /// The state of the leader's compaction for which the log began anew.
@@ -52,6 +54,7 @@ impl Copying {
     /// What an earlier leader said is void.
     pub fn begin_epoch(&mut self, role: Role, high_watermark: i64) {
         (self.repair, self.leader_start, self.compaction, self.needs_file) = (None, None, None, false);
+        self.copies_backlog = false;
         if wrong::is(Rule::TruncateToHighWatermark) && matches!(role, Role::Follower(_)) {
             self.repair = Some(Repair::Cut(high_watermark));
         }
@@ -216,6 +219,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             return s.plan_reset(0, compaction);
         }
         s.copy.leader_start = Some(answer.log_start_offset);
+        s.copy.copies_backlog = s.machine.view().is_new && s.log.end() < answer.high_watermark;
         let has_epoch = batches.is_empty() || s.log.last_epoch() == Some(asked.current_leader_epoch);
         // Who is outside the ISR gets in only by catching up.
         if has_epoch || !s.machine.view().is_in_isr {
