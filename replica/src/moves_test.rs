@@ -2,9 +2,13 @@
 
 use crate::pacing::Rates;
 use crate::rig_test::{Cluster, ID};
+use protocol::ErrorCode;
 use protocol::ids::BrokerId;
+use protocol::records::{BatchBuilder, Codec, NewRecord};
 use raft::{Command, Reassignment};
 use rules::partition::Ack;
+use storage::disk::write_all_at;
+use storage::{Disk, DiskFile, RealDisk};
 
 impl Cluster {
     fn move_to(&mut self, to: &[i32]) {
@@ -170,4 +174,69 @@ fn a_returned_replica_has_a_folder_before_it_counts() {
     c.disk(3);
     assert!(c.folder(3).join("cuts").exists());
     c.converges_at(1);
+}
+
+#[test]
+fn a_follower_that_has_not_heard_of_a_deletion_is_told_of_no_bad_disk() {
+    let mut c = Cluster::new();
+    let follower = c.nodes.remove(&2).unwrap();
+    c.apply(Command::DeleteTopic { id: ID.topic, drop_table: false });
+    c.nodes.insert(2, follower);
+    c.tick(1, 1_000);
+    let response = c.ask(2, 1).unwrap();
+    assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER.0);
+}
+
+#[test]
+fn a_new_replica_keeps_only_the_end_of_its_log_in_the_page_cache() {
+    let mut c = Cluster::without_third();
+    let mut large = BatchBuilder::new(Codec::None);
+    large.push(NewRecord { key: Some(b"k"), value: Some(&vec![0; 3 << 20]), ..NewRecord::default() });
+    let large = large.finish().unwrap();
+    for _ in 0..2 {
+        c.produce(1, &large);
+        c.catch_up(2, 1);
+    }
+    c.move_to(&[1, 2, 3]);
+    c.settle();
+    let is_cached = |n, offset| c.at(n).reader().slice(offset, offset + 1, 1, true).unwrap().is_resident();
+    assert_eq!(c.isr(), [1, 2, 3]);
+    assert!(is_cached(2, 1) && is_cached(3, 2), "a member's records, and the newest ones");
+    // A tmpfs has nothing but its cache.
+    let probe = RealDisk.create(&c.folder(3).join("probe")).unwrap();
+    write_all_at(&probe, &[&large], 0).and_then(|()| probe.sync_data()).unwrap();
+    probe.forget_clean_pages().unwrap();
+    assert_eq!(is_cached(3, 1), probe.slice(0, 1, 1).unwrap().is_resident());
+}
+
+#[test]
+fn records_that_a_newcomer_needs_from_disk_hold_no_response_up() {
+    let mut c = Cluster::without_third();
+    c.move_to(&[1, 2, 3]);
+    [2, 3].into_iter().for_each(|n| c.connection(n, 1).session.is_resident = |_| false);
+    c.settle();
+    let (ticket, slice) = c.connection(3, 1).session.next_load().unwrap();
+    assert!(c.connection(3, 1).session.next_load().is_none(), "read once, however often it is asked for");
+    c.fetch(3, 1);
+    c.tick(1, 1_000);
+    let empty = c.ask(3, 1).unwrap();
+    assert!(empty.responses.is_empty() && c.at(3).ends().log_end == 0);
+    c.deliver(3, 1, &empty);
+    let ack = c.put(1, "b");
+    c.catch_up(2, 1);
+    assert!(
+        ack.lock().is_some() && c.connection(2, 1).session.next_load().is_none(),
+        "a member gets them at once"
+    );
+
+    c.connection(3, 1).session.loaded(ticket, slice.read_once().map_err(|e| e.to_string()));
+    c.settle();
+    assert_eq!(c.at(3).ends().log_end, 1);
+    let (second, _) = c.connection(3, 1).session.next_load().unwrap();
+    c.connection(3, 1).session.loaded(second, Err("a bad block".into()));
+    let refused = c.ask(3, 1).unwrap();
+    assert_eq!(refused.responses[0].partitions[0].error_code, ErrorCode::KAFKA_STORAGE_ERROR.0);
+    c.deliver(3, 1, &refused);
+    c.connection(3, 1).session.is_resident = |_| true;
+    c.converges_at(2);
 }

@@ -3,7 +3,8 @@
 //! A request names only the partitions whose position changed, and partitions mark themselves when they have news, so a
 //! poll costs what changed. Invariants: a partition that was in a response is silent until a request names it again; a new
 //! high watermark alone ends a wait only where the follower serves consumers; what did not fit into a response comes
-//! first in the next.
+//! first in the next; records that a replica outside the ISR needs from disk are read beside the responses, four
+//! partitions at a time, so that acknowledgements do not wait for a move's reads.
 
 use crate::partition::{Partition, Wake};
 use crate::replicas::Replicas;
@@ -29,9 +30,20 @@ const BYTES_MAX: i32 = 64 << 20;
 const HURRY_MS: i64 = 1_000;
 /// Most followers learn it within a moment, and acknowledgements wait for them, so the first waits are the shortest.
 const HURRIED_WAIT_MS_MIN: i64 = 2;
+/// Reads beside the responses. Each holds its records in memory, so further ones are part of a response.
+const LOADS_MAX: u64 = 4;
 
 pub(crate) fn partition_id(topic: Uuid, partition: i32) -> TopicPartition {
     TopicPartition { topic: TopicId(topic), partition: PartitionIndex(partition) }
+}
+
+fn refusal(id: TopicPartition, code: ErrorCode) -> PartitionData {
+    PartitionData {
+        partition_index: id.partition.0,
+        error_code: code.0,
+        high_watermark: -1,
+        ..PartitionData::default()
+    }
 }
 
 /// True if the follower waits for each new high watermark. It says so by naming its own (KIP-1166).
@@ -71,6 +83,19 @@ impl Link {
 pub struct Served {
     pub response: FetchResponse,
     pub slices: Vec<Slice>,
+    /// Some of them must be read from disk first.
+    pub is_cold: bool,
+}
+
+/// Names a read from disk that the session has asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ticket(TopicPartition, u64);
+
+/// An answer that waits for its records. To the follower it is like one that the network has held up.
+struct Held {
+    ticket: Ticket,
+    data: PartitionData,
+    records: Option<Slice>,
 }
 
 impl Served {
@@ -108,6 +133,21 @@ struct Slot<D: Disk, W: Wake> {
     agreement: Option<Agreement>,
     /// The log start and high watermark that the follower knows.
     told: Option<(i64, i64)>,
+    held: Option<Box<Held>>,
+}
+
+impl<D: Disk, W: Wake> Slot<D, W> {
+    /// What waits for the disk still answers a request for the same position.
+    fn held_for(&mut self, asked: &FetchPartition) -> Option<Box<Held>> {
+        let position = |q: &FetchPartition| (q.current_leader_epoch, q.fetch_offset, q.last_fetched_epoch);
+        self.held.take().filter(|_| position(&self.asked) == position(asked))
+    }
+
+    /// Takes note of what the follower is about to learn.
+    fn answered(&mut self, data: &PartitionData) {
+        let is_plain = self.agreement.take() == Some(Agreement::Agrees) && data.error_code == 0;
+        self.told = is_plain.then_some((data.log_start_offset, data.high_watermark));
+    }
 }
 
 pub struct Session<D: Disk, W: Wake> {
@@ -126,6 +166,12 @@ pub struct Session<D: Disk, W: Wake> {
     out: Served,
     room: u32,
     answered_ms: i64,
+    /// Whether records are in memory. Tests and the simulator have their own answer.
+    pub is_resident: fn(&Slice) -> bool,
+    /// Reads that `next_load` has not given out yet, and how many were asked for and have ended.
+    loads: Vec<(Ticket, Slice)>,
+    loads_begun: u64,
+    loads_ended: u64,
 }
 
 impl<D: Disk, W: Wake> Session<D, W> {
@@ -149,6 +195,10 @@ impl<D: Disk, W: Wake> Session<D, W> {
             out: Served::default(),
             room: 0,
             answered_ms: i64::MIN,
+            is_resident: Slice::is_resident,
+            loads: Vec::new(),
+            loads_begun: 0,
+            loads_ended: 0,
         }
     }
 
@@ -186,13 +236,14 @@ impl<D: Disk, W: Wake> Session<D, W> {
         broker_epoch: i64,
         asked: &FetchPartition,
     ) -> Result<(), ErrorCode> {
+        let held = self.slots.get_mut(&id).and_then(|s| s.held_for(asked));
         let old = self.slots.get(&id);
         let told =
             old.filter(|s| s.asked.current_leader_epoch == asked.current_leader_epoch).and_then(|s| s.told);
         let partition = old.map(|s| s.partition.clone()).or_else(|| self.replicas.get(id));
         let partition = partition.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
         let agreement = Some(partition.fetched(now, (&self.link, &self.token), broker_epoch, asked)?);
-        self.slots.insert(id, Slot { partition, asked: asked.clone(), agreement, told });
+        self.slots.insert(id, Slot { partition, asked: asked.clone(), agreement, told, held });
         self.link.call(id);
         Ok(())
     }
@@ -205,13 +256,9 @@ impl<D: Disk, W: Wake> Session<D, W> {
 
     fn refuse(&mut self, id: TopicPartition, code: ErrorCode) {
         self.forget(id);
-        let data = PartitionData {
-            partition_index: id.partition.0,
-            error_code: code.0,
-            high_watermark: -1,
-            ..PartitionData::default()
-        };
-        self.out.push(id, data, None);
+        // A deleted topic's replica is offline, which the follower would report as this disk's fault.
+        let code = if self.replicas.get(id).is_some() { code } else { ErrorCode::NOT_LEADER_OR_FOLLOWER };
+        self.out.push(id, refusal(id, code), None);
     }
 
     /// The monotonic time at which the open request is answered at the latest. It can move closer with each poll.
@@ -246,10 +293,48 @@ impl<D: Disk, W: Wake> Session<D, W> {
         Some(std::mem::take(&mut self.out))
     }
 
+    /// After each poll: records to read from disk. `loaded` must hear of each.
+    pub fn next_load(&mut self) -> Option<(Ticket, Slice)> {
+        self.loads.pop()
+    }
+
+    /// Takes what was read, or why that failed. The next poll has the answer.
+    pub fn loaded(&mut self, ticket @ Ticket(id, _): Ticket, records: Result<Slice, String>) {
+        self.loads_ended += 1;
+        let Some(slot) = self.slots.get_mut(&id) else { return };
+        let Some(held) = slot.held.as_mut().filter(|h| h.ticket == ticket) else { return };
+        held.records = Some(records.unwrap_or_else(|why| {
+            tracing::error!(
+                "{}-{} cannot be read for a follower: {why}",
+                slot.partition.topic,
+                id.partition.0
+            );
+            held.data = refusal(id, ErrorCode::KAFKA_STORAGE_ERROR);
+            Slice::Bytes(Bytes::new())
+        }));
+        self.link.call(id);
+    }
+
+    /// Adds an answer that has waited for the disk, once its records are there and fit.
+    fn release(&mut self, id: TopicPartition) {
+        let Some(slot) = self.slots.get_mut(&id) else { return };
+        let Some(len) = slot.held.as_ref().and_then(|h| h.records.as_ref()).map(Slice::len) else { return };
+        let Some(held) = slot.held.take_if(|_| self.out.slices.is_empty() || len <= self.room as usize)
+        else {
+            return self.postponed.push(id);
+        };
+        slot.answered(&held.data);
+        self.room = self.room.saturating_sub(len as u32);
+        self.out.push(id, held.data, held.records.filter(|_| len > 0));
+    }
+
     /// Adds a partition's news to the response; its high watermark alone only if that `is_leaving` anyway.
     fn look_at(&mut self, now: Now, id: TopicPartition, is_leaving: bool) {
         let Some(slot) = self.slots.get_mut(&id) else { return };
         let Some(agreement) = slot.agreement else { return };
+        if slot.held.is_some() {
+            return self.release(id);
+        }
         if self.room == 0 {
             return self.postponed.push(id);
         }
@@ -282,12 +367,22 @@ impl<D: Disk, W: Wake> Session<D, W> {
             Some(_) if !is_leaving && !is_prompt(&slot.asked) => return self.link.note(id),
             _ => {}
         }
-        slot.told = is_plain.then_some((data.log_start_offset, data.high_watermark));
-        slot.agreement = None;
         let bytes = slice.as_ref().map_or(0, |s| s.len() as u32);
         if is_throttled {
             pace.lock().count(bytes.into(), now.mono_ms);
         }
+        if let Some(cold) = slice.as_ref().filter(|s| !(self.is_resident)(s)) {
+            if self.loads_begun - self.loads_ended < LOADS_MAX
+                && !slot.partition.is_member(self.link.follower)
+            {
+                self.loads_begun += 1;
+                let ticket = Ticket(id, self.loads_begun);
+                slot.held = Some(Box::new(Held { ticket, data, records: None }));
+                return self.loads.push((ticket, cold.clone()));
+            }
+            self.out.is_cold = true;
+        }
+        slot.answered(&data);
         self.room = self.room.saturating_sub(bytes);
         self.out.push(id, data, slice);
     }

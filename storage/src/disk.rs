@@ -263,6 +263,22 @@ impl Slice {
         }
     }
 
+    /// A copy in memory, for the only reader of a log that is not in the page cache. The cache keeps just the end of what was read
+    /// and a little more, where the next batch's header is. Waits for the disk, so it belongs on a bounded blocking pool.
+    pub fn read_once(&self) -> io::Result<Slice> {
+        const AHEAD: u64 = 16 << 10;
+        let Slice::Mapped { map, at, len } = self else { return Ok(self.clone()) };
+        let advise = |from: u64, to: u64, advice| match (map.file.upgrade(), NonZeroU64::new(to - from)) {
+            (Some(file), Some(len)) => sys::fadvise(&*file, from, Some(len), advice),
+            _ => Ok(()),
+        };
+        let (from, to, mut bytes) = (*at as u64, (at + len) as u64, vec![0; *len]);
+        advise(from, to + AHEAD, sys::Advice::WillNeed)?;
+        map.read_exact(*at, &mut bytes)?;
+        advise(from.saturating_sub(2 * CACHE_UNIT), to.saturating_sub(CACHE_UNIT), sys::Advice::DontNeed)?;
+        Ok(Slice::Bytes(bytes.into()))
+    }
+
     /// Copies the bytes from `skip` on, as far as they fit, and returns their number. Waits for the disk unless they are resident.
     pub fn read_into(&self, skip: usize, into: &mut [u8]) -> io::Result<usize> {
         match self {
@@ -470,7 +486,9 @@ mod tests {
             s.populate().unwrap();
             assert!(s.is_resident());
         }
+        assert!(*s.read_once().unwrap().for_writev(0) == content[5_000..2_995_000]);
         let past_the_end = f.slice(4_000_000, 10, 1 << 30).unwrap();
+        assert!(past_the_end.read_once().is_err());
         assert!(!past_the_end.is_resident());
         assert!(past_the_end.populate().is_err(), "an error, not a signal");
     }

@@ -482,6 +482,13 @@ pub async fn warm(slices: &Slices) -> Loaded {
     Loaded(tokio::task::spawn_blocking(load).await.unwrap_or_default())
 }
 
+/// The same for records that only one follower needs: a copy of them, or why there is none.
+pub async fn read_once(slice: Slice) -> Result<Slice, String> {
+    let _one_of_few = COLD_READS.acquire().await;
+    let read = tokio::task::spawn_blocking(move || slice.read_once()).await;
+    read.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
+}
+
 /// How `warm` went for each slice.
 pub struct Loaded(Vec<Result<(), String>>);
 

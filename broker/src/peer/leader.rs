@@ -4,9 +4,11 @@
 
 use super::wire::{Form, Wire, invalid};
 use crate::broker::Broker;
-use crate::handler::k01_fetch::warm;
+use crate::handler::k01_fetch::{read_once, warm};
 use crate::limits;
 use crate::net::out::Slices;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use protocol::ids::{BrokerId, Uuid};
 use protocol::message::k01_fetch::FetchRequest;
 use protocol::message::k01_fetch::request::ReplicaState;
@@ -17,7 +19,6 @@ use replica::session::{Served, Session};
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
-use storage::Slice;
 
 /// False if the fetch speaks for another broker, or for another start of it, than the one that said hello.
 fn is_proven(image: &Image, follower: BrokerId, incarnation: Uuid, named: &ReplicaState) -> bool {
@@ -33,6 +34,7 @@ pub async fn serve(broker: &Broker, follower: BrokerId, incarnation: Uuid, mut w
     let mailbox = Arc::new(Mailbox::default());
     let mut session = Session::new(broker.replicas.set().clone(), follower, mailbox.clone());
     let mut correlation = 0;
+    let mut loads = FuturesUnordered::new();
     loop {
         // Unsent slices keep the files of deleted segments, so a follower that vanished must not stay for ever.
         let idle_ms = wire.heard_ms() + limits::IDLE_MS_MAX;
@@ -50,15 +52,22 @@ pub async fn serve(broker: &Broker, follower: BrokerId, incarnation: Uuid, mut w
                 session.begin(broker.clock.now(), &request).map_err(invalid)?;
             }
             () = poll_fn(|cx| mailbox.poll_filled(cx)) => {}
+            Some((ticket, records)) = loads.next(), if !loads.is_empty() => session.loaded(ticket, records),
             () = tokio::time::sleep_until(broker.clock.instant(due_ms.unwrap_or(idle_ms))) => {
                 if due_ms.is_none() {
                     return Ok(());
                 }
             }
         }
-        let Some(Served { mut response, slices }) = session.poll(broker.clock.now()) else { continue };
+        let served = session.poll(broker.clock.now());
+        while let Some((ticket, slice)) = session.next_load() {
+            // A task of its own, so that it gives its turn at the disk back while this one waits for a turn in `warm`.
+            let read = tokio::spawn(read_once(slice));
+            loads.push(async move { (ticket, read.await.unwrap_or_else(|e| Err(e.to_string()))) });
+        }
+        let Some(Served { mut response, slices, is_cold }) = served else { continue };
         let mut slices = Slices::from_vec(slices);
-        if !slices.iter().all(Slice::is_resident) {
+        if is_cold {
             let loaded = warm(&slices).await;
             response.responses.iter_mut().for_each(|t| loaded.refuse_unread(&mut t.partitions));
         }

@@ -140,8 +140,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
 
     /// Whether this broker's throttle for leaders applies to what it sends to a follower.
     pub(crate) fn is_throttled(&self, me: BrokerId, follower: BrokerId) -> bool {
-        self.config.load().throttled.leaders.has(self.id.partition.0, me)
-            && !self.state.lock().machine.is_member(follower)
+        self.config.load().throttled.leaders.has(self.id.partition.0, me) && !self.is_member(follower)
+    }
+
+    /// Whether acknowledgements wait for this follower.
+    pub(crate) fn is_member(&self, follower: BrokerId) -> bool {
+        self.state.lock().machine.is_member(follower)
     }
 
     /// Empty unless it leads.

@@ -10,8 +10,9 @@ use lipno_sim::timeline::MILLI;
 use protocol::ids::BrokerId;
 use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
 use replica::fetcher::{Fetcher, Next};
-use replica::session::Session;
+use replica::session::{Session, Ticket};
 use std::rc::Rc;
+use storage::Slice;
 
 #[derive(Clone)]
 struct Connection {
@@ -83,6 +84,11 @@ impl Connection {
         }
         w.wake(newest.replace((self.number, w.task())).1);
         let mut session = Session::new(p.replicas.clone(), self.follower.id, w.task());
+        if w.options.has_cold_logs {
+            session.is_resident = |slice| slice.len() % 3 != 0;
+        }
+        // Each with the time at which the disk has read it.
+        let mut loads: Vec<(u64, Ticket, Slice)> = Vec::new();
         let is_closed = || is_replaced() || self.follower.was_killed.get();
         while let Some(Some(request)) = self.requests.take_unless(w, NEVER, is_closed).await {
             if is_replaced() {
@@ -92,10 +98,19 @@ impl Connection {
                 return w.fail(format!("broker {} closes a follower's connection: {why}", p.machine));
             }
             let served = loop {
-                match session.poll(p.now()) {
+                for (_, ticket, slice) in loads.extract_if(.., |(at, ..)| *at <= w.now_us()) {
+                    session.loaded(ticket, Ok(slice));
+                }
+                let served = session.poll(p.now());
+                while let Some((ticket, slice)) = session.next_load() {
+                    let most = if w.mishap(w.options.late) { 3_000 * MILLI } else { 30 * MILLI };
+                    loads.push((w.now_us() + w.within(0, most), ticket, slice));
+                }
+                let loaded_at = loads.iter().map(|(at, ..)| *at).min().unwrap_or(NEVER);
+                match served {
                     _ if is_closed() || p.disk.is_crashed() => return,
                     Some(served) => break served,
-                    None => w.nap(p.time_of(session.deadline_ms())).await,
+                    None => w.nap(p.time_of(session.deadline_ms()).min(loaded_at)).await,
                 }
             };
             self.responses.put(w, w.arrival(Some((p.machine, self.follower.machine))), served.inline());

@@ -73,6 +73,8 @@ pub struct Options {
     /// `None`: no replica moves.
     pub move_every_us: Option<u64>,
     pub rates: Rates,
+    /// Some of what leaders send is not in memory.
+    pub has_cold_logs: bool,
 }
 
 fn loses_disks(faults: &[Fault]) -> bool {
@@ -129,6 +131,7 @@ impl Options {
         faults.truncate(of(r, &[3, 5, 8, usize::MAX]));
         let mut options = Options {
             seed,
+            has_cold_logs: seed % 5 == 2,
             brokers: of(r, &[3, 3, 5]),
             topics: topics(r, loses_disks(&faults)),
             faults,
