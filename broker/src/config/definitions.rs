@@ -477,7 +477,7 @@ static GENERAL: &[Definition] = &[
     ),
     long(
         "replica.move.max.bytes.per.second",
-        "67108864",
+        "33554432",
         MinusOneOr(1, MAX),
         "The pace of moves: bytes a second that a broker copies into new replicas, besides what is produced to them meanwhile. \
          -1: no bound. Kafka's throttles take its place where they are set.",
