@@ -174,7 +174,8 @@ impl Ledger {
         let (m, e, is_new) = (p.machine, replica.ends(), self.state.adding.contains(&p.id));
         if let Some(why) = replica.why_offline() {
             // A new replica's start may find half a folder, and the journal of a former life.
-            let has_reason = self.copies[m].is_damaged || p.had_disk_fault.get() || is_new;
+            let is_unopened = is_new && self.copies[m].seen.0 != p.incarnation;
+            let has_reason = self.copies[m].is_damaged || p.had_disk_fault.get() || is_unopened;
             ensure!(has_reason, "broker {m} is offline though nothing is wrong with its disk: {why}");
             return Ok(());
         }
