@@ -57,7 +57,7 @@ pub fn unread(image: &Image, topic: TopicId) -> Option<String> {
     if let Some(absent) = named(&|p| !p.replicas.contains(&home)) {
         return Some(format!(
             "broker {id} writes the lake and has no replica of {absent}, so their records do not reach the table and retention \
-             keeps them. Move a replica to broker {id}, share the lake, or set lake.mode=off"
+             keeps them. Move a replica to broker {id} (`lipno cluster rebalance` does), share the lake, or set lake.mode=off"
         ));
     }
     named(&|p| !p.isr.contains(&home))
