@@ -229,13 +229,18 @@ impl Recipe {
         }
     }
 
+    /// Lets other brokers reach this Lipno.
+    pub fn with_peer_port(mut self) -> Recipe {
+        self.env.push(SECRET);
+        let own = format!("peer.listener=127.0.0.1:{}", self.ports.1);
+        self.with(&own)
+    }
+
     /// Makes this a further broker of the cluster in which `voter` votes.
     pub fn joining(mut self, id: i32, voter: &Recipe) -> Recipe {
         self.settings.push(format!("node.id={id}"));
         if self.system != System::Kafka {
-            self.env.push(SECRET);
-            let own = format!("peer.listener=127.0.0.1:{}", self.ports.1);
-            return self.with(&own).with(&format!("cluster.join=127.0.0.1:{}", voter.ports.1));
+            return self.with_peer_port().with(&format!("cluster.join=127.0.0.1:{}", voter.ports.1));
         }
         let voters = voter.settings.iter().filter(|s| s.starts_with("controller.quorum.voters="));
         self.settings.extend(voters.cloned());

@@ -1,4 +1,5 @@
-//! What producers notice while a cluster changes: a clean restart, a broker that is added, one that is drained.
+//! What producers notice while a cluster changes: a clean restart, a broker that is added, one that is drained; and how
+//! long a lone broker's topic takes to grow.
 //!
 //! Invariant: the producers run through all steps of a row, and a record counts for the step in which it was acknowledged.
 //! Called by `compare`.
@@ -9,7 +10,7 @@ use crate::conn::Conn;
 use crate::histogram::Histogram;
 use crate::produce::{Load, Producer, Until};
 use crate::retrying::{BACKOFF, PATIENCE, Retrying};
-use crate::rows::{Context, Row, Run, metric, most, ms};
+use crate::rows::{ANY, Context, Row, Run, metric, most, ms};
 use crate::{admin, clock, system};
 use protocol::message::k43_elect_leaders::request::TopicPartitions;
 use protocol::message::k43_elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
@@ -61,6 +62,14 @@ pub static ROWS: &[Row] = &[
         only_lipno: false,
         once: true,
         run: Run::Own(moves),
+    },
+    Row {
+        name: "cluster-growth",
+        title: "one broker with 1 GB in one partition gets two more",
+        metrics: &[metric("from their start until three replicas are in sync", "s").always(most(60.0), ANY)],
+        only_lipno: true,
+        once: true,
+        run: Run::Own(growth),
     },
 ];
 
@@ -247,4 +256,23 @@ fn moves(c: &Context<'_>) -> Result<Vec<f64>, String> {
     })?;
     let [without, added, drained] = seen.map(|seen| seen.latency.ms(99.0));
     Ok([added / without, drained / without, without, added, drained].into_iter().chain(took).collect())
+}
+
+fn growth(c: &Context<'_>) -> Result<Vec<f64>, String> {
+    const TOPIC: &str = "grown";
+    let first = c.recipe("node-1")?.with_peer_port().start()?;
+    let mut conn = first.connect()?;
+    admin::create(&mut conn, TOPIC, 1, &[])?;
+    admin::wait_serving(&mut conn, TOPIC, 1)?;
+    let backlog = Until::bytes(c.pick(1_000_000_000, 100_000_000));
+    Producer::open(&first.address, &Load::batches(TOPIC, 1, 1_000_000, 1024), 0)?.saturate(backlog)?;
+    system::settle(&first.recipe.dir)?;
+    let began = clock::now();
+    let join = |id| c.recipe(&format!("node-{id}"))?.joining(id, &first.recipe).start();
+    let _others = [join(2)?, join(3)?];
+    clock::poll_every(BACKOFF, "three replicas in sync", PATIENCE, || {
+        let m = admin::metadata(&mut conn, Some(TOPIC))?;
+        Ok(m.topics.iter().flat_map(|t| &t.partitions).any(|p| p.isr_nodes.len() == 3))
+    })?;
+    Ok(vec![began.elapsed().as_secs_f64()])
 }
