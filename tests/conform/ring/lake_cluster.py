@@ -1,6 +1,7 @@
 """The lake of three brokers: each dies at every named step, under load; no row is lost or twice.
 
 `LAKE_KILLS` sets how many deaths at a step each campaign has. Without it, each step has one; with --full there are 500.
+`LAKE_MINIO` names a MinIO program for the campaign on S3, which takes hours with moto.
 """
 
 import contextlib
@@ -47,12 +48,16 @@ def value_of(n):
 
 
 @contextlib.contextmanager
-def world(context, on) -> Iterator[tuple[Cluster, s3.Moto | None]]:
+def world(context, on, minio=None) -> Iterator[tuple[Cluster, s3.Moto | None]]:
     """Three brokers and their lake. All that may write it do."""
     context.allow_lost_connections()
     with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder, contextlib.ExitStack() as stack:
         moto, settings = None, list(SETTINGS)
-        if on == "S3":
+        if on == "S3" and minio:
+            store = s3.Minio(minio, Path(folder) / "store")
+            stack.callback(store.stop)
+            settings += [*s3.settings(store.port, "cluster"), *store.settings]
+        elif on == "S3":
             moto = s3.Moto()
             stack.callback(moto.stop)
             # The three would keep moto busy with commits that lose.
@@ -115,7 +120,7 @@ def check_columns(broker, sent):
 
 def campaign(context, on, replicas):
     kills, r = KILLS or (500 if context.full else len(STEPS)), random.Random(7)
-    with world(context, on) as (cluster, _):
+    with world(context, on, os.environ.get("LAKE_MINIO")) as (cluster, _):
         admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "logger": logger("librdkafka")})
         admin.create_topics([NewTopic(TOPIC, PARTITIONS, replicas)])[TOPIC].result(30)
         load = Load(cluster.bootstrap, 400, value_of)

@@ -1,16 +1,22 @@
-"""An S3 store of one's own (moto), and a proxy in front of it that makes trouble on request.
+"""An S3 store of one's own (moto or MinIO), and a proxy in front of it that makes trouble on request.
 
-Invariants: moto runs in a process of its own, on a port of its own; the proxy passes on every byte unless it was told
+Invariants: the store runs in a process of its own, on a port of its own; the proxy passes on every byte unless it was told
 otherwise; what it was told ends by itself after the number of requests that was given.
 """
 
+import contextlib
 import http.client
+import os
 import random
+import socket
 import subprocess
 import sys
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+from .broker import wait_for
 
 BUCKET = "lakes"
 KEYS = {"aws_access_key_id": "ring", "aws_secret_access_key": "ring-secret"}
@@ -44,6 +50,33 @@ class Moto:
         self.process.stdin.close()
         self.process.wait(20)
         self.process.stdout.close()
+
+
+class Minio:
+    """A real server, which needs a fraction of moto's processor time. It knows one key, so brokers get that of readers."""
+
+    def __init__(self, program: str, folder: Path) -> None:
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            self.port = free.getsockname()[1]
+        user, password = READER.values()
+        self.settings = [f"lake.s3.access.key.id={user}", f"lake.s3.secret.access.key={password}"]
+        (folder / BUCKET).mkdir(parents=True)
+        own = {"MINIO_ROOT_USER": user, "MINIO_ROOT_PASSWORD": password, "MINIO_BROWSER": "off", "MINIO_UPDATE": "off"}
+        command = [program, "server", "--quiet", "--address", f"127.0.0.1:{self.port}", str(folder)]
+        self.process = subprocess.Popen(command, env={**os.environ, **own, "HOME": str(folder.parent)}, stdout=subprocess.DEVNULL)
+        wait_for("MinIO to be ready", self.is_ready)
+
+    def is_ready(self) -> bool:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=5)) as c:
+            try:
+                c.request("GET", "/minio/health/cluster")
+                return c.getresponse().status == 200
+            except OSError:
+                return False
+
+    def stop(self) -> None:
+        self.process.kill()
+        self.process.wait()
 
 
 def client(port):
