@@ -262,6 +262,8 @@ fn dispatch_probe(b: &Arc<Broker>, h: Head, r: &mut Reader<'_>) -> Result<Step, 
         }),
         57 => slow(b, h, r, k57_update_features::handle, |q| q.feature_updates.len()),
         64 => slow(b, h, r, k64_unregister_broker::handle, |_| 0),
+        80 => slow(b, h, r, k80_add_raft_voter::handle, |_| 0),
+        81 => slow(b, h, r, k81_remove_raft_voter::handle, |_| 0),
         other => Err(format!("API key {other} has no handler")),
     }
 }

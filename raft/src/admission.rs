@@ -1,15 +1,15 @@
 //! Changes Raft's membership as `members` decides: on the leader, one change at a time.
 
-use crate::command::Command;
+use crate::command::{Command, Outcome};
 use crate::members::{self, Applicant, Change, Health, Member};
 use crate::node::Node;
 use crate::peers::message::{Answer, Request};
 use crate::peers::wire::pause;
 use crate::peers::{ALIVE_MS, ANSWER_MS};
-use crate::propose;
 use crate::types::{Membership, NodeId, StoredMembership, Vote, end_of};
+use crate::{propose, votes};
 use openraft::ChangeMembers;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A learner that lacks more entries than this gets no vote yet.
@@ -24,13 +24,19 @@ pub async fn ask(node: &Arc<Node>, applicant: Applicant) -> Answer {
     }
 }
 
+/// An entry of nothing: once it is committed, this node is known to lead and to have the newest membership.
+async fn confirm_lead(node: &Arc<Node>) -> Result<(), Answer> {
+    match propose::append(node.clone(), Command::Many(Vec::new())).await.await {
+        Answer::Applied { .. } => Ok(()),
+        failed => Err(failed),
+    }
+}
+
 /// The leader's side.
 pub async fn admit(node: &Arc<Node>, applicant: Applicant) -> Answer {
     let _changing = node.changing.lock().await;
-    // An entry of nothing: once it is committed, this node is known to lead and to have the newest membership.
-    match propose::append(node.clone(), Command::Many(Vec::new())).await.await {
-        Answer::Applied { .. } => {}
-        failed => return failed,
+    if let Err(failed) = confirm_lead(node).await {
+        return failed;
     }
     let stored = node.peers.applied.borrow().members.clone();
     let before = stored.membership();
@@ -62,6 +68,34 @@ pub async fn admit(node: &Arc<Node>, applicant: Applicant) -> Answer {
         tracing::info!("broker {} ({}) joins the cluster{how}", broker.0, applicant.address);
     }
     Answer::Admitted { broker, end: node.applied_end() }
+}
+
+/// The leader's side of an operator's wish that `disk` votes, or does not.
+pub async fn exchange_vote(node: &Arc<Node>, disk: NodeId, is_to_vote: bool) -> Answer {
+    let _changing = node.changing.lock().await;
+    if let Err(failed) = confirm_lead(node).await {
+        return failed;
+    }
+    let (members, vote, now) = (node.members(), node.peers.log.vote(), node.peers.now());
+    // Of two that ail, one that is down goes before one that is only behind.
+    let health = |d| match health(node, &members, vote, now, d) {
+        Health::Unfit if node.peers.with(d, |p, now| !p.is_alive(now)) => Health::GivenUp,
+        other => other,
+    };
+    match votes::exchange(members.membership(), disk, is_to_vote, health) {
+        Ok(voters) => match set_voters(node, voters).await {
+            Ok(()) => Answer::Applied { outcome: Outcome::Many(Vec::new()), end: node.applied_end() },
+            Err(why) => Answer::Unknown(why),
+        },
+        Err(why) => Answer::NoExchange(why),
+    }
+}
+
+async fn set_voters(node: &Node, voters: BTreeSet<NodeId>) -> Result<(), String> {
+    let mut names: Vec<String> = voters.iter().map(|v| node.name(*v)).collect();
+    names.sort();
+    let changed = change(node, ChangeMembers::ReplaceAllVoters(voters)).await;
+    changed.inspect(|()| tracing::info!("the voters for metadata are now {}", names.join(", ")))
 }
 
 async fn change(node: &Node, change: ChangeMembers<NodeId, Member>) -> Result<(), String> {
@@ -134,12 +168,7 @@ pub fn is_settled(node: &Node) -> bool {
 async fn carry_out(node: &Node, planned: Change) {
     let changed = match planned {
         Change::Forget(disk) => change(node, ChangeMembers::RemoveNodes([disk].into())).await,
-        Change::Voters(voters) => {
-            let mut names: Vec<String> = voters.iter().map(|v| node.name(*v)).collect();
-            names.sort();
-            let changed = change(node, ChangeMembers::ReplaceAllVoters(voters)).await;
-            changed.inspect(|()| tracing::info!("the voters for metadata are now {}", names.join(", ")))
-        }
+        Change::Voters(voters) => set_voters(node, voters).await,
     };
     if let Err(why) = changed {
         tracing::debug!("the change of voters is tried again: {why}");

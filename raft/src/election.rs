@@ -21,7 +21,8 @@ fn last_leader(node: &Node) -> (Option<NodeId>, bool) {
 
 pub fn encourages(node: &Node, asker: Option<LogId>) -> bool {
     let (is_gone, own) = (last_leader(node).1, node.peers.log.last());
-    node.claim().is_none() && node.campaign.lock().encourages(node.peers.now(), is_gone, own, asker)
+    let is_free = node.claim().is_none() && !members::is_last_voter(node.members().membership(), node.disk);
+    is_free && node.campaign.lock().encourages(node.peers.now(), is_gone, own, asker)
 }
 
 pub async fn vote(node: &Node, request: VoteRequest<NodeId>) -> Answer {

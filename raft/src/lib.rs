@@ -31,6 +31,7 @@ mod state_store;
 mod succession;
 mod sums;
 mod types;
+mod votes;
 
 pub use command::*;
 pub use folder::sync_names;
@@ -45,6 +46,7 @@ pub use recover::{Recovered, recover};
 pub use security::{Acl, AclSettings, AclWish, CLUSTER_NAME, Kind, Op, Security, SecurityChange};
 pub use shared_lake::{LakeSharing, SharedLake, WriterTerm};
 pub use start::{Cluster, Start, Times};
+pub use votes::NoExchange;
 
 // By path, because the simulator's package depends on this crate.
 #[cfg(test)]

@@ -49,6 +49,12 @@ pub fn of_majority<T: Ord + Default>(members: &Membership, value: impl Fn(NodeId
     members.get_joint_config().iter().map(of_set).min().unwrap_or_default()
 }
 
+/// True while the only voter gives its vote away. It must lead until that is done: if another one stood meanwhile, it could be left
+/// with the longer log and no vote, and nobody could be elected any more.
+pub fn is_last_voter(members: &Membership, disk: NodeId) -> bool {
+    matches!(members.get_joint_config().as_slice(), [old, new] if old.iter().eq([&disk]) && !new.contains(&disk))
+}
+
 /// A disk asks for its place: once while it is empty, and at each start.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Applicant {
@@ -129,6 +135,20 @@ pub enum Change {
     Forget(NodeId),
 }
 
+/// Those who could take a vote, in the order of their `node.id`.
+pub fn fit_learners(
+    members: &Membership,
+    voters: &BTreeSet<NodeId>,
+    health: impl Fn(NodeId) -> Health,
+) -> Vec<NodeId> {
+    let mut fit: Vec<_> = present(members)
+        .filter(|(disk, _)| !voters.contains(disk) && health(*disk) == Health::Fit)
+        .map(|(disk, m)| (m.broker, disk))
+        .collect();
+    fit.sort();
+    fit.into_iter().map(|(_, disk)| disk).collect()
+}
+
 /// The next change, if one is due. The leader loses its vote only if it is leaving.
 pub fn plan(members: &Membership, health: impl Fn(NodeId) -> Health) -> Option<Change> {
     let (voters, former) = members.get_joint_config().split_last()?;
@@ -141,18 +161,14 @@ pub fn plan(members: &Membership, health: impl Fn(NodeId) -> Health) -> Option<C
     if let Some(disk) = members.learner_ids().find(is_out) {
         return Some(Change::Forget(disk));
     }
-    let mut fit: Vec<_> = present(members)
-        .filter(|(disk, _)| !voters.contains(disk) && health(*disk) == Health::Fit)
-        .map(|(disk, m)| (m.broker, disk))
-        .collect();
-    fit.sort();
+    let fit = fit_learners(members, voters, &health);
     let is_leaving = |disk: &NodeId| matches!(health(*disk), Health::Leaving { .. });
     if voters.iter().any(is_leaving) {
         let left = present(members).filter(|(disk, _)| !is_leaving(disk)).count();
         let wanted = voters.len().min(left.checked_sub(1 - left % 2)?);
         let mut all: Vec<NodeId> = voters.iter().copied().filter(|v| !is_leaving(v)).collect();
         all.sort_by_key(|v| health(*v));
-        all.extend(fit.iter().map(|(_, disk)| *disk));
+        all.extend(fit);
         let chosen = all.get(..wanted)?;
         let able = chosen.iter().filter(|v| health(**v) <= Health::Fit).count();
         return (able > wanted / 2).then(|| Change::Voters(chosen.iter().copied().collect()));
@@ -164,7 +180,7 @@ pub fn plan(members: &Membership, health: impl Fn(NodeId) -> Health) -> Option<C
         None if voters.len() < 5 => fit.get(..2)?,
         None => return None,
     };
-    Some(Change::Voters(staying.chain(coming.iter().map(|(_, disk)| *disk)).collect()))
+    Some(Change::Voters(staying.chain(coming.iter().copied()).collect()))
 }
 
 #[cfg(test)]
@@ -187,7 +203,7 @@ pub mod tests {
         Some(Change::Voters(all.iter().copied().collect()))
     }
 
-    fn but(disk: NodeId, health: Health) -> impl Fn(NodeId) -> Health {
+    pub fn but(disk: NodeId, health: Health) -> impl Fn(NodeId) -> Health {
         move |d| if d == disk { health } else { Health::Fit }
     }
 
@@ -240,6 +256,16 @@ pub mod tests {
         assert!(!of_majority(&joint, |d| d == 1));
         assert!(!of_majority(&Membership::default(), |_| true));
         assert_eq!(plan(&joint, |_| Health::Unfit), voters(&[1, 2, 3]));
+    }
+
+    #[test]
+    fn the_only_voter_is_the_last_one_while_it_hands_over() {
+        let last =
+            |voters: &[&[NodeId]]| [1, 2].map(|disk| is_last_voter(&members(voters, &[1, 2, 3]), disk));
+        assert_eq!(last(&[&[1], &[2]]), [true, false]);
+        for others in [&[&[1][..]][..], &[&[1], &[1, 2, 3]], &[&[1, 2, 3], &[3]]] {
+            assert_eq!(last(others), [false, false], "{others:?}");
+        }
     }
 
     #[test]

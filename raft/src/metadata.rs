@@ -7,12 +7,14 @@ use crate::command::{Command, Outcome};
 use crate::image::Image;
 use crate::members;
 use crate::node::Node;
+use crate::peers::message::Answer;
 use crate::peers::wire::{self, Tcp, pause};
 use crate::peers::{ANSWER_MS, Peers};
 use crate::propose::{self, Asked, Proposal};
 use crate::start::{self, Cluster, Start};
 use crate::succession;
 use crate::types::{Boxed, NodeId, end_of};
+use crate::votes::NoExchange;
 use protocol::ids::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -166,6 +168,21 @@ impl Metadata {
                 ));
             }
             node.images.reach(end).await.then_some(outcome).ok_or_else(ended)
+        })
+    }
+
+    /// Gives the member `disk` a vote, or takes it, in exchange with another one (`votes`). It returns when that is committed,
+    /// with the waits of `propose`. The caller must have seen `MOVES_LEVEL`, because an older leader cannot read the request.
+    pub fn exchange_vote(
+        &self,
+        disk: u64,
+        is_to_vote: bool,
+    ) -> Boxed<'_, Result<Result<(), NoExchange>, MetadataError>> {
+        Box::pin(async move {
+            match propose::exchange_vote(&self.node, disk, is_to_vote).await {
+                Answer::NoExchange(why) => Ok(Err(why)),
+                other => propose::result(&self.node, other).map(|_| Ok(())),
+            }
         })
     }
 

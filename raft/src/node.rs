@@ -210,10 +210,23 @@ impl Node {
         }
     }
 
+    /// An operator took it. openraft would let a learner lead on, so this one falls silent, and the voters elect another. A leader
+    /// that is decommissioned hands over when it stops.
+    fn has_lost_vote(&self) -> bool {
+        let applied = self.peers.applied.borrow();
+        let is_learner = |m: &StoredMembership| m.membership().learner_ids().any(|l| l == self.disk);
+        is_learner(&applied.members)
+            && is_learner(&self.members())
+            && !applied.image.removed.contains(&self.disk)
+    }
+
     /// If Raft takes this node for the leader and a majority answers it: since when, and when a majority last followed.
     fn reign(&self) -> Option<(Reign, Option<u64>)> {
         let reign =
             Some(*self.reign.lock()).filter(|r| r.vote.committed && r.vote == self.peers.log.vote())?;
+        if self.has_lost_vote() {
+            return None;
+        }
         let followed = |disk| match disk == self.disk {
             true => Some(Some(self.peers.now())),
             false => self.peers.with(disk, |p, now| {

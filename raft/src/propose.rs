@@ -4,6 +4,7 @@
 //! repeated is refused although it was applied; commands that wait while an entry is on its way share the next one, in their
 //! order.
 
+use crate::admission;
 use crate::command::{Command, Outcome};
 use crate::metadata::MetadataError;
 use crate::node::Node;
@@ -111,17 +112,42 @@ async fn commit(node: &Arc<Node>, entry: Command, deadline: u64) -> Answer {
     if node.is_alone() {
         return append(node.clone(), entry).await.await;
     }
-    while let Some(leader) = leader(node, deadline).await {
-        let answer = match leader == node.disk {
+    let entry = &entry;
+    at_leader(node, deadline, |leader| async move {
+        match leader == node.disk {
             true => append(node.clone(), entry.clone()).await.await,
             false => forward(node, leader, Request::Propose(Box::new(entry.clone()))).await,
-        };
+        }
+    })
+    .await
+}
+
+/// Calls `ask` with each leader that is heard of, until one takes the request.
+async fn at_leader<F: Future<Output = Answer>>(
+    node: &Node,
+    deadline: u64,
+    ask: impl Fn(NodeId) -> F,
+) -> Answer {
+    while let Some(leader) = leader(node, deadline).await {
+        let answer = ask(leader).await;
         if !matches!(answer, Answer::NotTaken) || node.peers.now() >= deadline {
             return answer;
         }
         pause(20).await;
     }
     Answer::NotTaken
+}
+
+/// Takes an operator's wish about a vote to the leader. It is sent again only while nobody took it, as a command is.
+pub async fn exchange_vote(node: &Arc<Node>, disk: NodeId, is_to_vote: bool) -> Answer {
+    let deadline = node.peers.now() + LEADER_MS;
+    at_leader(node, deadline, |leader| async move {
+        match leader == node.disk {
+            true => admission::exchange_vote(node, disk, is_to_vote).await,
+            false => forward(node, leader, Request::ExchangeVote { disk, is_to_vote }).await,
+        }
+    })
+    .await
 }
 
 /// Asks the leader, and gives up when another one leads: the old one may be frozen, and other commands wait.

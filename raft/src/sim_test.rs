@@ -215,6 +215,29 @@ fn who_is_cut_off_loses_its_lease_and_keeps_its_term() {
 }
 
 #[test]
+fn an_operator_takes_the_vote_of_the_leader_and_another_one_leads() {
+    for (size, voters) in [(2, 1), (4, 3), (6, 5)] {
+        let mut w = World::new(size as u64, size);
+        w.run(voters);
+        w.await_voters(&Vec::from_iter(0..voters));
+        w.run(size);
+        w.settle();
+        let leader = w.leader();
+        let (disk, asked) = (w.metadata(leader).unwrap().node.disk, w.metadata(voters).unwrap());
+        w.until("the learner is fit", |w| {
+            w.runtime.block_on(asked.exchange_vote(disk, false)).unwrap().is_ok()
+        });
+        w.await_voters(&Vec::from_iter((0..size).filter(|n| *n != leader)));
+        w.until("another one leads", |w| w.leader() != leader);
+        w.settle();
+        let again = [false, true]
+            .map(|is_to_vote| w.runtime.block_on(asked.exchange_vote(disk, is_to_vote)).unwrap());
+        assert_eq!(again[0], Err(crate::NoExchange::IsLearner));
+        assert!(again[1].is_err(), "all voters are well");
+    }
+}
+
+#[test]
 fn a_proposal_whose_answer_is_lost_is_unknown_and_not_repeated() {
     let mut w = three(5);
     let leader = w.leader();

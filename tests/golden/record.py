@@ -41,7 +41,7 @@ NAMES = {
     17: "sasl_handshake", 29: "describe_acls", 30: "create_acls", 31: "delete_acls", 34: "alter_replica_log_dirs",
     43: "elect_leaders", 45: "alter_partition_reassignments", 46: "list_partition_reassignments",
     48: "describe_client_quotas", 50: "describe_user_scram_credentials", 51: "alter_user_scram_credentials",
-    57: "update_features", 64: "unregister_broker",
+    57: "update_features", 64: "unregister_broker", 80: "add_raft_voter", 81: "remove_raft_voter",
     68: "consumer_group_heartbeat", 69: "consumer_group_describe", 74: "list_config_resources", 75: "describe_topic_partitions",
 }  # fmt: skip
 
@@ -351,6 +351,14 @@ def calls_java_probes(address, topic, run_class, log_dir):
     tool("kafka.admin.ConfigCommand", "--describe", "--entity-type", "users")
     unregister = [run_class, "org.apache.kafka.tools.ClusterTool", "unregister", "--bootstrap-server", address, "--id", "77"]
     subprocess.run(unregister, capture_output=True, timeout=90, check=False)
+    quorum = [run_class, "org.apache.kafka.tools.MetadataQuorumCommand", "--bootstrap-server", address]
+    remove = ["remove-controller", "--controller-id", "1", "--controller-directory-id", "A" * 22]
+    subprocess.run([*quorum, *remove], capture_output=True, timeout=90, check=False)
+    with tempfile.TemporaryDirectory() as folder:
+        (Path(folder) / "meta.properties").write_text(f"version=1\ncluster.id=c\nnode.id=1\ndirectory.id={'A' * 22}\n")
+        config, listener = Path(folder) / "config", "controller.listener.names=C\nlisteners=C://127.0.0.1:9093"
+        config.write_text(f"process.roles=controller\nnode.id=1\nmetadata.log.dir={folder}\n{listener}\n")
+        subprocess.run([*quorum, "--command-config", config, "add-controller"], capture_output=True, timeout=90, check=False)
     tool("FeatureCommand", "upgrade", "--feature", "transaction.version=2")
     with tempfile.NamedTemporaryFile("w", suffix=".properties") as f:
         login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=a password=b;"

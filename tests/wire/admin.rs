@@ -433,6 +433,8 @@ fn nothing_at_all() {
         69: k69_consumer_group_describe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse,
         74: k74_list_config_resources ListConfigResourcesRequest ListConfigResourcesResponse,
         75: k75_describe_topic_partitions DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse,
+        80: k80_add_raft_voter AddRaftVoterRequest AddRaftVoterResponse,
+        81: k81_remove_raft_voter RemoveRaftVoterRequest RemoveRaftVoterResponse,
     );
     // acks=0 has no answer, and a replica id of 0 is a broker's.
     let q = k00_produce::ProduceRequest { acks: -1, ..Default::default() };

@@ -317,6 +317,12 @@ fn probe_body(key: i16, v: i16) -> Option<Bytes> {
             ..Default::default()
         }),
         64 => of!(k64_unregister_broker::UnregisterBrokerRequest { broker_id: 77 }),
+        80 => of!(k80_add_raft_voter::AddRaftVoterRequest {
+            voter_id: 1,
+            listeners: vec![Default::default()],
+            ..Default::default()
+        }),
+        81 => of!(k81_remove_raft_voter::RemoveRaftVoterRequest { voter_id: 1, ..Default::default() }),
         _ => None,
     }
 }

@@ -34,7 +34,7 @@ pub const fn needs(key: i16) -> Option<&'static [(Op, Kind)]> {
         27 => &[(Alter, Cluster), (ClusterAction, Cluster)],
         28 => &[(Write, TransactionalId), (Read, Group), (Read, Topic)],
         29 | 35 | 46 | 50 | 55 | 60 => &[(Describe, Cluster)],
-        30 | 31 | 34 | 43 | 45 | 51 | 57 | 64 => &[(Alter, Cluster)],
+        30 | 31 | 34 | 43 | 45 | 51 | 57 | 64 | 80 | 81 => &[(Alter, Cluster)],
         32 => &[(DescribeConfigs, Topic), (DescribeConfigs, Group), (DescribeConfigs, Cluster)],
         33 | 44 => &[(AlterConfigs, Topic), (AlterConfigs, Group), (AlterConfigs, Cluster)],
         37 => &[(Alter, Topic)],
@@ -50,7 +50,7 @@ pub const fn needs(key: i16) -> Option<&'static [(Op, Kind)]> {
 
 /// Whether the API is an administrator's, whose changes the audit log must have.
 pub const fn administers(key: i16) -> bool {
-    matches!(key, 19..=21 | 27 | 30 | 31 | 33 | 37 | 42..=45 | 47 | 51 | 64)
+    matches!(key, 19..=21 | 27 | 30 | 31 | 33 | 37 | 42..=45 | 47 | 51 | 64 | 80 | 81)
 }
 
 const _: () = {

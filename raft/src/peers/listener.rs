@@ -200,6 +200,9 @@ async fn begin(node: Arc<Node>, other: &Hello, request: Request) -> Boxed<'stati
         Request::Vote(vote) => Box::pin(async move { election::vote(&node, vote).await }),
         Request::Propose(command) => propose::append(node, *command).await,
         Request::Admit(applicant) => Box::pin(async move { admission::admit(&node, applicant).await }),
+        Request::ExchangeVote { disk, is_to_vote } => {
+            Box::pin(async move { admission::exchange_vote(&node, disk, is_to_vote).await })
+        }
         Request::Outdated => {
             node.peers.expel(Denial::Outdated.by(&other.address));
             at_once(Answer::Heard)

@@ -4,6 +4,7 @@ use super::hello::Denial;
 use crate::command::{Command, Outcome};
 use crate::members::Applicant;
 use crate::types::{LogId, NodeId, TypeConfig, Vote};
+use crate::votes::NoExchange;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,11 @@ pub enum Request {
     Vote(VoteRequest<NodeId>),
     Propose(Box<Command>),
     Admit(Applicant),
+    /// Only from `MOVES_LEVEL` on.
+    ExchangeVote {
+        disk: NodeId,
+        is_to_vote: bool,
+    },
     /// The receiver has lost entries that it had acknowledged.
     Outdated,
 }
@@ -52,6 +58,7 @@ pub enum Answer {
         end: u64,
     },
     Denied(Denial),
+    NoExchange(NoExchange),
     /// It is certain that nothing came of the request, nor will.
     NotTaken,
     /// Anything may come of it.

@@ -1,9 +1,11 @@
 """Kafka's tools for clusters, unmodified, on four brokers: reassignments with throttles, elections, the quorum, unregistering."""
 
+import base64
 import contextlib
 import json
 import random
 import re
+import uuid
 from collections.abc import Iterator
 
 from confluent_kafka import Producer
@@ -164,10 +166,49 @@ def check_members(o: Operator, observers: list[int]) -> None:
     wait_for(lambda: f"{roles} without lag: {replication()}", lambda: replication() == {n: ("0", r) for n, r in roles.items()})
 
 
+def exchange_votes(o: Operator) -> None:
+    """The controller loses its vote to broker 4, and gets it back when that one is down."""
+    quorum, old = T + "MetadataQuorumCommand", o.cluster.statuses()[1]["controller"]
+    meta, fourth = (o.cluster.brokers[old - 1].data / "raft/meta.properties").read_text(), o.cluster.brokers[3]
+    dashed = re.findall(r"directory.id=(.*)", meta)[0]
+    directory = base64.urlsafe_b64encode(uuid.UUID(dashed).bytes).decode().rstrip("=")
+    # As in docs/CLUSTER.md.
+    folder = o.context.work / "voter"
+    folder.mkdir()
+    (folder / "meta.properties").write_text(meta.replace(dashed, "A" * 22))
+    config = folder / "controller.properties"
+    listener = "controller.listener.names=CONTROLLER\nlisteners=CONTROLLER://127.0.0.1:9093"
+    config.write_text(f"process.roles=controller\nnode.id={old}\nmetadata.log.dir={folder}\n{listener}\n")
+    add = (quorum, "--command-config", str(config), "add-controller")
+
+    def remove(node: int, code: int) -> str:
+        return o.run(quorum, "remove-controller", f"--controller-id={node}", f"--controller-directory-id={directory}", code=code)
+
+    def voters() -> set[int]:
+        return {b["id"] for b in o.cluster.status(o.cluster.brokers[1])["brokers"] if b["role"] != "learner"}
+
+    o.run(*add, code=1)
+    has(o.context.last_error, "DuplicateVoterException", f"broker {old} votes already")
+    remove(old % 3 + 1, 1)
+    has(o.context.last_error, "VoterNotFoundException", "has no directory")
+    has(remove(old, 0), "Removed", f"controller {old} with directory id {directory}")
+    wait_for("another controller", lambda: {s["controller"] for s in o.cluster.statuses()}.isdisjoint({old, None}))
+    same(voters(), {1, 2, 3, 4} - {old})
+    o.run(*add, code=1)
+    has(o.context.last_error, "all voters are well")
+    fourth.kill()
+    o.create("counted", [1, 2, 3])
+    has(o.run(*add), f"Added controller {old}")
+    wait_for("the old voters", lambda: voters() == {1, 2, 3})
+    fourth.start()
+    o.cluster.wait_whole()
+
+
 @case("tools: kafka-leader-election, -metadata-quorum, -cluster on a cluster", needs=["java"], limit=180)
 def members(context: Context) -> None:
     with four_brokers(context) as o:
         check_members(o, observers=[4])
+        exchange_votes(o)
         elect(o)
         same(o.cluster_tool("unregister", "--id", "4"), "Broker 4 is no longer registered.\n")
         assert o.cluster.brokers[3].process.wait(60) == 0

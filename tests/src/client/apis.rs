@@ -74,4 +74,6 @@ requests! {
     69 v 1 in k69_consumer_group_describe: ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse;
     74 v 1 in k74_list_config_resources: ListConfigResourcesRequest => ListConfigResourcesResponse;
     75 v 0 in k75_describe_topic_partitions: DescribeTopicPartitionsRequest => DescribeTopicPartitionsResponse;
+    80 v 1 in k80_add_raft_voter: AddRaftVoterRequest => AddRaftVoterResponse;
+    81 v 0 in k81_remove_raft_voter: RemoveRaftVoterRequest => RemoveRaftVoterResponse;
 }

@@ -437,6 +437,22 @@ fn cluster() -> Vec<Row> {
         .needs(Alter, Cluster)
         .on(Nothing)
         .answered(102),
+        Row::new("in another cluster", |_| k80_add_raft_voter::AddRaftVoterRequest {
+            cluster_id: Some("other".into()),
+            timeout_ms: 30_000,
+            ack_when_committed: true,
+            ..Default::default()
+        })
+        .needs(Alter, Cluster)
+        .on(Nothing)
+        .answered(104),
+        Row::new("in another cluster", |_| k81_remove_raft_voter::RemoveRaftVoterRequest {
+            cluster_id: Some("other".into()),
+            ..Default::default()
+        })
+        .needs(Alter, Cluster)
+        .on(Nothing)
+        .answered(104),
         Row::new("with its operations", brokers).on(Nothing),
     ]
 }
