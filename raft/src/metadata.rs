@@ -181,7 +181,12 @@ impl Metadata {
         Box::pin(async move {
             match propose::exchange_vote(&self.node, disk, is_to_vote).await {
                 Answer::NoExchange(why) => Ok(Err(why)),
-                other => propose::result(&self.node, other).map(|_| Ok(())),
+                other => {
+                    let (_, end) = propose::result(&self.node, other)?;
+                    // So that this broker's next answer shows it. It is committed, whether or not it arrives in time.
+                    self.node.peers.until(ANSWER_MS, || self.node.applied_end() >= end).await;
+                    Ok(Ok(()))
+                }
             }
         })
     }

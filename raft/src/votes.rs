@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 /// Why the voters stay as they are. The text follows "broker N".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum NoExchange {
-    #[error("is no member of this cluster: start it with --join first")]
+    #[error("is no member of this cluster: `lipno cluster status` names them")]
     NoMember,
     #[error("votes already")]
     IsVoter,
@@ -24,8 +24,8 @@ pub enum NoExchange {
     )]
     NoVacancy,
     #[error(
-        "keeps its vote, because no learner is ready to take it and the number of voters must stay odd: add a broker first, \
-         or decommission this one"
+        "keeps its vote, because the number of voters must stay odd and no learner is up and has the metadata: start a learner \
+         that is down, or add a broker"
     )]
     NoHeir,
     #[error("stays as it is while the voters change: try again")]

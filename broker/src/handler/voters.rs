@@ -36,7 +36,8 @@ async fn exchange(broker: &Broker, named: &Named<'_>, is_to_vote: bool) -> Resul
     let disk = member.ok_or_else(|| refused(id, NoExchange::NoMember))?.raft_node;
     let is_log_dir = image.brokers.get(&id).is_some_and(|b| b.log_dirs.contains(&directory));
     if directory != Uuid::default() && raft::raft_node(directory) != disk && !is_log_dir {
-        return Err((ErrorCode::VOTER_NOT_FOUND, format!("broker {} has no directory {directory}", id.0)));
+        let why = format!("broker {} has no directory with this id; {} stands for any", id.0, "A".repeat(22));
+        return Err((ErrorCode::VOTER_NOT_FOUND, why));
     }
     if image.level < raft::MOVES_LEVEL && !broker.metadata.is_alone() {
         let why = "voters are exchanged only once every broker has this release and none sets level.max";
