@@ -1,7 +1,7 @@
 """The lake of three brokers: each dies at every named step, under load; no row is lost or twice.
 
 `LAKE_KILLS` sets how many deaths at a step each campaign has. Without it, each step has one; with --full there are 500.
-`LAKE_MINIO` names a MinIO program for the campaign on S3, which takes hours with moto.
+`LAKE_MINIO` names a MinIO program for the campaign on S3, which is slow with moto.
 """
 
 import contextlib
@@ -34,6 +34,8 @@ SETTINGS = [
     "lake.upkeep.interval.ms=1000",
 ]
 WIDENED = 20
+# Deaths in one cluster. Each commit and each `verify` costs more as the table grows, so one long round would take hours.
+ROUND = 6 * len(STEPS)
 KILLS = int(os.environ.get("LAKE_KILLS", "0"))
 
 
@@ -118,8 +120,8 @@ def check_columns(broker, sent):
     assert list(found) == list(wanted.values()), (found, wanted)
 
 
-def campaign(context, on, replicas):
-    kills, r = KILLS or (500 if context.full else len(STEPS)), random.Random(7)
+def one_round(context, on, replicas, kills, r):
+    """So many deaths in a new cluster; the rows of its table."""
     with world(context, on, os.environ.get("LAKE_MINIO")) as (cluster, _):
         admin = AdminClient({"bootstrap.servers": cluster.bootstrap, "logger": logger("librdkafka")})
         admin.create_topics([NewTopic(TOPIC, PARTITIONS, replicas)])[TOPIC].result(30)
@@ -145,7 +147,13 @@ def campaign(context, on, replicas):
         check_columns(cluster.brokers[0], load.sent)
         for broker in cluster.brokers[1:]:
             assert broker.lake_command("verify", TOPIC)["ok"]
-        context.note(f"{kills} kills at steps, {rows:,} rows")
+        return rows
+
+
+def campaign(context, on, replicas):
+    kills, r = KILLS or (500 if context.full else len(STEPS)), random.Random(7)
+    rows = sum(one_round(context, on, replicas, min(ROUND, kills - done), r) for done in range(0, kills, ROUND))
+    context.note(f"{kills} kills at steps, {rows:,} rows")
 
 
 def limits():
