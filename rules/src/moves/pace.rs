@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 /// What was not used counts for so long, so that the time of a sync is made up for, but a pause brings no flood.
 const SAVED_MS: i64 = 100;
 /// One fetch takes the bytes of the first time, and up to those of the second to make up for a delay. Acknowledgements of other
-/// partitions wait for the disk while such a piece is synced, so it is small.
-const FETCH_MS: (i128, i128) = (4, 20);
+/// partitions wait for the disk while such a piece is synced, so it is small. At the default pace it is twice the journal's
+/// `RUN_MAX`, because a piece below that would be written twice and stay in the page cache.
+const FETCH_MS: (i128, i128) = (8, 20);
 
 /// A bound on bytes per second.
 #[derive(Clone, Copy, Debug, Default)]
@@ -127,7 +128,7 @@ mod tests {
         pace.count(1_100, 60_000);
         assert_eq!(pace.room(60_000), Err(1_000));
         pace.set(Some(100_000), 60_000);
-        assert_eq!((pace.room(60_000), pace.room(60_010)), (Err(10), Ok(400)));
+        assert_eq!((pace.room(60_000), pace.room(60_010)), (Err(10), Ok(800)));
         assert_eq!((pace.room(60_020), pace.room(61_000)), (Ok(1_000), Ok(2_000)));
         pace.set(Some(0), 61_000);
         assert_eq!(pace.room(i64::MAX), Err(i64::MAX));
