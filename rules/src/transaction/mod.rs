@@ -297,6 +297,12 @@ impl<T> Transactions<T> {
         };
         match e.txn.add(*who, partitions, version, now.wall_ms) {
             Ok(Next::Write(next)) => self.append(id, Some(next), After::Added(token, count), out),
+            // A client names a partition once a transaction. So this may be its next one, begun at a coordinator that replaced
+            // this one, and only an append can tell.
+            Ok(_) if *how == Added::Client => {
+                let same = e.txn.clone();
+                self.append(id, Some(same), After::Added(token, count), out)
+            }
             Ok(_) => out.push(Effect::Reply(token, Reply::Added(vec![ErrorCode::NONE; count]))),
             Err(code) => out.push(Effect::Reply(token, request.refused(code))),
         }

@@ -445,3 +445,14 @@ fn a_transaction_whose_last_record_is_refused_is_completed_later() {
     r.finish(STORED);
     assert_eq!(shown(&mut r), Some((TxnState::CompleteCommit, 0)));
 }
+
+#[test]
+fn a_client_that_adds_a_partition_again_hears_nothing_from_a_replaced_coordinator() {
+    let mut r = Rig::open();
+    r.add(3, "a", (7, 0), Added::Implicit);
+    assert_eq!(r.replies().len(), 1, "a broker's question needs no append");
+    r.add(4, "a", (7, 0), Added::Client);
+    assert_eq!(r.replies(), []);
+    r.finish(Outcome::Refused(ErrorCode::NOT_COORDINATOR));
+    assert_eq!(r.replies(), [(4, format!("{:?}", Reply::Added(vec![ErrorCode::NOT_COORDINATOR; 2])))]);
+}
