@@ -148,7 +148,15 @@ impl Client {
             let answers = p.produce(id, batches, wait_all, txn).await?;
             answers[0].map(|_| answers)
         };
-        Ok(self.call("Produce", To::Leader(id), produce).await?.iter().take_while(|a| a.is_ok()).count())
+        let leader = |image: &Image| image.partition(id).and_then(|p| p.led_by());
+        let was_replaced = leader(&self.image) != leader(&self.w.image());
+        match self.call("Produce", To::Leader(id), produce).await {
+            Ok(answers) => Ok(answers.iter().take_while(|a| a.is_ok()).count()),
+            // As in Kafka, a leader that does not know of its successor misses the batches that this one took. Client
+            // libraries do not go back to it (KIP-320); this client does, because that tests the other refusals.
+            Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER) if was_replaced => Err(NOT_LEADER),
+            Err(code) => Err(code),
+        }
     }
 
     /// False once the partition is deleted.
