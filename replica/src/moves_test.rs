@@ -5,8 +5,9 @@ use crate::rig_test::{Cluster, ID};
 use protocol::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::records::{BatchBuilder, Codec, NewRecord};
-use raft::{Command, Reassignment};
+use raft::{Command, LakeTable, Reassignment};
 use rules::partition::Ack;
+use std::sync::Arc;
 use storage::disk::write_all_at;
 use storage::{Disk, DiskFile, RealDisk};
 
@@ -239,4 +240,22 @@ fn records_that_a_newcomer_needs_from_disk_hold_no_response_up() {
     c.deliver(3, 1, &refused);
     c.connection(3, 1).session.is_resident = |_| true;
     c.converges_at(2);
+}
+
+#[test]
+fn an_only_replica_that_was_wiped_can_be_elected_after_any_number_of_starts() {
+    for starts in 1..=2 {
+        let mut c = Cluster::new();
+        c.move_to(&[3]);
+        c.settle();
+        let table = LakeTable { offsets: [(0, 1)].into(), ..LakeTable::default() };
+        c.image.lake.insert(ID.topic, Arc::new(table));
+        c.wipe(3);
+        (0..starts).for_each(|_| c.start(3));
+        assert!(c.isr().is_empty());
+        let partitions = vec![(ID, c.image.partition(ID).unwrap().leader_epoch)];
+        c.apply(Command::ElectLeaders { unclean: true, partitions });
+        assert_eq!(c.at(3).why_offline(), None, "after {starts} starts");
+        assert_eq!(*c.put(3, "b").lock(), Some(Ack::Stored { base_offset: 1 }));
+    }
 }

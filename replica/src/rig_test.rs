@@ -57,6 +57,8 @@ pub struct Cluster {
     pub nodes: BTreeMap<i32, Arc<Replicas<RealDisk, Flags>>>,
     connections: BTreeMap<(i32, i32), Connection>,
     starts: u8,
+    /// The Raft ids of brokers that have lost their first disk.
+    new_disks: BTreeMap<i32, u64>,
     temp: tempfile::TempDir,
 }
 
@@ -97,6 +99,7 @@ impl Cluster {
             nodes: BTreeMap::new(),
             connections: BTreeMap::new(),
             starts: 0,
+            new_disks: BTreeMap::new(),
             temp: tempfile::tempdir().unwrap(),
         };
         (1..=3).for_each(|n| c.start(n));
@@ -131,7 +134,8 @@ impl Cluster {
             replicas.open(self.now, &Arc::new(self.image.clone()), &config).is_err(),
             "the image is too old"
         );
-        let broker = Broker { incarnation, raft_node: n as u64, ..Broker::default() };
+        let raft_node = self.new_disks.get(&n).copied().unwrap_or(n as u64);
+        let broker = Broker { incarnation, raft_node, ..Broker::default() };
         self.apply(boot::register(&self.image, id, &broker));
         replicas.refuse_unknown(&self.image).unwrap();
         let found = replicas.open(self.now, &Arc::new(self.image.clone()), &config).unwrap();
@@ -145,6 +149,13 @@ impl Cluster {
         if let Some(replicas) = self.nodes.remove(&n) {
             replicas.dirs()[0].abandon();
         }
+    }
+
+    /// Kills a broker; its next start finds an empty disk.
+    pub fn wipe(&mut self, n: i32) {
+        self.kill(n);
+        std::fs::remove_dir_all(self.temp.path().join(n.to_string())).unwrap();
+        self.new_disks.insert(n, 100 + u64::from(self.starts));
     }
 
     pub fn fence(&mut self, n: i32) {

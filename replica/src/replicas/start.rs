@@ -139,7 +139,9 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             let first = || (Arc::from(t.name.as_str()), Arc::new(ArcSwap::from_pointee(config_of(t))));
             let (topic, config) = shared.get_or_insert_with(first).clone();
             // A replica that was on a lost disk is reported as gone, and must be able to lead by an unclean election.
-            let is_lost = has_lost_dirs && !image.is_alone() && !at.is_listed && !at.has_folder;
+            // After the start that reported it, only the ISR tells of that.
+            let is_gone = has_lost_dirs || !p.isr.contains(&self.me);
+            let is_lost = is_gone && !image.is_alone() && !at.is_listed && !at.has_folder;
             let in_lake = lake
                 .and_then(|l| l.offsets.get(&index).copied())
                 .filter(|_| p.unclean_epoch.is_none() && !is_lost);
