@@ -193,6 +193,10 @@ def moves(context, java):
     ):
         wait_for("Kafka to answer", lambda: answers(port), 90)
         source, target = Cluster(old), Cluster(same.bootstrap)
+        # MirrorMaker would write to these as soon as it has made them. If Kafka refuses the first batch because it does not lead
+        # yet, and takes the second, the producer repeats the first until it times out, and no offset is translated meanwhile.
+        for name in ("same", "named"):
+            create(source.admin, f"mm2-offset-syncs.{name}.internal", 1, cleanup_policy="compact")
         for topic, config in CONFIGS.items():
             create(source.admin, topic, 2, **config)
             fill(old, topic, range(100), 2)

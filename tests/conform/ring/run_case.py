@@ -8,6 +8,13 @@ from pathlib import Path
 
 from . import case
 from .__main__ import load_cases
+from .java import complaints
+
+
+def last_complaints(folder: Path) -> str:
+    """What the case's programs logged last of trouble, because a CI keeps the output and not the folder."""
+    found = {log.name: complaints(log, [])[-8:] for log in sorted(folder.glob("*.log"))}
+    return "".join(f"{name}: {line[:300]}\n" for name, lines in found.items() for line in lines)
 
 
 def main(name, folder):
@@ -24,6 +31,7 @@ def main(name, folder):
         error = traceback.format_exc()
         warned = "\n".join(case.WARNINGS.lines[:20])
         error += f"\nwarnings of the client:\n{warned}" if warned else ""
+        error = last_complaints(folder) + error
     note = "; ".join(context.versions + context.notes)
     partial = folder / "result.part"
     partial.write_text(json.dumps({"error": error, "note": note}))
