@@ -15,6 +15,8 @@ pub mod session;
 #[cfg(test)]
 mod aside_test;
 #[cfg(test)]
+mod inherit_test;
+#[cfg(test)]
 mod moves_test;
 #[cfg(test)]
 mod replication_test;

@@ -78,6 +78,17 @@ impl Producer {
         }
     }
 
+    fn before(&self, start: i64) -> Producer {
+        let mut then = Producer { open_at: None, batches: Default::default(), len: 0, ..*self };
+        self.batches().iter().filter(|b| b.end_offset <= start).for_each(|b| then.push(*b));
+        // All that is remembered may yet be cut off. Then its first batch is due again, and nothing can be repeated.
+        if let Some(next) = self.batches().first().filter(|b| then.len == 0 && b.first_sequence > 0) {
+            let (base_offset, last_sequence) = (start - 1, next.first_sequence - 1);
+            then.push(Remembered { first_sequence: -1, last_sequence, base_offset, end_offset: start });
+        }
+        then
+    }
+
     fn last_sequence(&self) -> i32 {
         self.batches().last().map_or(-1, |b| b.last_sequence)
     }
@@ -227,6 +238,13 @@ impl Producers {
     pub fn last_offsets(&self) -> BTreeMap<i64, i64> {
         let last = |(id, p): (&i64, &Producer)| Some((*id, p.batches().last()?.end_offset - 1));
         self.by_id.iter().filter_map(last).collect()
+    }
+
+    /// The state for a replica whose log begins at `start`; it learns of later batches as it copies them. No transaction is
+    /// open in it, because this log's marker for one may never be committed.
+    pub fn before(&self, start: i64) -> Producers {
+        let by_id = self.by_id.iter().map(|(id, p)| (*id, p.before(start))).collect();
+        Producers { by_id, open: BTreeMap::new() }
     }
 
     /// Offset of the oldest open transaction.

@@ -239,3 +239,17 @@ fn the_state_from_before_transactions_is_read() {
     assert_eq!(p.check(&batch(8, 2, 5, 2), Origin::CLIENT), Ok(Verdict::Duplicate(repeat)));
     assert_eq!(p.check(&batch(8, 2, 7, 1), Origin::CLIENT), Ok(Verdict::New));
 }
+
+#[test]
+fn the_state_before_an_offset_knows_repeats_below_it_and_expects_what_lies_above() {
+    let mut p = Producers::default();
+    for i in 0..7 {
+        p.record(&batch(1, 0, i, 1), i64::from(i), 0);
+    }
+    let check = |start, sequence| p.before(start).check(&batch(1, 0, sequence, 1), Origin::CLIENT);
+    assert!(matches!(check(4, 3), Ok(Verdict::Duplicate(Remembered { base_offset: 3, .. }))));
+    assert_eq!(check(4, 4), Ok(Verdict::New));
+    assert_eq!(check(4, 5), Err(SequenceError::OutOfOrder { found: 5, expected: 4 }));
+    assert_eq!(check(2, 2), Ok(Verdict::New), "all five that are remembered lie above it");
+    assert_eq!(check(2, 3), Err(SequenceError::OutOfOrder { found: 3, expected: 2 }));
+}

@@ -4,13 +4,13 @@
 //! request; one that says "diverging" leads to a cut and to nothing else; what a leader compacted is copied from the
 //! beginning, because a tombstone or a marker may be gone whose records this log still has. Called by `fetcher`.
 
-use super::{Partition, State, Wake};
+use super::{Partition, State, Wake, inherit};
 use protocol::message::k01_fetch::request::FetchPartition;
 use protocol::message::k01_fetch::response::{PartitionData, SnapshotId};
 use protocol::{ErrorCode, Records};
 use rules::clock::Now;
 use rules::partition::{Aside, Repair, Role};
-use rules::producer::Aborted;
+use rules::producer::{Aborted, Producers};
 use std::sync::Arc;
 use storage::journal::RUN_MAX;
 use storage::replica::Batches;
@@ -24,6 +24,8 @@ const RETRY_MS: i64 = 200;
 #[derive(Debug, Default)]
 pub(super) struct Copying {
     pub repair: Option<Repair>,
+    /// The producers with which the planned reset begins.
+    pub inherited: Producers,
     /// It is offline, and a new copy of the leader's log would cure that.
     pub is_damaged: bool,
     /// The dir's thread has been asked for the repair, or to save the log start.
@@ -54,7 +56,7 @@ impl Copying {
     /// What an earlier leader said is void.
     pub fn begin_epoch(&mut self, role: Role, high_watermark: i64) {
         (self.repair, self.leader_start, self.compaction, self.needs_file) = (None, None, None, false);
-        self.copies_backlog = false;
+        (self.copies_backlog, self.inherited) = (false, Producers::default());
         if wrong::is(Rule::TruncateToHighWatermark) && matches!(role, Role::Follower(_)) {
             self.repair = Some(Repair::Cut(high_watermark));
         }
@@ -93,12 +95,13 @@ impl<D: Disk, W: Wake> State<D, W> {
         matches!(self.machine.view().role, Role::Follower(_)) && self.machine.leader_epoch() == epoch
     }
 
-    fn plan_reset(&mut self, to: i64, compaction: &SnapshotId) -> Result<(), Stuck> {
+    fn plan_reset(&mut self, to: i64, compaction: &SnapshotId, producers: Producers) -> Result<(), Stuck> {
         if to < 0 || (self.machine.view().is_in_isr && to < self.log.end()) {
             return Err(Stuck::Early);
         }
         self.copy.repair = Some(Repair::Reset { to, whole_from: compaction.end_offset.max(0) });
         (self.copy.compaction, self.copy.leader_start) = (Some(compaction.clone()), None);
+        self.copy.inherited = producers;
         Ok(())
     }
 }
@@ -140,7 +143,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             (s.copy.is_submitted, s.copy.retry_ms) = (true, Some(now.mono_ms + RETRY_MS));
         }
         let is_synced = ends.durable_end >= ends.log_end || wrong::is(Rule::UnsyncedReplicaCounted);
-        let is_repaired = s.copy.repair.is_none() && !s.machine.is_repairing();
+        // Only the checkpoint keeps inherited producers: a start without it would find records, and go on without them.
+        let is_saved = s.copy.saved_start >= 0 || s.machine.producers.is_empty();
+        let is_repaired = s.copy.repair.is_none() && !s.machine.is_repairing() && is_saved;
         // Without a folder that has its generation, a start would take the journal's runs of its former life for lost records.
         let makes_file =
             is_repaired && s.log.has_unsaved_generation() && !std::mem::replace(&mut s.copy.needs_file, true);
@@ -194,7 +199,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let (diverging, compaction) = (&answer.diverging_epoch, &answer.snapshot_id);
         let (end, is_empty) = (s.log.end(), s.log.end() == s.log.log_start());
         if answer.error_code == ErrorCode::OFFSET_OUT_OF_RANGE.0 {
-            return s.plan_reset(answer.log_start_offset, compaction);
+            let damaged = || Stuck::Failed("the leader's producer state does not parse".into());
+            let producers = inherit::unpack(batches, now.mono_ms).ok_or_else(damaged)?;
+            return s.plan_reset(answer.log_start_offset, compaction, producers);
         }
         if diverging.end_offset >= 0 {
             let own_end = s.log.epoch_end(diverging.epoch).map_or(s.log.log_start(), |(_, end)| end);
@@ -209,14 +216,16 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             return Ok(());
         }
         if compaction.end_offset > end && s.copy.compaction.as_ref() != Some(compaction) {
-            return s.plan_reset(if is_empty { end } else { 0 }, compaction);
+            let (to, producers) =
+                if is_empty { (end, s.machine.producers.before(end)) } else { Default::default() };
+            return s.plan_reset(to, compaction, producers);
         }
         s.copy.needs_file = !batches.is_empty() && !s.log.is_ready();
         let needs_file = s.copy.needs_file;
         let copied = if needs_file { Ok(()) } else { self.copy(&mut s, now, batches) };
         if is_empty && matches!(copied, Err(LogError::OutOfRange { offset, .. }) if offset < end) {
             // It began where an earlier leader had the start of a batch, and this one has none.
-            return s.plan_reset(0, compaction);
+            return s.plan_reset(0, compaction, Producers::default());
         }
         s.copy.leader_start = Some(answer.log_start_offset);
         s.copy.copies_backlog = s.machine.view().is_new && s.log.end() < answer.high_watermark;
@@ -243,8 +252,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     /// Appends the batches; after an error those before it stay.
     fn copy(&self, s: &mut State<D, W>, now: Now, mut batches: Batches<'_>) -> Result<(), LogError> {
         while !batches.is_empty() {
+            let is_first = s.log.is_fresh() && !s.machine.producers.is_empty();
             let done = s.log.append_run(batches, now.wall_ms)?;
-            if done.rolled {
+            if done.rolled || is_first {
                 s.log.note_base_producers(s.machine.producers.encode(&Aborted::default()));
             }
             for (h, batch) in done.taken.iter() {

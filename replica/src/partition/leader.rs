@@ -4,8 +4,9 @@
 //! the same after they were read; a follower is attached in the lock hold of its fetch, so that it misses no append.
 
 use super::open::behind_lake;
-use super::{Awake, Partition, Readable, Released, State, Wake};
+use super::{Awake, Partition, Readable, Released, State, Wake, inherit};
 use crate::session::{Link, is_prompt};
+use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, LeaderEpoch};
 use protocol::message::k01_fetch::request::FetchPartition;
@@ -218,6 +219,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     }
 
     /// The answer to a follower, and its records: `None` if it lacks none, empty if they do not fit into `max` bytes.
+    /// With OFFSET_OUT_OF_RANGE they hold the producer state at the log start.
     pub(crate) fn offer(
         &self,
         to: BrokerId,
@@ -263,6 +265,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let from = if slice.is_some() { q.fetch_offset } else { data.log_start_offset };
         if from < s.compacted_to() && !s.machine.is_member(to) {
             data.snapshot_id = SnapshotId { end_offset: s.compacted_to(), epoch: s.cleanings };
+        }
+        if slice.is_none() && from > 0 {
+            let producers = s.machine.producers.before(from);
+            drop(s);
+            let fitting = |b: Bytes| if whole_first || b.len() <= max as usize { b } else { Bytes::new() };
+            slice = inherit::pack(&producers).map(fitting).map(Slice::Bytes);
         }
         Ok((data, slice))
     }

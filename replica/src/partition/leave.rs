@@ -5,6 +5,7 @@
 
 use super::{Partition, Wake};
 use parking_lot::MutexGuard;
+use rules::producer::Producers;
 use storage::{Disk, LogError};
 
 impl<D: Disk, W: Wake> Partition<D, W> {
@@ -44,7 +45,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         s.is_leaving = false;
         s.copy = super::Copying::new(0);
         (s.unsynced_records, s.unsynced_since_ms, s.no_space) = (0, None, false);
-        s.machine.on_reset(0);
+        s.machine.on_reset(0, Producers::default());
         s.machine.set_repairing(true);
         self.publish(&s.machine.ends());
         let removed = MutexGuard::unlocked(&mut s, || self.dir.remove_served(&self.id));

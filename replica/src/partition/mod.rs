@@ -7,6 +7,7 @@
 mod clean;
 mod flush;
 mod follower;
+mod inherit;
 mod leader;
 mod leave;
 pub mod mailbox;

@@ -106,11 +106,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
 
     fn reset(&self, s: &mut MutexGuard<'_, State<D, W>>, to: i64, whole_from: i64) -> Result<(), LogError> {
         let plan = s.log.plan_reset(to, whole_from)?;
+        let producers = std::mem::take(&mut s.copy.inherited);
         let done = MutexGuard::unlocked(s, || plan.run());
         s.log.finish_reset(done)?;
         // One whose topic or dir went meanwhile stays offline.
         if std::mem::take(&mut s.copy.is_damaged) || !s.machine.is_offline() {
-            s.machine.on_reset(to);
+            s.machine.on_reset(to, producers);
         }
         s.copy.saved_start = -1;
         Ok(())

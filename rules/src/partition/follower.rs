@@ -100,10 +100,10 @@ impl<A, F> PartitionMachine<A, F> {
         self.undecided.retain(|_, marker| *marker >= high_watermark);
     }
 
-    /// The log is empty and begins at `start`. One that was offline is usable again.
-    pub fn on_reset(&mut self, start: i64) {
+    /// The log is empty and begins at `start`, where `producers` is their state. One that was offline is usable again.
+    pub fn on_reset(&mut self, start: i64, producers: Producers) {
         self.offline = false;
-        self.begin_at(start, start, start, Producers::default());
+        self.begin_at(start, start, start, producers);
     }
 
     /// The log was opened and has no role yet. Everything below `stable` is known to be committed and decided.

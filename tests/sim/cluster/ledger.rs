@@ -62,10 +62,8 @@ pub struct Ledger {
     committed: Offsets,
     /// The process that appended in each leader epoch.
     writers: BTreeMap<i32, Uuid>,
-    /// The next committed sequence of each producer id and epoch, and where its last batch ends.
-    sequences: BTreeMap<(i64, i16), (i32, i64)>,
-    /// The highest offset at which a replica began with an empty log.
-    copied_from: i64,
+    /// The next committed sequence of each producer id and epoch.
+    sequences: BTreeMap<(i64, i16), i32>,
     /// Committed batches whose marker is not, each with the number of its transaction.
     open: Vec<(usize, i64)>,
     /// The highest log start that DeleteRecords answered.
@@ -157,11 +155,6 @@ impl Ledger {
         }
     }
 
-    /// Whether a replica was copied anew when the producer's batches had expired. As in Kafka, it cannot know the sequence.
-    pub fn has_forgotten(&self, producer_id: i64, epoch: i16) -> bool {
-        self.sequences.get(&(producer_id, epoch)).is_some_and(|(_, end)| *end <= self.copied_from)
-    }
-
     /// What is committed from this offset on is so no more.
     pub fn give_up(&mut self, from: i64) {
         self.committed.truncate(from as usize);
@@ -197,9 +190,6 @@ impl Ledger {
             read => read.map_err(|why| format!("broker {m} cannot read its log from {from}: {why}"))?,
         }
         if !is_same {
-            if !is_opened && new.is_empty() {
-                self.copied_from = self.copied_from.max(from);
-            }
             self.copies[m] = Copy { seen, lost_for: self.copies[m].lost_for, ..Copy::default() };
         }
         let before = std::mem::replace(&mut self.copies[m].ends, e);
@@ -361,10 +351,8 @@ impl Ledger {
         let copies = synced_on.count_ones() as usize;
         ensure!(copies >= self.min_isr() || self.is_cached(), "only {copies} disks have it");
         if h.has_producer() && h.base_sequence >= 0 && !h.is_control() && !self.has_lost {
-            let due = self
-                .sequences
-                .insert((h.producer_id, h.producer_epoch), (h.last_sequence() + 1, h.next_offset()))
-                .map_or(0, |(due, _)| due);
+            let due =
+                self.sequences.insert((h.producer_id, h.producer_epoch), h.last_sequence() + 1).unwrap_or(0);
             ensure!(h.base_sequence == due, "sequence {due} is due: records are doubled or missing");
         }
         let mut story = w.story.borrow_mut();

@@ -152,18 +152,8 @@ impl Transactor {
         let batch = w.batch(self.builder(self.sequences.get(topic).copied().unwrap_or(0)), txn);
         self.sequences.insert(topic, batch.1.last_sequence() + 1);
         let how = Some((self.id, Generation::of_produce(if self.moves_epoch { 12 } else { 9 })));
-        match self
-            .insist(async |c: &mut Client| c.send(id, vec![batch.clone()], true, how).await.map_err(harmless))
-            .await
-        {
-            // Clients abort then, and go on in a new epoch (KIP-360).
-            Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)
-                if w.ledger(id).borrow().has_forgotten(self.who.0, self.who.1) =>
-            {
-                Err(ErrorCode::INVALID_PRODUCER_EPOCH)
-            }
-            sent => sent.map(drop),
-        }
+        let send = async |c: &mut Client| c.send(id, vec![batch.clone()], true, how).await.map_err(harmless);
+        self.insist(send).await.map(drop)
     }
 
     async fn commit_offset(&mut self, txn: i64) -> Result<(), ErrorCode> {

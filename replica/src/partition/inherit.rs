@@ -1,0 +1,27 @@
+//! What a replica that begins at its leader's log start learns of the producers before that offset.
+//!
+//! Without it, the replica would store their repeated batches twice when it leads. The state travels as the one record of the
+//! answer that says OFFSET_OUT_OF_RANGE, because a broker of an earlier release accepts records there and ignores them.
+
+use bytes::Bytes;
+use protocol::records::{BatchBuilder, Codec, HEADER_LEN, NewRecord, RecordIter};
+use rules::producer::{Aborted, Producers};
+use storage::replica::Batches;
+
+/// The records of the answer; `None` if there is no producer.
+pub(super) fn pack(producers: &Producers) -> Option<Bytes> {
+    if producers.is_empty() {
+        return None;
+    }
+    let state = producers.encode(&Aborted::default());
+    let mut batch = BatchBuilder::new(Codec::None).placed(0, 0);
+    batch.push(NewRecord { value: Some(&state), ..NewRecord::default() });
+    batch.finish().ok()
+}
+
+/// `None` if the records are not what `pack` made. A leader of an earlier release sends none.
+pub(super) fn unpack(batches: Batches<'_>, now_ms: i64) -> Option<Producers> {
+    let Some((h, batch)) = batches.iter().next() else { return Some(Producers::default()) };
+    let record = RecordIter::new(batch.get(HEADER_LEN..)?, h.records_count).next()?.ok()?;
+    Producers::decode(record.value?, now_ms).map(|(producers, _)| producers)
+}
