@@ -84,6 +84,8 @@ pub struct Log<D: Disk> {
     pub(crate) compacted: Point,
     /// Bytes of a failed append lie behind the end.
     pub(crate) has_debris: bool,
+    /// The end at which an append failed last. The disk may have its bytes until the file is synced with a later append.
+    pub(crate) failed_at: Option<i64>,
     /// Blocks reserved in the active file.
     pub(crate) reserved: u64,
     /// (leader epoch, first offset), ascending in both.
@@ -210,6 +212,7 @@ impl<D: Disk> Log<D> {
             cleaning: false,
             compacted: Point::default(),
             has_debris: false,
+            failed_at: None,
             reserved: 0,
             epochs: Vec::new(),
             cuts: Cuts::default(),
@@ -316,7 +319,7 @@ impl<D: Disk> Log<D> {
         if written.is_err() {
             // What a part of the batch left must not outlive it: a later, shorter batch would not cover it.
             self.has_debris = file.set_len(at.into()).is_err();
-            self.reserved = at.into();
+            (self.reserved, self.failed_at) = (at.into(), Some(self.end));
         }
         active.end_write();
         written.map_err(LogError::of_write)
@@ -426,8 +429,11 @@ impl<D: Disk> Log<D> {
     }
 
     /// What lies past `from`, which is durable; `None` if not all of it is in the newest segment, or that has no lasting
-    /// name yet.
+    /// name yet, or it lies where an append failed: a start trusts a segment before the journal, and could find that one.
     pub fn tail(&self, from: i64) -> Option<Tail<D>> {
+        if self.failed_at.is_some_and(|end| from <= end) {
+            return None;
+        }
         let segment =
             self.active.clone().filter(|a| !self.truncating && !a.is_unnamed() && a.base <= from)?;
         let size = segment.state.read().size;

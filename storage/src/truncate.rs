@@ -106,7 +106,7 @@ impl<D: Disk> Log<D> {
         self.active = active;
         self.end = end;
         self.reserved = 0;
-        self.has_debris = false;
+        (self.has_debris, self.failed_at) = (false, None);
         self.has_rolled = false;
         self.wants_roll = false;
         self.must_roll = false;

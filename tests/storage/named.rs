@@ -48,6 +48,24 @@ impl Box1 {
     }
 }
 
+/// The failed one may be on the disk, and after a power cut a start would take it before the journal's.
+#[test]
+fn what_overwrites_a_failed_append_is_synced_in_its_segment() {
+    let b = Box1::new();
+    let is_for_journal = |from| b.log.state.lock().log.tail(from).is_some();
+    b.append().unwrap();
+    assert!(is_for_journal(0));
+    b.disk.set_capacity(Some(b.disk.used() + 100));
+    while b.append().is_ok() {}
+    let failed_at = b.end();
+    b.disk.set_capacity(None);
+    let end = b.append().unwrap();
+    assert!(!is_for_journal(failed_at));
+    b.sync();
+    b.append().unwrap();
+    assert!(is_for_journal(end));
+}
+
 #[test]
 fn a_full_disk_refuses_appends_takes_checkpoints_and_heals() {
     let b = Box1::new();
