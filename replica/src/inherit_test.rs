@@ -88,6 +88,65 @@ fn inherited_producers_outlast_a_cut() {
     }
 }
 
+/// Broker 3 gets a batch that is then cut off, after a restart or without one.
+fn cut_third(c: &mut Cluster, restarts: bool) {
+    let end = c.at(3).ends().log_end;
+    c.produce(1, &numbered(2));
+    c.catch_up(3, 1);
+    if restarts {
+        c.start(3);
+    }
+    c.fence(1);
+    c.unfence(1);
+    c.put(2, "c");
+    c.settle();
+    assert_eq!(c.at(3).ends().high_watermark, end + 1);
+}
+
+#[test]
+fn inherited_producers_outlast_a_kill_and_then_a_cut() {
+    let mut c = trimmed();
+    c.put(1, "b");
+    c.converges_at(4);
+    cut_third(&mut c, true);
+    third_knows_the_producer(&mut c);
+}
+
+#[test]
+fn inherited_producers_outlast_a_cut_of_a_compacted_log() {
+    let mut c = Cluster::new();
+    c.fence(3);
+    for sequence in 0..2 {
+        c.produce(1, &numbered(sequence));
+    }
+    for _ in 0..6 {
+        c.put(1, "x");
+    }
+    c.settle();
+    c.at(1).delete_records(3);
+    assert!(c.at(1).clean(c.now.wall_ms, i64::MAX, 1 << 20, &|| true).unwrap().is_some());
+    c.unfence(3);
+    c.settle();
+    assert!(c.at(3).whole_from() > 3);
+    cut_third(&mut c, false);
+    assert_eq!(c.at(3).producers().iter().map(|p| p.last_sequence).collect::<Vec<_>>(), [1]);
+}
+
+#[test]
+fn inherited_producers_outlast_a_cut_of_what_the_replica_wrote_as_leader() {
+    let mut c = trimmed();
+    c.converges_at(3);
+    third_knows_the_producer(&mut c);
+    c.put(3, "b");
+    c.settle();
+    c.put(3, "c");
+    c.fence(3);
+    c.unfence(3);
+    c.put(1, "d");
+    c.converges_at(5);
+    third_knows_the_producer(&mut c);
+}
+
 #[test]
 fn a_leader_of_an_earlier_release_sends_no_producers_and_is_followed() {
     let mut c = trimmed();

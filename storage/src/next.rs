@@ -85,11 +85,6 @@ impl<D: Disk> Log<D> {
         true
     }
 
-    /// True if its only segment has no batch yet.
-    pub fn is_fresh(&self) -> bool {
-        self.active.as_ref().is_some_and(|a| a.base == self.end && a.base == self.log_start)
-    }
-
     /// The producer state at the base of the segment that was just begun.
     pub fn note_base_producers(&mut self, producers: Bytes) {
         if let Some(active) = &self.active {

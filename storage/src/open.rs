@@ -228,6 +228,11 @@ impl<D: Disk> Opening<'_, D> {
             }
         }
         replay(Replay::From(&state));
+        let is_unknown = self.is_record_cut() && self.replay_from == i64::MIN;
+        if let Some(first) = self.files.first().filter(|f| is_unknown && self.log.is_compacted(f.base)) {
+            let saved = read_producers(&*self.disk(), &self.log.dir, first.base, first.generation)?;
+            saved.iter().for_each(|state| replay(Replay::BeforeCompacted(state)));
+        }
         Ok(())
     }
 

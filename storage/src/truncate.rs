@@ -24,6 +24,9 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug)]
 pub enum Replay<'a> {
     From(&'a Bytes),
+    /// Follows an empty `From` if only a state before compacted batches is left. The markers of its open transactions may be
+    /// gone, but it alone knows the producers whose batches lie before the log.
+    BeforeCompacted(&'a Bytes),
     /// A batch's header, as it lies in the log, and its bytes.
     Batch(&'a BatchHeader, &'a [u8]),
 }
@@ -278,6 +281,10 @@ impl<D: Disk> Truncation<D> {
             }
         }
         replay(Replay::From(&state));
+        if let Some(first) = below.first().filter(|s| from == 0 && s.base < self.compacted.whole_from) {
+            let saved = read_producers(&**self.files.disk(), &self.dir, first.base, first.generation)?;
+            saved.iter().for_each(|state| replay(Replay::BeforeCompacted(state)));
+        }
         for s in below.iter().skip(from).filter(|s| s.base < end) {
             // What lies past the cut need not be whole.
             let cut = point.filter(|p| p.base == s.base).map(|p| p.position);

@@ -152,6 +152,7 @@ fn only_what_follows_the_checkpoint_is_read() {
         let plan = r.log.plan_truncation(to).unwrap().unwrap().knowing(Ok(Some(record)));
         let done = plan.run(&mut |r| match r {
             Replay::From(saved) => state = saved.iter().map(|base| i64::from(*base)).collect(),
+            Replay::BeforeCompacted(_) => {}
             Replay::Batch(h, _) => batches.push(h.base_offset),
         });
         r.log.finish_truncation(done).unwrap();

@@ -22,6 +22,8 @@ pub struct Upkeep<D: Disk> {
     dir: Arc<Path>,
     /// Base and generation of a file that the next append needs.
     make_active: Option<(i64, u32)>,
+    /// The producer state at that base.
+    producers: Bytes,
     sync_folder: bool,
     /// To be written before that file.
     cuts: Option<Cuts>,
@@ -68,6 +70,7 @@ impl<D: Disk> Log<D> {
             files: self.files.clone(),
             dir: self.dir.clone(),
             make_active,
+            producers: Bytes::new(),
             sync_folder: !self.folder_synced,
             cuts: self.has_unsaved_cuts.then(|| self.cuts.clone()),
             name: self.active.clone().filter(|a| a.is_unnamed()),
@@ -164,6 +167,14 @@ fn unless_full<T>(r: Result<T, LogError>, what: &str, dir: &Path) -> Result<Opti
 }
 
 impl<D: Disk> Upkeep<D> {
+    /// If it makes the file for the next append, `state` gives the producer state at the log's end, which is saved before it.
+    pub fn with_producers(mut self, state: impl FnOnce() -> Bytes) -> Upkeep<D> {
+        if self.make_active.is_some() {
+            self.producers = state();
+        }
+        self
+    }
+
     /// Does the work. On error the plan comes back so that nothing is forgotten.
     pub fn run(self) -> Result<UpkeepDone<D>, Box<(LogError, Upkeep<D>)>> {
         match self.try_run() {
@@ -204,7 +215,7 @@ impl<D: Disk> Upkeep<D> {
             }
         }
         for (s, producers) in &self.bases {
-            unless_full(self.save_producers(s, producers), "producer state", &self.dir)?;
+            unless_full(self.save_producers(s.base, s.generation, producers), "producer state", &self.dir)?;
         }
         if let Some((base, generation)) = self.make_active {
             done.active = Some(self.make_active(base, generation)?);
@@ -233,6 +244,9 @@ impl<D: Disk> Upkeep<D> {
         if let Some(cuts) = &self.cuts {
             cuts.write(&**disk, &self.dir)?;
         }
+        if !self.producers.is_empty() {
+            self.save_producers(base, generation, &self.producers)?;
+        }
         let file = Arc::new(self.make(&log_path(&self.dir, base, generation))?);
         disk.sync_dir(&self.dir).map_err(LogError::of_dir_sync)?;
         if let Some(parent) = self.dir.parent().filter(|_| self.sync_folder) {
@@ -254,8 +268,8 @@ impl<D: Disk> Upkeep<D> {
         .map_err(LogError::of_write)
     }
 
-    fn save_producers(&self, s: &Segment<D>, producers: &[u8]) -> Result<(), LogError> {
-        let file = self.make(&producers_path(&self.dir, s.base, s.generation))?;
+    fn save_producers(&self, base: i64, generation: u32, producers: &[u8]) -> Result<(), LogError> {
+        let file = self.make(&producers_path(&self.dir, base, generation))?;
         let crc = crc32c::crc32c(producers).to_be_bytes();
         write_all_at(&file, &[&crc, producers], 0).map_err(LogError::of_write)?;
         file.sync_data().map_err(LogError::Sync)

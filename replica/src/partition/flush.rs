@@ -32,7 +32,8 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                     return Ok(());
                 }
                 let need = !s.unready.is_empty() || s.no_space || s.copy.needs_file;
-                s.log.plan_upkeep(need)
+                let plan = s.log.plan_upkeep(need);
+                plan.map(|p| p.with_producers(|| s.machine.producers.encode(&Aborted::default())))
             };
             let Some(plan) = plan else { return Ok(()) };
             let done = plan.run();

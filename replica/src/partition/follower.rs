@@ -252,9 +252,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     /// Appends the batches; after an error those before it stay.
     fn copy(&self, s: &mut State<D, W>, now: Now, mut batches: Batches<'_>) -> Result<(), LogError> {
         while !batches.is_empty() {
-            let is_first = s.log.is_fresh() && !s.machine.producers.is_empty();
             let done = s.log.append_run(batches, now.wall_ms)?;
-            if done.rolled || is_first {
+            if done.rolled {
                 s.log.note_base_producers(s.machine.producers.encode(&Aborted::default()));
             }
             for (h, batch) in done.taken.iter() {

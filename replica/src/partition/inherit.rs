@@ -8,6 +8,11 @@ use protocol::records::{BatchBuilder, Codec, HEADER_LEN, NewRecord, RecordIter};
 use rules::producer::{Aborted, Producers};
 use storage::replica::Batches;
 
+/// The most bytes that `pack` gives: a producer with five batches takes 151, and one more covers the batch around them.
+pub(super) fn len_max(producers: &Producers) -> usize {
+    if producers.is_empty() { 0 } else { (producers.len() + 1) * 151 }
+}
+
 /// The records of the answer; `None` if there is no producer.
 pub(super) fn pack(producers: &Producers) -> Option<Bytes> {
     if producers.is_empty() {

@@ -267,10 +267,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             data.snapshot_id = SnapshotId { end_offset: s.compacted_to(), epoch: s.cleanings };
         }
         if slice.is_none() && from > 0 {
+            if !whole_first && inherit::len_max(&s.machine.producers) > max as usize {
+                return Ok((data, Some(Slice::Bytes(Bytes::new()))));
+            }
             let producers = s.machine.producers.before(from);
             drop(s);
-            let fitting = |b: Bytes| if whole_first || b.len() <= max as usize { b } else { Bytes::new() };
-            slice = inherit::pack(&producers).map(fitting).map(Slice::Bytes);
+            slice = inherit::pack(&producers).map(Slice::Bytes);
         }
         Ok((data, slice))
     }

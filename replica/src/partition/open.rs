@@ -181,6 +181,9 @@ impl Replayed {
                 let (producers, aborted) = Producers::decode(state, self.now_ms).unzip();
                 (self.producers, self.aborted) = (producers, aborted.unwrap_or_default());
             }
+            Replay::BeforeCompacted(state) => {
+                self.producers = Producers::decode(state, self.now_ms).map(|(p, _)| p.before(i64::MAX));
+            }
             Replay::Batch(h, batch) => {
                 let Some(p) = &mut self.producers else { return };
                 // As if it came now: neither a client's timestamp nor a jump of the wall clock may make it expire.
