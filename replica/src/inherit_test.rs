@@ -4,6 +4,7 @@ use crate::rig_test::{Cluster, ID, batch};
 use bytes::Bytes;
 use protocol::ErrorCode;
 use protocol::records::{BatchBuilder, Codec};
+use raft::Command;
 use rules::partition::{Ack, Refuse};
 use rules::producer::SequenceError;
 
@@ -145,6 +146,27 @@ fn inherited_producers_outlast_a_cut_of_what_the_replica_wrote_as_leader() {
     c.put(1, "d");
     c.converges_at(5);
     third_knows_the_producer(&mut c);
+}
+
+#[test]
+fn a_start_and_producers_from_before_an_unclean_election_are_given_up() {
+    let mut c = trimmed();
+    c.converges_at(3);
+    c.wipe(2);
+    c.start(2);
+    c.fence(3);
+    c.fence(1);
+    let partitions = vec![(ID, c.image.partition(ID).unwrap().leader_epoch)];
+    c.apply(Command::ElectLeaders { unclean: true, partitions });
+    c.unfence(1);
+    c.settle();
+    for keys in ["w", "x", "y", "z"] {
+        c.put(2, keys);
+    }
+    c.settle();
+    c.unfence(3);
+    c.converges_at(4);
+    assert_eq!((c.at(3).ends().log_start, c.at(3).producers()), (0, vec![]));
 }
 
 #[test]

@@ -215,6 +215,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             }
             return Ok(());
         }
+        let view = s.machine.view();
+        if is_empty && answer.log_start_offset < end && view.unclean_epoch.is_some() && !view.is_in_isr {
+            // An empty log has no epoch to differ by, and this leader may have new records where an earlier one had deleted.
+            return s.plan_reset(0, compaction, Producers::default());
+        }
         if compaction.end_offset > end && s.copy.compaction.as_ref() != Some(compaction) {
             let (to, producers) =
                 if is_empty { (end, s.machine.producers.before(end)) } else { Default::default() };
