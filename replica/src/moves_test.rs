@@ -259,3 +259,18 @@ fn an_only_replica_that_was_wiped_can_be_elected_after_any_number_of_starts() {
         assert_eq!(*c.put(3, "b").lock(), Some(Ack::Stored { base_offset: 1 }));
     }
 }
+
+#[test]
+fn a_newcomer_that_lost_its_folder_does_not_rest_on_the_checkpoint_of_that() {
+    let mut c = Cluster::new();
+    // It has had a log and a checkpoint, and the image knows of no removal.
+    c.checkpoint(3);
+    c.kill(3);
+    let mut topic = raft::Topic::clone(&c.image.topics[&ID.topic]);
+    topic.partitions[0].isr.retain(|id| id.0 != 3);
+    topic.partitions[0].adding.push(BrokerId(3));
+    c.image.topics.insert(ID.topic, Arc::new(topic));
+    std::fs::remove_dir_all(c.folder(3)).unwrap();
+    c.start(3);
+    assert_eq!((c.at(3).why_offline(), c.at(3).reader().generation()), (None, 1));
+}

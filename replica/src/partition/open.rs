@@ -134,12 +134,17 @@ pub fn open_new<D: Disk>(
     at: &Placement<D>,
     tp: &TopicPartition,
     config: LogConfig,
-    former: Option<u32>,
+    mut former: Option<u32>,
     now: Now,
 ) -> Opened<D> {
     let mut opened = if has_begun(at, tp) {
         open(at, tp, config, None, now)
     } else {
+        if at.is_listed || at.dir.is_in_journal(tp) {
+            // Its folder was taken away while it was copied. What the dir knows of that must not vouch for the next files.
+            let listed = at.dir.checkpoint_of(tp).ok().flatten().map_or(0, |c| c.generation);
+            former = former.max(Some(listed.max(at.dir.generation_in_journal(tp))));
+        }
         let log = Log::empty(at.dir.files.clone(), at.dir.folder(tp), config, 0);
         Opened { log, producers: Producers::default(), stable: 0, cut_bytes: 0, why_offline: None }
     };
