@@ -73,6 +73,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             if !is_intact && !s.machine.is_offline() {
                 s.copy.is_damaged = true;
                 self.go_offline(s, &format!("its log could not be cut back: {e}"));
+            } else {
+                let is_more = s.machine.review(now.mono_ms);
+                self.announce(s, is_more);
             }
             return done;
         }

@@ -311,6 +311,10 @@ impl<A, F> PartitionMachine<A, F> {
 
     /// Moves the high watermark as far as this replica and the others allow, and the last stable offset behind it.
     fn advance(&mut self) -> bool {
+        if self.is_repairing {
+            // It may have been elected meanwhile, and the records that it would show are being cut off.
+            return false;
+        }
         let caching = self.write_caching() || wrong::is(Rule::HighWatermarkFromLogEnd);
         let to = self.limit.min(if caching { self.ends.log_end } else { self.ends.durable_end });
         let moved = to > self.ends.high_watermark;

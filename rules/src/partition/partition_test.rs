@@ -250,3 +250,16 @@ fn a_dir_that_failed_takes_no_marker_and_answers_all_who_wait() {
     let of = MarkerOf { producer_id: 1, producer_epoch: 0, marker, moves_epoch: false };
     assert_eq!(m.plan_marker(&of), Err(Refuse::Offline));
 }
+
+#[test]
+fn who_becomes_the_only_replica_during_a_cut_shows_what_is_left_after_it() {
+    let mut m: PartitionMachine<u32, u32> = PartitionMachine::new(0, false, 0, 7, Producers::default());
+    m.on_open(2);
+    m.set_repairing(true);
+    m.follow(View::alone(1), 0, |_, _| {});
+    assert_eq!(m.ends().high_watermark, 2);
+    m.on_cut(4, Producers::default());
+    m.set_repairing(false);
+    m.review(0);
+    assert_eq!(m.ends().high_watermark, 4);
+}

@@ -120,7 +120,7 @@ impl<A, F> PartitionMachine<A, F> {
         }
         match self.view.role {
             Role::Leader if self.view.others.is_empty() => {
-                (self.isr, self.doubt, self.limit, self.is_cut_off) = (None, None, i64::MAX, false)
+                (self.isr, self.doubt, self.is_cut_off) = (None, None, false)
             }
             Role::Leader => self.isr.get_or_insert_default().follow(&self.view, now_ms),
             Role::Idle | Role::Follower(_) => {}
@@ -164,6 +164,8 @@ impl<A, F> PartitionMachine<A, F> {
         if let Some(isr) = self.isr.as_mut().filter(|_| !self.is_repairing && !self.offline) {
             isr.review(&self.ends, self.epoch_start, self.doubt.is_none(), now_ms);
             self.limit = isr.limit();
+        } else if self.view.role == Role::Leader && self.view.others.is_empty() {
+            self.limit = i64::MAX;
         }
         self.advance()
     }
