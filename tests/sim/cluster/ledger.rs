@@ -24,6 +24,8 @@ struct Written {
     bytes: Bytes,
     /// One bit for each machine that has had it on its disk.
     synced_on: u8,
+    /// The copies that it needed when it was written.
+    min_isr: usize,
     /// Whether readers of committed records get it; `None` while its transaction is open.
     is_shown: Option<bool>,
 }
@@ -278,7 +280,13 @@ impl Ledger {
                     );
                 }
                 self.places.insert(key, self.written.len());
-                self.written.push(Written { header: h, bytes, synced_on: 0, is_shown: None });
+                self.written.push(Written {
+                    header: h,
+                    bytes,
+                    synced_on: 0,
+                    min_isr: self.min_isr(),
+                    is_shown: None,
+                });
                 self.written.len() - 1
             }
         };
@@ -347,9 +355,11 @@ impl Ledger {
     }
 
     fn commit(&mut self, w: &World, i: usize) -> Result<(), String> {
-        let Written { header: h, synced_on, .. } = self.written[i];
+        let Written { header: h, synced_on, min_isr, .. } = self.written[i];
+        // An unclean leader keeps its high watermark, which may be from before the partition grew.
+        let needed = if self.is_inherited(Some(i)) { min_isr.min(self.min_isr()) } else { self.min_isr() };
         let copies = synced_on.count_ones() as usize;
-        ensure!(copies >= self.min_isr() || self.is_cached(), "only {copies} disks have it");
+        ensure!(copies >= needed || self.is_cached(), "only {copies} disks have it");
         if h.has_producer() && h.base_sequence >= 0 && !h.is_control() && !self.has_lost {
             let due =
                 self.sequences.insert((h.producer_id, h.producer_epoch), h.last_sequence() + 1).unwrap_or(0);
