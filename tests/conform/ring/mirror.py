@@ -8,6 +8,7 @@ Between two clusters of three it copies exactly once, while each of the six brok
 """
 
 import itertools
+import time
 
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
 from confluent_kafka.admin import (
@@ -64,8 +65,8 @@ CONFIGS = {
 NO_POLICY = "org.apache.kafka.connect.mirror.IdentityReplicationPolicy"
 
 
-# A record's number is in its time.
-START_MS = 1_700_000_000_000
+# A record's number is in its time. That is a recent one, because Kafka applies the topics' retention 30 s after its start.
+START_MS = time.time_ns() // 1_000_000
 
 
 def send(p, topic, numbers, partitions):
@@ -193,10 +194,6 @@ def moves(context, java):
     ):
         wait_for("Kafka to answer", lambda: answers(port), 90)
         source, target = Cluster(old), Cluster(same.bootstrap)
-        # MirrorMaker would write to these as soon as it has made them. If Kafka refuses the first batch because it does not lead
-        # yet, and takes the second, the producer repeats the first until it times out, and no offset is translated meanwhile.
-        for name in ("same", "named"):
-            create(source.admin, f"mm2-offset-syncs.{name}.internal", 1, cleanup_policy="compact")
         for topic, config in CONFIGS.items():
             create(source.admin, topic, 2, **config)
             fill(old, topic, range(100), 2)
