@@ -26,7 +26,8 @@ def create(context, name, partitions):
     from confluent_kafka.admin import AdminClient, NewTopic
 
     admin = AdminClient({"bootstrap.servers": context.bootstrap})
-    for f in admin.create_topics([NewTopic(name, partitions, 1)]).values():
+    # The records have old times, and other cases read them many minutes later.
+    for f in admin.create_topics([NewTopic(name, partitions, 1, config={"retention.ms": "-1"})]).values():
         f.result(30)
 
 
