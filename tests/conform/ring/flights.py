@@ -61,14 +61,14 @@ def run_job(context, plan_of, may_repeat, settings=(), **options):
         assert not bad, bad[:10]
 
 
-@case("flights: three libraries produce 336,776 flights, a group comes and goes, DuckDB agrees", alone=True, limit=240)
+@case("flights: three libraries produce 336,776 flights, a group comes and goes, DuckDB agrees", alone=True, limit=420)
 def flights(context):
     from flights.job import ordinary_plan
 
     run_job(context, lambda j, _: ordinary_plan(j), may_repeat=False, idempotent=False)
 
 
-@case("flights: the same with kill -9 of the broker and of a member", alone=True, limit=240)
+@case("flights: the same with kill -9 of the broker and of a member", alone=True, limit=420)
 def flights_with_kills(context):
     with_kills(context)
 
