@@ -164,6 +164,10 @@ impl Wire {
                 }
                 return Poll::Ready(Ok(frame));
             }
+            if self.input.is_empty() {
+                // Back to the buffer's start, because a frame that began near its end would have to be moved there.
+                let _is_at_start = self.input.try_reclaim(self.input.capacity() + 1);
+            }
             let most = self.input.len().max(BUFFER_BYTES_KEPT);
             self.input.reserve(if self.input.is_empty() { limits::READ_CHUNK } else { lacking.min(most) });
             if ready!(self.transport.poll_read(cx, &mut self.input))? == 0 {
@@ -217,6 +221,17 @@ pub mod tests {
         assert!(serving.input.capacity() < BUFFER_BYTES_KEPT);
         drop(asking);
         assert_eq!(serving.next().await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+    }
+
+    #[tokio::test]
+    async fn each_frame_is_read_to_the_start_of_the_buffer_once_the_one_before_is_dropped() {
+        let (mut asking, mut serving) = pair(Clock::new()).await;
+        let mut places = Vec::new();
+        for len in [1_000_000u32, 300_000, 300_000, 900_000] {
+            asking.send(BytesMut::from(&[&len.to_be_bytes()[..], &vec![7; len as usize]].concat()[..]));
+            places.push(carried(&mut asking, &mut serving).await.unwrap().as_ptr());
+        }
+        assert_eq!(places, [places[0]; 4]);
     }
 
     #[tokio::test]
