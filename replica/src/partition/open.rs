@@ -142,7 +142,9 @@ pub fn open_new<D: Disk>(
     } else {
         if at.is_listed || at.dir.is_in_journal(tp) {
             // Its folder was taken away while it was copied. What the dir knows of that must not vouch for the next files.
-            let listed = at.dir.checkpoint_of(tp).ok().flatten().map_or(0, |c| c.generation);
+            // A record that cannot be read vouches for nothing.
+            let record = at.dir.checkpoint_of(tp).inspect_err(|e| tracing::warn!("{tp} is copied anew: {e}"));
+            let listed = record.ok().flatten().map_or(0, |c| c.generation);
             former = former.max(Some(listed.max(at.dir.generation_in_journal(tp))));
         }
         let log = Log::empty(at.dir.files.clone(), at.dir.folder(tp), config, 0);
