@@ -3,10 +3,13 @@
 use crate::rig_test::{Cluster, ID, batch};
 use bytes::Bytes;
 use protocol::ErrorCode;
+use protocol::ids::BrokerId;
+use protocol::message::k01_fetch::request::FetchPartition;
 use protocol::records::{BatchBuilder, Codec};
 use raft::Command;
-use rules::partition::{Ack, Refuse};
+use rules::partition::{Ack, Agreement, Refuse};
 use rules::producer::SequenceError;
+use storage::LogConfig;
 
 fn numbered(sequence: i32) -> Bytes {
     batch(BatchBuilder::new(Codec::None).producer(9, 0, sequence), "n")
@@ -113,8 +116,8 @@ fn inherited_producers_outlast_a_kill_and_then_a_cut() {
     third_knows_the_producer(&mut c);
 }
 
-#[test]
-fn inherited_producers_outlast_a_cut_of_a_compacted_log() {
+/// Broker 3 has copied a compacted log, from which the producer's batches were deleted before.
+fn compacted() -> Cluster {
     let mut c = Cluster::new();
     c.fence(3);
     for sequence in 0..2 {
@@ -129,8 +132,65 @@ fn inherited_producers_outlast_a_cut_of_a_compacted_log() {
     c.unfence(3);
     c.settle();
     assert!(c.at(3).whole_from() > 3);
+    // A further segment would begin with a state of its own.
+    c.reconfigure(3, |config| config.log = LogConfig::default());
+    c
+}
+
+fn last_sequences(c: &Cluster) -> Vec<i32> {
+    c.at(3).producers().iter().map(|p| p.last_sequence).collect()
+}
+
+#[test]
+fn inherited_producers_outlast_a_cut_of_a_compacted_log() {
+    let mut c = compacted();
     cut_third(&mut c, false);
-    assert_eq!(c.at(3).producers().iter().map(|p| p.last_sequence).collect::<Vec<_>>(), [1]);
+    assert_eq!(last_sequences(&c), [1]);
+}
+
+#[test]
+fn inherited_producers_outlast_a_kill_during_a_cut_of_a_compacted_log() {
+    let mut c = compacted();
+    let end = c.at(3).ends().log_end;
+    c.produce(1, &numbered(2));
+    c.catch_up(3, 1);
+    c.checkpoint(3);
+    c.fence(1);
+    c.put(2, "c");
+    c.disk(2);
+    c.fetch(3, 2);
+    c.fetch(3, 2);
+    c.disk(3);
+    assert_eq!(c.at(3).ends().log_end, end);
+    c.kill(3);
+    // As if the kill came before the files of the next segment.
+    let files = std::fs::read_dir(c.folder(3)).unwrap().map(|e| e.unwrap());
+    let next = files.filter(|e| e.file_name().to_string_lossy().starts_with(&format!("{end:020}")));
+    next.for_each(|e| std::fs::remove_file(e.path()).unwrap());
+    c.start(3);
+    assert_eq!((c.at(3).ends().log_end, last_sequences(&c)), (end, vec![1]));
+}
+
+#[test]
+fn producers_that_do_not_fit_behind_other_records_wait_for_the_next_response() {
+    let mut c = Cluster::new();
+    c.fence(3);
+    for (id, sequence) in (1..=20).flat_map(|id| (0..5).map(move |sequence| (id, sequence))) {
+        c.produce(1, &batch(BatchBuilder::new(Codec::None).producer(id, 0, sequence), "n"));
+    }
+    for _ in 0..3 {
+        c.settle();
+    }
+    assert_eq!(c.at(1).delete_records(101), Some(101));
+    c.settle();
+    let current_leader_epoch = c.image.partition(ID).unwrap().leader_epoch.0;
+    let q = FetchPartition { current_leader_epoch, ..FetchPartition::default() };
+    let offered = |max: usize, is_first: bool| {
+        c.at(1).offer(BrokerId(3), &q, Agreement::Unknown, max as u32, is_first).unwrap().1.unwrap().len()
+    };
+    let whole = offered(1, true);
+    assert!(whole > 20 * 5 * 24, "{whole} bytes cannot hold five batches of each producer");
+    assert_eq!((offered(whole - 1, false), offered(whole + 151, false)), (0, whole));
 }
 
 #[test]

@@ -170,6 +170,14 @@ impl Cluster {
         self.nodes[&n].get(ID).unwrap()
     }
 
+    /// Until the broker's next start.
+    pub fn reconfigure(&self, n: i32, change: impl FnOnce(&mut PartitionConfig)) {
+        let mut config = PartitionConfig::clone(&self.at(n).config.load());
+        change(&mut config);
+        self.at(n).config.store(Arc::new(config));
+        self.at(n).configs_changed();
+    }
+
     pub fn isr(&self) -> Vec<i32> {
         self.image.partition(ID).unwrap().isr.iter().map(|b| b.0).collect()
     }
