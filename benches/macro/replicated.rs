@@ -14,6 +14,8 @@ use std::time::Duration;
 const TOPIC: &str = "copied";
 /// An answer about 10,000 partitions takes a broker some milliseconds, so it is not asked for more often.
 const LOOK: Duration = Duration::from_millis(50);
+/// For one topic. On two cores Kafka can take more than three minutes.
+const SERVED_MAX: Duration = Duration::from_secs(420);
 
 pub static ROWS: &[Row] = &[
     Row {
@@ -118,7 +120,7 @@ fn cpu(c: &Context<'_>) -> Result<Vec<f64>, String> {
 fn wait_served(brokers: &[Broker], topics: &[String]) -> Result<(), String> {
     let mut conns = brokers.iter().map(Broker::connect).collect::<Result<Vec<_>, _>>()?;
     for topic in topics {
-        clock::poll_every(LOOK, &format!("{topic} to take requests"), Duration::from_secs(180), || {
+        clock::poll_every(LOOK, &format!("{topic} to take requests"), SERVED_MAX, || {
             let served = conns.iter_mut().map(|conn| admin::served(conn, topic, AT_ONCE));
             Ok(served.sum::<Result<usize, _>>()? >= AT_ONCE as usize)
         })?;
