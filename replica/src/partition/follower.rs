@@ -95,19 +95,6 @@ impl<D: Disk, W: Wake> State<D, W> {
         matches!(self.machine.view().role, Role::Follower(_)) && self.machine.leader_epoch() == epoch
     }
 
-    /// Where the log must begin anew although the leader agrees with it, and with which producers.
-    fn new_beginning(&self, answer: &PartitionData) -> Option<(i64, Producers)> {
-        let (view, compaction) = (self.machine.view(), &answer.snapshot_id);
-        let (end, is_empty) = (self.log.end(), self.log.end() == self.log.log_start());
-        if is_empty && answer.log_start_offset < end && view.unclean_epoch.is_some() && !view.is_in_isr {
-            // An empty log has no epoch to differ by, and this leader may have new records where an earlier one had deleted.
-            return Some((0, Producers::default()));
-        }
-        let is_compacted = compaction.end_offset > end && self.copy.compaction.as_ref() != Some(compaction);
-        is_compacted
-            .then(|| if is_empty { (end, self.machine.producers.before(end)) } else { Default::default() })
-    }
-
     fn plan_reset(&mut self, to: i64, compaction: &SnapshotId, producers: Producers) -> Result<(), Stuck> {
         if to < 0 || (self.machine.view().is_in_isr && to < self.log.end()) {
             return Err(Stuck::Early);
@@ -228,7 +215,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             }
             return Ok(());
         }
-        if let Some((to, producers)) = s.new_beginning(answer) {
+        let compacted_to = (s.copy.compaction.as_ref() != Some(compaction)).then_some(compaction.end_offset);
+        let own = s.log.log_start()..end;
+        if let Some((to, producers)) = s.machine.plan_beginning(own, answer.log_start_offset, compacted_to) {
             return s.plan_reset(to, compaction, producers);
         }
         s.copy.needs_file = !batches.is_empty() && !s.log.is_ready();

@@ -8,6 +8,7 @@ use super::{Ends, PartitionMachine};
 use crate::producer::Producers;
 use protocol::ids::BrokerId;
 use protocol::records::{BatchHeader, Marker};
+use std::ops::Range;
 use storage::AbortedTxn;
 use storage::wrong::{self, Rule};
 
@@ -85,6 +86,23 @@ impl<A, F> PartitionMachine<A, F> {
         // Compaction and retention may have acted on records that are lost now.
         let is_spoiled = was_unclean && !self.view.is_in_isr && whole_from > 0 && at <= whole_from;
         Ok(if is_spoiled { Repair::ANEW } else { Repair::Cut(at) })
+    }
+
+    /// On a follower whose log has the offsets `own`: where it must begin anew although the leader agrees with it, and with
+    /// which producers. `compacted_to` is the end of a compaction of the leader's log that this copy did not begin with.
+    pub fn plan_beginning(
+        &self,
+        own: Range<i64>,
+        leader_start: i64,
+        compacted_to: Option<i64>,
+    ) -> Option<(i64, Producers)> {
+        let may_have_lost = self.view.unclean_epoch.is_some() && !self.view.is_in_isr;
+        if own.is_empty() && leader_start < own.end && may_have_lost {
+            // An empty log has no epoch to differ by, and this leader may have new records where an earlier one had deleted.
+            return Some((0, Producers::default()));
+        }
+        compacted_to.filter(|to| *to > own.end)?;
+        Some(if own.is_empty() { (own.end, self.producers.before(own.end)) } else { Default::default() })
     }
 
     /// The log is being cut or reset, or no longer. A replica that is elected meanwhile serves only afterwards.
