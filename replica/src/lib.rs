@@ -15,6 +15,8 @@ pub mod session;
 #[cfg(test)]
 mod aside_test;
 #[cfg(test)]
+mod cache_test;
+#[cfg(test)]
 mod inherit_test;
 #[cfg(test)]
 mod moves_test;

@@ -1,15 +1,13 @@
 //! Replicas that are moved away and back: their logs, what their leader believes of them, and their pace.
 
+use crate::cache_test::large;
 use crate::pacing::Rates;
 use crate::rig_test::{Cluster, ID};
 use protocol::ErrorCode;
 use protocol::ids::BrokerId;
-use protocol::records::{BatchBuilder, Codec, NewRecord};
 use raft::{Command, LakeTable, Reassignment};
 use rules::partition::Ack;
 use std::sync::Arc;
-use storage::disk::write_all_at;
-use storage::{Disk, DiskFile, RealDisk};
 
 impl Cluster {
     fn move_to(&mut self, to: &[i32]) {
@@ -191,23 +189,15 @@ fn a_follower_that_has_not_heard_of_a_deletion_is_told_of_no_bad_disk() {
 #[test]
 fn a_new_replica_keeps_only_the_end_of_its_log_in_the_page_cache() {
     let mut c = Cluster::without_third();
-    let mut large = BatchBuilder::new(Codec::None);
-    large.push(NewRecord { key: Some(b"k"), value: Some(&vec![0; 3 << 20]), ..NewRecord::default() });
-    let large = large.finish().unwrap();
     for _ in 0..2 {
-        c.produce(1, &large);
+        c.produce(1, &large());
         c.catch_up(2, 1);
     }
     c.move_to(&[1, 2, 3]);
     c.settle();
-    let is_cached = |n, offset| c.at(n).reader().slice(offset, offset + 1, 1, true).unwrap().is_resident();
     assert_eq!(c.isr(), [1, 2, 3]);
-    assert!(is_cached(2, 1) && is_cached(3, 2), "a member's records, and the newest ones");
-    // A tmpfs has nothing but its cache.
-    let probe = RealDisk.create(&c.folder(3).join("probe")).unwrap();
-    write_all_at(&probe, &[&large], 0).and_then(|()| probe.sync_data()).unwrap();
-    probe.forget_clean_pages().unwrap();
-    assert_eq!(is_cached(3, 1), probe.slice(0, 1, 1).unwrap().is_resident());
+    assert!(c.is_cached(2, 1) && c.is_cached(3, 2), "a member's records, and the newest ones");
+    assert_eq!(c.is_cached(3, 1), c.caches_everything());
 }
 
 #[test]

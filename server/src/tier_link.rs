@@ -164,6 +164,7 @@ impl Link {
                 // Another broker converts it, but may die before it has.
                 seen.extend(has_new(&part.replica, committed).then_some(id));
             } else if has_new(&part.replica, committed) || !part.machine.is_idle() {
+                part.replica.note_conversion(now_ms);
                 let mut view = view(t, &part.replica, part.epoch.is_some(), committed);
                 let since_ms = match part.machine.is_idle() {
                     true => {

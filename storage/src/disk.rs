@@ -21,6 +21,8 @@ use std::sync::{Arc, Weak};
 
 /// The most bytes that the page cache holds as one unit (a folio), where pages have 4 KiB.
 const CACHE_UNIT: u64 = 2 << 20;
+/// The most bytes that `uncache` drops, because acknowledgements wait for it: a former leader has its whole segment in the cache.
+const UNCACHED_MAX: u64 = 16 * CACHE_UNIT;
 
 pub trait Disk: Send + Sync + 'static {
     type File: DiskFile;
@@ -59,7 +61,7 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Drops the file's cached pages that the kernel thinks are on disk, so that reads come from there. Dirty ones stay.
     /// Always all of them, because the kernel keeps a large page of which only a part is named.
     fn forget_clean_pages(&self) -> io::Result<()>;
-    /// A hint that nobody will read the synced bytes below `end` soon, so that the page cache keeps other things. The last ones
+    /// A hint that nobody will read the synced 32 MiB below `end` soon, so that the page cache keeps other things. The last ones
     /// stay, because an append would have to read its first block back.
     fn uncache(&self, _end: u64) -> io::Result<()> {
         Ok(())
@@ -439,8 +441,9 @@ impl DiskFile for RealFile {
         Ok(sys::fadvise(&self.file, 0, None, sys::Advice::DontNeed)?)
     }
     fn uncache(&self, end: u64) -> io::Result<()> {
-        let Some(len) = NonZeroU64::new(end / CACHE_UNIT * CACHE_UNIT) else { return Ok(()) };
-        Ok(sys::fadvise(&self.file, 0, Some(len), sys::Advice::DontNeed)?)
+        let end = end / CACHE_UNIT * CACHE_UNIT;
+        let Some(len) = NonZeroU64::new(end.min(UNCACHED_MAX)) else { return Ok(()) };
+        Ok(sys::fadvise(&self.file, end - len.get(), Some(len), sys::Advice::DontNeed)?)
     }
     fn allocate(&self, at: u64, len: u64) -> io::Result<()> {
         match sys::fallocate(&self.file, sys::FallocateFlags::KEEP_SIZE, at, len) {

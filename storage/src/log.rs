@@ -120,11 +120,11 @@ impl<D: Disk> Capture<D> {
         self.segments.iter().try_for_each(|s| s.sync())
     }
 
-    /// After `sync`: lets the page cache go of the files, but for their last bytes.
-    pub fn uncache(&self) -> Result<(), LogError> {
+    /// After `sync`: lets the page cache go of each file's new bytes, but for the last `kept` and up to 2 MiB more.
+    pub fn uncache(&self, kept: u32) -> Result<(), LogError> {
         self.segments.iter().try_for_each(|s| {
-            let size = s.state.read().size;
-            Ok(s.file()?.uncache(size.into())?)
+            let end = s.state.read().size.saturating_sub(kept);
+            Ok(s.file()?.uncache(end.into())?)
         })
     }
 }

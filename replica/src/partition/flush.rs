@@ -72,7 +72,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
 
     fn sync(&self) -> Result<i64, LogError> {
         loop {
-            let (capture, is_backlog) = {
+            let (capture, cached_bytes) = {
                 let mut s = self.state.lock();
                 if s.machine.is_offline() {
                     return Ok(s.machine.ends().durable_end);
@@ -82,7 +82,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                     s.unsynced_records = 0;
                     s.unsynced_since_ms = None;
                 }
-                (capture, s.copy.copies_backlog)
+                (capture, s.copy.cached_bytes)
             };
             let Some(capture) = capture else {
                 // The active segment has no lasting name yet.
@@ -90,8 +90,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                 continue;
             };
             capture.sync()?;
-            // Else a move would push what consumers read out of the page cache, and wait for fresh memory with each write.
-            if is_backlog && let Err(e) = capture.uncache() {
+            if let Some(Err(e)) = cached_bytes.map(|kept| capture.uncache(kept)) {
                 tracing::debug!("{}-{} stays in the page cache: {e}", self.topic, self.id.partition.0);
             }
             return Ok(capture.end);

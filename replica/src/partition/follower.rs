@@ -17,6 +17,8 @@ use storage::replica::Batches;
 use storage::wrong::{self, Rule};
 use storage::{Disk, LogError};
 
+/// For so long after the lake had records to convert, a follower expects it to read the next ones.
+const CONVERTED_MS: i64 = 60_000;
 /// Work on the dir's thread that failed is not begun again earlier.
 const RETRY_MS: i64 = 200;
 
@@ -35,8 +37,8 @@ pub(super) struct Copying {
     pub saved_start: i64,
     /// The leader has records and the log has no file for them.
     pub needs_file: bool,
-    /// It is a new replica, and what it got last is not yet the leader's newest.
-    pub copies_backlog: bool,
+    /// How many of the log's last bytes stay in the page cache after a sync; `None`: all.
+    pub cached_bytes: Option<u32>,
     /// The leader's log start, once it has agreed with this log in this epoch.
     leader_start: Option<i64>,
     /// The state of the leader's compaction for which the log began anew.
@@ -56,7 +58,7 @@ impl Copying {
     /// What an earlier leader said is void.
     pub fn begin_epoch(&mut self, role: Role, high_watermark: i64) {
         (self.repair, self.leader_start, self.compaction, self.needs_file) = (None, None, None, false);
-        (self.copies_backlog, self.inherited) = (false, Producers::default());
+        (self.cached_bytes, self.inherited) = (None, Producers::default());
         if wrong::is(Rule::TruncateToHighWatermark) && matches!(role, Role::Follower(_)) {
             self.repair = Some(Repair::Cut(high_watermark));
         }
@@ -228,7 +230,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             return s.plan_reset(0, compaction, Producers::default());
         }
         s.copy.leader_start = Some(answer.log_start_offset);
-        s.copy.copies_backlog = s.machine.view().is_new && s.log.end() < answer.high_watermark;
+        s.copy.cached_bytes = s.machine.cached_bytes(answer.high_watermark, self.is_read(&s, now));
         let has_epoch = batches.is_empty() || s.log.last_epoch() == Some(asked.current_leader_epoch);
         // Who is outside the ISR gets in only by catching up.
         if has_epoch || !s.machine.view().is_in_isr {
@@ -247,6 +249,18 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             self.after_append(sync, upkeep);
         }
         self.dir.fail_if_fatal(copied).map_err(|e| Stuck::Failed(e.to_string()))
+    }
+
+    /// This broker's lake is going to read the log's new records, so a follower keeps them in the page cache. It must be repeated
+    /// within a minute. `now_ms` is monotonic.
+    pub fn note_conversion(&self, now_ms: i64) {
+        self.state.lock().converted_ms = Some(now_ms);
+    }
+
+    /// Whether consumers, the lake or compaction read this follower's log.
+    fn is_read(&self, s: &State<D, W>, now: Now) -> bool {
+        let is_converted = s.converted_ms.is_some_and(|ms| now.mono_ms.saturating_sub(ms) < CONVERTED_MS);
+        is_converted || s.has_readers(now.mono_ms) || self.config.load().clean.is_some()
     }
 
     /// Appends the batches; after an error those before it stay.

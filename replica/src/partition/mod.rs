@@ -96,6 +96,8 @@ struct State<D: Disk, W: Wake> {
     is_leaving: bool,
     /// When it last served a consumer as a follower.
     read_ms: Option<i64>,
+    /// When this broker's lake last had records of it to convert.
+    converted_ms: Option<i64>,
 }
 
 /// Ends that readers take without the lock.
@@ -157,6 +159,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             is_leaving: false,
             prompt: SmallVec::new(),
             read_ms: None,
+            converted_ms: None,
         };
         Arc::new_cyclic(|me| {
             let p = Partition {

@@ -12,6 +12,10 @@ use std::ops::Range;
 use storage::AbortedTxn;
 use storage::wrong::{self, Rule};
 
+/// What a follower keeps of a log in the page cache although nobody reads it: enough for the consumers at the log's end, when it
+/// becomes the leader.
+const CACHED_BYTES: u32 = 16 << 20;
+
 /// What a leader makes of the place where a follower's log ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Agreement {
@@ -103,6 +107,13 @@ impl<A, F> PartitionMachine<A, F> {
         }
         compacted_to.filter(|to| *to > own.end)?;
         Some(if own.is_empty() { (own.end, self.producers.before(own.end)) } else { Default::default() })
+    }
+
+    /// On a follower that has copied: how many of the log's last bytes stay in the page cache after their sync; `None`: all. Pages
+    /// that nobody reads would push out those of the leaders, and are cheaper to use again than fresh ones.
+    pub fn cached_bytes(&self, leader_high_watermark: i64, is_read: bool) -> Option<u32> {
+        let copies_backlog = self.view.is_new && self.ends.log_end < leader_high_watermark;
+        if copies_backlog { Some(0) } else { (!is_read).then_some(CACHED_BYTES) }
     }
 
     /// The log is being cut or reset, or no longer. A replica that is elected meanwhile serves only afterwards.
