@@ -4,7 +4,7 @@
 //! by `cli_cluster`.
 
 use crate::cli_lake::{Answer, table};
-use crate::cluster::progress::{Plan, Progress, Share};
+use crate::cluster::progress::{Move, Plan, Progress, Share};
 use crate::http::client::{Client, whole};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
@@ -53,8 +53,9 @@ fn plan_text(plan: &Plan) -> String {
     }
     let ids = |all: &[i32]| all.iter().map(i32::to_string).collect::<Vec<_>>().join(",");
     let listed = plan.moves.iter().take(LISTED_MAX);
+    let to = |m: &Move| ids(&m.to) + if m.from == m.to { " (the first takes the lead)" } else { "" };
     let rows: Vec<_> =
-        listed.map(|m| vec![format!("{}-{}", m.topic, m.partition), ids(&m.from), ids(&m.to)]).collect();
+        listed.map(|m| vec![format!("{}-{}", m.topic, m.partition), ids(&m.from), to(m)]).collect();
     let more = if plan.moves.len() > LISTED_MAX { "; --json lists all" } else { "" };
     let copies: usize = plan.moves.iter().map(|m| m.copies()).sum();
     let (moves, count) = (table(&["partition", "from", "to"], &rows), plan.moves.len());
@@ -112,9 +113,10 @@ pub async fn rebalance(client: &Client, only_plan: bool, waits: bool) -> Result<
         (false, true) => "done:",
     };
     let state = if plan.moves.is_empty() { String::new() } else { format!("{state}\n") };
-    let text = format!("{}{state}{}", plan_text(&plan), shares_text(&plan.brokers));
+    let notes: String = plan.notes.iter().map(|note| format!("note: {note}\n")).collect();
+    let text = format!("{}{state}{}{notes}", plan_text(&plan), shares_text(&plan.brokers));
     Ok(Answer {
-        value: json!({ "is_done": is_done, "moves": plan.moves, "brokers": plan.brokers }),
+        value: json!({ "is_done": is_done, "moves": plan.moves, "brokers": plan.brokers, "notes": plan.notes }),
         text,
         code: 0,
     })
@@ -148,7 +150,9 @@ pub async fn change(client: &Client, node: i32, goal: Goal, waits: bool) -> Resu
             "",
             "takes replicas again; `lipno cluster rebalance` gives it its share",
         ),
-        Goal::Drain => (Method::POST, "drain", "is being drained", "has no replicas, and gets none"),
+        Goal::Drain => {
+            (Method::POST, "drain", "is being drained, and stays a member", "has no replicas, and gets none")
+        }
         Goal::Decommission => {
             (Method::POST, "decommission", "is being decommissioned", "is removed from the cluster")
         }
@@ -166,4 +170,17 @@ pub async fn change(client: &Client, node: i32, goal: Goal, waits: bool) -> Resu
         text,
         code: 0,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plan_says_where_only_the_leader_changes() {
+        let to = |to: &[i32]| Move { topic: "t".into(), partition: 0, from: vec![2, 1], to: to.to_vec() };
+        let text = plan_text(&Plan { moves: vec![to(&[2, 1]), to(&[2, 3])], ..Plan::default() });
+        let marked: Vec<&str> = text.lines().filter(|line| line.contains("takes the lead")).collect();
+        assert!(matches!(marked[..], [line] if line.contains("2,1 (")), "{text}");
+    }
 }

@@ -162,6 +162,8 @@ fn a_throttled_reassignment_is_listed_cancelled_and_completed() {
         assert_eq!(reassign(&mut c, Some(&[2])), 0);
         assert_eq!(ongoing(&mut rig.client_of(1)), [(vec![2], vec![1])]);
         assert_eq!(rig.metric(3, "lipno_partitions_moving"), Some(1));
+        let notes = &rig.must(3, "rebalance --plan")["notes"];
+        assert_eq!(notes[0], "1 partitions move already, and count where they go");
         if cancels {
             eventually("the first batch is copied", || rig.folders_of_logs(2), |n| *n == 1);
             assert_eq!((reassign(&mut c, None), ongoing(&mut c)), (0, vec![]));
@@ -241,6 +243,8 @@ fn a_dead_broker_is_decommissioned_and_the_voters_become_fewer() {
     rig.until(2, "a table without rows is named", |s| s["notes"].to_string().contains("a rebalance: beyond"))
         .unwrap();
     rig.kill(&[5]).unwrap();
+    let plan = || rig.operate(2, "rebalance --plan").1["notes"].to_string();
+    eventually("a plan names the dead broker", plan, |notes| notes.contains("broker 5 is not live"));
     rig.must(2, "decommission 5");
     rig.must(3, "decommission 5");
     rig.until(2, "four brokers, of which three vote", |s| s["is_healthy"] == true && s["voters"] == 3)

@@ -68,6 +68,9 @@ pub struct Plan {
     pub moves: Vec<Move>,
     /// After the moves.
     pub brokers: Vec<Share>,
+    /// What the plan leaves out or takes for granted, in sentences.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
 impl Plan {
@@ -90,8 +93,17 @@ impl Plan {
             metadata_version: image.version,
             moves,
             brokers: shares(image, |id| loads.get(&id).copied().unwrap_or_default()),
+            notes: notes(image),
         }
     }
+}
+
+fn notes(image: &Image) -> Vec<String> {
+    let moving = image.sums.moving;
+    let moving = (moving > 0).then(|| format!("{moving} partitions move already, and count where they go"));
+    let away = image.serving().filter(|(_, b)| !b.is_live());
+    let away = away.map(|(id, _)| format!("broker {} is not live, so only the others are evened out", id.0));
+    moving.into_iter().chain(away).collect()
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
