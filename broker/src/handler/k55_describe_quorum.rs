@@ -22,7 +22,9 @@ fn member(quorum: &QuorumView, node: u64) -> Option<&MemberView> {
 fn replica_state(quorum: &QuorumView, node: u64, now_ms: i64) -> ReplicaState {
     let member = member(quorum, node);
     let heard = member.filter(|m| m.applied_index >= 0);
-    let heard_ms = |m: &MemberView| now_ms.saturating_sub_unsigned(m.silent_ms).max(-1);
+    // Kafka's tool takes the followers' lag from the leader's time, so that must not be older than theirs.
+    let silent_ms = |m: &MemberView| if m.is_leader && m.is_alive { 0 } else { m.silent_ms };
+    let heard_ms = |m: &MemberView| now_ms.saturating_sub_unsigned(silent_ms(m)).max(-1);
     // The leader has all that is committed, even if its last heartbeat is older.
     let index = |m: &MemberView| {
         if m.is_leader { m.applied_index.max(quorum.committed_index) } else { m.applied_index }
@@ -82,4 +84,24 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeQuorumRequest) -
         })
         .collect();
     DescribeQuorumResponse { topics, nodes, ..Default::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_follower_has_caught_up_later_than_a_live_leader() {
+        let member = |raft_node, is_leader, is_alive| MemberView {
+            raft_node,
+            is_leader,
+            is_alive,
+            silent_ms: 120,
+            ..MemberView::default()
+        };
+        let members = vec![member(1, true, true), member(2, false, true), member(3, true, false)];
+        let quorum = QuorumView { members, ..QuorumView::default() };
+        let caught_up = [1, 2, 3].map(|node| replica_state(&quorum, node, 1_000).last_caught_up_timestamp);
+        assert_eq!(caught_up, [1_000, 880, 880]);
+    }
 }
