@@ -12,7 +12,8 @@ from .broker import Broker, wait_for
 from .case import Context, case
 from .certificates import Authority
 from .cluster import Cluster
-from .programs import Program, free_port
+from .ports import free_port
+from .programs import Program
 
 CLUSTER_ID = "BesideApacheKafka0000A"
 # Leaders move only when the comparison says so.

@@ -19,7 +19,7 @@ from confluent_kafka.admin import (
 from . import engines
 from .broker import ANY_DISK, READY, wait_for
 from .case import case
-from .programs import free_port
+from .ports import free_port
 
 
 @contextmanager

@@ -13,7 +13,6 @@ import os
 import random
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -30,17 +29,12 @@ from . import engines
 from .broker import Broker, wait_for
 from .lake_engines import create
 from .lake_speed import cpu_of, freshness, report
+from .ports import free_port
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "examples" / "flights"))
 
 PEERS = Path(__file__).resolve().parents[3] / "benches" / "peers"
 PARTITIONS = 4
-
-
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
 
 
 class Side:

@@ -27,7 +27,8 @@ from .broker import Broker, wait_for
 from .case import Context, case
 from .feed import Feed
 from .java import complaints
-from .programs import AFTER_A_KILL, Program, Tail, create, free_port, read, replicas_of
+from .ports import free_port
+from .programs import AFTER_A_KILL, Program, Tail, create, read, replicas_of
 
 # Lines of MirrorMaker's log that say nothing about the broker, each with why.
 QUIET = [
@@ -192,7 +193,7 @@ def moves(context, java):
         Broker(context.binary, context.work / "named") as named,
         kafka(context, port, java) as peer,
     ):
-        wait_for("Kafka to answer", lambda: answers(port), 90)
+        peer.wait_for("answer of Kafka", lambda: answers(port), 90)
         source, target = Cluster(old), Cluster(same.bootstrap)
         for topic, config in CONFIGS.items():
             create(source.admin, topic, 2, **config)

@@ -5,6 +5,7 @@ broker, and on three of which each is away in turn.
 """
 
 import json
+import signal
 import subprocess
 import time
 import urllib.error
@@ -12,6 +13,7 @@ import urllib.request
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
+from pathlib import Path
 from typing import Self
 
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -21,6 +23,7 @@ from .broker import Broker, wait_for
 from .case import Context, case
 from .cluster import Cluster
 from .feed import Feed
+from .ports import free_port
 
 WORDS = ["lake", "log", "river", "table", "segment", "offset", "raft"]
 
@@ -36,6 +39,27 @@ class Program:
 
     def start(self):
         self.process = subprocess.Popen(self.command, stdin=subprocess.PIPE, stdout=self.log, stderr=subprocess.STDOUT)
+
+    def wait_for(self, what: str, condition: Callable[[], object], seconds: float) -> None:
+        """As `broker.wait_for`, but it fails as soon as the program has ended, and says what the program was doing."""
+
+        def holds() -> object:
+            assert self.process.poll() is None, f"no {what}: exit code {self.process.returncode}\n{self.said()}"
+            return condition()
+
+        wait_for(lambda: f"{what}\n{self.said()}\n{self.threads()}", holds, seconds)
+
+    def said(self) -> str:
+        """The end of its log."""
+        return Path(self.log.name).read_text(errors="replace")[-3000:]
+
+    def threads(self) -> str:
+        """Where those of its threads stand that start a program of Kafka."""
+        before = Path(self.log.name).stat().st_size
+        self.process.send_signal(signal.SIGQUIT)
+        time.sleep(3)
+        dump = Path(self.log.name).read_bytes()[before:].decode(errors="replace").split("\n\n")
+        return "\n".join("\n".join(t.splitlines()[:16]) for t in dump if t.startswith(('"main"', '"DistributedHerder')))
 
     def kill(self):
         self.process.kill()
@@ -190,14 +214,9 @@ WORKER = {
     "status.storage.topic": "connect-status",
     "exactly.once.source.support": "enabled",
     "offset.flush.interval.ms": 500,
+    # A shorter start: else it looks through all classes for connectors.
+    "plugin.discovery": "service_load",
 }
-
-
-def free_port():
-    import socket
-
-    with socket.create_server(("127.0.0.1", 0)) as s:
-        return s.getsockname()[1]
 
 
 def connect(context: Context, bootstrap: str, replicas: int, restarts: Restarts) -> None:
@@ -258,7 +277,7 @@ def connect(context: Context, bootstrap: str, replicas: int, restarts: Restarts)
         },
     }
     with Program(context, "org.apache.kafka.connect.cli.ConnectDistributed", work / "worker.properties") as app:
-        wait_for("the worker", lambda: rest("/connectors") is not None, 90)
+        app.wait_for("answer of the worker", lambda: rest("/connectors") is not None, 90)
         for name, config in connectors.items():
             body = {"name": name, "config": {**config, "tasks.max": "1"}}
             wait_for(f"the {name} to be taken", lambda b=body: rest("/connectors", b), 60)

@@ -8,7 +8,6 @@ import contextlib
 import http.client
 import os
 import random
-import socket
 import subprocess
 import sys
 import threading
@@ -17,6 +16,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from .broker import wait_for
+from .ports import free_port
 
 BUCKET = "lakes"
 KEYS = {"aws_access_key_id": "ring", "aws_secret_access_key": "ring-secret"}
@@ -56,8 +56,7 @@ class Minio:
     """A real server, which needs a fraction of moto's processor time. It knows one key, so brokers get that of readers."""
 
     def __init__(self, program: str, folder: Path) -> None:
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.port = free.getsockname()[1]
+        self.port = free_port()
         user, password = READER.values()
         self.settings = [f"lake.s3.access.key.id={user}", f"lake.s3.secret.access.key={password}"]
         (folder / BUCKET).mkdir(parents=True)

@@ -17,7 +17,7 @@ import zipfile
 from pathlib import Path
 
 from .case import case
-from .programs import free_port
+from .ports import free_port
 
 ROOT = Path(__file__).resolve().parents[3]
 RUN = ROOT / "examples/superset/run"
