@@ -142,11 +142,20 @@ impl<'a> Layout<'a> {
         has_moved
     }
 
-    /// Takes the replicas from the brokers that are drained, as far as others can take them.
+    /// Takes the replicas from the brokers that are drained, as far as others can take them, and spreads what they led.
     pub fn drain(&mut self) {
         let brokers = &self.loads.image.brokers;
-        if brokers.values().any(|b| b.duty != Duty::Serving) {
-            self.offer(|_, _, _, from, _| brokers.get(&from).is_some_and(|b| b.duty != Duty::Serving));
+        let is_drained = |id: &BrokerId| brokers.get(id).is_some_and(|b| b.duty != Duty::Serving);
+        if !brokers.keys().any(is_drained) {
+            return;
+        }
+        self.offer(|_, _, _, from, _| is_drained(&from));
+        for t in &mut self.topics {
+            for (p, replicas) in t.topic.partitions.iter().zip(&mut t.partitions) {
+                if p.target().first().is_some_and(is_drained) {
+                    self.loads.pass_lead(replicas, |_, _| true);
+                }
+            }
         }
     }
 

@@ -135,7 +135,21 @@ fn a_leaving_broker_is_emptied_evenly_and_then_removed() {
         let commands = due(&image, TABLES);
         carry_out(&mut image, commands);
     }
-    assert_eq!((loads(&image), has_work(&image)), (vec![(6, 0), (6, 0), (3, 3), (3, 3)], false));
+    assert_eq!((loads(&image), has_work(&image)), (vec![(6, 1), (6, 1), (3, 2), (3, 2)], false));
+}
+
+#[test]
+fn a_drain_spreads_the_leads_of_its_broker_and_changes_no_other() {
+    let mut image = cluster(&[""; 4]);
+    create(&mut image, "led", 9, &[4, 1, 2]);
+    let followed = create(&mut image, "followed", 3, &[1, 2, 4]);
+    apply(&mut image, &Command::SetDuty { id: BrokerId(4), duty: Duty::Draining });
+    let commands = due(&image, NO_TABLES);
+    assert_eq!(
+        (carry_out(&mut image, commands), loads(&image)),
+        (12, vec![(12, 4), (12, 4), (12, 4), (0, 0)])
+    );
+    assert!(image.topics[&followed].partitions.iter().all(|p| p.replicas[0] == BrokerId(1)));
 }
 
 #[test]
