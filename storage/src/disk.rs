@@ -474,6 +474,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn one_call_drops_a_bounded_part_of_a_file_from_the_cache() {
+        // Not in a tmpfs, whose pages never leave.
+        let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
+        let f = RealDisk.create(&dir.path().join("f")).unwrap();
+        write_all_at(&f, &[&vec![1; 37 << 20]], 0).and_then(|()| f.sync_data()).unwrap();
+        f.uncache(37 << 20).unwrap();
+        let cached = || [3, 4, 35, 36].map(|mib| f.slice(mib << 20, 1, 1 << 30).unwrap().is_resident());
+        let after_one = cached();
+        f.forget_clean_pages().unwrap();
+        assert_eq!(after_one, [true, cached()[1], cached()[2], true]);
+    }
+
+    #[test]
     fn pages_that_left_memory_are_brought_back() {
         // Not in a tmpfs, whose pages never leave.
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
