@@ -25,6 +25,7 @@ use std::time::Duration;
 
 /// The step that ends the producers.
 const OVER: usize = usize::MAX;
+const UNRECORDED: usize = OVER - 1;
 /// Producers go on for this long after a step, because a pause may follow it.
 const WATCHED: Duration = Duration::from_secs(1);
 /// The replicas of eight topics on three brokers, and on four. Kafka has no planner, so it is given the second.
@@ -231,7 +232,7 @@ fn moves(c: &Context<'_>) -> Result<Vec<f64>, String> {
     // Before the load, because on a machine of its own its start would take nobody's processor.
     let _fourth = c.recipe("node-4")?.joining(4, &guide.recipe).start()?;
     clock::poll("four brokers", PATIENCE, || Ok(admin::metadata(&mut conn, None)?.brokers.len() == 4))?;
-    system::settle(&guide.recipe.dir)?;
+    system::calm(&guide.recipe.dir)?;
     let mut took = Vec::new();
     let seen = under_load(producers, Duration::from_millis(8), |begin| {
         clock::sleep(c.seconds(8, 1));
@@ -252,9 +253,15 @@ fn moves(c: &Context<'_>) -> Result<Vec<f64>, String> {
             }
             clock::sleep(WATCHED / 2);
         }
+        begin(UNRECORDED);
+        clock::sleep(c.seconds(4, 1));
+        begin(3);
+        clock::sleep(c.seconds(8, 3));
         Ok(())
     })?;
-    let [without, added, drained] = seen.map(|seen| seen.latency.ms(99.0));
+    let [before, added, drained, after] = seen.map(|seen| seen.latency.ms(99.0));
+    // The lower one, because a stall of the machine in one of them would make the moves look harmless.
+    let without = before.min(after);
     Ok([added / without, drained / without, without, added, drained].into_iter().chain(took).collect())
 }
 

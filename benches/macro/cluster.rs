@@ -113,7 +113,7 @@ fn ack(c: &Context<'_>) -> Result<Vec<f64>, String> {
     admin::create_on(&mut conn, "ack", &[1, 2, 3])?;
     admin::wait_serving(&mut conn, "ack", 1)?;
     let mut p = Producer::open(&leader.address, &Load::singles("ack", 1024), 0)?;
-    system::settle(&leader.recipe.dir)?;
+    system::calm(&leader.recipe.dir)?;
     let (f, trip) = (system::sync_time(&leader.recipe.dir)?, round_trip(&mut conn)?.ms(50.0));
     let shared = shared_sync_ms(&brokers)?;
     let h = p.paced(&pace(c), |_| {})?.latency;

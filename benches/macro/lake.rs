@@ -82,7 +82,7 @@ pub fn beside_conversion(broker: &Broker, bytes: u64, pace: &Pace) -> Result<(Hi
     let (records, _) = backlog(broker, "flights-beside", bytes)?;
     admin::create(&mut broker.connect()?, "beside", 1, &[("lake.mode", "off")])?;
     let mut producer = Producer::open(&broker.address, &Load::singles("beside", 1024), 0)?;
-    system::settle(&broker.recipe.dir)?;
+    system::calm(&broker.recipe.dir)?;
     let without = producer.paced(pace, |_| {})?.latency;
     let before = metric(broker, ROWS)?;
     switch_on(broker, "flights-beside")?;

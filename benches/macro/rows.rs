@@ -470,7 +470,7 @@ fn ack(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let mut admin = broker.connect()?;
     admin::create_serving(&mut admin, "ack", 1)?;
     let mut p = Producer::open(&broker.address, &Load::singles("ack", 1024), 0)?;
-    system::settle(&broker.recipe.dir)?;
+    system::calm(&broker.recipe.dir)?;
     let f = system::sync_time(&broker.recipe.dir)?;
     let done = p.paced(&pace(c), |_| {})?;
     admin::delete(&mut admin, "ack")?;
@@ -487,7 +487,7 @@ fn ack_spread(c: &Context<'_>) -> Result<Vec<f64>, String> {
         admin::create_serving(&mut admin, &topic, partitions)?;
         let load = Load { partitions, ..Load::singles(&topic, 1024) };
         let mut p = Producer::open(&broker.address, &load, 0)?;
-        system::settle(&broker.recipe.dir)?;
+        system::calm(&broker.recipe.dir)?;
         latencies.push(p.paced(&pace(c), |_| {})?.latency);
         admin::delete(&mut admin, &topic)?;
     }
@@ -500,7 +500,7 @@ fn delivery(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let broker = c.shared()?;
     let mut admin = broker.connect()?;
     admin::create_serving(&mut admin, "delivery", 1)?;
-    system::settle(&broker.recipe.dir)?;
+    system::calm(&broker.recipe.dir)?;
     let f = system::sync_time(&broker.recipe.dir)?;
     let (_, seen) = fetch::delivery(&broker.address, &Load::singles("delivery", 1024), &pace(c))?;
     admin::delete(&mut admin, "delivery")?;

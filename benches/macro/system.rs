@@ -13,6 +13,10 @@ use std::time::Duration;
 const SYNCS: usize = 200;
 const SYNC_TIME_MAX: Duration = Duration::from_secs(2);
 const TOUCH_BYTES: u64 = 2_500_000_000;
+/// Linux gives free memory back to its host every 2 s, and the disk stands still for 100 ms and more each time.
+const CALM: Duration = Duration::from_millis(2_500);
+const STALL_MS: f64 = 30.0;
+const CALM_WAIT_MAX: Duration = Duration::from_secs(90);
 const PAGE: usize = 4096;
 
 fn read(path: &str) -> Result<String, String> {
@@ -87,10 +91,28 @@ pub fn sync_time(dir: &Path) -> Result<Histogram, String> {
     Ok(h)
 }
 
-/// Brings the machine to the same state before each measured pass: nothing dirty, memory backed.
+/// Brings the machine to the same state before processor time is measured: nothing dirty, memory backed.
 pub fn settle(dir: &Path) -> Result<(), String> {
     sync(dir)?;
     touch_memory()
+}
+
+/// The same before latencies are measured: nothing dirty, and a disk that no longer stalls. It does for up to a minute after
+/// `settle` or a large deletion, while a virtual machine gives that memory back.
+pub fn calm(dir: &Path) -> Result<(), String> {
+    sync(dir)?;
+    let began = clock::now();
+    let mut stalled = began;
+    while stalled.elapsed() < CALM {
+        if began.elapsed() > CALM_WAIT_MAX {
+            eprintln!("the disk still stalls for more than {STALL_MS} ms; the next latencies include that");
+            break;
+        }
+        if sync_time(dir)?.ms(100.0) > STALL_MS {
+            stalled = clock::now();
+        }
+    }
+    Ok(())
 }
 
 /// Returns when nothing is dirty on the file system of `dir`.
