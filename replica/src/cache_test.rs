@@ -3,17 +3,27 @@
 use crate::rig_test::Cluster;
 use bytes::Bytes;
 use protocol::records::{BatchBuilder, Codec, NewRecord};
+use storage::disk::direct::Buffer;
 use storage::disk::write_all_at;
 use storage::{Disk, DiskFile, LogConfig, RealDisk};
 
+/// Too many bytes for the journal, and too few for a direct write.
+const MEDIUM: usize = 192 << 10;
+const LARGE: usize = 3 << 20;
+
+fn one_record(len: usize) -> Bytes {
+    let mut batch = BatchBuilder::new(Codec::None);
+    batch.push(NewRecord { key: Some(b"k"), value: Some(&vec![0; len]), ..NewRecord::default() });
+    batch.finish().unwrap()
+}
+
 /// One record of 3 MiB.
 pub fn large() -> Bytes {
-    let mut large = BatchBuilder::new(Codec::None);
-    large.push(NewRecord { key: Some(b"k"), value: Some(&vec![0; 3 << 20]), ..NewRecord::default() });
-    large.finish().unwrap()
+    one_record(LARGE)
 }
 
 impl Cluster {
+    /// Whether the page cache has all of a batch.
     pub fn is_cached(&self, n: i32, offset: i64) -> bool {
         self.at(n).reader().slice(offset, offset + 1, 1, true).unwrap().is_resident()
     }
@@ -25,33 +35,48 @@ impl Cluster {
         probe.forget_clean_pages().unwrap();
         probe.slice(0, 1, 1).unwrap().is_resident()
     }
+
+    /// True on ext4 and XFS.
+    pub fn writes_directly(&self) -> bool {
+        let bytes = Bytes::from_owner(Buffer::new(0, LARGE).unwrap());
+        RealDisk.create(&self.folder(3).join("direct")).unwrap().hold(bytes, 0)
+    }
 }
 
-/// After `prepare`, broker 3 copies 24 MiB into one segment, at the offsets 1 to 8.
-fn copied(is_compacted: bool, prepare: impl FnOnce(&Cluster)) -> Cluster {
+/// After `prepare`, broker 3 copies 24 MiB into one segment, from offset 1 on and in pieces of `len` bytes.
+fn copied(len: usize, is_compacted: bool, prepare: impl FnOnce(&Cluster)) -> Cluster {
     let mut c = Cluster::new();
     c.reconfigure(3, |config| {
         (config.log, config.clean) = (LogConfig::default(), config.clean.filter(|_| is_compacted));
     });
     prepare(&c);
-    for _ in 0..8 {
-        c.produce(1, &large());
+    let count = (24 << 20) / len;
+    for _ in 0..count {
+        c.produce(1, &one_record(len));
         c.catch_up(3, 1);
     }
-    assert_eq!(c.at(3).ends().durable_end, 9);
+    assert_eq!(c.at(3).ends().durable_end, 1 + count as i64);
     c
 }
 
 #[test]
 fn a_follower_that_nobody_reads_keeps_its_last_16_mib() {
-    let c = copied(false, |c| c.at(3).note_conversion(c.now.mono_ms - 60_000));
-    assert!((4..=8).all(|offset| c.is_cached(3, offset)) && c.is_cached(1, 1));
+    let c = copied(MEDIUM, false, |c| c.at(3).note_conversion(c.now.mono_ms - 60_000));
+    assert!((44..=128).all(|offset| c.is_cached(3, offset)) && c.is_cached(1, 1));
     assert_eq!(c.is_cached(3, 1), c.caches_everything());
 }
 
 #[test]
+fn a_follower_that_nobody_reads_writes_large_pieces_past_the_cache() {
+    let c = copied(LARGE, false, |_| {});
+    assert_eq!([c.is_cached(3, 5), c.is_cached(3, 8)], [!c.writes_directly(); 2]);
+    let batch = |n, offset| c.at(n).reader().batch_at(offset, i64::MAX).unwrap().unwrap().bytes;
+    assert!((1..=8).all(|offset| batch(3, offset) == batch(1, offset)));
+}
+
+#[test]
 fn a_follower_keeps_all_for_consumers_the_lake_and_compaction() {
-    let consumed = copied(false, |c| assert!(c.at(3).lend(c.now.mono_ms, -1, 0).is_some()));
-    let converted = copied(false, |c| c.at(3).note_conversion(c.now.mono_ms));
-    assert_eq!([consumed, converted, copied(true, |_| {})].map(|c| c.is_cached(3, 1)), [true; 3]);
+    let consumed = copied(LARGE, false, |c| assert!(c.at(3).lend(c.now.mono_ms, -1, 0).is_some()));
+    let converted = copied(LARGE, false, |c| c.at(3).note_conversion(c.now.mono_ms));
+    assert_eq!([consumed, converted, copied(LARGE, true, |_| {})].map(|c| c.is_cached(3, 1)), [true; 3]);
 }

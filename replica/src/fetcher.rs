@@ -18,6 +18,7 @@ use rules::moves::pace::backlog;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::Disk;
+use storage::disk::direct::Buffer;
 
 /// The version of Fetch between brokers, and the one in which a follower can ask for each new high watermark.
 pub const VERSION: i16 = 17;
@@ -296,6 +297,11 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
         }
         out.wait_ms = out.wait_ms.min(slot.pause_ms(now.mono_ms));
         false
+    }
+
+    /// For `arrival`: memory for so many bytes of a partition's records, if they are to go past the page cache.
+    pub fn buffer(&self, id: TopicPartition, len: usize) -> Option<Buffer> {
+        self.slots.get(&id)?.partition.buffer(len)
     }
 
     /// Takes the response to the request in flight. After an error the connection must be closed.

@@ -2,8 +2,9 @@
 //!
 //! `partition` wraps a log and its machine, `config` is what it reads of its topic's configs, `load` reads a
 //! coordinator's records back. `replicas` are those of one broker, as the image says; `session` and `fetcher` are the leader's
-//! and the follower's end of replication.
+//! and the follower's end of replication, and `arrival` receives the leader's answers.
 
+pub mod arrival;
 pub mod config;
 pub mod fetcher;
 pub mod load;

@@ -187,7 +187,7 @@ fn a_follower_that_has_not_heard_of_a_deletion_is_told_of_no_bad_disk() {
 }
 
 #[test]
-fn a_new_replica_keeps_only_the_end_of_its_log_in_the_page_cache() {
+fn a_new_replica_keeps_at_most_the_end_of_its_log_in_the_page_cache() {
     let mut c = Cluster::without_third();
     for _ in 0..2 {
         c.produce(1, &large());
@@ -196,7 +196,8 @@ fn a_new_replica_keeps_only_the_end_of_its_log_in_the_page_cache() {
     c.move_to(&[1, 2, 3]);
     c.settle();
     assert_eq!(c.isr(), [1, 2, 3]);
-    assert!(c.is_cached(2, 1) && c.is_cached(3, 2), "a member's records, and the newest ones");
+    assert!(c.is_cached(2, 1), "a member's records");
+    assert_eq!(c.is_cached(3, 2), !c.writes_directly(), "the newest ones");
     assert_eq!(c.is_cached(3, 1), c.caches_everything());
 }
 

@@ -7,6 +7,7 @@ use crate::replicas::{Replicas, Settings};
 use crate::session::Session;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use protocol::Records;
 use protocol::Uuid;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use protocol::message::k01_fetch::FetchResponse;
@@ -233,8 +234,17 @@ impl Cluster {
     }
 
     pub fn deliver(&mut self, follower: i32, leader: i32, response: &FetchResponse) {
-        let now = self.now;
-        self.connection(follower, leader).fetcher.apply(now, response).unwrap();
+        let (now, mut response) = (self.now, response.clone());
+        let fetcher = &mut self.connection(follower, leader).fetcher;
+        // As `arrival` does.
+        for p in response.responses.iter_mut().flat_map(|t| &mut t.partitions) {
+            let records = p.records.as_ref().map(Records::bytes).unwrap_or_default();
+            if let Some(mut buffer) = fetcher.buffer(ID, records.len()) {
+                buffer.as_mut().copy_from_slice(&records);
+                p.records = Some(Records::Bytes(Bytes::from_owner(buffer)));
+            }
+        }
+        fetcher.apply(now, &response).unwrap();
     }
 
     /// One round trip, without the follower's sync.

@@ -4,6 +4,7 @@
 //! are only handed to system calls, where the kernel answers with an error instead of SIGBUS. Called by `log`, `dir` and
 //! the Raft log.
 
+pub mod direct;
 mod reclaim;
 
 use crate::wrong::{self, Rule};
@@ -23,6 +24,8 @@ use std::sync::{Arc, Weak};
 const CACHE_UNIT: u64 = 2 << 20;
 /// The most bytes that `uncache` drops, because acknowledgements wait for it: a former leader has its whole segment in the cache.
 const UNCACHED_MAX: u64 = 16 * CACHE_UNIT;
+/// The `f_type` that `statfs` gives.
+const EXT4: u32 = 0xEF53;
 
 pub trait Disk: Send + Sync + 'static {
     type File: DiskFile;
@@ -57,6 +60,15 @@ pub trait DiskFile: Send + Sync + 'static {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize>;
     /// Writes at an offset; may be short.
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<usize>;
+    /// Takes bytes of a `direct::Buffer` for the file's end, so that the next sync writes them past the page cache. They count as
+    /// written, but until then they end with the process or this handle. False if they must be written as usual.
+    fn hold(&self, _bytes: Bytes, _at: u64) -> bool {
+        false
+    }
+    /// The first step of `sync_data`, which writes what is held. Unlike the sync, it may be tried again after an error.
+    fn write_held(&self) -> io::Result<()> {
+        Ok(())
+    }
     fn sync_data(&self) -> io::Result<()>;
     /// Drops the file's cached pages that the kernel thinks are on disk, so that reads come from there. Dirty ones stay.
     /// Always all of them, because the kernel keeps a large page of which only a part is named.
@@ -328,11 +340,12 @@ pub struct RealFile {
     file: Arc<File>,
     /// Made on first use; replaced by a larger one when the file outgrew it. Older slices keep the older map.
     map: Mutex<Option<Arc<Map>>>,
+    held: direct::Held,
 }
 
 impl RealFile {
     fn new(file: File) -> RealFile {
-        RealFile { file: Arc::new(file), map: Mutex::new(None) }
+        RealFile { file: Arc::new(file), map: Mutex::new(None), held: direct::Held::new() }
     }
 
     fn mapped(&self, need: u64, capacity: u64) -> io::Result<Arc<Map>> {
@@ -426,12 +439,21 @@ impl Disk for RealDisk {
 
 impl DiskFile for RealFile {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
+        self.held.cache_below(&self.file, at.saturating_add(buf.len() as u64))?;
         self.file.read_at(buf, at)
     }
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<usize> {
+        self.held.cache_below(&self.file, u64::MAX)?;
         Ok(rustix::io::pwritev(&self.file, parts, at)?)
     }
+    fn hold(&self, bytes: Bytes, at: u64) -> bool {
+        self.held.hold(&self.file, bytes, at)
+    }
+    fn write_held(&self) -> io::Result<()> {
+        self.held.write_out(&self.file)
+    }
     fn sync_data(&self) -> io::Result<()> {
+        self.write_held()?;
         if is_sync_off(&self.file) {
             return Ok(());
         }
@@ -453,12 +475,15 @@ impl DiskFile for RealFile {
         }
     }
     fn set_len(&self, len: u64) -> io::Result<()> {
+        self.held.cache_below(&self.file, u64::MAX)?;
         Ok(sys::ftruncate(&self.file, len)?)
     }
     fn len(&self) -> io::Result<u64> {
+        self.held.cache_below(&self.file, u64::MAX)?;
         self.file.metadata().map(|m| m.len())
     }
     fn slice(&self, at: u64, len: usize, capacity: u64) -> io::Result<Slice> {
+        self.held.cache_below(&self.file, at + len as u64)?;
         if let Ok(map) = self.mapped(at + len as u64, capacity) {
             return Ok(Slice::Mapped { map, at: at as usize, len });
         }

@@ -86,6 +86,8 @@ pub struct Log<D: Disk> {
     pub(crate) has_debris: bool,
     /// The end at which an append failed last. The disk may have its bytes until the file is synced with a later append.
     pub(crate) failed_at: Option<i64>,
+    /// The end at which the active file last took bytes to write them past the page cache.
+    pub(crate) held_at: Option<i64>,
     /// Blocks reserved in the active file.
     pub(crate) reserved: u64,
     /// (leader epoch, first offset), ascending in both.
@@ -213,6 +215,7 @@ impl<D: Disk> Log<D> {
             compacted: Point::default(),
             has_debris: false,
             failed_at: None,
+            held_at: None,
             reserved: 0,
             epochs: Vec::new(),
             cuts: Cuts::default(),
@@ -430,8 +433,9 @@ impl<D: Disk> Log<D> {
 
     /// What lies past `from`, which is durable; `None` if not all of it is in the newest segment, or that has no lasting
     /// name yet, or it lies where an append failed: a start trusts a segment before the journal, and could find that one.
+    /// Held bytes are too many for the journal, and a look at them would bring them into the page cache.
     pub fn tail(&self, from: i64) -> Option<Tail<D>> {
-        if self.failed_at.is_some_and(|end| from <= end) {
+        if self.failed_at.max(self.held_at).is_some_and(|end| from <= end) {
             return None;
         }
         let segment =

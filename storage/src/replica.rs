@@ -3,10 +3,13 @@
 //! Invariants: the log takes only what a scan after a restart would keep; a write never spans two segments. Batches are
 //! checked outside the partition's lock and appended under it.
 
-use crate::disk::Disk;
+use crate::disk::direct::Buffer;
+use crate::disk::{Disk, DiskFile};
 use crate::error::LogError;
 use crate::log::Log;
 use crate::machine::roll;
+use crate::segment::Segment;
+use bytes::Bytes;
 use protocol::records::BatchHeader;
 use protocol::records::rewrite::filler;
 
@@ -71,9 +74,20 @@ pub struct Copied<'a> {
 }
 
 impl<D: Disk> Log<D> {
+    /// Memory for the next `len` bytes of batches, from which `append_run` can write them past the page cache.
+    pub fn buffer(&self, len: usize) -> Option<Buffer> {
+        Buffer::new(self.active.as_ref()?.state.read().size.into(), len)
+    }
+
     /// Appends as many of the batches as belong into one segment. On error nothing changed; `OutOfRange` if they do not go
-    /// on where the log ends.
-    pub fn append_run<'a>(&mut self, all: Batches<'a>, now_ms: i64) -> Result<Copied<'a>, LogError> {
+    /// on where the log ends. With `unread`, which begins with the same bytes, they may go past the page cache, and a kill
+    /// loses them before their sync.
+    pub fn append_run<'a>(
+        &mut self,
+        all: Batches<'a>,
+        unread: Option<&Bytes>,
+        now_ms: i64,
+    ) -> Result<Copied<'a>, LogError> {
         let Some((h, first)) = all.iter().next().filter(|_| !self.truncating) else {
             return Err(LogError::NotReady);
         };
@@ -81,7 +95,7 @@ impl<D: Disk> Log<D> {
         if is_gap && h.base_offset < self.end && self.end <= h.last_offset() {
             // The leader's compaction covered with one empty batch what this log has a part of.
             let part = filler(self.end, (h.last_offset() - self.end) as i32, h.leader_epoch);
-            let rolled = self.append_run(Batches(&part), now_ms)?.rolled;
+            let rolled = self.append_run(Batches(&part), None, now_ms)?.rolled;
             let (taken, rest) = all.split_at(first.len());
             return Ok(Copied { taken, rest, rolled });
         }
@@ -100,7 +114,10 @@ impl<D: Disk> Log<D> {
         }
         let (taken, rest) = all.split_at(len);
         let active = self.active.clone().ok_or(LogError::NotReady)?;
-        self.write_at_end(&[taken.0], at, len as u64)?;
+        let unread = unread.filter(|bytes| bytes.as_ptr() == taken.0.as_ptr() && bytes.len() >= len);
+        if !unread.map_or(Ok(false), |bytes| self.hold_at_end(&active, bytes.slice(..len), at))? {
+            self.write_at_end(&[taken.0], at, len as u64)?;
+        }
         self.last_append_ms = roll::append_time(now_ms, self.last_append_ms);
         let mut state = active.state.write();
         for (h, batch) in taken.iter() {
@@ -110,6 +127,21 @@ impl<D: Disk> Log<D> {
         self.end = state.end_offset;
         self.appended_since_checkpoint += len as u64;
         Ok(Copied { taken, rest, rolled: std::mem::take(&mut self.has_rolled) })
+    }
+
+    /// Leaves the write at `at`, the active segment's size, to the next sync; false if the file does not take it so.
+    fn hold_at_end(&mut self, active: &Segment<D>, bytes: Bytes, at: u32) -> Result<bool, LogError> {
+        if self.has_debris || u64::from(at) + bytes.len() as u64 > u64::from(u32::MAX) {
+            return Ok(false);
+        }
+        // The file stays open from here on: first because it is in use, then because it is dirty.
+        let file = active.file()?;
+        let is_held = file.hold(bytes, at.into());
+        if is_held {
+            active.note_write();
+            self.held_at = Some(self.end);
+        }
+        Ok(is_held)
     }
 }
 

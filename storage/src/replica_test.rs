@@ -18,7 +18,7 @@ fn of_leader(from: i64, count: i64) -> Vec<u8> {
 fn copy(r: &mut Rig, bytes: &[u8]) -> Result<(), LogError> {
     let mut rest = Batches::check(bytes)?;
     while !rest.is_empty() {
-        rest = r.log.append_run(rest, r.now_ms)?.rest;
+        rest = r.log.append_run(rest, None, r.now_ms)?.rest;
         r.upkeep();
     }
     Ok(())

@@ -109,7 +109,7 @@ impl<D: Disk> Log<D> {
         self.active = active;
         self.end = end;
         self.reserved = 0;
-        (self.has_debris, self.failed_at) = (false, None);
+        (self.has_debris, self.failed_at, self.held_at) = (false, None, None);
         self.has_rolled = false;
         self.wants_roll = false;
         self.must_roll = false;

@@ -177,6 +177,25 @@ fn a_follower_with_a_full_disk_leaves_the_isr_unless_it_is_needed() {
     rig.equal_replicas().unwrap();
 }
 
+/// The disk reserves the blocks, and refuses the write that the follower has put off until its sync.
+#[test]
+fn a_follower_whose_disk_refuses_a_large_write_returns_without_a_restart() {
+    let Some(mut rig) = faulty(&BRISK) else { return };
+    let mut r = rig.router();
+    create(&mut r, "t", &ALL, &[]);
+    write(&mut r, "t", 0..20_000);
+    std::fs::write(switch(&rig, 3, "full"), "").unwrap();
+    write(&mut r, "t", 20_000..40_000);
+    assert_eq!(state(&rig, 1, "t"), (1, 0, vec![1, 2]));
+    shows(&rig, 3, &of_dir(&rig, 3, "full"), 1);
+    std::fs::remove_file(switch(&rig, 3, "full")).unwrap();
+    write(&mut r, "t", 40_000..60_000);
+    rig.whole().unwrap();
+    rig.equal_replicas().unwrap();
+    rig.kill(&[1]).unwrap();
+    holds(&mut r, "t", 60_000);
+}
+
 #[test]
 fn a_clock_that_jumps_by_a_day_moves_no_leader_and_ends_no_session() {
     // No busy machine reaches these times, and a day does.

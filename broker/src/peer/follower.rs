@@ -10,6 +10,7 @@ use crate::clock::Clock;
 use bytes::Bytes;
 use protocol::ids::BrokerId;
 use protocol::message::k01_fetch::FetchResponse;
+use replica::arrival::Arrival;
 use replica::fetcher::{Fetcher, Next, PROMPT_VERSION, VERSION};
 use replica::partition::wake::Mailbox;
 use std::convert::Infallible;
@@ -65,8 +66,11 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
         correlation = correlation.wrapping_add(1);
         wire.send(form.request(correlation, &request));
         let silence_ms = i64::from(request.max_wait_ms) + broker.config.cluster.session_timeout_ms as i64;
-        let frame = answer(&mut wire, clock, silence_ms).await?;
-        let response: FetchResponse = form.read_answer(correlation, &frame)?;
+        let mut buffer_for = |id, len| fetcher.buffer(id, len);
+        let mut arrival = Arrival::new(&mut buffer_for);
+        let frame = answer(&mut wire, &mut arrival, clock, silence_ms).await?;
+        let mut response: FetchResponse = form.read_answer(correlation, &frame)?;
+        arrival.complete(&mut response);
         fetcher.apply(clock.now(), &response).map_err(invalid)?;
         if std::mem::take(failures) >= FAILURES_TOLD {
             tracing::info!("copying records from broker {} again", leader.0);
@@ -75,10 +79,16 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
 }
 
 /// The next frame. Only silence counts against it, so that a large answer also arrives over a slow link.
-async fn answer(wire: &mut Wire, clock: Clock, silence_ms: i64) -> io::Result<Bytes> {
+async fn answer(
+    wire: &mut Wire,
+    arrival: &mut Arrival<'_>,
+    clock: Clock,
+    silence_ms: i64,
+) -> io::Result<Bytes> {
     let mut since_ms = clock.mono_ms();
     loop {
-        if let Ok(frame) = tokio::time::timeout_at(clock.instant(since_ms + silence_ms), wire.next()).await {
+        let until = clock.instant(since_ms + silence_ms);
+        if let Ok(frame) = tokio::time::timeout_at(until, wire.next_fetched(arrival)).await {
             return frame;
         }
         if wire.heard_ms() <= since_ms {

@@ -7,12 +7,13 @@ use crate::clock::Clock;
 use crate::limits;
 use crate::net::out::{Answer, Out};
 use crate::net::transport::{Transport, unpace_loopback};
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use protocol::Message;
 use protocol::api::{self, Api};
 use protocol::message::header::{RequestHeader, ResponseHeader};
 use protocol::primitive::{Reader, Writer};
 use raft::Socket;
+use replica::arrival::{Arrival, Room};
 use std::future::poll_fn;
 use std::io;
 use std::task::{Context, Poll, ready};
@@ -145,15 +146,37 @@ impl Wire {
 
     /// The next frame without its length. The end of the stream is an error.
     pub async fn next(&mut self) -> io::Result<Bytes> {
-        poll_fn(|cx| self.poll_next(cx)).await
+        poll_fn(|cx| self.poll_next(cx, None)).await
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
+    /// The same for an answer to a fetch, without the records that `arrival` takes. A wait that is given up must go on with it.
+    pub async fn next_fetched(&mut self, arrival: &mut Arrival<'_>) -> io::Result<Bytes> {
+        poll_fn(|cx| self.poll_next(cx, Some(arrival))).await
+    }
+
+    fn poll_next(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut arrival: Option<&mut Arrival<'_>>,
+    ) -> Poll<io::Result<Bytes>> {
         while self.unsent() > 0 && self.transport.poll_write(cx, &mut self.out)?.is_ready() {}
         if self.serves && self.is_clogged() {
             return Poll::Pending;
         }
         loop {
+            let mut room = usize::MAX;
+            if let Some(arrival) = &mut arrival {
+                // A frame that is too long is refused before it is made shorter.
+                self.frame_len()?;
+                match arrival.room(&mut self.input) {
+                    Room::Input(bytes) => room = bytes,
+                    Room::Apart(mut into) => {
+                        let bytes = ready!(self.transport.poll_read(cx, &mut into))?;
+                        arrival.received(self.heard(bytes)?);
+                        continue;
+                    }
+                }
+            }
             let whole = 4 + self.frame_len()?.unwrap_or(0);
             let lacking = whole.saturating_sub(self.input.len());
             if lacking == 0 {
@@ -170,12 +193,18 @@ impl Wire {
             }
             let most = self.input.len().max(BUFFER_BYTES_KEPT);
             self.input.reserve(if self.input.is_empty() { limits::READ_CHUNK } else { lacking.min(most) });
-            if ready!(self.transport.poll_read(cx, &mut self.input))? == 0 {
-                let closed = io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed");
-                return Poll::Ready(Err(closed));
-            }
-            self.heard_ms = self.clock.mono_ms();
+            let bytes = ready!(self.transport.poll_read(cx, &mut (&mut self.input).limit(room)))?;
+            self.heard(bytes)?;
         }
+    }
+
+    /// A read brought so many bytes; none are the end of the stream.
+    fn heard(&mut self, bytes: usize) -> io::Result<usize> {
+        if bytes == 0 {
+            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed"));
+        }
+        self.heard_ms = self.clock.mono_ms();
+        Ok(bytes)
     }
 
     /// The length of the frame at the front, once that has arrived.

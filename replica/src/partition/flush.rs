@@ -89,7 +89,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                 self.upkeep()?;
                 continue;
             };
-            capture.sync()?;
+            capture.sync().inspect_err(|e| self.dir.health.note(e))?;
             if let Some(Err(e)) = cached_bytes.map(|kept| capture.uncache(kept)) {
                 tracing::debug!("{}-{} stays in the page cache: {e}", self.topic, self.id.partition.0);
             }

@@ -5,6 +5,7 @@
 //! beginning, because a tombstone or a marker may be gone whose records this log still has. Called by `fetcher`.
 
 use super::{Partition, State, Wake, inherit};
+use bytes::Bytes;
 use protocol::message::k01_fetch::request::FetchPartition;
 use protocol::message::k01_fetch::response::{PartitionData, SnapshotId};
 use protocol::{ErrorCode, Records};
@@ -12,6 +13,7 @@ use rules::clock::Now;
 use rules::partition::{Aside, Repair, Role};
 use rules::producer::{Aborted, Producers};
 use std::sync::Arc;
+use storage::disk::direct::Buffer;
 use storage::journal::RUN_MAX;
 use storage::replica::Batches;
 use storage::wrong::{self, Rule};
@@ -182,6 +184,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         ask
     }
 
+    /// Memory to receive `len` bytes of records into, if nobody has read this log lately.
+    pub(crate) fn buffer(&self, len: usize) -> Option<Buffer> {
+        let s = self.state.lock();
+        s.copy.cached_bytes.and_then(|_| s.log.buffer(len))
+    }
+
     /// Takes the leader's answer to `asked`: appends its records, or plans the cut or reset that it calls for.
     /// If it adds itself to `unsynced`, the caller must ask for its sync, also after an error.
     pub(crate) fn replicate(
@@ -224,13 +232,15 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
         s.copy.needs_file = !batches.is_empty() && !s.log.is_ready();
         let needs_file = s.copy.needs_file;
-        let copied = if needs_file { Ok(()) } else { self.copy(&mut s, now, batches) };
+        let is_read = self.is_read(&s, now);
+        let unread = s.machine.cached_bytes(answer.high_watermark, is_read).and(records_of(answer));
+        let copied = if needs_file { Ok(()) } else { self.copy(&mut s, now, batches, unread) };
         if is_empty && matches!(copied, Err(LogError::OutOfRange { offset, .. }) if offset < end) {
             // It began where an earlier leader had the start of a batch, and this one has none.
             return s.plan_reset(0, compaction, Producers::default());
         }
         s.copy.leader_start = Some(answer.log_start_offset);
-        s.copy.cached_bytes = s.machine.cached_bytes(answer.high_watermark, self.is_read(&s, now));
+        s.copy.cached_bytes = s.machine.cached_bytes(answer.high_watermark, is_read);
         let has_epoch = batches.is_empty() || s.log.last_epoch() == Some(asked.current_leader_epoch);
         // Who is outside the ISR gets in only by catching up.
         if has_epoch || !s.machine.view().is_in_isr {
@@ -264,9 +274,15 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     }
 
     /// Appends the batches; after an error those before it stay.
-    fn copy(&self, s: &mut State<D, W>, now: Now, mut batches: Batches<'_>) -> Result<(), LogError> {
+    fn copy(
+        &self,
+        s: &mut State<D, W>,
+        now: Now,
+        mut batches: Batches<'_>,
+        unread: Option<&Bytes>,
+    ) -> Result<(), LogError> {
         while !batches.is_empty() {
-            let done = s.log.append_run(batches, now.wall_ms)?;
+            let done = s.log.append_run(batches, unread, now.wall_ms)?;
             if done.rolled {
                 s.log.note_base_producers(s.machine.producers.encode(&Aborted::default()));
             }
@@ -282,6 +298,13 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     }
 }
 
+fn records_of(answer: &PartitionData) -> Option<&Bytes> {
+    match &answer.records {
+        Some(Records::Bytes(bytes)) => Some(bytes),
+        Some(Records::External { .. }) | None => None,
+    }
+}
+
 /// The batches of an answer that is no refusal.
 fn checked<'a>(asked: &FetchPartition, answer: &'a PartitionData) -> Result<Batches<'a>, Stuck> {
     match ErrorCode(answer.error_code) {
@@ -291,10 +314,7 @@ fn checked<'a>(asked: &FetchPartition, answer: &'a PartitionData) -> Result<Batc
         | ErrorCode::UNKNOWN_LEADER_EPOCH => return Err(Stuck::Early),
         code => return Err(Stuck::Failed(format!("the leader answers {code}"))),
     }
-    let bytes: &[u8] = match &answer.records {
-        Some(Records::Bytes(bytes)) => bytes,
-        Some(Records::External { .. }) | None => &[],
-    };
+    let bytes = records_of(answer).map_or(&[][..], |bytes| bytes);
     let batches = Batches::check(bytes).map_err(|e| Stuck::Failed(e.to_string()))?;
     // No checksum covers a batch's length and epoch.
     let is_ahead = batches.iter().last().is_some_and(|(h, _)| h.leader_epoch > asked.current_leader_epoch);

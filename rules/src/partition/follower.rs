@@ -109,8 +109,8 @@ impl<A, F> PartitionMachine<A, F> {
         Some(if own.is_empty() { (own.end, self.producers.before(own.end)) } else { Default::default() })
     }
 
-    /// On a follower that has copied: how many of the log's last bytes stay in the page cache after their sync; `None`: all. Pages
-    /// that nobody reads would push out those of the leaders, and are cheaper to use again than fresh ones.
+    /// On a follower that copies: how many of the log's last bytes may stay in the page cache after their sync; `None`: all must.
+    /// Pages that nobody reads would push out those of the leaders, and are cheaper to use again than fresh ones.
     pub fn cached_bytes(&self, leader_high_watermark: i64, is_read: bool) -> Option<u32> {
         let copies_backlog = self.view.is_new && self.ends.log_end < leader_high_watermark;
         if copies_backlog { Some(0) } else { (!is_read).then_some(CACHED_BYTES) }

@@ -66,7 +66,7 @@ fn open_if_worthwhile(path: &Path) -> Option<File> {
         return None;
     }
     let file = File::options().write(true).open(path).ok()?;
-    let is_ext4 = rustix::fs::fstatfs(&file).is_ok_and(|s| s.f_type as u32 == 0xEF53);
+    let is_ext4 = rustix::fs::fstatfs(&file).is_ok_and(|s| s.f_type as u32 == super::EXT4);
     is_ext4.then_some(file)
 }
 

@@ -226,10 +226,10 @@ impl<D: Disk> Segment<D> {
         if self.sync_failed.load(Ordering::Acquire) {
             return Err(LogError::Sync(io::Error::other("an earlier sync failed")));
         }
-        self.file()?.sync_data().map_err(|e| {
-            self.sync_failed.store(true, Ordering::Release);
-            LogError::Sync(e)
-        })?;
+        let file = self.file()?;
+        file.write_held().map_err(LogError::of_write)?;
+        let failed = |_: &io::Error| self.sync_failed.store(true, Ordering::Release);
+        file.sync_data().inspect_err(failed).map_err(LogError::Sync)?;
         self.synced.fetch_max(covered, Ordering::AcqRel);
         Ok(())
     }

@@ -179,8 +179,12 @@ impl<'a> Worker<'a> {
         self.counter += self.rng.within(1, 4);
         let values: Vec<Value> =
             (first..self.counter).map(|counter| Value { producer: self.process as u16, counter }).collect();
-        // Some are so large that segments roll.
-        let longest = if self.rng.chance(80) { 60_000 } else { 200 };
+        // Some are so large that segments roll, and a few that followers write them past the page cache.
+        let longest = match self.rng.within(0, 99) {
+            0 => 240_000,
+            1..9 => 60_000,
+            _ => 200,
+        };
         let codec = match self.rng.within(0, 19) {
             0 => Codec::Gzip,
             1 => Codec::Snappy,
