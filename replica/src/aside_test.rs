@@ -1,11 +1,13 @@
 //! Followers that serve consumers, and replicas whose disks ail.
 
+use crate::cache_test::large;
 use crate::rig_test::{Cluster, ID};
 use protocol::ids::BrokerId;
 use raft::Command;
-use rules::partition::Ack;
+use rules::partition::{Ack, Refuse};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use storage::LogConfig;
 use storage::dir::Trouble;
 
 fn lent_to(c: &Cluster, n: i32, offset: i64) -> Option<i64> {
@@ -150,4 +152,56 @@ fn an_ailing_leader_does_not_count_on_a_member_that_came_back_with_less() {
     ail(&c, 1, Some(Trouble::Full));
     c.tick(1, 200).into_iter().for_each(|command| c.apply(command));
     assert_eq!(leader(&c), (1, 0));
+}
+
+/// Broker 2 alone has copied offset 2, and its disk has not begun to write that. `None` where nothing is written directly.
+fn writing() -> Option<Cluster> {
+    let mut c = Cluster::new();
+    c.reconfigure(2, |config| (config.log, config.clean) = (LogConfig::default(), None));
+    c.produce(1, &large());
+    c.settle();
+    c.produce(1, &large());
+    c.disk(1);
+    (0..3).for_each(|_| c.fetch(2, 1));
+    assert_eq!((c.at(2).ends().durable_end, c.at(2).ends().log_end), (2, 3));
+    c.writes_directly().then_some(c)
+}
+
+#[test]
+fn a_follower_serves_no_consumer_during_a_direct_write_and_begins_no_further_one() {
+    let Some(mut c) = writing() else { return };
+    assert_eq!(lent_to(&c, 2, 0), None);
+    c.disk(2);
+    c.produce(1, &large());
+    (0..3).for_each(|_| c.fetch(2, 1));
+    assert_eq!((c.at(2).ends().log_end, lent_to(&c, 2, 0)), (4, Some(2)));
+}
+
+#[test]
+fn who_is_elected_during_a_direct_write_touches_its_log_only_afterwards() {
+    let Some(mut c) = writing() else { return };
+    c.fence(1);
+    (0..3).for_each(|_| c.fetch(3, 2));
+    assert_eq!((leader(&c).0, c.at(2).check_epoch(-1)), (2, Err(Refuse::NotLeader)));
+    assert_eq!(c.at(3).ends().log_end, 2);
+    c.disk(2);
+    c.fetch(3, 2);
+    assert_eq!((c.at(2).check_epoch(-1), c.at(3).ends().log_end), (Ok(()), 3));
+}
+
+#[test]
+fn who_is_elected_during_a_direct_write_that_hangs_hands_over() {
+    let Some(mut c) = writing() else { return };
+    c.fence(1);
+    c.unfence(1);
+    assert_eq!(leader(&c).0, 2);
+    ail(&c, 2, Some(Trouble::Slow));
+    for _ in 0..5 {
+        for n in [1, 3] {
+            c.fetch(n, 2);
+            c.disk(n);
+        }
+        c.tick(2, 200).into_iter().for_each(|command| c.apply(command));
+    }
+    assert_eq!((leader(&c).0, c.isr(), c.at(2).ends().durable_end), (1, vec![1, 3], 2));
 }

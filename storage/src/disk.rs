@@ -60,12 +60,12 @@ pub trait DiskFile: Send + Sync + 'static {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize>;
     /// Writes at an offset; may be short.
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<usize>;
-    /// Takes bytes of a `direct::Buffer` for the file's end, so that the next sync writes them past the page cache. They count as
+    /// Takes bytes of a `direct::Buffer` for the file's end, so that `write_held` writes them past the page cache. They count as
     /// written, but until then they end with the process or this handle. False if they must be written as usual.
     fn hold(&self, _bytes: Bytes, _at: u64) -> bool {
         false
     }
-    /// The first step of `sync_data`, which writes what is held. Unlike the sync, it may be tried again after an error.
+    /// Writes what is held; only then does `sync_data` cover it. Unlike the sync, it may be tried again after an error.
     fn write_held(&self) -> io::Result<()> {
         Ok(())
     }
@@ -453,7 +453,6 @@ impl DiskFile for RealFile {
         self.held.write_out(&self.file)
     }
     fn sync_data(&self) -> io::Result<()> {
-        self.write_held()?;
         if is_sync_off(&self.file) {
             return Ok(());
         }

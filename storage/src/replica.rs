@@ -71,6 +71,8 @@ pub struct Copied<'a> {
     pub rest: Batches<'a>,
     /// They begin a new segment: tell the log the producer state as it was before them.
     pub rolled: bool,
+    /// The next sync writes them. Until it has, a read or a write of the file may wait for the disk.
+    pub is_held: bool,
 }
 
 impl<D: Disk> Log<D> {
@@ -97,7 +99,7 @@ impl<D: Disk> Log<D> {
             let part = filler(self.end, (h.last_offset() - self.end) as i32, h.leader_epoch);
             let rolled = self.append_run(Batches(&part), None, now_ms)?.rolled;
             let (taken, rest) = all.split_at(first.len());
-            return Ok(Copied { taken, rest, rolled });
+            return Ok(Copied { taken, rest, rolled, is_held: false });
         }
         if h.base_offset != self.end || self.last_epoch().is_some_and(|e| e > h.leader_epoch) {
             return Err(LogError::OutOfRange { offset: h.base_offset, start: self.end, end: self.end });
@@ -115,7 +117,8 @@ impl<D: Disk> Log<D> {
         let (taken, rest) = all.split_at(len);
         let active = self.active.clone().ok_or(LogError::NotReady)?;
         let unread = unread.filter(|bytes| bytes.as_ptr() == taken.0.as_ptr() && bytes.len() >= len);
-        if !unread.map_or(Ok(false), |bytes| self.hold_at_end(&active, bytes.slice(..len), at))? {
+        let is_held = unread.map_or(Ok(false), |bytes| self.hold_at_end(&active, bytes.slice(..len), at))?;
+        if !is_held {
             self.write_at_end(&[taken.0], at, len as u64)?;
         }
         self.last_append_ms = roll::append_time(now_ms, self.last_append_ms);
@@ -126,7 +129,7 @@ impl<D: Disk> Log<D> {
         }
         self.end = state.end_offset;
         self.appended_since_checkpoint += len as u64;
-        Ok(Copied { taken, rest, rolled: std::mem::take(&mut self.has_rolled) })
+        Ok(Copied { taken, rest, rolled: std::mem::take(&mut self.has_rolled), is_held })
     }
 
     /// Leaves the write at `at`, the active segment's size, to the next sync; false if the file does not take it so.

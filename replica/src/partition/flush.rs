@@ -100,10 +100,14 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
     fn durable(&self, end: i64) {
         let mut s = self.state.lock();
         let end = if wrong::is(Rule::SyncEndAfterSync) { s.log.end() } else { end };
+        let was_writing = s.machine.is_writing();
         let is_more = s.machine.on_durable(end);
-        let fetcher = s.fetcher.take();
+        let mut wake: Readable<W> = s.fetcher.take().into_iter().collect();
+        if was_writing {
+            self.call_followers(&s, &mut wake);
+        }
         self.announce(s, is_more);
-        fetcher.iter().for_each(W::readable);
+        wake.iter().for_each(W::readable);
     }
 
     fn checkpoint(&self) -> Result<LogCheckpoint, LogError> {

@@ -283,6 +283,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     ) -> Result<(), LogError> {
         while !batches.is_empty() {
             let done = s.log.append_run(batches, unread, now.wall_ms)?;
+            if done.is_held {
+                s.machine.begin_writing();
+            }
             if done.rolled {
                 s.log.note_base_producers(s.machine.producers.encode(&Aborted::default()));
             }

@@ -112,7 +112,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         (s.machine.view().role, s.machine.leader_epoch())
     }
 
-    /// `None` if it does not lead, is offline, or a cut from its time as a follower still runs.
+    /// `None` if it does not lead, is offline, or a cut or write from its time as a follower still runs.
     pub fn leading(&self) -> Option<Leading> {
         let s = self.state.lock();
         s.machine.check_epoch(-1).ok()?;
@@ -179,7 +179,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if q.current_leader_epoch < q.last_fetched_epoch.max(0) || q.fetch_offset < 0 {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        s.machine.check_epoch(q.current_leader_epoch).map_err(|r| of_refuse(&r))?;
+        s.machine.check_lead(q.current_leader_epoch).map_err(|r| of_refuse(&r))?;
         if !s.machine.isr().is_some_and(|isr| isr.accepts(by, broker_epoch)) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
@@ -218,7 +218,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
     }
 
-    /// The answer to a follower, and its records: `None` if it lacks none, empty if they do not fit into `max` bytes.
+    /// The answer to a follower, and its records: `None` if it lacks none or must wait, empty if they do not fit into `max` bytes.
     /// With OFFSET_OUT_OF_RANGE they hold the producer state at the log start.
     pub(crate) fn offer(
         &self,
@@ -228,12 +228,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         max: u32,
         whole_first: bool,
     ) -> Result<(PartitionData, Option<Slice>), ErrorCode> {
-        let leads =
-            |s: &State<D, W>| s.machine.check_epoch(q.current_leader_epoch).map_err(|r| of_refuse(&r));
-        let ends = {
+        let leads = |s: &State<D, W>| s.machine.check_lead(q.current_leader_epoch).map_err(|r| of_refuse(&r));
+        let (ends, is_writing) = {
             let s = self.state.lock();
             leads(&s)?;
-            s.machine.ends()
+            (s.machine.ends(), s.machine.is_writing())
         };
         let mut data = PartitionData {
             partition_index: q.partition,
@@ -248,7 +247,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                 data.diverging_epoch = EpochEndOffset { epoch, end_offset: end };
                 return Ok((data, None));
             }
-            Agreement::Agrees if q.fetch_offset >= ends.log_end => return Ok((data, None)),
+            Agreement::Agrees if q.fetch_offset >= ends.log_end || is_writing => return Ok((data, None)),
+            Agreement::Unknown if is_writing => return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             Agreement::Agrees
                 if q.fetch_offset >= ends.log_start || q.fetch_offset == self.first_batch(&ends)? =>
             {

@@ -45,6 +45,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             return None;
         }
         s.read_ms = s.read_ms.max(Some(now_ms));
-        Some(Lent { ends: s.machine.ends(), generation: self.reader.generation() })
+        // No direct write begins from now on, so the consumer's next try is served.
+        let lent = Lent { ends: s.machine.ends(), generation: self.reader.generation() };
+        (!s.machine.is_writing()).then_some(lent)
     }
 }

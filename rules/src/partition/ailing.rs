@@ -30,7 +30,9 @@ impl<A, F> PartitionMachine<A, F> {
         let is_due = self.resigned_ms.is_none_or(|ms| now_ms.saturating_sub(ms) >= REPEAT_MS);
         let isr = self.isr().filter(|_| is_due)?;
         // A member that came back from an old copy lacks committed records, and without this replica nobody would notice.
-        let committed = self.ends.high_watermark.max(self.epoch_start);
+        // What it is still writing cannot be sent to them, and was not committed, because it never reported that as durable.
+        let inherited = if self.is_writing { self.ends.durable_end } else { self.epoch_start };
+        let committed = self.ends.high_watermark.max(inherited);
         let whole = || isr.copying().filter(|f| f.end >= committed);
         if whole().count() < self.view.min_isr {
             return None;

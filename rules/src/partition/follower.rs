@@ -116,6 +116,17 @@ impl<A, F> PartitionMachine<A, F> {
         if copies_backlog { Some(0) } else { (!is_read).then_some(CACHED_BYTES) }
     }
 
+    /// What was just copied is written by the next sync. A replica that is elected meanwhile serves only afterwards, because a
+    /// network thread would wait for the disk.
+    pub fn begin_writing(&mut self) {
+        self.is_writing = true;
+    }
+
+    /// True from `begin_writing` until the whole log is durable.
+    pub fn is_writing(&self) -> bool {
+        self.is_writing
+    }
+
     /// The log is being cut or reset, or no longer. A replica that is elected meanwhile serves only afterwards.
     pub fn set_repairing(&mut self, on: bool) {
         self.is_repairing = on;
@@ -145,6 +156,7 @@ impl<A, F> PartitionMachine<A, F> {
     }
 
     fn begin_at(&mut self, log_start: i64, end: i64, stable: i64, producers: Producers) {
+        self.is_writing = false;
         let high_watermark = stable.max(log_start).min(end);
         let last_stable =
             producers.first_open().map_or(high_watermark, |at| at.max(log_start).min(high_watermark));

@@ -108,6 +108,8 @@ pub struct PartitionMachine<A, F> {
     /// When it last proposed a successor because its disk ails.
     resigned_ms: Option<i64>,
     is_repairing: bool,
+    /// The log's last records wait for a direct write, and whoever touches their file may wait with them.
+    is_writing: bool,
     offline: bool,
     write_caching: bool,
     ends: Ends,
@@ -141,6 +143,7 @@ impl<A, F> PartitionMachine<A, F> {
             doubt: None,
             resigned_ms: None,
             is_repairing: false,
+            is_writing: false,
             offline: false,
             write_caching,
             ends: Ends { log_start, log_end, durable_end: log_end, high_watermark: log_end, last_stable },
@@ -170,8 +173,14 @@ impl<A, F> PartitionMachine<A, F> {
         self.write_caching && self.view.others.is_empty()
     }
 
-    /// A request's leader epoch (-1: not given) against ours.
+    /// A request's leader epoch (-1: not given) against ours. Who passes may read and write the log.
     pub fn check_epoch(&self, asked: i32) -> Result<(), Refuse> {
+        self.check_lead(asked)?;
+        if self.is_writing { Err(Refuse::NotLeader) } else { Ok(()) }
+    }
+
+    /// The same for what a leader does without its files, so that it can step aside if a direct write hangs.
+    pub fn check_lead(&self, asked: i32) -> Result<(), Refuse> {
         if self.offline {
             return Err(Refuse::Offline);
         }
@@ -295,6 +304,7 @@ impl<A, F> PartitionMachine<A, F> {
     /// Everything below `end` is on disk here. Returns whether readers can see more than before.
     pub fn on_durable(&mut self, end: i64) -> bool {
         self.ends.durable_end = self.ends.durable_end.max(end);
+        self.is_writing &= self.ends.durable_end < self.ends.log_end;
         self.advance()
     }
 

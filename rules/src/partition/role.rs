@@ -185,7 +185,7 @@ impl<A, F> PartitionMachine<A, F> {
 
     /// The followers that the ISR should have, with their broker epochs, if that is to be proposed now.
     pub fn proposal(&mut self, now_ms: i64) -> Option<Vec<(BrokerId, i64)>> {
-        self.check_epoch(-1).ok()?;
+        self.check_lead(-1).ok()?;
         self.isr.as_mut()?.due(now_ms)
     }
 }

@@ -55,6 +55,9 @@ impl Pool {
         if let Some((i, _)) = fits {
             return Some(Buffer { map: Some(free.remove(i)), range, pool: self });
         }
+        if *bytes - free.iter().map(|b| b.len()).sum::<usize>() + len > self.bytes_max {
+            return None;
+        }
         while *bytes + len > self.bytes_max {
             *bytes -= free.pop()?.len();
         }

@@ -31,11 +31,11 @@ fn holding(before: u64) -> Option<(RealFile, PathBuf, tempfile::TempDir)> {
 }
 
 #[test]
-fn a_sync_writes_held_bytes_past_the_cache_wherever_they_begin_and_end() {
+fn held_bytes_go_past_the_cache_wherever_they_begin_and_end() {
     let ends_with_a_page = (LEN as u64).next_multiple_of(page()) - LEN as u64;
     for before in [0, 1, page() - 1, page(), ends_with_a_page, 3_000_000] {
         let Some((f, path, _dir)) = holding(before) else { return };
-        f.sync_data().unwrap();
+        f.write_held().unwrap();
         let end = before + LEN as u64;
         assert_eq!(RealDisk.file_len(&path).unwrap(), end);
         assert!(!f.slice(before + 150_000, 1, 1 << 30).unwrap().is_resident(), "after {before}");
@@ -51,7 +51,7 @@ fn whatever_depends_on_held_bytes_writes_them_first() {
         (|f| assert_eq!(f.slice(4_999, 2, 1 << 30).unwrap().read_into(0, &mut [0; 2]).unwrap(), 2), END),
         (|f| assert_eq!(f.len().unwrap(), END), END),
         (|f| write_all_at(f, &[&content(END, 10)], END).unwrap(), END + 10),
-        (|f| f.set_len(100).and_then(|()| f.sync_data()).unwrap(), 100),
+        (|f| f.set_len(100).and_then(|()| f.write_held()).unwrap(), 100),
     ];
     for (i, (used, len)) in uses.into_iter().enumerate() {
         let Some((f, path, _dir)) = holding(5_000) else { return };
@@ -83,12 +83,12 @@ fn bytes_stay_held_after_a_failed_write() {
     let Some((f, path, _dir)) = holding(1) else { return };
     let unwritable = File::open(&path).unwrap();
     assert!(f.held.cache_below(&unwritable, 2).is_err() && f.held.write_out(&unwritable).is_err());
-    f.sync_data().unwrap();
+    f.write_held().unwrap();
     assert!(std::fs::read(&path).unwrap() == content(0, LEN + 1));
 }
 
 #[test]
-fn appends_are_read_whole_while_another_thread_syncs() {
+fn appends_are_read_whole_while_another_thread_writes_them() {
     let Some((f, _, _dir)) = holding(0) else { return };
     let published = AtomicU64::new(LEN as u64);
     let all = content(0, 60 * LEN);
@@ -99,7 +99,7 @@ fn appends_are_read_whole_while_another_thread_syncs() {
                     write_all_at(&f, &[&content(at, LEN)], at).unwrap();
                 }
                 published.store(at + LEN as u64, Ordering::Release);
-                f.sync_data().unwrap();
+                f.write_held().unwrap();
             }
         });
         let (mut end, mut last) = (0, vec![0; 10_000]);
@@ -122,6 +122,7 @@ fn buffers_are_bounded_used_again_and_exchanged_for_larger_ones() {
     assert!(POOL.take(0..1).is_none());
     let first = place(&a);
     drop(a);
+    assert!(POOL.take(0..BUFFER_STEP + 1).is_none() && POOL.state.lock().0.len() == 1);
     assert_eq!(place(&POOL.take(0..LEN).unwrap()), first);
     drop(b);
     let large = POOL.take(0..BUFFER_STEP + 1).unwrap();
