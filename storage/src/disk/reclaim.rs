@@ -4,29 +4,39 @@
 //! Invariants: the name is gone when `remove` returns; a file is shortened only if it has no other name and nobody else has it
 //! open or mapped; whatever cannot be done here is done by the kernel when the file is closed. Called by `RealDisk`.
 
+use super::{DiskFile, RealFile};
+use rustix::fs as sys;
 use std::fs::File;
 use std::io;
+use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
 
-/// Bytes given back at a time. It is the largest unit of the page cache where pages have 4 KiB: a cut inside of a unit would
-/// write zeros into pages that `sendfile` has lent to a socket.
-const STEP: u64 = super::CACHE_UNIT;
-/// Lets the syncs of others through after each step. So about 1 GB a second is given back.
+/// The most bytes given back at a time. It is the largest unit of the page cache where pages have 4 KiB: a cut inside of a
+/// cached unit would write zeros into pages that `sendfile` has lent to a socket.
+const UNIT: u64 = super::CACHE_UNIT;
+/// The least. A sync hardly notices so many, but waits for a millisecond behind a unit.
+const STEP: u64 = UNIT / 8;
+/// Lets the syncs of others through after each cut. So about 200 MB a second are given back in steps, and 1 GB in units.
 const PAUSE: Duration = Duration::from_millis(1);
+/// While more than this is to be given back, that is done in units.
+const GENTLE_MAX: u64 = 1 << 30;
 /// A smaller file is freed at once.
-const BYTES_MIN: u64 = 4 * STEP;
+const BYTES_MIN: u64 = 4 * UNIT;
 /// Files that wait. More are freed at once, so that the space of a large topic does not take minutes to come back.
 const WAITING_MAX: usize = 16;
 /// Pauses in which the others must let go of a file. Most of them are readers with an answer on its way.
 const PATIENCE: u32 = 100;
 
-/// `None` if the thread could not be started.
-static WAITING: LazyLock<Option<SyncSender<File>>> = LazyLock::new(|| {
+/// The sum of the weights of the files that wait.
+static WEIGHT: AtomicU64 = AtomicU64::new(0);
+/// Takes each file with its weight. `None` if the thread could not be started.
+static WAITING: LazyLock<Option<SyncSender<(File, u64)>>> = LazyLock::new(|| {
     let (sender, files) = sync_channel(WAITING_MAX);
     let started = std::thread::Builder::new().name("reclaim".into()).spawn(move || run(&files));
     started.inspect_err(|e| tracing::warn!("removed segments are freed in one go: {e}")).ok().map(|_| sender)
@@ -36,10 +46,12 @@ static WAITING: LazyLock<Option<SyncSender<File>>> = LazyLock::new(|| {
 pub fn remove(path: &Path) -> io::Result<()> {
     let kept = open_if_worthwhile(path);
     std::fs::remove_file(path)?;
-    if let Some(file) = kept
-        && let Some(waiting) = &*WAITING
-        && waiting.try_send(file).is_err()
-    {
+    let Some((file, waiting)) = kept.and_then(|file| Some((file, WAITING.as_ref()?))) else { return Ok(()) };
+    // Small files count for more, so that the thread hurries before the queue is full.
+    let weight = file.metadata().map_or(0, |m| m.len()).max(2 * GENTLE_MAX / WAITING_MAX as u64);
+    WEIGHT.fetch_add(weight, Ordering::Relaxed);
+    if waiting.try_send((file, weight)).is_err() {
+        WEIGHT.fetch_sub(weight, Ordering::Relaxed);
         tracing::debug!("{} is freed in one go, because others wait already", path.display());
     }
     Ok(())
@@ -65,23 +77,24 @@ fn open_if_worthwhile(path: &Path) -> Option<File> {
     if !is_large || rustix::param::page_size() != 4096 {
         return None;
     }
-    let file = File::options().write(true).open(path).ok()?;
-    let is_ext4 = rustix::fs::fstatfs(&file).is_ok_and(|s| s.f_type as u32 == super::EXT4);
+    let file = File::options().read(true).write(true).open(path).ok()?;
+    let is_ext4 = sys::fstatfs(&file).is_ok_and(|s| s.f_type as u32 == super::EXT4);
     is_ext4.then_some(file)
 }
 
-fn run(files: &Receiver<File>) {
+fn run(files: &Receiver<(File, u64)>) {
     #[expect(clippy::disallowed_methods, reason = "this thread has nothing else to wait for")]
     let pause = || std::thread::sleep(PAUSE);
-    for file in files {
-        if let Err(e) = shrink(&file, pause) {
+    for (file, weight) in files {
+        WEIGHT.fetch_sub(weight, Ordering::Relaxed);
+        if let Err(e) = shrink(&file, || WEIGHT.load(Ordering::Relaxed), pause) {
             tracing::debug!("the rest of a removed segment is freed in one go: {e}");
         }
     }
 }
 
-/// Empties a removed file step by step, unless somebody else can still read it.
-fn shrink(file: &File, mut pause: impl FnMut()) -> io::Result<()> {
+/// Empties a removed file step by step, unless somebody else can still read it. `others` tells the bytes that wait behind it.
+fn shrink(file: &File, others: impl Fn() -> u64, mut pause: impl FnMut()) -> io::Result<()> {
     let found = file.metadata()?;
     // Another name is somebody's backup.
     if found.nlink() > 0 {
@@ -95,9 +108,19 @@ fn shrink(file: &File, mut pause: impl FnMut()) -> io::Result<()> {
         pauses += 1;
         pause();
     }
-    for steps in (0..found.len().div_ceil(STEP)).rev() {
-        file.set_len(steps * STEP)?;
-        pause();
+    let real = RealFile::new(file.try_clone()?);
+    for unit in (0..found.len().div_ceil(UNIT)).rev().map(|n| n * UNIT) {
+        let end = found.len().min(unit + UNIT);
+        let is_gentle = end + others() <= GENTLE_MAX;
+        if is_gentle {
+            sys::fadvise(file, unit, NonZeroU64::new(UNIT), sys::Advice::DontNeed)?;
+        }
+        for cut in (0..(end - unit).div_ceil(STEP)).rev().map(|n| unit + n * STEP) {
+            if cut == unit || (is_gentle && !real.slice(cut, 1, 0)?.is_resident()) {
+                file.set_len(cut)?;
+                pause();
+            }
+        }
     }
     Ok(())
 }
@@ -117,28 +140,51 @@ fn is_only_holder(file: &File) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::{Disk, DiskFile, RealDisk};
+    use crate::disk::{Disk, RealDisk, write_all_at};
+    use std::io::Read;
+    use std::os::fd::AsFd;
+    use std::os::unix::net::UnixStream;
 
     const LEN: u64 = BYTES_MIN + 5;
 
-    /// The lengths that a file of `LEN` has in each pause, after `other` was called and the file's name removed.
-    fn lengths<T>(other: impl FnOnce(&Path) -> T) -> Vec<u64> {
-        let dir = tempfile::tempdir().unwrap();
+    /// The lengths that a file of `LEN` has in each pause, after `other` was called and the file's name removed, while so many
+    /// bytes of other files wait.
+    fn lengths_before<T>(waiting: u64, other: impl FnOnce(&Path) -> T) -> Vec<u64> {
+        let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let path = dir.path().join("f");
-        let file = File::create(&path).unwrap();
+        let file = File::create_new(&path).unwrap();
         file.set_len(LEN).unwrap();
         let _held = other(&path);
         std::fs::remove_file(&path).unwrap();
         let mut seen = Vec::new();
-        shrink(&file, || seen.push(file.metadata().unwrap().len())).unwrap();
+        shrink(&file, || waiting, || seen.push(file.metadata().unwrap().len())).unwrap();
         seen.push(file.metadata().unwrap().len());
         seen.dedup();
         seen
     }
 
+    fn lengths<T>(other: impl FnOnce(&Path) -> T) -> Vec<u64> {
+        lengths_before(0, other)
+    }
+
     #[test]
-    fn a_file_is_cut_only_between_units_of_the_cache() {
-        assert_eq!(lengths(|_| ()), [4, 3, 2, 1, 0].map(|steps| steps * STEP));
+    fn a_file_is_cut_in_small_steps_unless_much_waits() {
+        let read = |path: &Path| std::fs::read(path).unwrap();
+        assert_eq!(lengths(read), (0..=32).rev().map(|n| n * STEP).collect::<Vec<_>>());
+        assert_eq!(lengths_before(GENTLE_MAX, read), [4, 3, 2, 1, 0].map(|n| n * UNIT));
+    }
+
+    #[test]
+    fn no_cut_goes_through_a_page_that_is_lent_to_a_socket() {
+        let (sender, mut receiver) = UnixStream::pair().unwrap();
+        let seen = lengths(|path| {
+            let file = RealDisk.open(path).unwrap();
+            write_all_at(&file, &[&vec![7; UNIT as usize]], 0).and_then(|()| file.sync_data()).unwrap();
+            assert_eq!(file.slice(3 * STEP, 100, LEN).unwrap().send(0, sender.as_fd()).unwrap(), 100);
+        });
+        let mut received = [0; 100];
+        receiver.read_exact(&mut received).unwrap();
+        assert_eq!((received, seen.contains(&(3 * STEP)), seen.last()), ([7; 100], false, Some(&0)));
     }
 
     #[test]
