@@ -4,14 +4,14 @@ use crate::rig_test::Cluster;
 use bytes::Bytes;
 use protocol::records::{BatchBuilder, Codec, NewRecord};
 use storage::disk::direct::Buffer;
-use storage::disk::write_all_at;
+use storage::disk::{Steps, write_all_at};
 use storage::{Disk, DiskFile, LogConfig, RealDisk};
 
 /// Too many bytes for the journal, and too few for a direct write.
 const MEDIUM: usize = 192 << 10;
 const LARGE: usize = 3 << 20;
 
-fn one_record(len: usize) -> Bytes {
+pub fn one_record(len: usize) -> Bytes {
     let mut batch = BatchBuilder::new(Codec::None);
     batch.push(NewRecord { key: Some(b"k"), value: Some(&vec![0; len]), ..NewRecord::default() });
     batch.finish().unwrap()
@@ -39,7 +39,7 @@ impl Cluster {
     /// True on ext4 and XFS.
     pub fn writes_directly(&self) -> bool {
         let bytes = Bytes::from_owner(Buffer::new(0, LARGE).unwrap());
-        RealDisk.create(&self.folder(3).join("direct")).unwrap().hold(bytes, 0)
+        RealDisk.create(&self.folder(3).join("direct")).unwrap().hold(bytes, 0, Steps::ONE)
     }
 }
 

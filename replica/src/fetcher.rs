@@ -4,20 +4,22 @@
 //! partition that is stuck holds up no other, and is tried less often the longer that lasts; nor does one that
 //! is being moved, which waits for its turn (`pacing`). The other end is `session`.
 
-use crate::pacing::{Lane, Line};
-use crate::partition::{Ask, Partition, Standing, Stuck, Wake};
+use crate::pacing::{CATCH_UP_BYTES_MAX, Lane, Line};
+use crate::partition::{Ask, Partition, Standing, Stuck, Wake, records_of};
+use crate::parts::{self, Gathered};
 use crate::replicas::{Replicas, Term};
 use crate::session::partition_id;
+use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicPartition};
 use protocol::message::k01_fetch::request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use protocol::message::k01_fetch::response::PartitionData;
 use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
-use protocol::{ErrorCode, Records};
 use rules::clock::Now;
-use rules::moves::pace::backlog;
+use rules::moves::pace::Produced;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::Disk;
+use storage::disk::Steps;
 use storage::disk::direct::Buffer;
 
 /// The version of Fetch between brokers, and the one in which a follower can ask for each new high watermark.
@@ -27,8 +29,6 @@ pub const PROMPT_VERSION: i16 = 18;
 const REVIEW_MS: i64 = 1_000;
 /// How long the next request waits for the syncs of what the last response brought.
 const GATHER_MS: i64 = 50;
-/// A replica outside the ISR gets no more at once, because acknowledgements of other partitions wait behind its records.
-const CATCH_UP_BYTES_MAX: i32 = 1 << 20;
 /// The shortest and the longest pause of a partition that cannot go on.
 const PAUSE_MS: (i64, i64) = (5, 1_000);
 
@@ -54,6 +54,12 @@ struct Slot<D: Disk, W: Wake> {
     is_reported: bool,
     /// The pace that its last request kept.
     lane: Option<Lane>,
+    /// If that was its turn: the bytes that are written at a time.
+    step: Option<u64>,
+    gathered: Gathered,
+    produced: Produced,
+    /// The log's bytes at its last request in a lane.
+    appended: u64,
     /// The leader's, by its last answer.
     high_watermark: Option<i64>,
 }
@@ -105,17 +111,24 @@ impl<D: Disk, W: Wake> Slot<D, W> {
         }
     }
 
-    /// The bytes of an answer that count for the pace of its lane.
-    fn paced(&self, lane: Lane, from: i64, answer: &PartitionData) -> u64 {
-        let bytes = match &answer.records {
-            Some(Records::Bytes(bytes)) => bytes.len() as u64,
-            Some(Records::External { .. }) | None => 0,
-        };
-        let produced = self.high_watermark.map_or(0, |before| answer.high_watermark - before);
-        match lane {
-            Lane::Moves => backlog(bytes, self.partition.ends().log_end - from, produced),
-            Lane::Throttled => bytes,
+    /// True if it gets more only when it is its turn.
+    fn takes_turns(&self) -> bool {
+        self.lane
+            .is_some_and(|lane| self.is_behind() && (lane == Lane::Throttled || !self.produced.is_owed()))
+    }
+
+    /// Counts an answer for the pace of its lane.
+    fn count(&mut self, replicas: &Replicas<D, W>, answer: &PartitionData, now_ms: i64) {
+        let Some(lane) = self.lane else { return };
+        let mut bytes = records_of(answer).map_or(0, |b| b.len() as u64);
+        // A last batch that came in part makes the lag no smaller.
+        let copied = self.partition.appended().saturating_sub(self.appended);
+        let me = replicas.identity().0;
+        let mut pace = replicas.paces.of(lane).lock();
+        if lane == Lane::Moves {
+            bytes = self.produced.backlog(&pace, copied, answer.preferred_read_replica, now_ms);
         }
+        if self.step.is_some() { pace.end_turn(bytes, me, now_ms) } else { pace.count(bytes, now_ms) }
     }
 }
 
@@ -223,6 +236,10 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
                     retry_ms: i64::MIN,
                     is_reported: false,
                     lane: None,
+                    step: None,
+                    gathered: Gathered::default(),
+                    produced: Produced::default(),
+                    appended: 0,
                     high_watermark: None,
                 }
             });
@@ -279,13 +296,21 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
             Ask::Ready { mut position, again, standing } => {
                 slot.lane = slot.lane(&self.replicas, standing);
                 let line = slot.lane.and_then(|lane| self.lines.get_mut(lane as usize));
-                if let Some(line) = line.filter(|_| turn.is_none() && slot.is_behind()) {
+                if let Some(line) = line.filter(|_| turn.is_none() && slot.takes_turns()) {
                     line.join(id, slot.high_watermark.is_some());
                     return true;
                 }
                 let most = self.replicas.settings().fetch_max_bytes;
                 let most = if standing == Standing::InSync { most } else { most.min(CATCH_UP_BYTES_MAX) };
-                position.partition_max_bytes = turn.map_or(most, |bytes| bytes.min(most.into()) as i32);
+                let free = if slot.lane == Some(Lane::Moves) { slot.produced.extra() } else { 0 };
+                let paced = turn.or((slot.lane.is_some() && slot.is_behind()).then_some(0));
+                position.partition_max_bytes =
+                    paced.map_or(most, |bytes| bytes.saturating_add(free).min(most.into()) as i32);
+                slot.appended = slot.lane.map_or(0, |_| slot.partition.appended());
+                slot.step = turn.and(slot.lane).and_then(|lane| self.replicas.paces.of(lane).lock().step());
+                if let Some(bytes) = slot.step {
+                    parts::allow(&mut position, bytes.max(self.replicas.settings().part_min_bytes));
+                }
                 slot.asked = Some(position.clone());
                 out.push(id, position);
                 if !again {
@@ -293,7 +318,10 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
                 }
             }
             Ask::Busy => {}
-            Ask::Away => self.forgotten.extend(slot.asked.take().map(|_| id)),
+            Ask::Away => {
+                slot.gathered = Gathered::default();
+                self.forgotten.extend(slot.asked.take().map(|_| id));
+            }
         }
         out.wait_ms = out.wait_ms.min(slot.pause_ms(now.mono_ms));
         false
@@ -336,19 +364,22 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
                 let unasked = || format!("broker {leader} answered for {id}, which was not asked for");
                 let slot = self.slots.get_mut(&id).ok_or_else(unasked)?;
                 let asked = slot.asked.as_ref().ok_or_else(unasked)?;
+                let whole = slot.gathered.add(answer, |len| slot.partition.buffer(len));
+                let Some(answer) = &whole.map_err(|why| format!("broker {leader} for {id}: {why}"))? else {
+                    continue;
+                };
                 self.due.insert(id);
-                let (from, copied) =
-                    (asked.fetch_offset, slot.partition.replicate(now, asked, answer, unsynced));
-                if let Some(lane) = slot.lane {
+                let steps = slot.step.map_or(Steps::ONE, Steps::of_writes);
+                let copied = slot.partition.replicate(now, asked, answer, steps, unsynced);
+                if slot.lane.is_some() {
                     self.lines.iter_mut().for_each(|line| line.answered(id));
-                    let bytes = slot.paced(lane, from, answer);
-                    self.replicas.paces.of(lane).lock().count(bytes, now.mono_ms);
+                    slot.count(&self.replicas, answer, now.mono_ms);
                 }
                 let Err(stuck) = copied else {
                     (slot.stuck_ms, slot.is_reported, slot.high_watermark) =
                         (None, false, Some(answer.high_watermark));
                     // Acknowledgements wait for the next request, so that must not wait for the sync of a move.
-                    if slot.lane.is_none() || !slot.is_behind() {
+                    if !slot.takes_turns() {
                         self.fresh.push(id);
                     }
                     continue;

@@ -2,7 +2,7 @@
 //!
 //! `partition` wraps a log and its machine, `config` is what it reads of its topic's configs, `load` reads a
 //! coordinator's records back. `replicas` are those of one broker, as the image says; `session` and `fetcher` are the leader's
-//! and the follower's end of replication, and `arrival` receives the leader's answers.
+//! and the follower's end of replication, `arrival` receives the leader's answers, and `parts` cuts up those of a move.
 
 pub mod arrival;
 pub mod config;
@@ -10,6 +10,7 @@ pub mod fetcher;
 pub mod load;
 pub mod pacing;
 pub mod partition;
+mod parts;
 pub mod replicas;
 pub mod session;
 

@@ -1,6 +1,6 @@
 //! Replicas that are moved away and back: their logs, what their leader believes of them, and their pace.
 
-use crate::cache_test::large;
+use crate::cache_test::{large, one_record};
 use crate::pacing::Rates;
 use crate::rig_test::{Cluster, ID};
 use protocol::ErrorCode;
@@ -10,7 +10,7 @@ use rules::partition::Ack;
 use std::sync::Arc;
 
 impl Cluster {
-    fn move_to(&mut self, to: &[i32]) {
+    pub fn move_to(&mut self, to: &[i32]) {
         let (partition_epoch, to) =
             (self.image.partition(ID).unwrap().partition_epoch, to.iter().copied().map(BrokerId).collect());
         let moves = vec![Reassignment { partition: ID, partition_epoch, to, elects: false }];
@@ -18,7 +18,7 @@ impl Cluster {
     }
 
     /// Broker 3 has lost its replica, and its log is removed.
-    fn without_third() -> Cluster {
+    pub fn without_third() -> Cluster {
         let mut c = Cluster::new();
         c.move_to(&[1, 2]);
         c.disk(3);
@@ -138,6 +138,35 @@ fn each_pace_holds_a_newcomer_back_but_no_member() {
     }
 }
 
+/// The milliseconds that 107,000 bytes in batches of one record take to move at 10,000 a second, while a record of `len` bytes is
+/// produced in each round trip of 16 ms; `None` if it is more than 32 s.
+fn ms_of_a_move_beside(len: usize) -> Option<i64> {
+    let mut c = Cluster::without_third();
+    // An answer ends with its segment.
+    let widen = |c: &Cluster, n| c.reconfigure(n, |config| config.log = storage::LogConfig::default());
+    widen(&c, 1);
+    (0..100).for_each(|_| drop(c.produce(1, &one_record(1_000))));
+    c.nodes[&3].set_rates(c.now, Rates { moves: Some(10_000), ..Rates::default() });
+    c.move_to(&[1, 2, 3]);
+    (1..=3).for_each(|n| widen(&c, n));
+    (0..32_000).step_by(16).find(|_| {
+        c.produce(1, &one_record(len));
+        c.fetch(3, 1);
+        c.disk(3);
+        c.catch_up(2, 1);
+        c.tick(1, 16).into_iter().for_each(|command| c.apply(command));
+        c.isr() == [1, 2, 3]
+    })
+}
+
+#[test]
+fn the_pace_is_kept_beside_small_records_and_beside_six_times_its_rate() {
+    for len in [1, 1_000] {
+        let ms = ms_of_a_move_beside(len);
+        assert!(ms.is_some_and(|ms| (9_000..13_000).contains(&ms)), "{len}: {ms:?}");
+    }
+}
+
 #[test]
 fn a_returned_replica_that_was_elected_empty_opens_empty() {
     let mut c = Cluster::without_third();
@@ -207,7 +236,7 @@ fn records_that_a_newcomer_needs_from_disk_hold_no_response_up() {
     c.move_to(&[1, 2, 3]);
     [2, 3].into_iter().for_each(|n| c.connection(n, 1).session.is_resident = |_| false);
     c.settle();
-    let (ticket, slice) = c.connection(3, 1).session.next_load().unwrap();
+    let (ticket, slice, steps) = c.connection(3, 1).session.next_load().unwrap();
     assert!(c.connection(3, 1).session.next_load().is_none(), "read once, however often it is asked for");
     c.fetch(3, 1);
     c.tick(1, 1_000);
@@ -221,10 +250,10 @@ fn records_that_a_newcomer_needs_from_disk_hold_no_response_up() {
         "a member gets them at once"
     );
 
-    c.connection(3, 1).session.loaded(ticket, slice.read_once().map_err(|e| e.to_string()));
+    c.connection(3, 1).session.loaded(ticket, slice.read_once(steps).map_err(|e| e.to_string()));
     c.settle();
     assert_eq!(c.at(3).ends().log_end, 1);
-    let (second, _) = c.connection(3, 1).session.next_load().unwrap();
+    let (second, ..) = c.connection(3, 1).session.next_load().unwrap();
     c.connection(3, 1).session.loaded(second, Err("a bad block".into()));
     let refused = c.ask(3, 1).unwrap();
     assert_eq!(refused.responses[0].partitions[0].error_code, ErrorCode::KAFKA_STORAGE_ERROR.0);

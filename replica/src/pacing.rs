@@ -8,6 +8,8 @@ use protocol::ids::TopicPartition;
 use rules::moves::pace::Pace;
 use std::collections::BTreeMap;
 
+/// A replica outside the ISR gets no more at once, because acknowledgements of other partitions wait behind its records.
+pub(crate) const CATCH_UP_BYTES_MAX: i32 = 1 << 20;
 /// Partitions of unknown size that are asked for at a time. Most of many are small.
 const TURNS_MAX: usize = 4;
 /// After this time all that wait are looked at again, because configs may have changed or an answer may never come.
@@ -97,6 +99,9 @@ impl Line {
             std::iter::from_fn(|| self.waiting.pop_first()).take(free).map(|(id, _)| id).collect();
         self.asked.extend(&turns);
         let each = room.checked_div(turns.len() as i64).ok_or(REVIEW_MS)?;
+        if is_known {
+            pace.begin_turn(CATCH_UP_BYTES_MAX as u64, now_ms);
+        }
         Ok((turns, each))
     }
 }

@@ -56,7 +56,7 @@ pub struct Cluster {
     pub image: Image,
     pub now: Now,
     pub nodes: BTreeMap<i32, Arc<Replicas<RealDisk, Flags>>>,
-    connections: BTreeMap<(i32, i32), Connection>,
+    pub connections: BTreeMap<(i32, i32), Connection>,
     starts: u8,
     /// The Raft ids of brokers that have lost their first disk.
     new_disks: BTreeMap<i32, u64>,

@@ -4,9 +4,10 @@
 //! poll costs what changed. Invariants: a partition that was in a response is silent until a request names it again; a new
 //! high watermark alone ends a wait only where the follower serves consumers; what did not fit into a response comes
 //! first in the next; records that a replica outside the ISR needs from disk are read beside the responses, four
-//! partitions at a time, so that acknowledgements do not wait for a move's reads.
+//! partitions at a time, so that acknowledgements do not wait for a move's reads; nor for all of its answer (`parts`).
 
 use crate::partition::{Partition, Wake};
+use crate::parts;
 use crate::replicas::Replicas;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -20,6 +21,7 @@ use rules::partition::Agreement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use storage::disk::Steps;
 use storage::{Disk, Slice};
 
 /// The longest wait of a fetch, whatever it asks for.
@@ -91,11 +93,13 @@ pub struct Served {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ticket(TopicPartition, u64);
 
-/// An answer that waits for its records. To the follower it is like one that the network has held up.
+/// An answer that waits for its records, or leaves in parts. To the follower it is like one that the network has held up.
 struct Held {
-    ticket: Ticket,
+    ticket: Option<Ticket>,
     data: PartitionData,
     records: Option<Slice>,
+    /// Bytes of them that have left.
+    sent: usize,
 }
 
 impl Served {
@@ -169,7 +173,7 @@ pub struct Session<D: Disk, W: Wake> {
     /// Whether records are in memory. Tests and the simulator have their own answer.
     pub is_resident: fn(&Slice) -> bool,
     /// Reads that `next_load` has not given out yet, and how many were asked for and have ended.
-    loads: Vec<(Ticket, Slice)>,
+    loads: Vec<(Ticket, Slice, Steps)>,
     loads_begun: u64,
     loads_ended: u64,
 }
@@ -294,7 +298,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
     }
 
     /// After each poll: records to read from disk. `loaded` must hear of each.
-    pub fn next_load(&mut self) -> Option<(Ticket, Slice)> {
+    pub fn next_load(&mut self) -> Option<(Ticket, Slice, Steps)> {
         self.loads.pop()
     }
 
@@ -302,7 +306,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
     pub fn loaded(&mut self, ticket @ Ticket(id, _): Ticket, records: Result<Slice, String>) {
         self.loads_ended += 1;
         let Some(slot) = self.slots.get_mut(&id) else { return };
-        let Some(held) = slot.held.as_mut().filter(|h| h.ticket == ticket) else { return };
+        let Some(held) = slot.held.as_mut().filter(|h| h.ticket == Some(ticket)) else { return };
         held.records = Some(records.unwrap_or_else(|why| {
             tracing::error!(
                 "{}-{} cannot be read for a follower: {why}",
@@ -315,21 +319,40 @@ impl<D: Disk, W: Wake> Session<D, W> {
         self.link.call(id);
     }
 
-    /// Adds an answer that has waited for the disk, once its records are there and fit.
+    /// How long the follower took to ask again.
+    fn round_trip_ms(&self) -> i64 {
+        self.open.map_or(0, |(came_ms, _)| came_ms.saturating_sub(self.answered_ms))
+    }
+
+    /// Adds an answer that was held, or its next part, once its records are there and fit.
     fn release(&mut self, id: TopicPartition) {
+        let round_trip_ms = self.round_trip_ms();
         let Some(slot) = self.slots.get_mut(&id) else { return };
-        let Some(len) = slot.held.as_ref().and_then(|h| h.records.as_ref()).map(Slice::len) else { return };
-        let Some(held) = slot.held.take_if(|_| self.out.slices.is_empty() || len <= self.room as usize)
-        else {
+        let Some(held) = slot.held.as_mut() else { return };
+        let Some(records) = &held.records else { return };
+        let (at, len) = (held.sent, records.len());
+        let part = records.part(at..at.saturating_add(parts::bytes_max(&slot.asked, len, round_trip_ms)));
+        if !self.out.slices.is_empty() && part.len() > self.room as usize {
             return self.postponed.push(id);
+        }
+        held.sent += part.len();
+        let mut data = if let Some(held) = slot.held.take_if(|h| h.sent == len) {
+            slot.answered(&held.data);
+            held.data
+        } else {
+            self.postponed.push(id);
+            PartitionData { partition_index: id.partition.0, ..PartitionData::default() }
         };
-        slot.answered(&held.data);
-        self.room = self.room.saturating_sub(len as u32);
-        self.out.push(id, held.data, held.records.filter(|_| len > 0));
+        if part.len() < len {
+            parts::mark(&mut data, at, len);
+        }
+        self.room = self.room.saturating_sub(part.len() as u32);
+        self.out.push(id, data, Some(part).filter(|_| len > 0));
     }
 
     /// Adds a partition's news to the response; its high watermark alone only if that `is_leaving` anyway.
     fn look_at(&mut self, now: Now, id: TopicPartition, is_leaving: bool) {
+        let round_trip_ms = self.round_trip_ms();
         let Some(slot) = self.slots.get_mut(&id) else { return };
         let Some(agreement) = slot.agreement else { return };
         if slot.held.is_some() {
@@ -377,10 +400,14 @@ impl<D: Disk, W: Wake> Session<D, W> {
             {
                 self.loads_begun += 1;
                 let ticket = Ticket(id, self.loads_begun);
-                slot.held = Some(Box::new(Held { ticket, data, records: None }));
-                return self.loads.push((ticket, cold.clone()));
+                slot.held = Some(Box::new(Held { ticket: Some(ticket), data, records: None, sent: 0 }));
+                let steps = parts::allowed(&slot.asked).map_or(Steps::ONE, Steps::of_reads);
+                return self.loads.push((ticket, cold.clone(), steps));
             }
             self.out.is_cold = true;
+        } else if bytes as usize > parts::bytes_max(&slot.asked, bytes as usize, round_trip_ms) {
+            slot.held = Some(Box::new(Held { ticket: None, data, records: slice, sent: 0 }));
+            return self.release(id);
         }
         slot.answered(&data);
         self.room = self.room.saturating_sub(bytes);

@@ -5,7 +5,11 @@
 //! the Raft log.
 
 pub mod direct;
+mod once;
 mod reclaim;
+mod steps;
+
+pub use steps::Steps;
 
 use crate::wrong::{self, Rule};
 use bytes::Bytes;
@@ -26,6 +30,10 @@ const CACHE_UNIT: u64 = 2 << 20;
 const UNCACHED_MAX: u64 = 16 * CACHE_UNIT;
 /// The `f_type` that `statfs` gives.
 const EXT4: u32 = 0xEF53;
+
+fn page() -> u64 {
+    rustix::param::page_size() as u64
+}
 
 pub trait Disk: Send + Sync + 'static {
     type File: DiskFile;
@@ -60,9 +68,9 @@ pub trait DiskFile: Send + Sync + 'static {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize>;
     /// Writes at an offset; may be short.
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<usize>;
-    /// Takes bytes of a `direct::Buffer` for the file's end, so that `write_held` writes them past the page cache. They count as
-    /// written, but until then they end with the process or this handle. False if they must be written as usual.
-    fn hold(&self, _bytes: Bytes, _at: u64) -> bool {
+    /// Takes bytes of a `direct::Buffer` for the file's end, so that `write_held` writes them past the page cache, in these
+    /// steps. They count as written, but until then they end with the process or this handle. False if they must be written as usual.
+    fn hold(&self, _bytes: Bytes, _at: u64, _steps: Steps) -> bool {
         false
     }
     /// Writes what is held; only then does `sync_data` cover it. Unlike the sync, it may be tried again after an error.
@@ -260,6 +268,18 @@ impl Slice {
         self.len() == 0
     }
 
+    /// These of its bytes, as far as it has them.
+    pub fn part(&self, range: std::ops::Range<usize>) -> Slice {
+        let end = range.end.min(self.len());
+        let start = range.start.min(end);
+        match self {
+            Slice::Mapped { map, at, .. } => {
+                Slice::Mapped { map: map.clone(), at: at + start, len: end - start }
+            }
+            Slice::Bytes(b) => Slice::Bytes(b.slice(start..end)),
+        }
+    }
+
     /// True if a `writev` of these bytes would not wait for the disk (`mincore`). Asked on a network thread.
     pub fn is_resident(&self) -> bool {
         match self {
@@ -275,22 +295,6 @@ impl Slice {
             Slice::Mapped { map, at, len } => map.populate(*at, *len),
             Slice::Bytes(_) => Ok(()),
         }
-    }
-
-    /// A copy in memory, for the only reader of a log that is not in the page cache. The cache keeps just the end of what was read
-    /// and a little more, where the next batch's header is. Waits for the disk, so it belongs on a bounded blocking pool.
-    pub fn read_once(&self) -> io::Result<Slice> {
-        const AHEAD: u64 = 16 << 10;
-        let Slice::Mapped { map, at, len } = self else { return Ok(self.clone()) };
-        let advise = |from: u64, to: u64, advice| match (map.file.upgrade(), NonZeroU64::new(to - from)) {
-            (Some(file), Some(len)) => sys::fadvise(&*file, from, Some(len), advice),
-            _ => Ok(()),
-        };
-        let (from, to, mut bytes) = (*at as u64, (at + len) as u64, vec![0; *len]);
-        advise(from, to + AHEAD, sys::Advice::WillNeed)?;
-        map.read_exact(*at, &mut bytes)?;
-        advise(from.saturating_sub(2 * CACHE_UNIT), to.saturating_sub(CACHE_UNIT), sys::Advice::DontNeed)?;
-        Ok(Slice::Bytes(bytes.into()))
     }
 
     /// Copies the bytes from `skip` on, as far as they fit, and returns their number. Waits for the disk unless they are resident.
@@ -446,8 +450,8 @@ impl DiskFile for RealFile {
         self.held.cache_below(&self.file, u64::MAX)?;
         Ok(rustix::io::pwritev(&self.file, parts, at)?)
     }
-    fn hold(&self, bytes: Bytes, at: u64) -> bool {
-        self.held.hold(&self.file, bytes, at)
+    fn hold(&self, bytes: Bytes, at: u64, steps: Steps) -> bool {
+        self.held.hold(&self.file, bytes, at, steps)
     }
     fn write_held(&self) -> io::Result<()> {
         self.held.write_out(&self.file)

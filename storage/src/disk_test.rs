@@ -31,9 +31,9 @@ fn pages_that_left_memory_are_brought_back() {
         s.populate().unwrap();
         assert!(s.is_resident());
     }
-    assert!(*s.read_once().unwrap().for_writev(0) == content[5_000..2_995_000]);
+    assert!(*s.read_once(Steps::of_reads(1)).unwrap().for_writev(0) == content[5_000..2_995_000]);
     let past_the_end = f.slice(4_000_000, 10, 1 << 30).unwrap();
-    assert!(past_the_end.read_once().is_err());
+    assert!(past_the_end.read_once(Steps::of_reads(1)).is_err());
     assert!(!past_the_end.is_resident());
     assert!(past_the_end.populate().is_err(), "an error, not a signal");
 }

@@ -99,6 +99,7 @@ pub struct Log<D: Disk> {
     pub(crate) end: i64,
     pub(crate) last_append_ms: i64,
     pub(crate) appended_since_checkpoint: u64,
+    pub(crate) appended: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,6 +225,7 @@ impl<D: Disk> Log<D> {
             end: start,
             last_append_ms: -1,
             appended_since_checkpoint: 0,
+            appended: 0,
         }
     }
 
@@ -271,6 +273,10 @@ impl<D: Disk> Log<D> {
     pub fn size(&self) -> u64 {
         self.list.read().segments.iter().map(|s| u64::from(s.state.read().size)).sum()
     }
+    /// Bytes of all appends since it was opened or reset.
+    pub fn appended(&self) -> u64 {
+        self.appended
+    }
     pub fn appended_since_checkpoint(&self) -> u64 {
         self.appended_since_checkpoint
     }
@@ -301,6 +307,7 @@ impl<D: Disk> Log<D> {
         self.note_epoch(epoch, base_offset);
         self.end = placed.next_offset();
         self.appended_since_checkpoint += len;
+        self.appended += len;
         let rolled = std::mem::take(&mut self.has_rolled);
         Ok(Appended { base_offset, end_offset: self.end, rolled })
     }

@@ -87,7 +87,7 @@ impl Chunk {
 
 /// Bytes of the whole batches that `buf` starts with, and the first offset behind them; `None` if something in it is no
 /// batch.
-fn whole_batches(buf: &[u8]) -> Option<(usize, i64)> {
+pub(crate) fn whole_batches(buf: &[u8]) -> Option<(usize, i64)> {
     let (mut end, mut next_offset) = (0usize, 0);
     while let Some(h) = buf.get(end..).and_then(BatchHeader::read) {
         let next = end + h.total_len().filter(|_| h.magic == 2)?;

@@ -4,7 +4,7 @@
 //! checked outside the partition's lock and appended under it.
 
 use crate::disk::direct::Buffer;
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, Steps};
 use crate::error::LogError;
 use crate::log::Log;
 use crate::machine::roll;
@@ -82,12 +82,12 @@ impl<D: Disk> Log<D> {
     }
 
     /// Appends as many of the batches as belong into one segment. On error nothing changed; `OutOfRange` if they do not go
-    /// on where the log ends. With `unread`, which begins with the same bytes, they may go past the page cache, and a kill
-    /// loses them before their sync.
+    /// on where the log ends. With `unread`, which begins with the same bytes, they may go past the page cache in its
+    /// steps, and a kill loses them before their sync.
     pub fn append_run<'a>(
         &mut self,
         all: Batches<'a>,
-        unread: Option<&Bytes>,
+        unread: Option<(&Bytes, Steps)>,
         now_ms: i64,
     ) -> Result<Copied<'a>, LogError> {
         let Some((h, first)) = all.iter().next().filter(|_| !self.truncating) else {
@@ -116,8 +116,9 @@ impl<D: Disk> Log<D> {
         }
         let (taken, rest) = all.split_at(len);
         let active = self.active.clone().ok_or(LogError::NotReady)?;
-        let unread = unread.filter(|bytes| bytes.as_ptr() == taken.0.as_ptr() && bytes.len() >= len);
-        let is_held = unread.map_or(Ok(false), |bytes| self.hold_at_end(&active, bytes.slice(..len), at))?;
+        let unread = unread.filter(|(bytes, _)| bytes.as_ptr() == taken.0.as_ptr() && bytes.len() >= len);
+        let is_held = unread
+            .map_or(Ok(false), |(bytes, steps)| self.hold_at_end(&active, bytes.slice(..len), at, steps))?;
         if !is_held {
             self.write_at_end(&[taken.0], at, len as u64)?;
         }
@@ -129,17 +130,24 @@ impl<D: Disk> Log<D> {
         }
         self.end = state.end_offset;
         self.appended_since_checkpoint += len as u64;
+        self.appended += len as u64;
         Ok(Copied { taken, rest, rolled: std::mem::take(&mut self.has_rolled), is_held })
     }
 
     /// Leaves the write at `at`, the active segment's size, to the next sync; false if the file does not take it so.
-    fn hold_at_end(&mut self, active: &Segment<D>, bytes: Bytes, at: u32) -> Result<bool, LogError> {
+    fn hold_at_end(
+        &mut self,
+        active: &Segment<D>,
+        bytes: Bytes,
+        at: u32,
+        steps: Steps,
+    ) -> Result<bool, LogError> {
         if self.has_debris || u64::from(at) + bytes.len() as u64 > u64::from(u32::MAX) {
             return Ok(false);
         }
         // The file stays open from here on: first because it is in use, then because it is dirty.
         let file = active.file()?;
-        let is_held = file.hold(bytes, at.into());
+        let is_held = file.hold(bytes, at.into(), steps);
         if is_held {
             active.note_write();
             self.held_at = Some(self.end);

@@ -30,6 +30,7 @@ use rules::error_of::of_refuse;
 use rules::fetch_session::{AllWanted, Mode, SessionRequest, Wanted};
 use rules::partition::Ends;
 use std::sync::Arc;
+use storage::disk::Steps;
 use storage::{AbortedTxn, Slice};
 use tokio::sync::Semaphore;
 
@@ -483,9 +484,9 @@ pub async fn warm(slices: &Slices) -> Loaded {
 }
 
 /// The same for records that only one follower needs: a copy of them, or why there is none.
-pub async fn read_once(slice: Slice) -> Result<Slice, String> {
+pub async fn read_once(slice: Slice, steps: Steps) -> Result<Slice, String> {
     let _one_of_few = COLD_READS.acquire().await;
-    let read = tokio::task::spawn_blocking(move || slice.read_once()).await;
+    let read = tokio::task::spawn_blocking(move || slice.read_once(steps)).await;
     read.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
 }
 

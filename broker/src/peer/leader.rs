@@ -60,9 +60,9 @@ pub async fn serve(broker: &Broker, follower: BrokerId, incarnation: Uuid, mut w
             }
         }
         let served = session.poll(broker.clock.now());
-        while let Some((ticket, slice)) = session.next_load() {
+        while let Some((ticket, slice, steps)) = session.next_load() {
             // A task of its own, so that it gives its turn at the disk back while this one waits for a turn in `warm`.
-            let read = tokio::spawn(read_once(slice));
+            let read = tokio::spawn(read_once(slice, steps));
             loads.push(async move { (ticket, read.await.unwrap_or_else(|e| Err(e.to_string()))) });
         }
         let Some(Served { mut response, slices, is_cold }) = served else { continue };

@@ -13,6 +13,7 @@ use rules::clock::Now;
 use rules::partition::{Aside, Repair, Role};
 use rules::producer::{Aborted, Producers};
 use std::sync::Arc;
+use storage::disk::Steps;
 use storage::disk::direct::Buffer;
 use storage::journal::RUN_MAX;
 use storage::replica::Batches;
@@ -184,6 +185,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         ask
     }
 
+    /// Bytes of the log's appends since it was opened or reset.
+    pub(crate) fn appended(&self) -> u64 {
+        self.state.lock().log.appended()
+    }
+
     /// Memory to receive `len` bytes of records into, if nobody has read this log lately.
     pub(crate) fn buffer(&self, len: usize) -> Option<Buffer> {
         let s = self.state.lock();
@@ -197,6 +203,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         now: Now,
         asked: &FetchPartition,
         answer: &PartitionData,
+        steps: Steps,
         unsynced: &mut Vec<Arc<Self>>,
     ) -> Result<(), Stuck> {
         let batches = checked(asked, answer)?;
@@ -233,7 +240,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         s.copy.needs_file = !batches.is_empty() && !s.log.is_ready();
         let needs_file = s.copy.needs_file;
         let is_read = self.is_read(&s, now);
-        let unread = s.machine.cached_bytes(answer.high_watermark, is_read).and(records_of(answer));
+        let unread =
+            s.machine.cached_bytes(answer.high_watermark, is_read).and(records_of(answer)).zip(Some(steps));
         let copied = if needs_file { Ok(()) } else { self.copy(&mut s, now, batches, unread) };
         if is_empty && matches!(copied, Err(LogError::OutOfRange { offset, .. }) if offset < end) {
             // It began where an earlier leader had the start of a batch, and this one has none.
@@ -279,7 +287,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         s: &mut State<D, W>,
         now: Now,
         mut batches: Batches<'_>,
-        unread: Option<&Bytes>,
+        unread: Option<(&Bytes, Steps)>,
     ) -> Result<(), LogError> {
         while !batches.is_empty() {
             let done = s.log.append_run(batches, unread, now.wall_ms)?;
@@ -301,7 +309,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     }
 }
 
-fn records_of(answer: &PartitionData) -> Option<&Bytes> {
+pub(crate) fn records_of(answer: &PartitionData) -> Option<&Bytes> {
     match &answer.records {
         Some(Records::Bytes(bytes)) => Some(bytes),
         Some(Records::External { .. }) | None => None,

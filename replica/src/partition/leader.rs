@@ -16,6 +16,7 @@ use protocol::records::rewrite::filler;
 use raft::IsrChange;
 use rules::clock::Now;
 use rules::error_of::of_refuse;
+use rules::moves::pace;
 use rules::partition::{Agreement, Ends, Fetched, FollowerState, Role, View};
 use rules::producer::Aborted;
 use smallvec::SmallVec;
@@ -229,16 +230,18 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         whole_first: bool,
     ) -> Result<(PartitionData, Option<Slice>), ErrorCode> {
         let leads = |s: &State<D, W>| s.machine.check_lead(q.current_leader_epoch).map_err(|r| of_refuse(&r));
-        let (ends, is_writing) = {
+        let (ends, is_writing, appended) = {
             let s = self.state.lock();
             leads(&s)?;
-            (s.machine.ends(), s.machine.is_writing())
+            (s.machine.ends(), s.machine.is_writing(), s.log.appended())
         };
         let mut data = PartitionData {
             partition_index: q.partition,
             high_watermark: ends.high_watermark,
             last_stable_offset: ends.last_stable,
             log_start_offset: ends.log_start,
+            // Followers have no other use for this field.
+            preferred_read_replica: pace::counter(appended),
             ..PartitionData::default()
         };
         let mut slice = None;

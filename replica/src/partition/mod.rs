@@ -24,7 +24,7 @@ mod sync {
     pub use std::sync::atomic::{AtomicBool, Ordering};
 }
 
-pub(crate) use follower::{Ask, Standing, Stuck};
+pub(crate) use follower::{Ask, Standing, Stuck, records_of};
 pub use leader::Leading;
 pub(crate) use leader::Wish;
 pub use nearest::Lent;

@@ -43,6 +43,8 @@ pub struct Settings {
     /// The most bytes that it gets of one partition, and of all.
     pub fetch_max_bytes: i32,
     pub response_max_bytes: i32,
+    /// The fewest bytes of a part of a move's answer.
+    pub part_min_bytes: u64,
     /// Logs that are opened at the same time at a start; with 1 no thread is made.
     pub openers: usize,
 }
@@ -56,6 +58,7 @@ impl Default for Settings {
             hurried_wait_ms: 20,
             fetch_max_bytes: 4 << 20,
             response_max_bytes: 10 << 20,
+            part_min_bytes: 128 << 10,
             openers: 8,
         }
     }

@@ -12,6 +12,10 @@ const SAVED_MS: i64 = 100;
 /// partitions wait for the disk while such a piece is synced, so it is small. At the default pace it is twice the journal's
 /// `RUN_MAX`, because a piece below that would be written twice and stay in the page cache.
 const FETCH_MS: (i128, i128) = (8, 20);
+/// A partition that got nothing for so much longer than its pieces need has waited for others.
+const STANDING_MS: i64 = 1_000;
+/// An odd number that spreads neighbouring values over all bits: 2^64 over the golden ratio.
+const SCATTER: u64 = 0x9E37_79B9_7F4A_7C15;
 
 /// A bound on bytes per second.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,6 +25,8 @@ pub struct Pace {
     /// Thousandths of bytes that were sent ahead of their time at `at_ms`; negative if some were not used.
     ahead: i128,
     at_ms: i64,
+    /// No turn begins before this time, whatever the rate allows.
+    closed_ms: Option<i64>,
 }
 
 impl Pace {
@@ -30,11 +36,18 @@ impl Pace {
             (self.ahead, self.at_ms) = (0, now_ms);
         }
         self.pass(now_ms);
-        self.rate = rate.map(|r| r.max(0));
+        let rate = rate.map(|r| r.max(0));
+        self.closed_ms = self.closed_ms.filter(|_| rate == self.rate);
+        self.rate = rate;
     }
 
     pub fn is_set(&self) -> bool {
         self.rate.is_some()
+    }
+
+    /// The bytes that are read, sent and written at a time, which are those of 4 ms; `None` without a rate.
+    pub fn step(&self) -> Option<u64> {
+        self.rate.map(|rate| rate.unsigned_abs() / 256)
     }
 
     fn pass(&mut self, now_ms: i64) {
@@ -50,6 +63,9 @@ impl Pace {
         match self.rate {
             None => Ok(i64::MAX),
             Some(0) => Err(i64::MAX),
+            Some(_) if self.closed_ms > Some(self.at_ms) => {
+                Err(self.closed_ms.map_or(1, |ms| ms - self.at_ms))
+            }
             Some(rate) if self.ahead <= 0 => {
                 let [least, most] = [FETCH_MS.0, FETCH_MS.1].map(|ms| i128::from(rate) * ms);
                 Ok(((-self.ahead).clamp(least, most) / 1_000).max(1) as i64)
@@ -65,13 +81,74 @@ impl Pace {
             self.ahead += i128::from(bytes) * 1_000;
         }
     }
+
+    /// The milliseconds that the rate gives so many bytes; 0 without one.
+    pub fn time_of(&self, bytes: u64) -> i64 {
+        let ms = self.rate.map_or(0, |rate| {
+            bytes.saturating_mul(1_000).checked_div(rate.unsigned_abs()).unwrap_or(u64::MAX)
+        });
+        i64::try_from(ms).unwrap_or(i64::MAX)
+    }
+
+    /// A follower has asked one leader for up to so many bytes. Its other leaders are not asked before the answer is counted or
+    /// overdue, because pieces that come together hold acknowledgements up for as long as one large piece.
+    pub fn begin_turn(&mut self, bytes_max: u64, now_ms: i64) {
+        self.closed_ms = Some(now_ms + self.time_of(bytes_max).min(FETCH_MS.1 as i64));
+    }
+
+    /// Counts what a follower got. Its next turn comes a little late, by a time that differs from broker to broker and is made
+    /// up for, because all followers of a plan begin at the same moment and would stay in step.
+    pub fn end_turn(&mut self, bytes: u64, me: BrokerId, now_ms: i64) {
+        self.count(bytes, now_ms);
+        let due_ms = self.time_of(u64::try_from(self.ahead / 1_000).unwrap_or(0));
+        let mixed = (now_ms as u64).wrapping_add((me.0 as u64) << 20).wrapping_mul(SCATTER);
+        let late_ms =
+            ((mixed ^ mixed >> 29).wrapping_mul(SCATTER) >> 33) as i64 % (due_ms.min(SAVED_MS) / 2 + 1);
+        self.closed_ms = Some(self.at_ms.saturating_add(due_ms).saturating_add(late_ms));
+    }
 }
 
-/// The part of `bytes` that made a follower's lag smaller, when it copied so many offsets while so many were produced. Only that
-/// counts for the pace of moves, because a partition that is written faster than the pace must move, too.
-pub fn backlog(bytes: u64, copied: i64, produced: i64) -> u64 {
-    let gained = copied.saturating_sub(produced.max(0)).max(0);
-    (u128::from(bytes) * gained as u128).checked_div(copied.max(0) as u128).unwrap_or(0) as u64
+/// What a leader's answer says of the bytes that it has appended: their lowest 31 bits.
+pub fn counter(appended: u64) -> i32 {
+    appended as i32 & i32::MAX
+}
+
+/// What was produced to a partition while a new replica copied it. Only bytes beyond that count for the pace of moves, because a
+/// partition that is written faster than the pace must move, too.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Produced {
+    /// Bytes by which the lag has grown, and which are copied without waiting for a turn.
+    owed: u64,
+    /// Bytes that were produced between the last two answers.
+    lately: u32,
+    /// The leader's `counter` in the last answer, and the time until which the next one is no surprise.
+    last: Option<(i32, i64)>,
+}
+
+impl Produced {
+    pub fn is_owed(&self) -> bool {
+        self.owed > 0
+    }
+
+    /// The bytes to ask for beyond the pace: what is owed, and twice what was produced lately, because only whole batches arrive,
+    /// and a turn must bring more than was produced since the last.
+    pub fn extra(&self) -> i64 {
+        i64::try_from(self.owed.saturating_add(2 * u64::from(self.lately))).unwrap_or(i64::MAX)
+    }
+
+    /// The part that counts of the bytes that were `copied` from an answer. Its `counter` is negative if it has none.
+    pub fn backlog(&mut self, pace: &Pace, copied: u64, counter: i32, now_ms: i64) -> u64 {
+        if counter < 0 {
+            return copied;
+        }
+        let until_ms = pace.time_of(copied).saturating_mul(2).saturating_add(now_ms + STANDING_MS);
+        // What came while it waited for other partitions is backlog, or hours of it would be copied at full speed.
+        let before = self.last.replace((counter, until_ms)).filter(|(_, until_ms)| now_ms <= *until_ms);
+        self.lately = before.map_or(0, |(before, _)| (counter - before) & i32::MAX) as u32;
+        let owed = before.map_or(0, |_| self.owed + u64::from(self.lately));
+        self.owed = owed.saturating_sub(copied);
+        copied.saturating_sub(owed)
+    }
 }
 
 /// A value of `leader.replication.throttled.replicas` or `follower.replication.throttled.replicas`.
@@ -136,10 +213,66 @@ mod tests {
         assert!(pace.room(i64::MAX).is_ok());
     }
 
+    fn at_rate(rate: i64) -> Pace {
+        let mut pace = Pace::default();
+        pace.set(Some(rate), 0);
+        pace
+    }
+
+    #[test]
+    fn a_turn_keeps_others_waiting_until_it_is_counted_or_overdue() {
+        let mut pace = at_rate(10_000);
+        pace.begin_turn(1 << 20, 500);
+        assert_eq!((pace.room(505), pace.room(520).is_ok()), (Err(15), true));
+        pace.begin_turn(30, 600);
+        assert_eq!(pace.room(600), Err(3), "no longer than the largest piece takes");
+        pace.end_turn(30, BrokerId(1), 601);
+        assert!(pace.room(601).is_ok());
+        pace.end_turn(1 << 30, BrokerId(1), 601);
+        pace.set(Some(i64::MAX), 601);
+        assert!(pace.room(602).is_ok(), "a new rate counts at once");
+    }
+
+    #[test]
+    fn brokers_that_begin_together_fall_out_of_step_and_keep_the_rate() {
+        let turns = |id| {
+            let (mut pace, mut now_ms, mut turns) = (at_rate(32_000), 0, BTreeSet::new());
+            while now_ms < 32_000 {
+                match pace.room(now_ms) {
+                    Ok(_) => {
+                        turns.insert(now_ms);
+                        pace.end_turn(1_024, BrokerId(id), now_ms);
+                    }
+                    Err(ms) => now_ms += ms,
+                }
+            }
+            turns
+        };
+        let (one, two) = (turns(1), turns(2));
+        assert_eq!((one.len(), two.len()), (1_000, 1_000));
+        assert!(one.intersection(&two).count() < 150);
+    }
+
     #[test]
     fn what_is_produced_meanwhile_is_free() {
-        assert_eq!([0, 4, 10, 99].map(|produced| backlog(1_000, 10, produced)), [1_000, 600, 0, 0]);
-        assert_eq!(backlog(0, 0, 0), 0);
+        let (pace, mut produced) = (at_rate(10_000), Produced::default());
+        let mut counted = |copied, appended: u64, now_ms| {
+            let bytes = produced.backlog(&pace, copied, counter((1 << 32) - 500 + appended), now_ms);
+            (bytes, produced.is_owed(), produced.extra())
+        };
+        assert_eq!([counted(1_000, 0, 0), counted(1_000, 400, 100)], [(1_000, false, 0), (600, false, 800)]);
+        assert_eq!(
+            [counted(1_000, 2_900, 1_300), counted(1_000, 3_000, 1_301), counted(50_600, 3_000, 1_302)],
+            [(0, true, 6_500), (0, true, 800), (50_000, false, 0)],
+            "also what one answer cannot hold"
+        );
+        assert_eq!(counted(10, 9_000, 6_302), (0, true, 17_990), "also after the pause of a large batch");
+        assert_eq!(
+            counted(10, 99_000, 7_305),
+            (10, false, 0),
+            "but not what came while others had their turns"
+        );
+        assert_eq!(produced.backlog(&pace, 7, -1, 7_306), 7);
     }
 
     #[test]

@@ -7,11 +7,12 @@
 //! writes them first; after a failed write they stay held; they end with the process, as unsynced bytes do with the power.
 //! Called by `RealFile`.
 
+use super::{Steps, page};
 use bytes::Bytes;
 use memmap2::{Advice, MmapMut};
 use parking_lot::Mutex;
 use rustix::fs as sys;
-use std::fs::File;
+use std::fs::{File, OpenOptions};
 use std::io;
 use std::ops::{Range, RangeInclusive};
 use std::os::fd::AsRawFd;
@@ -97,14 +98,16 @@ impl Drop for Buffer {
     }
 }
 
-fn page() -> u64 {
-    rustix::param::page_size() as u64
+/// A descriptor of its own for direct reads or writes, because the flag would count for the file's other users, too.
+pub(super) fn reopen(file: &File, options: &mut OpenOptions) -> Option<File> {
+    options.custom_flags(libc::O_DIRECT).open(format!("/proc/self/fd/{}", file.as_raw_fd())).ok()
 }
 
 /// Bytes for the position `at` of a file.
 struct Piece {
     bytes: Bytes,
     at: u64,
+    steps: Steps,
 }
 
 impl Piece {
@@ -121,15 +124,11 @@ impl Piece {
     /// Its whole pages go straight to the disk and its ends to the page cache, where the next append finds its first page. All is
     /// written in order, so that a kill leaves no hole. False if the file takes no direct writes.
     fn write_direct(&self, file: &File) -> io::Result<bool> {
-        // A descriptor of its own, because the flag would count for the file's readers, too.
-        let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-        let Ok(direct) = File::options().write(true).custom_flags(libc::O_DIRECT).open(path) else {
-            return Ok(false);
-        };
+        let Some(direct) = reopen(file, File::options().write(true)) else { return Ok(false) };
         let to = (self.end() / page() * page()).max(self.at);
         let from = self.at.next_multiple_of(page()).min(to);
         self.write(file, self.at, from)?;
-        match self.write(&direct, from, to) {
+        match self.steps.take(from..to, |part| self.write(&direct, part.start, part.end)) {
             Err(e) if e.raw_os_error() == Some(libc::EINVAL) => Ok(false),
             written => written.and_then(|()| self.write(file, to, self.end())).map(|()| true),
         }
@@ -151,7 +150,7 @@ impl Held {
     }
 
     /// Takes `bytes` for the position `at`, which is the end of `file`. False if they must be written as usual.
-    pub fn hold(&self, file: &File, bytes: Bytes, at: u64) -> bool {
+    pub fn hold(&self, file: &File, bytes: Bytes, at: u64, steps: Steps) -> bool {
         let is_aligned = bytes.as_ptr().addr() as u64 % page() == at % page();
         if !is_aligned || !HELD_BYTES.contains(&bytes.len()) || self.is_refused.load(Ordering::Relaxed) {
             return false;
@@ -164,7 +163,7 @@ impl Held {
         if sys::fallocate(file, sys::FallocateFlags::KEEP_SIZE, at, bytes.len() as u64).is_err() {
             return false;
         }
-        *piece = Some(Piece { bytes, at });
+        *piece = Some(Piece { bytes, at, steps });
         self.from.store(at, Ordering::Release);
         true
     }

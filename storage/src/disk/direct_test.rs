@@ -24,7 +24,7 @@ fn holding(before: u64) -> Option<(RealFile, PathBuf, tempfile::TempDir)> {
     let path = dir.path().join("f");
     let f = RealDisk.create(&path).unwrap();
     write_all_at(&f, &[&content(0, before as usize)], 0).unwrap();
-    let is_held = f.hold(placed(before, LEN), before);
+    let is_held = f.hold(placed(before, LEN), before, Steps::of_writes(1));
     assert_eq!(is_held, FILE_SYSTEMS.contains(&(sys::statfs(&path).unwrap().f_type as u32)));
     assert_eq!(RealDisk.file_len(&path).unwrap(), before);
     is_held.then_some((f, path, dir))
@@ -65,7 +65,7 @@ fn whatever_depends_on_held_bytes_writes_them_first() {
 #[test]
 fn one_aligned_piece_of_a_worthwhile_size_is_held_at_a_time() {
     let Some((f, _, _dir)) = holding(0) else { return };
-    let holds = |range| f.hold(placed(LEN as u64, LEN).slice(range), LEN as u64);
+    let holds = |range| f.hold(placed(LEN as u64, LEN).slice(range), LEN as u64, Steps::ONE);
     assert!(!holds(0..LEN));
     f.write_held().unwrap();
     assert_eq!([0..HELD_BYTES.start() - 1, 1..LEN, 0..LEN].map(holds), [false, false, true]);
@@ -75,7 +75,7 @@ fn one_aligned_piece_of_a_worthwhile_size_is_held_at_a_time() {
 #[test]
 fn bytes_whose_blocks_cannot_be_reserved_are_not_held() {
     let Some((_, path, _dir)) = holding(0) else { return };
-    assert!(!Held::new().hold(&File::open(path).unwrap(), placed(0, LEN), 0));
+    assert!(!Held::new().hold(&File::open(path).unwrap(), placed(0, LEN), 0, Steps::ONE));
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn appends_are_read_whole_while_another_thread_writes_them() {
     std::thread::scope(|s| {
         s.spawn(|| {
             for at in (1..60).map(|i| i * LEN as u64) {
-                if !f.hold(placed(at, LEN), at) {
+                if !f.hold(placed(at, LEN), at, Steps::of_writes(at)) {
                     write_all_at(&f, &[&content(at, LEN)], at).unwrap();
                 }
                 published.store(at + LEN as u64, Ordering::Release);

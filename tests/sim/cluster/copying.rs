@@ -102,7 +102,7 @@ impl Connection {
                     session.loaded(ticket, Ok(slice));
                 }
                 let served = session.poll(p.now());
-                while let Some((ticket, slice)) = session.next_load() {
+                while let Some((ticket, slice, _)) = session.next_load() {
                     let most = if w.mishap(w.options.late) { 3_000 * MILLI } else { 30 * MILLI };
                     loads.push((w.now_us() + w.within(0, most), ticket, slice));
                 }

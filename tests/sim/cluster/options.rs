@@ -154,6 +154,7 @@ impl Options {
                 hurried_wait_ms: 300,
                 fetch_max_bytes: of(r, &[200, 1_000, 1 << 20]),
                 response_max_bytes: of(r, &[600, 1 << 20, 1 << 20]),
+                part_min_bytes: 8,
                 openers: 1,
                 ..Settings::default()
             },
