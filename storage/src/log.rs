@@ -21,6 +21,7 @@ use parking_lot::RwLock;
 use protocol::ids::TopicPartition;
 use protocol::records::{BatchHeader, Placement};
 use smallvec::SmallVec;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -95,6 +96,8 @@ pub struct Log<D: Disk> {
     pub(crate) cuts: Cuts,
     /// `cuts` is written when the folder is made.
     pub(crate) has_unsaved_cuts: bool,
+    /// A cut that is newer than the checkpoint record has synced the aborted transactions below this offset to their files.
+    pub(crate) aborted_saved_below: i64,
     pub(crate) log_start: i64,
     pub(crate) end: i64,
     pub(crate) last_append_ms: i64,
@@ -221,6 +224,7 @@ impl<D: Disk> Log<D> {
             epochs: Vec::new(),
             cuts: Cuts::default(),
             has_unsaved_cuts: false,
+            aborted_saved_below: 0,
             log_start: start,
             end: start,
             last_append_ms: -1,
@@ -347,7 +351,12 @@ impl<D: Disk> Log<D> {
     /// Aborted transactions that a replay found, or that the checkpoint record had; those that are known change nothing.
     pub fn replay_aborted(&mut self, all: &[AbortedTxn]) -> Result<(), LogError> {
         let mut known = Vec::with_capacity(all.len());
-        for a in all {
+        // A replayed one leaves its file until it is saved again. Those below a cut must stay, because the next start may begin
+        // with the producer state at the cut and not find them.
+        let first = all.first().map_or(i64::MAX, |a| a.last_offset);
+        let saved = Reader::new(self.reader(), 0).aborted(first, self.aborted_saved_below)?;
+        let saved: BTreeSet<i64> = saved.iter().map(|a| a.last_offset).collect();
+        for a in all.iter().filter(|a| !saved.contains(&a.last_offset)) {
             // Compaction takes aborted records, and what was known of them, segment by segment. Who was told of a
             // transaction whose marker is gone would skip the producer's next one, too.
             if !self.is_compacted(a.last_offset) || self.has_marker(a)? {

@@ -185,7 +185,7 @@ impl<D: Disk> Opening<'_, D> {
             && lowest < from.recovery_point
         {
             // The record is of a longer log that was cut since.
-            self.recovery_point = lowest;
+            (self.recovery_point, self.log.aborted_saved_below) = (lowest, lowest);
             self.log.epochs.retain(|(_, start)| *start < lowest);
         }
         Ok(())

@@ -176,3 +176,24 @@ fn the_index_of_the_cut_file_stays_in_memory_until_the_cut_is_finished() {
     assert!(!cut.state.read().is_loaded());
     assert_eq!(r.bases(), evens(20));
 }
+
+/// The first start replays the batches below the cut. It saves the producer state at the cut, so the second one does not.
+#[test]
+fn two_starts_with_the_record_of_the_longer_log_keep_what_was_aborted_below_the_cut() {
+    let aborted_at =
+        |n| crate::AbortedTxn { producer_id: 1, first_offset: n, last_offset: n, last_stable: n + 1 };
+    for to in 1..14 {
+        let mut r = Rig::new();
+        for n in 0..14 {
+            r.append(1, n);
+            r.log.note_aborted(aborted_at(n));
+        }
+        let before = r.checkpoint();
+        let kept: Vec<_> = (0..r.truncate(to)).map(aborted_at).collect();
+        for replayed in [&kept[..], &[]] {
+            r.reopen(Some(&before));
+            r.log.replay_aborted(replayed).unwrap();
+            assert_eq!(r.reader().aborted(0, to).unwrap(), kept, "cut at {to}, {} replayed", replayed.len());
+        }
+    }
+}
