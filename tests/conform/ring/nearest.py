@@ -32,7 +32,8 @@ WAITS_FOR_ITS_FOLLOWER = ("franz-go", "librdkafka-2.0.2")
 
 def bytes_out(broker: Broker) -> int:
     page = urllib.request.urlopen(f"http://{broker.http}/metrics", timeout=30).read().decode()
-    return int(re.search(r'lipno_topic_bytes_out_total\{topic="numbers"\} (\d+)', page).group(1))
+    # A broker has no such line until it has heard of the topic, which can be after CreateTopics was answered by another one.
+    return sum(int(n) for n in re.findall(r'lipno_topic_bytes_out_total\{topic="numbers"\} (\d+)', page))
 
 
 def reads_nearby(context: Context, name: str) -> None:
