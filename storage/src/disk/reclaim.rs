@@ -109,8 +109,11 @@ fn shrink(file: &File, others: impl Fn() -> u64, mut pause: impl FnMut()) -> io:
         pause();
     }
     let real = RealFile::new(file.try_clone()?);
-    for unit in (0..found.len().div_ceil(UNIT)).rev().map(|n| n * UNIT) {
-        let end = found.len().min(unit + UNIT);
+    // Blocks that are reserved behind the end would all go with the first cut.
+    let len = found.len().max(found.blocks() * 512);
+    file.set_len(len)?;
+    for unit in (0..len.div_ceil(UNIT)).rev().map(|n| n * UNIT) {
+        let end = len.min(unit + UNIT);
         let is_gentle = end + others() <= GENTLE_MAX;
         if is_gentle {
             sys::fadvise(file, unit, NonZeroU64::new(UNIT), sys::Advice::DontNeed)?;
@@ -172,6 +175,12 @@ mod tests {
         let read = |path: &Path| std::fs::read(path).unwrap();
         assert_eq!(lengths(read), (0..=32).rev().map(|n| n * STEP).collect::<Vec<_>>());
         assert_eq!(lengths_before(GENTLE_MAX, read), [4, 3, 2, 1, 0].map(|n| n * UNIT));
+    }
+
+    #[test]
+    fn reserved_blocks_are_given_back_in_steps_too() {
+        let seen = lengths(|path| RealDisk.open(path).unwrap().allocate(0, 2 * BYTES_MIN).unwrap());
+        assert!((0..64).all(|n| seen.contains(&(n * STEP))), "{seen:?}");
     }
 
     #[test]
