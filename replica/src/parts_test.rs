@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::cache_test::one_record;
-use crate::pacing::Rates;
+use crate::pacing::{Lane, Rates};
 use crate::rig_test::Cluster;
 use protocol::message::k01_fetch::FetchResponse;
 
@@ -52,36 +52,52 @@ fn only_who_asks_gets_parts_and_not_of_more_than_it_would_take() {
     assert_eq!([WHOLE_MAX, WHOLE_MAX + 1].map(|len| bytes_max(&asked, len, 0)), [100, usize::MAX]);
 }
 
-/// Broker 3 is new, and has the first part of a batch of 1 MB at offset 1.
+/// Broker 3 is new, and has the first part of a log with a batch of 1 MB at offset 1.
 fn at_first_part() -> Cluster {
     let mut c = Cluster::without_third();
     c.produce(1, &one_record(1_000_000));
     c.catch_up(2, 1);
     c.nodes[&3].set_rates(c.now, Rates { moves: Some(32 << 20), ..Rates::default() });
     c.move_to(&[1, 2, 3]);
-    let has_come = (0..100).any(|_| {
-        c.disk(3);
-        let Some(response) = c.ask(3, 1) else {
-            c.tick(1, 200);
-            return false;
-        };
-        c.deliver(3, 1, &response);
-        place(&response).is_some()
-    });
-    assert!(has_come);
+    c.reconfigure(3, |config| (config.log, config.clean) = (storage::LogConfig::default(), None));
+    assert_eq!(next_part(&mut c), (0, PART));
     c
 }
 
-/// Where a response's part begins, and its bytes.
+/// Where a response's records begin in their answer, and their bytes.
 fn place(response: &FetchResponse) -> Option<(usize, usize)> {
     let data = response.responses.first()?.partitions.first()?;
-    Some((usize::try_from(data.current_leader.leader_id).ok()?, records_of(data)?.len()))
+    let len = records_of(data).filter(|records| !records.is_empty())?.len();
+    Some((usize::try_from(data.current_leader.leader_id).unwrap_or(0), len))
 }
 
+/// Broker 3 fetches until it has got records. Time passes only while it waits.
 fn next_part(c: &mut Cluster) -> (usize, usize) {
-    let response = c.ask(3, 1).unwrap();
-    c.deliver(3, 1, &response);
-    place(&response).unwrap()
+    let found = (0..100).find_map(|_| {
+        c.disk(3);
+        let leader = c.nodes[&3].leaders()[0].0;
+        let Some(response) = c.ask(3, leader) else {
+            c.tick(leader, 200);
+            return None;
+        };
+        c.deliver(3, leader, &response);
+        place(&response)
+    });
+    found.unwrap()
+}
+
+/// The first answer ends inside of the large batch. This goes on until the first part of the answer that has all of it.
+fn at_second_answer() -> Cluster {
+    let mut c = at_first_part();
+    assert!((0..8).any(|_| next_part(&mut c).0 == 0));
+    c
+}
+
+/// The rest of the batch, without its sync.
+fn last_parts(c: &mut Cluster) {
+    while c.at(3).ends().log_end < 2 {
+        next_part(c);
+    }
 }
 
 #[test]
@@ -104,6 +120,29 @@ fn parts_of_a_former_leader_epoch_or_connection_are_dropped() {
     for change in changes {
         let mut c = at_first_part();
         change(&mut c);
+        assert_eq!(next_part(&mut c).0, 0);
         c.converges_at(2);
     }
+}
+
+#[test]
+fn no_other_leader_is_asked_between_the_first_part_and_the_last() {
+    let mut c = at_second_answer();
+    let is_open = |c: &Cluster| c.nodes[&3].paces.of(Lane::Moves).lock().room(c.now.mono_ms).is_ok();
+    assert!(!is_open(&c));
+    last_parts(&mut c);
+    assert!(is_open(&c), "the pace has saved up enough for this batch");
+}
+
+#[test]
+fn a_large_batch_is_written_in_steps() {
+    let writes = || -> u64 {
+        let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("syscw: ")).unwrap().parse().unwrap()
+    };
+    let mut c = at_second_answer();
+    last_parts(&mut c);
+    let before = writes();
+    c.disk(3);
+    assert_eq!((writes() - before >= 8, c.at(3).ends().durable_end), (c.writes_directly(), 2));
 }

@@ -108,3 +108,18 @@ fn a_cut_at_the_first_segment_keeps_what_producers_did_before() {
     crate::log::unlink(&crate::RealDisk, &r.folder(), &r.log.detach(2)).unwrap();
     assert_eq!((r.truncate(12), r.producers), (12, vec![0, 2, 4, 6, 8, 10]));
 }
+
+#[test]
+fn held_bytes_are_not_offered_to_the_journal() {
+    let mut r = Rig::new();
+    r.log.config.segment_bytes = 1 << 30;
+    let all = of_leader(0, 2_000);
+    let mut buffer = r.log.buffer(all.len()).unwrap();
+    buffer.as_mut().copy_from_slice(&all);
+    let bytes = Bytes::from_owner(buffer);
+    let done = r.log.append_run(Batches::check(&bytes).unwrap(), Some((&bytes, Steps::ONE)), 0).unwrap();
+    assert_eq!(r.log.tail(0).is_none(), done.is_held);
+    r.sync();
+    copy(&mut r, &of_leader(4_000, 1)).unwrap();
+    assert!(r.log.tail(4_000).is_some());
+}
