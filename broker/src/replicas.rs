@@ -8,18 +8,21 @@ mod gate;
 pub use gate::Gate;
 
 use crate::config::dynamic::Live;
+use crate::config::listeners::is_loopback;
 use crate::config::{ClusterConfig, TopicConfig, topic};
 use crate::security::Authorizer;
 use crate::topics::{TopicEntry, Topics};
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, TopicPartition, Uuid};
 use raft::{Image, Resource};
+use replica::pacing::Rates;
 use replica::partition::Partition;
 use replica::partition::wake::Waiters;
 use replica::replicas::Settings;
 use rules::boot::Found;
 use rules::clock::Now;
 use rules::departures::Departures;
+use rules::moves::copying_beside;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -127,7 +130,7 @@ impl Replicas {
         }
         self.authorizer.follow(image);
         self.follow_broker_configs(image);
-        self.set.set_rates(now, self.live.load().rates);
+        self.follow_rates(image, now);
         let found = self.set.open(now, image, &|t| self.config_of(image, &t.name).of_partitions())?;
         self.show(&Image::default(), image);
         Ok(found)
@@ -149,7 +152,7 @@ impl Replicas {
         let former = old.topics.unshared(&image.topics).map(|(id, _)| *id);
         former.filter(|id| !image.topics.contains_key(id)).for_each(|id| self.topics.hide(id));
         self.follow_configs(&old, image);
-        self.set.set_rates(now, self.live.load().rates);
+        self.follow_rates(image, now);
         self.set.follow(now, image, &|t| self.config_of(image, &t.name).of_partitions());
         self.show(&old, image);
     }
@@ -177,6 +180,14 @@ impl Replicas {
     fn follow_broker_configs(&self, image: &Image) {
         let [of_all, own] = self.broker_configs(image);
         self.live.follow(of_all, own);
+    }
+
+    fn follow_rates(&self, image: &Image, now: Now) {
+        // An equal host name proves nothing, because it may be that of a load balancer.
+        let is_here = |b: &raft::Broker| b.listeners.iter().all(|l| is_loopback(&l.host));
+        let live = self.live.load();
+        let moves_shared_with = if live.is_pace_set { 0 } else { copying_beside(image, self.me, is_here) };
+        self.set.set_rates(now, Rates { moves_shared_with, ..live.rates });
     }
 
     fn config_of(&self, image: &Image, name: &str) -> TopicConfig {

@@ -20,6 +20,8 @@ const REVIEW_MS: i64 = 1_000;
 pub struct Rates {
     /// What a broker's new replicas receive.
     pub moves: Option<i64>,
+    /// How many other brokers have an equal share of that.
+    pub moves_shared_with: u32,
     /// Kafka's `follower.replication.throttled.rate` and `leader.replication.throttled.rate`.
     pub follower: Option<i64>,
     pub leader: Option<i64>,
@@ -43,6 +45,7 @@ pub(crate) enum Lane {
 impl Paces {
     pub fn set(&self, rates: Rates, now_ms: i64) {
         self.moves.lock().set(rates.moves, now_ms);
+        self.moves.lock().share_with(rates.moves_shared_with);
         self.follower.lock().set(rates.follower, now_ms);
         self.leader.lock().set(rates.leader, now_ms);
     }

@@ -480,7 +480,8 @@ static GENERAL: &[Definition] = &[
         "33554432",
         MinusOneOr(1, MAX),
         "The pace of moves: bytes a second that a broker copies into new replicas, besides what is produced to them meanwhile. \
-         -1: no bound. Kafka's throttles take its place where they are set.",
+         -1: no bound. Kafka's throttles take its place where they are set. Unless it is set, brokers at `localhost` share it \
+         in moves that add no copy.",
     ),
     long(
         "replica.lag.time.max.ms",

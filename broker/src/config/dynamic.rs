@@ -21,7 +21,7 @@ const OWN: &[&str] = &[
     "max.connections",
     "max.connections.per.ip",
     "producer.id.expiration.ms",
-    "replica.move.max.bytes.per.second",
+    PACE,
     "transaction.partition.verification.enable",
 ];
 
@@ -105,7 +105,10 @@ pub struct Dynamic {
     pub log_cleaner_memory: usize,
     pub producer_id_expiration_ms: i64,
     pub verify_partitions: bool,
+    /// For this broker by itself.
     pub rates: Rates,
+    /// An operator has set the pace of moves, so it is not shared with other brokers.
+    pub is_pace_set: bool,
     /// Topic configs whose default was set for this broker, for all, and before the start.
     topic_layers: [TopicDefaults; 3],
 }
@@ -130,9 +133,12 @@ impl From<BrokerConfig> for Dynamic {
             producer_id_expiration_ms: c.producer_id_expiration_ms,
             verify_partitions: c.transactions.verify_partitions,
             rates: Rates::default(),
+            is_pace_set: false,
         }
     }
 }
+
+const PACE: &str = "replica.move.max.bytes.per.second";
 
 /// Topic configs that delete nothing.
 const KEEPS_ALL: &[(&str, &str)] =
@@ -177,10 +183,12 @@ impl Live {
             producer_id_expiration_ms: r.number("producer.id.expiration.ms")?,
             verify_partitions: r.flag("transaction.partition.verification.enable")?,
             rates: Rates {
-                moves: Some(r.number("replica.move.max.bytes.per.second")?).filter(|rate| *rate > 0),
+                moves: Some(r.number(PACE)?).filter(|rate| *rate > 0),
+                moves_shared_with: 0,
                 follower: rate(FOLLOWER_RATE),
                 leader: rate(LEADER_RATE),
             },
+            is_pace_set: values.contains_key(PACE),
             topic_layers: [of(own)?, of(of_all)?, topic_defaults(&self.set)?],
         })
     }
@@ -267,6 +275,17 @@ mod tests {
         }
         let of = |key: &str| live.load().topic_defaults.0[key].clone();
         assert_eq!([of("cleanup.policy"), of("retention.ms"), of("retention.bytes")], ["delete", "-1", "-1"]);
+    }
+
+    #[test]
+    fn a_pace_that_equals_the_default_counts_as_set() {
+        let set = [(PACE, "33554432")];
+        let is_set = |live: Live, of_all| live.with(of_all, None).unwrap().is_pace_set;
+        let of_all = layer(&set);
+        assert_eq!(
+            [is_set(live(&[]), None), is_set(live(&set), None), is_set(live(&[]), Some(&of_all))],
+            [false, true, true]
+        );
     }
 
     #[test]

@@ -10,7 +10,8 @@ pub mod pace;
 use layout::Layout;
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use raft::machine::{holds_lake, home, may_move};
-use raft::{Command, Duty, Image, Policy, Reassignment, Refusal, Resource, Topic, USUAL_REPLICAS};
+use raft::{Broker, Command, Duty, Image, Policy, Reassignment, Refusal, Resource, Topic, USUAL_REPLICAS};
+use std::collections::BTreeSet;
 
 /// Partitions in one command.
 const MOVES_MAX: usize = 1_000;
@@ -156,6 +157,24 @@ pub fn growing(image: &Image, create: Command) -> Command {
         }
         _ => create,
     }
+}
+
+/// How many other brokers share the default pace with `me`: those on its machine that copy new replicas now, because their disk and
+/// processors are its own. None while one of its copies adds to a partition's safety, which counts more than the producers' latency.
+pub fn copying_beside(image: &Image, me: BrokerId, is_here: impl Fn(&Broker) -> bool) -> u32 {
+    let is_here = |id: &BrokerId| image.brokers.get(id).is_some_and(|b| b.is_live() && is_here(b));
+    if image.sums.moving == 0 || !is_here(&me) {
+        return 0;
+    }
+    let mut copying = BTreeSet::new();
+    for p in image.topics.values().flat_map(|t| &t.partitions).filter(|p| p.moving.is_some()) {
+        let safe = p.origin().iter().filter(|id| p.isr.contains(id)).count();
+        if p.adding.contains(&me) && safe < p.target().len() {
+            return 0;
+        }
+        copying.extend(p.adding.iter().copied());
+    }
+    copying.iter().filter(|id| **id != me && is_here(id)).count() as u32
 }
 
 #[cfg(test)]

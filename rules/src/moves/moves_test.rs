@@ -3,8 +3,7 @@
 use super::*;
 use protocol::ids::{TopicId, Uuid};
 use raft::machine::apply;
-use raft::{Broker, BrokerState, IsrChange, MOVES_LEVEL, Outcome};
-use std::collections::BTreeSet;
+use raft::{BrokerState, IsrChange, MOVES_LEVEL, Outcome};
 
 const NO_TABLES: HasTable<'static> = &|_| false;
 const TABLES: HasTable<'static> = &|_| true;
@@ -164,4 +163,35 @@ fn a_drain_that_cannot_end_is_refused_with_the_reason() {
         why(&image, 3, TABLES),
         Some(Obstacle::TooFew { topic: "three".into(), replicas: 3, brokers: 2 })
     );
+}
+
+#[test]
+fn brokers_of_one_machine_share_the_pace_unless_copies_are_lacking() {
+    // Broker 5 is on another machine.
+    let mut image = cluster(&["", "", "", "", "far"]);
+    let beside = |image: &Image| [2, 3, 5].map(|n| copying_beside(image, BrokerId(n), |b| b.rack.is_none()));
+    let begin = |image: &mut Image, name: &str, to: &[i32]| {
+        let partition =
+            TopicPartition { topic: create(image, name, 1, &[1, 4]), partition: PartitionIndex(0) };
+        let to = to.iter().copied().map(BrokerId).collect();
+        let moves = vec![Reassignment { partition, partition_epoch: 0, to, elects: false }];
+        assert_eq!(apply(image, &Command::MoveReplicas { moves, is_given: true }), Outcome::Done);
+    };
+    begin(&mut image, "a", &[1, 2]);
+    begin(&mut image, "b", &[1, 5]);
+    assert_eq!(beside(&image), [0, 1, 0]);
+    begin(&mut image, "c", &[1, 3]);
+    assert_eq!(beside(&image), [1, 1, 0]);
+    let fenced = |n| {
+        let mut image = image.clone();
+        apply(&mut image, &Command::FenceBroker { id: BrokerId(n), epoch: 0 });
+        beside(&image)
+    };
+    assert_eq!(
+        [fenced(3), fenced(4)],
+        [[0; 3]; 2],
+        "one that is away copies nothing, and its replicas are lacking"
+    );
+    begin(&mut image, "grows", &[1, 4, 2]);
+    assert_eq!(beside(&image), [0, 1, 0]);
 }

@@ -27,6 +27,8 @@ pub struct Pace {
     at_ms: i64,
     /// No turn begins before this time, whatever the rate allows.
     closed_ms: Option<i64>,
+    /// How many other brokers have an equal share of the rate.
+    others: u32,
 }
 
 impl Pace {
@@ -39,6 +41,17 @@ impl Pace {
         let rate = rate.map(|r| r.max(0));
         self.closed_ms = self.closed_ms.filter(|_| rate == self.rate);
         self.rate = rate;
+    }
+
+    /// So many other brokers have an equal share of the rate from now on. Turns become rarer, but pieces and steps keep their
+    /// size, because each of them delays a sync, however small it is.
+    pub fn share_with(&mut self, others: u32) {
+        self.others = others;
+    }
+
+    /// What so many bytes of this broker take from the rate.
+    fn cost(&self, bytes: u64) -> u64 {
+        bytes.saturating_mul(u64::from(self.others) + 1)
     }
 
     pub fn is_set(&self) -> bool {
@@ -78,7 +91,7 @@ impl Pace {
     pub fn count(&mut self, bytes: u64, now_ms: i64) {
         self.pass(now_ms);
         if self.is_set() {
-            self.ahead += i128::from(bytes) * 1_000;
+            self.ahead += i128::from(self.cost(bytes)) * 1_000;
         }
     }
 
@@ -141,7 +154,7 @@ impl Produced {
         if counter < 0 {
             return copied;
         }
-        let until_ms = pace.time_of(copied).saturating_mul(2).saturating_add(now_ms + STANDING_MS);
+        let until_ms = pace.time_of(pace.cost(copied)).saturating_mul(2).saturating_add(now_ms + STANDING_MS);
         // What came while it waited for other partitions is backlog, or hours of it would be copied at full speed.
         let before = self.last.replace((counter, until_ms)).filter(|(_, until_ms)| now_ms <= *until_ms);
         self.lately = before.map_or(0, |(before, _)| (counter - before) & i32::MAX) as u32;
@@ -194,6 +207,19 @@ mod tests {
             }
             assert!((1_000_000..=1_001_000 + batch).contains(&sent), "{sent} in batches of {batch}");
         }
+    }
+
+    #[test]
+    fn a_shared_rate_makes_turns_rarer_and_no_smaller() {
+        let turn = |others| {
+            let mut pace = Pace::default();
+            pace.set(Some(256_000), 0);
+            pace.share_with(others);
+            let piece = pace.room(0);
+            pace.count(2_560, 0);
+            (piece, pace.step(), pace.room(0))
+        };
+        assert_eq!([0, 2].map(turn), [10, 30].map(|ms| (Ok(2_048), Some(1_000), Err(ms))));
     }
 
     #[test]

@@ -163,6 +163,7 @@ impl Options {
                 moves: of(r, &[None, Some(5_000), Some(50_000)]),
                 follower: of(r, &[None, None, Some(10_000)]),
                 leader: of(r, &[None, None, Some(10_000)]),
+                ..Rates::default()
             },
         };
         let grows = options.move_every_us.is_some() && r.one_in(2);
