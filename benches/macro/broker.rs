@@ -8,8 +8,10 @@ use crate::conn::Conn;
 use crate::{admin, system, tls};
 use std::fs;
 use std::net::TcpListener;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 /// Longest wait for a broker's first answer.
@@ -126,11 +128,17 @@ pub struct Broker {
     pub ready: Duration,
 }
 
+/// Never the same one twice, and below those that Linux gives out by itself, because the HTTP listener of one broker could take a
+/// port before the broker for which it was chosen does.
 fn free_ports() -> Result<(u16, u16), String> {
-    let bound = || TcpListener::bind("127.0.0.1:0").map_err(|e| format!("no free port: {e}"));
-    let (a, b) = (bound()?, bound()?);
-    let port = |l: TcpListener| l.local_addr().map(|a| a.port()).map_err(|e| e.to_string());
-    Ok((port(a)?, port(b)?))
+    const PORTS: Range<u32> = 20_000..32_768;
+    static TRIED: AtomicU32 = AtomicU32::new(0);
+    let next = |_| {
+        let n = std::process::id().wrapping_mul(997).wrapping_add(TRIED.fetch_add(1, Ordering::Relaxed));
+        (PORTS.start + n % PORTS.len() as u32) as u16
+    };
+    let mut free = PORTS.map(next).filter(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+    free.next().zip(free.next()).ok_or_else(|| "no free port".into())
 }
 
 /// The broker's binary lies beside ours, or where `LIPNO_BINARY` says.
