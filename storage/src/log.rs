@@ -351,24 +351,27 @@ impl<D: Disk> Log<D> {
     /// Aborted transactions that a replay found, or that the checkpoint record had; those that are known change nothing.
     pub fn replay_aborted(&mut self, all: &[AbortedTxn]) -> Result<(), LogError> {
         let mut known = Vec::with_capacity(all.len());
-        // A replayed one leaves its file until it is saved again. Those below a cut must stay, because the next start may begin
-        // with the producer state at the cut and not find them.
-        let first = all.first().map_or(i64::MAX, |a| a.last_offset);
-        let saved = Reader::new(self.reader(), 0).aborted(first, self.aborted_saved_below)?;
-        let saved: BTreeSet<i64> = saved.iter().map(|a| a.last_offset).collect();
-        for a in all.iter().filter(|a| !saved.contains(&a.last_offset)) {
+        for a in all {
             // Compaction takes aborted records, and what was known of them, segment by segment. Who was told of a
             // transaction whose marker is gone would skip the producer's next one, too.
             if !self.is_compacted(a.last_offset) || self.has_marker(a)? {
                 known.push(a);
             }
         }
+        let first = all.first().map_or(i64::MAX, |a| a.last_offset);
+        let saved = Reader::new(self.reader(), 0).aborted(first, self.aborted_saved_below)?;
+        let saved: BTreeSet<i64> = saved.iter().map(|a| a.last_offset).collect();
         let mut list = self.list.write();
         for a in known {
             let i = list.segments.partition_point(|s| s.base <= a.last_offset);
             // What retention took needs none.
             let Some(s) = i.checked_sub(1).and_then(|i| list.segments.get(i)) else { continue };
-            s.replay_aborted(*a)?;
+            // A replay takes the file's entries from there on out of it, until they are saved again. Those below a cut must stay,
+            // because the next start may begin with the producer state at the cut and not find them.
+            let end = s.state.read().end_offset;
+            if saved.range(a.last_offset..).next().is_none_or(|next| *next >= end) {
+                s.replay_aborted(*a)?;
+            }
         }
         list.has_aborted |= !all.is_empty();
         Ok(())

@@ -177,11 +177,13 @@ fn the_index_of_the_cut_file_stays_in_memory_until_the_cut_is_finished() {
     assert_eq!(r.bases(), evens(20));
 }
 
+fn aborted_at(n: i64) -> crate::AbortedTxn {
+    crate::AbortedTxn { producer_id: 1, first_offset: n, last_offset: n, last_stable: n + 1 }
+}
+
 /// The first start replays the batches below the cut. It saves the producer state at the cut, so the second one does not.
 #[test]
 fn two_starts_with_the_record_of_the_longer_log_keep_what_was_aborted_below_the_cut() {
-    let aborted_at =
-        |n| crate::AbortedTxn { producer_id: 1, first_offset: n, last_offset: n, last_stable: n + 1 };
     for to in 1..14 {
         let mut r = Rig::new();
         for n in 0..14 {
@@ -196,4 +198,19 @@ fn two_starts_with_the_record_of_the_longer_log_keep_what_was_aborted_below_the_
             assert_eq!(r.reader().aborted(0, to).unwrap(), kept, "cut at {to}, {} replayed", replayed.len());
         }
     }
+}
+
+/// A replay of compacted batches can find a transaction that compaction has taken out of the file.
+#[test]
+fn a_replay_below_the_cut_only_adds_behind_what_the_file_has() {
+    let [a, b, c] = [0, 1, 2].map(aborted_at);
+    let mut r = Rig::new();
+    (0..2).for_each(|n| assert_eq!(r.append(1, n).base_offset, n));
+    r.log.note_aborted(b);
+    (2..4).for_each(|n| assert_eq!(r.append(1, n).base_offset, n));
+    let before = r.checkpoint();
+    r.truncate(3);
+    r.reopen(Some(&before));
+    r.log.replay_aborted(&[a, b, c]).unwrap();
+    assert_eq!((r.reader().aborted(0, 3).unwrap(), r.log.unsaved_aborted()), (vec![b, c], vec![c]));
 }
