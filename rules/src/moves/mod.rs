@@ -167,7 +167,8 @@ pub fn copying_beside(image: &Image, me: BrokerId, is_here: impl Fn(&Broker) -> 
         return 0;
     }
     let mut copying = BTreeSet::new();
-    for p in image.topics.values().flat_map(|t| &t.partitions).filter(|p| p.moving.is_some()) {
+    let partitions = image.topics.values().flat_map(|t| &t.partitions);
+    for p in partitions.filter(|p| p.moving.is_some() && p.led_by().is_some()) {
         let safe = p.origin().iter().filter(|id| p.isr.contains(id)).count();
         if p.adding.contains(&me) && safe < p.target().len() {
             return 0;

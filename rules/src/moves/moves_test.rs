@@ -192,6 +192,12 @@ fn brokers_of_one_machine_share_the_pace_unless_copies_are_lacking() {
         [[0; 3]; 2],
         "one that is away copies nothing, and its replicas are lacking"
     );
+    let mut stuck = image.clone();
+    let id = stuck.topic("c").unwrap().id;
+    let mut topic = Topic::clone(&stuck.topics[&id]);
+    topic.partitions[0].leader = raft::NO_LEADER;
+    stuck.topics.insert(id, topic.into());
+    assert_eq!(beside(&stuck), [0, 1, 0], "without a leader there is nothing to copy");
     begin(&mut image, "grows", &[1, 4, 2]);
     assert_eq!(beside(&image), [0, 1, 0]);
 }
