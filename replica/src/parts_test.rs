@@ -2,9 +2,11 @@
 
 use super::*;
 use crate::cache_test::one_record;
+use crate::fetcher::Next;
 use crate::pacing::{Lane, Rates};
-use crate::rig_test::Cluster;
+use crate::rig_test::{Cluster, ID};
 use protocol::message::k01_fetch::FetchResponse;
+use protocol::message::k01_fetch::request::FetchTopic;
 
 const PART: usize = 128 << 10;
 
@@ -145,4 +147,23 @@ fn a_large_batch_is_written_in_steps() {
     let before = writes();
     c.disk(3);
     assert_eq!((writes() - before >= 8, c.at(3).ends().durable_end), (c.writes_directly(), 2));
+}
+
+#[test]
+fn a_request_for_another_position_gets_no_part_of_the_last_answer() {
+    let mut c = at_first_part();
+    let position = FetchPartition {
+        current_leader_epoch: c.image.partition(ID).unwrap().leader_epoch.0,
+        fetch_offset: 1,
+        last_fetched_epoch: 0,
+        partition_max_bytes: 1 << 20,
+        ..FetchPartition::default()
+    };
+    let (now, connection) = (c.now, c.connection(3, 1));
+    let Next::Send(mut request) = connection.fetcher.request(now) else { panic!("the next part is due") };
+    request.topics =
+        vec![FetchTopic { topic_id: ID.topic.0, partitions: vec![position], ..FetchTopic::default() }];
+    connection.session.begin(now, &request).unwrap();
+    let response = connection.session.poll(now).unwrap().inline();
+    assert_eq!(place(&response), Some((0, one_record(1_000_000).len())));
 }
