@@ -128,8 +128,8 @@ pub struct Broker {
     pub ready: Duration,
 }
 
-/// Never the same one twice, and below those that Linux gives out by itself, because the HTTP listener of one broker could take a
-/// port before the broker for which it was chosen does.
+/// Never the same one twice, and below those that Linux gives out by itself, because a port is free again until its broker
+/// starts: the next broker could be given it, or take it for its HTTP listener.
 fn free_ports() -> Result<(u16, u16), String> {
     const PORTS: Range<u32> = 20_000..32_768;
     static TRIED: AtomicU32 = AtomicU32::new(0);
