@@ -97,11 +97,10 @@ def check(broker, acked):
     assert verdict["ok"], json.dumps(verdict)
     d = engines.attached(broker.http, s3.secret_of(broker))
     found = d.execute(f"SELECT kafka_partition, kafka_offset, kafka_value FROM lake.lipno.{TOPIC} ORDER BY ALL").fetchall()
-    # A producer whose broker dies may be told of no offset (-1) for what the broker had already.
+    # A producer whose broker dies may report no offset (None or -1) for what the broker had already.
+    if any(offset is None or offset < 0 for _, offset, _ in acked):
+        found, acked = (sorted((p, v) for p, _, v in rows) for rows in (found, acked))
     wanted = sorted(acked)
-    if any(offset < 0 for _, offset, _ in acked):
-        found, wanted = ([(p, v) for p, _, v in rows] for rows in (found, wanted))
-        found, wanted = sorted(found), sorted(wanted)
     assert found == wanted, f"{len(found)} rows, {len(wanted)} acknowledged"
     return len(found)
 
