@@ -97,10 +97,10 @@ def check(broker, acked):
     assert verdict["ok"], json.dumps(verdict)
     d = engines.attached(broker.http, s3.secret_of(broker))
     found = d.execute(f"SELECT kafka_partition, kafka_offset, kafka_value FROM lake.lipno.{TOPIC} ORDER BY ALL").fetchall()
-    # A producer whose broker dies may report no offset (None or -1) for what the broker had already.
-    if any(offset is None or offset < 0 for _, offset, _ in acked):
-        found, acked = (sorted((p, v) for p, _, v in rows) for rows in (found, acked))
-    wanted = sorted(acked)
+    # A producer whose broker dies may report no offset (None or -1) for what the broker had already. Only those records
+    # are compared without one; no two have the same value.
+    stored = {(p, value): offset for p, offset, value in found}
+    wanted = sorted((p, stored.get((p, v), -1) if offset is None or offset < 0 else offset, v) for p, offset, v in acked)
     assert found == wanted, f"{len(found)} rows, {len(wanted)} acknowledged"
     return len(found)
 
