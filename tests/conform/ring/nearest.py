@@ -30,10 +30,14 @@ STEP = 50
 WAITS_FOR_ITS_FOLLOWER = ("franz-go", "librdkafka-2.0.2")
 
 
-def bytes_out(broker: Broker) -> int:
+def counters(broker: Broker) -> list[str]:
     page = urllib.request.urlopen(f"http://{broker.http}/metrics", timeout=30).read().decode()
-    # A broker has no such line until it has heard of the topic, which can be after CreateTopics was answered by another one.
-    return sum(int(n) for n in re.findall(r'lipno_topic_bytes_out_total\{topic="numbers"\} (\d+)', page))
+    return re.findall(r'lipno_topic_bytes_out_total\{topic="numbers"\} (\d+)', page)
+
+
+def bytes_out(broker: Broker) -> int:
+    (count,) = counters(broker)
+    return int(count)
 
 
 def reads_nearby(context: Context, name: str) -> None:
@@ -48,6 +52,8 @@ def reads_nearby(context: Context, name: str) -> None:
         admin, producer = AdminClient(config), Producer({**config, "enable.idempotence": True})
         topic = NewTopic("numbers", PARTITIONS, replica_assignment=[[1, 2, 3]] * PARTITIONS)
         admin.create_topics([topic])["numbers"].result(30)
+        # A broker can hear of the topic after another one has answered CreateTopics.
+        wait_for("each broker counts the topic's bytes", lambda: all(counters(b) for b in cluster.brokers))
         count = 0
         with Driver(context, name, "member", bootstrap=leader.bootstrap, topic="numbers", group="g", rack="r3") as member:
 
