@@ -4,25 +4,23 @@
 //! for then; a topic is shown only after its replicas have their roles. `follow` is called on the thread `image`.
 
 mod gate;
+mod rates;
 
 pub use gate::Gate;
 
 use crate::config::dynamic::Live;
-use crate::config::listeners::is_loopback;
 use crate::config::{ClusterConfig, TopicConfig, topic};
 use crate::security::Authorizer;
 use crate::topics::{TopicEntry, Topics};
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, TopicPartition, Uuid};
 use raft::{Image, Resource};
-use replica::pacing::Rates;
 use replica::partition::Partition;
 use replica::partition::wake::Waiters;
 use replica::replicas::Settings;
 use rules::boot::Found;
 use rules::clock::Now;
 use rules::departures::Departures;
-use rules::moves::copying_beside;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -183,11 +181,7 @@ impl Replicas {
     }
 
     fn follow_rates(&self, image: &Image, now: Now) {
-        // An equal host name proves nothing, because it may be that of a load balancer.
-        let is_here = |b: &raft::Broker| b.listeners.iter().all(|l| is_loopback(&l.host));
-        let live = self.live.load();
-        let moves_shared_with = if live.is_pace_set { 0 } else { copying_beside(image, self.me, is_here) };
-        self.set.set_rates(now, Rates { moves_shared_with, ..live.rates });
+        self.set.set_rates(now, rates::of(self.me, &self.live.load(), image));
     }
 
     fn config_of(&self, image: &Image, name: &str) -> TopicConfig {

@@ -138,15 +138,15 @@ fn each_pace_holds_a_newcomer_back_but_no_member() {
     }
 }
 
-/// The milliseconds that 107,000 bytes in batches of one record take to move at 10,000 a second, while a record of `len` bytes is
-/// produced in each round trip of 16 ms; `None` if it is more than 32 s.
-fn ms_of_a_move_beside(len: usize) -> Option<i64> {
+/// The milliseconds that 107,000 bytes in batches of one record take to move at 10,000 a second, shared with so many brokers, while
+/// a record of `len` bytes is produced in each round trip of 16 ms; `None` if it is more than 32 s.
+fn ms_of_a_move_beside(len: usize, moves_shared_with: u32) -> Option<i64> {
     let mut c = Cluster::without_third();
     // An answer ends with its segment.
     let widen = |c: &Cluster, n| c.reconfigure(n, |config| config.log = storage::LogConfig::default());
     widen(&c, 1);
     (0..100).for_each(|_| drop(c.produce(1, &one_record(1_000))));
-    c.nodes[&3].set_rates(c.now, Rates { moves: Some(10_000), ..Rates::default() });
+    c.nodes[&3].set_rates(c.now, Rates { moves: Some(10_000), moves_shared_with, ..Rates::default() });
     c.move_to(&[1, 2, 3]);
     (1..=3).for_each(|n| widen(&c, n));
     (0..32_000).step_by(16).find(|_| {
@@ -162,9 +162,16 @@ fn ms_of_a_move_beside(len: usize) -> Option<i64> {
 #[test]
 fn the_pace_is_kept_beside_small_records_and_beside_six_times_its_rate() {
     for len in [1, 1_000] {
-        let ms = ms_of_a_move_beside(len);
+        let ms = ms_of_a_move_beside(len, 0);
         assert!(ms.is_some_and(|ms| (9_000..13_000).contains(&ms)), "{len}: {ms:?}");
     }
+}
+
+#[test]
+fn a_move_takes_longer_at_a_shared_pace() {
+    let [whole, half] = [0, 1].map(|others| ms_of_a_move_beside(1, others).unwrap());
+    // Less than twice as long, because no pause follows the last piece.
+    assert!((150..=200).contains(&(half * 100 / whole)), "{whole} and {half} ms");
 }
 
 #[test]

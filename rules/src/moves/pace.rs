@@ -302,6 +302,18 @@ mod tests {
     }
 
     #[test]
+    fn the_longer_pause_of_a_shared_rate_is_no_wait_for_other_partitions() {
+        let counted = |others| {
+            let (mut pace, mut produced) = (at_rate(10_000), Produced::default());
+            pace.share_with(others);
+            produced.backlog(&pace, 10_000, 0, 0);
+            // A third of the rate gives those bytes 3 s.
+            produced.backlog(&pace, 10_000, 4_000, 3_100)
+        };
+        assert_eq!([0, 2].map(counted), [10_000, 6_000]);
+    }
+
+    #[test]
     fn throttled_replicas_as_kafka_writes_them() {
         let named = |text| [(0, 1), (0, 2), (1, 2)].map(|(p, b)| Throttled::parse(text).has(p, BrokerId(b)));
         assert_eq!(
