@@ -170,10 +170,12 @@ pub fn copying_beside(image: &Image, me: BrokerId, is_here: impl Fn(&Broker) -> 
     let partitions = image.topics.values().flat_map(|t| &t.partitions);
     for p in partitions.filter(|p| p.moving.is_some() && p.led_by().is_some()) {
         let safe = p.origin().iter().filter(|id| p.isr.contains(id)).count();
-        if p.adding.contains(&me) && safe < p.target().len() {
-            return 0;
+        for id in p.adding.iter().filter(|id| !p.isr.contains(id)) {
+            if *id == me && safe < p.target().len() {
+                return 0;
+            }
+            copying.insert(*id);
         }
-        copying.extend(p.adding.iter().copied());
     }
     copying.iter().filter(|id| **id != me && is_here(id)).count() as u32
 }

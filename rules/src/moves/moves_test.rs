@@ -198,6 +198,11 @@ fn brokers_of_one_machine_share_the_pace_unless_copies_are_lacking() {
     topic.partitions[0].leader = raft::NO_LEADER;
     stuck.topics.insert(id, topic.into());
     assert_eq!(beside(&stuck), [0, 1, 0], "without a leader there is nothing to copy");
+    let mut half = image.clone();
+    let mut topic = Topic::clone(half.topic("c").unwrap());
+    topic.partitions[0].isr.push(BrokerId(3));
+    half.topics.insert(id, topic.into());
+    assert_eq!(beside(&half), [0, 1, 0], "nor has a new replica that is in sync and waits for others");
     begin(&mut image, "grows", &[1, 4, 2]);
     assert_eq!(beside(&image), [0, 1, 0]);
 }
