@@ -5,7 +5,7 @@
 use crate::broker::Broker;
 use lipno_broker::moves::obstacle;
 use protocol::ids::BrokerId;
-use raft::{Duty, Image, Reassignment};
+use raft::{Duty, Image, Partition, Reassignment};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -156,18 +156,18 @@ pub fn waiting(broker: &Broker, image: &Image) -> Vec<String> {
     for t in image.topics.values().filter(|_| image.sums.moving > 0) {
         for (index, p) in t.partitions.iter().enumerate().filter(|(_, p)| p.moving.is_some()) {
             awaited.extend(p.target().iter().filter(|id| !image.is_live(**id)));
-            offline.extend(p.led_by().is_none().then_some((&t.name, index)));
+            offline.extend(p.led_by().is_none().then_some((&t.name, index, p)));
         }
     }
     let mut out: Vec<String> = awaited
         .iter()
         .map(|id: &&BrokerId| format!("moves wait for broker {}, which is not live", id.0))
         .collect();
-    if let Some((topic, index)) = offline.first() {
+    if let Some((topic, index, p)) = offline.first() {
         out.push(format!(
-            "{} partitions cannot be copied because they have no leader, such as {topic}-{index}: start a broker that has \
-             them, or delete the topic",
-            offline.len()
+            "{} partitions cannot be copied because they have no leader, such as {topic}-{index}: {}",
+            offline.len(),
+            way_to_a_leader(p)
         ));
     }
     for (id, _) in image.brokers.iter().filter(|(_, b)| b.duty != Duty::Serving) {
@@ -193,4 +193,25 @@ pub fn waiting(broker: &Broker, image: &Image) -> Vec<String> {
         out.extend(away.map(|(id, _)| format!("the drain may need broker {}, which is not live", id.0)));
     }
     out
+}
+
+fn way_to_a_leader(p: &Partition) -> &'static str {
+    if p.isr.is_empty() {
+        "every replica that was in sync lost its data, so only an unclean election helps"
+    } else {
+        "start a broker that has them, or delete the topic"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nobody_is_told_to_start_a_broker_that_lost_its_data() {
+        let mut p = Partition::new(&[BrokerId(1)]);
+        assert!(way_to_a_leader(&p).starts_with("start a broker"));
+        p.isr.clear();
+        assert!(way_to_a_leader(&p).ends_with("only an unclean election helps"));
+    }
 }
