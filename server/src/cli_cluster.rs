@@ -170,6 +170,11 @@ fn report_text(r: &Report) -> String {
         }
     });
     lines.push(
+        "Tables go back to what this broker last heard of. Copy the lake now if you want their later rows, because those files \
+         are deleted once `lipno lake verify` has passed."
+            .into(),
+    );
+    lines.push(
         "Start this broker without --join and with the old cluster's lake in lake.url, run `lipno lake verify` for each \
          table, and let brokers with empty folders and the removed ids join it."
             .into(),

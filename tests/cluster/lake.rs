@@ -68,7 +68,8 @@ fn only_the_home_removes_files_and_after_a_recovery_only_of_verified_tables() {
 
     rig.kill(&ALL).unwrap();
     let data = rig[2].spec.data.display().to_string();
-    assert_eq!(lipno(&["cluster", "recover", "--data-dir", &data, "--set", "node.id=2", "--yes"]).0, 0);
+    let told = lipno(&["cluster", "recover", "--data-dir", &data, "--set", "node.id=2", "--yes"]);
+    assert!(told.0 == 0 && told.1.contains("Copy the lake now"), "{told:?}");
     rig[2].spec.join = None;
     rig.start(&[2]).unwrap();
     write(&mut r, "t", 20..30);

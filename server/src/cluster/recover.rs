@@ -40,8 +40,8 @@ pub async fn run(config: &BrokerConfig, is_confirmed: bool) -> Result<Report, St
     if !is_confirmed {
         return Err(format!(
             "this would make node {} the only broker of cluster {}. Records and topics that only the others had would be \
-             lost, and the others could come back only with empty folders. If they are gone for good, copy {} and repeat \
-             with --yes",
+             lost, and the others could come back only with empty folders. If they are gone for good, copy {} and the lake, and \
+             repeat with --yes",
             meta.node_id,
             meta.cluster_id,
             config.data_dir.display()
