@@ -249,6 +249,16 @@ fn flex_let(m: &Message, code: &str) -> String {
     if c != "true" && c != "false" && used { format!("        let flex = {c};\n") } else { String::new() }
 }
 
+/// The constant that bounds the names in this field.
+fn name_max(f: &Field) -> Option<&'static str> {
+    match f.entity.as_deref()? {
+        "topicName" => Some("TOPIC_NAME_MAX"),
+        "groupId" => Some("GROUP_ID_MAX"),
+        "transactionalId" => Some("TRANSACTIONAL_ID_MAX"),
+        _ => None,
+    }
+}
+
 fn read_expr(m: &Message, f: &Field, ty: &Type) -> String {
     let flex = flex_expr(m, Some(f));
     match ty {
@@ -261,11 +271,15 @@ fn read_expr(m: &Message, f: &Field, ty: &Type) -> String {
         Type::Int64 => "r.i64()?".into(),
         Type::Float64 => "r.f64()?".into(),
         Type::Uuid => "r.uuid()?".into(),
-        Type::String => format!("r.string({flex})?"),
+        Type::String => match name_max(f).filter(|_| m.kind == "request") {
+            Some(max) => format!("r.name({flex}, crate::primitive::{max})?"),
+            None => format!("r.string({flex})?"),
+        },
         Type::Bytes => format!("r.bytes({flex})?"),
         Type::Records => format!("r.records({flex})?"),
         Type::Array(item) => {
-            format!("r.array({flex}, {}, |r| Ok({}))?", min_size(m, item), read_item(m, f, item))
+            let list = if m.kind == "request" && f.is_detail() { "details" } else { "array" };
+            format!("r.{list}({flex}, {}, |r| Ok({}))?", min_size(m, item), read_item(m, f, item))
         }
         Type::Struct(n) => format!("{n}::decode(r, v)?"),
     }

@@ -86,12 +86,22 @@ pub struct Field {
     pub default: Option<String>,
     /// `flex=none`: never compact, e.g. the client id of the request header.
     pub never_flexible: bool,
+    /// What it names: `topicName`, `groupId`, `brokerId`, ..
+    pub entity: Option<String>,
 }
 
 impl Field {
     /// Versions in which the field is on the wire at all, inline or tagged.
     pub fn present(&self, v: i16) -> bool {
         self.versions.contains(v) || self.tag.is_some_and(|(_, r)| r.contains(v))
+    }
+    /// Whether this list of a request only describes one of its items, so that no answer has an entry for each of its elements. All
+    /// other lists count towards the items that a request may have.
+    pub fn is_detail(&self) -> bool {
+        let of_replicas = ["CreatableReplicaAssignment", "CreatePartitionsAssignment"];
+        matches!(self.name.as_str(), "Configs" | "ConfigurationKeys")
+            || self.entity.as_deref() == Some("brokerId")
+            || matches!(&self.ty, Type::Array(item) if of_replicas.iter().any(|n| **item == Type::Struct(n.to_string())))
     }
     pub fn tagged(&self, v: i16) -> bool {
         self.tag.is_some_and(|(_, r)| r.contains(v))
@@ -212,9 +222,12 @@ fn parse_field(line: &str) -> Result<Field, String> {
         tag: None,
         default: None,
         never_flexible: false,
+        entity: None,
     };
     for w in words {
-        if w == "ign" || w == "key" || w == "zc" || w.starts_with("e:") {
+        if w == "ign" || w == "key" || w == "zc" {
+        } else if let Some(entity) = w.strip_prefix("e:") {
+            f.entity = Some(entity.to_string());
         } else if let Some(d) = w.strip_prefix("d=") {
             f.default = Some(if d == "''" { String::new() } else { d.to_string() });
         } else if w == "flex=none" {

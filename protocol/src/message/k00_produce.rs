@@ -26,7 +26,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
-            m.transactional_id = r.string(flex)?;
+            m.transactional_id = r.name(flex, crate::primitive::TRANSACTIONAL_ID_MAX)?;
             m.acks = r.i16()?;
             m.timeout_ms = r.i32()?;
             m.topic_data = r
@@ -70,7 +70,8 @@ pub mod request {
             let flex = v >= 9;
             let mut m = Self::default();
             if v <= 12 {
-                m.name = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+                m.name =
+                    r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             }
             if v >= 13 {
                 m.topic_id = r.uuid()?;

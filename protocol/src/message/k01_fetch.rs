@@ -188,7 +188,8 @@ pub mod request {
             let flex = v >= 12;
             let mut m = Self::default();
             if v <= 12 {
-                m.topic = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+                m.topic =
+                    r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             }
             if v >= 13 {
                 m.topic_id = r.uuid()?;
@@ -326,7 +327,8 @@ pub mod request {
             let flex = v >= 12;
             let mut m = Self::default();
             if (7..=12).contains(&v) {
-                m.topic = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+                m.topic =
+                    r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             }
             if v >= 13 {
                 m.topic_id = r.uuid()?;

@@ -93,7 +93,7 @@ pub mod request {
                 m.topic_id = r.uuid()?;
             }
             m.name = {
-                let x = r.string(flex)?;
+                let x = r.name(flex, crate::primitive::TOPIC_NAME_MAX)?;
                 if x.is_none() && !(v >= 10) {
                     return Err(DecodeError::NullNotAllowed);
                 }

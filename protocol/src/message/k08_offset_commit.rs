@@ -35,7 +35,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 8;
             let mut m = Self::default();
-            m.group_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(flex, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.generation_id_or_member_epoch = r.i32()?;
             m.member_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
             if v >= 7 {
@@ -91,7 +91,8 @@ pub mod request {
             let flex = v >= 8;
             let mut m = Self::default();
             if v <= 9 {
-                m.name = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+                m.name =
+                    r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             }
             if v >= 10 {
                 m.topic_id = r.uuid()?;

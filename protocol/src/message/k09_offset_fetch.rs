@@ -32,7 +32,8 @@ pub mod request {
             let flex = v >= 6;
             let mut m = Self::default();
             if v <= 7 {
-                m.group_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+                m.group_id =
+                    r.name(flex, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             }
             if v <= 7 {
                 m.topics = {
@@ -102,7 +103,8 @@ pub mod request {
             let flex = v >= 6;
             let mut m = Self::default();
             if v <= 7 {
-                m.name = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+                m.name =
+                    r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             }
             if v <= 7 {
                 m.partition_indexes =
@@ -154,7 +156,8 @@ pub mod request {
             let flex = v >= 6;
             let mut m = Self::default();
             if v >= 8 {
-                m.group_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+                m.group_id =
+                    r.name(flex, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             }
             if v >= 9 {
                 m.member_id = r.string(flex)?;
@@ -211,7 +214,8 @@ pub mod request {
             let flex = v >= 6;
             let mut m = Self::default();
             if (8..=9).contains(&v) {
-                m.name = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+                m.name =
+                    r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             }
             if v >= 10 {
                 m.topic_id = r.uuid()?;

@@ -40,7 +40,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
-            m.group_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(flex, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.session_timeout_ms = r.i32()?;
             if v >= 1 {
                 m.rebalance_timeout_ms = r.i32()?;

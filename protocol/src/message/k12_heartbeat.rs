@@ -31,7 +31,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
-            m.group_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(flex, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.generation_id = r.i32()?;
             m.member_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
             if v >= 3 {

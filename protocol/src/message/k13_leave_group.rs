@@ -25,7 +25,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
-            m.group_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(flex, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             if v <= 2 {
                 m.member_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
             }

@@ -25,7 +25,9 @@ pub mod request {
             let flex = v >= 5;
             let mut m = Self::default();
             m.groups = r
-                .array(flex, 1, |r| Ok(r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?))?
+                .array(flex, 1, |r| {
+                    Ok(r.name(flex, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?)
+                })?
                 .ok_or(DecodeError::NullNotAllowed)?;
             if v >= 3 {
                 m.include_authorized_operations = r.bool()?;

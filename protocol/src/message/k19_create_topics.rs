@@ -74,14 +74,14 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
-            m.name = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.name = r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.num_partitions = r.i32()?;
             m.replication_factor = r.i16()?;
             m.assignments = r
-                .array(flex, 5, |r| Ok(CreatableReplicaAssignment::decode(r, v)?))?
+                .details(flex, 5, |r| Ok(CreatableReplicaAssignment::decode(r, v)?))?
                 .ok_or(DecodeError::NullNotAllowed)?;
             m.configs = r
-                .array(flex, 2, |r| Ok(CreatableTopicConfig::decode(r, v)?))?
+                .details(flex, 2, |r| Ok(CreatableTopicConfig::decode(r, v)?))?
                 .ok_or(DecodeError::NullNotAllowed)?;
             if flex {
                 r.skip_tags()?;
@@ -123,7 +123,7 @@ pub mod request {
             let flex = v >= 5;
             let mut m = Self::default();
             m.partition_index = r.i32()?;
-            m.broker_ids = r.array(flex, 4, |r| Ok(r.i32()?))?.ok_or(DecodeError::NullNotAllowed)?;
+            m.broker_ids = r.details(flex, 4, |r| Ok(r.i32()?))?.ok_or(DecodeError::NullNotAllowed)?;
             if flex {
                 r.skip_tags()?;
             }

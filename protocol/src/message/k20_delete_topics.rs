@@ -32,7 +32,10 @@ pub mod request {
             }
             if v <= 5 {
                 m.topic_names = r
-                    .array(flex, 1, |r| Ok(r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?))?
+                    .array(flex, 1, |r| {
+                        Ok(r.name(flex, crate::primitive::TOPIC_NAME_MAX)?
+                            .ok_or(DecodeError::NullNotAllowed)?)
+                    })?
                     .ok_or(DecodeError::NullNotAllowed)?;
             }
             m.timeout_ms = r.i32()?;
@@ -78,7 +81,7 @@ pub mod request {
             let flex = v >= 4;
             let mut m = Self::default();
             if v >= 6 {
-                m.name = r.string(flex)?;
+                m.name = r.name(flex, crate::primitive::TOPIC_NAME_MAX)?;
             }
             if v >= 6 {
                 m.topic_id = r.uuid()?;

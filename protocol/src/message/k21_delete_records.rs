@@ -62,7 +62,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
-            m.name = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.name = r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partitions = r
                 .array(flex, 12, |r| Ok(DeleteRecordsPartition::decode(r, v)?))?
                 .ok_or(DecodeError::NullNotAllowed)?;

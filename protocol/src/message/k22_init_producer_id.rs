@@ -35,7 +35,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
-            m.transactional_id = r.string(flex)?;
+            m.transactional_id = r.name(flex, crate::primitive::TRANSACTIONAL_ID_MAX)?;
             m.transaction_timeout_ms = r.i32()?;
             if v >= 3 {
                 m.producer_id = r.i64()?;

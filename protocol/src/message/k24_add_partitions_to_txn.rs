@@ -39,7 +39,9 @@ pub mod request {
                     .ok_or(DecodeError::NullNotAllowed)?;
             }
             if v <= 3 {
-                m.v3_and_below_transactional_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+                m.v3_and_below_transactional_id = r
+                    .name(flex, crate::primitive::TRANSACTIONAL_ID_MAX)?
+                    .ok_or(DecodeError::NullNotAllowed)?;
             }
             if v <= 3 {
                 m.v3_and_below_producer_id = r.i64()?;
@@ -111,7 +113,9 @@ pub mod request {
             let flex = v >= 3;
             let mut m = Self::default();
             if v >= 4 {
-                m.transactional_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+                m.transactional_id = r
+                    .name(flex, crate::primitive::TRANSACTIONAL_ID_MAX)?
+                    .ok_or(DecodeError::NullNotAllowed)?;
             }
             if v >= 4 {
                 m.producer_id = r.i64()?;
@@ -174,7 +178,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
-            m.name = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.name = r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partitions = r.array(flex, 4, |r| Ok(r.i32()?))?.ok_or(DecodeError::NullNotAllowed)?;
             if flex {
                 r.skip_tags()?;

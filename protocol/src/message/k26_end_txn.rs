@@ -26,7 +26,8 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
-            m.transactional_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.transactional_id =
+                r.name(flex, crate::primitive::TRANSACTIONAL_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.producer_id = r.i64()?;
             m.producer_epoch = r.i16()?;
             m.committed = r.bool()?;

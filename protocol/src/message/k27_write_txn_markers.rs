@@ -107,7 +107,7 @@ pub mod request {
     impl Message for WritableTxnMarkerTopic {
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.name = r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partition_indexes = r.array(true, 4, |r| Ok(r.i32()?))?.ok_or(DecodeError::NullNotAllowed)?;
             r.skip_tags()?;
             Ok(m)

@@ -39,8 +39,9 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
-            m.transactional_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
-            m.group_id = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.transactional_id =
+                r.name(flex, crate::primitive::TRANSACTIONAL_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(flex, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.producer_id = r.i64()?;
             m.producer_epoch = r.i16()?;
             if v >= 3 {
@@ -101,7 +102,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
-            m.name = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.name = r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partitions = r
                 .array(flex, 13, |r| Ok(TxnOffsetCommitRequestPartition::decode(r, v)?))?
                 .ok_or(DecodeError::NullNotAllowed)?;

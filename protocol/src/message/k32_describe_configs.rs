@@ -77,7 +77,7 @@ pub mod request {
             m.resource_type = r.i8()?;
             m.resource_name = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
             m.configuration_keys =
-                r.array(flex, 1, |r| Ok(r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?))?;
+                r.details(flex, 1, |r| Ok(r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?))?;
             if flex {
                 r.skip_tags()?;
             }

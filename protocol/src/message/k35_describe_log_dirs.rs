@@ -57,7 +57,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
-            m.topic = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.topic = r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partitions = r.array(flex, 4, |r| Ok(r.i32()?))?.ok_or(DecodeError::NullNotAllowed)?;
             if flex {
                 r.skip_tags()?;

@@ -66,9 +66,9 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
-            m.name = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.name = r.name(flex, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.count = r.i32()?;
-            m.assignments = r.array(flex, 1, |r| Ok(CreatePartitionsAssignment::decode(r, v)?))?;
+            m.assignments = r.details(flex, 1, |r| Ok(CreatePartitionsAssignment::decode(r, v)?))?;
             if flex {
                 r.skip_tags()?;
             }
@@ -103,7 +103,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
-            m.broker_ids = r.array(flex, 4, |r| Ok(r.i32()?))?.ok_or(DecodeError::NullNotAllowed)?;
+            m.broker_ids = r.details(flex, 4, |r| Ok(r.i32()?))?.ok_or(DecodeError::NullNotAllowed)?;
             if flex {
                 r.skip_tags()?;
             }

@@ -24,7 +24,9 @@ pub mod request {
             let flex = v >= 2;
             let mut m = Self::default();
             m.groups_names = r
-                .array(flex, 1, |r| Ok(r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?))?
+                .array(flex, 1, |r| {
+                    Ok(r.name(flex, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?)
+                })?
                 .ok_or(DecodeError::NullNotAllowed)?;
             if flex {
                 r.skip_tags()?;

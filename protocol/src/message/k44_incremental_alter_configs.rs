@@ -66,7 +66,7 @@ pub mod request {
             m.resource_type = r.i8()?;
             m.resource_name = r.string(flex)?.ok_or(DecodeError::NullNotAllowed)?;
             m.configs = r
-                .array(flex, 3, |r| Ok(AlterableConfig::decode(r, v)?))?
+                .details(flex, 3, |r| Ok(AlterableConfig::decode(r, v)?))?
                 .ok_or(DecodeError::NullNotAllowed)?;
             if flex {
                 r.skip_tags()?;

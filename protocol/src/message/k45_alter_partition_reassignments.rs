@@ -62,7 +62,7 @@ pub mod request {
     impl Message for ReassignableTopic {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.name = r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partitions = r
                 .array(true, 6, |r| Ok(ReassignablePartition::decode(r, v)?))?
                 .ok_or(DecodeError::NullNotAllowed)?;
@@ -95,7 +95,7 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
-            m.replicas = r.array(true, 4, |r| Ok(r.i32()?))?;
+            m.replicas = r.details(true, 4, |r| Ok(r.i32()?))?;
             r.skip_tags()?;
             Ok(m)
         }

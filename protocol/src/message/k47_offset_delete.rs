@@ -23,7 +23,7 @@ pub mod request {
     impl Message for OffsetDeleteRequest {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(false, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.topics = r
                 .array(false, 2, |r| Ok(OffsetDeleteRequestTopic::decode(r, v)?))?
                 .ok_or(DecodeError::NullNotAllowed)?;
@@ -53,7 +53,7 @@ pub mod request {
     impl Message for OffsetDeleteRequestTopic {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.name = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.name = r.name(false, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partitions = r
                 .array(false, 4, |r| Ok(OffsetDeleteRequestPartition::decode(r, v)?))?
                 .ok_or(DecodeError::NullNotAllowed)?;

@@ -51,7 +51,8 @@ pub mod request {
     impl Message for TopicData {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.topic_name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.topic_name =
+                r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partitions =
                 r.array(true, 5, |r| Ok(PartitionData::decode(r, v)?))?.ok_or(DecodeError::NullNotAllowed)?;
             r.skip_tags()?;

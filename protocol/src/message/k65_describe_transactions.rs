@@ -23,7 +23,10 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.transactional_ids = r
-                .array(true, 1, |r| Ok(r.string(true)?.ok_or(DecodeError::NullNotAllowed)?))?
+                .array(true, 1, |r| {
+                    Ok(r.name(true, crate::primitive::TRANSACTIONAL_ID_MAX)?
+                        .ok_or(DecodeError::NullNotAllowed)?)
+                })?
                 .ok_or(DecodeError::NullNotAllowed)?;
             r.skip_tags()?;
             Ok(m)

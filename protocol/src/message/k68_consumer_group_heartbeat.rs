@@ -42,14 +42,15 @@ pub mod request {
     impl Message for ConsumerGroupHeartbeatRequest {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.group_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.member_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
             m.member_epoch = r.i32()?;
             m.instance_id = r.string(true)?;
             m.rack_id = r.string(true)?;
             m.rebalance_timeout_ms = r.i32()?;
-            m.subscribed_topic_names =
-                r.array(true, 1, |r| Ok(r.string(true)?.ok_or(DecodeError::NullNotAllowed)?))?;
+            m.subscribed_topic_names = r.array(true, 1, |r| {
+                Ok(r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?)
+            })?;
             if v >= 1 {
                 m.subscribed_topic_regex = r.string(true)?;
             }

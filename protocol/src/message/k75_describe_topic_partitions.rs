@@ -62,7 +62,7 @@ pub mod request {
     impl Message for TopicRequest {
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.name = r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             r.skip_tags()?;
             Ok(m)
         }
@@ -88,7 +88,8 @@ pub mod request {
     impl Message for Cursor {
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.topic_name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.topic_name =
+                r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partition_index = r.i32()?;
             r.skip_tags()?;
             Ok(m)

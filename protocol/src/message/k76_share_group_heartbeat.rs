@@ -32,12 +32,13 @@ pub mod request {
     impl Message for ShareGroupHeartbeatRequest {
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.group_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.member_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
             m.member_epoch = r.i32()?;
             m.rack_id = r.string(true)?;
-            m.subscribed_topic_names =
-                r.array(true, 1, |r| Ok(r.string(true)?.ok_or(DecodeError::NullNotAllowed)?))?;
+            m.subscribed_topic_names = r.array(true, 1, |r| {
+                Ok(r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?)
+            })?;
             r.skip_tags()?;
             Ok(m)
         }

@@ -24,7 +24,9 @@ pub mod request {
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_ids = r
-                .array(true, 1, |r| Ok(r.string(true)?.ok_or(DecodeError::NullNotAllowed)?))?
+                .array(true, 1, |r| {
+                    Ok(r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?)
+                })?
                 .ok_or(DecodeError::NullNotAllowed)?;
             m.include_authorized_operations = r.bool()?;
             r.skip_tags()?;

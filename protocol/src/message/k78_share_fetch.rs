@@ -46,7 +46,7 @@ pub mod request {
     impl Message for ShareFetchRequest {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.group_id = r.string(true)?;
+            m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?;
             m.member_id = r.string(true)?;
             m.share_session_epoch = r.i32()?;
             m.max_wait_ms = r.i32()?;

@@ -32,7 +32,7 @@ pub mod request {
     impl Message for ShareAcknowledgeRequest {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.group_id = r.string(true)?;
+            m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?;
             m.member_id = r.string(true)?;
             m.share_session_epoch = r.i32()?;
             if v >= 2 {

@@ -56,7 +56,7 @@ pub mod request {
     impl Message for StreamsGroupHeartbeatRequest {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.group_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.member_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
             m.member_epoch = r.i32()?;
             m.endpoint_information_epoch = r.i32()?;
@@ -184,7 +184,9 @@ pub mod request {
             let mut m = Self::default();
             m.subtopology_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
             m.source_topics = r
-                .array(true, 1, |r| Ok(r.string(true)?.ok_or(DecodeError::NullNotAllowed)?))?
+                .array(true, 1, |r| {
+                    Ok(r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?)
+                })?
                 .ok_or(DecodeError::NullNotAllowed)?;
             m.source_topic_regex = r
                 .array(true, 1, |r| Ok(r.string(true)?.ok_or(DecodeError::NullNotAllowed)?))?
@@ -192,7 +194,9 @@ pub mod request {
             m.state_changelog_topics =
                 r.array(true, 9, |r| Ok(TopicInfo::decode(r, v)?))?.ok_or(DecodeError::NullNotAllowed)?;
             m.repartition_sink_topics = r
-                .array(true, 1, |r| Ok(r.string(true)?.ok_or(DecodeError::NullNotAllowed)?))?
+                .array(true, 1, |r| {
+                    Ok(r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?)
+                })?
                 .ok_or(DecodeError::NullNotAllowed)?;
             m.repartition_source_topics =
                 r.array(true, 9, |r| Ok(TopicInfo::decode(r, v)?))?.ok_or(DecodeError::NullNotAllowed)?;
@@ -319,7 +323,7 @@ pub mod request {
     impl Message for TopicInfo {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.name = r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partitions = r.i32()?;
             m.replication_factor = r.i16()?;
             m.topic_configs =

@@ -52,7 +52,7 @@ pub mod request {
     impl Message for DescribeShareGroupOffsetsRequestGroup {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.group_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.topics = r.array(true, 3, |r| Ok(DescribeShareGroupOffsetsRequestTopic::decode(r, v)?))?;
             r.skip_tags()?;
             Ok(m)
@@ -82,7 +82,8 @@ pub mod request {
     impl Message for DescribeShareGroupOffsetsRequestTopic {
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.topic_name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.topic_name =
+                r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partitions = r.array(true, 4, |r| Ok(r.i32()?))?.ok_or(DecodeError::NullNotAllowed)?;
             r.skip_tags()?;
             Ok(m)

@@ -23,7 +23,7 @@ pub mod request {
     impl Message for AlterShareGroupOffsetsRequest {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.group_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.topics = r
                 .array(true, 3, |r| Ok(AlterShareGroupOffsetsRequestTopic::decode(r, v)?))?
                 .ok_or(DecodeError::NullNotAllowed)?;
@@ -55,7 +55,8 @@ pub mod request {
     impl Message for AlterShareGroupOffsetsRequestTopic {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.topic_name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.topic_name =
+                r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.partitions = r
                 .array(true, 13, |r| Ok(AlterShareGroupOffsetsRequestPartition::decode(r, v)?))?
                 .ok_or(DecodeError::NullNotAllowed)?;

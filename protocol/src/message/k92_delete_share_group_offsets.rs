@@ -23,7 +23,7 @@ pub mod request {
     impl Message for DeleteShareGroupOffsetsRequest {
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.group_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             m.topics = r
                 .array(true, 2, |r| Ok(DeleteShareGroupOffsetsRequestTopic::decode(r, v)?))?
                 .ok_or(DecodeError::NullNotAllowed)?;
@@ -54,7 +54,8 @@ pub mod request {
     impl Message for DeleteShareGroupOffsetsRequestTopic {
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
-            m.topic_name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
+            m.topic_name =
+                r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
             r.skip_tags()?;
             Ok(m)
         }

@@ -4,6 +4,7 @@
 //! decoded memory is bounded by a budget; strings and byte fields are slices of the frame, and only text that is
 //! not UTF-8 is copied. Called by the generated messages and by `records`.
 
+mod long_names;
 mod reader;
 #[cfg(test)]
 mod reader_test;
@@ -11,12 +12,13 @@ mod text;
 mod varint;
 mod writer;
 
+pub use long_names::{GROUP_ID_MAX, LongNames, TOPIC_NAME_MAX, TRANSACTIONAL_ID_MAX};
 pub use reader::Reader;
 pub(crate) use reader::STRING_BYTES_MAX;
 pub use text::Str;
 pub use varint::{put_uvarint, put_varint, put_varlong};
 pub use varint::{uvarint_len, varint_decode, varint_len, varlong_decode, varlong_len};
-pub use writer::{Gap, Writer};
+pub use writer::{Answering, Encoded, Gap, Writer};
 
 use bytes::Bytes;
 
@@ -35,6 +37,8 @@ pub enum DecodeError {
     BadTags,
     #[error("decoding would need more memory than a message of this size may")]
     TooBig,
+    #[error("it has more than {0} items")]
+    TooManyItems(usize),
     #[error("version {0} does not exist")]
     BadVersion(i16),
 }

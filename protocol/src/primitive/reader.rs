@@ -2,10 +2,11 @@
 //!
 //! Invariants: never reads past the end, never allocates more than the budget (8 bytes of decoded memory for
 //! each byte of the frame, plus a floor, up to a ceiling), strings are at most 32,767 bytes, byte fields are slices
-//! that share the frame. Called by generated code.
+//! that share the frame. Of a request it also bounds the items, and gives stand-ins for names that are too long.
+//! Called by generated code.
 
 use super::varint::{uvarint_decode, varint_decode};
-use super::{DecodeError, Records, Str, Uuid};
+use super::{DecodeError, LongNames, Records, Str, Uuid};
 use bytes::Bytes;
 
 /// Decoded bytes allowed per byte of the frame, and the floor for small frames.
@@ -25,12 +26,43 @@ pub struct Reader<'a> {
     pos: usize,
     end: usize,
     budget: usize,
+    /// Of all lists so far, and their bound, which only a request has.
+    items: usize,
+    items_max: usize,
+    long_names: Option<Box<LongNames>>,
 }
 
 impl<'a> Reader<'a> {
+    /// For answers, records and other bytes that are to be read as they are.
     pub fn new(src: &'a Bytes) -> Reader<'a> {
-        let budget = src.len().saturating_mul(BUDGET_FACTOR).saturating_add(BUDGET_FLOOR).min(BUDGET_MAX);
-        Reader { src, pos: 0, end: src.len(), budget }
+        Reader::of_request(src, usize::MAX)
+    }
+
+    /// For a client's request, whose lists (topics, partitions, groups, ..) have at most `items_max` items together. Names that are too
+    /// long come as stand-ins: see `take_long_names`.
+    pub fn of_request(src: &'a Bytes, items_max: usize) -> Reader<'a> {
+        let budget = Reader::budget_of(src.len());
+        Reader { src, pos: 0, end: src.len(), budget, items: 0, items_max, long_names: None }
+    }
+
+    /// Bytes that the decoded form of a frame of this length may take.
+    pub fn budget_of(frame_bytes: usize) -> usize {
+        frame_bytes.saturating_mul(BUDGET_FACTOR).saturating_add(BUDGET_FLOOR).min(BUDGET_MAX)
+    }
+
+    /// Items of all lists that were read.
+    pub fn items(&self) -> usize {
+        self.items
+    }
+
+    /// Bytes that were allocated for what was read.
+    pub fn decoded_bytes(&self) -> usize {
+        Reader::budget_of(self.src.len()) - self.budget
+    }
+
+    /// The names that have stand-ins in what was read, for the `Writer` of the answer; `None` if there are none.
+    pub fn take_long_names(&mut self) -> Option<Box<LongNames>> {
+        self.long_names.take()
     }
 
     pub fn remaining(&self) -> usize {
@@ -139,6 +171,25 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// The name of a topic, a group or a transactional id, of which a valid one has at most `max` bytes.
+    #[inline]
+    pub fn name(&mut self, flexible: bool, max: usize) -> Result<Option<Str>, DecodeError> {
+        let mut name = self.string(flexible);
+        if let Ok(Some(name)) = &mut name
+            && name.len() > max
+        {
+            self.shorten(name, max);
+        }
+        name
+    }
+
+    #[cold]
+    fn shorten(&mut self, name: &mut Str, max: usize) {
+        if self.items_max != usize::MAX {
+            *name = self.long_names.get_or_insert_default().stand_in(name, max);
+        }
+    }
+
     /// Text with U+FFFD for what is not UTF-8, as Kafka reads it. It grows by that, so it is counted before it is made,
     /// and cut to what can be written again.
     #[cold]
@@ -162,17 +213,44 @@ impl<'a> Reader<'a> {
         Ok(self.bytes(flexible)?.map(Records::Bytes))
     }
 
-    /// An array whose items take at least `min_size` bytes each.
+    /// A list whose items take at least `min_size` bytes each, and count towards the request's bound.
     pub fn array<T>(
         &mut self,
         flexible: bool,
         min_size: usize,
+        item: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Option<Vec<T>>, DecodeError> {
+        self.list(flexible, min_size, true, item)
+    }
+
+    /// The same for what only describes an item, such as its configs or replicas: the budget alone bounds these.
+    pub fn details<T>(
+        &mut self,
+        flexible: bool,
+        min_size: usize,
+        item: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Option<Vec<T>>, DecodeError> {
+        self.list(flexible, min_size, false, item)
+    }
+
+    #[inline]
+    fn list<T>(
+        &mut self,
+        flexible: bool,
+        min_size: usize,
+        is_counted: bool,
         mut item: impl FnMut(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<Option<Vec<T>>, DecodeError> {
         let len = if flexible { self.compact_len()? } else { Self::classic_len(self.i32()?)? };
         let Some(len) = len else { return Ok(None) };
         if len > ARRAY_ITEMS_MAX || len.saturating_mul(min_size) > self.remaining() {
             return Err(DecodeError::BadLength);
+        }
+        if is_counted {
+            self.items += len;
+            if self.items > self.items_max {
+                return Err(DecodeError::TooManyItems(self.items_max));
+            }
         }
         let cost = len.saturating_mul(std::mem::size_of::<T>());
         self.budget = self.budget.checked_sub(cost).ok_or(DecodeError::TooBig)?;

@@ -207,3 +207,28 @@ fn text_that_is_not_utf8_is_read_with_replacements() {
     assert_eq!(read(b"k\xe4se\xc3"), "k\u{fffd}se\u{fffd}");
     assert_eq!(read(&[0xff; 32_767]).len(), 32_766, "it still fits a string of the protocol");
 }
+
+#[test]
+fn a_request_has_so_many_items_in_all_its_lists_and_any_number_of_details() {
+    let src = Bytes::from_static(&[3, 1, 2, 4, 1, 2, 3, 3, 1, 2]);
+    let mut r = Reader::of_request(&src, 3);
+    assert_eq!(r.array(true, 1, Reader::i8), Ok(Some(vec![1, 2])));
+    assert_eq!(r.details(true, 1, Reader::i8), Ok(Some(vec![1, 2, 3])));
+    assert_eq!((r.items(), r.decoded_bytes()), (2, 5));
+    assert_eq!(r.array(true, 1, Reader::i8), Err(DecodeError::TooManyItems(3)));
+}
+
+#[test]
+fn only_a_request_gets_stand_ins_and_its_answer_has_the_names_again() {
+    use super::{Answering, TOPIC_NAME_MAX, Writer};
+    let src = Bytes::from([&300i16.to_be_bytes()[..], &[b'x'; 300]].concat());
+    assert_eq!(Reader::new(&src).name(false, TOPIC_NAME_MAX).unwrap().unwrap().len(), 300);
+    let mut r = Reader::of_request(&src, 1);
+    let (stand_in, names) = (r.name(false, TOPIC_NAME_MAX).unwrap().unwrap(), r.take_long_names());
+    assert!(stand_in.len() < 270);
+    let (mut out, how) =
+        (bytes::BytesMut::new(), Answering { long_names: names.as_deref(), bytes_max: 700, encoded: None });
+    Writer::answering(&mut out, &mut Vec::new(), how)
+        .array(false, Some(&vec![stand_in; 1_000]), |w, x| w.string(false, Some(x)));
+    assert_eq!(out[4..], src.repeat(3), "nothing is written behind the item that passes the bound");
+}

@@ -27,6 +27,12 @@ impl Str {
         &self.0
     }
 
+    /// In bytes.
+    #[inline]
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -3,8 +3,9 @@
 //! Invariant: record bytes that live elsewhere (a mapped segment) are not copied: their length is written and a
 //! `Gap` notes where the write loop must put them. Called by generated code.
 
-use super::{Records, STRING_BYTES_MAX, Str, Uuid, put_uvarint};
+use super::{LongNames, Records, STRING_BYTES_MAX, Str, TOPIC_NAME_MAX, Uuid, put_uvarint};
 use bytes::{BufMut, Bytes, BytesMut};
+use std::any::TypeId;
 
 /// `len` bytes of slot `slot` belong at byte `at` of the buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,22 +15,54 @@ pub struct Gap {
     pub len: u32,
 }
 
-/// The longest head of `s` that the wire can carry. Only our own messages can be longer, never a client's text.
-fn fitting(s: &Str) -> &[u8] {
-    match s.as_bytes() {
-        all if all.len() <= STRING_BYTES_MAX => all,
-        all => all.split_at(s.floor_char_boundary(STRING_BYTES_MAX)).0,
-    }
+/// Items of a list that were encoded before the message that holds them, and that the write loop adds as slot 0.
+#[derive(Clone, Copy, Debug)]
+pub struct Encoded {
+    /// The first list of this type gets them, in place of its own.
+    pub of: TypeId,
+    pub count: usize,
+    pub bytes: u32,
+}
+
+/// What the answer to a client's request is written with.
+#[derive(Clone, Copy, Debug)]
+pub struct Answering<'a> {
+    /// Those of the request: their stand-ins are written as the client sent them.
+    pub long_names: Option<&'a LongNames>,
+    /// Once the buffer has more bytes, no further item of a list is written. The caller must then throw it away.
+    pub bytes_max: usize,
+    pub encoded: Option<Encoded>,
+}
+
+impl Answering<'_> {
+    /// Everything is written as it is.
+    pub const PLAIN: Answering<'static> =
+        Answering { long_names: None, bytes_max: usize::MAX, encoded: None };
 }
 
 pub struct Writer<'a> {
     out: &'a mut BytesMut,
     gaps: &'a mut Vec<Gap>,
+    how: Answering<'a>,
 }
 
 impl<'a> Writer<'a> {
     pub fn new(out: &'a mut BytesMut, gaps: &'a mut Vec<Gap>) -> Writer<'a> {
-        Writer { out, gaps }
+        Writer::answering(out, gaps, Answering::PLAIN)
+    }
+
+    pub fn answering(out: &'a mut BytesMut, gaps: &'a mut Vec<Gap>, how: Answering<'a>) -> Writer<'a> {
+        Writer { out, gaps, how }
+    }
+
+    /// The client's name for a stand-in, or the longest head of `s` that the wire can carry. Only our own messages can be longer.
+    #[cold]
+    fn long_text<'s>(&self, s: &'s Str) -> &'s [u8]
+    where
+        'a: 's,
+    {
+        let s = self.how.long_names.map_or(s, |names| names.restored(s));
+        s.as_bytes().split_at(s.floor_char_boundary(STRING_BYTES_MAX)).0
     }
 
     pub fn position(&self) -> usize {
@@ -76,7 +109,7 @@ impl<'a> Writer<'a> {
     }
 
     pub fn string(&mut self, flexible: bool, v: Option<&Str>) {
-        let v = v.map(fitting);
+        let v = v.map(|s| if s.len() <= TOPIC_NAME_MAX { s.as_bytes() } else { self.long_text(s) });
         if flexible {
             self.compact_len(v.map(<[u8]>::len));
         } else {
@@ -125,7 +158,15 @@ impl<'a> Writer<'a> {
         v.or(if null_allowed { None } else { Some(&[]) })
     }
 
-    pub fn array<T>(&mut self, flexible: bool, v: Option<&[T]>, mut item: impl FnMut(&mut Self, &T)) {
+    pub fn array<T: 'static>(
+        &mut self,
+        flexible: bool,
+        v: Option<&[T]>,
+        mut item: impl FnMut(&mut Self, &T),
+    ) {
+        if let Some(encoded) = self.how.encoded.take_if(|e| e.of == TypeId::of::<T>()) {
+            return self.encoded(flexible, encoded);
+        }
         let len = v.map(|a| a.len());
         if flexible {
             self.compact_len(len)
@@ -133,7 +174,21 @@ impl<'a> Writer<'a> {
             self.classic_len(len)
         }
         for x in v.unwrap_or_default() {
+            if self.out.len() > self.how.bytes_max {
+                return;
+            }
             item(self, x);
+        }
+    }
+
+    #[cold]
+    fn encoded(&mut self, flexible: bool, items: Encoded) {
+        match flexible {
+            true => self.compact_len(Some(items.count)),
+            false => self.classic_len(Some(items.count)),
+        }
+        if items.bytes > 0 {
+            self.gaps.push(Gap { at: self.out.len(), slot: 0, len: items.bytes });
         }
     }
 
