@@ -19,6 +19,8 @@ pub mod moves;
 pub mod partition;
 pub mod placement;
 pub mod producer;
+pub mod request_memory;
 pub mod seat;
+pub mod shares;
 pub mod transaction;
 pub mod verification;
