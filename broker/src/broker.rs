@@ -6,7 +6,7 @@ use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::config::dynamic::Live;
 use crate::groups::Groups;
-use crate::handler::k01_fetch::Key;
+use crate::handler::wanted::Key;
 use crate::lake::farewell::Hurry;
 use crate::limits;
 use crate::metrics::Metrics;
@@ -16,6 +16,7 @@ use crate::security::audit::Audit;
 use crate::security::passwords::Passwords;
 use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicEntry, Topics};
 use crate::transactions::Txns;
+use crate::workers::Workers;
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str, Uuid};
@@ -46,6 +47,7 @@ pub struct Broker {
     pub groups: Groups,
     pub txns: Txns,
     pub fetch_sessions: Mutex<FetchSessions<Key>>,
+    pub(crate) workers: Workers,
     pub metrics: Metrics,
     pub passwords: Passwords,
     pub audit: Audit,
@@ -99,7 +101,9 @@ impl Broker {
             fetch_sessions: Mutex::new(FetchSessions::new(
                 config.fetch_sessions_max,
                 limits::FETCH_SESSION_PARTITIONS_MAX,
+                crate::memory::memory_bytes() / limits::FETCH_SESSION_MEMORY_SHARE,
             )),
+            workers: Workers::default(),
             metrics: Metrics::new(),
             passwords: Passwords::new(config.security.failed_delay_ms),
             audit: Audit::new(&config.audit, clock),

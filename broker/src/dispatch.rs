@@ -1,22 +1,27 @@
 //! One match: API key -> handler.
 //!
 //! Invariants: key and version are checked before the body is decoded; what is not served closes the connection,
-//! as Kafka does, except that ApiVersions of an unknown version is answered. Called by the connection.
+//! as Kafka does, except that ApiVersions of an unknown version is answered. Every handler gets the bounds of `room` without asking:
+//! its request has a bounded number of items and no long names, a heavy one has claimed its memory and runs on a worker, and its
+//! answer is cut off at `ANSWER_BYTES_MAX`. Called by the connection.
 
 use crate::broker::Broker;
 use crate::flow;
 use crate::handler::*;
 use crate::limits;
 use crate::net::connection::Peer;
-use crate::net::out::{Answer, Out, Slices};
-use crate::security::{Access, Who, apis};
+use crate::net::out::{Answer, Out, Slices, encode_frame};
+use crate::room::{self, Listed, NoRoom, Report};
+use crate::security::{Access, Op, Who, apis};
+use crate::workers::Task;
 use bytes::Bytes;
 use protocol::api::{self, Api};
 use protocol::ids::BrokerId;
-use protocol::primitive::Reader;
-use protocol::{Message, Str};
+use protocol::primitive::{Answering, Encoded, LongNames, Reader};
+use protocol::{ErrorCode, Message, Str};
 use std::pin::Pin;
 use std::sync::Arc;
+use storage::Slice;
 use tokio::sync::Semaphore;
 
 /// The head of a request.
@@ -32,6 +37,10 @@ pub struct Head {
     pub from: Option<BrokerId>,
     pub who: Arc<Who>,
     pub started: Started,
+    /// The names that have stand-ins in the request.
+    pub long_names: Option<Arc<LongNames>>,
+    /// Bytes that its answer may take; see `need`.
+    pub room: usize,
 }
 
 /// When a request arrived, for its metric.
@@ -54,11 +63,29 @@ pub enum Step {
     /// There is no answer (acks=0).
     Nothing,
     Ready(Answer),
-    Produce(Box<k00_produce::PendingProduce>),
+    Produce(Box<pending_produce::PendingProduce>),
     Fetch(Box<k01_fetch::ParkedFetch>),
     /// Handle the same frame again when the mailbox says so.
     Retry,
-    Slow(Pin<Box<dyn Future<Output = Answer> + Send>>, Started),
+    /// Handle the same frame again with a claim of so many bytes.
+    NeedsRoom(usize),
+    Appending(Box<pending_produce::Appending>),
+    /// With the bytes that the request holds meanwhile.
+    Slow(Later, Started, usize),
+}
+
+/// A handler that may wait.
+pub type Later = Pin<Box<dyn Future<Output = Result<Answer, Unanswered>> + Send>>;
+
+/// Why a handler gave no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum Unanswered {
+    /// Handle this frame again with a claim of so many bytes.
+    #[error("the request needs {1} bytes of memory")]
+    NeedsRoom(Bytes, usize),
+    /// Close the connection.
+    #[error("{0}")]
+    TooLarge(String),
 }
 
 impl Head {
@@ -73,8 +100,71 @@ impl Head {
         self.api.response_header_version(self.version)
     }
 
-    pub fn answer<M: Message>(&self, m: &M) -> Answer {
-        Answer::encode(self.correlation, self.header_version(), m, self.version, Slices::new())
+    /// For a handler that is about to look at, or to answer with, so many bytes of stored values. After an error it is run again with
+    /// more room, and on a worker.
+    pub fn need(&self, bytes: usize) -> Result<(), NoRoom> {
+        if bytes <= self.room || self.room >= limits::ANSWER_BYTES_MAX { Ok(()) } else { Err(NoRoom(bytes)) }
+    }
+
+    /// The room for a coordinator's reply. In the largest there is, the bounds of the coordinator's own memory are enough.
+    pub fn reply_room(&self) -> usize {
+        if self.room >= limits::ANSWER_BYTES_MAX { usize::MAX } else { self.room }
+    }
+
+    /// Tells `room::NO_ROOM` from the errors that are for the client.
+    pub fn checked<T>(&self, reply: Result<T, ErrorCode>) -> Result<Result<T, ErrorCode>, NoRoom> {
+        if matches!(reply, Err(room::NO_ROOM)) { Err(NoRoom(self.room + 1)) } else { Ok(reply) }
+    }
+
+    /// The body of the request. Trailing bytes are ignored, as Kafka does.
+    #[inline]
+    pub fn decode<Q: Message>(&mut self, r: &mut Reader<'_>) -> Result<Q, String> {
+        let request = Q::decode(r, self.version).map_err(|e| format!("{}: {e}", self.api.name))?;
+        if let Some(names) = r.take_long_names() {
+            self.long_names = Some(names.into());
+        }
+        Ok(request)
+    }
+
+    fn encode<M: Message>(
+        &self,
+        m: &M,
+        slices: Slices,
+        bytes_max: usize,
+        encoded: Option<Encoded>,
+    ) -> Answer {
+        let mut a = Answer { slices, ..Answer::default() };
+        let how = Answering { long_names: self.long_names.as_deref(), bytes_max, encoded };
+        encode_frame(&mut a.head, &mut a.gaps, self.correlation, self.header_version(), m, self.version, how);
+        a
+    }
+
+    /// The answer of a produce or fetch request, whose size follows from its items.
+    pub fn answer<M: Message>(&self, m: &M, slices: Slices) -> Answer {
+        self.encode(m, slices, usize::MAX, None)
+    }
+
+    /// The same, straight into the stream.
+    #[inline]
+    pub fn write<M: Message>(&self, out: &mut Out, m: &M, slices: &mut Slices) {
+        match self.long_names {
+            None => out.push(self.correlation, self.header_version(), m, self.version, slices),
+            Some(_) => out.append(self.answer(m, std::mem::take(slices))),
+        }
+    }
+
+    fn too_large(&self) -> Unanswered {
+        let (name, most) = (self.api.name, limits::ANSWER_BYTES_MAX >> 20);
+        Unanswered::TooLarge(format!(
+            "{name}: the answer would have more than {most} MiB; ask for less at once"
+        ))
+    }
+
+    fn bounded<M: Message>(&self, answer: Listed<M>) -> Result<Answer, Unanswered> {
+        let (encoded, items) = answer.items.unzip();
+        let slices = items.map(Slice::Bytes).into_iter().collect();
+        let answer = self.encode(&answer.message, slices, limits::ANSWER_BYTES_MAX, encoded);
+        if answer.head.len() > limits::ANSWER_BYTES_MAX { Err(self.too_large()) } else { Ok(answer) }
     }
 
     /// A copy for later: it holds nothing of the frame, whose buffer others need.
@@ -104,53 +194,56 @@ pub fn dispatch(
     }
     let started = Started { key, at };
     flow!("produce.4");
+    let items_max = match key {
+        0 => limits::PRODUCE_PARTITIONS_MAX,
+        1 => limits::FETCH_ITEMS_MAX,
+        _ => return dispatch_other(broker, peer, api, version, started, frame),
+    };
+    let mut r = Reader::of_request(frame, items_max);
+    let mut head = head(api, version, peer, started, &mut r)?;
     match key {
-        0 | 1 => {
-            let mut r = Reader::new(frame);
-            let head = head(api, version, peer, started, &mut r)?;
-            match key {
-                0 => k00_produce::handle(broker, peer, number, &head, &mut r, out),
-                _ => k01_fetch::handle(broker, peer, &head, &mut r, out),
-            }
-        }
-        _ => {
-            // The handler's future may live long: it must not hold the buffer that the next frames are read into.
-            let own =
-                if frame.len() <= OWN_FRAME_MAX { Bytes::copy_from_slice(frame) } else { frame.clone() };
-            let mut r = Reader::new(&own);
-            let head = head(api, version, peer, started, &mut r)?;
-            let is_audited = broker.audit.is_on() && apis::administers(key) && peer.from.is_none();
-            Ok(match dispatch_slow(broker, head, &mut r)? {
-                Step::Slow(handler, _) if is_audited => {
-                    Step::Slow(Box::pin(audited(broker.clone(), handler)), started)
-                }
-                step => step,
-            })
-        }
+        0 => k00_produce::handle(broker, peer, number, &mut head, &mut r, out),
+        _ => k01_fetch::handle(broker, peer, &mut head, &mut r, out),
     }
+}
+
+/// Whether the client may write any topic.
+pub fn may_produce(broker: &Broker, peer: &Peer) -> bool {
+    Access::new(broker, &peer.who, "Produce").may_some_topic(Op::Write)
+}
+
+fn dispatch_other(
+    broker: &Arc<Broker>,
+    peer: &Peer,
+    api: Api,
+    version: i16,
+    started: Started,
+    frame: &Bytes,
+) -> Result<Step, String> {
+    // The handler's future may live long: it must not hold the buffer that the next frames are read into.
+    let own = if frame.len() <= OWN_FRAME_MAX { Bytes::copy_from_slice(frame) } else { frame.clone() };
+    let mut r = Reader::of_request(&own, limits::REQUEST_ITEMS_MAX);
+    let head = head(api, version, peer, started, &mut r)?;
+    peer.worked(limits::LIGHT_BYTES_MAX / 2);
+    route(Call { broker, peer, head, frame: &own, r })
 }
 
 /// Bounds the handlers that go on without their connection.
 static AUDITED: Semaphore = Semaphore::const_new(256);
 
 /// Runs a handler to its end. Otherwise a client that hangs up at once would make a change that the audit log lacks.
-async fn audited(broker: Arc<Broker>, handler: Pin<Box<dyn Future<Output = Answer> + Send>>) -> Answer {
+async fn audited(broker: Arc<Broker>, handler: Later) -> Result<Answer, Unanswered> {
     let place = AUDITED.acquire().await;
     broker.audit.room().await;
     let task = tokio::spawn(async move {
         let _place = place;
         handler.await
     });
-    match task.await {
-        Ok(answer) => answer,
-        Err(e) if e.is_panic() => std::panic::resume_unwind(e.into_panic()),
-        // Only the end of the runtime cancels it, and that ends the connection, too.
-        Err(_) => std::future::pending().await,
-    }
+    Task(task).finished().await
 }
 
 /// A frame up to this size is copied for a handler that may wait.
-const OWN_FRAME_MAX: usize = 16 * 1024;
+const OWN_FRAME_MAX: usize = 2 * limits::READ_CHUNK;
 
 fn head(api: Api, version: i16, peer: &Peer, started: Started, r: &mut Reader<'_>) -> Result<Head, String> {
     let header = api.read_header(r, version).map_err(|e| format!("request header: {e}"))?;
@@ -164,135 +257,147 @@ fn head(api: Api, version: i16, peer: &Peer, started: Started, r: &mut Reader<'_
         from: peer.from,
         who: peer.who.clone(),
         started,
+        long_names: None,
+        room: 0,
     })
 }
 
-/// Each with the number of items that its answer grows with.
-fn dispatch_slow(broker: &Arc<Broker>, h: Head, r: &mut Reader<'_>) -> Result<Step, String> {
-    let b = broker;
-    match h.api.key {
-        2 => {
-            slow(b, h, r, k02_list_offsets::handle, |q| q.topics.iter().map(|t| 1 + t.partitions.len()).sum())
-        }
-        3 => slow(b, h, r, k03_metadata::handle, |q| q.topics.as_ref().map_or(0, Vec::len)),
-        8 => slow(b, h, r, k08_offset_commit::handle, |q| {
-            q.topics.iter().map(|t| 1 + t.partitions.len()).sum()
-        }),
-        9 => slow(b, h, r, k09_offset_fetch::handle, k09_offset_fetch::items),
-        10 => slow(b, h, r, k10_find_coordinator::handle, |q| q.coordinator_keys.len()),
-        11 => slow(b, h, r, k11_join_group::handle, |q| q.protocols.len()),
-        12 => slow(b, h, r, k12_heartbeat::handle, |_| 0),
-        13 => slow(b, h, r, k13_leave_group::handle, |q| q.members.len()),
-        14 => slow(b, h, r, k14_sync_group::handle, |q| q.assignments.len()),
-        15 => slow(b, h, r, k15_describe_groups::handle, |q| q.groups.len()),
-        16 => slow(b, h, r, k16_list_groups::handle, |q| q.states_filter.len() + q.types_filter.len()),
-        18 => slow(b, h, r, k18_api_versions::handle, |_| 0),
-        19 => slow(b, h, r, k19_create_topics::handle, |q| q.topics.len()),
-        20 => slow(b, h, r, k20_delete_topics::handle, |q| q.topics.len() + q.topic_names.len()),
-        21 => slow(b, h, r, k21_delete_records::handle, |q| {
-            q.topics.iter().map(|t| 1 + t.partitions.len()).sum()
-        }),
-        22 => slow(b, h, r, k22_init_producer_id::handle, |_| 0),
-        23 => slow(b, h, r, k23_offset_for_leader_epoch::handle, |q| {
-            q.topics.iter().map(|t| 1 + t.partitions.len()).sum()
-        }),
-        24 => slow(b, h, r, k24_add_partitions_to_txn::handle, k24_add_partitions_to_txn::items),
-        25 => slow(b, h, r, k25_add_offsets_to_txn::handle, |_| 0),
-        26 => slow(b, h, r, k26_end_txn::handle, |_| 0),
-        27 => slow(b, h, r, k27_write_txn_markers::handle, k27_write_txn_markers::items),
-        28 => slow(b, h, r, k28_txn_offset_commit::handle, |q| {
-            q.topics.iter().map(|t| 1 + t.partitions.len()).sum()
-        }),
-        32 => slow(b, h, r, k32_describe_configs::handle, |q| q.resources.len()),
-        33 => slow(b, h, r, k33_alter_configs::handle, |q| q.resources.len()),
-        35 => slow(b, h, r, k35_describe_log_dirs::handle, |q| {
-            q.topics.iter().flatten().map(|t| 1 + t.partitions.len()).sum()
-        }),
-        37 => slow(b, h, r, k37_create_partitions::handle, |q| q.topics.len()),
-        42 => slow(b, h, r, k42_delete_groups::handle, |q| q.groups_names.len()),
-        44 => slow(b, h, r, k44_incremental_alter_configs::handle, |q| q.resources.len()),
-        47 => slow(b, h, r, k47_offset_delete::handle, |q| {
-            q.topics.iter().map(|t| 1 + t.partitions.len()).sum()
-        }),
-        55 => slow(b, h, r, k55_describe_quorum::handle, |q| {
-            q.topics.iter().map(|t| 1 + t.partitions.len()).sum()
-        }),
-        60 => slow(b, h, r, k60_describe_cluster::handle, |_| 0),
-        61 => slow(b, h, r, k61_describe_producers::handle, |q| {
-            q.topics.iter().map(|t| 1 + t.partition_indexes.len()).sum()
-        }),
-        65 => slow(b, h, r, k65_describe_transactions::handle, |q| q.transactional_ids.len()),
-        66 => slow(b, h, r, k66_list_transactions::handle, |q| {
-            q.state_filters.len() + q.producer_id_filters.len()
-        }),
-        68 => slow(b, h, r, k68_consumer_group_heartbeat::handle, k68_consumer_group_heartbeat::items),
-        69 => slow(b, h, r, k69_consumer_group_describe::handle, |q| q.group_ids.len()),
-        74 => slow(b, h, r, k74_list_config_resources::handle, |q| q.resource_types.len()),
-        75 => slow(b, h, r, k75_describe_topic_partitions::handle, |q| q.topics.len()),
-        _ => dispatch_probe(b, h, r),
-    }
-}
-
-/// Logins, users and ACLs, and what else tools ask of any cluster.
-fn dispatch_probe(b: &Arc<Broker>, h: Head, r: &mut Reader<'_>) -> Result<Step, String> {
-    match h.api.key {
-        17 => slow(b, h, r, k17_sasl_handshake::handle, |_| 0),
-        29 => slow(b, h, r, k29_describe_acls::handle, |_| 0),
-        30 => slow(b, h, r, k30_create_acls::handle, |q| q.creations.len()),
-        31 => slow(b, h, r, k31_delete_acls::handle, |q| q.filters.len()),
-        34 => slow(b, h, r, k34_alter_replica_log_dirs::handle, |q| {
-            q.dirs.iter().flat_map(|d| &d.topics).map(|t| 1 + t.partitions.len()).sum()
-        }),
-        36 => slow(b, h, r, k36_sasl_authenticate::handle, |_| 0),
-        43 => slow(b, h, r, k43_elect_leaders::handle, |q| {
-            q.topic_partitions.iter().flatten().map(|t| 1 + t.partitions.len()).sum()
-        }),
-        45 => slow(b, h, r, k45_alter_partition_reassignments::handle, |q| {
-            q.topics.iter().map(|t| 1 + t.partitions.len()).sum()
-        }),
-        46 => slow(b, h, r, k46_list_partition_reassignments::handle, |q| {
-            q.topics.iter().flatten().map(|t| 1 + t.partition_indexes.len()).sum()
-        }),
-        48 => slow(b, h, r, k48_describe_client_quotas::handle, |_| 0),
-        50 => slow(b, h, r, k50_describe_user_scram_credentials::handle, |q| {
-            q.users.as_ref().map_or(0, Vec::len)
-        }),
-        51 => slow(b, h, r, k51_alter_user_scram_credentials::handle, |q| {
-            q.deletions.len() + q.upsertions.len()
-        }),
-        57 => slow(b, h, r, k57_update_features::handle, |q| q.feature_updates.len()),
-        64 => slow(b, h, r, k64_unregister_broker::handle, |_| 0),
-        80 => slow(b, h, r, k80_add_raft_voter::handle, |_| 0),
-        81 => slow(b, h, r, k81_remove_raft_voter::handle, |_| 0),
+fn route(c: Call<'_>) -> Result<Step, String> {
+    match c.head.api.key {
+        2 => c.slow(k02_list_offsets::handle),
+        3 => c.report(k03_metadata::handle),
+        8 => c.report(k08_offset_commit::handle),
+        9 => c.report(k09_offset_fetch::handle),
+        10 => c.slow(k10_find_coordinator::handle),
+        11 => c.slow(k11_join_group::handle),
+        12 => c.slow(k12_heartbeat::handle),
+        13 => c.slow(k13_leave_group::handle),
+        14 => c.slow(k14_sync_group::handle),
+        15 => c.report(k15_describe_groups::handle),
+        16 => c.report(k16_list_groups::handle),
+        17 => c.slow(k17_sasl_handshake::handle),
+        18 => c.slow(k18_api_versions::handle),
+        19 => c.report(k19_create_topics::handle),
+        20 => c.slow(k20_delete_topics::handle),
+        21 => c.slow(k21_delete_records::handle),
+        22 => c.slow(k22_init_producer_id::handle),
+        23 => c.slow(k23_offset_for_leader_epoch::handle),
+        24 => c.slow(k24_add_partitions_to_txn::handle),
+        25 => c.slow(k25_add_offsets_to_txn::handle),
+        26 => c.slow(k26_end_txn::handle),
+        27 => c.slow(k27_write_txn_markers::handle),
+        28 => c.report(k28_txn_offset_commit::handle),
+        29 => c.report(k29_describe_acls::handle),
+        30 => c.slow(k30_create_acls::handle),
+        31 => c.report(k31_delete_acls::handle),
+        32 => c.report(k32_describe_configs::handle),
+        33 => c.slow(k33_alter_configs::handle),
+        34 => c.slow(k34_alter_replica_log_dirs::handle),
+        35 => c.report(k35_describe_log_dirs::handle),
+        36 => c.slow(k36_sasl_authenticate::handle),
+        37 => c.slow(k37_create_partitions::handle),
+        42 => c.slow(k42_delete_groups::handle),
+        43 => c.report(k43_elect_leaders::handle),
+        44 => c.slow(k44_incremental_alter_configs::handle),
+        45 => c.slow(k45_alter_partition_reassignments::handle),
+        46 => c.report(k46_list_partition_reassignments::handle),
+        47 => c.slow(k47_offset_delete::handle),
+        48 => c.slow(k48_describe_client_quotas::handle),
+        50 => c.report(k50_describe_user_scram_credentials::handle),
+        51 => c.slow(k51_alter_user_scram_credentials::handle),
+        55 => c.slow(k55_describe_quorum::handle),
+        57 => c.slow(k57_update_features::handle),
+        60 => c.slow(k60_describe_cluster::handle),
+        61 => c.report(k61_describe_producers::handle),
+        64 => c.slow(k64_unregister_broker::handle),
+        65 => c.report(k65_describe_transactions::handle),
+        66 => c.report(k66_list_transactions::handle),
+        68 => c.slow(k68_consumer_group_heartbeat::handle),
+        69 => c.report(k69_consumer_group_describe::handle),
+        74 => c.report(k74_list_config_resources::handle),
+        75 => c.report(k75_describe_topic_partitions::handle),
+        80 => c.slow(k80_add_raft_voter::handle),
+        81 => c.slow(k81_remove_raft_voter::handle),
         other => Err(format!("API key {other} has no handler")),
     }
 }
 
-/// Refuses a request with more items than an answer may be made of.
-pub fn check_items(api: &Api, items: usize, most: usize) -> Result<(), String> {
-    if items > most {
-        return Err(format!("{} with {items} items, at most {most} are allowed", api.name));
-    }
-    Ok(())
+/// A request whose header is read.
+struct Call<'a> {
+    broker: &'a Arc<Broker>,
+    peer: &'a Peer,
+    head: Head,
+    frame: &'a Bytes,
+    r: Reader<'a>,
 }
 
-/// Decodes the body and makes the handler's future; trailing bytes are ignored, as Kafka does.
-fn slow<Q, A, F>(
-    broker: &Arc<Broker>,
-    head: Head,
-    r: &mut Reader<'_>,
-    handler: fn(Arc<Broker>, Head, Q) -> F,
-    items: fn(&Q) -> usize,
-) -> Result<Step, String>
-where
-    Q: Message,
-    A: Message,
-    F: Future<Output = A> + Send + 'static,
-{
-    let request = Q::decode(r, head.version).map_err(|e| format!("{}: {e}", head.api.name))?;
-    check_items(&head.api, items(&request), limits::REQUEST_ITEMS_MAX)?;
-    let started = head.started;
-    let answer_head = head.kept();
-    let future = handler(broker.clone(), head, request);
-    Ok(Step::Slow(Box::pin(async move { answer_head.answer(&future.await) }), started))
+impl Call<'_> {
+    /// For a handler whose answer follows from its request, or that cannot be run twice.
+    fn slow<Q: Message, A: Message, F>(self, handler: fn(Arc<Broker>, Head, Q) -> F) -> Result<Step, String>
+    where
+        F: Future<Output = A> + Send + 'static,
+    {
+        self.start(true, |broker, head, q| {
+            let answer = handler(broker, head, q);
+            async move { Ok(answer.await.into()) }
+        })
+    }
+
+    /// For a handler whose work or answer grows with what is stored: it asks for room (`Head::need`, `room::Items`).
+    fn report<Q: Message, A: Message, F>(self, handler: fn(Arc<Broker>, Head, Q) -> F) -> Result<Step, String>
+    where
+        F: Future<Output = Report<A>> + Send + 'static,
+    {
+        self.start(false, handler)
+    }
+
+    fn start<Q: Message, A: Message, F>(
+        mut self,
+        needs_no_more: bool,
+        handler: impl FnOnce(Arc<Broker>, Head, Q) -> F,
+    ) -> Result<Step, String>
+    where
+        F: Future<Output = Report<A>> + Send + 'static,
+    {
+        let request: Q = self.head.decode(&mut self.r)?;
+        let weight = room::weight(self.frame.len(), &self.r);
+        let Some(left) = self.peer.room().checked_sub(weight) else {
+            return Ok(Step::NeedsRoom(room::claim_for(weight, weight)));
+        };
+        self.head.room = left.clamp(limits::LIGHT_BYTES_MAX, limits::ANSWER_BYTES_MAX);
+        let (head, frame) = (self.head.kept(), self.frame.clone());
+        let answer = handler(self.broker.clone(), self.head.clone(), request);
+        let later = async move {
+            match answer.await {
+                Ok(answer) => head.bounded(answer),
+                Err(_) if head.room >= limits::ANSWER_BYTES_MAX => Err(head.too_large()),
+                Err(NoRoom(bytes)) => {
+                    Err(Unanswered::NeedsRoom(frame, room::claim_for(weight + bytes, weight)))
+                }
+            }
+        };
+        Ok(self.place(Box::pin(later), weight, needs_no_more))
+    }
+
+    /// A light request runs in its connection's task, a heavy one on a worker.
+    fn place(self, mut later: Later, weight: usize, needs_no_more: bool) -> Step {
+        let Call { broker, peer, head, .. } = self;
+        if let Some(claim) = peer.claim.clone() {
+            if needs_no_more {
+                claim.shrink(weight);
+            }
+            // The claim lasts as long as the handler, which may outlast its connection.
+            later = Box::pin(async move {
+                let _claim = claim;
+                later.await
+            });
+        }
+        if broker.audit.is_on() && apis::administers(head.api.key) && peer.from.is_none() {
+            later = Box::pin(audited(broker.clone(), later));
+        }
+        if let Some(claim) = &peer.claim {
+            later = Box::pin(broker.workers.spawn(claim.bytes(), later).awaited());
+        }
+        Step::Slow(later, head.started, weight)
+    }
 }

@@ -26,11 +26,14 @@ async fn run(broker: Arc<Broker>) {
     let mut retention = tokio::time::interval_at(tokio::time::Instant::now() + every, every);
     let mut flush = tokio::time::interval(FLUSH_CHECK);
     let mut disks = Watched::all(&broker);
+    let mut producers = crate::producers::Watch::new(&broker);
     loop {
         tokio::select! {
             _ = retention.tick() => check_retention(&broker),
             _ = flush.tick() => {
                 check_flush(&broker);
+                producers.look(&broker);
+                crate::memory::give_back();
                 disks.iter_mut().for_each(|disk| disk.look(broker.clock));
             }
         }

@@ -3,7 +3,9 @@
 //! Called by whoever reads from the wire, the disk or a config. Relations are checked at compile time.
 //! The few that machines keep by themselves are in `rules::limits`.
 
+pub use protocol::primitive::{GROUP_ID_MAX, TOPIC_NAME_MAX, TRANSACTIONAL_ID_MAX};
 use rules::limits::GROUP_RECORD_BYTES_MAX;
+use rules::request_memory::ORDINARY_BYTES_MAX;
 
 /// `socket.request.max.bytes`: largest frame of a Produce request.
 pub const REQUEST_BYTES_MAX: usize = 100 * 1024 * 1024;
@@ -15,14 +17,25 @@ pub const SMALL_REQUEST_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const HEADER_BYTES_MAX: usize = protocol::api::REQUEST_HEADER_BYTES_MAX;
 /// A quarter of the memory is for requests that are being read or handled (`queued.max.request.bytes`).
 pub const REQUEST_MEMORY_SHARE: usize = 4;
-/// Above that bound requests are still begun until a quarter more is held, and at least this much more.
+/// Small requests and answers have a quarter more, and at least this much. Above it connections keep no spare buffer; above twice as
+/// much of one owner, or three times as much of all, one that comes to hold more than `TINY_BYTES_MAX` is closed.
 pub const REQUEST_RESERVE_SHARE: usize = 4;
 pub const REQUEST_RESERVE_BYTES_MIN: usize = 32 * 1024 * 1024;
-/// What a request's decoded form may take beside its frame.
-pub const DECODED_BYTES_PER_BYTE: usize = 8;
-/// Answers waiting for a connection's client; above it no further request is read.
+/// What a connection may always hold, and what it may hold outside its owner's share.
+pub const TINY_BYTES_MAX: usize = 8 * 1024;
+pub const SMALL_BYTES_MAX: usize = 256 * 1024;
+/// A request of this weight (`room::weight`), with an answer of this size, is handled at once and on its network thread.
+pub const LIGHT_BYTES_MAX: usize = 128 * 1024;
+/// What one item of a request may take while it is handled and answered.
+pub const ITEM_BYTES: usize = 320;
+/// After requests of so much weight a connection lets the others of its thread run.
+pub const TURN_BYTES: usize = 2 * 1024 * 1024;
+/// Bytes of records that a network thread decompresses or compresses for one request; a worker does the rest.
+pub const PRODUCE_EFFORT_BYTES: usize = 8 * 1024 * 1024;
+/// Answers waiting for a connection's client, and produce requests waiting for their acks; above it no further request is read.
 pub const UNSENT_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Above this an answer that a client does not take at all holds memory for `FRAME_MS_MAX` and no longer.
+/// The same for answers that take memory, which records in the log do not. Above it, those that a client does not take at all
+/// stay for `FRAME_MS_MAX` and no longer.
 pub const UNSENT_BYTES_IDLE: usize = 64 * 1024;
 /// Produce requests of one connection that wait for their acks.
 pub const PIPELINED_MAX: usize = 1024;
@@ -32,6 +45,8 @@ pub const READ_CHUNK: usize = 64 * 1024;
 pub const READ_BUFFER_KEPT: usize = 2 * 1024 * 1024;
 /// Items (topics, partitions, groups, ..) of one request.
 pub const REQUEST_ITEMS_MAX: usize = 100_000;
+/// Of a Fetch request, which names what it wants and what it no longer wants.
+pub const FETCH_ITEMS_MAX: usize = 2 * REQUEST_ITEMS_MAX;
 /// Partitions of one Produce request.
 pub const PRODUCE_PARTITIONS_MAX: usize = 20_000;
 /// Partitions that one CreateTopics or CreatePartitions may make, as Kafka's controller has it.
@@ -44,6 +59,10 @@ pub const RECORDS_MAX: i32 = 1_000_000;
 pub const FETCH_SESSIONS_MAX: usize = 1_000;
 /// Partitions of all fetch sessions together.
 pub const FETCH_SESSION_PARTITIONS_MAX: usize = 500_000;
+/// All fetch sessions may take this share of the memory.
+pub const FETCH_SESSION_MEMORY_SHARE: usize = 8;
+/// A session has at most so many more partitions than the cluster: a client may name some that were just made or deleted.
+pub const FETCH_SESSION_UNKNOWN_MAX: usize = 1_000;
 /// A fetch waits no longer, whatever it asks for.
 pub const FETCH_WAIT_MS_MAX: i64 = 10 * 60 * 1000;
 /// Partitions of one topic.
@@ -52,6 +71,12 @@ pub const PARTITIONS_MAX: i32 = 20_000;
 pub const CLUSTER_PARTITIONS_MAX: usize = 200_000;
 /// Transactional ids that the coordinator remembers.
 pub const TRANSACTIONAL_IDS_MAX: usize = 1_000_000;
+/// They and the partitions of their transactions may take this share of the memory.
+pub const TRANSACTION_MEMORY_SHARE: usize = 3;
+/// Idempotent producers of all partitions may take this share.
+pub const PRODUCER_MEMORY_SHARE: usize = 8;
+/// Names and values of the configs of all topics, groups and brokers.
+pub const CONFIG_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// How long a batch waits for the end of its producer's transaction before, as in Kafka, and how many wait.
 pub const TXN_PARK_MS: i64 = 100;
 pub const TXN_PARKED_MAX: usize = 1_000;
@@ -59,24 +84,21 @@ pub const TXN_PARKED_MAX: usize = 1_000;
 pub const TXN_RETRY_MS: i64 = 500;
 /// How long a coordinator waits for another broker, and a broker for a coordinator elsewhere.
 pub const COORDINATOR_CALL_MS: u64 = 15_000;
-/// A transactional id.
-pub const TRANSACTIONAL_ID_MAX: usize = 4 * 1024;
 /// What one member tells its group: names and metadata of its protocols.
 pub const MEMBER_METADATA_MAX: usize = 256 * 1024;
 pub const MEMBER_PROTOCOLS_MAX: usize = 64;
 /// One member's assignment.
 pub const ASSIGNMENT_BYTES_MAX: usize = 256 * 1024;
-/// Names of groups, and of static members.
-pub const GROUP_ID_MAX: usize = 4 * 1024;
+/// The name of a static member.
 pub const INSTANCE_ID_MAX: usize = 249;
 /// Clients of the consumer protocol name themselves, with a uuid.
 pub const MEMBER_ID_MAX: usize = 8 * 1024;
-/// The members of all groups may take this share of the memory.
-pub const GROUP_MEMORY_SHARE: usize = 8;
-/// One answer that is made of many stored values.
+/// All groups, with their members and offsets, may take this share of the memory.
+pub const GROUP_MEMORY_SHARE: usize = 5;
+/// The records of one commit of offsets.
+pub const COMMIT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Any answer, without the records of a fetch.
 pub const ANSWER_BYTES_MAX: usize = 100 * 1024 * 1024;
-/// Kafka's limit on the length of a topic's name.
-pub const TOPIC_NAME_MAX: usize = 249;
 /// A line of a client's text in a log or an error message.
 pub const LOGGED_TEXT_MAX: usize = 256;
 /// Lines about refused and broken connections.
@@ -127,6 +149,10 @@ const _: () = assert!(REQUEST_BYTES_MAX <= REQUEST_BYTES_CEILING);
 const _: () = assert!(REQUEST_BYTES_CEILING <= 0x1603_0000 && REQUEST_BYTES_CEILING < 0x4745_5420);
 const _: () = assert!(HEADER_BYTES_MAX < READ_CHUNK && READ_CHUNK <= READ_BUFFER_KEPT);
 const _: () = assert!(UNSENT_BYTES_IDLE <= READ_CHUNK && READ_CHUNK < UNSENT_BYTES_MAX);
+const _: () = assert!(2 * LIGHT_BYTES_MAX <= SMALL_BYTES_MAX && SMALL_BYTES_MAX < ORDINARY_BYTES_MAX);
+// An answer has the client's names again, which take three bytes for each that is not UTF-8.
+const _: () =
+    assert!(3 * SMALL_REQUEST_BYTES_MAX < ANSWER_BYTES_MAX && GROUP_RECORD_BYTES_MAX < ANSWER_BYTES_MAX);
 const _: () = assert!(PRODUCE_PARTITIONS_MAX <= REQUEST_ITEMS_MAX);
 const _: () = assert!(REQUEST_ITEMS_MAX <= FETCH_SESSION_PARTITIONS_MAX);
 const _: () = assert!(AUTO_CREATED_TOPICS_MAX < CREATED_PARTITIONS_MAX);

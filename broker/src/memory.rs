@@ -1,16 +1,53 @@
-//! How much memory the process may use: the machine's, or less in a container or a systemd service.
+//! How much memory the process may use: the machine's, or less in a container, a systemd service or under `ulimit -v`. And when what
+//! large requests have freed goes back to the kernel.
 //!
 //! Invariant: each control group above the process can have a limit, and the smallest counts. Read by `config::net` and the
-//! coordinator for their bounds.
+//! coordinators for their bounds.
 
+use rustix::process::{Resource, getrlimit};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// Addresses that glibc reserves for each arena, and the part of a limit on addresses that all arenas may reserve in advance.
+const ARENA_BYTES: usize = 64 << 20;
+const ARENAS_SHARE: usize = 8;
+
+static HAS_FREED: AtomicBool = AtomicBool::new(false);
 
 /// Without any word of the machine.
 const UNKNOWN: usize = 1 << 30;
 
 /// Bytes.
 pub fn memory_bytes() -> usize {
-    memory_of(|path| std::fs::read_to_string(path).unwrap_or_default())
+    let memory = memory_of(|path| std::fs::read_to_string(path).unwrap_or_default());
+    address_space().map_or(memory, |bytes| bytes.min(memory))
+}
+
+fn address_space() -> Option<usize> {
+    getrlimit(Resource::As).current.and_then(|bytes| usize::try_from(bytes).ok())
+}
+
+/// Under a limit on addresses, keeps the allocator from reserving them all. To be called before threads start.
+pub fn fit_allocator() {
+    if let Some(Ok(arenas)) = address_space().map(|bytes| u8::try_from(bytes / ARENAS_SHARE / ARENA_BYTES)) {
+        storage::allocator::limit_arenas(arenas.max(1));
+    }
+}
+
+/// When this is dropped, much memory was freed that no ordinary request will use again.
+pub(crate) struct GiveBack;
+
+impl Drop for GiveBack {
+    fn drop(&mut self) {
+        HAS_FREED.store(true, Relaxed);
+    }
+}
+
+/// Called now and then.
+pub(crate) fn give_back() {
+    if HAS_FREED.swap(false, Relaxed) {
+        tokio::task::spawn_blocking(storage::allocator::give_back);
+    }
 }
 
 /// `read` gives a file's text, empty if there is none.

@@ -145,6 +145,17 @@ pub enum BrokerState {
     Vacant,
 }
 
+impl Resource {
+    /// About what these configs of it take. A group counts for more, because nothing else bounds the number of groups with configs.
+    fn bytes(&self, values: &BTreeMap<String, String>) -> usize {
+        let name = match self {
+            Resource::Group(name) => 1024 + name.len(),
+            Resource::Topic(_) | Resource::Broker(_) => 0,
+        };
+        name + values.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>()
+    }
+}
+
 /// The two configs that decide ISRs and elections; `None` where nobody set one.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Policy {
@@ -407,8 +418,19 @@ impl Image {
         self.sums = Sums::default();
         self.topics.values().for_each(|t| self.sums.add(t));
         self.lake.values().for_each(|t| self.sums.add_table(t));
+        self.sums.config_bytes = self.configs.iter().map(|(resource, values)| resource.bytes(values)).sum();
         self.renew_defaults();
         self
+    }
+
+    /// Replaces the configs of a resource; it may have none.
+    pub(crate) fn set_configs(&mut self, resource: Resource, values: BTreeMap<String, String>) {
+        let before = self.configs.remove(&resource).map_or(0, |before| resource.bytes(&before));
+        self.sums.config_bytes = self.sums.config_bytes.saturating_sub(before);
+        if !values.is_empty() {
+            self.sums.config_bytes += resource.bytes(&values);
+            self.configs.insert(resource, Arc::new(values));
+        }
     }
 
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {

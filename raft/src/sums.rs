@@ -15,6 +15,8 @@ pub struct Sums {
     /// Partitions that move, and topics that are to grow.
     pub moving: usize,
     pub growing: usize,
+    /// About what all configs take in memory.
+    pub config_bytes: usize,
     pub(crate) defaults: Policy,
     /// Replicas of each broker that has some, and how many of them are preferred leaders.
     loads: BTreeMap<BrokerId, (usize, usize)>,

@@ -1,16 +1,32 @@
 //! Incremental fetch sessions (KIP-227): a client names partitions once, later only what changed.
 //!
 //! Invariants: epochs count 1, 2, .. 2^31-1, 1; a full fetch answers every requested partition, an incremental one
-//! only those with news; at most `slots` sessions with `partitions_max` partitions in all exist, the least
+//! only those with news; at most `slots` sessions with `partitions_max` partitions and `bytes_max` bytes in all exist, the least
 //! recently used idle one makes room; whatever the sizes, a partition is found without walking the others; a session
 //! exists only for the principal that made it.
 
+use crate::shares::{Owner, Shares};
 use protocol::ErrorCode;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 
 /// Sessions idle for this long may be evicted by others.
 const EVICT_IDLE_MS: i64 = 120_000;
+
+/// A partition of a session in memory, beside what its key points to.
+const PARTITION_BYTES: usize = 320;
+
+/// How a session names a partition.
+pub trait Key: Clone + Ord {
+    /// Bytes that it keeps alive outside itself.
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+}
+
+fn bytes_of(key: &impl Key) -> usize {
+    PARTITION_BYTES + key.heap_bytes()
+}
 
 /// What the client wants of one partition, and what it was last told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +57,8 @@ pub enum Mode {
 
 #[derive(Debug)]
 struct Session<K> {
-    principal: String,
+    principal: Owner,
+    bytes: usize,
     /// Epoch that the next request must carry.
     next_epoch: i32,
     /// In the order in which they are answered; those with data move to the end.
@@ -60,6 +77,7 @@ pub struct FetchSessions<K> {
     partitions_max: usize,
     /// Partitions of all sessions.
     partitions: usize,
+    shares: Shares,
     sessions: BTreeMap<i32, Session<K>>,
 }
 
@@ -80,10 +98,23 @@ fn after(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }
 
-impl<K: Clone + Ord> Session<K> {
-    fn new(now_ms: i64, principal: String, uses_ids: bool) -> Session<K> {
+impl<K: Key> Session<K> {
+    fn new(now_ms: i64, principal: Owner, uses_ids: bool) -> Session<K> {
         let (order, places) = (BTreeMap::new(), BTreeMap::new());
-        Session { principal, next_epoch: 1, order, places, next_place: 0, last_used_ms: now_ms, uses_ids }
+        Session {
+            principal,
+            bytes: 0,
+            next_epoch: 1,
+            order,
+            places,
+            next_place: 0,
+            last_used_ms: now_ms,
+            uses_ids,
+        }
+    }
+
+    fn is_of(&self, principal: &str) -> bool {
+        self.principal.as_deref() == Some(principal)
     }
 
     /// Adds a partition at the end, or takes over what the client now wants of it.
@@ -93,6 +124,7 @@ impl<K: Clone + Ord> Session<K> {
             *old = Wanted { told_high_watermark: told.0, told_log_start: told.1, ..w };
             return;
         }
+        self.bytes += bytes_of(&key);
         self.places.insert(key.clone(), self.next_place);
         self.order.insert(self.next_place, (key, w));
         self.next_place += 1;
@@ -101,6 +133,7 @@ impl<K: Clone + Ord> Session<K> {
     fn forget(&mut self, key: &K) {
         if let Some(at) = self.places.remove(key) {
             self.order.remove(&at);
+            self.bytes -= bytes_of(key);
         }
     }
 
@@ -114,15 +147,28 @@ impl<K: Clone + Ord> Session<K> {
     }
 }
 
-impl<K: Clone + Ord> FetchSessions<K> {
-    pub fn new(slots: usize, partitions_max: usize) -> FetchSessions<K> {
-        FetchSessions { slots, partitions_max, partitions: 0, sessions: BTreeMap::new() }
+impl<K: Key> FetchSessions<K> {
+    pub fn new(slots: usize, partitions_max: usize, bytes_max: usize) -> FetchSessions<K> {
+        FetchSessions {
+            slots,
+            partitions_max,
+            partitions: 0,
+            shares: Shares::new(bytes_max),
+            sessions: BTreeMap::new(),
+        }
     }
 
-    fn remove(&mut self, id: i32) -> bool {
-        let gone = self.sessions.remove(&id);
-        self.partitions -= gone.as_ref().map_or(0, |s| s.order.len());
-        gone.is_some()
+    /// Ends a session. Its client starts over with a full fetch.
+    pub fn remove(&mut self, id: i32) {
+        if let Some(gone) = self.sessions.remove(&id) {
+            self.partitions -= gone.order.len();
+            self.shares.change(&gone.principal, gone.bytes, 0);
+        }
+    }
+
+    /// Partitions that the next fetch of this session looks at, beside those that it names.
+    pub fn partitions_of(&self, id: i32, principal: &str) -> usize {
+        self.sessions.get(&id).filter(|s| s.is_of(principal)).map_or(0, |s| s.order.len())
     }
 
     pub fn len(&self) -> usize {
@@ -141,21 +187,28 @@ impl<K: Clone + Ord> FetchSessions<K> {
     ) -> Result<(Mode, AllWanted<K>), ErrorCode> {
         if r.epoch == -1 || r.epoch == 0 {
             // A full fetch; an old session of this client ends.
-            if self.sessions.get(&r.id).is_some_and(|s| s.principal == r.principal) {
+            if self.sessions.get(&r.id).is_some_and(|s| s.is_of(r.principal)) {
                 self.remove(r.id);
             }
-            let fits = self.partitions + r.wanted.len() <= self.partitions_max;
-            let free = r.fresh_id > 0 && !self.sessions.contains_key(&r.fresh_id);
-            if r.epoch == -1 || r.wanted.is_empty() || !fits || !free || !self.make_room(now_ms) {
+            if r.epoch == -1
+                || r.wanted.is_empty()
+                || r.fresh_id <= 0
+                || self.sessions.contains_key(&r.fresh_id)
+            {
                 return Ok((Mode::Sessionless, r.wanted));
             }
-            let mut session = Session::new(now_ms, r.principal.to_string(), r.uses_ids);
+            let principal = Some(r.principal.into());
+            if !self.make_room(now_ms, &principal, &r.wanted) {
+                return Ok((Mode::Sessionless, r.wanted));
+            }
+            let mut session = Session::new(now_ms, principal, r.uses_ids);
             r.wanted.iter().for_each(|(k, w)| session.want(k.clone(), *w));
             self.partitions += session.order.len();
+            self.shares.change(&session.principal, 0, session.bytes);
             self.sessions.insert(r.fresh_id, session);
             return Ok((Mode::New(r.fresh_id), r.wanted));
         }
-        let own = self.sessions.get_mut(&r.id).filter(|s| s.principal == r.principal);
+        let own = self.sessions.get_mut(&r.id).filter(|s| s.is_of(r.principal));
         let s = own.ok_or(ErrorCode::FETCH_SESSION_ID_NOT_FOUND)?;
         if s.next_epoch != r.epoch {
             return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
@@ -165,12 +218,14 @@ impl<K: Clone + Ord> FetchSessions<K> {
         }
         s.next_epoch = after(r.epoch);
         s.last_used_ms = now_ms;
-        let before = s.order.len();
+        let (before, bytes) = (s.order.len(), s.bytes);
         r.wanted.into_iter().for_each(|(k, w)| s.want(k, w));
         r.forgotten.iter().for_each(|k| s.forget(k));
         let all: AllWanted<K> = s.order.values().cloned().collect();
         self.partitions = self.partitions + all.len() - before;
-        if self.partitions > self.partitions_max {
+        let fits = s.bytes <= bytes || self.shares.admits(&s.principal, s.bytes - bytes);
+        self.shares.change(&s.principal, bytes, s.bytes);
+        if self.partitions > self.partitions_max || !fits {
             // The client starts over with a full fetch, which then gets no session.
             self.remove(r.id);
             return Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
@@ -178,16 +233,19 @@ impl<K: Clone + Ord> FetchSessions<K> {
         Ok((Mode::Incremental(r.id), all))
     }
 
-    fn make_room(&mut self, now_ms: i64) -> bool {
-        if self.sessions.len() < self.slots {
-            return true;
+    /// Ends sessions that are idle until one more of these partitions fits; false if it does not.
+    fn make_room(&mut self, now_ms: i64, principal: &Owner, wanted: &[(K, Wanted)]) -> bool {
+        let bytes = wanted.iter().map(|(key, _)| bytes_of(key)).sum();
+        while self.sessions.len() >= self.slots
+            || self.partitions + wanted.len() > self.partitions_max
+            || !self.shares.admits(principal, bytes)
+        {
+            match self.sessions.iter().min_by_key(|(_, s)| s.last_used_ms) {
+                Some((id, s)) if now_ms - s.last_used_ms > EVICT_IDLE_MS => self.remove(*id),
+                _ => return false,
+            }
         }
-        let oldest =
-            self.sessions.iter().min_by_key(|(_, s)| s.last_used_ms).map(|(id, s)| (*id, s.last_used_ms));
-        match oldest {
-            Some((id, used)) if now_ms - used > EVICT_IDLE_MS => self.remove(id),
-            _ => false,
-        }
+        true
     }
 
     /// Takes note of what an answer says of a partition. Those with data go to the end of the order.
@@ -204,161 +262,5 @@ impl<K: Clone + Ord> FetchSessions<K> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const W: Wanted = Wanted {
-        fetch_offset: 0,
-        max_bytes: 1,
-        leader_epoch: -1,
-        last_fetched_epoch: -1,
-        log_start_offset: -1,
-        told_high_watermark: -1,
-        told_log_start: -1,
-    };
-
-    fn req(id: i32, epoch: i32, wanted: &[u8], forgotten: &[u8]) -> SessionRequest<'static, u8> {
-        SessionRequest {
-            principal: "User:a",
-            id,
-            epoch,
-            uses_ids: true,
-            wanted: wanted.iter().map(|k| (*k, W)).collect(),
-            forgotten: forgotten.to_vec(),
-            fresh_id: 77,
-        }
-    }
-
-    fn keys(v: &[(u8, Wanted)]) -> Vec<u8> {
-        v.iter().map(|(k, _)| *k).collect()
-    }
-
-    #[test]
-    fn a_session_remembers_adds_forgets_and_rotates() {
-        let mut s = FetchSessions::new(10, 100);
-        let (mode, all) = s.begin(0, req(0, 0, &[1, 2, 3], &[])).unwrap();
-        assert_eq!((mode, keys(&all)), (Mode::New(77), vec![1, 2, 3]));
-        s.told(77, &1, 5, 0, true);
-        let (mode, all) = s.begin(0, req(77, 1, &[4], &[2])).unwrap();
-        assert_eq!((mode, keys(&all)), (Mode::Incremental(77), vec![3, 1, 4]));
-        assert_eq!(all[1].1.told_high_watermark, 5);
-        assert_eq!(s.begin(0, req(77, 1, &[], &[])).unwrap_err(), ErrorCode::INVALID_FETCH_SESSION_EPOCH);
-        assert_eq!(s.begin(0, req(78, 1, &[], &[])).unwrap_err(), ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
-        let named = SessionRequest { uses_ids: false, ..req(77, 2, &[], &[]) };
-        assert_eq!(s.begin(0, named).unwrap_err(), ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
-        assert_eq!(s.begin(0, req(77, -1, &[1], &[])).unwrap().0, Mode::Sessionless);
-        assert!(s.is_empty());
-    }
-
-    #[test]
-    fn a_session_shrinks_while_there_is_data() {
-        let mut s = FetchSessions::new(10, 5);
-        s.begin(0, req(0, 0, &[1, 2, 3, 4, 5], &[])).unwrap();
-        (1..=5).for_each(|k| s.told(77, &k, 9, 4, k % 2 == 1));
-        let (_, all) = s.begin(0, req(77, 1, &[], &[3, 2, 9])).unwrap();
-        assert_eq!(keys(&all), [4, 1, 5]);
-        // An answer that was under way may speak of one that was forgotten meanwhile.
-        s.told(77, &2, 10, 4, true);
-        let other = || SessionRequest { fresh_id: 78, ..req(0, 0, &[1, 2], &[]) };
-        assert_eq!(s.begin(0, other()).unwrap().0, Mode::New(78), "its places are free");
-        let third = SessionRequest { fresh_id: 79, ..req(0, 0, &[1], &[]) };
-        assert_eq!(s.begin(0, third).unwrap().0, Mode::Sessionless, "and no more than these");
-        s.begin(0, req(78, -1, &[], &[])).unwrap();
-        let (_, all) = s.begin(0, req(77, 2, &[2], &[])).unwrap();
-        let told = |(k, w): &(u8, Wanted)| (*k, w.told_high_watermark, w.told_log_start);
-        assert_eq!(all.iter().map(told).collect::<Vec<_>>(), [(4, 9, 4), (1, 9, 4), (5, 9, 4), (2, -1, -1)]);
-    }
-
-    #[test]
-    fn what_is_wanted_changes_and_what_was_told_stays() {
-        let mut s = FetchSessions::new(10, 100);
-        s.begin(0, req(0, 0, &[1, 2], &[])).unwrap();
-        s.told(77, &1, 5, 3, false);
-        let further = Wanted { fetch_offset: 4, max_bytes: 8, ..W };
-        let wanted = [(1, further)].into_iter().collect();
-        let (_, all) = s.begin(0, SessionRequest { wanted, ..req(77, 1, &[], &[]) }).unwrap();
-        assert_eq!(all[0], (1, Wanted { told_high_watermark: 5, told_log_start: 3, ..further }));
-        assert_eq!(all[1], (2, W), "the other is as it was");
-        assert_eq!(s.begin(0, req(77, 2, &[], &[])).unwrap().1, all, "and all is remembered");
-    }
-
-    #[test]
-    fn who_was_idle_for_longest_makes_room_and_nobody_before_his_time() {
-        let mut s = FetchSessions::new(2, 100);
-        let new = |fresh_id| SessionRequest { fresh_id, ..req(0, 0, &[1], &[]) };
-        s.begin(0, new(1)).unwrap();
-        s.begin(10, new(2)).unwrap();
-        s.begin(20, req(1, 1, &[], &[])).unwrap();
-        assert_eq!(s.begin(10 + EVICT_IDLE_MS, new(3)).unwrap().0, Mode::Sessionless);
-        assert_eq!(s.begin(11 + EVICT_IDLE_MS, new(3)).unwrap().0, Mode::New(3));
-        assert_eq!(s.begin(0, req(2, 1, &[], &[])).unwrap_err(), ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
-        assert!(s.begin(0, req(1, 2, &[], &[])).is_ok());
-    }
-
-    #[test]
-    fn nobody_uses_or_ends_the_session_of_another_principal() {
-        let mut s = FetchSessions::new(10, 100);
-        s.begin(0, req(0, 0, &[1], &[])).unwrap();
-        let other = |epoch| SessionRequest { principal: "User:b", ..req(77, epoch, &[], &[]) };
-        assert_eq!(s.begin(0, other(1)).unwrap_err(), ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
-        s.begin(0, other(-1)).unwrap();
-        assert_eq!(s.begin(0, req(77, 1, &[], &[])).unwrap().0, Mode::Incremental(77));
-    }
-
-    #[test]
-    fn slots_are_bounded() {
-        let mut s = FetchSessions::new(1, 100);
-        s.begin(0, req(0, 0, &[1], &[])).unwrap();
-        let other = SessionRequest { fresh_id: 78, ..req(0, 0, &[1], &[]) };
-        assert_eq!(s.begin(1000, other).unwrap().0, Mode::Sessionless);
-        let other = SessionRequest { fresh_id: 78, ..req(0, 0, &[1], &[]) };
-        assert_eq!(s.begin(EVICT_IDLE_MS + 1, other).unwrap().0, Mode::New(78));
-        assert_eq!((after(i32::MAX), after(1)), (1, 2));
-    }
-
-    #[test]
-    fn partitions_are_bounded_over_all_sessions() {
-        let mut s = FetchSessions::new(10, 4);
-        s.begin(0, req(0, 0, &[1, 2], &[])).unwrap();
-        let other = |wanted: &[u8]| SessionRequest { fresh_id: 78, ..req(0, 0, wanted, &[]) };
-        assert_eq!(s.begin(0, other(&[1, 2, 3])).unwrap().0, Mode::Sessionless);
-        assert_eq!(s.begin(0, other(&[1, 2])).unwrap().0, Mode::New(78));
-        assert_eq!(s.begin(0, req(78, 1, &[1], &[2])).unwrap().0, Mode::Incremental(78));
-        assert_eq!(s.begin(0, req(77, 1, &[3], &[])).unwrap().0, Mode::Incremental(77));
-        assert_eq!(s.begin(0, req(77, 2, &[4], &[])).unwrap_err(), ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
-        assert_eq!((s.len(), s.partitions), (1, 1), "the greedy one is gone");
-    }
-
-    #[test]
-    fn an_id_that_is_taken_is_not_given_again() {
-        let mut s = FetchSessions::new(10, 100);
-        s.begin(0, req(0, 0, &[1], &[])).unwrap();
-        assert_eq!(s.begin(0, req(0, 0, &[2], &[])).unwrap().0, Mode::Sessionless);
-        assert_eq!(
-            keys(&s.begin(0, req(77, 1, &[], &[])).unwrap().1),
-            [1],
-            "the first one's session is whole"
-        );
-    }
-
-    #[test]
-    fn large_sessions_take_no_time() {
-        // Each of the steps walked over all partitions would be 10^10 comparisons.
-        let n = 100_000u32;
-        let wanted: Vec<(u32, Wanted)> = (0..n).map(|k| (k, W)).collect();
-        let request = |id, epoch, forgotten| SessionRequest {
-            principal: "User:a",
-            id,
-            epoch,
-            uses_ids: true,
-            wanted: wanted.clone().into(),
-            forgotten,
-            fresh_id: 77,
-        };
-        let mut s = FetchSessions::new(1, 200_000);
-        s.begin(0, request(0, 0, Vec::new())).unwrap();
-        (0..n).for_each(|k| s.told(77, &k, 1, 0, true));
-        let (_, all) = s.begin(0, request(77, 1, (1..n).collect())).unwrap();
-        assert_eq!(all.len(), 1);
-    }
-}
+#[path = "fetch_session_test.rs"]
+mod tests;

@@ -17,6 +17,15 @@ use storage::wrong::{self, Rule};
 
 /// Batches remembered for each producer, as Kafka does.
 const REMEMBERED: usize = 5;
+/// About what a partition holds of one producer in memory.
+pub const PRODUCER_BYTES: usize = 320;
+/// So many producers can always write to a partition.
+const CROWDED_MIN: usize = 4;
+
+/// How many producers each of a broker's partitions may have, if all together have `count` and there is memory for `most`.
+pub fn crowded_max(count: usize, most: usize, partitions: usize) -> Option<usize> {
+    (count > most).then(|| (most / partitions.max(1)).clamp(CROWDED_MIN, PRODUCERS_MAX))
+}
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Remembered {
@@ -168,6 +177,8 @@ pub struct Producers {
     by_id: BTreeMap<i64, Producer>,
     /// Open transactions: first offset -> producer.
     open: BTreeMap<i64, i64>,
+    /// A lower bound than `PRODUCERS_MAX`: see `crowded_max`.
+    pub crowded_max: Option<usize>,
 }
 
 impl Producers {
@@ -178,7 +189,7 @@ impl Producers {
         }
         let Some(p) = self.by_id.get(&h.producer_id) else {
             // Forgetting one that may yet repeat a batch would store it twice.
-            if self.by_id.len() >= PRODUCERS_MAX {
+            if self.by_id.len() >= self.crowded_max.unwrap_or(PRODUCERS_MAX) {
                 return Err(SequenceError::TooMany(self.by_id.len()));
             }
             let starts_anywhere = !h.is_transactional() || origin != Origin::Client { moves_epoch: true };
@@ -244,7 +255,7 @@ impl Producers {
     /// open in it, because this log's marker for one may never be committed.
     pub fn before(&self, start: i64) -> Producers {
         let by_id = self.by_id.iter().map(|(id, p)| (*id, p.before(start))).collect();
-        Producers { by_id, open: BTreeMap::new() }
+        Producers { by_id, ..Producers::default() }
     }
 
     /// Offset of the oldest open transaction.

@@ -112,6 +112,7 @@ fn serve(args: &Args) -> Result<(), String> {
     }
     // Before the config, whose bounds on connections follow from it.
     limits::raise_files_max();
+    lipno_broker::memory::fit_allocator();
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|e| e.to_string())?;

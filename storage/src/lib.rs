@@ -4,6 +4,7 @@
 //! `log` is a partition's log, `clean` compacts it; `dir` a folder of logs with its lock, checkpoint and flusher; `machine` holds the
 //! decisions (when to roll, what to delete or compact) as pure functions. Formats are drawn in docs/FORMATS.md.
 
+pub mod allocator;
 pub mod checkpoint;
 pub mod clean;
 pub mod cuts;

@@ -101,3 +101,38 @@ fn a_follower_serves_and_a_leader_names_it_only_to_who_may_read() {
     b.insist(&[1], |c| c.delete_acls(&reading));
     [1, 2].into_iter().for_each(|id| gets(id, (ErrorCode::TOPIC_AUTHORIZATION_FAILED, -1, false)));
 }
+
+#[test]
+fn refused_requests_do_not_write_the_raft_log() {
+    use protocol::message::k20_delete_topics::request::{DeleteTopicState, DeleteTopicsRequest};
+    use protocol::message::k37_create_partitions::request::{CreatePartitionsRequest, CreatePartitionsTopic};
+    use protocol::message::k44_incremental_alter_configs::IncrementalAlterConfigsRequest;
+    let mut b = Brokers::planned(3, &[]);
+    b.heal();
+    b.insist(&ALL, |c| c.set_user("nobody", &password_of("nobody")));
+    let entries = || {
+        let log = std::fs::read(b.cluster[1].spec.data.join("raft/log")).unwrap();
+        String::from_utf8_lossy(&log).matches(r#""Many":[]"#).count()
+    };
+    let (mut nobody, before) = (b.login(1, "nobody"), entries());
+    let by_id = vec![DeleteTopicState { name: None, topic_id: protocol::Uuid([7; 16]) }];
+    let more = vec![CreatePartitionsTopic { name: "t".into(), count: 2, assignments: None }];
+    let resources = vec![requests::alter("t", "retention.ms", 0, Some("1"))];
+    for _ in 0..30 {
+        assert_eq!(
+            nobody.create_topic("t", 1, &[]).unwrap_err().code(),
+            Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+        );
+        assert_eq!(nobody.delete_topic("t").unwrap_err().code(), Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+        nobody.ask(&DeleteTopicsRequest { topics: by_id.clone(), ..Default::default() }).unwrap();
+        nobody.ask(&CreatePartitionsRequest { topics: more.clone(), ..Default::default() }).unwrap();
+        nobody
+            .ask(&IncrementalAlterConfigsRequest { resources: resources.clone(), ..Default::default() })
+            .unwrap();
+    }
+    // The brokers write a few such entries by themselves.
+    let refused = entries();
+    assert!(refused < before + 30, "{before}, then {refused}");
+    b.login(1, "admin").create_topic("t", 1, &[]).unwrap();
+    assert!(entries() > refused, "a request that is allowed does catch up");
+}

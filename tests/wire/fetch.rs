@@ -228,13 +228,13 @@ fn sessions_and_their_partitions_are_bounded() {
 fn fetches_of_very_many_partitions() {
     let case = Case::new(&[]);
     let mut c = filled(&case);
-    // 100,000 entries for the same partition, then a session of as many that are not there.
+    // 100,000 entries for the same partition, then as many that are not there.
     let mut q = Request { max_wait_ms: 0, ..fetch("t", 0) };
     let entry = q.topics[0].partitions[0].clone();
     q.topics[0].partitions = vec![entry.clone(); 100_000];
     memory::within_mib(120, || {
         let f: FetchResponse = c.call(1, 12, &q);
-        assert_eq!(f.responses[0].partitions.len(), 100_000);
+        assert_eq!(f.responses[0].partitions.len(), 1, "each partition is answered once");
         let bytes: usize = f.responses[0].partitions.iter().map(|p| p.records.as_ref().unwrap().len()).sum();
         assert!(bytes <= 2 << 20, "{bytes} bytes for a limit of 1 MiB");
     });
@@ -246,10 +246,16 @@ fn fetches_of_very_many_partitions() {
         let f: FetchResponse = c.call(1, 12, &q);
         f.session_id
     });
-    assert!(id > 0 && peak < 200 << 20, "{peak}");
+    assert!(id == 0 && peak < 200 << 20, "no session is much larger than the cluster: {id}, {peak}");
+    let many = q.topics[0].partitions.split_off(1_000);
+    let open = |c: &mut Client| c.call::<_, FetchResponse>(1, 12, &q).session_id;
+    let (id, grows) = (open(&mut c), open(&mut c));
+    let mut more = Request { session_id: grows, session_epoch: 1, ..q.clone() };
+    more.topics[0].partitions = many;
+    assert_eq!(c.call::<_, FetchResponse>(1, 12, &more).error_code, 70, "nor does one grow to that");
     q.session_id = id;
     q.session_epoch = 1;
-    q.topics[0].partitions.truncate(90_000);
+    q.topics[0].partitions = more.topics.remove(0).partitions;
     let all = (1..=100_000).collect();
     q.forgotten_topics_data =
         vec![ForgottenTopic { topic: "t".into(), partitions: all, ..Default::default() }];

@@ -142,9 +142,9 @@ fn above_its_memory_the_broker_reads_one_request_at_a_time() {
     let mut c = Client::connect(case.address());
     requests::make_topic(&mut c, "t", 1);
     drop(c);
-    // 6 MB in all, of which about one is read.
+    // 6 MB in all. The client's share is less than one frame, and of the others only the first bytes are read.
     let mut all = unfinished(&case, 20, 300_000);
-    until("the bound is reached", || case.server.net.memory.is_over());
+    until("the bound is reached", || case.server.net.memory.has_waiting());
     std::thread::sleep(std::time::Duration::from_millis(100));
     let used = case.server.net.memory.used();
     assert!(used < 3_000_000, "{used} bytes are held above a bound of 1,000,000");
@@ -166,9 +166,8 @@ fn who_holds_memory_and_does_not_go_on_is_cut_off() {
     drop(c);
     // All begun, none completed: without the time bound nobody could ever read again.
     let all = unfinished(&case, 20, 300_000);
-    until("the bound is reached", || case.server.net.memory.is_over());
-    until("there is room again", || !case.server.net.memory.is_over());
-    // Those that waited for their turn would take the room again.
+    until("the bound is reached", || case.server.net.memory.has_waiting());
+    until("all had their turn", || !case.server.net.memory.has_waiting());
     drop(all);
     until("nobody holds any", || case.server.net.memory.used() == 0);
     let mut c = Client::connect(case.address());
@@ -194,14 +193,14 @@ fn with_little_memory(set: &[(&str, &str)], case: impl FnOnce(&Server)) {
     assert_no_panics();
 }
 
-/// A consumer whose fetch holds all memory until a record comes; `behind` is sent with it.
+/// A consumer whose fetch holds memory until a record comes; `behind` is sent with it.
 fn parked_above_the_bound(server: &Server, behind: &[u8]) -> Client {
     let mut c = Client::connect(server.address);
     let q = FetchRequest { max_wait_ms: 600_000, ..requests::fetch("t", 0) };
     let mut bytes = framed(&encode(1, 12, 7, Some("c".repeat(500).as_str()), &q));
     bytes.extend_from_slice(behind);
     c.send(&bytes);
-    until("the bound is reached", || server.net.memory.is_over());
+    until("it is parked", || server.net.memory.used() > 0);
     c
 }
 
@@ -229,6 +228,23 @@ fn above_the_bound_the_request_that_others_wait_for_is_read() {
 }
 
 #[test]
+fn a_large_fetch_that_waits_is_answered_when_others_need_its_memory() {
+    with_little_memory(&[], |server| {
+        let mut consumer = Client::connect(server.address);
+        requests::make_topic(&mut consumer, "wide", 2_000);
+        let from = vec![("wide".to_string(), (0..2_000).map(|p| (p, 0)).collect())];
+        consumer.send_request(1, 12, &lipno_tests::client::fetch_request(600_000, 1 << 20, from));
+        let parked = lipno_broker::limits::SMALL_BYTES_MAX..rules::request_memory::ORDINARY_BYTES_MAX;
+        until("it is parked", || parked.contains(&server.net.memory.used()));
+        let mut c = Client::connect(server.address);
+        c.send(&large_produce());
+        assert_stored(&mut c);
+        let answer: FetchResponse = consumer.read_answer(1, 12).expect("the consumer is not cut off");
+        assert_eq!(answer.responses[0].partitions.len(), 2_000);
+    });
+}
+
+#[test]
 fn above_the_bound_a_client_that_leaves_frees_its_memory() {
     with_little_memory(&[], |server| {
         assert!(parked_above_the_bound(server, &[]).drain_after_end().is_empty());
@@ -239,17 +255,18 @@ fn above_the_bound_a_client_that_leaves_frees_its_memory() {
 fn above_the_bound_only_the_silent_are_cut_off() {
     with_little_memory(&[("socket.request.timeout.ms", "1000")], |server| {
         // As if another client took long over its frame.
-        assert!(server.net.memory.take_turn());
+        let turn = server.net.memory.account("127.0.0.1".into()).ask(100_000, &Default::default());
+        assert!(turn.is_granted());
         let frame = large_produce();
         let mut waiting = Client::connect(server.address);
         waiting.send(&frame[..10]);
-        until("the bound is reached", || server.net.memory.is_over());
+        until("the bound is reached", || server.net.memory.has_waiting());
         waiting.send(&frame[10..]);
         assert!(hello(&mut Client::connect(server.address)).is_some(), "a small request needs no turn");
         let mut silent = Client::connect(server.address);
         silent.send(&frame[..4]);
         silent.assert_closed("a frame that does not get further");
-        server.net.memory.end_turn();
+        drop(turn);
         assert_stored(&mut waiting);
     });
 }

@@ -447,8 +447,8 @@ static GENERAL: &[Definition] = &[
         "queued.max.request.bytes",
         "-1",
         MinusOneOr(1024, MAX),
-        "Memory for requests that are being read or handled. When it is full, large ones are read one \
-         at a time; at a quarter more (32 MiB at least), no new ones. -1: a quarter of the memory.",
+        "Memory for large requests and answers. A principal, or an address without one, gets half of it; \
+         its further large requests wait. Small ones never do. -1: a quarter of the memory.",
     ),
     flag(
         "raise.replication",

@@ -32,6 +32,8 @@ pub type Caller<A> = oneshot::Sender<Result<A, ErrorCode>>;
 
 struct Call<Q, A> {
     request: Q,
+    /// Bytes that the reply may take.
+    room: usize,
     reply: Caller<A>,
 }
 
@@ -62,9 +64,14 @@ impl<Q, A> Handle<Q, A> {
     /// Asks and waits, also while the partition loads. Clients try again on each error, and none of them says whether the
     /// request took effect.
     pub async fn ask(&self, request: Q) -> Result<A, ErrorCode> {
+        self.ask_within(request, usize::MAX).await
+    }
+
+    /// The same for a question whose reply may take `room` bytes. If it would take more, the error is `room::NO_ROOM`.
+    pub async fn ask_within(&self, request: Q, room: usize) -> Result<A, ErrorCode> {
         let (reply, answer) = oneshot::channel();
         let gone = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-        self.calls.send(Call { request, reply }).await.map_err(|_| gone)?;
+        self.calls.send(Call { request, room, reply }).await.map_err(|_| gone)?;
         answer.await.unwrap_or(Err(gone))
     }
 

@@ -25,6 +25,9 @@ pub trait Twin<Q, A>:
     /// Reads a partition. This blocks.
     fn read(replica: &Replica, epoch: i32) -> Result<(i64, Self::Records), Unread>;
 
+    /// About the bytes that the reply to a request would take.
+    fn reply_bytes(&self, request: &Q) -> usize;
+
     /// Whether a request does harm once its client has gone away.
     fn needs_client(_request: &Q) -> bool {
         false
@@ -76,7 +79,12 @@ pub async fn run<M: Twin<Q, A>, Q: Send + 'static, A: Send + 'static>(
             call = inbox.calls.recv() => {
                 let Some(call) = call else { return };
                 turn.heard();
-                Event::Request(call.request, call.reply)
+                if call.room < usize::MAX && seat.machine().reply_bytes(&call.request) > call.room {
+                    drop(call.reply.send(Err(crate::room::NO_ROOM)));
+                    Event::Image
+                } else {
+                    Event::Request(call.request, call.reply)
+                }
             }
             Ok(()) = images.changed() => Event::Image,
         };

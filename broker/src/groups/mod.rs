@@ -7,6 +7,7 @@ mod forward;
 use crate::broker::Broker;
 use crate::coordinator_log::{self, Caller, Handle, Twin, mismatch};
 use crate::limits;
+use crate::metrics::Full;
 use crate::replicas::Replica;
 pub use forward::commit_anywhere;
 use protocol::ErrorCode;
@@ -35,9 +36,13 @@ impl Twin<Request, Reply> for Machine {
         replica::load::groups(replica, epoch)
     }
 
+    fn reply_bytes(&self, request: &Request) -> usize {
+        Coordinator::reply_bytes(self, request)
+    }
+
     /// Its group would wait for a member that nobody is.
     fn needs_client(request: &Request) -> bool {
-        matches!(request, Request::Join { .. })
+        matches!(request.bare(), Request::Join { .. })
     }
 }
 
@@ -53,8 +58,17 @@ impl Groups {
 
 /// Asks about one group. The offsets topic is made first if there is none: until then nobody is the group's coordinator.
 pub async fn ask(broker: &Broker, request: Request) -> Result<Reply, ErrorCode> {
+    ask_within(broker, request, usize::MAX).await
+}
+
+/// As `ask`, for a question whose reply may take `room` bytes.
+pub async fn ask_within(broker: &Broker, request: Request, room: usize) -> Result<Reply, ErrorCode> {
     broker.offsets_topic().await?;
-    broker.groups.ask(request).await
+    let reply = broker.groups.ask_within(request, room).await?;
+    if reply.is_full() {
+        Full::Groups.counter().increment(1);
+    }
+    Ok(reply)
 }
 
 /// As `ask`, for a request whose answer is one code.

@@ -4,18 +4,21 @@
 //! answer and an error closes the connection. The first batch of a transaction in a partition waits until the
 //! transaction coordinator has been asked (`transactional`). Differs: compressed batches are checked by header and
 //! CRC unless `produce.validate=full`; a durable topic's acks=all waits for a sync on every in-sync replica.
+//! A request whose batches decompress to much is finished by a worker.
 //! A batch that waits when its broker stops leading gets NOT_LEADER_OR_FOLLOWER, as in Kafka, and may be stored or not.
 
+use super::early_batches::EarlyBatches;
 use super::error_of::of_log;
 use super::leader_hint::{Hints, awaits_news};
+use super::pending_produce::{Appending, PendingProduce, WAITING, fill, part_number, refuse};
 use super::stored_batch;
 use super::transactional::{self, Check};
 use crate::broker::Broker;
 use crate::config::TopicConfig;
-use crate::dispatch::{Head, Step, check_items};
+use crate::dispatch::{Head, Step};
 use crate::flow;
 use crate::limits;
-use crate::metrics;
+use crate::metrics::{self, Full};
 use crate::net::connection::Peer;
 use crate::net::out::{Out, Slices};
 use crate::replicas::Replica;
@@ -28,13 +31,13 @@ use protocol::message::k00_produce::response::{
 };
 use protocol::message::k00_produce::{ProduceRequest, ProduceResponse};
 use protocol::primitive::Reader;
-use protocol::records::{Invalid, Limits, validate};
-use protocol::{ErrorCode, Message, Str, Uuid};
+use protocol::records::codec::DECOMPRESSED_MAX;
+use protocol::records::validate::{self, Effort, FAULTS_MAX};
+use protocol::records::{BatchHeader, Invalid, Limits};
+use protocol::{ErrorCode, Str, Uuid};
 use replica::partition::Produced;
-use replica::partition::wake::AckToken;
+use replica::partition::wake::{AckToken, Mailbox};
 use rules::clock::Now;
-use rules::error_of::of_refuse;
-use rules::partition::Ack;
 use rules::producer::Origin;
 use rules::transaction::verify::Generation;
 use smallvec::SmallVec;
@@ -43,107 +46,11 @@ use std::sync::Arc;
 /// A topic of a request, or why the client cannot write it.
 type Found = Result<Arc<TopicEntry>, ErrorCode>;
 
-/// A produce request that waits for acks.
-pub struct PendingProduce {
-    head: Head,
-    response: ProduceResponse,
-    waiting: u32,
-    /// Some part was refused.
-    failed: bool,
-    deadline_ms: i64,
-}
-
-impl PendingProduce {
-    pub fn is_done(&self) -> bool {
-        self.waiting == 0
-    }
-
-    pub fn deadline_ms(&self) -> i64 {
-        self.deadline_ms
-    }
-
-    fn part(&mut self, part: u32) -> Option<&mut PartitionProduceResponse> {
-        let mut left = part as usize;
-        for t in &mut self.response.responses {
-            if left < t.partition_responses.len() {
-                return t.partition_responses.get_mut(left);
-            }
-            left -= t.partition_responses.len();
-        }
-        None
-    }
-
-    /// Part `part` has its outcome.
-    pub fn ack(&mut self, part: u32, ack: Ack) {
-        if let Some(p) = self.part(part)
-            && p.error_code == WAITING
-        {
-            fill(p, ack);
-            self.failed |= !matches!(ack, Ack::Stored { .. });
-            self.waiting = self.waiting.saturating_sub(1);
-        }
-    }
-
-    /// After the request's timeout the rest answers 7: the data is in the log, its fate is open.
-    pub fn expire(&mut self, now_ms: i64) {
-        if now_ms < self.deadline_ms || self.waiting == 0 {
-            return;
-        }
-        for p in self.response.responses.iter_mut().flat_map(|t| t.partition_responses.iter_mut()) {
-            if p.error_code == WAITING {
-                p.error_code = ErrorCode::REQUEST_TIMED_OUT.0;
-                p.base_offset = -1;
-            }
-        }
-        self.waiting = 0;
-    }
-
-    pub fn write(mut self: Box<Self>, broker: &Broker, out: &mut Out) {
-        if self.failed {
-            name_leaders(broker, &self.head, &mut self.response);
-        }
-        self.head.started.done(broker);
-        let header = self.head.header_version();
-        out.push(self.head.correlation, header, &self.response, self.head.version, &mut Slices::new());
-    }
-}
-
-/// Not a code of Kafka's: marks a part of the answer that still waits.
-const WAITING: i16 = i16::MIN;
-
-fn fill(p: &mut PartitionProduceResponse, ack: Ack) {
-    match ack {
-        Ack::Stored { base_offset } => {
-            p.error_code = 0;
-            p.base_offset = base_offset;
-        }
-        Ack::Refused(r) => {
-            let log_start = p.log_start_offset;
-            refuse(p, of_refuse(&r), &r.to_string());
-            p.log_start_offset = log_start;
-        }
-        Ack::Moved => refuse(
-            p,
-            ErrorCode::NOT_LEADER_OR_FOLLOWER,
-            "the leader changed; whether the batch is stored is unknown",
-        ),
-        Ack::Lost => refuse(
-            p,
-            ErrorCode::KAFKA_STORAGE_ERROR,
-            "the log dir failed; whether the batch is stored is unknown",
-        ),
-    }
-}
-
-fn refuse(p: &mut PartitionProduceResponse, code: ErrorCode, why: &str) {
-    p.error_code = code.0;
-    p.base_offset = -1;
-    p.log_start_offset = -1;
-    p.error_message = Some(Str::from(why));
-}
-
 /// Names the records that a batch is refused for (KIP-467): clients send the others again.
-fn refuse_invalid(a: &mut PartitionProduceResponse, e: &Invalid) {
+fn refuse_invalid(a: &mut PartitionProduceResponse, e: &Invalid) -> Result<(), Postponed> {
+    if *e == Invalid::Effort {
+        return Err(Postponed);
+    }
     refuse(a, of_invalid(e), &e.to_string());
     let blame = |batch_index, why| BatchIndexAndErrorMessage {
         batch_index,
@@ -156,6 +63,7 @@ fn refuse_invalid(a: &mut PartitionProduceResponse, e: &Invalid) {
         }
         _ => {}
     }
+    Ok(())
 }
 
 fn of_invalid(e: &Invalid) -> ErrorCode {
@@ -188,7 +96,7 @@ pub(super) fn topic_of(
 
 /// Adds the leader to each partition that this broker does not lead. Versions before 10 have no place for it.
 #[cold]
-fn name_leaders(broker: &Broker, head: &Head, response: &mut ProduceResponse) {
+pub(super) fn name_leaders(broker: &Broker, head: &Head, response: &mut ProduceResponse) {
     let mut hints = Hints::new(broker);
     for t in &mut response.responses {
         let Ok(topic) = find(head.access(broker).quiet(), head.version, &t.name, t.topic_id) else {
@@ -222,7 +130,7 @@ fn all_ready(broker: &Broker, peer: &Peer, r: &ProduceRequest, topics: &[Found])
 
 struct Request<'a> {
     broker: &'a Broker,
-    peer: &'a Peer,
+    mailbox: &'a Arc<Mailbox>,
     number: u64,
     version: i16,
     acks: i16,
@@ -230,61 +138,94 @@ struct Request<'a> {
     origin: Origin,
 }
 
-/// What became of a request's batches.
-struct Done {
-    response: ProduceResponse,
+/// Enough to check, decompress and compress again the largest batch.
+const EFFORT_OF_ONE: Effort = Effort(3 * DECOMPRESSED_MAX);
+
+/// The batch was neither appended nor refused, because it takes more effort than is left.
+struct Postponed;
+
+/// What became of a request's batches so far.
+#[derive(Default)]
+pub(super) struct Done {
+    pub response: ProduceResponse,
+    /// Of the topic that is not finished.
+    parts: Vec<PartitionProduceResponse>,
     /// Parts whose answer waits for its ack.
-    waiting: u32,
+    pub waiting: u32,
     /// Some part was refused.
-    failed: bool,
+    pub failed: bool,
+    /// Records that the answer names as refused.
+    pub faults: usize,
+}
+
+impl Done {
+    /// An answer names so many records, and beyond that one of each batch.
+    #[cold]
+    fn refused(&mut self, a: &mut PartitionProduceResponse) {
+        self.failed = true;
+        a.record_errors.truncate(FAULTS_MAX.saturating_sub(self.faults).max(1));
+        a.record_errors.shrink_to_fit();
+        self.faults += a.record_errors.len();
+        if a.error_code == ErrorCode::POLICY_VIOLATION.0 {
+            Full::Producers.counter().increment(1);
+        }
+    }
 }
 
 impl Request<'_> {
-    /// Every batch in the order of the request.
-    fn append_all(&self, request: &ProduceRequest, topics: &[Found]) -> Done {
-        let mut response = ProduceResponse {
-            responses: Vec::with_capacity(request.topic_data.len()),
-            ..ProduceResponse::default()
-        };
-        let mut part = 0;
-        let mut waiting = 0;
-        let mut failed = false;
-        let mut early = self.peer.early.borrow_mut();
-        for (t, topic) in request.topic_data.iter().zip(topics) {
+    /// Every batch that is not done yet, in the order of the request.
+    #[inline]
+    fn append_all(
+        &self,
+        (request, topics): (&ProduceRequest, &[Found]),
+        done: &mut Done,
+        early: &mut EarlyBatches,
+        effort: &mut Effort,
+    ) -> Result<(), Postponed> {
+        let mut at = done.response.responses.len();
+        while let (Some(t), Some(topic)) = (request.topic_data.get(at), topics.get(at)) {
             if !early.is_empty()
                 && let Ok(topic) = topic
             {
                 early.tell(self.broker.clock.now(), topic);
             }
-            let mut parts = Vec::with_capacity(t.partition_data.len());
-            for p in &t.partition_data {
+            let mut parts = match done.parts.is_empty() {
+                true => Vec::with_capacity(t.partition_data.len()),
+                false => std::mem::take(&mut done.parts),
+            };
+            while let Some(p) = t.partition_data.get(parts.len()) {
                 let mut a =
                     PartitionProduceResponse { index: p.index, base_offset: -1, ..Default::default() };
                 match topic {
                     Err(e) => a.error_code = e.0,
                     Ok(topic) => {
-                        waiting += u32::from(self.append(topic, p, part, &mut a));
+                        let Ok(waits) = self.append(topic, p, part_number(at, parts.len()), &mut a, effort)
+                        else {
+                            done.parts = parts;
+                            return Err(Postponed);
+                        };
+                        done.waiting += u32::from(waits);
                         if matches!(a.error_code, 0 | WAITING) {
                             a.log_start_offset = topic.local(p.index).map_or(-1, |r| r.ends().log_start);
                         }
                     }
                 }
                 if !matches!(a.error_code, 0 | WAITING) {
-                    failed = true;
+                    done.refused(&mut a);
                     if !topic.as_ref().is_ok_and(|t| t.has(p.index)) && !self.broker.metadata.is_alone() {
                         early.note(self.broker.clock.now(), t, p);
                     }
                 }
-                part += 1;
                 parts.push(a);
             }
-            response.responses.push(TopicProduceResponse {
+            done.response.responses.push(TopicProduceResponse {
                 name: t.name.clone(),
                 topic_id: t.topic_id,
                 partition_responses: parts,
             });
+            at += 1;
         }
-        Done { response, waiting, failed }
+        Ok(())
     }
 
     /// What a batch of the topic must keep to.
@@ -309,44 +250,44 @@ impl Request<'_> {
         p: &PartitionProduceData,
         part: u32,
         a: &mut PartitionProduceResponse,
-    ) -> bool {
+        effort: &mut Effort,
+    ) -> Result<bool, Postponed> {
         if !matches!(self.acks, -1..=1) {
             refuse(a, ErrorCode::INVALID_REQUIRED_ACKS, "acks must be -1, 0 or 1");
-            return false;
+            return Ok(false);
         }
         if is_internal(&topic.name) && !self.from_admin && topic.has(p.index) {
             refuse(a, ErrorCode::INVALID_TOPIC_EXCEPTION, "clients may not write to internal topics");
-            return false;
+            return Ok(false);
         }
         // A follower gets the batch, too: it must know what it refused, should it lead when the next one comes.
         let replica = match topic.replica(p.index) {
             Ok(replica) => replica,
             Err(code) => {
                 a.error_code = code.0;
-                return false;
+                return Ok(false);
             }
         };
         let config = topic.config.load();
         let now = self.broker.clock.now();
         let records = p.records.as_ref().map(|r| r.bytes()).unwrap_or_default();
         let bounds = self.bounds(&config, now);
-        let h = match validate::validate(&records, &bounds) {
+        let h = match validate::validate_within(&records, &bounds, effort) {
             Ok(h) => h,
             Err(e) => {
-                refuse_invalid(a, &e);
+                refuse_invalid(a, &e)?;
                 if matches!(e, Invalid::Control | Invalid::Producer) {
                     a.log_start_offset = replica.ends().log_start;
                 }
-                return false;
+                return Ok(false);
             }
         };
         flow!("produce.5");
-        if !config.log_append_time
-            && h.max_timestamp > now.wall_ms.saturating_add(config.timestamp_after_max_ms)
-        {
+        let newest_ms = now.wall_ms.saturating_add(config.timestamp_after_max_ms);
+        if !config.log_append_time && h.max_timestamp > newest_ms {
             // The header says that one is too new, not which.
-            let newest_ms = now.wall_ms.saturating_add(config.timestamp_after_max_ms);
-            refuse_invalid(a, &Invalid::Records(validate::too_new(&records, &h, newest_ms)));
+            let faults = validate::too_new(&records, &h, newest_ms, effort).map_err(|_| Postponed)?;
+            refuse_invalid(a, &Invalid::Records(faults))?;
             let why = format!(
                 "timestamp {} lies more than message.timestamp.after.max.ms={} ahead of the broker's clock",
                 h.max_timestamp, config.timestamp_after_max_ms
@@ -354,24 +295,21 @@ impl Request<'_> {
             a.error_code = ErrorCode::INVALID_TIMESTAMP.0;
             a.error_message = Some(Str::from(why));
             a.log_start_offset = replica.ends().log_start;
-            return false;
+            return Ok(false);
         }
-        let waiting = match stored_batch::form(&config, now.wall_ms, &h, &records) {
+        let waiting = match stored_batch::form(&config, now.wall_ms, &h, &records, effort) {
             Ok(None) => self.append_valid(now, replica, &records, &h, part, a),
             Ok(Some((h, stored))) => {
                 a.log_append_time_ms = if config.log_append_time { now.wall_ms } else { -1 };
                 self.append_valid(now, replica, &stored, &h, part, a)
             }
-            Err(e) => {
-                refuse_invalid(a, &e);
-                false
-            }
+            Err(e) => refuse_invalid(a, &e).map(|()| false)?,
         };
         if a.error_code == 0 || waiting {
             metrics::add(&topic.counters.bytes_in, records.len() as u64);
             metrics::add(&topic.counters.records_in, h.records_count as u64);
         }
-        waiting
+        Ok(waiting)
     }
 
     fn append_valid(
@@ -379,12 +317,11 @@ impl Request<'_> {
         now: Now,
         replica: &Arc<Replica>,
         records: &[u8],
-        h: &protocol::records::BatchHeader,
+        h: &BatchHeader,
         part: u32,
         a: &mut PartitionProduceResponse,
     ) -> bool {
-        let token =
-            || AckToken::Connection { mailbox: self.peer.mailbox.clone(), request: self.number, part };
+        let token = || AckToken::Connection { mailbox: self.mailbox.clone(), request: self.number, part };
         flow!("produce.6");
         match replica.produce(now, records, h, self.origin, self.acks == -1, token) {
             Ok(Produced::Now(ack)) => {
@@ -440,20 +377,19 @@ fn refuse_all(
         responses: request.topic_data.iter().map(topic).collect(),
         ..ProduceResponse::default()
     };
-    Ok(Step::Ready(head.answer(&response)))
+    Ok(Step::Ready(head.answer(&response, Slices::new())))
 }
 
 pub fn handle(
     broker: &Arc<Broker>,
     peer: &Peer,
     number: u64,
-    head: &Head,
+    head: &mut Head,
     r: &mut Reader<'_>,
     out: Option<&mut Out>,
 ) -> Result<Step, String> {
-    let request = ProduceRequest::decode(r, head.version).map_err(|e| format!("Produce: {e}"))?;
-    let partitions = request.topic_data.iter().map(|t| 1 + t.partition_data.len()).sum();
-    check_items(&head.api, partitions, limits::PRODUCE_PARTITIONS_MAX)?;
+    let request: ProduceRequest = head.decode(r)?;
+    let head = &*head;
     flow!("produce.3");
     let mut topics: SmallVec<[Found; 8]> = SmallVec::new();
     for t in &request.topic_data {
@@ -471,34 +407,69 @@ pub fn handle(
             return refuse_all(broker, head, &request, code);
         }
     }
-    let ctx = Request { broker, peer, number, version: head.version, acks: request.acks, from_admin, origin };
-    let Done { mut response, waiting, failed } = ctx.append_all(&request, &topics);
+    let (mailbox, version, acks) = (&peer.mailbox, head.version, request.acks);
+    let ctx = Request { broker, mailbox, number, version, acks, from_admin, origin };
+    let (mut done, mut effort) = (Done::default(), Effort(limits::PRODUCE_EFFORT_BYTES));
+    done.response.responses = Vec::with_capacity(request.topic_data.len());
+    let appended = ctx.append_all((&request, &topics), &mut done, &mut peer.early.borrow_mut(), &mut effort);
+    peer.worked(limits::PRODUCE_EFFORT_BYTES - effort.0 + r.items() * limits::ITEM_BYTES);
+    match appended {
+        Ok(()) => answer(broker, head, &request, done, out),
+        Err(Postponed) => Ok(hand_over(broker, peer, head, &ctx, (request, topics.into_vec()), done)),
+    }
+}
+
+/// Lets a worker append the other batches, so that this thread's other clients do not wait for their decompression.
+#[cold]
+fn hand_over(
+    broker: &Arc<Broker>,
+    peer: &Peer,
+    head: &Head,
+    &Request { number, version, acks, from_admin, origin, .. }: &Request<'_>,
+    (request, topics): (ProduceRequest, Vec<Found>),
+    mut done: Done,
+) -> Step {
+    let (own, head, mailbox) = (broker.clone(), head.kept(), peer.mailbox.clone());
+    let (claim, mut early) = (peer.claim.clone(), peer.early.take());
+    let rest = async move {
+        let _claim = claim;
+        let ctx = Request { broker: &own, mailbox: &mailbox, number, version, acks, from_admin, origin };
+        while ctx.append_all((&request, &topics), &mut done, &mut early, &mut { EFFORT_OF_ONE }).is_err() {
+            tokio::task::yield_now().await;
+        }
+        (answer(&own, &head, &request, done, None), early)
+    };
+    let rest = Box::pin(broker.workers.spawn(DECOMPRESSED_MAX, rest).finished());
+    Step::Appending(Box::new(Appending { rest, acks: Vec::new() }))
+}
+
+/// Every batch is appended or refused.
+#[inline]
+fn answer(
+    broker: &Broker,
+    head: &Head,
+    request: &ProduceRequest,
+    mut done: Done,
+    out: Option<&mut Out>,
+) -> Result<Step, String> {
     if request.acks == 0 {
         head.started.done(broker);
         // There is no answer that could carry the error: closing tells the client.
-        return if failed { Err("a produce with acks=0 failed".into()) } else { Ok(Step::Nothing) };
+        return if done.failed { Err("a produce with acks=0 failed".into()) } else { Ok(Step::Nothing) };
     }
-    if waiting > 0 {
+    if done.waiting > 0 {
         let deadline_ms = broker.clock.mono_ms() + i64::from(request.timeout_ms.max(0));
-        // What waits must not hold the frame, or its buffer could not be read into again.
-        response.responses.iter_mut().for_each(|t| t.name = t.name.to_owned_str());
-        return Ok(Step::Produce(Box::new(PendingProduce {
-            head: head.kept(),
-            response,
-            waiting,
-            failed,
-            deadline_ms,
-        })));
+        return Ok(Step::Produce(Box::new(PendingProduce::new(head, done, deadline_ms))));
     }
-    if failed {
-        name_leaders(broker, head, &mut response);
+    if done.failed {
+        name_leaders(broker, head, &mut done.response);
     }
     head.started.done(broker);
     match out {
         Some(out) => {
-            out.push(head.correlation, head.header_version(), &response, head.version, &mut Slices::new());
+            head.write(out, &done.response, &mut Slices::new());
             Ok(Step::Written)
         }
-        None => Ok(Step::Ready(head.answer(&response))),
+        None => Ok(Step::Ready(head.answer(&done.response, Slices::new()))),
     }
 }

@@ -8,39 +8,35 @@
 use super::error_of::of_log;
 use super::leader_hint::Hints;
 use super::rack::{Rack, Source};
+use super::wanted::{self, Key, Unwanted};
 use crate::broker::Broker;
-use crate::dispatch::{Head, Step, check_items};
+use crate::dispatch::{Head, Step};
 use crate::flow;
 use crate::limits;
 use crate::metrics;
 use crate::net::connection::Peer;
 use crate::net::out::{Answer, Out, Slices};
 use crate::replicas::Replica;
+use crate::room;
 use crate::security::{Access, Op};
 use crate::topics::TopicEntry;
 use protocol::ids::TopicId;
-use protocol::message::k01_fetch::request::FetchTopic;
 use protocol::message::k01_fetch::response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
 use protocol::primitive::Reader;
-use protocol::{ErrorCode, Message, Records, Str, Uuid};
+use protocol::{ErrorCode, Records, Str, Uuid};
 use rules::error_of::of_refuse;
-use rules::fetch_session::{AllWanted, Mode, SessionRequest, Wanted};
+use rules::fetch_session::{AllWanted, Mode, Wanted};
 use rules::partition::Ends;
 use std::sync::Arc;
 use storage::disk::Steps;
 use storage::{AbortedTxn, Slice};
 use tokio::sync::Semaphore;
 
-/// A partition as clients name it: by name up to version 12, by id after.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Key {
-    name: Str,
-    id: Uuid,
-    partition: i32,
-}
+/// What a fetch holds for each partition while it waits.
+const PARKED_BYTES: usize = 192;
 
 /// A fetch that waits for records.
 pub struct ParkedFetch {
@@ -68,7 +64,7 @@ struct Reading {
     urgent: bool,
 }
 
-fn topic_of(access: Access<'_>, name: &Str, id: Uuid) -> Result<Arc<TopicEntry>, ErrorCode> {
+pub(super) fn topic_of(access: Access<'_>, name: &Str, id: Uuid) -> Result<Arc<TopicEntry>, ErrorCode> {
     // Versions with ids leave the name out.
     if id != Uuid::ZERO || name.is_empty() {
         return access.topic_by_id(Op::Read, TopicId(id));
@@ -76,10 +72,23 @@ fn topic_of(access: Access<'_>, name: &Str, id: Uuid) -> Result<Arc<TopicEntry>,
     access.topic(Op::Read, name)
 }
 
-fn replica_of(access: Access<'_>, key: &Key) -> Result<(Arc<TopicEntry>, Arc<Replica>), ErrorCode> {
-    let topic = topic_of(access, &key.name, key.id)?;
-    let replica = topic.replica(key.partition)?.clone();
-    Ok((topic, replica))
+/// The topics of a list of partitions. One is judged once for all its partitions that follow each other.
+struct Topics<'a> {
+    access: Access<'a>,
+    last: Option<(&'a Key, Result<Arc<TopicEntry>, ErrorCode>)>,
+}
+
+impl<'a> Topics<'a> {
+    fn new(access: Access<'a>) -> Topics<'a> {
+        Topics { access, last: None }
+    }
+
+    #[inline]
+    fn of(&mut self, key: &'a Key) -> Result<&TopicEntry, ErrorCode> {
+        self.last.take_if(|(last, _)| !last.is_of_same_topic(key));
+        let (_, topic) = self.last.get_or_insert_with(|| (key, topic_of(self.access, &key.name, key.id)));
+        topic.as_deref().map_err(|code| *code)
+    }
 }
 
 /// Adds the leader to each partition of which the client knows an old one.
@@ -146,15 +155,14 @@ impl Plan {
     /// Checks one partition and reads what is there, at most `left` bytes.
     fn read(
         &self,
-        access: Access<'_>,
+        topic: &TopicEntry,
         key: &Key,
         w: &Wanted,
         left: u32,
         first: bool,
         r: &mut Reading,
     ) -> Result<PartitionData, ErrorCode> {
-        let topic = topic_of(access, &key.name, key.id)?;
-        let lent = match self.rack.as_ref().and_then(|rack| rack.source(&topic, key.partition, w)) {
+        let lent = match self.rack.as_ref().and_then(|rack| rack.source(topic, key.partition, w)) {
             Some(Source::Broker(id)) => {
                 r.urgent = true;
                 let data = failed(key.partition, ErrorCode::NONE);
@@ -241,10 +249,12 @@ impl Plan {
             bytes: 0,
             urgent: false,
         };
+        let mut topics = Topics::new(access);
         for (key, w) in &self.wanted {
             let left = u64::from(self.max_bytes).saturating_sub(r.bytes) as u32;
             let first = r.slices.is_empty();
-            let data = self.read(access, key, w, left, first, &mut r).unwrap_or_else(|e| {
+            let data = topics.of(key).and_then(|topic| self.read(topic, key, w, left, first, &mut r));
+            let data = data.unwrap_or_else(|e| {
                 r.urgent = true;
                 failed(key.partition, e)
             });
@@ -257,23 +267,31 @@ impl Plan {
         r.urgent || r.bytes >= self.min_bytes
     }
 
-    /// A fetch may wait for long: it must not hold on to the frame that it came in.
+    /// A fetch may wait for long: it must not hold on to the frame that it came in. A session's names are copies already.
     fn own_names(&mut self) {
-        self.wanted.iter_mut().for_each(|(key, _)| key.name = key.name.to_owned_str());
+        let mut last = Str::default();
+        for (key, _) in self.wanted.iter_mut().filter(|_| self.mode == Mode::Sessionless) {
+            if key.name != last {
+                last = key.name.to_owned_str();
+            }
+            key.name = last.clone();
+        }
     }
 
     /// A key of the topic that all partitions belong to, if that is one.
     fn only_topic(&self) -> Option<&Key> {
         let (key, _) = self.wanted.first()?;
-        self.wanted.iter().all(|(k, _)| k.id == key.id && k.name == key.name).then_some(key)
+        self.wanted.iter().all(|(k, _)| k.is_of_same_topic(key)).then_some(key)
     }
 
     /// Adds what leaves to its topic's counters. A reading that is thrown away, since the fetch waits on, is not seen.
     fn count(&self, access: Access<'_>, r: &Reading) {
+        let mut topics = Topics::new(access);
         for ((key, w), data) in self.wanted.iter().zip(&r.partitions) {
             let Some(Records::External { len, .. }) = &data.records else { continue };
             // A topic that went away meanwhile takes its counters with it.
-            let Ok((topic, replica)) = replica_of(access, key) else { continue };
+            let Ok(topic) = topics.of(key) else { continue };
+            let Some(replica) = topic.local(key.partition) else { continue };
             let bound = if self.read_committed { data.last_stable_offset } else { data.high_watermark };
             metrics::add(&topic.counters.bytes_out, u64::from(*len));
             match replica.reader().offsets_in(w.fetch_offset, bound, *len as usize) {
@@ -356,6 +374,11 @@ impl ParkedFetch {
         self.deadline_ms
     }
 
+    /// About what it holds in memory.
+    pub fn bytes(&self) -> usize {
+        size_of::<ParkedFetch>() + self.plan.wanted.len() * PARKED_BYTES
+    }
+
     /// Reads again. `None`: still too little, and the fetch stays parked.
     pub fn wake(&mut self, broker: &Broker, is_due: bool) -> Option<Answer> {
         let mut reading = self.plan.read_all(self.head.access(broker).after_waiting());
@@ -365,8 +388,7 @@ impl ParkedFetch {
         self.leave();
         self.head.started.done(broker);
         let response = self.plan.respond(broker, &self.head, &mut reading);
-        let h = &self.head;
-        Some(Answer::encode(h.correlation, h.header_version(), &response, h.version, reading.slices))
+        Some(self.head.answer(&response, reading.slices))
     }
 
     /// Takes the fetch out of its partitions' lists.
@@ -377,52 +399,15 @@ impl ParkedFetch {
     }
 }
 
-/// What is asked for. Only a session needs names that outlive the request's frame.
-fn wanted(version: i16, topics: &[FetchTopic], has_session: bool) -> AllWanted<Key> {
-    let mut out = AllWanted::with_capacity(topics.iter().map(|t| t.partitions.len()).sum());
-    for t in topics {
-        let name = match version {
-            13.. => Str::default(),
-            _ if has_session => t.topic.to_owned_str(),
-            _ => t.topic.clone(),
-        };
-        for p in &t.partitions {
-            let key = Key { name: name.clone(), id: t.topic_id, partition: p.partition };
-            let w = Wanted {
-                fetch_offset: p.fetch_offset,
-                max_bytes: p.partition_max_bytes,
-                leader_epoch: p.current_leader_epoch,
-                last_fetched_epoch: p.last_fetched_epoch,
-                log_start_offset: p.log_start_offset,
-                told_high_watermark: -1,
-                told_log_start: -1,
-            };
-            out.push((key, w));
-        }
-    }
-    out
-}
-
-fn forgotten(q: &FetchRequest) -> Vec<Key> {
-    q.forgotten_topics_data
-        .iter()
-        .flat_map(|t| {
-            t.partitions.iter().map(|p| Key { name: t.topic.to_owned_str(), id: t.topic_id, partition: *p })
-        })
-        .collect()
-}
-
 pub fn handle(
     broker: &Arc<Broker>,
     peer: &Peer,
-    head: &Head,
+    head: &mut Head,
     r: &mut Reader<'_>,
     out: Option<&mut Out>,
 ) -> Result<Step, String> {
-    let q = FetchRequest::decode(r, head.version).map_err(|e| format!("Fetch: {e}"))?;
-    let items = q.topics.iter().map(|t| 1 + t.partitions.len()).sum::<usize>()
-        + q.forgotten_topics_data.iter().map(|t| 1 + t.partitions.len()).sum::<usize>();
-    check_items(&head.api, items, 2 * limits::REQUEST_ITEMS_MAX)?;
+    let q: FetchRequest = head.decode(r)?;
+    let head = &*head;
     flow!("fetch.3");
     let replica_id = if head.version >= 15 { q.replica_state.replica_id } else { q.replica_id };
     if replica_id >= 0 {
@@ -430,25 +415,18 @@ pub fn handle(
     }
     flow!("fetch.4");
     let now_ms = broker.clock.mono_ms();
-    let fresh_id = if q.session_epoch == 0 { broker.fresh_session_id() } else { 0 };
-    let epoch = if head.version >= 7 { q.session_epoch } else { -1 };
-    let request = SessionRequest {
-        principal: &head.who.principal,
-        id: q.session_id,
-        epoch,
-        uses_ids: head.version >= 13,
-        wanted: wanted(head.version, &q.topics, epoch != -1),
-        forgotten: forgotten(&q),
-        fresh_id,
-    };
-    let begun = broker.fetch_sessions.lock().begin(now_ms, request);
-    let (mode, wanted) = match begun {
-        Ok(b) => b,
-        Err(e) => {
+    let weight = room::weight(r.position(), r);
+    let (mode, wanted) = match wanted::begin(broker, head, &q, now_ms, peer.room().checked_sub(weight)) {
+        Ok(begun) => begun,
+        Err(Unwanted::NoRoom(more)) => {
+            return Ok(Step::NeedsRoom(room::claim_for(weight + more, weight + more)));
+        }
+        Err(Unwanted::Refused(e)) => {
             let refused = FetchResponse { error_code: e.0, ..FetchResponse::default() };
-            return Ok(Step::Ready(head.answer(&refused)));
+            return Ok(Step::Ready(head.answer(&refused, Slices::new())));
         }
     };
+    peer.worked(wanted.len() * 8 * PARKED_BYTES);
     let max_bytes = q.max_bytes.min(broker.config.fetch_max_bytes).max(0) as u32;
     let plan = Plan {
         mode,
@@ -513,12 +491,13 @@ fn answer_cold(broker: &Arc<Broker>, head: &Head, mut plan: Plan, mut reading: R
     metrics::fetched_cold();
     plan.own_names();
     let (broker, h) = (broker.clone(), head.kept());
+    let bytes = plan.wanted.len() * limits::ITEM_BYTES;
     let later = async move {
         warm(&reading.slices).await.refuse_unread(&mut reading.partitions);
         let response = plan.respond(&broker, &h, &mut reading);
-        Answer::encode(h.correlation, h.header_version(), &response, h.version, reading.slices)
+        Ok(h.answer(&response, reading.slices))
     };
-    Step::Slow(Box::pin(later), head.started)
+    Step::Slow(Box::pin(later), head.started, bytes)
 }
 
 /// Answers with what was read, in place if nothing waits before it.
@@ -535,13 +514,12 @@ fn answer(
     head.started.done(broker);
     let response = plan.respond(broker, head, &mut reading);
     flow!("fetch.8");
-    let (correlation, header) = (head.correlation, head.header_version());
     match out {
         Some(out) => {
-            out.push(correlation, header, &response, head.version, &mut reading.slices);
+            head.write(out, &response, &mut reading.slices);
             Step::Written
         }
-        None => Step::Ready(Answer::encode(correlation, header, &response, head.version, reading.slices)),
+        None => Step::Ready(head.answer(&response, reading.slices)),
     }
 }
 
@@ -549,15 +527,17 @@ fn answer(
 fn park(broker: &Broker, peer: &Peer, mut f: ParkedFetch, bounds: Vec<i64>) -> Result<Step, String> {
     flow!("fetch.7");
     f.plan.own_names();
+    let mut topics = Topics::new(f.head.access(broker).quiet());
     for ((key, _), read_to) in f.plan.wanted.iter().zip(bounds) {
-        let parked = replica_of(f.head.access(broker).quiet(), key).ok().and_then(|(_, replica)| {
+        let parked = topics.of(key).ok().and_then(|topic| topic.local(key.partition)).and_then(|replica| {
             let (at, moved) = replica.park_fetch(peer.mailbox.clone(), |e| f.plan.bound(e) > read_to)?;
-            f.parked.push((replica, at));
+            f.parked.push((replica.clone(), at));
             Some(moved)
         });
         if parked.unwrap_or(true) {
             peer.mailbox.wake();
         }
     }
+    drop(topics);
     Ok(Step::Fetch(Box::new(f)))
 }

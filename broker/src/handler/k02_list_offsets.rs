@@ -6,19 +6,20 @@
 //! replaced without knowing it answers "latest" with OFFSET_NOT_AVAILABLE, as a new leader does until it has caught up.
 
 use super::error_of::of_log;
+use super::repeats::Seen;
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::replicas::Replica;
 use crate::security::Op;
-use protocol::ErrorCode;
+use crate::topics::TopicEntry;
 use protocol::message::k02_list_offsets::request::ListOffsetsPartition;
 use protocol::message::k02_list_offsets::response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use protocol::message::k02_list_offsets::{ListOffsetsRequest, ListOffsetsResponse};
-use protocol::records::codec::DECOMPRESSED_MAX;
+use protocol::records::codec::{CodecError, DECOMPRESSED_MAX};
 use protocol::records::{Codec, HEADER_LEN, RecordIter};
+use protocol::{ErrorCode, Uuid};
 use replica::partition::wake::Mailbox;
 use rules::error_of::of_refuse;
-use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +32,9 @@ const LATEST_WAIT: Duration = Duration::from_secs(1);
 /// Searches by timestamp read from disk and decompress a batch: off the network threads, and only so many at once,
 /// since each may hold what one batch decompresses to.
 static SEARCHES: Semaphore = Semaphore::const_new(4);
+/// Of those, one at a time has a batch that decompresses to more than this.
+const ORDINARY_BYTES: usize = 8 << 20;
+static LARGE: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
 #[derive(Clone, Copy)]
 struct Found {
@@ -45,11 +49,18 @@ fn walk(batch: &FoundBatch, from: i64, mut each: impl FnMut(Found) -> bool) -> R
     let h = &batch.header;
     let corrupt = |_| ErrorCode::CORRUPT_MESSAGE;
     let body = batch.bytes.get(HEADER_LEN..).unwrap_or_default();
-    let plain;
+    let (_one_at_a_time, plain);
     let records = match Codec::from_bits(h.codec_bits()).map_err(corrupt)? {
         Codec::None => body,
         codec => {
-            plain = codec.decompress(body, DECOMPRESSED_MAX).map_err(corrupt)?;
+            plain = match codec.decompress(body, ORDINARY_BYTES) {
+                Err(CodecError::TooLarge(ORDINARY_BYTES)) => {
+                    _one_at_a_time = LARGE.lock();
+                    codec.decompress(body, DECOMPRESSED_MAX)
+                }
+                other => other,
+            }
+            .map_err(corrupt)?;
             &plain
         }
     };
@@ -187,10 +198,9 @@ async fn look_up(
     broker: &Broker,
     head: &Head,
     q: &ListOffsetsRequest,
-    (topic, p): (&str, &ListOffsetsPartition),
+    (topic, p): (&TopicEntry, &ListOffsetsPartition),
     until: Instant,
 ) -> Result<(Found, i32), ErrorCode> {
-    let topic = head.access(broker).topic(Op::Describe, topic)?;
     let replica = topic.replica(p.partition_index)?;
     replica.check_epoch(p.current_leader_epoch).map_err(|e| of_refuse(&e))?;
     let needs = match p.timestamp {
@@ -242,30 +252,32 @@ async fn look_up(
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: ListOffsetsRequest) -> ListOffsetsResponse {
     let until = Instant::now() + LATEST_WAIT;
-    let mut seen: BTreeSet<(&str, i32)> = BTreeSet::new();
-    let mut twice: BTreeSet<(&str, i32)> = BTreeSet::new();
+    let (mut seen, mut is_twice) = (Seen::default(), Vec::new());
     for t in &q.topics {
+        let topic = seen.topic(&t.name, Uuid::ZERO);
         for p in &t.partitions {
-            if !seen.insert((&t.name, p.partition_index)) {
-                twice.insert((&t.name, p.partition_index));
+            match seen.partition(topic, p.partition_index).err().and_then(|first| is_twice.get_mut(first)) {
+                Some(is_twice) => *is_twice = true,
+                None => is_twice.push(false),
             }
         }
     }
-    let mut answered: BTreeSet<(&str, i32)> = BTreeSet::new();
+    let mut answered = Seen::default();
     let mut topics = Vec::with_capacity(q.topics.len());
     for t in &q.topics {
+        let (topic, found) =
+            (answered.topic(&t.name, Uuid::ZERO), head.access(&broker).topic(Op::Describe, &t.name));
         let mut partitions = Vec::with_capacity(t.partitions.len());
         for p in &t.partitions {
             // One answer for those that stand twice.
-            if !answered.insert((&*t.name, p.partition_index)) {
-                continue;
-            }
+            let Ok(number) = answered.partition(topic, p.partition_index) else { continue };
             let mut a =
                 ListOffsetsPartitionResponse { partition_index: p.partition_index, ..Default::default() };
-            let result = if twice.contains(&(&*t.name, p.partition_index)) {
-                head.access(&broker).topic_name(Op::Describe, &t.name).and(Err(ErrorCode::INVALID_REQUEST))
-            } else {
-                look_up(&broker, &head, &q, (&t.name, p), until).await
+            let result = match &found {
+                Err(e @ ErrorCode::TOPIC_AUTHORIZATION_FAILED) => Err(*e),
+                _ if is_twice.get(number) == Some(&true) => Err(ErrorCode::INVALID_REQUEST),
+                Err(e) => Err(*e),
+                Ok(topic) => look_up(&broker, &head, &q, (topic, p), until).await,
             };
             match result {
                 Ok((f, leader_epoch)) => {

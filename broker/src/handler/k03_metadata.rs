@@ -9,6 +9,7 @@ use super::{authorized, topic_admin};
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::limits;
+use crate::room::{Items, Report};
 use crate::security::{Access, Kind, Op, audit};
 use crate::topics::{METADATA_TOPIC, TopicEntry, is_internal};
 use protocol::ids::TopicId;
@@ -18,11 +19,11 @@ use protocol::message::k03_metadata::response::{
 use protocol::message::k03_metadata::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use raft::{Image, Partition};
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::sync::Arc;
 
-/// A topic that was asked for, or the answer that stands for it.
-type Found = Result<Arc<TopicEntry>, MetadataResponseTopic>;
+/// A topic that was asked for, or the name and id that are answered with an error.
+type Found<'a> = Result<Arc<TopicEntry>, (Option<&'a Str>, Uuid, ErrorCode)>;
 
 /// The first version whose clients know LISTENER_NOT_FOUND.
 const KNOWS_LISTENERS: i16 = 6;
@@ -58,10 +59,6 @@ fn topic(sight: &Sight<'_>, version: i16, t: &TopicEntry) -> MetadataResponseTop
         partitions: t.state.partitions.iter().zip(0..).map(partition).collect(),
         ..Default::default()
     }
-}
-
-fn missing(name: Option<Str>, id: Uuid, error: ErrorCode) -> MetadataResponseTopic {
-    MetadataResponseTopic { error_code: error.0, name, topic_id: id, ..Default::default() }
 }
 
 async fn create(broker: &Broker, name: &str) -> Result<TopicId, topic_admin::Failed> {
@@ -133,56 +130,70 @@ fn brokers(broker: &Broker, image: &Image, head: &Head, q: &MetadataRequest) -> 
     listed.into_iter().map(shown).collect()
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> MetadataResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> Report<MetadataResponse> {
     let access = head.access(&broker);
-    let mut found: Vec<Found> = Vec::new();
+    let mut found: Vec<Found<'_>> = Vec::new();
     if q.topics.as_ref().is_none_or(|t| head.version == 0 && t.is_empty()) {
+        head.need(topic_admin::listing_bytes(&broker))?;
         found.extend(access.topics(Op::Describe).map(Ok));
     }
     let asked = q.topics.as_deref().unwrap_or_default();
     let by_id = asked.iter().any(|t| !t.topic_id.is_zero());
     let may_create = broker.config.auto_create_topics && q.allow_auto_topic_creation;
-    // Each topic once, as often as it was asked for.
-    let mut seen = BTreeSet::new();
+    // Each topic once, by what it is looked up by.
+    let mut seen = HashSet::new();
     let mut may_make = if may_create { limits::AUTO_CREATED_TOPICS_MAX } else { 0 };
-    for t in asked.iter().filter(|t| seen.insert((&t.name, t.topic_id))) {
+    for t in asked
+        .iter()
+        .filter(|t| seen.insert((t.name.as_ref().filter(|_| !by_id).map(Str::as_bytes), t.topic_id)))
+    {
         found.push(match &t.name {
-            _ if by_id => access
-                .topic_by_id(Op::Describe, TopicId(t.topic_id))
-                .map_err(|e| missing(None, t.topic_id, e)),
-            Some(name) => named(&broker, access, name, &mut may_make)
-                .await
-                .map_err(|e| missing(Some(name.clone()), Uuid::ZERO, e)),
-            None => Err(missing(None, Uuid::ZERO, ErrorCode::INVALID_REQUEST)),
+            _ if by_id => {
+                access.topic_by_id(Op::Describe, TopicId(t.topic_id)).map_err(|e| (None, t.topic_id, e))
+            }
+            Some(name) => {
+                named(&broker, access, name, &mut may_make).await.map_err(|e| (Some(name), Uuid::ZERO, e))
+            }
+            None => Err((None, Uuid::ZERO, ErrorCode::INVALID_REQUEST)),
         });
     }
+    head.need(found.iter().flatten().map(|t| t.count() as usize * topic_admin::LISTED_BYTES).sum())?;
     // After the topics, so that it knows every broker that they name.
     let image = broker.metadata.image();
     let brokers = brokers(&broker, &image, &head, &q);
     let sight = Sight { image: &image, me: broker.me, listed: brokers.iter().map(|b| b.node_id).collect() };
     let operations = |name: &str| authorized::topic(access, name, q.include_topic_authorized_operations);
-    let answer = |found: Found| match found {
+    let answer = |found: Found<'_>| match found {
         Ok(t) => MetadataResponseTopic {
             topic_authorized_operations: operations(&t.name),
             ..topic(&sight, head.version, &t)
         },
-        Err(missing) => match missing.name.as_deref() {
-            Some(name) if missing.error_code != ErrorCode::TOPIC_AUTHORIZATION_FAILED.0 => {
-                MetadataResponseTopic { topic_authorized_operations: operations(name), ..missing }
+        Err((name, topic_id, error)) => {
+            let missing = MetadataResponseTopic {
+                error_code: error.0,
+                name: name.cloned(),
+                topic_id,
+                ..Default::default()
+            };
+            match name.filter(|_| error != ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
+                Some(name) => {
+                    MetadataResponseTopic { topic_authorized_operations: operations(name), ..missing }
+                }
+                None => missing,
             }
-            _ => missing,
-        },
+        }
     };
-    MetadataResponse {
+    let mut topics = Items::new(&head);
+    found.into_iter().try_for_each(|found| topics.push(&answer(found)))?;
+    Ok(topics.within(MetadataResponse {
         brokers,
         cluster_id: Some(Str::from(&image.cluster_id)),
         controller_id: controller(&broker, &image, head.listener),
-        topics: found.into_iter().map(answer).collect(),
         cluster_authorized_operations: authorized::cluster(
             access,
             Op::Describe,
             q.include_cluster_authorized_operations,
         ),
         ..Default::default()
-    }
+    }))
 }

@@ -1,10 +1,12 @@
 //! OffsetCommit (8), versions 2-10. Stores a group's positions; answered once they are durable.
 
+use super::commit_items::CommitItems;
 use crate::broker::Broker;
 use crate::coordinator_log::catch_up;
 use crate::dispatch::Head;
 use crate::groups::{self, CommitItem, CommitRequest, Request};
 use crate::limits;
+use crate::room::Report;
 use crate::security::Op;
 use protocol::ErrorCode;
 use protocol::ids::TopicId;
@@ -23,12 +25,12 @@ fn knows_all(broker: &Broker, image: &Image, q: &OffsetCommitRequest) -> bool {
     all.all(|(t, p)| exists(image, broker.me, &t.name, p) || exists_by_id(image, TopicId(t.topic_id), p))
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> OffsetCommitResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> Report<OffsetCommitResponse> {
     let access = head.access(&broker);
     let allowed = access.group(Op::Read, &q.group_id);
     catch_up(&broker, |image| allowed.is_err() || knows_all(&broker, image, &q)).await;
     let image = broker.metadata.image();
-    let mut items = Vec::new();
+    let mut items = CommitItems::new(&q.group_id);
     let mut topics: Vec<OffsetCommitResponseTopic> = Vec::with_capacity(q.topics.len());
     for t in &q.topics {
         let entry = if head.version >= 10 {
@@ -36,7 +38,8 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> 
         } else {
             allowed.and_then(|()| access.topic(Op::Read, &t.name))
         };
-        let mut partitions = Vec::with_capacity(t.partitions.len());
+        let (topic, mut partitions) =
+            (items.topic(&t.name, t.topic_id), Vec::with_capacity(t.partitions.len()));
         for p in &t.partitions {
             let metadata = p.committed_metadata.as_ref().map(|m| m.to_string()).unwrap_or_default();
             let code = match &entry {
@@ -48,13 +51,16 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> 
                     ErrorCode::OFFSET_METADATA_TOO_LARGE
                 }
                 Ok(e) => {
-                    items.push(CommitItem {
-                        topic: e.name.to_string(),
-                        partition: p.partition_index,
-                        offset: p.committed_offset,
-                        leader_epoch: p.committed_leader_epoch,
-                        metadata,
-                    });
+                    items.add(
+                        topic,
+                        CommitItem {
+                            topic: e.name.to_string(),
+                            partition: p.partition_index,
+                            offset: p.committed_offset,
+                            leader_epoch: p.committed_leader_epoch,
+                            metadata,
+                        },
+                    );
                     ErrorCode::NONE
                 }
             };
@@ -65,7 +71,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> 
         }
         topics.push(OffsetCommitResponseTopic { name: t.name.clone(), topic_id: t.topic_id, partitions });
     }
-    let request = CommitRequest {
+    let request = |items| CommitRequest {
         generation: q.generation_id_or_member_epoch,
         member_id: q.member_id.to_string(),
         instance_id: q.group_instance_id.as_ref().map(|i| i.to_string()),
@@ -74,14 +80,17 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> 
         items,
     };
     let group = q.group_id.to_string();
-    let code = match allowed {
+    let code = match allowed.and(items.finish(&head)?) {
+        _ if allowed.is_ok() && group.len() > limits::GROUP_ID_MAX => ErrorCode::INVALID_GROUP_ID,
         Err(e) => e,
-        Ok(()) if group.len() > limits::GROUP_ID_MAX => ErrorCode::INVALID_GROUP_ID,
-        Ok(()) => groups::code(&broker, Request::Commit { group, request }).await,
+        Ok(items) => {
+            groups::code(&broker, Request::Commit { group, request: request(items) }.by(head.who.owner()))
+                .await
+        }
     };
     if !code.is_ok() {
         let all = topics.iter_mut().flat_map(|t| t.partitions.iter_mut());
         all.filter(|p| p.error_code == 0).for_each(|p| p.error_code = code.0);
     }
-    OffsetCommitResponse { topics, ..Default::default() }
+    Ok(OffsetCommitResponse { topics, ..Default::default() }.into())
 }

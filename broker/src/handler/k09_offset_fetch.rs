@@ -3,10 +3,12 @@
 //! Like Kafka: no commit is offset -1 without an error; null topics mean all. With "require stable" (KIP-447) an offset
 //! that an open transaction may still change is 88.
 
+use super::repeats::Seen;
 use crate::broker::Broker;
 use crate::coordinator_log::{catch_up, mismatch};
 use crate::dispatch::Head;
 use crate::groups::{self, Key, OffsetList, Reply, Request};
+use crate::room::{Items, NoRoom, Report};
 use crate::security::{Access, Op};
 use protocol::ids::TopicId;
 use protocol::message::k09_offset_fetch::request::OffsetFetchRequestGroup;
@@ -20,16 +22,6 @@ use rules::group::CommittedOffset;
 use rules::seat::route::exists_by_id;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// What is asked for: the answer grows with it.
-pub fn items(q: &OffsetFetchRequest) -> usize {
-    let of_groups = q
-        .groups
-        .iter()
-        .map(|g| 1 + g.topics.iter().flatten().map(|t| 1 + t.partition_indexes.len()).sum::<usize>());
-    let of_one = q.topics.iter().flatten().map(|t| 1 + t.partition_indexes.len());
-    of_groups.chain(of_one).sum()
-}
 
 fn without_offset(index: i32, code: ErrorCode) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions {
@@ -112,7 +104,13 @@ async fn offsets(
     // A member of the consumer protocol is told only what its epoch may know.
     let id = g.member_id.as_ref().map(|m| m.to_string());
     let member = id.filter(|id| !id.is_empty() || g.member_epoch >= 0).map(|id| (id, g.member_epoch));
-    match groups::ask(broker, Request::Offsets { group: g.group_id.to_string(), member }).await? {
+    match groups::ask_within(
+        broker,
+        Request::Offsets { group: g.group_id.to_string(), member },
+        head.reply_room(),
+    )
+    .await?
+    {
         Reply::Offsets(answer) => answer,
         other => mismatch(other),
     }
@@ -123,14 +121,14 @@ async fn group(
     head: &Head,
     g: &OffsetFetchRequestGroup,
     require_stable: bool,
-) -> OffsetFetchResponseGroup {
+) -> Result<OffsetFetchResponseGroup, NoRoom> {
     let (access, version) = (head.access(broker), head.version);
     let mut a = OffsetFetchResponseGroup { group_id: g.group_id.clone(), ..Default::default() };
-    let (list, unstable) = match offsets(broker, head, g).await {
+    let (list, unstable) = match head.checked(offsets(broker, head, g).await)? {
         Ok((list, unstable)) => (list, if require_stable { unstable } else { BTreeSet::new() }),
-        Err(e) => return failed(version, g, e),
+        Err(e) => return Ok(failed(version, g, e)),
     };
-    let mut seen: BTreeSet<(Uuid, Str, i32)> = BTreeSet::new();
+    let mut seen = Seen::default();
     let known: Known<'_> = list.iter().map(|(t, p, o)| ((t.as_str(), *p), o)).collect();
     a.topics = match &g.topics {
         None => all(access.quiet(), &list)
@@ -151,8 +149,8 @@ async fn group(
                     false => access.topic_name(Op::Describe, &t.name).map(|()| t.name.to_string()),
                 };
                 // Each partition once: its metadata may be long, its number is not.
-                let fresh =
-                    t.partition_indexes.iter().filter(|p| seen.insert((t.topic_id, t.name.clone(), **p)));
+                let topic = seen.topic(&t.name, t.topic_id);
+                let fresh = t.partition_indexes.iter().filter(|p| seen.is_first(topic, **p));
                 let partitions = fresh.map(|p| match &name {
                     Ok(name) => partition(&known, &unstable, name, *p),
                     Err(e) => without_offset(*p, *e),
@@ -165,7 +163,7 @@ async fn group(
             })
             .collect(),
     };
-    a
+    Ok(a)
 }
 
 /// The form of versions 1-7: one group, its topics at the top.
@@ -191,14 +189,14 @@ fn single(g: OffsetFetchResponseGroup) -> OffsetFetchResponse {
     OffsetFetchResponse { topics, error_code: g.error_code, ..Default::default() }
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetFetchRequest) -> OffsetFetchResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetFetchRequest) -> Report<OffsetFetchResponse> {
     if head.version >= 8 {
-        let mut groups = Vec::with_capacity(q.groups.len());
+        let mut groups = Items::new(&head);
         let mut seen = BTreeSet::new();
         for g in q.groups.iter().filter(|g| seen.insert(&g.group_id)) {
-            groups.push(group(&broker, &head, g, q.require_stable).await);
+            groups.push(&group(&broker, &head, g, q.require_stable).await?)?;
         }
-        return OffsetFetchResponse { groups, ..Default::default() };
+        return Ok(groups.within(OffsetFetchResponse::default()));
     }
     use protocol::message::k09_offset_fetch::request::OffsetFetchRequestTopics;
     let topics = q.topics.map(|ts| {
@@ -211,7 +209,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetFetchRequest) -> O
             .collect()
     });
     let g = OffsetFetchRequestGroup { group_id: q.group_id, topics, ..Default::default() };
-    single(group(&broker, &head, &g, q.require_stable).await)
+    Ok(single(group(&broker, &head, &g, q.require_stable).await?).into())
 }
 
 #[cfg(test)]

@@ -74,10 +74,13 @@ async fn join(broker: Arc<Broker>, head: &Head, q: JoinGroupRequest) -> JoinGrou
     };
     let group = q.group_id.to_string();
     let request = Box::new(request);
-    let answer = groups::ask(&broker, Request::Join { group, request }).await.and_then(|reply| match reply {
-        Reply::Join(answer) => Ok(answer),
-        other => mismatch(other),
-    });
+    let answer =
+        groups::ask(&broker, Request::Join { group, request }.by(head.who.owner())).await.and_then(|reply| {
+            match reply {
+                Reply::Join(answer) => Ok(answer),
+                other => mismatch(other),
+            }
+        });
     match answer {
         Ok(a) => response(a),
         Err(e) => failed(e, &q.member_id),

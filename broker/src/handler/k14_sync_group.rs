@@ -38,10 +38,13 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: SyncGroupRequest) -> Syn
             .map(|a| (a.member_id.to_string(), bytes::Bytes::copy_from_slice(&a.assignment)))
             .collect(),
     };
-    let answer = groups::ask(&broker, Request::Sync { group, request }).await.and_then(|reply| match reply {
-        Reply::Sync(answer) => Ok(answer),
-        other => mismatch(other),
-    });
+    let answer =
+        groups::ask(&broker, Request::Sync { group, request }.by(head.who.owner())).await.and_then(|reply| {
+            match reply {
+                Reply::Sync(answer) => Ok(answer),
+                other => mismatch(other),
+            }
+        });
     match answer {
         Ok(a) => SyncGroupResponse {
             error_code: a.error.0,

@@ -6,6 +6,7 @@ use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
 use crate::groups::{self, GroupView, Reply, Request};
 use crate::limits;
+use crate::room::{self, Items, Report};
 use crate::security::Op;
 use protocol::message::k15_describe_groups::response::{DescribedGroup, DescribedGroupMember};
 use protocol::message::k15_describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
@@ -15,25 +16,34 @@ use std::sync::Arc;
 
 async fn describe(broker: &Broker, head: &Head, group: &str) -> Result<Option<GroupView>, ErrorCode> {
     head.access(broker).group(Op::Describe, group)?;
-    match groups::ask(broker, Request::Describe { group: group.to_string() }).await? {
+    match groups::ask_within(broker, Request::Describe { group: group.to_string() }, head.reply_room())
+        .await?
+    {
         Reply::Described(view) => Ok(view),
         other => mismatch(other),
     }
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeGroupsRequest) -> DescribeGroupsResponse {
-    let mut groups = Vec::with_capacity(q.groups.len());
+fn too_much(name: &Str) -> DescribedGroup {
+    let (error_code, error_message) = (ErrorCode::INVALID_REQUEST.0, Some(Str::from_static(room::TOO_MUCH)));
+    DescribedGroup { group_id: name.clone(), error_code, error_message, ..Default::default() }
+}
+
+pub async fn handle(
+    broker: Arc<Broker>,
+    head: Head,
+    q: DescribeGroupsRequest,
+) -> Report<DescribeGroupsResponse> {
+    let mut groups = Items::new(&head);
     let mut seen = BTreeSet::new();
-    let mut bytes = 0;
     for name in q.groups.iter().filter(|g| seen.insert(*g)) {
         let mut a = DescribedGroup { group_id: name.clone(), ..Default::default() };
-        match describe(&broker, &head, name).await {
+        if groups.is_full() {
+            groups.push_anyway(&too_much(name));
+            continue;
+        }
+        match head.checked(describe(&broker, &head, name).await)? {
             Err(e) => a.error_code = e.0,
-            Ok(Some(_)) if bytes > limits::ANSWER_BYTES_MAX => {
-                a.error_code = ErrorCode::INVALID_REQUEST.0;
-                a.error_message =
-                    Some(Str::from_static("too much for one answer: describe fewer groups at once"));
-            }
             Ok(None) => {
                 a.group_state = Str::from_static("Dead");
                 if head.version >= 6 {
@@ -42,7 +52,6 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeGroupsRequest) -
                 }
             }
             Ok(Some(g)) => {
-                bytes += g.members.iter().map(|m| m.metadata.len() + m.assignment.len()).sum::<usize>();
                 a.group_state = Str::from_static(g.state);
                 a.protocol_type = Str::from(g.protocol_type);
                 a.protocol_data = Str::from(g.protocol);
@@ -64,7 +73,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeGroupsRequest) -
             a.authorized_operations =
                 authorized::group(head.access(&broker), name, q.include_authorized_operations);
         }
-        groups.push(a);
+        groups.push_or(&a, || too_much(name))?;
     }
-    DescribeGroupsResponse { groups, ..Default::default() }
+    Ok(groups.within(DescribeGroupsResponse::default()))
 }

@@ -6,6 +6,7 @@ use crate::broker::Broker;
 use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
 use crate::groups::{Reply, Request};
+use crate::room::{Items, Report};
 use crate::security::Op;
 use protocol::Str;
 use protocol::message::k16_list_groups::response::ListedGroup;
@@ -13,32 +14,32 @@ use protocol::message::k16_list_groups::{ListGroupsRequest, ListGroupsResponse};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: ListGroupsRequest) -> ListGroupsResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: ListGroupsRequest) -> Report<ListGroupsResponse> {
     let folded = |f: &[Str]| f.iter().map(|s| s.to_ascii_lowercase()).collect::<BTreeSet<String>>();
     let (states, types) = (folded(&q.states_filter), folded(&q.types_filter));
     let passes = |filter: &BTreeSet<String>, value: &str| {
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
     let access = head.access(&broker).quiet().or_cluster(Op::Describe);
-    let answer = broker.groups.ask(Request::List).await.and_then(|reply| match reply {
-        Reply::Listed(all) => Ok(all),
-        other => mismatch(other),
-    });
-    match answer {
-        Err(e) => ListGroupsResponse { error_code: e.0, ..Default::default() },
-        Ok(all) => {
-            let groups = all
-                .into_iter()
-                .filter(|g| passes(&states, g.state) && passes(&types, g.kind))
-                .filter(|g| access.group(Op::Describe, &g.group).is_ok())
-                .map(|g| ListedGroup {
-                    group_id: Str::from(g.group),
-                    protocol_type: Str::from(g.protocol_type),
-                    group_state: Str::from_static(g.state),
-                    group_type: Str::from_static(g.kind),
-                })
-                .collect();
-            ListGroupsResponse { groups, ..Default::default() }
+    let answer =
+        broker.groups.ask_within(Request::List, head.reply_room()).await.and_then(|reply| match reply {
+            Reply::Listed(all) => Ok(all),
+            other => mismatch(other),
+        });
+    let all = match head.checked(answer)? {
+        Ok(all) => all,
+        Err(e) => return Ok(ListGroupsResponse { error_code: e.0, ..Default::default() }.into()),
+    };
+    let mut groups = Items::new(&head);
+    for g in all.into_iter().filter(|g| passes(&states, g.state) && passes(&types, g.kind)) {
+        if access.group(Op::Describe, &g.group).is_ok() {
+            groups.push(&ListedGroup {
+                group_id: Str::from(g.group),
+                protocol_type: Str::from(g.protocol_type),
+                group_state: Str::from_static(g.state),
+                group_type: Str::from_static(g.kind),
+            })?;
         }
     }
+    Ok(groups.within(ListGroupsResponse::default()))
 }

@@ -9,6 +9,7 @@ use crate::broker::Broker;
 use crate::config::topic;
 use crate::dispatch::Head;
 use crate::limits;
+use crate::room::{Items, Report};
 use crate::security::{Access, Kind, Op};
 use crate::topics::{METADATA_TOPIC, is_internal};
 use protocol::ids::{BrokerId, TopicId};
@@ -20,12 +21,20 @@ use raft::{Command, Image};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// The configs in the answer for one topic.
+const DESCRIBED_BYTES: usize = 3 * 1024;
+
 struct Plan {
     assignment: Vec<Vec<BrokerId>>,
     configs: Vec<(String, String)>,
 }
 
-fn plan(broker: &Broker, t: &CreatableTopic) -> Result<Plan, Failed> {
+/// `admit` is asked for the number of partitions once all else is right, because placing them is the costly part.
+fn plan(
+    broker: &Broker,
+    t: &CreatableTopic,
+    admit: impl FnOnce(usize) -> Result<(), Failed>,
+) -> Result<Plan, Failed> {
     topic_admin::check_name(&t.name)?;
     if is_internal(&t.name) {
         return Err((ErrorCode::INVALID_TOPIC_EXCEPTION, "internal topics are made by the broker".into()));
@@ -35,14 +44,18 @@ fn plan(broker: &Broker, t: &CreatableTopic) -> Result<Plan, Failed> {
         return Err((ErrorCode::TOPIC_AUTHORIZATION_FAILED, why));
     }
     let configs = configs(t);
-    let assignment = if t.assignments.is_empty() {
-        let count = if t.num_partitions == -1 { broker.config.num_partitions } else { t.num_partitions };
-        let has_table = topic_admin::gets_table(broker, configs.as_ref().ok());
-        topic_admin::assignment(broker, count, t.replication_factor, has_table)?
-    } else {
-        manual(&broker.metadata.image(), t)?
-    };
-    Ok(Plan { assignment, configs: configs?.into_iter().collect() })
+    if !t.assignments.is_empty() {
+        let (assignment, configs) = (manual(&broker.metadata.image(), t)?, configs?.into_iter().collect());
+        return admit(assignment.len()).map(|()| Plan { assignment, configs });
+    }
+    let count = if t.num_partitions == -1 { broker.config.num_partitions } else { t.num_partitions };
+    let has_table = topic_admin::gets_table(broker, configs.as_ref().ok());
+    let place = |count| topic_admin::assignment(broker, count, t.replication_factor, has_table);
+    topic_admin::check_partition_count(count)?;
+    place(1)?;
+    let configs = configs?.into_iter().collect();
+    admit(count as usize)?;
+    Ok(Plan { assignment: place(count)?, configs })
 }
 
 fn configs(t: &CreatableTopic) -> Result<BTreeMap<String, String>, Failed> {
@@ -105,12 +118,13 @@ async fn create(
     rehearsal: Option<&mut Image>,
     partitions_left: &mut usize,
 ) -> Result<(TopicId, Plan), Failed> {
-    let p = plan(broker, t)?;
-    if access.quiet().topic(Op::Create, &t.name).is_ok() {
-        let why = format!("topic '{}' already exists", t.name.as_str());
-        return Err((ErrorCode::TOPIC_ALREADY_EXISTS, why));
-    }
-    topic_admin::take_partitions(broker, p.assignment.len(), partitions_left)?;
+    let p = plan(broker, t, |count| {
+        if access.quiet().topic(Op::Create, &t.name).is_ok() {
+            let why = format!("topic '{}' already exists", t.name.as_str());
+            return Err((ErrorCode::TOPIC_ALREADY_EXISTS, why));
+        }
+        topic_admin::take_partitions(broker, count, partitions_left)
+    })?;
     if let Some(image) = rehearsal {
         let (name, id) = (t.name.to_string(), TopicId(broker.fresh_uuid()));
         let (assignment, configs) = (p.assignment.clone(), p.configs.clone());
@@ -122,10 +136,16 @@ async fn create(
     Ok((id, p))
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: CreateTopicsRequest) -> CreateTopicsResponse {
-    let (access, caught_up) = (head.access(&broker), topic_admin::catch_up(&broker).await);
+pub async fn handle(broker: Arc<Broker>, head: Head, q: CreateTopicsRequest) -> Report<CreateTopicsResponse> {
+    head.need(q.topics.len().min(limits::CREATED_PARTITIONS_MAX) * DESCRIBED_BYTES)?;
+    let access = head.access(&broker);
+    let is_allowed = || {
+        let creator = access.quiet().or_cluster(Op::Create);
+        q.topics.iter().any(|t| creator.topic_name(Op::Create, &t.name).is_ok())
+    };
+    let caught_up = topic_admin::catch_up_if(&broker, is_allowed).await;
     let creator = access.or_cluster(Op::Create);
-    let mut topics = Vec::with_capacity(q.topics.len());
+    let mut topics = Items::new(&head);
     let twice = topic_admin::repeated(q.topics.iter().map(|t| &t.name));
     let mut partitions_left = limits::CREATED_PARTITIONS_MAX;
     let mut rehearsal = q.validate_only.then(|| (*broker.metadata.image()).clone());
@@ -162,7 +182,8 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: CreateTopicsRequest) -> 
                 a.error_message = Some(Str::from(why));
             }
         }
-        topics.push(a);
+        topics.push_anyway(&a);
+        tokio::task::coop::consume_budget().await;
     }
-    CreateTopicsResponse { topics, ..Default::default() }
+    Ok(topics.within(CreateTopicsResponse::default()))
 }

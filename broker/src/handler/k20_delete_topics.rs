@@ -119,7 +119,20 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteTopicsRequest) -> 
     // Half of what the client waits is for the deletions themselves.
     let ms = u64::try_from(q.timeout_ms).unwrap_or(0) / 2;
     let patience = Duration::from_millis(ms.min(limits::LAST_ROWS_MS_MAX));
-    let caught_up = topic_admin::catch_up(&broker).await;
+    let is_allowed = || {
+        let access = head.access(&broker).quiet().or_cluster(Op::Delete);
+        // An id may be that of a topic which this broker has yet to hear of.
+        let may_delete_some = access.may_some_topic(Op::Delete) || access.cluster(Op::Delete).is_ok();
+        times.keys().any(|(name, id)| match name {
+            Some(name) => access.topic_name(Op::Delete, name).is_ok(),
+            None => {
+                may_delete_some
+                    && access.topic_by_id(Op::Delete, TopicId(*id)).err()
+                        != Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+            }
+        })
+    };
+    let caught_up = topic_admin::catch_up_if(&broker, is_allowed).await;
     let access = head.access(&broker).or_cluster(Op::Delete);
     // All are looked up first: a topic that takes a name while the request waits is not meant.
     let mut found = Vec::with_capacity(times.len());

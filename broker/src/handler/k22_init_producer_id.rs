@@ -53,7 +53,9 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: InitProducerIdRequest) -
         let why = "its timeout is not above 0, or longer than transaction.max.timeout.ms";
         return refused(ErrorCode::INVALID_TRANSACTION_TIMEOUT, why);
     }
-    match transactions::init(&broker, id.to_string(), q.transaction_timeout_ms, expected).await {
+    match transactions::init(&broker, id.to_string(), q.transaction_timeout_ms, expected, head.who.owner())
+        .await
+    {
         Ok((producer_id, producer_epoch)) => {
             InitProducerIdResponse { producer_id, producer_epoch, ..Default::default() }
         }

@@ -2,7 +2,8 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::security::{Access, Op};
+use crate::security::Op;
+use crate::topics::TopicEntry;
 use protocol::ErrorCode;
 use protocol::message::k23_offset_for_leader_epoch::request::OffsetForLeaderPartition;
 use protocol::message::k23_offset_for_leader_epoch::response::{EpochEndOffset, OffsetForLeaderTopicResult};
@@ -13,8 +14,7 @@ use rules::error_of::of_refuse;
 use std::sync::Arc;
 
 /// The largest epoch that is not above the one asked for, and its end; both are -1 if that one is yet to come.
-fn end_of(access: Access<'_>, topic: &str, p: &OffsetForLeaderPartition) -> Result<(i32, i64), ErrorCode> {
-    let topic = access.topic(Op::Describe, topic)?;
+fn end_of(topic: &TopicEntry, p: &OffsetForLeaderPartition) -> Result<(i32, i64), ErrorCode> {
     let replica = topic.replica(p.partition)?;
     replica.check_epoch(p.current_leader_epoch).map_err(|e| of_refuse(&e))?;
     let (epoch, end) = replica.epoch_end(p.leader_epoch).unwrap_or((-1, -1));
@@ -30,16 +30,17 @@ pub async fn handle(
     q: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let access = head.access(&broker).or_cluster(Op::ClusterAction);
-    let answer = |topic: &str, p: &OffsetForLeaderPartition| {
+    let answer = |topic: &Result<Arc<TopicEntry>, ErrorCode>, p: &OffsetForLeaderPartition| {
         let a = EpochEndOffset { partition: p.partition, ..Default::default() };
-        match end_of(access, topic, p) {
+        match topic.as_ref().map_err(|code| *code).and_then(|topic| end_of(topic, p)) {
             Ok((leader_epoch, end_offset)) => EpochEndOffset { leader_epoch, end_offset, ..a },
             Err(code) => EpochEndOffset { error_code: code.0, ..a },
         }
     };
-    let topics = q.topics.iter().map(|t| OffsetForLeaderTopicResult {
-        topic: t.topic.clone(),
-        partitions: t.partitions.iter().map(|p| answer(&t.topic, p)).collect(),
+    let topics = q.topics.iter().map(|t| {
+        let topic = access.topic(Op::Describe, &t.topic);
+        let partitions = t.partitions.iter().map(|p| answer(&topic, p)).collect();
+        OffsetForLeaderTopicResult { topic: t.topic.clone(), partitions }
     });
     OffsetForLeaderEpochResponse { topics: topics.collect(), ..Default::default() }
 }

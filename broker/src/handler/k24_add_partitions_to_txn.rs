@@ -3,28 +3,24 @@
 //! Versions 0-3 are clients' (before transaction.version 2); 4 and 5 are brokers', which may only verify. Like Kafka:
 //! one partition that does not exist refuses all, the others with 55.
 
+use super::repeats::distinct;
 use crate::broker::Broker;
 use crate::coordinator_log::catch_up;
 use crate::dispatch::Head;
 use crate::security::Op;
 use crate::topics::is_internal;
-use crate::transactions::{self, Added, Part};
+use crate::transactions::{self, Added};
 use protocol::message::k24_add_partitions_to_txn::request::AddPartitionsToTxnTopic;
 use protocol::message::k24_add_partitions_to_txn::response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use protocol::message::k24_add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::{ErrorCode, Str};
+use raft::Image;
 use rules::seat::route::exists;
 use std::sync::Arc;
 
 type Topics = Vec<AddPartitionsToTxnTopicResult>;
-
-/// How many partitions are asked for: the answer grows with them.
-pub fn items(q: &AddPartitionsToTxnRequest) -> usize {
-    let topics = q.transactions.iter().flat_map(|t| &t.topics).chain(&q.v3_and_below_topics);
-    q.transactions.len() + topics.map(|t| 1 + t.partitions.len()).sum::<usize>()
-}
 
 fn results(topics: &[AddPartitionsToTxnTopic], mut code_of: impl FnMut(&Str, i32) -> ErrorCode) -> Topics {
     let of_topic = |t: &AddPartitionsToTxnTopic| AddPartitionsToTxnTopicResult {
@@ -59,24 +55,30 @@ async fn add(
     if id.is_empty() {
         return results(topics, |_, _| ErrorCode::INVALID_REQUEST);
     }
-    let parts: Vec<Part> =
-        topics.iter().flat_map(|t| t.partitions.iter().map(|p| (t.name.to_string(), *p))).collect();
     if how != Added::Verify {
-        catch_up(broker, |image| parts.iter().all(|(t, p)| exists(image, broker.me, t, *p))).await;
-        // A partition that this image lacks must not come in: its topic would pass for deleted, and it would get no marker.
-        let image = broker.metadata.image();
-        let refusal = |t: &str, p: i32| {
-            let denied = match is_client {
-                // A right on all topics does not stand in for the right on a group.
-                true if is_internal(t) && broker.replicas.authorizer.is_on() => {
-                    Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
-                }
-                true => access.topic_name(Op::Write, t).err(),
-                false => None,
-            };
-            denied.or((!exists(&image, broker.me, t, p)).then_some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
+        let denied = |t: &AddPartitionsToTxnTopic| match is_client {
+            // A right on all topics does not stand in for the right on a group.
+            true if is_internal(&t.name) && broker.replicas.authorizer.is_on() => {
+                Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+            }
+            true => access.topic_name(Op::Write, &t.name).err(),
+            false => None,
         };
-        let refusals: Vec<_> = parts.iter().map(|(t, p)| refusal(t, *p)).collect();
+        let denials: Vec<_> = topics.iter().map(denied).collect();
+        let refusals = |image: &Image| -> Vec<Option<ErrorCode>> {
+            let mut all = Vec::new();
+            for (t, denial) in topics.iter().zip(&denials) {
+                let name = t.name.as_str();
+                let unknown =
+                    |p| (!exists(image, broker.me, name, p)).then_some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+                all.extend(t.partitions.iter().map(|p| denial.or_else(|| unknown(*p))));
+            }
+            all
+        };
+        catch_up(broker, |image| !refusals(image).contains(&Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)))
+            .await;
+        // A partition that this image lacks must not come in: its topic would pass for deleted, and it would get no marker.
+        let refusals = refusals(&broker.metadata.image());
         if refusals.iter().any(Option::is_some) {
             let mut refusals = refusals.into_iter();
             return results(topics, |_, _| {
@@ -84,9 +86,10 @@ async fn add(
             });
         }
     }
+    let (parts, places) = distinct(topics.iter().map(|t| (&t.name, &t.partitions[..])));
     let codes = transactions::add(broker, id.to_string(), who, parts, how).await;
-    let mut codes = codes.into_iter();
-    results(topics, |_, _| match codes.next() {
+    let mut codes = places.into_iter().map(|at| codes.get(at).copied());
+    results(topics, |_, _| match codes.next().flatten() {
         Some(ErrorCode::PRODUCER_FENCED) => fenced,
         Some(code) => code,
         None => ErrorCode::UNKNOWN_SERVER_ERROR,

@@ -2,21 +2,23 @@
 //!
 //! The group's partition of the offsets topic must be part of the transaction; from version 5 on it joins by itself.
 
+use super::commit_items::CommitItems;
 use crate::broker::Broker;
 use crate::coordinator_log::append::ready;
 use crate::coordinator_log::catch_up;
 use crate::dispatch::Head;
 use crate::groups::{self, CommitItem, CommitRequest, Request};
 use crate::limits;
+use crate::room::Report;
 use crate::security::Op;
 use crate::topics::OFFSETS_TOPIC;
 use crate::transactions::verify;
-use protocol::ErrorCode;
 use protocol::message::k28_txn_offset_commit::response::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use protocol::message::k28_txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
+use protocol::{ErrorCode, Uuid};
 use replica::partition::wake::Mailbox;
 use rules::coordinator::partition_of;
 use rules::coordinator::records::is_too_long;
@@ -58,7 +60,7 @@ async fn join(broker: &Arc<Broker>, version: i16, q: &TxnOffsetCommitRequest) ->
 
 async fn commit(
     broker: &Arc<Broker>,
-    version: i16,
+    head: &Head,
     q: &TxnOffsetCommitRequest,
     items: Vec<CommitItem>,
 ) -> ErrorCode {
@@ -71,7 +73,7 @@ async fn commit(
     if items.is_empty() {
         return ErrorCode::NONE;
     }
-    if let Err(e) = join(broker, version, q).await {
+    if let Err(e) = join(broker, head.version, q).await {
         return e;
     }
     let request = CommitRequest {
@@ -83,10 +85,14 @@ async fn commit(
         items,
     };
     let (group, producer) = (q.group_id.to_string(), (q.producer_id, q.producer_epoch));
-    groups::code(broker, Request::TxnCommit { group, request, producer }).await
+    groups::code(broker, Request::TxnCommit { group, request, producer }.by(head.who.owner())).await
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
+pub async fn handle(
+    broker: Arc<Broker>,
+    head: Head,
+    q: TxnOffsetCommitRequest,
+) -> Report<TxnOffsetCommitResponse> {
     let access = head.access(&broker);
     let allowed = access
         .transactional_id(Op::Write, &q.transactional_id)
@@ -99,11 +105,12 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: TxnOffsetCommitRequest) 
     })
     .await;
     let image = broker.metadata.image();
-    let mut items = Vec::new();
+    let mut items = CommitItems::new(&q.group_id);
     let mut topics: Vec<TxnOffsetCommitResponseTopic> = Vec::with_capacity(q.topics.len());
     for t in &q.topics {
         let allowed = allowed.and_then(|()| access.topic_name(Op::Read, &t.name));
-        let mut partitions = Vec::with_capacity(t.partitions.len());
+        let (topic, mut partitions) =
+            (items.topic(&t.name, Uuid::ZERO), Vec::with_capacity(t.partitions.len()));
         for p in &t.partitions {
             let metadata = p.committed_metadata.as_ref().map(|m| m.to_string()).unwrap_or_default();
             let code = if let Err(e) = allowed {
@@ -113,13 +120,16 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: TxnOffsetCommitRequest) 
             } else if is_too_long(&metadata, broker.config.offset_metadata_max_bytes) {
                 ErrorCode::OFFSET_METADATA_TOO_LARGE
             } else {
-                items.push(CommitItem {
-                    topic: t.name.to_string(),
-                    partition: p.partition_index,
-                    offset: p.committed_offset,
-                    leader_epoch: p.committed_leader_epoch,
-                    metadata,
-                });
+                items.add(
+                    topic,
+                    CommitItem {
+                        topic: t.name.to_string(),
+                        partition: p.partition_index,
+                        offset: p.committed_offset,
+                        leader_epoch: p.committed_leader_epoch,
+                        metadata,
+                    },
+                );
                 ErrorCode::NONE
             };
             partitions.push(TxnOffsetCommitResponsePartition {
@@ -129,10 +139,13 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: TxnOffsetCommitRequest) 
         }
         topics.push(TxnOffsetCommitResponseTopic { name: t.name.clone(), partitions });
     }
-    let code = commit(&broker, head.version, &q, items).await;
+    let code = match items.finish(&head)? {
+        Ok(items) => commit(&broker, &head, &q, items).await,
+        Err(code) => code,
+    };
     if !code.is_ok() {
         let all = topics.iter_mut().flat_map(|t| t.partitions.iter_mut());
         all.filter(|p| p.error_code == 0).for_each(|p| p.error_code = code.0);
     }
-    TxnOffsetCommitResponse { topics, ..Default::default() }
+    Ok(TxnOffsetCommitResponse { topics, ..Default::default() }.into())
 }

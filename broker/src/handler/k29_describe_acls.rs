@@ -5,6 +5,7 @@
 use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::room::{Items, Report};
 use crate::security::Op;
 use protocol::message::k29_describe_acls::response::{AclDescription, DescribeAclsResource};
 use protocol::message::k29_describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
@@ -12,6 +13,11 @@ use protocol::{ErrorCode, Str};
 use raft::Acl;
 use rules::access::{Filter, pattern_code, permission_code};
 use std::sync::Arc;
+
+/// About the bytes that it takes to look at each ACL.
+pub fn scan_bytes(broker: &Broker) -> usize {
+    broker.replicas.authorizer.security().acls.len() * 64
+}
 
 /// Whether a request about ACLs is served.
 pub fn admit(broker: &Broker, right: Result<(), ErrorCode>) -> Result<(), Failed> {
@@ -38,24 +44,17 @@ fn resource(acls: &[&Acl]) -> Option<DescribeAclsResource> {
     })
 }
 
-async fn describe(
-    broker: &Broker,
-    head: &Head,
-    filter: Filter<'_>,
-) -> Result<Vec<DescribeAclsResource>, Failed> {
+async fn prepare(broker: &Broker, head: &Head, filter: &Filter<'_>) -> Result<(), Failed> {
     admit(broker, head.access(broker).cluster(Op::Describe))?;
     filter.check().map_err(|why| (ErrorCode::INVALID_REQUEST, why))?;
     // Tools list what they have just changed through another broker. Without a quorum they see what this one serves by.
     if broker.metadata.quorum().has_quorum {
         topic_admin::catch_up(broker).await?;
     }
-    let security = broker.replicas.authorizer.security();
-    let found: Vec<&Acl> = security.acls.keys().filter(|acl| filter.matches(acl)).collect();
-    let by_resource = found.chunk_by(|a, b| (a.kind, &a.name, a.is_prefix) == (b.kind, &b.name, b.is_prefix));
-    Ok(by_resource.filter_map(resource).collect())
+    Ok(())
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeAclsRequest) -> DescribeAclsResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeAclsRequest) -> Report<DescribeAclsResponse> {
     let filter = Filter {
         kind: q.resource_type_filter,
         name: q.resource_name_filter.as_deref(),
@@ -65,12 +64,18 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeAclsRequest) -> 
         op: q.operation,
         permission: q.permission_type,
     };
-    match describe(&broker, &head, filter).await {
-        Ok(resources) => DescribeAclsResponse { resources, ..Default::default() },
-        Err((code, why)) => DescribeAclsResponse {
-            error_code: code.0,
-            error_message: Some(Str::from(why)),
-            ..Default::default()
-        },
+    if let Err((code, why)) = prepare(&broker, &head, &filter).await {
+        let (error_code, error_message) = (code.0, Some(Str::from(why)));
+        return Ok(DescribeAclsResponse { error_code, error_message, ..Default::default() }.into());
     }
+    head.need(scan_bytes(&broker))?;
+    let security = broker.replicas.authorizer.security();
+    let found: Vec<&Acl> = security.acls.keys().filter(|acl| filter.matches(acl)).collect();
+    let by_resource = found.chunk_by(|a, b| (a.kind, &a.name, a.is_prefix) == (b.kind, &b.name, b.is_prefix));
+    let mut resources = Items::new(&head);
+    for acls in by_resource {
+        head.need(acls.iter().map(|acl| acl.bytes()).sum())?;
+        resource(acls).map_or(Ok(()), |resource| resources.push(&resource))?;
+    }
+    Ok(resources.within(DescribeAclsResponse::default()))
 }

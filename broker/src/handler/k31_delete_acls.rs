@@ -2,11 +2,12 @@
 //!
 //! Like Kafka: an ACL is listed under each filter that matches it. Differs: a filter with unknown numbers gets 42 for all.
 
-use super::k29_describe_acls::admit;
+use super::k29_describe_acls::{admit, scan_bytes};
 use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::limits;
+use crate::room::{self, Items, NoRoom, Report};
 use crate::security::{Op, acls};
 use protocol::message::k31_delete_acls::request::DeleteAclsFilter;
 use protocol::message::k31_delete_acls::response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
@@ -45,46 +46,57 @@ fn result(found: Vec<&Acl>) -> DeleteAclsFilterResult {
     DeleteAclsFilterResult { error_code: 0, error_message: None, matching_acls: matching.collect() }
 }
 
-async fn delete(
-    broker: &Broker,
-    head: &Head,
-    q: &DeleteAclsRequest,
-) -> Result<Vec<DeleteAclsFilterResult>, Failed> {
-    admit(broker, head.access(broker).cluster(Op::Alter))?;
-    // Otherwise an ACL that another broker has just confirmed would stay.
-    topic_admin::catch_up(broker).await?;
+/// The ACLs that the filters match, and the answer if they go.
+type Found = (Vec<Acl>, Items<DeleteAclsFilterResult>);
+
+async fn find(broker: &Broker, head: &Head, filters: &[Filter<'_>]) -> Result<Found, NoRoom> {
+    head.need(scan_bytes(broker))?;
     let security = broker.replicas.authorizer.security();
     let mut by_name: BTreeMap<&str, Vec<&Acl>> = BTreeMap::new();
     security.acls.keys().for_each(|acl| by_name.entry(&acl.name).or_default().push(acl));
-    let (mut results, mut gone, mut bytes) = (Vec::new(), BTreeSet::new(), 0);
-    for f in &q.filters {
-        let filter = filter(f)?;
+    let (mut results, mut gone) = (Items::new(head), BTreeSet::new());
+    for filter in filters {
         let found: Vec<&Acl> = match filter.only_name() {
             Some(name) => {
                 by_name.get(name).into_iter().flatten().copied().filter(|a| filter.matches(a)).collect()
             }
             None => security.acls.keys().filter(|a| filter.matches(a)).collect(),
         };
-        bytes += found.iter().map(|acl| acl.bytes() + size_of::<DeleteAclsMatchingAcl>()).sum::<usize>();
-        if bytes > limits::ANSWER_BYTES_MAX {
-            return Err((
-                ErrorCode::INVALID_REQUEST,
-                "too much for one answer: send fewer filters at once".into(),
-            ));
-        }
+        head.need(found.iter().map(|acl| acl.bytes()).sum())?;
         gone.extend(found.iter().copied());
-        results.push(result(found));
+        results.push(&result(found))?;
         // A filter may walk all ACLs, and this thread serves other clients, too.
         tokio::task::yield_now().await;
     }
-    let gone = gone.into_iter().cloned().collect();
-    acls::alter(broker, &head.who, Vec::new(), gone).await.map(|()| results)
+    Ok((gone.into_iter().cloned().collect(), results))
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteAclsRequest) -> DeleteAclsResponse {
-    let filter_results = delete(&broker, &head, &q).await.unwrap_or_else(|(code, why)| {
-        let (error_code, error_message) = (code.0, Some(Str::from(why)));
-        vec![DeleteAclsFilterResult { error_code, error_message, matching_acls: Vec::new() }; q.filters.len()]
-    });
-    DeleteAclsResponse { filter_results, ..Default::default() }
+async fn prepare<'a>(
+    broker: &Broker,
+    head: &Head,
+    q: &'a DeleteAclsRequest,
+) -> Result<Vec<Filter<'a>>, Failed> {
+    admit(broker, head.access(broker).cluster(Op::Alter))?;
+    // Otherwise an ACL that another broker has just confirmed would stay.
+    topic_admin::catch_up(broker).await?;
+    q.filters.iter().map(filter).collect()
+}
+
+pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteAclsRequest) -> Report<DeleteAclsResponse> {
+    let deleted = match prepare(&broker, &head, &q).await {
+        Err(failed) => Err(failed),
+        Ok(filters) => match find(&broker, &head, &filters).await {
+            Ok((gone, results)) => acls::alter(&broker, &head.who, Vec::new(), gone).await.map(|()| results),
+            Err(more) if head.room < limits::ANSWER_BYTES_MAX => return Err(more),
+            Err(_) => Err((ErrorCode::INVALID_REQUEST, room::TOO_MUCH.into())),
+        },
+    };
+    Ok(match deleted {
+        Ok(results) => results.within(DeleteAclsResponse::default()),
+        Err((code, why)) => {
+            let (error_code, error_message) = (code.0, Some(Str::from(why)));
+            let failed = DeleteAclsFilterResult { error_code, error_message, matching_acls: Vec::new() };
+            DeleteAclsResponse { filter_results: vec![failed; q.filters.len()], ..Default::default() }.into()
+        }
+    })
 }

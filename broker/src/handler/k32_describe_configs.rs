@@ -8,6 +8,7 @@ use crate::config::dynamic::{Dynamic, Source, is_dynamic, only_dynamic};
 use crate::config::group::{GROUP_DEFINITIONS, GroupDefinition};
 use crate::config::topic::{DEFINITIONS, Definition};
 use crate::dispatch::Head;
+use crate::room::{self, Items, Report};
 use crate::security::{Access, Op};
 use crate::topics::TopicEntry;
 use protocol::message::k32_describe_configs::request::DescribeConfigsResource;
@@ -220,10 +221,10 @@ fn describe(
             return DescribeConfigsResult { error_code: e.0, error_message: Some(Str::from(why)), ..a };
         }
     };
-    let keys = r.configuration_keys.as_ref().filter(|k| !k.is_empty());
+    let keys: BTreeSet<&[u8]> = r.configuration_keys.iter().flatten().map(Str::as_bytes).collect();
     a.configs = entries
         .into_iter()
-        .filter(|e| keys.is_none_or(|k| k.iter().any(|x| *x == e.name)))
+        .filter(|e| keys.is_empty() || keys.contains(e.name.as_bytes()))
         .map(|e| entry(e, q))
         .collect();
     a
@@ -256,10 +257,27 @@ fn entry(e: Entry<'_>, q: &DescribeConfigsRequest) -> DescribeConfigsResourceRes
     }
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeConfigsRequest) -> DescribeConfigsResponse {
+pub async fn handle(
+    broker: Arc<Broker>,
+    head: Head,
+    q: DescribeConfigsRequest,
+) -> Report<DescribeConfigsResponse> {
     // Each once, however often it is asked for: an answer is some hundred times as long as its question.
     let mut seen = BTreeSet::new();
-    let asked = q.resources.iter().filter(|r| seen.insert((r.resource_type, &r.resource_name)));
-    let results = asked.map(|r| describe(&broker, head.access(&broker), &q, r)).collect();
-    DescribeConfigsResponse { results, ..Default::default() }
+    let mut results = Items::new(&head);
+    for r in q.resources.iter().filter(|r| seen.insert((r.resource_type, &r.resource_name))) {
+        let too_much = || DescribeConfigsResult {
+            error_code: ErrorCode::INVALID_REQUEST.0,
+            error_message: Some(Str::from_static(room::TOO_MUCH)),
+            resource_type: r.resource_type,
+            resource_name: r.resource_name.clone(),
+            configs: Vec::new(),
+        };
+        match results.is_full() {
+            true => results.push_anyway(&too_much()),
+            false => results.push_or(&describe(&broker, head.access(&broker), &q, r), too_much)?,
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(results.within(DescribeConfigsResponse::default()))
 }

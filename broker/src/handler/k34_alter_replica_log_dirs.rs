@@ -4,7 +4,9 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::replicas::Dir;
 use crate::security::{Access, Op};
+use crate::topics::TopicEntry;
 use protocol::ErrorCode;
 use protocol::message::k34_alter_replica_log_dirs::response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
@@ -15,17 +17,18 @@ use protocol::message::k34_alter_replica_log_dirs::{
 use std::path::Path;
 use std::sync::Arc;
 
-fn place(broker: &Broker, access: Access<'_>, dir: &Path, topic: &str, partition: i32) -> ErrorCode {
-    if let Err(e) = access.cluster(Op::Alter) {
-        return e;
-    }
-    let Some(dir) = broker.replicas.dirs().iter().find(|d| d.path == dir) else {
-        return ErrorCode::LOG_DIR_NOT_FOUND;
-    };
-    let topic = match access.quiet().or_cluster(Op::Alter).topic(Op::Describe, topic) {
-        Ok(topic) => topic,
-        Err(e) => return e,
-    };
+/// The dir and the topic, if the client may ask for them.
+fn find<'a>(
+    broker: &'a Broker,
+    access: Access<'_>,
+    dir: &Path,
+    topic: &str,
+) -> Result<(&'a Arc<Dir>, Arc<TopicEntry>), ErrorCode> {
+    let dir = broker.replicas.dirs().iter().find(|d| d.path == dir).ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
+    Ok((dir, access.quiet().or_cluster(Op::Alter).topic(Op::Describe, topic)?))
+}
+
+fn place(dir: &Arc<Dir>, topic: &TopicEntry, partition: i32) -> ErrorCode {
     match topic.local(partition) {
         None if topic.has(partition) => ErrorCode::REPLICA_NOT_AVAILABLE,
         None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -39,12 +42,15 @@ pub async fn handle(
     head: Head,
     q: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    let mut results = Vec::new();
+    let (access, mut results) = (head.access(&broker), Vec::new());
+    let allowed = access.cluster(Op::Alter);
     for d in &q.dirs {
+        let path = Path::new(d.path.as_str());
         for t in &d.topics {
+            let found = allowed.and_then(|()| find(&broker, access, path, &t.name));
             let partition = |p: &i32| AlterReplicaLogDirPartitionResult {
                 partition_index: *p,
-                error_code: place(&broker, head.access(&broker), Path::new(d.path.as_str()), &t.name, *p).0,
+                error_code: found.as_ref().map_or_else(|code| *code, |(dir, topic)| place(dir, topic, *p)).0,
             };
             results.push(AlterReplicaLogDirTopicResult {
                 topic_name: t.name.clone(),

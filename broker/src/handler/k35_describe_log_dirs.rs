@@ -1,22 +1,23 @@
 //! DescribeLogDirs (35), versions 1-5. The log dirs with their space, and the size of each partition's log in them.
 
+use super::topic_admin::listing_bytes;
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::replicas::{Dir, Replica};
+use crate::room::Report;
 use crate::security::Op;
 use crate::topics::TopicEntry;
-use protocol::message::k35_describe_log_dirs::request::DescribableLogDirTopic;
 use protocol::message::k35_describe_log_dirs::response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use protocol::message::k35_describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use protocol::{ErrorCode, Str};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::Disk;
 
 /// Partitions that are asked for; `None`: all.
-type Asked<'a> = Option<BTreeSet<(&'a str, i32)>>;
+type Asked<'a> = Option<BTreeMap<&'a str, BTreeSet<i32>>>;
 
 fn partition(p: &Arc<Replica>) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition {
@@ -41,7 +42,9 @@ fn describe(dir: &Arc<Dir>, all: &[Arc<TopicEntry>], asked: &Asked<'_>) -> Descr
     }
     for t in all {
         let here = t.locals().filter(|p| Arc::ptr_eq(p.dir(), dir));
-        let here = here.filter(|p| asked.as_ref().is_none_or(|a| a.contains(&(&*t.name, p.id.partition.0))));
+        let named = asked.as_ref().map(|all| all.get(&*t.name));
+        let here =
+            here.filter(|p| named.is_none_or(|named| named.is_some_and(|n| n.contains(&p.id.partition.0))));
         let partitions: Vec<_> = here.map(partition).collect();
         if !partitions.is_empty() {
             out.topics.push(DescribeLogDirsTopic { name: Str::from(&*t.name), partitions });
@@ -50,16 +53,20 @@ fn describe(dir: &Arc<Dir>, all: &[Arc<TopicEntry>], asked: &Asked<'_>) -> Descr
     out
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+pub async fn handle(
+    broker: Arc<Broker>,
+    head: Head,
+    q: DescribeLogDirsRequest,
+) -> Report<DescribeLogDirsResponse> {
     if let Err(e) = head.access(&broker).cluster(Op::Describe) {
-        return DescribeLogDirsResponse { error_code: e.0, ..Default::default() };
+        return Ok(DescribeLogDirsResponse { error_code: e.0, ..Default::default() }.into());
     }
+    head.need(listing_bytes(&broker))?;
     let all: Vec<_> = head.access(&broker).or_cluster(Op::Describe).topics(Op::Describe).collect();
-    let pairs = |t: &DescribableLogDirTopic| -> Vec<(String, i32)> {
-        t.partitions.iter().map(|p| (t.topic.to_string(), *p)).collect()
-    };
-    let pairs: Option<Vec<(String, i32)>> = q.topics.as_ref().map(|t| t.iter().flat_map(pairs).collect());
-    let asked: Asked<'_> = pairs.as_ref().map(|all| all.iter().map(|(t, p)| (t.as_str(), *p)).collect());
+    let mut asked: Asked<'_> = q.topics.as_ref().map(|_| BTreeMap::new());
+    if let Some(asked) = &mut asked {
+        q.topics.iter().flatten().for_each(|t| asked.entry(&t.topic).or_default().extend(&t.partitions));
+    }
     let results = broker.replicas.dirs().iter().map(|d| describe(d, &all, &asked)).collect();
-    DescribeLogDirsResponse { results, ..Default::default() }
+    Ok(DescribeLogDirsResponse { results, ..Default::default() }.into())
 }

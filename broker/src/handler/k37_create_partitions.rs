@@ -56,7 +56,9 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: CreatePartitionsRequest)
     let mut results = Vec::new();
     let twice = topic_admin::repeated(q.topics.iter().map(|t| &t.name));
     let mut partitions_left = limits::CREATED_PARTITIONS_MAX;
-    let (access, caught_up) = (head.access(&broker), topic_admin::catch_up(&broker).await);
+    let access = head.access(&broker);
+    let is_allowed = || q.topics.iter().any(|t| access.may(Op::Alter, Kind::Topic, &t.name));
+    let caught_up = topic_admin::catch_up_if(&broker, is_allowed).await;
     // A request waits between its topics, and one that takes a name meanwhile is not meant.
     let found: Vec<_> = q.topics.iter().map(|t| access.topic(Op::Alter, &t.name)).collect();
     for (t, found) in q.topics.iter().zip(found) {

@@ -6,11 +6,13 @@ use crate::groups::{self, Request};
 use crate::security::{Kind, Op};
 use protocol::message::k42_delete_groups::response::DeletableGroupResult;
 use protocol::message::k42_delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut results = Vec::with_capacity(q.groups_names.len());
-    for name in &q.groups_names {
+    let mut seen = BTreeSet::new();
+    for name in q.groups_names.iter().filter(|name| seen.insert(*name)) {
         let group = name.to_string();
         let code = match head.access(&broker).group(Op::Delete, name) {
             Ok(()) => groups::code(&broker, Request::Delete { group }).await,

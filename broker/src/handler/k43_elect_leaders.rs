@@ -5,6 +5,7 @@
 use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::room::Report;
 use crate::security::{Kind, Op};
 use crate::topics::TopicEntry;
 use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
@@ -104,10 +105,13 @@ async fn elect(
     Ok(plans.into_iter().map(answer).collect())
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: ElectLeadersRequest) -> ElectLeadersResponse {
+pub async fn handle(broker: Arc<Broker>, head: Head, q: ElectLeadersRequest) -> Report<ElectLeadersResponse> {
+    if q.topic_partitions.is_none() && head.access(&broker).quiet().cluster(Op::Alter).is_ok() {
+        head.need(topic_admin::listing_bytes(&broker))?;
+    }
     let (code, why) = match elect(&broker, &head, &q).await {
         Ok(replica_election_results) => {
-            return ElectLeadersResponse { replica_election_results, ..Default::default() };
+            return Ok(ElectLeadersResponse { replica_election_results, ..Default::default() }.into());
         }
         Err((code, why)) => (code, Str::from(why)),
     };
@@ -116,9 +120,6 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: ElectLeadersRequest) -> 
         topic: t.topic.clone(),
         partition_result: t.partitions.iter().map(failed).collect(),
     });
-    ElectLeadersResponse {
-        error_code: code.0,
-        replica_election_results: results.collect(),
-        ..Default::default()
-    }
+    let replica_election_results = results.collect();
+    Ok(ElectLeadersResponse { error_code: code.0, replica_election_results, ..Default::default() }.into())
 }

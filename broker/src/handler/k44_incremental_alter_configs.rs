@@ -22,7 +22,8 @@ use protocol::message::k44_incremental_alter_configs::{
 };
 use protocol::{ErrorCode, Str};
 use raft::{Command, Resource};
-use std::collections::BTreeMap;
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub const TOPIC: i8 = 2;
@@ -43,13 +44,11 @@ fn defaults(broker: &Broker, name: &str) -> String {
 pub fn changed_list(now: &str, words: &str, is_added: bool) -> Option<String> {
     let mut all: Vec<&str> = topic::words(now).collect();
     let before = all.len();
+    let mut known: BTreeSet<&str> =
+        if is_added { all.iter().copied().collect() } else { topic::words(words).collect() };
     match is_added {
-        true => topic::words(words).for_each(|w| {
-            if !all.contains(&w) {
-                all.push(w);
-            }
-        }),
-        false => all.retain(|w| !topic::words(words).any(|x| x == *w)),
+        true => all.extend(topic::words(words).filter(|w| known.insert(w))),
+        false => all.retain(|w| !known.contains(w)),
     }
     (all.len() != before).then(|| all.join(","))
 }
@@ -118,18 +117,20 @@ async fn alter_group(broker: &Broker, r: &AlterConfigsResource, validate_only: b
         return Err((ErrorCode::INVALID_REQUEST, "a group's name is needed".into()));
     }
     let reader = Reader::new(&broker.config.set);
-    let mut changes = Vec::new();
+    let mut changes = BTreeMap::new();
     for c in &r.configs {
         let value = match c.config_operation {
+            DELETE if !group::GROUP_DEFINITIONS.iter().any(|d| c.name == d.name) => continue,
             DELETE => None,
             SET => Some(c.value.as_ref().map(|v| v.trim().to_string()).unwrap_or_default()),
             _ => return Err((ErrorCode::INVALID_CONFIG, "only list configs can be appended to".into())),
         };
         let checked = value.as_ref().map_or(Ok(()), |v| group::check(&reader, &c.name, v));
         checked.map_err(|e| (ErrorCode::INVALID_CONFIG, e.to_string()))?;
-        changes.push((c.name.to_string(), value));
+        changes.insert(c.name.to_string(), value);
     }
     if !validate_only {
+        let changes = changes.into_iter().collect();
         let resource = Resource::Group(r.resource_name.to_string());
         topic_admin::propose(broker, Command::AlterConfigs { resource, topic: None, changes }).await?;
     }
@@ -148,18 +149,21 @@ fn record(access: Access<'_>, r: &AlterConfigsResource, code: ErrorCode) {
     access.changed(Op::AlterConfigs, kind, name, &detail, code);
 }
 
-/// What became of each resource. The client needs `op` on it.
+/// What became of each resource. The client needs `op` on it. `complete` gives all that is to be done with one.
 pub async fn alter_all(
     broker: &Broker,
     (access, op): (Access<'_>, Op),
     resources: &[AlterConfigsResource],
+    complete: fn(&AlterConfigsResource) -> Cow<'_, AlterConfigsResource>,
     validate_only: bool,
 ) -> Vec<(ErrorCode, Option<Str>)> {
     let mut seen = BTreeMap::new();
     for r in resources {
         *seen.entry((r.resource_type, &r.resource_name)).or_insert(0) += 1;
     }
-    let caught_up = topic_admin::catch_up(broker).await;
+    let is_allowed =
+        || resources.iter().any(|r| right(access.quiet(), op, r.resource_type, &r.resource_name).is_ok());
+    let caught_up = topic_admin::catch_up_if(broker, is_allowed).await;
     // A request waits between its topics, and one that takes a name meanwhile is not meant.
     let found: Vec<_> =
         resources.iter().map(|r| access.quiet().topic(op, &r.resource_name).map(|t| t.id)).collect();
@@ -169,6 +173,7 @@ pub async fn alter_all(
         let result = match right(access, op, r.resource_type, &r.resource_name).and(caught_up.clone()) {
             Err(e) => Err(e),
             Ok(()) if is_once => {
+                let r = &*complete(r);
                 let result = alter(broker, found, r, validate_only).await;
                 if !validate_only {
                     record(access, r, topic_admin::code_of(&result));
@@ -179,6 +184,7 @@ pub async fn alter_all(
         };
         let (code, why) = result.err().unzip();
         out.push((code.unwrap_or_default(), why.map(Str::from)));
+        tokio::task::coop::consume_budget().await;
     }
     out
 }
@@ -188,8 +194,14 @@ pub async fn handle(
     head: Head,
     q: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let done =
-        alter_all(&broker, (head.access(&broker), Op::AlterConfigs), &q.resources, q.validate_only).await;
+    let done = alter_all(
+        &broker,
+        (head.access(&broker), Op::AlterConfigs),
+        &q.resources,
+        |r| Cow::Borrowed(r),
+        q.validate_only,
+    )
+    .await;
     let response = |(r, (code, error_message)): (&AlterConfigsResource, (ErrorCode, Option<Str>))| {
         let (resource_type, resource_name) = (r.resource_type, r.resource_name.clone());
         AlterConfigsResourceResponse { error_code: code.0, error_message, resource_type, resource_name }

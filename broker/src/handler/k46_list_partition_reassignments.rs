@@ -3,6 +3,7 @@
 use super::topic_admin;
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::room::Report;
 use crate::security::Op;
 use protocol::Str;
 use protocol::ids::BrokerId;
@@ -31,21 +32,23 @@ pub async fn handle(
     broker: Arc<Broker>,
     head: Head,
     q: ListPartitionReassignmentsRequest,
-) -> ListPartitionReassignmentsResponse {
+) -> Report<ListPartitionReassignmentsResponse> {
     let access = head.access(&broker);
     if let Err(e) = access.cluster(Op::Describe) {
-        return ListPartitionReassignmentsResponse { error_code: e.0, ..Default::default() };
+        return Ok(ListPartitionReassignmentsResponse { error_code: e.0, ..Default::default() }.into());
     }
+    head.need(topic_admin::listing_bytes(&broker))?;
     // Tools take a move that is not listed for done, and remove its throttle. Without a quorum, this is the newest there is.
     if broker.metadata.quorum().has_quorum
         && let Err((code, why)) = topic_admin::catch_up(&broker).await
     {
         let error_message = Some(Str::from(why));
-        return ListPartitionReassignmentsResponse {
+        return Ok(ListPartitionReassignmentsResponse {
             error_code: code.0,
             error_message,
             ..Default::default()
-        };
+        }
+        .into());
     }
     let mut asked: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for t in q.topics.iter().flatten() {
@@ -61,5 +64,5 @@ pub async fn handle(
             topics.push(OngoingTopicReassignment { name: Str::from(&*t.name), partitions });
         }
     }
-    ListPartitionReassignmentsResponse { error_message: None, topics, ..Default::default() }
+    Ok(ListPartitionReassignmentsResponse { error_message: None, topics, ..Default::default() }.into())
 }

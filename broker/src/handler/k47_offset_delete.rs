@@ -1,15 +1,16 @@
 //! OffsetDelete (47), version 0. Forgets positions of a group in topics that none of its members reads.
 
+use super::repeats::Seen;
 use crate::broker::Broker;
 use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
 use crate::groups::{self, Key, Reply, Request};
 use crate::security::{Kind, Op};
-use protocol::ErrorCode;
 use protocol::message::k47_offset_delete::response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 use protocol::message::k47_offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
+use protocol::{ErrorCode, Uuid};
 use rules::seat::route::exists;
 use std::sync::Arc;
 
@@ -19,22 +20,38 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetDeleteRequest) -> 
         return OffsetDeleteResponse { error_code: e.0, ..Default::default() };
     }
     let image = broker.metadata.image();
-    let refusal = |(topic, partition): &Key| {
-        let unknown =
-            (!exists(&image, broker.me, topic, *partition)).then_some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-        access.topic_name(Op::Read, topic).err().or(unknown)
-    };
-    let asked = q.topics.iter().flat_map(|t| {
-        t.partitions.iter().map(|p| (t.name.to_string(), p.partition_index)).collect::<Vec<Key>>()
-    });
-    let (mut known, mut missing) = (Vec::new(), Vec::new());
-    for key in asked {
-        match refusal(&key) {
-            None => known.push(key),
-            Some(code) => missing.push((key, code)),
+    // Each topic and partition once. Those without an error are the keys, in the same order.
+    let (mut seen, mut topics) = (Seen::default(), Vec::<OffsetDeleteResponseTopic>::new());
+    for t in &q.topics {
+        let (topic, name) = (seen.topic(&t.name, Uuid::ZERO), t.name.as_str());
+        if topic.0 == topics.len() {
+            topics.push(OffsetDeleteResponseTopic { name: t.name.clone(), partitions: Vec::new() });
+        }
+        let denied = access.topic_name(Op::Read, name).err();
+        let fresh = t.partitions.iter().map(|p| p.partition_index).filter(|p| seen.is_first(topic, *p));
+        let partitions = fresh.map(|partition_index| {
+            let unknown = || {
+                (!exists(&image, broker.me, name, partition_index))
+                    .then_some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
+            };
+            OffsetDeleteResponsePartition {
+                partition_index,
+                error_code: denied.or_else(unknown).unwrap_or_default().0,
+            }
+        });
+        if let Some(answer) = topics.get_mut(topic.0) {
+            answer.partitions.extend(partitions);
         }
     }
-    let (group, keys) = (q.group_id.to_string(), known.clone());
+    topics.retain(|t| !t.partitions.is_empty());
+    let keys_of = |t: &OffsetDeleteResponseTopic| -> Vec<Key> {
+        t.partitions
+            .iter()
+            .filter(|p| p.error_code == 0)
+            .map(|p| (t.name.to_string(), p.partition_index))
+            .collect()
+    };
+    let (group, keys) = (q.group_id.to_string(), topics.iter().flat_map(keys_of).collect());
     let answer = match q.group_id.is_empty() {
         true => Err(ErrorCode::INVALID_GROUP_ID),
         false => {
@@ -44,21 +61,20 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetDeleteRequest) -> 
             })
         }
     };
-    for (at, (topic, _)) in known.iter().enumerate() {
-        let code = answer.as_ref().map_or_else(|e| *e, |codes| codes.get(at).copied().unwrap_or_default());
-        access.changed(Op::Delete, Kind::Group, &q.group_id, &format!("offsets of {topic}"), code);
-    }
-    let codes = match answer {
-        Ok(codes) => codes,
-        Err(e) => return OffsetDeleteResponse { error_code: e.0, ..Default::default() },
-    };
-    let mut topics: Vec<OffsetDeleteResponseTopic> = Vec::new();
-    for ((name, partition_index), code) in known.into_iter().zip(codes).chain(missing) {
-        let partition = OffsetDeleteResponsePartition { partition_index, error_code: code.0 };
-        match topics.iter_mut().find(|t| *t.name == *name) {
-            Some(t) => t.partitions.push(partition),
-            None => topics.push(OffsetDeleteResponseTopic { name: name.into(), partitions: vec![partition] }),
+    let mut codes = answer.iter().flatten().copied();
+    for t in &mut topics {
+        let mut last = None;
+        for p in t.partitions.iter_mut().filter(|p| p.error_code == 0) {
+            let code = answer.as_ref().err().copied().or_else(|| codes.next()).unwrap_or_default();
+            (p.error_code, last) = (code.0, Some(code));
+        }
+        // All partitions of a topic have the same outcome.
+        if let Some(code) = last {
+            access.changed(Op::Delete, Kind::Group, &q.group_id, &format!("offsets of {}", t.name), code);
         }
     }
-    OffsetDeleteResponse { topics, ..Default::default() }
+    match &answer {
+        Ok(_) => OffsetDeleteResponse { topics, ..Default::default() },
+        Err(e) => OffsetDeleteResponse { error_code: e.0, ..Default::default() },
+    }
 }

@@ -3,6 +3,8 @@
 use super::topic_admin::catch_up;
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::limits;
+use crate::room::Report;
 use crate::security::Op;
 use protocol::message::k50_describe_user_scram_credentials::response::{
     CredentialInfo, DescribeUserScramCredentialsResult as Described,
@@ -19,13 +21,16 @@ pub async fn handle(
     broker: Arc<Broker>,
     head: Head,
     q: DescribeUserScramCredentialsRequest,
-) -> DescribeUserScramCredentialsResponse {
+) -> Report<DescribeUserScramCredentialsResponse> {
     let named = q.users.unwrap_or_default();
-    let answer = |code: ErrorCode, results| DescribeUserScramCredentialsResponse {
-        error_code: code.0,
-        error_message: None,
-        results,
-        ..Default::default()
+    let answer = |code: ErrorCode, results| {
+        Ok(DescribeUserScramCredentialsResponse {
+            error_code: code.0,
+            error_message: None,
+            results,
+            ..Default::default()
+        }
+        .into())
     };
     let mut allowed = head.access(&broker).cluster(Op::Describe);
     // Tools list what they have just changed through another broker. Without a quorum they see whom this one lets in.
@@ -38,6 +43,7 @@ pub async fn handle(
     }
     let security = broker.replicas.authorizer.security();
     if named.is_empty() {
+        head.need(security.users.iter().map(|(name, _)| name.len() + limits::ITEM_BYTES).sum())?;
         return answer(
             ErrorCode::NONE,
             security.users.iter().map(|(name, user)| described(name, user)).collect(),

@@ -47,6 +47,8 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeQuorumRequest) -
     let broker_of = |node: u64| member(&quorum, node).map_or(-1, |m| m.broker.0);
     let now = broker.clock.now().wall_ms;
     let state = |node: &u64| replica_state(&quorum, *node, now);
+    // The one partition that there is has a long answer, so it gets that once.
+    let mut is_told = false;
     let topics = q
         .topics
         .iter()
@@ -55,8 +57,11 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeQuorumRequest) -
             partitions: t
                 .partitions
                 .iter()
-                .map(|p| {
-                    let known = *t.topic_name == *METADATA_TOPIC && p.partition_index == 0;
+                .filter_map(|p| {
+                    let known = t.topic_name == METADATA_TOPIC && p.partition_index == 0;
+                    if known && std::mem::replace(&mut is_told, true) {
+                        return None;
+                    }
                     let mut a = PartitionData { partition_index: p.partition_index, ..Default::default() };
                     if known {
                         a.leader_id = quorum.leader.map_or(-1, broker_of);
@@ -67,7 +72,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeQuorumRequest) -
                     } else {
                         a.error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.0;
                     }
-                    a
+                    Some(a)
                 })
                 .collect(),
         })

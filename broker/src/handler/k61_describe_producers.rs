@@ -1,12 +1,16 @@
 //! DescribeProducers (61), version 0. Producers that a partition remembers, with the start of their open transactions:
 //! `kafka-transactions find-hanging` reads it (KIP-664). Followers answer, too, as in Kafka.
 
+use super::repeats::Seen;
 use crate::broker::Broker;
 use crate::dispatch::Head;
-use crate::security::{Access, Op};
+use crate::limits;
+use crate::room::{self, NoRoom, Report};
+use crate::security::Op;
+use crate::topics::TopicEntry;
 use protocol::message::k61_describe_producers::response::{PartitionResponse, ProducerState, TopicResponse};
 use protocol::message::k61_describe_producers::{DescribeProducersRequest, DescribeProducersResponse};
-use protocol::{ErrorCode, Str};
+use protocol::{ErrorCode, Str, Uuid};
 use rules::producer::ProducerView;
 use std::sync::Arc;
 
@@ -21,9 +25,18 @@ fn state(v: ProducerView) -> ProducerState {
     }
 }
 
-fn partition(access: Access<'_>, topic: &Str, index: i32) -> PartitionResponse {
+/// A producer as a struct and in the answer.
+const PRODUCER_BYTES: usize = 2 * size_of::<ProducerState>();
+
+/// `bytes`: what the producers in the answer take so far.
+fn partition(
+    head: &Head,
+    (topic, found): (&Str, &Result<Arc<TopicEntry>, ErrorCode>),
+    index: i32,
+    bytes: &mut usize,
+) -> Result<PartitionResponse, NoRoom> {
     let mut a = PartitionResponse { partition_index: index, ..Default::default() };
-    match access.topic(Op::Read, topic).and_then(|t| t.replica(index).cloned()) {
+    match found.as_ref().map_err(|code| *code).and_then(|t| t.replica(index)) {
         Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
             let (code, why) = match super::topic_admin::check_name(topic) {
                 Ok(()) => (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic has no such partition".into()),
@@ -38,28 +51,33 @@ fn partition(access: Access<'_>, topic: &Str, index: i32) -> PartitionResponse {
                 a.error_code = ErrorCode::KAFKA_STORAGE_ERROR.0;
                 a.error_message = Some(Str::from(why));
             }
-            None => a.active_producers = replica.producers().into_iter().map(state).collect(),
+            None => {
+                *bytes += replica.producer_count() * PRODUCER_BYTES;
+                head.need(*bytes)?;
+                if *bytes > limits::ANSWER_BYTES_MAX {
+                    a.error_code = ErrorCode::INVALID_REQUEST.0;
+                    a.error_message = Some(Str::from_static(room::TOO_MUCH));
+                } else {
+                    a.active_producers = replica.producers().into_iter().map(state).collect();
+                }
+            }
         },
     }
-    a
+    Ok(a)
 }
 
 pub async fn handle(
     broker: Arc<Broker>,
     head: Head,
     q: DescribeProducersRequest,
-) -> DescribeProducersResponse {
-    let topics = q
-        .topics
-        .iter()
-        .map(|t| TopicResponse {
-            name: t.name.clone(),
-            partitions: t
-                .partition_indexes
-                .iter()
-                .map(|p| partition(head.access(&broker), &t.name, *p))
-                .collect(),
-        })
-        .collect();
-    DescribeProducersResponse { topics, ..Default::default() }
+) -> Report<DescribeProducersResponse> {
+    let (mut seen, mut topics, mut bytes) = (Seen::default(), Vec::with_capacity(q.topics.len()), 0);
+    for t in &q.topics {
+        let (topic, found) = (seen.topic(&t.name, Uuid::ZERO), head.access(&broker).topic(Op::Read, &t.name));
+        let fresh = t.partition_indexes.iter().filter(|p| seen.is_first(topic, **p));
+        let partitions = fresh.map(|p| partition(&head, (&t.name, &found), *p, &mut bytes));
+        topics
+            .push(TopicResponse { name: t.name.clone(), partitions: partitions.collect::<Result<_, _>>()? });
+    }
+    Ok(DescribeProducersResponse { topics, ..Default::default() }.into())
 }

@@ -2,6 +2,7 @@
 
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::room::{Items, Report};
 use crate::security::Op;
 use crate::transactions::{self, TxnView};
 use protocol::message::k65_describe_transactions::response::{TopicData, TransactionState};
@@ -9,7 +10,7 @@ use protocol::message::k65_describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse,
 };
 use protocol::{ErrorCode, Str};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 fn state(id: &Str, found: Result<TxnView, ErrorCode>) -> TransactionState {
@@ -44,7 +45,7 @@ async fn describe(broker: &Broker, head: &Head, id: &str) -> Result<TxnView, Err
     if id.is_empty() {
         return Err(ErrorCode::INVALID_REQUEST);
     }
-    let mut view = transactions::describe(broker, id.to_string()).await?;
+    let mut view = transactions::describe(broker, id.to_string(), head.reply_room()).await?;
     view.txn.partitions.retain(|(topic, _)| access.quiet().topic_name(Op::Describe, topic).is_ok());
     Ok(view)
 }
@@ -53,10 +54,10 @@ pub async fn handle(
     broker: Arc<Broker>,
     head: Head,
     q: DescribeTransactionsRequest,
-) -> DescribeTransactionsResponse {
-    let mut transaction_states = Vec::with_capacity(q.transactional_ids.len());
-    for id in &q.transactional_ids {
-        transaction_states.push(state(id, describe(&broker, &head, id).await));
+) -> Report<DescribeTransactionsResponse> {
+    let (mut states, mut seen) = (Items::new(&head), BTreeSet::new());
+    for id in q.transactional_ids.iter().filter(|id| seen.insert(*id)) {
+        states.push(&state(id, head.checked(describe(&broker, &head, id).await)?))?;
     }
-    DescribeTransactionsResponse { transaction_states, ..Default::default() }
+    Ok(states.within(DescribeTransactionsResponse::default()))
 }

@@ -5,6 +5,7 @@
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::limits;
+use crate::room::{Items, Report};
 use crate::security::Op;
 use crate::transactions::{self, TxnFilter, TxnState};
 use protocol::message::k66_list_transactions::response::TransactionState;
@@ -24,19 +25,24 @@ fn pattern(text: Option<&Str>) -> Result<Option<regex::Regex>, ErrorCode> {
     built.map(Some).map_err(|_| ErrorCode::INVALID_REGULAR_EXPRESSION)
 }
 
-pub async fn handle(broker: Arc<Broker>, head: Head, q: ListTransactionsRequest) -> ListTransactionsResponse {
+pub async fn handle(
+    broker: Arc<Broker>,
+    head: Head,
+    q: ListTransactionsRequest,
+) -> Report<ListTransactionsResponse> {
     let state_of = |name: &Str| TxnState::ALL.into_iter().find(|s| *name == s.name());
-    let known: Vec<TxnState> = q.state_filters.iter().filter_map(state_of).collect();
+    let known: Vec<TxnState> =
+        TxnState::ALL.into_iter().filter(|s| q.state_filters.iter().any(|name| *name == s.name())).collect();
     let unknown_state_filters: Vec<Str> =
         q.state_filters.iter().filter(|n| state_of(n).is_none()).cloned().collect();
-    let mut response = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
+    let response = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
     // Only unknown states: nothing is in one.
     if known.is_empty() && !q.state_filters.is_empty() {
-        return response;
+        return Ok(response.into());
     }
     let id_pattern = match pattern(q.transactional_id_pattern.as_ref()) {
         Ok(p) => p,
-        Err(e) => return ListTransactionsResponse { error_code: e.0, ..response },
+        Err(e) => return Ok(ListTransactionsResponse { error_code: e.0, ..response }.into()),
     };
     let filter = TxnFilter {
         states: known,
@@ -44,18 +50,17 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: ListTransactionsRequest)
         older_than_ms: q.duration_filter,
         id_pattern,
     };
-    match transactions::list(&broker, filter).await {
-        Ok(mut all) => {
-            let access = head.access(&broker).quiet();
-            all.retain(|v| access.transactional_id(Op::Describe, &v.id).is_ok());
-            let state = |v: transactions::TxnView| TransactionState {
-                producer_id: v.txn.producer_id,
-                transaction_state: Str::from_static(v.txn.state.name()),
-                transactional_id: Str::from(v.id),
-            };
-            response.transaction_states = all.into_iter().map(state).collect();
-            response
-        }
-        Err(e) => ListTransactionsResponse { error_code: e.0, ..response },
+    let all = match head.checked(transactions::list(&broker, filter, head.reply_room()).await)? {
+        Ok(all) => all,
+        Err(e) => return Ok(ListTransactionsResponse { error_code: e.0, ..response }.into()),
+    };
+    let (access, mut states) = (head.access(&broker).quiet(), Items::new(&head));
+    for v in all.into_iter().filter(|v| access.transactional_id(Op::Describe, &v.id).is_ok()) {
+        states.push(&TransactionState {
+            producer_id: v.txn.producer_id,
+            transaction_state: Str::from_static(v.txn.state.name()),
+            transactional_id: Str::from(v.id),
+        })?;
     }
+    Ok(states.within(response))
 }

@@ -14,11 +14,6 @@ use protocol::{ErrorCode, Str};
 use rules::group::consumer::{HeartbeatRequest, Parts};
 use std::sync::Arc;
 
-pub fn items(q: &ConsumerGroupHeartbeatRequest) -> usize {
-    let owned = q.topic_partitions.iter().flatten().map(|t| 1 + t.partitions.len()).sum::<usize>();
-    owned + q.subscribed_topic_names.as_ref().map_or(0, Vec::len)
-}
-
 fn failed(code: ErrorCode, why: impl Into<String>) -> ConsumerGroupHeartbeatResponse {
     let why: String = why.into();
     ConsumerGroupHeartbeatResponse {
@@ -102,8 +97,9 @@ pub async fn handle(
         owned: q.topic_partitions.map(|ts| Parts::new(ts.into_iter().map(|t| (t.topic_id, t.partitions)))),
     };
     let (group, request) = (q.group_id.to_string(), Box::new(request));
-    let answer =
-        groups::ask(&broker, Request::Consumer { group, request }).await.and_then(|reply| match reply {
+    let answer = groups::ask(&broker, Request::Consumer { group, request }.by(head.who.owner()))
+        .await
+        .and_then(|reply| match reply {
             Reply::Heartbeat(answer) => Ok(answer),
             other => mismatch(other),
         });

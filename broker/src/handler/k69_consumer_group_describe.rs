@@ -6,6 +6,7 @@ use crate::coordinator_log::mismatch;
 use crate::dispatch::Head;
 use crate::groups::{self, Reply, Request};
 use crate::limits;
+use crate::room::{Items, Report};
 use crate::security::{Access, Op};
 use protocol::ids::TopicId;
 use protocol::message::k69_consumer_group_describe::response::{
@@ -54,7 +55,13 @@ async fn describe(broker: &Broker, head: &Head, name: &str) -> Result<DescribedG
     if name.is_empty() {
         return Err(ErrorCode::INVALID_GROUP_ID);
     }
-    let g = match groups::ask(broker, Request::DescribeConsumer { group: name.to_string() }).await? {
+    let g = match groups::ask_within(
+        broker,
+        Request::DescribeConsumer { group: name.to_string() },
+        head.reply_room(),
+    )
+    .await?
+    {
         Reply::Consumer(view) => view.ok_or(ErrorCode::GROUP_ID_NOT_FOUND)?,
         other => return mismatch(other),
     };
@@ -72,20 +79,20 @@ pub async fn handle(
     broker: Arc<Broker>,
     head: Head,
     q: ConsumerGroupDescribeRequest,
-) -> ConsumerGroupDescribeResponse {
-    let (mut groups, mut seen) = (Vec::with_capacity(q.group_ids.len()), BTreeSet::new());
+) -> Report<ConsumerGroupDescribeResponse> {
+    let (mut groups, mut seen) = (Items::new(&head), BTreeSet::new());
     for name in q.group_ids.iter().filter(|g| seen.insert(*g)) {
         let group_id = name.clone();
         let authorized_operations =
             authorized::group(head.access(&broker), name, q.include_authorized_operations);
-        groups.push(match describe(&broker, &head, name).await {
+        groups.push(&match head.checked(describe(&broker, &head, name).await)? {
             Ok(a) => DescribedGroup { group_id, authorized_operations, ..a },
             Err(e) => {
                 let text = || Str::from(format!("Group {} not found.", limits::logged(name)));
                 let error_message = (e == ErrorCode::GROUP_ID_NOT_FOUND).then(text);
                 DescribedGroup { group_id, error_code: e.0, error_message, ..Default::default() }
             }
-        });
+        })?;
     }
-    ConsumerGroupDescribeResponse { groups, ..Default::default() }
+    Ok(groups.within(ConsumerGroupDescribeResponse::default()))
 }

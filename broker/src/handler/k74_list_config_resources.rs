@@ -1,8 +1,10 @@
 //! ListConfigResources (74), versions 0-1. What has configs: topics, brokers, groups (KIP-1142). Version 0 asks for client metrics
 //! only, of which there are none in this version.
 
+use super::topic_admin::listing_bytes;
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::room::{Items, Report};
 use crate::security::Op;
 use protocol::message::k74_list_config_resources::response::ConfigResource;
 use protocol::message::k74_list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
@@ -20,36 +22,38 @@ pub async fn handle(
     broker: Arc<Broker>,
     head: Head,
     q: ListConfigResourcesRequest,
-) -> ListConfigResourcesResponse {
+) -> Report<ListConfigResourcesResponse> {
     if let Err(e) = head.access(&broker).cluster(Op::DescribeConfigs) {
-        return ListConfigResourcesResponse { error_code: e.0, ..Default::default() };
+        return Ok(ListConfigResourcesResponse { error_code: e.0, ..Default::default() }.into());
     }
     let is_known = |t: &i8| matches!(*t, TOPIC | BROKER | BROKER_LOGGER | CLIENT_METRICS | GROUP);
     if !q.resource_types.iter().all(is_known) {
-        return ListConfigResourcesResponse {
-            error_code: ErrorCode::UNSUPPORTED_VERSION.0,
-            ..Default::default()
-        };
+        let error_code = ErrorCode::UNSUPPORTED_VERSION.0;
+        return Ok(ListConfigResourcesResponse { error_code, ..Default::default() }.into());
     }
     let is_asked = |t: i8| head.version > 0 && (q.resource_types.is_empty() || q.resource_types.contains(&t));
     let image = broker.metadata.image();
-    let mut config_resources = Vec::new();
+    head.need(listing_bytes(&broker))?;
+    let mut resources = Items::new(&head);
     let mut add = |resource_type: i8, name: &str| {
-        config_resources.push(ConfigResource { resource_name: Str::from(name), resource_type });
+        resources.push(&ConfigResource { resource_name: Str::from(name), resource_type })
     };
     if is_asked(TOPIC) {
         let access = head.access(&broker).or_cluster(Op::DescribeConfigs);
-        access.topics(Op::Describe).for_each(|t| add(TOPIC, &t.name));
+        access.topics(Op::Describe).try_for_each(|t| add(TOPIC, &t.name))?;
     }
     if is_asked(BROKER) {
-        image.registered().filter(|(_, b)| b.is_live()).for_each(|(b, _)| add(BROKER, &b.0.to_string()));
+        image
+            .registered()
+            .filter(|(_, b)| b.is_live())
+            .try_for_each(|(b, _)| add(BROKER, &b.0.to_string()))?;
     }
     if is_asked(GROUP) {
         for r in image.configs.keys() {
             if let Resource::Group(name) = r {
-                add(GROUP, name);
+                add(GROUP, name)?;
             }
         }
     }
-    ListConfigResourcesResponse { config_resources, ..Default::default() }
+    Ok(resources.within(ListConfigResourcesResponse::default()))
 }

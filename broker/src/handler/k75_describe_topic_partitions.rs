@@ -5,6 +5,7 @@
 use super::shown_partition::Sight;
 use crate::broker::Broker;
 use crate::dispatch::Head;
+use crate::room::Report;
 use crate::security::{Access, Op};
 use crate::topics::{TopicEntry, is_internal};
 use protocol::message::k75_describe_topic_partitions::response::{
@@ -62,11 +63,12 @@ pub async fn handle(
     broker: Arc<Broker>,
     head: Head,
     q: DescribeTopicPartitionsRequest,
-) -> DescribeTopicPartitionsResponse {
+) -> Report<DescribeTopicPartitionsResponse> {
     let (access, image) = (head.access(&broker), broker.metadata.image());
     let listed = broker.endpoints(&image, head.listener).map(|(id, ..)| id).collect();
     let sight = Sight { image: &image, me: broker.me, listed };
     let mut names: Vec<String> = if q.topics.is_empty() {
+        head.need(super::topic_admin::listing_bytes(&broker))?;
         access.topics(Op::Describe).map(|t| t.name.to_string()).collect()
     } else {
         q.topics.iter().map(|t| t.name.to_string()).collect()
@@ -81,7 +83,7 @@ pub async fn handle(
             error_code: ErrorCode::INVALID_REQUEST.0,
             ..Default::default()
         });
-        return DescribeTopicPartitionsResponse { topics: refused.collect(), ..Default::default() };
+        return Ok(DescribeTopicPartitionsResponse { topics: refused.collect(), ..Default::default() }.into());
     }
     let (from_name, from_partition) = match &q.cursor {
         Some(c) => (c.topic_name.to_string(), c.partition_index.max(0) as usize),
@@ -119,5 +121,5 @@ pub async fn handle(
             break;
         }
     }
-    response
+    Ok(response.into())
 }

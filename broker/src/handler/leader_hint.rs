@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Half of what clients wait after a refusal (`retry.backoff.ms`).
-const NEWS_WAIT: Duration = Duration::from_millis(50);
+pub const NEWS_WAIT: Duration = Duration::from_millis(50);
 
 /// A client that follows a hint can arrive before the entry that elects this broker has taken effect here. True if metadata is
 /// on its way: the request is to be handled again when the mailbox is woken, and must not wait a second time.

@@ -2,6 +2,7 @@
 
 pub mod alter_broker;
 pub mod authorized;
+mod commit_items;
 pub mod early_batches;
 pub mod error_of;
 pub mod k00_produce;
@@ -61,9 +62,12 @@ pub mod k75_describe_topic_partitions;
 pub mod k80_add_raft_voter;
 pub mod k81_remove_raft_voter;
 mod leader_hint;
+pub mod pending_produce;
 mod rack;
+mod repeats;
 mod shown_partition;
 mod stored_batch;
 pub mod topic_admin;
 mod transactional;
 mod voters;
+pub mod wanted;

@@ -2,8 +2,8 @@
 
 use crate::config::TopicConfig;
 use bytes::Bytes;
-use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::rewrite::restamp;
+use protocol::records::validate::Effort;
 use protocol::records::{BatchHeader, Codec, HEADER_LEN, Invalid};
 
 /// `None` if the batch is stored as it came, which is the rule and costs nothing.
@@ -12,6 +12,7 @@ pub fn form(
     now_ms: i64,
     h: &BatchHeader,
     batch: &[u8],
+    effort: &mut Effort,
 ) -> Result<Option<(BatchHeader, Bytes)>, Invalid> {
     let own = Codec::from_bits(h.codec_bits()).map_err(|_| Invalid::Codec)?;
     let other = config.compression.filter(|(codec, _)| *codec != own);
@@ -26,7 +27,8 @@ pub fn form(
     let bytes = match other {
         None => restamp(h, body, own, append_ms),
         Some((codec, level)) => {
-            let plain = own.decompress(body, DECOMPRESSED_MAX).map_err(failed)?;
+            let plain = effort.decompress(own, body)?;
+            effort.spend(plain.len())?;
             restamp(h, &codec.compress_at(&plain, level).map_err(failed)?, codec, append_ms)
         }
     };

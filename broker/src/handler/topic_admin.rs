@@ -1,20 +1,29 @@
 //! What the topic APIs share: names, assignments, creation.
 
 use super::error_of::{of_metadata, of_refusal};
+use super::leader_hint::NEWS_WAIT;
 use crate::broker::Broker;
 use crate::config::topic::{self, LakeMode};
 use crate::limits;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str};
-use raft::{Command, Image, Outcome};
+use raft::{Command, Image, Outcome, Resource};
 use rules::placement;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An error for one topic: code and text.
 pub type Failed = (ErrorCode, String);
 
+/// A partition in a list, with its part of its topic.
+pub const LISTED_BYTES: usize = 64;
+
 /// Without a quorum for so long, proposals fail at once. Otherwise a request would wait anew for each of its topics.
 const NO_QUORUM_MS: u64 = 10_000;
+
+/// About the bytes that it takes to list the partitions of the cluster, or to look at each.
+pub fn listing_bytes(broker: &Broker) -> usize {
+    broker.metadata.image().sums.partitions * LISTED_BYTES
+}
 
 /// An error of `Access`, with its text.
 pub fn refused(code: ErrorCode) -> Failed {
@@ -130,8 +139,43 @@ pub async fn catch_up(broker: &Broker) -> Result<(), Failed> {
     }
 }
 
+/// The same, unless `is_allowed` says that the client may do nothing of what it asks for: the voters must not write and sync for that.
+pub async fn catch_up_if(broker: &Broker, is_allowed: impl Fn() -> bool) -> Result<(), Failed> {
+    if !is_allowed() {
+        // The right may just have been given through another broker.
+        let Some(arrived) = broker.metadata.arriving() else { return Ok(()) };
+        if tokio::time::timeout(NEWS_WAIT, arrived).await.is_err() || !is_allowed() {
+            return Ok(());
+        }
+    }
+    catch_up(broker).await
+}
+
+/// Refuses a command that sets configs while those of the cluster are too many. Deleting some is always possible.
+fn check_config_bytes(image: &Image, command: &Command) -> Result<(), Failed> {
+    let more: usize = match command {
+        Command::Many(all) => return all.iter().try_for_each(|command| check_config_bytes(image, command)),
+        Command::CreateTopic { configs, .. } => {
+            configs.iter().map(|(key, value)| key.len() + value.len()).sum()
+        }
+        Command::AlterConfigs { resource: Resource::Topic(_) | Resource::Group(_), changes, .. } => {
+            changes.iter().filter_map(|(key, value)| Some(key.len() + value.as_ref()?.len())).sum()
+        }
+        _ => 0,
+    };
+    if more > 0 && image.sums.config_bytes + more > limits::CONFIG_BYTES_MAX {
+        let why = format!(
+            "the configs of all topics and groups have at most {} MiB",
+            limits::CONFIG_BYTES_MAX >> 20
+        );
+        return Err((ErrorCode::POLICY_VIOLATION, why));
+    }
+    Ok(())
+}
+
 /// Runs a command; a refusal becomes an error with its text. After REQUEST_TIMED_OUT it may still take effect.
 pub async fn propose(broker: &Broker, command: Command) -> Result<Outcome, Failed> {
+    check_config_bytes(&broker.metadata.image(), &command)?;
     if broker.metadata.controller_silent_ms() > NO_QUORUM_MS && !broker.metadata.quorum().has_quorum {
         return Err((
             ErrorCode::REQUEST_TIMED_OUT,

@@ -30,6 +30,25 @@ pub fn fetched_cold() {
     table::FETCH_COLD.counter(&[]).increment(1);
 }
 
+/// What clients leave behind, and what has no memory for more.
+#[derive(Clone, Copy)]
+pub enum Full {
+    Groups,
+    Transactions,
+    Producers,
+}
+
+impl Full {
+    /// Of the requests that were refused for it.
+    pub fn counter(self) -> Counter {
+        table::STATE_REFUSED.counter(&[match self {
+            Full::Groups => "groups",
+            Full::Transactions => "transactions",
+            Full::Producers => "producers",
+        }])
+    }
+}
+
 /// Counters of one topic; they last as long as it does.
 #[derive(Default)]
 pub struct TopicCounters {
@@ -113,6 +132,11 @@ impl Metrics {
         let apis = (0..=last).map(|_| Latency::new()).collect();
         // An alert sees the first fault only if the series was there before it.
         table::LAKE_ERRORS.counter(&[]).increment(0);
+        table::REQUEST_MEMORY_WAITS.counter(&[]).increment(0);
+        table::REQUEST_MEMORY_CUT_OFF.counter(&[]).increment(0);
+        [Full::Groups, Full::Transactions, Full::Producers]
+            .iter()
+            .for_each(|full| full.counter().increment(0));
         table::LAKE_SAMPLED_FAULTS.gauge(&[]).increment(0.0);
         Metrics {
             apis,

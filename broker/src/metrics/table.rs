@@ -45,6 +45,12 @@ table! {
         "Open connections of Kafka clients";
     CONNECTIONS_REFUSED: Counter "lipno_connections_refused_total" []
         "Connections that were closed at once because a limit on connections was reached";
+    REQUEST_MEMORY_WAITS: Counter "lipno_request_memory_waits_total" []
+        "Large requests that waited, because their client or all clients held their share of queued.max.request.bytes";
+    REQUEST_MEMORY_CUT_OFF: Counter "lipno_request_memory_cut_off_total" []
+        "Connections that were closed because they held too much of that memory, or held it too long while others waited";
+    STATE_REFUSED: Counter "lipno_state_refused_total" ["kind"]
+        "Requests that were refused because the memory for groups, transactions or producers is full";
     LOGINS: Counter "lipno_logins_total" ["listener" "result"]
         "SASL logins; the result is ok, failed, or renewed for a re-authentication";
     REQUEST_SECONDS: Histogram "lipno_request_seconds" ["api"]

@@ -31,7 +31,7 @@ pub struct Net {
     /// As it was at the start; the bounds on connections are in `live`.
     pub config: NetConfig,
     live: Arc<Live>,
-    pub memory: RequestMemory,
+    pub memory: Arc<RequestMemory>,
     strangers: Arc<Strangers>,
     open: Mutex<Open>,
     draining: AtomicBool,

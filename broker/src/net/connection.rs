@@ -2,33 +2,36 @@
 //!
 //! Invariants: requests are decided in arrival order; produce requests may wait for acks while later ones are
 //! decided, everything else holds back what follows until it is answered; bytes and requests in flight are
-//! bounded (of all connections: in `memory`); a connection that waits for its client holds no buffer. One task, no
+//! bounded (`holding`); a connection that waits for its client holds no buffer. One task, no
 //! hop: acks and wake-ups come through the mailbox. It is a hand-written future, so that an idle one is small.
 //! Its times are in `deadline`. A produce request that arrived whole is handled even if its client is gone.
 
 mod closing;
 mod guard;
+mod holding;
 mod input;
+mod requests;
 
 pub use closing::Closed;
 
 use super::admission::{Net, Ticket};
 use super::deadline::Deadlines;
 use super::listener::Arrival;
-use super::memory::Place;
+use super::memory::Claim;
 use super::out::{Answer, Out};
 use super::transport::Transport;
 use crate::broker::Broker;
-use crate::dispatch::{self, Step};
+use crate::dispatch::{Later, Started};
 use crate::flow;
 use crate::handler::early_batches::EarlyBatches;
-use crate::handler::k00_produce::PendingProduce;
 use crate::handler::k01_fetch::ParkedFetch;
+use crate::handler::pending_produce::{Appending, PendingProduce};
 use crate::limits;
 use crate::security::Who;
 use bytes::{Bytes, BytesMut};
 use closing::Closing;
 use guard::Guard;
+use holding::Holding;
 use protocol::frame::{self, Cut};
 use protocol::ids::BrokerId;
 use replica::partition::wake::{AckMail, Mailbox};
@@ -53,6 +56,42 @@ pub struct Peer {
     pub early: RefCell<EarlyBatches>,
     /// The request at the front has waited for metadata; see `leader_hint::awaits_news`.
     pub has_awaited_news: Cell<bool>,
+    /// The memory that was granted to the request at the front, if it is large.
+    pub claim: Option<Arc<Claim>>,
+    /// The weight of the requests since the connection last let others run.
+    work: Cell<usize>,
+}
+
+impl Peer {
+    pub fn new(who: Arc<Who>, listener: usize, from: Option<BrokerId>, mailbox: Arc<Mailbox>) -> Peer {
+        let (early, has_awaited_news, work) = Default::default();
+        Peer {
+            address: who.address,
+            listener,
+            from,
+            who,
+            mailbox,
+            early,
+            has_awaited_news,
+            claim: None,
+            work,
+        }
+    }
+
+    /// Bytes that the request at the front may take. Other brokers are not bounded, nor is a huge claim, which is for the largest
+    /// request of its kind.
+    pub fn room(&self) -> usize {
+        match self.claim.as_ref().map(|claim| claim.bytes()) {
+            None if self.from.is_none() => limits::LIGHT_BYTES_MAX,
+            Some(bytes @ ..=rules::request_memory::ORDINARY_BYTES_MAX) => bytes,
+            _ => usize::MAX,
+        }
+    }
+
+    /// The thread has spent as much time on this connection as on copying so many bytes.
+    pub fn worked(&self, bytes: usize) {
+        self.work.set(self.work.get().saturating_add(bytes));
+    }
 }
 
 /// A request whose answer is not written yet.
@@ -68,8 +107,12 @@ enum Current {
     None,
     /// Waits for a log's first segment, a coordinator's word, a handover or metadata; handled from the start again then.
     Retry(Bytes),
+    /// Waits for memory; handled from the start again then.
+    Waiting(Bytes),
+    /// A produce request that a worker goes on with.
+    Appending(Box<Appending>),
     Fetch(Box<ParkedFetch>),
-    Slow(Pin<Box<dyn Future<Output = Answer> + Send>>, dispatch::Started),
+    Slow(Later, Started),
     /// A step of SASL, which the guard has.
     Login,
 }
@@ -77,12 +120,11 @@ enum Current {
 enum Event {
     Mail,
     Read(usize),
-    Wrote,
+    Wrote(usize),
     /// The client is gone, but what it sent can still be read.
     Reset,
-    Answered(Answer),
-    /// The login has answered.
-    Login,
+    /// The current request has got further.
+    Handled,
     Timer,
 }
 
@@ -94,21 +136,23 @@ pub struct Connection {
     input: BytesMut,
     /// Bytes that the frame at the front still lacks.
     need: usize,
-    /// The buffer grew too large to keep it for what follows.
-    oversized: bool,
+    /// The buffer is too large to keep it for a small frame.
+    is_large_buffer: bool,
     out: Out,
     slots: VecDeque<Slot>,
     /// Bytes of answers in slots.
     queued: usize,
+    /// Of those, the ones that take memory.
+    queued_heap: usize,
+    /// What the produce requests in slots hold.
+    pending: usize,
     /// Number of the first slot's request.
     first: u64,
     current: Current,
     /// What the current request may hold in memory.
     current_bytes: usize,
     mail: Vec<AckMail>,
-    /// What `Net::memory` was told that this connection holds.
-    charged: usize,
-    place: Place,
+    holding: Holding,
     /// The client has closed: nobody waits for answers.
     client_left: bool,
     /// The end of the stream was read.
@@ -126,33 +170,25 @@ impl Connection {
         }
         let guard = Guard::of(&mut arrival);
         let Arrival { door, who, ticket, .. } = arrival;
-        let (address, listener) = (who.address, door.index);
-        let mailbox = ticket.mailbox.clone();
+        let holding = Holding::new(ticket.net().memory.account(who.owner()));
         Connection {
             broker,
-            peer: Peer {
-                address,
-                listener,
-                from: None,
-                who,
-                mailbox,
-                early: RefCell::default(),
-                has_awaited_news: Cell::new(false),
-            },
+            peer: Peer::new(who, door.index, None, ticket.mailbox.clone()),
             ticket,
             stream,
             input: BytesMut::new(),
             need: 0,
-            oversized: false,
+            is_large_buffer: false,
             out: Out::default(),
             slots: VecDeque::new(),
             queued: 0,
+            queued_heap: 0,
+            pending: 0,
             first: 0,
             current: Current::None,
             current_bytes: 0,
             mail: Vec::new(),
-            charged: 0,
-            place: Place::default(),
+            holding,
             client_left: false,
             read_all: false,
             times,
@@ -170,6 +206,7 @@ impl Connection {
     }
 
     fn run(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
+        self.peer.work.set(0);
         loop {
             if self.closing.is_none() && self.net().is_draining() {
                 self.drain_now();
@@ -177,10 +214,14 @@ impl Connection {
             if let Err(e) = self.process() {
                 self.end(e);
             }
+            if self.peer.work.get() > limits::TURN_BYTES {
+                return self.let_others_run(cx);
+            }
             if self.client_left && self.drop_answers() {
                 continue;
             }
-            if self.read_all && self.input.is_empty() && !matches!(self.current, Current::Retry(_)) {
+            let is_producing = matches!(self.current, Current::Retry(_) | Current::Appending(_));
+            if self.read_all && self.input.is_empty() && !is_producing {
                 return Poll::Ready(self.closing.take().map_or(Closed::ByClient, |c| c.why));
             }
             if let Some(why) = self.ended(cx) {
@@ -196,16 +237,41 @@ impl Connection {
         }
     }
 
+    /// The runtime's own way to yield also looks at the sockets before this task runs again, which waking it would not.
+    #[cold]
+    fn let_others_run(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
+        // What is answered already leaves now; an error shows again at the next write.
+        if self.has_unsent()
+            && let Poll::Ready(Ok(n)) = self.stream.poll_write(cx, &mut self.out)
+        {
+            self.wrote(n);
+        }
+        if let Err(why) = self.park() {
+            return Poll::Ready(why);
+        }
+        let _ = std::pin::pin!(tokio::task::yield_now()).poll(cx);
+        Poll::Pending
+    }
+
+    fn wrote(&mut self, bytes: usize) {
+        self.times.left();
+        self.holding.moved = self.holding.moved.wrapping_add(bytes);
+    }
+
     /// Gives up what only the client that left was waiting for; true if there was any, so that more can be handled.
     fn drop_answers(&mut self) -> bool {
         if let Current::Fetch(f) = &mut self.current {
             f.leave();
         }
-        let parked = matches!(self.current, Current::Fetch(_) | Current::Slow(..) | Current::Login);
-        if parked {
-            // Taken first, so that it is not counted as answered.
-            self.current = Current::None;
-            self.answer_current(Answer::default());
+        let parked = matches!(
+            self.current,
+            Current::Fetch(_) | Current::Slow(..) | Current::Login | Current::Waiting(_)
+        );
+        // Taken first, so that it is not counted as answered.
+        match parked.then(|| std::mem::replace(&mut self.current, Current::None)) {
+            Some(Current::Waiting(_)) => self.end_current(),
+            Some(_) => self.answer_current(Answer::default()),
+            None => {}
         }
         let unsent = !self.out.is_empty();
         if unsent {
@@ -223,16 +289,19 @@ impl Connection {
                 // With acks=0 the client takes its batches for delivered; nothing else is worth staying for.
                 let end = frame::end_of_last_produce(&self.input);
                 self.input.truncate(end);
+                self.need = 0;
             }
             Event::Reset => self.client_left = true,
-            Event::Read(n) => self.times.arrived(n),
-            Event::Wrote => self.times.left(),
+            Event::Read(n) => {
+                self.times.arrived(n);
+                self.holding.moved = self.holding.moved.wrapping_add(n);
+            }
+            Event::Wrote(n) => self.wrote(n),
             Event::Mail => {
                 self.check_stranger()?;
                 self.take_mail();
             }
-            Event::Login => {}
-            Event::Answered(a) => self.answer_current(a),
+            Event::Handled => {}
             Event::Timer => return self.on_timer(),
         }
         Ok(())
@@ -244,14 +313,17 @@ impl Connection {
 
     fn may_take_more(&self) -> bool {
         matches!(self.current, Current::None)
-            && self.out.len() + self.stream.unsent() + self.queued < limits::UNSENT_BYTES_MAX
+            && self.out.len() + self.stream.unsent() + self.queued + self.pending < limits::UNSENT_BYTES_MAX
+            && self.out.heap_len() + self.queued_heap <= limits::UNSENT_BYTES_IDLE
             && self.slots.len() < limits::PIPELINED_MAX
+            && !(self.holding.is_paused && (!self.slots.is_empty() || self.has_unsent()))
     }
 
     /// Handles every complete frame that the bounds allow.
     fn process(&mut self) -> Result<(), Closed> {
-        while self.closing.is_none() && self.may_take_more() {
-            let max = self.frame_max();
+        while self.closing.is_none() && self.may_take_more() && self.peer.work.get() <= limits::TURN_BYTES {
+            self.holding.is_paused = false;
+            let max = self.frame_max()?;
             let cut = match &self.guard {
                 None => frame::cut(&mut self.input, max)?,
                 Some(guard) => guard.cut(&mut self.input, max)?,
@@ -262,16 +334,16 @@ impl Connection {
                     flow!("fetch.1");
                     self.need = 0;
                     self.times.frame_done();
-                    self.end_turn();
                     if self.guard.is_none() || self.screen(&f)? {
                         self.handle(f)?;
                     }
                 }
                 Cut::Need(n) => {
-                    self.need = n;
+                    // What a frame may take depends on its API key.
+                    self.need = if self.input.len() < 6 { n.min(6) } else { n };
                     if self.input.is_empty() {
                         self.times.frame_done();
-                    } else {
+                    } else if !self.holding.is_waiting() {
                         self.times.frame_begun(&self.broker.clock, &self.ticket.net().config);
                     }
                     break;
@@ -282,140 +354,25 @@ impl Connection {
     }
 
     /// Only Produce may be large: the API key behind the length decides.
-    fn frame_max(&self) -> usize {
+    fn frame_max(&self) -> Result<usize, Closed> {
         let max = self.net().config.request_bytes_max;
-        match self.input.get(4..6) {
-            Some([0, 0]) | None => max,
-            _ => max.min(limits::SMALL_REQUEST_BYTES_MAX),
-        }
-    }
-
-    fn handle(&mut self, frame: Bytes) -> Result<(), Closed> {
-        flow!("produce.2");
-        flow!("fetch.2");
-        let number = self.first + self.slots.len() as u64;
-        let direct = self.slots.is_empty();
-        let out = if direct { Some(&mut self.out) } else { None };
-        let bytes = frame.len();
-        match dispatch::dispatch(&self.broker, &self.peer, number, &frame, out) {
-            Ok(Step::Written | Step::Nothing) => {}
-            Ok(Step::Ready(a)) => self.finish(a),
-            Ok(Step::Produce(p)) => {
-                self.times.arm(&self.broker.clock, p.deadline_ms());
-                self.slots.push_back(Slot::Produce(p));
-            }
-            Ok(Step::Retry) => {
-                self.current_bytes = bytes;
-                self.times.retry_begun(&self.broker.clock);
-                self.current = Current::Retry(frame);
-            }
-            Ok(Step::Fetch(f)) => {
-                self.times.arm(&self.broker.clock, f.deadline_ms());
-                self.hold(Current::Fetch(f), bytes);
-            }
-            Ok(Step::Slow(f, started)) => self.hold(Current::Slow(f, started), bytes),
-            Err(why) => return Err(Closed::Request(why)),
-        }
-        Ok(())
-    }
-
-    fn hold(&mut self, current: Current, frame_bytes: usize) {
-        self.slots.push_back(Slot::Current);
-        self.current_bytes = frame_bytes.saturating_mul(1 + limits::DECODED_BYTES_PER_BYTE);
-        self.current = current;
-    }
-
-    /// An answer without a slot of its own.
-    fn finish(&mut self, a: Answer) {
-        if self.slots.is_empty() {
-            self.out.append(a);
-        } else {
-            self.queued += a.len();
-            self.slots.push_back(Slot::Ready(Box::new(a)));
-        }
-    }
-
-    fn answer_current(&mut self, a: Answer) {
-        if let Current::Slow(_, started) = &self.current {
-            started.done(&self.broker);
-        }
-        self.current = Current::None;
-        self.current_bytes = 0;
-        if let Some(last) = self.slots.back_mut() {
-            self.queued += a.len();
-            *last = Slot::Ready(Box::new(a));
-        }
-        self.drain();
-    }
-
-    /// Moves finished answers from the front into the stream.
-    fn drain(&mut self) {
-        flow!("produce.8");
-        loop {
-            let ready = match self.slots.front() {
-                Some(Slot::Ready(_)) => true,
-                Some(Slot::Produce(p)) => p.is_done(),
-                _ => false,
-            };
-            if !ready {
-                return;
-            }
-            self.first += 1;
-            match self.slots.pop_front() {
-                Some(Slot::Ready(a)) => {
-                    self.queued -= a.len();
-                    self.out.append(*a);
+        match self.input.first_chunk::<6>() {
+            Some(&[a, b, c, d, 0, 0]) => {
+                let bytes = u32::from_be_bytes([a, b, c, d]) as usize;
+                if bytes > limits::SMALL_REQUEST_BYTES_MAX && bytes <= max && self.need <= 6 {
+                    self.check_writer(bytes)?;
                 }
-                Some(Slot::Produce(p)) => p.write(&self.broker, &mut self.out),
-                _ => {}
+                Ok(max)
             }
-        }
-    }
-
-    fn take_mail(&mut self) {
-        self.place.waits = false;
-        let mut mail = std::mem::take(&mut self.mail);
-        self.peer.mailbox.take(&mut mail);
-        for m in mail.drain(..) {
-            let at = m.request.checked_sub(self.first).and_then(|i| usize::try_from(i).ok());
-            // Mail for a request that timed out finds no slot.
-            if let Some(Slot::Produce(p)) = at.and_then(|i| self.slots.get_mut(i)) {
-                p.ack(m.part, m.ack);
-            }
-        }
-        self.mail = mail;
-        self.drain();
-        if self.peer.mailbox.take_readable() {
-            match std::mem::replace(&mut self.current, Current::None) {
-                Current::Retry(frame) => {
-                    self.times.retry_done();
-                    self.current_bytes = 0;
-                    if let Err(e) = self.handle(frame) {
-                        self.end(e);
-                    }
-                }
-                Current::Fetch(f) => self.try_fetch(f, false),
-                other => self.current = other,
-            }
-        }
-    }
-
-    fn try_fetch(&mut self, mut f: Box<ParkedFetch>, is_due: bool) {
-        flow!("fetch.7");
-        if let Some(Err(why)) = self.guard.as_mut().map(|guard| guard.check_session(&self.broker)) {
-            f.leave();
-            self.answer_current(Answer::default());
-            return self.end(why);
-        }
-        match f.wake(&self.broker, is_due) {
-            Some(a) => self.answer_current(a),
-            None => self.current = Current::Fetch(f),
+            Some(_) => Ok(max.min(limits::SMALL_REQUEST_BYTES_MAX)),
+            None => Ok(max),
         }
     }
 
     fn on_timer(&mut self) -> Result<(), Closed> {
         let now = self.now_ms();
-        let busy = self.place.waits || !self.slots.is_empty() || !matches!(self.current, Current::None);
+        let busy =
+            self.holding.is_waiting() || !self.slots.is_empty() || !matches!(self.current, Current::None);
         let paused = !self.may_take_more();
         self.times.rang();
         self.check_stranger()?;
@@ -423,6 +380,7 @@ impl Connection {
         self.times.check_idle(now, config, busy)?;
         self.times.check_frame(now, config, paused)?;
         self.times.check_rest(now, config)?;
+        self.check_pace(now)?;
         if self.closing.as_ref().is_some_and(|c| c.by_ms <= now) {
             return Err(self.closing.take().map_or(Closed::Idle, |c| c.why));
         }
@@ -460,6 +418,7 @@ impl Connection {
             .chain(fetch)
             .chain(closing)
             .chain(login)
+            .chain([self.holding.deadline_ms()])
             .fold(self.times.next(&self.ticket.net().config), i64::min)
     }
 
@@ -469,7 +428,7 @@ impl Connection {
         }
         if self.has_unsent() {
             match self.stream.poll_write(cx, &mut self.out) {
-                Poll::Ready(Ok(_)) => return Poll::Ready(Ok(Event::Wrote)),
+                Poll::Ready(Ok(n)) => return Poll::Ready(Ok(Event::Wrote(n))),
                 Poll::Ready(Err(e)) if is_reset(&e) && self.closing.is_none() => {
                     return Poll::Ready(Ok(Event::Reset));
                 }
@@ -488,15 +447,10 @@ impl Connection {
             let r = r.or_else(|e| if is_reset(&e) { Ok(0) } else { Err(e) });
             return Poll::Ready(r.map(Event::Read).map_err(Closed::from));
         }
-        if let Current::Slow(f, _) = &mut self.current
-            && let Poll::Ready(a) = f.as_mut().poll(cx)
-        {
-            return Poll::Ready(Ok(Event::Answered(a)));
+        if !matches!(self.current, Current::None) && self.poll_current(cx).is_ready() {
+            return Poll::Ready(Ok(Event::Handled));
         }
-        if matches!(self.current, Current::Login) && self.poll_login(cx).is_ready() {
-            return Poll::Ready(Ok(Event::Login));
-        }
-        self.park();
+        self.park()?;
         if self.times.poll(cx).is_ready() {
             return Poll::Ready(Ok(Event::Timer));
         }
@@ -543,7 +497,5 @@ impl Drop for Connection {
         if let Current::Fetch(f) = &mut self.current {
             f.leave();
         }
-        self.end_turn();
-        self.net().memory.change(self.charged, 0);
     }
 }

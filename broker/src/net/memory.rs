@@ -1,136 +1,174 @@
-//! How much memory the requests of all connections hold, and who must wait because of it.
+//! The memory that requests and answers of all connections hold: small amounts are only counted, large ones are claimed.
 //!
-//! Invariants: above the bound small frames are read, and large ones by one connection at a time: parked requests may
-//! hold the memory until another request comes. Above the ceiling only frames that are begun are read on. Who waits is
-//! woken when there is room or the turn is free, and no wake-up is lost. A frame that its client does not complete in
-//! its time ends its connection, which frees what it holds.
-//! Called by connections when they are about to wait, never for a request that is handled at once.
+//! Who gets a claim is decided in `rules::request_memory`. Invariants: a small request never waits here; a claim ends when it is
+//! dropped, and whoever is granted one later is woken. Called by connections, and not for a small request that is answered at once.
 
 use crate::limits;
+use crate::metrics::table;
 use parking_lot::Mutex;
 use replica::partition::wake::Mailbox;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::task::Waker;
+use rules::request_memory::{Id, Ledger, ORDINARY_BYTES_MAX};
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
 
 pub struct RequestMemory {
-    used: AtomicUsize,
-    max: usize,
-    /// What is read above the bound can be parked too, so that needs an end.
-    ceiling: usize,
-    /// Somebody reads on although the bound is passed.
-    turn: AtomicBool,
-    has_waiters: AtomicBool,
-    waiters: Mutex<Vec<Arc<Mailbox>>>,
+    ledger: Mutex<Ledger<Arc<Mailbox>>>,
+    accounts: Mutex<HashMap<Arc<str>, Weak<Account>>>,
+    /// What connections hold that each hold little, and the amount from which on they must save.
+    small: AtomicUsize,
+    reserve: usize,
+}
+
+/// What the connections of one principal, or of one address without a principal, have in common.
+pub struct Account {
+    memory: Arc<RequestMemory>,
+    owner: Arc<str>,
+    small: AtomicUsize,
+}
+
+/// Memory that is granted, kept, or waited for.
+pub struct Claim {
+    account: Arc<Account>,
+    id: Id,
+    bytes: AtomicUsize,
+    /// It is no ordinary produce or fetch request, so the next one is not likely to use its memory again.
+    is_unusual: bool,
 }
 
 impl RequestMemory {
-    pub fn new(max: usize) -> RequestMemory {
-        let reserve = (max / limits::REQUEST_RESERVE_SHARE).max(limits::REQUEST_RESERVE_BYTES_MIN);
-        RequestMemory {
-            used: AtomicUsize::new(0),
-            max,
-            ceiling: max.saturating_add(reserve),
-            turn: AtomicBool::new(false),
-            has_waiters: AtomicBool::new(false),
-            waiters: Mutex::new(Vec::new()),
-        }
+    /// `max` is `queued.max.request.bytes`.
+    pub fn new(max: usize) -> Arc<RequestMemory> {
+        Arc::new(RequestMemory {
+            ledger: Mutex::new(Ledger::new(max)),
+            accounts: Mutex::default(),
+            small: AtomicUsize::new(0),
+            reserve: (max / limits::REQUEST_RESERVE_SHARE).max(limits::REQUEST_RESERVE_BYTES_MIN),
+        })
     }
 
+    /// Bytes that are held, or granted to a request that may come to need them.
     pub fn used(&self) -> usize {
-        self.used.load(SeqCst)
+        self.small.load(Relaxed) + self.ledger.lock().held()
     }
 
-    pub fn is_over(&self) -> bool {
-        self.used() > self.max
+    /// Whether a request waits for memory.
+    pub fn has_waiting(&self) -> bool {
+        self.ledger.lock().has_waiting()
     }
 
-    /// A connection that held `from` bytes now holds `to`.
-    pub fn change(&self, from: usize, to: usize) {
-        if to > from {
-            self.used.fetch_add(to - from, SeqCst);
-        } else if from > to {
-            let was = self.used.fetch_sub(from - to, SeqCst);
-            let now = was - (from - to);
-            if now <= self.max || (was > self.ceiling && now <= self.ceiling) {
-                self.wake();
-            }
+    /// `owner` is from `Who::owner`.
+    pub fn account(self: &Arc<Self>, owner: Arc<str>) -> Arc<Account> {
+        let mut accounts = self.accounts.lock();
+        if let Some(account) = accounts.get(&owner).and_then(Weak::upgrade) {
+            return account;
+        }
+        let account =
+            Arc::new(Account { memory: self.clone(), owner: owner.clone(), small: AtomicUsize::new(0) });
+        accounts.insert(owner, Arc::downgrade(&account));
+        account
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Ledger<Arc<Mailbox>>, &mut Vec<Arc<Mailbox>>)) {
+        let mut woken = Vec::new();
+        change(&mut self.ledger.lock(), &mut woken);
+        woken.iter().for_each(|mailbox| mailbox.wake());
+    }
+}
+
+impl Account {
+    /// Asks for memory before it is used. `mailbox` is woken when a claim that had to wait is granted.
+    pub fn ask(self: &Arc<Self>, bytes: usize, mailbox: &Arc<Mailbox>) -> Claim {
+        let waits = || {
+            table::REQUEST_MEMORY_WAITS.counter(&[]).increment(1);
+            mailbox.clone()
+        };
+        let id = self.memory.ledger.lock().ask(&self.owner, bytes, waits);
+        Claim {
+            account: self.clone(),
+            id,
+            bytes: AtomicUsize::new(bytes),
+            is_unusual: bytes > ORDINARY_BYTES_MAX,
         }
     }
 
-    /// The right to complete one large frame above the bound.
-    pub fn take_turn(&self) -> bool {
-        self.turn.compare_exchange(false, true, SeqCst, SeqCst).is_ok()
+    /// Counts a large amount that is in use already.
+    pub fn keep(self: &Arc<Self>, bytes: usize) -> Claim {
+        let id = self.memory.ledger.lock().keep(&self.owner, bytes);
+        Claim {
+            account: self.clone(),
+            id,
+            bytes: AtomicUsize::new(bytes),
+            is_unusual: bytes > ORDINARY_BYTES_MAX / 4,
+        }
     }
 
-    pub fn end_turn(&self) {
-        self.turn.store(false, SeqCst);
-        self.wake();
+    /// Whether a connection that did not ask may not come to hold this large amount.
+    pub fn is_overdrawn(&self, bytes: usize) -> bool {
+        self.memory.ledger.lock().is_overdrawn(&self.owner, bytes)
     }
 
-    /// Has `mailbox` woken when there may be room. The caller checks again after this.
-    pub fn wait(&self, mailbox: &Arc<Mailbox>) {
-        self.waiters.lock().push(mailbox.clone());
-        self.has_waiters.store(true, SeqCst);
+    /// A connection that held the small amount `from` now holds `to`.
+    pub fn change_small(&self, from: usize, to: usize) {
+        let more = to.wrapping_sub(from);
+        self.small.fetch_add(more, Relaxed);
+        self.memory.small.fetch_add(more, Relaxed);
     }
 
-    fn wake(&self) {
-        if self.has_waiters.swap(false, SeqCst) {
-            let all = std::mem::take(&mut *self.waiters.lock());
-            all.iter().for_each(|m| m.wake());
+    /// Whether the small amounts are so many that no connection should keep a buffer which it has not filled.
+    pub fn is_tight(&self) -> bool {
+        self.memory.small.load(Relaxed) > self.memory.reserve
+    }
+
+    /// Whether they are so many that even that is not enough.
+    pub fn is_small_overdrawn(&self) -> bool {
+        self.small.load(Relaxed) > 2 * self.memory.reserve
+            || self.memory.small.load(Relaxed) > 3 * self.memory.reserve
+    }
+}
+
+impl Drop for Account {
+    fn drop(&mut self) {
+        let mut accounts = self.memory.accounts.lock();
+        // A new connection may have made another one meanwhile.
+        if accounts.get(&self.owner).is_some_and(|known| known.strong_count() == 0) {
+            accounts.remove(&self.owner);
         }
     }
 }
 
-/// One connection's place among those that want to read above the bound.
-#[derive(Default)]
-pub struct Place {
-    has_turn: bool,
-    had_turn: bool,
-    /// Its mailbox is among the waiters.
-    pub waits: bool,
+impl Claim {
+    pub fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
+    pub fn is_granted(&self) -> bool {
+        self.account.memory.ledger.lock().is_granted(self.id)
+    }
+
+    /// Whether another request waits for this memory.
+    pub fn is_in_the_way(&self) -> bool {
+        self.account.memory.ledger.lock().is_in_the_way(self.id)
+    }
+
+    /// Never waits, so only a claim that is kept may grow by it.
+    pub fn resize(&self, bytes: usize) {
+        if self.bytes.swap(bytes, Relaxed) != bytes {
+            self.account.memory.change(|ledger, woken| ledger.resize(self.id, bytes, woken));
+        }
+    }
+
+    /// The request turned out to need no more than this.
+    pub fn shrink(&self, bytes: usize) {
+        self.resize(bytes.min(self.bytes()));
+    }
 }
 
-impl Place {
-    /// Whether a frame may be read now; if not, the connection is woken. `begun`: more than its length was read.
-    pub fn may_read(
-        &mut self,
-        memory: &RequestMemory,
-        mailbox: &Arc<Mailbox>,
-        task: &Waker,
-        begun: bool,
-        large: bool,
-    ) -> bool {
-        if large && std::mem::take(&mut self.had_turn) {
-            // Those that the end of its turn woke run first, or a busy producer would have every turn.
-            task.wake_by_ref();
-            return false;
-        }
-        let mut may = self.enter(memory, begun, large);
-        if !may && !self.waits {
-            memory.wait(mailbox);
-            // Room or a turn that came free before it waited wakes nobody.
-            may = self.enter(memory, begun, large);
-        }
-        self.waits = !may;
-        may
-    }
-
-    fn enter(&mut self, memory: &RequestMemory, begun: bool, large: bool) -> bool {
-        if self.has_turn || !memory.is_over() {
-            return true;
-        }
-        if !begun && memory.used() > memory.ceiling {
-            return false;
-        }
-        self.has_turn = large && memory.take_turn();
-        self.has_turn || !large
-    }
-
-    pub fn end_turn(&mut self, memory: &RequestMemory) {
-        if std::mem::take(&mut self.has_turn) {
-            self.had_turn = true;
-            memory.end_turn();
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.account.memory.change(|ledger, woken| ledger.release(self.id, woken));
+        if self.is_unusual {
+            drop(crate::memory::GiveBack);
         }
     }
 }
@@ -140,42 +178,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waiters_are_woken_when_there_is_room() {
-        let m = RequestMemory::new(100);
-        m.change(0, 100);
-        assert!(!m.is_over());
-        m.change(0, 1);
-        assert!(m.is_over());
+    fn who_waits_is_woken_and_nothing_stays() {
+        let memory = RequestMemory::new(1000);
+        let (one, same) = (memory.account("User:a".into()), memory.account("User:a".into()));
         let mailbox = Arc::new(Mailbox::default());
-        m.wait(&mailbox);
-        m.change(0, 50);
-        m.change(50, 20);
-        assert!(!mailbox.take_readable(), "still above the bound");
-        m.change(20, 0);
-        m.change(1, 0);
-        assert!(mailbox.take_readable());
-        assert_eq!(m.used(), 100);
-    }
-
-    #[test]
-    fn above_the_ceiling_nothing_new_is_begun() {
-        let m = RequestMemory::new(100);
-        m.change(0, m.ceiling + 1);
-        let mailbox = Arc::new(Mailbox::default());
-        let may_read = |begun| Place::default().may_read(&m, &mailbox, Waker::noop(), begun, false);
-        assert!(may_read(true) && !may_read(false));
-        m.change(1, 0);
-        assert!(mailbox.take_readable() && may_read(false));
-    }
-
-    #[test]
-    fn one_turn_at_a_time() {
-        let m = RequestMemory::new(0);
-        assert!(m.take_turn());
-        assert!(!m.take_turn());
-        let mailbox = Arc::new(Mailbox::default());
-        m.wait(&mailbox);
-        m.end_turn();
-        assert!(mailbox.take_readable() && m.take_turn());
+        let (first, second) = (one.ask(300, &mailbox), same.ask(200, &mailbox));
+        one.change_small(0, 7);
+        assert!(first.is_in_the_way() && !second.is_granted() && !mailbox.take_readable());
+        first.shrink(100);
+        assert!(second.is_granted() && mailbox.take_readable());
+        assert_eq!(memory.used(), 307);
+        same.change_small(7, 0);
+        drop((one, same, first, second));
+        assert!(memory.used() == 0 && memory.accounts.lock().is_empty());
     }
 }

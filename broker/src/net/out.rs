@@ -4,9 +4,10 @@
 //! copied that lies in the log, unless it must be encrypted. Called by the connection.
 
 use super::buffers;
+use crate::{limits, room};
 use bytes::{Buf, BytesMut};
 use protocol::Message;
-use protocol::primitive::{Gap, Writer};
+use protocol::primitive::{Answering, Gap, Writer};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -31,6 +32,10 @@ pub struct Out {
     /// Bytes of the first gap's slice that were written.
     gap_done: usize,
     gap_bytes: usize,
+    /// Of those, the ones that are not mapped.
+    gap_heap: usize,
+    /// The most that `buf` could hold since it was taken.
+    buf_capacity: usize,
     scratch: Vec<Gap>,
 }
 
@@ -59,10 +64,11 @@ pub fn encode_frame<M: Message>(
     header_version: i16,
     message: &M,
     version: i16,
+    how: Answering<'_>,
 ) {
     let start = buf.len();
     let gaps_before = gaps.len();
-    let mut w = Writer::new(buf, gaps);
+    let mut w = Writer::answering(buf, gaps, how);
     w.i32(0);
     w.i32(correlation);
     if header_version >= 1 {
@@ -76,6 +82,13 @@ pub fn encode_frame<M: Message>(
     }
 }
 
+fn heap_len(slice: &Slice) -> usize {
+    match slice {
+        Slice::Mapped { .. } => 0,
+        Slice::Bytes(bytes) => bytes.len(),
+    }
+}
+
 impl Answer {
     pub fn encode<M: Message>(
         correlation: i32,
@@ -85,8 +98,13 @@ impl Answer {
         slices: Slices,
     ) -> Answer {
         let mut a = Answer { slices, ..Answer::default() };
-        encode_frame(&mut a.head, &mut a.gaps, correlation, header_version, m, version);
+        encode_frame(&mut a.head, &mut a.gaps, correlation, header_version, m, version, Answering::PLAIN);
         a
+    }
+
+    /// Bytes of it that take memory: slices of the log are mapped.
+    pub fn heap_len(&self) -> usize {
+        self.head.len() + self.slices.iter().map(heap_len).sum::<usize>()
     }
 
     /// Bytes that it will put on the wire.
@@ -111,7 +129,7 @@ impl Out {
 
     /// Bytes not yet written that take memory: slices of the log are mapped.
     pub fn heap_len(&self) -> usize {
-        self.buf.len()
+        self.buf.len() + self.gap_heap
     }
 
     /// The connection is about to wait: what is not needed goes back.
@@ -123,6 +141,12 @@ impl Out {
                 self.gaps = VecDeque::new();
                 self.scratch = Vec::new();
             }
+            self.buf_capacity = 0;
+        } else if self.buf_capacity > (2 * limits::READ_CHUNK).max(4 * self.buf.len()) {
+            // The last bytes of a large answer must not keep all its memory.
+            let exact = BytesMut::from(&self.buf[..]);
+            buffers::give(std::mem::replace(&mut self.buf, exact));
+            self.buf_capacity = 0;
         }
     }
 
@@ -130,6 +154,13 @@ impl Out {
         if self.buf.capacity() == 0 {
             self.buf = buffers::take();
         }
+    }
+
+    /// Puts a slice at this place of the stream.
+    fn place(&mut self, at: u64, slice: &mut Slice) {
+        self.gap_bytes += slice.len();
+        self.gap_heap += heap_len(slice);
+        self.gaps.push_back((at, std::mem::replace(slice, Slice::Bytes(bytes::Bytes::new()))));
     }
 
     /// Encodes a frame straight into the stream.
@@ -143,14 +174,11 @@ impl Out {
     ) {
         self.ready();
         let mut scratch = std::mem::take(&mut self.scratch);
-        encode_frame(&mut self.buf, &mut scratch, correlation, header_version, m, version);
+        encode_frame(&mut self.buf, &mut scratch, correlation, header_version, m, version, Answering::PLAIN);
+        self.buf_capacity = self.buf_capacity.max(self.buf.capacity());
         for g in scratch.drain(..) {
             if let Some(s) = slices.get_mut(g.slot as usize) {
-                self.gap_bytes += s.len();
-                self.gaps.push_back((
-                    self.base + g.at as u64,
-                    std::mem::replace(s, Slice::Bytes(bytes::Bytes::new())),
-                ));
+                self.place(self.base + g.at as u64, s);
             }
         }
         self.scratch = scratch;
@@ -161,14 +189,14 @@ impl Out {
     pub fn append(&mut self, mut a: Answer) {
         self.ready();
         let start = self.base + self.buf.len() as u64;
+        if a.gaps.is_empty() && a.head.len() > limits::READ_CHUNK {
+            return self.place(start, &mut Slice::Bytes(room::exact(a.head)));
+        }
         self.buf.extend_from_slice(&a.head);
+        self.buf_capacity = self.buf_capacity.max(self.buf.capacity());
         for g in &a.gaps {
             if let Some(s) = a.slices.get_mut(g.slot as usize) {
-                self.gap_bytes += s.len();
-                self.gaps.push_back((
-                    start + g.at as u64,
-                    std::mem::replace(s, Slice::Bytes(bytes::Bytes::new())),
-                ));
+                self.place(start + g.at as u64, s);
             }
         }
     }
@@ -242,6 +270,7 @@ impl Out {
             n -= taken;
             if self.gap_done == slice.len() {
                 self.gap_bytes -= slice.len();
+                self.gap_heap -= heap_len(slice);
                 self.gap_done = 0;
                 self.gaps.pop_front();
             }
@@ -282,7 +311,7 @@ mod tests {
             p.records = Some(Records::Bytes(Bytes::from(vec![*l as u8; *l as usize])));
         }
         let mut buf = BytesMut::new();
-        encode_frame(&mut buf, &mut Vec::new(), 7, 1, &r, 12);
+        encode_frame(&mut buf, &mut Vec::new(), 7, 1, &r, 12, Answering::PLAIN);
         buf.to_vec()
     }
 

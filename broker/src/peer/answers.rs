@@ -43,15 +43,7 @@ pub async fn serve(
     mut wire: Wire,
 ) -> io::Result<()> {
     let who = Who::trusted(&format!("Broker:{}", from.0), address, "PEER");
-    let peer = Peer {
-        address,
-        who,
-        listener: 0,
-        from: Some(from),
-        mailbox: Arc::default(),
-        early: Default::default(),
-        has_awaited_news: Default::default(),
-    };
+    let peer = Peer::new(who, 0, Some(from), Arc::default());
     let mut waiting = FuturesUnordered::new();
     loop {
         let frame = tokio::select! {
@@ -73,7 +65,12 @@ pub async fn serve(
             Some(&questions::KEY) => questions::answer(broker, &frame)?,
             Some([0, 1]) => return Err(invalid("Fetch is not served on this lane")),
             _ => match dispatch::dispatch(broker, &peer, 0, &frame, None).map_err(invalid)? {
-                Step::Slow(handler, _) => handler,
+                Step::Slow(handler, ..) => Box::pin(async move {
+                    handler.await.unwrap_or_else(|why| {
+                        tracing::warn!("broker {} gets no answer: {why}", from.0);
+                        Answer::default()
+                    })
+                }),
                 _ => return Err(invalid("a request is in a version that is not served")),
             },
         };

@@ -230,6 +230,12 @@ impl<'a> Access<'a> {
             && self.authorizer().rules().allows_some_topic(&self.who.principal, self.who.address.ip(), op)
     }
 
+    /// Whether some request for `op` on a topic may pass, also in a dry run.
+    pub fn may_some_topic(&self, op: Op) -> bool {
+        let (rules, who) = (self.authorizer().rules(), self.who);
+        self.is_free() || rules.is_dry_run() || rules.allows_some_topic(&who.principal, who.address.ip(), op)
+    }
+
     pub fn group(&self, op: Op, id: &str) -> Result<(), ErrorCode> {
         self.judge(op, Kind::Group, id)
     }

@@ -129,6 +129,14 @@ impl Who {
         Who::new(principal, address, listener, true)
     }
 
+    /// Whose share of the broker's memory this client uses: its principal's, or without one its address's.
+    pub fn owner(&self) -> Arc<str> {
+        match &*self.principal {
+            "User:ANONYMOUS" => crate::net::admission::owner(self.address.ip()).to_string().into(),
+            _ => self.principal.clone(),
+        }
+    }
+
     pub(super) fn is_first_use(&self, op: Op, topic: &str) -> bool {
         let mut used = self.used.lock();
         if used.len() >= USED_MAX {

@@ -9,6 +9,7 @@ pub mod verify;
 use crate::broker::Broker;
 use crate::coordinator_log::{self, Caller, Handle, Twin, mismatch};
 use crate::limits;
+use crate::metrics::Full;
 use crate::replicas::Replica;
 use protocol::{ErrorCode, Str};
 use rules::seat::{Asker, Unread};
@@ -17,6 +18,7 @@ pub use rules::transaction::state::{Identity, MOVES_EPOCH, Part, Txn, TxnState};
 use rules::transaction::{Config, Transactions};
 pub use rules::transaction::{Reply, Request, TxnFilter, TxnView};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A cheap handle on the coordinator's task.
@@ -31,6 +33,7 @@ impl Twin<Request, Reply> for Machine {
             partitions: c.topic_partitions as usize,
             expiration_ms: c.expiration_ms,
             ids_max: limits::TRANSACTIONAL_IDS_MAX,
+            bytes_max: crate::memory::memory_bytes() / limits::TRANSACTION_MEMORY_SHARE,
             park_ms: limits::TXN_PARK_MS,
             parked_max: limits::TXN_PARKED_MAX,
             retry_ms: limits::TXN_RETRY_MS,
@@ -40,6 +43,10 @@ impl Twin<Request, Reply> for Machine {
 
     fn read(replica: &Replica, epoch: i32) -> Result<(i64, BTreeMap<String, Txn>), Unread> {
         replica::load::transactions(replica, epoch)
+    }
+
+    fn reply_bytes(&self, request: &Request) -> usize {
+        Transactions::reply_bytes(self, request)
     }
 
     fn with_id(request: Request, producer_id: i64) -> Request {
@@ -62,7 +69,16 @@ pub async fn producer_id(broker: &Broker) -> Result<i64, ErrorCode> {
 /// Asks about one id. The transaction log is made first if there is none: until then nobody is the id's coordinator.
 async fn ask(broker: &Broker, request: Request) -> Result<Reply, ErrorCode> {
     broker.transactions_topic().await?;
-    broker.txns.ask(request).await
+    let reply = broker.txns.ask(request).await?;
+    let is_full = match &reply {
+        Reply::Init(result) => *result == Err(ErrorCode::POLICY_VIOLATION),
+        Reply::Added(codes) => codes.first() == Some(&ErrorCode::POLICY_VIOLATION),
+        _ => false,
+    };
+    if is_full {
+        Full::Transactions.counter().increment(1);
+    }
+    Ok(reply)
 }
 
 /// Gives the id a new epoch, and fences the producer that had it.
@@ -71,8 +87,9 @@ pub async fn init(
     id: String,
     timeout_ms: i32,
     expected: Option<Identity>,
+    owner: Arc<str>,
 ) -> Result<Identity, ErrorCode> {
-    match ask(broker, Request::Init { id, timeout_ms, expected, fresh_id: None }).await? {
+    match ask(broker, Request::Init { id, timeout_ms, expected, fresh_id: None, owner: Some(owner) }).await? {
         Reply::Init(result) => result,
         other => mismatch(other),
     }
@@ -108,16 +125,18 @@ pub async fn end(
     }
 }
 
-pub async fn describe(broker: &Broker, id: String) -> Result<TxnView, ErrorCode> {
-    match ask(broker, Request::Describe { ids: vec![id] }).await? {
+/// The view may take `room` bytes.
+pub async fn describe(broker: &Broker, id: String, room: usize) -> Result<TxnView, ErrorCode> {
+    broker.transactions_topic().await?;
+    match broker.txns.ask_within(Request::Describe { ids: vec![id] }, room).await? {
         Reply::Described(mut one) if one.len() == 1 => one.remove(0),
         other => mismatch(other),
     }
 }
 
-/// The ids that this broker answers for.
-pub async fn list(broker: &Broker, filter: TxnFilter) -> Result<Vec<TxnView>, ErrorCode> {
-    match broker.txns.ask(Request::List { filter }).await? {
+/// The ids that this broker answers for. They may take `room` bytes.
+pub async fn list(broker: &Broker, filter: TxnFilter, room: usize) -> Result<Vec<TxnView>, ErrorCode> {
+    match broker.txns.ask_within(Request::List { filter }, room).await? {
         Reply::Listed(all) => Ok(all),
         other => mismatch(other),
     }

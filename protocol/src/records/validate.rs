@@ -5,7 +5,7 @@
 //! is bounded then. Called by the produce handler before the partition's lock is taken.
 
 use super::batch::{BatchHeader, HEADER_LEN};
-use super::codec::{Codec, DECOMPRESSED_MAX};
+use super::codec::{Codec, CodecError, DECOMPRESSED_MAX};
 use super::record::RecordIter;
 
 /// Most headers of one record that a client may send.
@@ -33,7 +33,7 @@ pub struct Limits {
 }
 
 /// Faults that are named of one batch; a client that sends the rest again is told of the next ones.
-const FAULTS_MAX: usize = 10_000;
+pub const FAULTS_MAX: usize = 10_000;
 
 /// A record that parses, but that the topic does not take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,11 +95,46 @@ pub enum Invalid {
     Records(Vec<Fault>),
     #[error("the records cannot be decompressed: {0}")]
     Decompress(String),
+    /// No fault of the batch: it is to be checked again with a larger `Effort`.
+    #[error("the batch decompresses to more than was allowed for now")]
+    Effort,
+}
+
+/// Bytes of records that may still be decompressed or compressed. A few compressed bytes can cost a thousand times their size, so
+/// a thread that serves others, too, bounds this for each request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Effort(pub usize);
+
+impl Effort {
+    /// Enough for any batch.
+    pub const UNLIMITED: Effort = Effort(usize::MAX);
+
+    /// Fails with `Invalid::Effort` if fewer bytes are left.
+    pub fn spend(&mut self, bytes: usize) -> Result<(), Invalid> {
+        self.0 = self.0.checked_sub(bytes).ok_or(Invalid::Effort)?;
+        Ok(())
+    }
+
+    /// The records of a batch. One that fails is taken to have cost as much as it could.
+    pub fn decompress(&mut self, codec: Codec, records: &[u8]) -> Result<Vec<u8>, Invalid> {
+        let limit = self.0.min(DECOMPRESSED_MAX);
+        let plain = codec.decompress(records, limit);
+        self.0 -= plain.as_ref().map_or(limit, Vec::len);
+        plain.map_err(|e| match e {
+            CodecError::TooLarge(at) if at == limit && limit < DECOMPRESSED_MAX => Invalid::Effort,
+            e => Invalid::Decompress(e.to_string()),
+        })
+    }
 }
 
 /// Checks the one batch in `bytes`, as a client sent it for one partition. If it is walked, `max_timestamp` of the
 /// result is that of its records, as in Kafka; where `bytes` claim another, the caller stores them with this one.
 pub fn validate(bytes: &[u8], limits: &Limits) -> Result<BatchHeader, Invalid> {
+    validate_within(bytes, limits, &mut { Effort::UNLIMITED })
+}
+
+/// The same, with `Invalid::Effort` if it would have to decompress more than `effort` allows.
+pub fn validate_within(bytes: &[u8], limits: &Limits, effort: &mut Effort) -> Result<BatchHeader, Invalid> {
     if bytes.is_empty() {
         return Err(Invalid::Missing);
     }
@@ -130,10 +165,7 @@ pub fn validate(bytes: &[u8], limits: &Limits) -> Result<BatchHeader, Invalid> {
     let max_timestamp = match Codec::from_bits(h.codec_bits()).map_err(|_| Invalid::Codec)? {
         Codec::None => walk(&h, records, limits)?,
         codec if limits.depth == Depth::Full || lacks_newest => {
-            let plain = codec
-                .decompress(records, DECOMPRESSED_MAX)
-                .map_err(|e| Invalid::Decompress(e.to_string()))?;
-            walk(&h, &plain, limits)?
+            walk(&h, &effort.decompress(codec, records)?, limits)?
         }
         _ => h.max_timestamp,
     };
@@ -167,17 +199,22 @@ fn check_header(h: &BatchHeader, limits: &Limits) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// The records of a valid batch with a timestamp above `newest_ms`; none if they cannot be read.
-pub fn too_new(bytes: &[u8], h: &BatchHeader, newest_ms: i64) -> Vec<Fault> {
+/// The records of a valid batch with a timestamp above `newest_ms`; none if they cannot be read. The only error is `Invalid::Effort`.
+pub fn too_new(
+    bytes: &[u8],
+    h: &BatchHeader,
+    newest_ms: i64,
+    effort: &mut Effort,
+) -> Result<Vec<Fault>, Invalid> {
     let records = bytes.get(HEADER_LEN..).unwrap_or_default();
-    let plain = match Codec::from_bits(h.codec_bits()) {
-        Ok(Codec::None) => records.to_vec(),
-        Ok(codec) => codec.decompress(records, DECOMPRESSED_MAX).unwrap_or_default().to_vec(),
-        Err(_) => Vec::new(),
+    let plain = match Codec::from_bits(h.codec_bits()).map(|codec| effort.decompress(codec, records)) {
+        Ok(Ok(plain)) => plain,
+        Ok(Err(Invalid::Effort)) => return Err(Invalid::Effort),
+        _ => Vec::new(),
     };
     let all = RecordIter::new(&plain, h.records_count).map_while(Result::ok);
     let late = all.filter(|r| h.base_timestamp.saturating_add(r.timestamp_delta) > newest_ms);
-    late.map(|r| Fault { index: r.offset_delta, what: What::TooNew }).take(FAULTS_MAX).collect()
+    Ok(late.map(|r| Fault { index: r.offset_delta, what: What::TooNew }).take(FAULTS_MAX).collect())
 }
 
 /// Checks each record; returns the newest timestamp, -1 if none has one.

@@ -287,7 +287,7 @@ fn every_record_that_is_refused_is_named() {
             b.push(NewRecord { timestamp: 1000 + i, key, value: None, headers: &[] });
         }
         let bytes = b.finish().unwrap();
-        let late = too_new(&bytes, &BatchHeader::read(&bytes).unwrap(), 1097);
+        let late = too_new(&bytes, &BatchHeader::read(&bytes).unwrap(), 1097, &mut Effort(1 << 20)).unwrap();
         assert_eq!(
             late.iter().map(|f| (f.index, f.what)).collect::<Vec<_>>(),
             [(98, What::TooNew), (99, What::TooNew)]

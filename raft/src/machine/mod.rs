@@ -17,7 +17,6 @@ mod writers;
 use crate::command::{Command, Outcome, RebuildStep, Refusal};
 use crate::image::{Image, Policy, Resource};
 use protocol::ids::TopicId;
-use std::sync::Arc;
 use storage::wrong::{self, Rule};
 
 pub use brokers::recover;
@@ -135,11 +134,7 @@ fn alter_configs(
             None => values.remove(key),
         };
     }
-    if values.is_empty() {
-        image.configs.remove(resource);
-    } else {
-        image.configs.insert(resource.clone(), Arc::new(values));
-    }
+    image.set_configs(resource.clone(), values);
     if matches!(resource, Resource::Broker(_)) {
         image.renew_defaults();
     }

@@ -205,7 +205,7 @@ pub(super) fn remove_broker(image: &mut Image, id: BrokerId, epoch: i64) -> Resu
     remember_removed(image, id, broker.raft_node);
     image.brokers.remove(&id);
     // A later broker with this id is another machine.
-    image.configs.remove(&crate::Resource::Broker(id.0.to_string()));
+    image.set_configs(crate::Resource::Broker(id.0.to_string()), Default::default());
     if image.security.wishes.contains_key(&id) {
         Arc::make_mut(&mut image.security).wishes.remove(&id);
     }

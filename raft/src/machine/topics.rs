@@ -47,11 +47,7 @@ pub(super) fn create(
     image.topics.insert(id, Arc::new(topic));
     image.names.insert(name.to_string(), id);
     // What a former topic of the name may have left does not become this one's.
-    let resource = Resource::Topic(name.to_string());
-    image.configs.remove(&resource);
-    if !configs.is_empty() {
-        image.configs.insert(resource, Arc::new(configs.iter().cloned().collect()));
-    }
+    image.set_configs(Resource::Topic(name.to_string()), configs.iter().cloned().collect());
     Ok(Outcome::Done)
 }
 
@@ -62,7 +58,7 @@ pub(super) fn delete(image: &mut Image, id: TopicId, drop_table: bool) -> Result
     image.deleted.push(id);
     let many = image.deleted.len().saturating_sub(DELETED_MAX);
     image.deleted.drain(..many);
-    image.configs.remove(&Resource::Topic(topic.name.clone()));
+    image.set_configs(Resource::Topic(topic.name.clone()), Default::default());
     super::lake::topic_deleted(image, id, &topic.name, drop_table);
     Ok(Outcome::Done)
 }

@@ -30,6 +30,8 @@ pub(crate) use leader::Wish;
 pub use nearest::Lent;
 pub(crate) use rest::Awake;
 
+pub use transactions::producers_added;
+
 use crate::config::PartitionConfig;
 use crate::session::Link;
 use arc_swap::ArcSwap;
@@ -366,9 +368,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                         return Err(self.refused(state, e));
                     }
                 };
+                let producers = s.machine.producers.len();
                 if s.machine.commit(h, done.base_offset, done.end_offset, now.mono_ms) {
                     readable.extend(s.machine.parked().cloned());
                 }
+                transactions::count_added(producers, s.machine.producers.len());
                 self.publish(&s.machine.ends());
                 (Ack::Stored { base_offset: done.base_offset }, s.machine.ack_target(p, done.end_offset))
             }
@@ -580,10 +584,6 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         };
         unlink(&*self.dir.disk, &folder, &gone)?;
         Ok(gone.len())
-    }
-
-    pub fn expire_producers(&self, now_mono_ms: i64, expiration_ms: i64) {
-        self.state.lock().machine.expire(now_mono_ms, expiration_ms);
     }
 
     pub fn why_offline(&self) -> Option<String> {

@@ -10,8 +10,23 @@ use rules::partition::{Ack, Until};
 use rules::producer::{MarkerOf, Origin, ProducerView};
 use rules::verification::Verify;
 use smallvec::SmallVec;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use storage::disk::Disk;
 use storage::error::LogError;
+
+static PRODUCERS_ADDED: AtomicUsize = AtomicUsize::new(0);
+
+/// How many producers the partitions that this process leads have come to know since its start. It wraps around.
+pub fn producers_added() -> usize {
+    PRODUCERS_ADDED.load(Relaxed)
+}
+
+#[inline]
+pub(super) fn count_added(before: usize, after: usize) {
+    if after > before {
+        PRODUCERS_ADDED.fetch_add(after - before, Relaxed);
+    }
+}
 
 impl<D: Disk, W: Wake> Partition<D, W> {
     /// Whether a batch needs the transaction coordinator's word before it is produced (KIP-890). If so, `token` is woken
@@ -81,5 +96,19 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     /// Producers of the partition, for DescribeProducers.
     pub fn producers(&self) -> Vec<ProducerView> {
         self.state.lock().machine.producers.views().collect()
+    }
+
+    pub fn producer_count(&self) -> usize {
+        self.state.lock().machine.producers.len()
+    }
+
+    /// Forgets producers that were silent for so long.
+    pub fn expire_producers(&self, now_mono_ms: i64, expiration_ms: i64) {
+        self.state.lock().machine.expire(now_mono_ms, expiration_ms);
+    }
+
+    /// Takes no new producer while it has `most`; `None` is the usual bound.
+    pub fn limit_producers(&self, most: Option<usize>) {
+        self.state.lock().machine.producers.crowded_max = most;
     }
 }

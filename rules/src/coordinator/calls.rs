@@ -11,6 +11,7 @@ use crate::partition::{Ack, Refuse};
 use bytes::Bytes;
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 #[derive(Debug, Default)]
 pub struct SyncRequest {
@@ -60,6 +61,8 @@ pub type OffsetList = Vec<(String, i32, CommittedOffset)>;
 
 #[derive(Debug)]
 pub enum Request {
+    /// A request that may leave something behind, with whose share of the memory that is (`shares`).
+    By(Arc<str>, Box<Request>),
     Join {
         group: String,
         request: Box<JoinRequest>,
@@ -141,6 +144,17 @@ pub enum Reply {
 }
 
 impl Reply {
+    /// Whether it says that there is no room for a member or an offset.
+    pub fn is_full(&self) -> bool {
+        let code = match self {
+            Reply::Join(answer) => answer.error,
+            Reply::Sync(answer) => answer.error,
+            Reply::Heartbeat(Err((code, _))) | Reply::Code(code) => *code,
+            _ => ErrorCode::NONE,
+        };
+        matches!(code, ErrorCode::GROUP_MAX_SIZE_REACHED | ErrorCode::INVALID_COMMIT_OFFSET_SIZE)
+    }
+
     /// The same kind of answer, for what could not be done.
     pub(super) fn refused(&self, code: ErrorCode) -> Reply {
         match self {
@@ -151,6 +165,18 @@ impl Reply {
 }
 
 impl Request {
+    pub fn by(self, owner: Arc<str>) -> Request {
+        Request::By(owner, Box::new(self))
+    }
+
+    /// Without its owner.
+    pub fn bare(&self) -> &Request {
+        match self {
+            Request::By(_, request) => request,
+            request => request,
+        }
+    }
+
     /// The group of a request that a group of the consumer protocol answers in its own way.
     pub(super) fn of_consumer_group(&self) -> Option<&str> {
         match self {

@@ -11,7 +11,6 @@ use crate::group::classic::{Group, JoinAnswer, Persist};
 use crate::group::consumer::{
     Change, ConsumerConfig, ConsumerGroup, ConsumerGroupView, HeartbeatRequest, Topics, can_upgrade,
 };
-use crate::limits;
 use protocol::ErrorCode;
 use raft::Image;
 use std::collections::{BTreeSet, VecDeque};
@@ -114,8 +113,8 @@ impl<T> Coordinator<T> {
                 let text = format!("Group {name} is not a consumer group.");
                 return out.push(Effect::Reply(token, refuse(ErrorCode::GROUP_ID_NOT_FOUND, text)));
             }
-            if self.bytes >= self.bytes_max {
-                let text = "the members of all groups hold as much memory as they may".to_string();
+            if self.is_full(name, 1) {
+                let text = "all groups hold as much memory as they may".to_string();
                 return out.push(Effect::Reply(token, refuse(ErrorCode::GROUP_MAX_SIZE_REACHED, text)));
             }
             self.begin_modern(now, name);
@@ -404,13 +403,5 @@ impl<T> Coordinator<T> {
                 self.modern.remove(name);
             }
         }
-    }
-
-    /// Whether a member would hold more memory than there is for all. `more` is what it does not hold yet: who is in can
-    /// always join again.
-    pub(super) fn is_full(&self, group: &str, more: usize) -> bool {
-        let of_group = self.bytes_of.get(group).copied().unwrap_or(0);
-        let is_above = of_group + more > limits::GROUP_RECORD_BYTES_MAX || self.bytes + more > self.bytes_max;
-        more > 0 && is_above
     }
 }

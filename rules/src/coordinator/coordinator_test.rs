@@ -551,7 +551,7 @@ fn sessions_begin_when_everything_was_read() {
 /// A member that missed an answer says everything again.
 #[test]
 fn a_member_of_the_consumer_protocol_may_say_everything_again_when_memory_is_full() {
-    let mut c: Machine = Coordinator::new(GroupConfig::default(), 3, 900);
+    let mut c: Machine = Coordinator::new(GroupConfig::default(), 3, 1_950);
     let out = heartbeat(&mut c, 1, "m", 0);
     finish(&mut c, number(&out), STORED);
     let refused = |out: Vec<Effect<u32>>| match out.into_iter().next() {

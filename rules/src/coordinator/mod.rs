@@ -9,6 +9,7 @@
 pub mod calls;
 mod consumer;
 mod consumer_records;
+mod memory;
 pub mod records;
 mod removal;
 mod replay;
@@ -22,6 +23,7 @@ use super::group::{
     Action, CommittedOffset, Group, GroupConfig, GroupState, JoinAnswer, JoinRequest, SyncAnswer,
 };
 use crate::clock::Now;
+use crate::shares::{Owner, Shares};
 pub use calls::{
     CommitItem, CommitRequest, Effect, Entry, GroupView, OffsetList, Outcome, Reply, Request, SyncRequest,
     outcome_of,
@@ -86,10 +88,11 @@ pub struct Coordinator<T> {
     txns_in_flight: BTreeMap<(i32, i64), u32>,
     ended_txns: Vec<(EndedTxn, T)>,
     partitions: usize,
-    /// What the members of each group hold in memory, and of all together.
-    bytes_of: BTreeMap<String, usize>,
-    bytes: usize,
-    bytes_max: usize,
+    /// What each group holds in memory, and all together.
+    held: BTreeMap<String, memory::Held>,
+    shares: Shares,
+    /// The client of the request that is being decided.
+    asking: Owner,
     /// Partitions of the offsets topic that were given up and not loaded since.
     lost: BTreeSet<i32>,
 }
@@ -104,7 +107,7 @@ pub fn partition_of(group: &str, partitions: usize) -> i32 {
 type Effects<T> = Vec<Effect<T>>;
 
 impl<T> Coordinator<T> {
-    /// `partitions`: how many the offsets topic has, or will have. `bytes_max`: what all members may hold in memory.
+    /// `partitions`: how many the offsets topic has, or will have. `bytes_max`: what all groups may hold in memory.
     pub fn new(config: GroupConfig, partitions: usize, bytes_max: usize) -> Coordinator<T> {
         Coordinator {
             config,
@@ -121,9 +124,9 @@ impl<T> Coordinator<T> {
             txns_in_flight: BTreeMap::new(),
             ended_txns: Vec::new(),
             partitions,
-            bytes_of: BTreeMap::new(),
-            bytes: 0,
-            bytes_max,
+            held: BTreeMap::new(),
+            shares: Shares::new(bytes_max),
+            asking: None,
             lost: BTreeSet::new(),
         }
     }
@@ -180,14 +183,6 @@ impl<T> Coordinator<T> {
             }
             self.do_actions(&name, actions, out);
         }
-    }
-
-    fn count_bytes(&mut self, name: &str) {
-        let modern = self.modern.get(name).map_or(0, |m| m.group.bytes());
-        let now = self.groups.get(name).map_or(0, |g| g.bytes()) + modern;
-        let before =
-            if now > 0 { self.bytes_of.insert(name.to_string(), now) } else { self.bytes_of.remove(name) };
-        self.bytes = (self.bytes + now).saturating_sub(before.unwrap_or(0));
     }
 
     fn is_lost(&self, group: &str) -> bool {
@@ -367,6 +362,11 @@ impl<T> Coordinator<T> {
             return self.modern_request(now, &group, request, token, out);
         }
         let reply = match request {
+            Request::By(owner, request) => {
+                self.asking = Some(owner);
+                self.request(now, *request, token, out);
+                return self.asking = None;
+            }
             Request::Consumer { group, .. } | Request::DescribeConsumer { group } if self.is_lost(&group) => {
                 Reply::Unavailable
             }
@@ -441,8 +441,11 @@ impl<T> Coordinator<T> {
         if self.is_lost(group) {
             return out.push(Effect::Reply(token, Reply::Unavailable));
         }
-        if !self.groups.contains_key(group) {
-            let error = ErrorCode::UNKNOWN_MEMBER_ID;
+        let error = match self.groups.get(group).map(|g| g.assigns_more(&r.member_id, &r.assignments)) {
+            None => Some(ErrorCode::UNKNOWN_MEMBER_ID),
+            Some(more) => self.is_full(group, more).then_some(ErrorCode::GROUP_MAX_SIZE_REACHED),
+        };
+        if let Some(error) = error {
             let answer = SyncAnswer { error, ..SyncAnswer::default() };
             return out.push(Effect::Reply(token, Reply::Sync(answer)));
         }
@@ -471,6 +474,8 @@ impl<T> Coordinator<T> {
                 g.check_commit(now, &r.member_id, r.instance_id.as_deref(), r.generation)
             }
         };
+        let fits = self.has_room_for(group, &r.items, false);
+        let checked = checked.and(fits.then_some(()).ok_or(ErrorCode::INVALID_COMMIT_OFFSET_SIZE));
         if let (Ok(()), false) = (checked, r.items.is_empty()) {
             let expire_ms = if r.retention_ms >= 0 { now.wall_ms.saturating_add(r.retention_ms) } else { -1 };
             let items: OffsetList = r.items.into_iter().map(|i| committed(i, now, expire_ms)).collect();
@@ -558,6 +563,8 @@ fn facts<T>(name: &str, g: &Group<T>) -> GroupView {
     }
 }
 
+#[cfg(test)]
+mod memory_test;
 #[cfg(test)]
 mod quiet_test;
 #[cfg(test)]

@@ -72,6 +72,8 @@ impl<T> Coordinator<T> {
             (None, None) if r.generation >= 0 => Err(ErrorCode::UNKNOWN_MEMBER_ID),
             _ => Ok(()),
         };
+        let fits = self.has_room_for(group, &r.items, true);
+        let checked = checked.and(fits.then_some(()).ok_or(ErrorCode::INVALID_COMMIT_OFFSET_SIZE));
         if let (Ok(()), false) = (checked, r.items.is_empty()) {
             let items: OffsetList = r.items.into_iter().map(|i| committed(i, now, -1)).collect();
             let entries = super::offset_entries(group, &items);

@@ -46,6 +46,9 @@ impl Default for GroupConfig {
 /// Bytes of a member beside its own texts.
 pub(crate) const MEMBER_OVERHEAD: usize = 512;
 
+/// A member that was let in can always be given an assignment of this size.
+const ASSIGNMENT_FREE: usize = 1024;
+
 fn bytes_of(protocols: &[(String, Bytes)]) -> usize {
     protocols.iter().map(|(n, m)| n.len() + m.len() + 64).sum()
 }
@@ -89,7 +92,17 @@ impl<T> Group<T> {
     /// About what the members hold in memory.
     pub fn bytes(&self) -> usize {
         let awaited: usize = self.awaited.keys().map(|id| id.len() + 64).sum();
-        awaited + self.members.iter().map(|(id, m)| m.bytes(id)).sum::<usize>()
+        let next: usize = self.next_assignment.iter().map(|(id, a)| id.len() + a.len()).sum();
+        awaited + next + self.members.iter().map(|(id, m)| m.bytes(id)).sum::<usize>()
+    }
+
+    /// Bytes that the members would hold more with these assignments. None, unless they come from the leader when it is due.
+    pub fn assigns_more(&self, member: &str, assignments: &[(String, Bytes)]) -> usize {
+        if self.state != GroupState::CompletingRebalance || self.leader.as_deref() != Some(member) {
+            return 0;
+        }
+        let held: usize = self.members.values().map(|m| m.assignment.len().max(ASSIGNMENT_FREE)).sum();
+        assignments.iter().map(|(_, a)| a.len()).sum::<usize>().saturating_sub(held)
     }
 
     /// About what a member holds already, or the one whose instance it is.

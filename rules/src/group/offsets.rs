@@ -16,12 +16,41 @@ pub struct CommittedOffset {
     pub expire_ms: i64,
 }
 
+/// What the offsets of one more topic take in memory, beside their records.
+pub const TOPIC_BYTES: usize = 768;
+
+/// About the bytes of an offset's record, and of the offset in memory.
+pub fn record_bytes(group: &str, topic: &str, metadata: &str) -> usize {
+    72 + group.len() + topic.len() + metadata.len()
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Offsets {
     committed: BTreeMap<String, BTreeMap<i32, CommittedOffset>>,
+    count: usize,
+    /// Of their records, without the group's name.
+    bytes: usize,
 }
 
 impl Offsets {
+    pub fn record_bytes(&self, group: &str) -> usize {
+        self.bytes + self.count * group.len()
+    }
+
+    pub fn topics(&self) -> usize {
+        self.committed.len()
+    }
+
+    pub fn has_topic(&self, topic: &str) -> bool {
+        self.committed.contains_key(topic)
+    }
+
+    fn uncount(&mut self, topic: &str, gone: Option<CommittedOffset>) {
+        if let Some(gone) = gone {
+            (self.count, self.bytes) = (self.count - 1, self.bytes - record_bytes("", topic, &gone.metadata));
+        }
+    }
+
     pub fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
         self.committed.get(topic)?.get(&partition)
     }
@@ -33,16 +62,19 @@ impl Offsets {
 
     /// The record of this commit is below the high watermark (or was replayed).
     pub fn apply(&mut self, topic: &str, partition: i32, offset: CommittedOffset) {
-        self.committed.entry(topic.to_string()).or_default().insert(partition, offset);
+        (self.count, self.bytes) = (self.count + 1, self.bytes + record_bytes("", topic, &offset.metadata));
+        let before = self.committed.entry(topic.to_string()).or_default().insert(partition, offset);
+        self.uncount(topic, before);
     }
 
     /// A tombstone.
     pub fn remove(&mut self, topic: &str, partition: i32) {
         if let Some(ps) = self.committed.get_mut(topic) {
-            ps.remove(&partition);
+            let gone = ps.remove(&partition);
             if ps.is_empty() {
                 self.committed.remove(topic);
             }
+            self.uncount(topic, gone);
         }
     }
 

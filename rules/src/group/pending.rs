@@ -5,7 +5,7 @@
 //! transaction ends. Called by the coordinator's machine.
 
 use super::in_flight::Key;
-use super::offsets::CommittedOffset;
+use super::offsets::{CommittedOffset, TOPIC_BYTES, record_bytes};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A transaction's offsets of one group, each with the log offset of its record's batch.
@@ -90,6 +90,14 @@ impl PendingOffsets {
             .flat_map(|g| g.values())
             .flat_map(|t| t.keys().cloned())
             .collect()
+    }
+
+    /// About the bytes that the group's offsets take here.
+    pub fn record_bytes(&self, group: &str) -> usize {
+        let of_txn = |t: &OfTxn| {
+            t.iter().map(|((topic, _), (_, o))| record_bytes(group, topic, &o.metadata)).sum::<usize>()
+        };
+        self.by_group.get(group).into_iter().flat_map(|g| g.values()).map(|t| TOPIC_BYTES + of_txn(t)).sum()
     }
 
     pub fn groups(&self) -> impl Iterator<Item = &String> {

@@ -510,7 +510,7 @@ fn a_member_of_the_consumer_protocol_keeps_its_epoch() {
 }
 
 fn init(expected: Option<Identity>) -> txns::Request {
-    txns::Request::Init { id: "x".into(), timeout_ms: 600_000, expected, fresh_id: Some(7) }
+    txns::Request::Init { id: "x".into(), timeout_ms: 600_000, expected, fresh_id: Some(7), owner: None }
 }
 
 /// Of a client whose epoch stays from one transaction to the next.
@@ -523,6 +523,7 @@ fn of_txns() -> Rig<OfTxns> {
         partitions: 50,
         expiration_ms: 1 << 40,
         ids_max: 9,
+        bytes_max: 1 << 30,
         park_ms: 100,
         parked_max: 9,
         retry_ms: 500,

@@ -3,6 +3,7 @@
 //! Plain values. The coordinator's task and the simulator make and take them.
 
 use super::state::{Identity, Part, Txn, TxnState};
+use crate::shares::Owner;
 use protocol::ErrorCode;
 
 #[derive(Clone, Copy, Debug)]
@@ -13,6 +14,8 @@ pub struct Config {
     pub expiration_ms: i64,
     /// How many transactional ids are remembered.
     pub ids_max: usize,
+    /// What they may hold in memory, with the partitions of their transactions.
+    pub bytes_max: usize,
     /// How long a request may wait for the end of the transaction before it.
     pub park_ms: i64,
     pub parked_max: usize,
@@ -39,6 +42,8 @@ pub enum Request {
         expected: Option<Identity>,
         /// A producer id that nobody has, once the machine asked for one.
         fresh_id: Option<i64>,
+        /// Whose share of the memory the id is.
+        owner: Owner,
     },
     Add {
         id: String,
@@ -114,6 +119,7 @@ pub enum Reply {
     Added(Vec<ErrorCode>),
     Ended(Ended),
     Described(Vec<Result<TxnView, ErrorCode>>),
+    /// Without their partitions.
     Listed(Vec<TxnView>),
     /// The id's records cannot be read or written: 15 in every answer.
     Unavailable,

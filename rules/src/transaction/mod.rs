@@ -9,6 +9,7 @@
 
 pub mod calls;
 pub mod markers;
+mod memory;
 pub mod records;
 mod seated;
 pub mod state;
@@ -16,6 +17,7 @@ pub mod verify;
 
 use crate::clock::Now;
 use crate::coordinator::{Outcome, partition_of};
+use crate::shares::{Owner, Shares};
 use calls::Added;
 pub use calls::{Config, Effect, Marking, Reply, Request, TxnFilter, TxnView};
 use protocol::ErrorCode;
@@ -68,10 +70,13 @@ struct Entry<T> {
     /// Last change, on the monotonic clock.
     changed_ms: i64,
     parked: VecDeque<Parked<T>>,
+    owner: Owner,
+    /// What it counts for in its owner's share.
+    bytes: usize,
 }
 
 impl<T> Entry<T> {
-    fn new(txn: Txn, now: Now) -> Entry<T> {
+    fn new(txn: Txn, changed_ms: i64) -> Entry<T> {
         Entry {
             txn,
             pending: None,
@@ -80,8 +85,10 @@ impl<T> Entry<T> {
             attempts: 0,
             retry_ms: None,
             deadline_ms: None,
-            changed_ms: now.mono_ms,
+            changed_ms,
             parked: VecDeque::new(),
+            owner: None,
+            bytes: 0,
         }
     }
 
@@ -111,6 +118,10 @@ type Effects<T> = Vec<Effect<T>>;
 pub struct Transactions<T> {
     config: Config,
     ids: BTreeMap<String, Entry<T>>,
+    resting: BTreeMap<String, Box<memory::Resting>>,
+    /// Resting ids whose time was over at the last check, the next one last.
+    expired: Vec<String>,
+    shares: Shares,
     timers: BTreeSet<(i64, String)>,
     timer_of: BTreeMap<String, i64>,
     /// The transactional id of each append under way.
@@ -125,6 +136,9 @@ impl<T> Transactions<T> {
         Transactions {
             config,
             ids: BTreeMap::new(),
+            resting: BTreeMap::new(),
+            expired: Vec::new(),
+            shares: Shares::new(config.bytes_max),
             timers: BTreeSet::new(),
             timer_of: BTreeMap::new(),
             id_of: BTreeMap::new(),
@@ -135,10 +149,8 @@ impl<T> Transactions<T> {
 
     /// Takes the records of the log, in order; then `resume` goes on where they end.
     pub fn load(&mut self, now: Now, id: String, txn: Option<Txn>) {
-        match txn {
-            Some(txn) => drop(self.ids.insert(id, Entry::new(txn, now))),
-            None => drop(self.ids.remove(&id)),
-        }
+        self.remove(&id);
+        self.ids.extend(txn.map(|txn| (id, Entry::new(txn, now.mono_ms))));
     }
 
     /// After the last record was loaded: decided transactions get the markers that may be missing, open ones their
@@ -147,25 +159,25 @@ impl<T> Transactions<T> {
         let ids: Vec<String> = self.ids.keys().cloned().collect();
         for id in ids {
             self.entered(now, &id, out);
-            self.set_timer(&id);
+            self.settle(&id);
         }
     }
 
     pub fn len(&self) -> usize {
-        self.ids.len()
+        self.ids.len() + self.resting.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.ids.is_empty()
+        self.len() == 0
     }
 
     /// A partition of the log is gone until it is loaded again.
     pub fn lose(&mut self, partition: i32, out: &mut Effects<T>) {
         self.lost.insert(partition);
         let of = |id: &String| partition_of(id, self.config.partitions) == partition;
-        let ids: Vec<String> = self.ids.keys().filter(|id| of(id)).cloned().collect();
+        let ids: Vec<String> = self.all().map(|(id, _)| id).filter(|id| of(id)).cloned().collect();
         for id in ids {
-            let Some(e) = self.ids.remove(&id) else { continue };
+            let Some(e) = self.remove(&id) else { continue };
             let waiting = e.pending.and_then(|p| {
                 self.id_of.remove(&p.number);
                 p.after.token()
@@ -213,15 +225,17 @@ impl<T> Transactions<T> {
         if self.is_lost(&id) {
             return out.push(Effect::Reply(token, Reply::Unavailable));
         }
+        self.wake(&id);
         self.decide(now, &id, request, token, out);
         self.settle(&id);
     }
 
     fn settle(&mut self, id: &str) {
         if self.ids.get(id).is_some_and(Entry::is_blank) {
-            self.ids.remove(id);
+            self.remove(id);
         }
         self.set_timer(id);
+        self.count_bytes(id);
     }
 
     fn decide(&mut self, now: Now, id: &str, request: Request, token: T, out: &mut Effects<T>) {
@@ -260,18 +274,19 @@ impl<T> Transactions<T> {
 
     /// A transactional id that was never seen.
     fn first_init(&mut self, now: Now, id: &str, request: Request, token: T, out: &mut Effects<T>) {
-        if self.ids.len() >= self.config.ids_max {
+        let Request::Init { timeout_ms, fresh_id, owner, .. } = &request else { return };
+        if !self.has_room_for_id(id, owner) {
             return out.push(Effect::Reply(token, request.refused(ErrorCode::POLICY_VIOLATION)));
         }
-        let Request::Init { timeout_ms, fresh_id, .. } = &request else { return };
         let Some(fresh) = *fresh_id else { return out.push(Effect::NeedId { request, token }) };
         let txn = Txn::new(fresh, *timeout_ms, now.wall_ms);
-        self.ids.insert(id.to_string(), Entry::new(txn, now));
+        self.ids.insert(id.to_string(), Entry::new(txn, now.mono_ms));
         self.init(now, id, request, token, out);
     }
 
     fn init(&mut self, now: Now, id: &str, request: Request, token: T, out: &mut Effects<T>) {
-        let Request::Init { timeout_ms, expected, fresh_id, .. } = &request else { return };
+        let Request::Init { timeout_ms, expected, fresh_id, owner, .. } = &request else { return };
+        self.adopt(id, owner);
         let Some(e) = self.ids.get(id) else { return };
         match e.txn.init(*timeout_ms, *expected, *fresh_id, now.wall_ms) {
             Ok(Next::Write(next)) => self.append(id, Some(next), After::Init(token), out),
@@ -296,6 +311,9 @@ impl<T> Transactions<T> {
             Added::Implicit => MOVES_EPOCH,
         };
         match e.txn.add(*who, partitions, version, now.wall_ms) {
+            Ok(Next::Write(next)) if !self.has_room_for(id, e, &next) => {
+                out.push(Effect::Reply(token, request.refused(ErrorCode::POLICY_VIOLATION)))
+            }
             Ok(Next::Write(next)) => self.append(id, Some(next), After::Added(token, count), out),
             // A client names a partition once a transaction. So this may be its next one, begun at a coordinator that replaced
             // this one, and only an append can tell.
@@ -366,8 +384,9 @@ impl<T> Transactions<T> {
 
     fn stored(&mut self, now: Now, id: &str, p: Pending<T>, out: &mut Effects<T>) {
         let Some(next) = p.next else {
-            let parked = self.ids.remove(id).into_iter().flat_map(|e| e.parked);
-            return out.extend(parked.map(|p| Effect::Reply(p.token, Reply::Unavailable)));
+            let parked = self.remove(id).into_iter().flat_map(|e| e.parked);
+            out.extend(parked.map(|p| Effect::Reply(p.token, Reply::Unavailable)));
+            return self.expire_next(now, out);
         };
         let Some(e) = self.ids.get_mut(id) else { return };
         e.txn = *next;
@@ -489,45 +508,36 @@ impl<T> Transactions<T> {
         }
     }
 
-    /// Forgets ids that were idle for `transactional.id.expiration.ms`.
-    pub fn expire(&mut self, now: Now, out: &mut Effects<T>) {
-        let is_idle = |e: &Entry<T>| {
-            let is_open = e.txn.state == TxnState::Ongoing || e.txn.state.is_prepare();
-            !is_open
-                && e.pending.is_none()
-                && now.mono_ms.saturating_sub(e.changed_ms) >= self.config.expiration_ms
-        };
-        let idle: Vec<String> = self.ids.iter().filter(|(_, e)| is_idle(e)).map(|(i, _)| i.clone()).collect();
-        for id in idle {
-            self.append(&id, None, After::Expired, out);
-        }
-    }
-
     fn describe(&self, ids: &[String]) -> Reply {
         let one = |id: &String| {
             if self.is_lost(id) {
                 return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
             }
-            let e = self.ids.get(id).filter(|e| e.txn.epoch >= 0);
-            e.map(|e| TxnView { id: id.clone(), txn: e.txn.clone() })
+            let txn = self.txn(id).filter(|txn| txn.epoch >= 0);
+            txn.map(|txn| TxnView { id: id.clone(), txn: txn.clone() })
                 .ok_or(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)
         };
         Reply::Described(ids.iter().map(one).collect())
     }
 
     fn list(&self, now: Now, f: &TxnFilter) -> Reply {
-        let is_wanted = |id: &String, e: &Entry<T>| {
-            let t = &e.txn;
+        let producer_ids: BTreeSet<&i64> = f.producer_ids.iter().collect();
+        let is_wanted = |id: &String, t: &Txn| {
             // One that never began is as old as can be, as in Kafka.
             let age = now.wall_ms.saturating_sub(t.start_ms);
             t.epoch >= 0
                 && (f.states.is_empty() || f.states.contains(&t.state))
-                && (f.producer_ids.is_empty() || f.producer_ids.contains(&t.producer_id))
+                && (producer_ids.is_empty() || producer_ids.contains(&t.producer_id))
                 && (f.older_than_ms < 0 || age > f.older_than_ms)
                 && f.id_pattern.as_ref().is_none_or(|p| p.is_match(id))
         };
-        let all = self.ids.iter().filter(|(id, e)| is_wanted(id, e));
-        Reply::Listed(all.map(|(id, e)| TxnView { id: id.clone(), txn: e.txn.clone() }).collect())
+        let view = |(id, t): (&String, &Txn)| TxnView {
+            id: id.clone(),
+            txn: Txn { partitions: BTreeSet::new(), ..*t },
+        };
+        let mut all: Vec<TxnView> = self.all().filter(|(id, t)| is_wanted(id, t)).map(view).collect();
+        all.sort_unstable_by(|a, b| a.id.cmp(&b.id));
+        Reply::Listed(all)
     }
 }
 

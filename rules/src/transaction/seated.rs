@@ -60,7 +60,7 @@ impl<T> Machine<T> for Transactions<Asker<T>> {
                 for (id, txn) in records {
                     self.load(now, id.clone(), Some(txn));
                     self.entered(now, &id, &mut out);
-                    self.set_timer(&id);
+                    self.settle(&id);
                 }
             }
             Input::Unload(partition) => self.lose(partition, &mut out),

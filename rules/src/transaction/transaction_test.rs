@@ -5,8 +5,15 @@ use super::*;
 const STORED: Outcome = Outcome::Stored { base_offset: 0 };
 use state::Identity;
 
-const CONFIG: Config =
-    Config { partitions: 50, expiration_ms: 10_000, ids_max: 2, park_ms: 100, parked_max: 2, retry_ms: 500 };
+const CONFIG: Config = Config {
+    partitions: 50,
+    expiration_ms: 10_000,
+    ids_max: 2,
+    bytes_max: 1 << 30,
+    park_ms: 100,
+    parked_max: 2,
+    retry_ms: 500,
+};
 
 struct Rig {
     m: Transactions<u32>,
@@ -27,7 +34,10 @@ impl Rig {
 
     fn init(&mut self, token: u32, id: &str, fresh_id: i64) {
         let id = id.to_string();
-        self.ask(token, Request::Init { id, timeout_ms: 1_000, expected: None, fresh_id: Some(fresh_id) });
+        self.ask(
+            token,
+            Request::Init { id, timeout_ms: 1_000, expected: None, fresh_id: Some(fresh_id), owner: None },
+        );
     }
 
     fn add(&mut self, token: u32, id: &str, who: Identity, how: Added) {
@@ -108,7 +118,7 @@ fn at(mono_ms: i64) -> Now {
 #[test]
 fn answers_follow_the_record() {
     let mut r = Rig::new();
-    r.ask(1, Request::Init { id: "a".into(), timeout_ms: 1, expected: None, fresh_id: None });
+    r.ask(1, Request::Init { id: "a".into(), timeout_ms: 1, expected: None, fresh_id: None, owner: None });
     let Some(Effect::NeedId { request: Request::Init { .. }, token: 1 }) = r.out.pop() else { panic!() };
     r.init(1, "a", 7);
     r.init(2, "a", 8);
@@ -381,7 +391,10 @@ fn a_jump_of_the_clock_ends_no_transaction_early_and_keeps_none_open() {
 #[test]
 fn a_transaction_that_is_not_over_is_never_forgotten() {
     let mut r = Rig::new();
-    r.ask(1, Request::Init { id: "a".into(), timeout_ms: 60_000, expected: None, fresh_id: Some(7) });
+    r.ask(
+        1,
+        Request::Init { id: "a".into(), timeout_ms: 60_000, expected: None, fresh_id: Some(7), owner: None },
+    );
     r.finish(STORED);
     r.add(2, "a", (7, 0), Added::Implicit);
     r.finish(STORED);
@@ -455,4 +468,49 @@ fn a_client_that_adds_a_partition_again_hears_nothing_from_a_replaced_coordinato
     assert_eq!(r.replies(), []);
     r.finish(Outcome::Refused(ErrorCode::NOT_COORDINATOR));
     assert_eq!(r.replies(), [(4, format!("{:?}", Reply::Added(vec![ErrorCode::NOT_COORDINATOR; 2])))]);
+}
+
+#[test]
+fn ids_and_their_partitions_count_in_their_owners_share() {
+    let mut r = Rig::new();
+    r.m = Transactions::new(Config { ids_max: 1_000, bytes_max: 1_600_000, ..CONFIG });
+    let begin = |r: &mut Rig, owner: &str, n: i64| {
+        let (id, owner) = (format!("{n:04096}"), Some(owner.into()));
+        r.ask(0, Request::Init { id, timeout_ms: 1_000, expected: None, fresh_id: Some(n), owner });
+        let is_taken = matches!(r.out[..], [Effect::Append { .. }]);
+        if is_taken {
+            r.finish(STORED);
+        }
+        r.out.clear();
+        is_taken
+    };
+    assert_eq!((0..1_000).take_while(|n| begin(&mut r, "a", *n)).count(), 279);
+    assert!(begin(&mut r, "b", 1_000) && begin(&mut r, "a", 0), "others go on, and so do ids that are there");
+    let mut add = |count| {
+        let partitions = (0..count).map(|p| ("t".to_string(), p)).collect();
+        r.ask(0, Request::Add { id: format!("{:04096}", 1), who: (1, 0), partitions, how: Added::Client });
+        matches!(r.out.pop(), Some(Effect::Append { .. }))
+    };
+    assert_eq!([add(2_000), add(100)], [false, true]);
+    (0..50).for_each(|partition| r.m.lose(partition, &mut r.out));
+    assert_eq!((r.m.len(), r.m.bytes()), (0, 0));
+}
+
+#[test]
+fn many_ids_expire_a_thousand_at_a_time() {
+    let mut r = Rig::new();
+    r.m = Transactions::new(Config { ids_max: 2_000, ..CONFIG });
+    for n in 0..1_500 {
+        r.init(0, &n.to_string(), n);
+        r.finish(STORED);
+        r.out.clear();
+    }
+    r.now = at(CONFIG.expiration_ms);
+    r.m.expire(r.now, &mut r.out);
+    assert_eq!(r.out.len(), 1_000);
+    r.init(0, "999", 0);
+    while r.out.iter().any(|e| matches!(e, Effect::Append { .. })) {
+        r.finish(STORED);
+    }
+    assert_eq!(r.m.len(), 1, "the one that was used while it waited stays");
 }

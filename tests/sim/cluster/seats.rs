@@ -81,6 +81,7 @@ impl Seats {
             partitions,
             expiration_ms: 7 * 86_400_000,
             ids_max: 100,
+            bytes_max: 1 << 30,
             park_ms: 1_500,
             parked_max: 10,
             retry_ms: 300,

@@ -62,7 +62,7 @@ impl Transactor {
         let timeout_ms = if w.mishap(200) { 4_000 } else { 60_000 };
         self.ask(
             "InitProducerId",
-            Request::Init { id: id.into(), timeout_ms, expected: None, fresh_id: None },
+            Request::Init { id: id.into(), timeout_ms, expected: None, fresh_id: None, owner: None },
         )
         .await?;
         loop {

@@ -872,6 +872,7 @@ impl CallInfo {
             | R::DeleteOffsets { .. }
             | R::TxnEnded(_)
             | R::Describe { .. }
+            | R::By(..)
             | R::List
             | R::AllOffsets => {}
         }

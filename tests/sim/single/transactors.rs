@@ -127,7 +127,13 @@ impl Transactor {
         let request = match step {
             Step::Init => {
                 let timeout_ms = 4_000;
-                Request::Txn(machine::Request::Init { id, timeout_ms, expected: None, fresh_id: None })
+                Request::Txn(machine::Request::Init {
+                    id,
+                    timeout_ms,
+                    expected: None,
+                    fresh_id: None,
+                    owner: None,
+                })
             }
             Step::Produce(part, batch) => Request::Produce { part, batch, acks: -1 },
             Step::Offsets => {

@@ -80,6 +80,7 @@ impl Txns {
             partitions: 1,
             expiration_ms: 7 * 86_400_000,
             ids_max: 100,
+            bytes_max: 1 << 30,
             park_ms: 2_000,
             parked_max: 10,
             retry_ms: 100,

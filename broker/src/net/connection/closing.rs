@@ -32,6 +32,12 @@ pub enum Closed {
     Slow,
     #[error("the client does not read its answers")]
     Unread,
+    #[error("other requests waited for the memory of its large request or answer, which was too slow")]
+    InTheWay,
+    #[error(
+        "the connections of this principal or address hold too much memory in answers and unfinished requests"
+    )]
+    Overdrawn,
     #[error("the partition's first segment was not made in time")]
     Unready,
     #[error("the broker stops")]
@@ -76,8 +82,7 @@ impl Connection {
         if self.closing.is_some() {
             return;
         }
-        let owes = !self.slots.is_empty() || self.has_unsent();
-        let lingers = owes || matches!(why, Closed::Draining);
+        let lingers = self.owes() || matches!(why, Closed::Draining);
         let most = match why {
             Closed::Draining => limits::DRAIN_MS_MAX as i64,
             _ => limits::CLOSE_MS_MAX,
@@ -86,15 +91,22 @@ impl Connection {
         self.times.arm(&self.broker.clock, by_ms);
         self.closing = Some(Box::new(Closing { why, by_ms, lingers, discards: false }));
         self.input = BytesMut::new();
-        self.end_turn();
+        if matches!(self.current, Current::None | Current::Waiting(_)) {
+            (self.current, self.current_bytes) = (Current::None, 0);
+            self.end_claim();
+        }
+    }
+
+    fn owes(&self) -> bool {
+        !self.slots.is_empty() || self.has_unsent() || matches!(self.current, Current::Appending(_))
     }
 
     /// Why it ends, once all that is owed has left.
     pub(super) fn ended(&mut self, cx: &mut Context<'_>) -> Option<Closed> {
-        let closing = self.closing.as_mut()?;
-        if closing.discards || !self.slots.is_empty() || self.out.len() + self.stream.unsent() > 0 {
+        if self.closing.as_ref()?.discards || self.owes() {
             return None;
         }
+        let closing = self.closing.as_mut()?;
         let wait_ms = match closing.why {
             _ if !closing.lingers => None,
             Closed::Login(_) => Some(REFUSED_MS),

@@ -90,7 +90,7 @@ impl Connection {
             None | Some(Screened::Pass) => Ok(true),
             Some(Screened::Close(why)) => Err(Closed::Request(why)),
             Some(Screened::Held) => {
-                self.hold(Current::Login, frame.len());
+                self.hold(Current::Login, frame.len() + limits::READ_CHUNK);
                 Ok(false)
             }
         }
@@ -105,6 +105,7 @@ impl Connection {
         if let Some(user) = user {
             self.peer.who = Who::user(&user, self.peer.address, &door.name);
             *stranger = None;
+            self.change_account();
         }
         self.answer_current(answer);
         if let Some(why) = close {

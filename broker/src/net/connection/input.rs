@@ -1,4 +1,4 @@
-//! How a connection reads: when it may, into which buffer, and what memory it holds while it waits.
+//! How a connection reads: when it may, and into which buffer.
 //!
 //! Invariant: a buffer grows with the bytes that arrived, not with a length that a frame claims. Part of `Connection`.
 
@@ -14,53 +14,31 @@ impl Connection {
     pub(super) fn poll_input(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let ahead = !matches!(self.current, Current::None) && self.input.len() < limits::READ_CHUNK;
         let wanted = !self.read_all && (ahead || self.may_take_more());
-        if wanted && self.net().memory.is_over() && self.stranger().is_none() {
-            return self.poll_read_above_bound(cx);
-        }
-        self.end_turn();
-        if wanted { self.poll_read(cx) } else { Poll::Pending }
-    }
-
-    /// First a frame's length, then the frame if `memory` allows it: who must wait holds next to nothing.
-    fn poll_read_above_bound(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        // A silent client gets no turn, and one that has closed needs none.
-        if !ready!(self.stream.poll_has_more(cx))? {
-            return Poll::Ready(Ok(0));
-        }
-        // Nothing is read ahead: it would hold the turn for as long as the request before it is parked.
-        if !self.may_take_more() {
+        if !wanted {
             return Poll::Pending;
         }
-        let have = self.input.len();
-        let large = have + self.need > limits::READ_CHUNK;
-        let memory = &self.ticket.net().memory;
-        if have >= 4 && !self.place.may_read(memory, &self.peer.mailbox, cx.waker(), have > 4, large) {
+        let is_large = !ahead && self.input.len() + self.need > limits::READ_CHUNK;
+        if is_large && self.stranger().is_none() && !self.has_room_for_frame() {
             // The wait is not the client's fault: its frame's time starts anew after it.
             self.times.frame_done();
             return Poll::Pending;
         }
-        if large {
-            self.make_room();
-        } else {
-            self.input.reserve(self.need);
+        if is_large {
+            self.times.frame_begun(&self.broker.clock, &self.ticket.net().config);
         }
-        let mut rest = (&mut self.input).limit(self.need);
-        self.stream.poll_read(cx, &mut rest)
-    }
-
-    pub(super) fn end_turn(&mut self) {
-        self.place.end_turn(&self.ticket.net().memory);
+        self.poll_read(cx)
     }
 
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         if self.input.capacity() == 0 {
             ready!(self.stream.poll_readable(cx))?;
             self.input = buffers::take();
+            self.is_large_buffer = self.input.capacity() > 2 * limits::READ_CHUNK;
         }
         self.make_room();
-        if self.need > limits::READ_CHUNK {
-            // Up to the frame's end: what followed it in this buffer would have to be moved out of it.
-            let mut rest = (&mut self.input).limit(self.need);
+        if self.is_large_buffer || self.need > limits::READ_CHUNK {
+            // Up to a large frame's end: what followed it would have to be moved out of the buffer, and has no claim.
+            let mut rest = (&mut self.input).limit(self.need.max(limits::READ_CHUNK));
             return self.stream.poll_read(cx, &mut rest);
         }
         self.stream.poll_read(cx, &mut self.input)
@@ -74,6 +52,7 @@ impl Connection {
         }
         // The buffer of the frame before, if nothing points into it any more: large frames follow each other.
         if self.need > limits::READ_CHUNK && self.input.try_reclaim(self.need) {
+            self.is_large_buffer = true;
             return;
         }
         let all = self.input.len() + self.need;
@@ -83,11 +62,12 @@ impl Connection {
         {
             large.extend_from_slice(&self.input);
             buffers::give(std::mem::replace(&mut self.input, large));
+            self.is_large_buffer = true;
             return;
         }
         let more = self.need.max(limits::READ_CHUNK).min(self.input.len().max(limits::READ_CHUNK));
         self.input.reserve(more);
-        self.oversized |= self.input.capacity() > limits::READ_BUFFER_KEPT;
+        self.is_large_buffer = self.input.capacity() > 2 * limits::READ_CHUNK;
     }
 
     /// Reads and throws away; ready when the client's end is seen.
@@ -108,35 +88,6 @@ impl Connection {
                 self.closing = c;
                 Poll::Pending
             }
-        }
-    }
-
-    /// Before it waits: buffers that are not needed go back, and the memory that stays is counted.
-    pub(super) fn park(&mut self) {
-        if self.input.is_empty() {
-            if self.input.capacity() > 0 {
-                buffers::give(std::mem::take(&mut self.input));
-                self.oversized = false;
-            }
-        } else if self.oversized && self.input.len() + self.need <= limits::READ_CHUNK {
-            let mut small = buffers::take();
-            small.extend_from_slice(&self.input);
-            self.input = small;
-            self.oversized = false;
-        }
-        self.out.park();
-        // Records are not decoded, everything else is.
-        let decoded = match self.input.get(4..6) {
-            Some([0, 0]) => 0,
-            _ => self.input.len() * limits::DECODED_BYTES_PER_BYTE,
-        };
-        let unsent = self.queued + self.out.heap_len() + self.stream.unsent();
-        let held = self.input.capacity() + decoded + self.current_bytes + unsent;
-        if let Some(stranger) = self.stranger() {
-            stranger.holds(held);
-        } else if held != self.charged {
-            self.net().memory.change(self.charged, held);
-            self.charged = held;
         }
     }
 }

@@ -1,0 +1,164 @@
+//! A produce request that is not answered at once: it waits for acks, or a worker still appends its batches.
+//!
+//! Invariant: each part gets its first outcome and no other. Made by `k00_produce`, held by the connection.
+
+use super::early_batches::EarlyBatches;
+use super::k00_produce::{Done, name_leaders};
+use crate::broker::Broker;
+use crate::dispatch::{Head, Step};
+use crate::limits;
+use crate::net::connection::Peer;
+use crate::net::out::{Out, Slices};
+use futures::future::BoxFuture;
+use protocol::message::k00_produce::ProduceResponse;
+use protocol::message::k00_produce::response::PartitionProduceResponse;
+use protocol::{ErrorCode, Str};
+use rules::error_of::of_refuse;
+use rules::partition::Ack;
+use std::task::{Context, Poll, ready};
+
+/// A produce request that waits for acks.
+pub struct PendingProduce {
+    head: Head,
+    response: ProduceResponse,
+    waiting: u32,
+    /// Some part was refused.
+    failed: bool,
+    deadline_ms: i64,
+    bytes: usize,
+}
+
+/// What a part holds while it waits: its answer and its waiter. And what a refused record holds.
+const PART_BYTES: usize = 256;
+const FAULT_BYTES: usize = 64;
+
+/// The number of a part in acks: where its topic stands in the request, and where it stands in that.
+pub(super) fn part_number(topic: usize, partition: usize) -> u32 {
+    const _: () = assert!(limits::PRODUCE_PARTITIONS_MAX <= 1 << 16);
+    (topic << 16 | partition) as u32
+}
+
+impl PendingProduce {
+    pub(super) fn new(head: &Head, done: Done, deadline_ms: i64) -> PendingProduce {
+        let Done { mut response, waiting, failed, faults, .. } = done;
+        let mut bytes = faults * FAULT_BYTES + head.long_names.as_ref().map_or(0, |names| names.bytes());
+        for t in &mut response.responses {
+            // What waits must not hold the frame, or its buffer could not be read into again.
+            t.name = t.name.to_owned_str();
+            bytes += (1 + t.partition_responses.len()) * PART_BYTES;
+        }
+        PendingProduce { head: head.kept(), response, waiting, failed, deadline_ms, bytes }
+    }
+
+    /// About what it holds in memory. This does not change.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.waiting == 0
+    }
+
+    pub fn deadline_ms(&self) -> i64 {
+        self.deadline_ms
+    }
+
+    fn part(&mut self, part: u32) -> Option<&mut PartitionProduceResponse> {
+        self.response
+            .responses
+            .get_mut(part as usize >> 16)?
+            .partition_responses
+            .get_mut(part as usize & 0xffff)
+    }
+
+    /// Part `part` has its outcome.
+    pub fn ack(&mut self, part: u32, ack: Ack) {
+        if let Some(p) = self.part(part)
+            && p.error_code == WAITING
+        {
+            fill(p, ack);
+            self.failed |= !matches!(ack, Ack::Stored { .. });
+            self.waiting = self.waiting.saturating_sub(1);
+        }
+    }
+
+    /// After the request's timeout the rest answers 7: the data is in the log, its fate is open.
+    pub fn expire(&mut self, now_ms: i64) {
+        if now_ms < self.deadline_ms || self.waiting == 0 {
+            return;
+        }
+        for p in self.response.responses.iter_mut().flat_map(|t| t.partition_responses.iter_mut()) {
+            if p.error_code == WAITING {
+                p.error_code = ErrorCode::REQUEST_TIMED_OUT.0;
+                p.base_offset = -1;
+            }
+        }
+        self.waiting = 0;
+    }
+
+    pub fn write(mut self: Box<Self>, broker: &Broker, out: &mut Out) {
+        if self.failed {
+            name_leaders(broker, &self.head, &mut self.response);
+        }
+        self.head.started.done(broker);
+        self.head.write(out, &self.response, &mut Slices::new());
+    }
+}
+
+/// Not a code of Kafka's: marks a part of the answer that still waits.
+pub(super) const WAITING: i16 = i16::MIN;
+
+pub(super) fn fill(p: &mut PartitionProduceResponse, ack: Ack) {
+    match ack {
+        Ack::Stored { base_offset } => {
+            p.error_code = 0;
+            p.base_offset = base_offset;
+        }
+        Ack::Refused(r) => {
+            let log_start = p.log_start_offset;
+            refuse(p, of_refuse(&r), &r.to_string());
+            p.log_start_offset = log_start;
+        }
+        Ack::Moved => refuse(
+            p,
+            ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            "the leader changed; whether the batch is stored is unknown",
+        ),
+        Ack::Lost => refuse(
+            p,
+            ErrorCode::KAFKA_STORAGE_ERROR,
+            "the log dir failed; whether the batch is stored is unknown",
+        ),
+    }
+}
+
+pub(super) fn refuse(p: &mut PartitionProduceResponse, code: ErrorCode, why: &str) {
+    p.error_code = code.0;
+    p.base_offset = -1;
+    p.log_start_offset = -1;
+    p.error_message = Some(Str::from(why));
+}
+
+/// A produce request that a worker goes on with. It does so to the end, also if the connection does not last.
+pub struct Appending {
+    /// Gives the connection's early batches back.
+    pub(super) rest: BoxFuture<'static, (Result<Step, String>, EarlyBatches)>,
+    pub(super) acks: Vec<(u32, Ack)>,
+}
+
+impl Appending {
+    /// Part `part` has its outcome before the last one is appended.
+    pub fn ack(&mut self, part: u32, ack: Ack) {
+        self.acks.push((part, ack));
+    }
+
+    /// What became of the request; an error closes the connection.
+    pub fn poll(&mut self, peer: &Peer, cx: &mut Context<'_>) -> Poll<Result<Step, String>> {
+        let (mut step, early) = ready!(self.rest.as_mut().poll(cx));
+        peer.early.replace(early);
+        if let Ok(Step::Produce(pending)) = &mut step {
+            self.acks.drain(..).for_each(|(part, ack)| pending.ack(part, ack));
+        }
+        Poll::Ready(step)
+    }
+}

@@ -1,0 +1,65 @@
+//! Bounds the idempotent producers of all partitions together. A client chooses its producer ids, and each stays for a day.
+//!
+//! Invariant: while they are too many, those that no client still repeats a batch of are forgotten, and only partitions with fewer
+//! than their part take new ones, so the sum stays below twice the bound. Called by `housekeeping`.
+
+use crate::broker::Broker;
+use crate::limits;
+use replica::partition::producers_added;
+use rules::limits::PRODUCER_IDLE_MS;
+use rules::producer::{PRODUCER_BYTES, crowded_max};
+
+/// While they are too many, they are counted again after so long.
+const RECOUNT_MS: i64 = 10_000;
+
+pub struct Watch {
+    most: usize,
+    /// At the last count, and what `producers_added` said then.
+    counted: usize,
+    added: usize,
+    /// While they are too many.
+    recount_ms: Option<i64>,
+}
+
+impl Watch {
+    pub fn new(broker: &Broker) -> Watch {
+        let most = crate::memory::memory_bytes() / limits::PRODUCER_MEMORY_SHARE / PRODUCER_BYTES;
+        let mut watch = Watch { most, counted: 0, added: 0, recount_ms: None };
+        watch.count(broker);
+        watch
+    }
+
+    /// Counts them if they may be too many. Counting locks every partition, so it is not done each time.
+    pub fn look(&mut self, broker: &Broker) {
+        let is_due = match self.recount_ms {
+            Some(at_ms) => at_ms <= broker.clock.mono_ms(),
+            None => self.counted + producers_added().wrapping_sub(self.added) > self.most,
+        };
+        if is_due {
+            self.count(broker);
+        }
+    }
+
+    fn count(&mut self, broker: &Broker) {
+        let (topics, now_ms) = (broker.topics.all(), broker.clock.mono_ms());
+        let all = || topics.iter().flat_map(|t| t.locals());
+        let count = || all().map(|replica| replica.producer_count()).sum();
+        (self.added, self.counted) = (producers_added(), count());
+        if self.counted > self.most {
+            all().for_each(|replica| replica.expire_producers(now_ms, PRODUCER_IDLE_MS));
+            self.counted = count();
+        }
+        let each = crowded_max(self.counted, self.most, all().count());
+        match (each, self.recount_ms) {
+            (Some(each), None) => tracing::warn!(
+                "{} idempotent producers wrote in the last minutes, and there is memory for {}: partitions with {each} take no new ones",
+                self.counted,
+                self.most
+            ),
+            (None, None) => return,
+            _ => {}
+        }
+        all().for_each(|replica| replica.limit_producers(each));
+        self.recount_ms = each.map(|_| now_ms + RECOUNT_MS);
+    }
+}

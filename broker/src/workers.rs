@@ -1,0 +1,89 @@
+//! Two threads for requests that take long, so that network threads go on serving the others: one for ordinary requests, one for
+//! huge ones.
+//!
+//! Invariant: a thread starts with its first request and ends with the broker. Called by `dispatch` and by Produce.
+
+use rules::request_memory::ORDINARY_BYTES_MAX;
+use std::io;
+use std::sync::OnceLock;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+struct Worker {
+    runtime: Handle,
+    /// The thread ends when this is dropped.
+    _stop: oneshot::Sender<()>,
+}
+
+fn start(name: &str) -> io::Result<Worker> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let (stop, stopped) = oneshot::channel();
+    let worker = Worker { runtime: runtime.handle().clone(), _stop: stop };
+    std::thread::Builder::new().name(name.into()).spawn(move || {
+        let _ = runtime.block_on(stopped);
+        runtime.shutdown_background();
+    })?;
+    Ok(worker)
+}
+
+#[derive(Default)]
+pub struct Workers {
+    ordinary: OnceLock<Option<Worker>>,
+    huge: OnceLock<Option<Worker>>,
+}
+
+impl Workers {
+    /// Runs the handler of a request that may take so many bytes.
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        bytes: usize,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> Task<T> {
+        let (worker, name) = match bytes {
+            ..=ORDINARY_BYTES_MAX => (&self.ordinary, "requests-large"),
+            _ => (&self.huge, "requests-huge"),
+        };
+        let failed = |e: &io::Error| tracing::warn!("no thread {name}, so network threads do its work: {e}");
+        let work = async move {
+            let _after = crate::memory::GiveBack;
+            work.await
+        };
+        Task(match worker.get_or_init(|| start(name).inspect_err(failed).ok()) {
+            Some(worker) => worker.runtime.spawn(work),
+            None => tokio::spawn(work),
+        })
+    }
+}
+
+/// A handler that runs by itself.
+pub struct Task<T>(pub JoinHandle<T>);
+
+struct Cancel(tokio::task::AbortHandle);
+
+impl Drop for Cancel {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+impl<T> Task<T> {
+    /// Its result. It runs to its end even if nobody waits for that any more.
+    pub async fn finished(self) -> T {
+        match self.0.await {
+            Ok(result) => result,
+            Err(e) if e.is_panic() => std::panic::resume_unwind(e.into_panic()),
+            // Only the end of the runtime cancels it, and that ends the connection, too.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// The same, but it is cancelled when nobody waits for it.
+    pub fn awaited(self) -> impl Future<Output = T> {
+        let cancel = Cancel(self.0.abort_handle());
+        async move {
+            let _cancel = cancel;
+            self.finished().await
+        }
+    }
+}
