@@ -202,6 +202,9 @@ fn long_parts(gate: &mut Gate, tools: JoinHandle<()>) {
     gate.step("crashes: 200 kills, 50 power cuts", &[], |step| {
         crashes(&["--kills", "200", "--power-cuts", "50"], step.kept.resume("crashes"))
     });
+    gate.step("bounds: the worst requests of every API, and the limits that take minutes", &[], |_| {
+        cargo(&["test", "--workspace", "--locked", "--test", "bounds", "--", "--ignored", "--nocapture"])
+    });
     gate.step("histories find brokers that are wrong", &[], |_| crashes(&["--wrong"], Vec::new()));
     gate.step("simulator of one broker: 1,000 seeds", &[], |_| {
         sim::run(&["--world", "single", "--seeds", "1000"].map(String::from))

@@ -149,6 +149,10 @@ impl Process {
         wait::until("the broker's exit", EXIT_BOUND, || self.exited())
     }
 
+    pub fn pid(&self) -> rustix::process::Pid {
+        rustix::process::Pid::from_child(&self.child)
+    }
+
     pub fn signal(&self, signal: Signal) -> Result<(), String> {
         let pid = rustix::process::Pid::from_child(&self.child);
         rustix::process::kill_process(pid, signal).map_err(|e| format!("kill: {e}"))
