@@ -17,6 +17,7 @@ pub mod limits;
 pub mod login;
 pub mod moves;
 pub mod partition;
+pub mod pattern;
 pub mod placement;
 pub mod producer;
 pub mod request_memory;

@@ -11,18 +11,16 @@ use crate::transactions::{self, TxnFilter, TxnState};
 use protocol::message::k66_list_transactions::response::TransactionState;
 use protocol::message::k66_list_transactions::{ListTransactionsRequest, ListTransactionsResponse};
 use protocol::{ErrorCode, Str};
+use rules::pattern::Pattern;
 use std::sync::Arc;
 
-/// Bytes that a pattern may compile to.
-const PATTERN_BYTES_MAX: usize = 256 * 1024;
+/// Bytes of ids that are held against a pattern before other requests have their turn.
+const TURN_BYTES: usize = 4096;
 
-fn pattern(text: Option<&Str>) -> Result<Option<regex::Regex>, ErrorCode> {
-    let Some(text) = text.filter(|t| !t.is_empty()) else { return Ok(None) };
-    if text.len() > limits::TRANSACTIONAL_ID_MAX {
-        return Err(ErrorCode::INVALID_REGULAR_EXPRESSION);
-    }
-    let built = regex::RegexBuilder::new(&format!("^(?:{text})$")).size_limit(PATTERN_BYTES_MAX).build();
-    built.map(Some).map_err(|_| ErrorCode::INVALID_REGULAR_EXPRESSION)
+fn pattern(text: Option<&Str>) -> Result<Option<Pattern>, ErrorCode> {
+    let Some(text) = text else { return Ok(None) };
+    let compiled = (text.len() <= limits::TRANSACTIONAL_ID_MAX).then(|| Pattern::new(text).ok()).flatten();
+    compiled.map(Some).ok_or(ErrorCode::INVALID_REGULAR_EXPRESSION)
 }
 
 pub async fn handle(
@@ -40,22 +38,34 @@ pub async fn handle(
     if known.is_empty() && !q.state_filters.is_empty() {
         return Ok(response.into());
     }
-    let id_pattern = match pattern(q.transactional_id_pattern.as_ref()) {
+    let text = q.transactional_id_pattern.as_ref().filter(|t| !t.is_empty());
+    if text.is_some() {
+        // For what it compiles to, and because a network thread must not do the matching.
+        head.need(rules::pattern::COMPILED_BYTES_MAX)?;
+    }
+    let id_pattern = match pattern(text) {
         Ok(p) => p,
         Err(e) => return Ok(ListTransactionsResponse { error_code: e.0, ..response }.into()),
     };
-    let filter = TxnFilter {
-        states: known,
-        producer_ids: q.producer_id_filters,
-        older_than_ms: q.duration_filter,
-        id_pattern,
-    };
+    let filter =
+        TxnFilter { states: known, producer_ids: q.producer_id_filters, older_than_ms: q.duration_filter };
     let all = match head.checked(transactions::list(&broker, filter, head.reply_room()).await)? {
         Ok(all) => all,
         Err(e) => return Ok(ListTransactionsResponse { error_code: e.0, ..response }.into()),
     };
     let (access, mut states) = (head.access(&broker).quiet(), Items::new(&head));
+    let mut matched = 0;
     for v in all.into_iter().filter(|v| access.transactional_id(Op::Describe, &v.id).is_ok()) {
+        if let Some(pattern) = &id_pattern {
+            matched += v.id.len();
+            if matched >= TURN_BYTES {
+                matched = 0;
+                tokio::task::yield_now().await;
+            }
+            if !pattern.matches(&v.id) {
+                continue;
+            }
+        }
         states.push(&TransactionState {
             producer_id: v.txn.producer_id,
             transaction_state: Str::from_static(v.txn.state.name()),

@@ -100,7 +100,6 @@ pub struct TxnFilter {
     pub producer_ids: Vec<i64>,
     /// -1: any age.
     pub older_than_ms: i64,
-    pub id_pattern: Option<regex::Regex>,
 }
 
 /// A transactional id as DescribeTransactions and ListTransactions show it.

@@ -522,20 +522,19 @@ impl<T> Transactions<T> {
 
     fn list(&self, now: Now, f: &TxnFilter) -> Reply {
         let producer_ids: BTreeSet<&i64> = f.producer_ids.iter().collect();
-        let is_wanted = |id: &String, t: &Txn| {
+        let is_wanted = |t: &Txn| {
             // One that never began is as old as can be, as in Kafka.
             let age = now.wall_ms.saturating_sub(t.start_ms);
             t.epoch >= 0
                 && (f.states.is_empty() || f.states.contains(&t.state))
                 && (producer_ids.is_empty() || producer_ids.contains(&t.producer_id))
                 && (f.older_than_ms < 0 || age > f.older_than_ms)
-                && f.id_pattern.as_ref().is_none_or(|p| p.is_match(id))
         };
         let view = |(id, t): (&String, &Txn)| TxnView {
             id: id.clone(),
             txn: Txn { partitions: BTreeSet::new(), ..*t },
         };
-        let mut all: Vec<TxnView> = self.all().filter(|(id, t)| is_wanted(id, t)).map(view).collect();
+        let mut all: Vec<TxnView> = self.all().filter(|(_, t)| is_wanted(t)).map(view).collect();
         all.sort_unstable_by(|a, b| a.id.cmp(&b.id));
         Reply::Listed(all)
     }

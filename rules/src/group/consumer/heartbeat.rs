@@ -3,9 +3,9 @@
 //! Several heartbeats that came at once are taken in first, and get one target together: a group that many join at the
 //! same moment is not assigned anew for each. Part of `ConsumerGroup`.
 
-use super::target::compile;
 use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Current, Facts, Parts, Sight, Topics};
 use crate::clock::Now;
+use crate::pattern::Pattern;
 use protocol::ErrorCode;
 use storage::wrong::{self, Rule};
 
@@ -152,7 +152,7 @@ impl ConsumerGroup {
                 let text = format!("The group has {PATTERNS_MAX} different patterns, no more are allowed.");
                 return refused(ErrorCode::INVALID_REGULAR_EXPRESSION, text);
             }
-            if let Err(e) = compile(&pattern) {
+            if let Err(e) = Pattern::new(&pattern) {
                 let text =
                     format!("SubscribedTopicRegex `{pattern}` is not a valid regular expression: {e}.");
                 return refused(ErrorCode::INVALID_REGULAR_EXPRESSION, text);

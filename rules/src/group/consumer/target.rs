@@ -6,17 +6,15 @@
 use super::assign::{Wanted, assign};
 use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Resolved};
 use crate::clock::Now;
+use crate::pattern::Pattern;
 use protocol::Uuid;
 use protocol::ids::TopicId;
 use raft::{Image, Resource};
-use regex::{Regex, RegexBuilder};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A new group's epoch before anybody has joined: its first assignment is of epoch 2, as in Kafka 4.3.
 const EPOCH_BEFORE: i32 = 1;
-/// A compiled pattern may take so many bytes.
-const REGEX_BYTES_MAX: usize = 1 << 20;
 /// Patterns are held against changed metadata no more often.
 const REGEX_AGAIN_MS: i64 = 1_000;
 
@@ -54,11 +52,6 @@ impl Topics {
     pub fn group_config(&self, group: &str, key: &str) -> Option<i32> {
         self.0.configs.get(&Resource::Group(group.to_string()))?.get(key)?.parse().ok()
     }
-}
-
-/// A pattern that must match a topic's whole name, in RE2's syntax.
-pub(super) fn compile(pattern: &str) -> Result<Regex, regex::Error> {
-    RegexBuilder::new(&format!("^(?:{pattern})$")).size_limit(REGEX_BYTES_MAX).build()
 }
 
 impl ConsumerGroup {
@@ -127,8 +120,8 @@ impl ConsumerGroup {
 
     /// Finds the topics that a pattern matches, if they are others than before.
     pub(super) fn resolve(&mut self, now: Now, topics: &Topics, pattern: &str) {
-        let Ok(regex) = compile(pattern) else { return };
-        let mut found: Vec<String> = topics.names().filter(|n| regex.is_match(n)).cloned().collect();
+        let Ok(regex) = Pattern::new(pattern) else { return };
+        let mut found: Vec<String> = topics.names().filter(|n| regex.matches(n)).cloned().collect();
         self.keep_visible(pattern, topics.0.security.is_on, &mut found);
         if self.regexes.get(pattern).is_none_or(|r| r.topics != found) {
             let resolved =
