@@ -6,7 +6,7 @@ use super::txn::EndedTxn;
 use crate::error_of::of_refuse;
 use crate::group::consumer::{Change, ConsumerGroupView, HeartbeatAnswer, HeartbeatRequest};
 use crate::group::in_flight::Key;
-use crate::group::{CommittedOffset, JoinAnswer, JoinRequest, MemberView, Persist, SyncAnswer};
+use crate::group::{CommittedOffset, JoinAnswer, JoinRequest, MemberSize, MemberView, Persist, SyncAnswer};
 use crate::partition::{Ack, Refuse};
 use bytes::Bytes;
 use protocol::ErrorCode;
@@ -191,16 +191,21 @@ impl Request {
     }
 
     /// What a member that joins, or subscribes anew, brings along to be kept.
-    pub(super) fn held_bytes(&self) -> usize {
+    pub(super) fn size(&self) -> Option<MemberSize> {
         match self {
-            Request::Join { request, .. } => request.bytes(),
-            Request::Consumer { request: r, .. } if r.member_epoch == 0 || r.topics.is_some() => {
-                let topics: usize = r.topics.iter().flatten().map(|t| t.len() + 32).sum();
-                let instance = r.instance_id.as_ref().map_or(0, String::len);
-                crate::group::MEMBER_OVERHEAD + topics + 2 * instance + r.client_id.len()
+            Request::Join { request, .. } => Some(request.size()),
+            Request::Consumer { request: r, .. }
+                if r.member_epoch == 0 || r.topics.is_some() || r.regex.is_some() =>
+            {
+                let size = MemberSize::new(r.instance_id.as_deref(), &r.client_id, &[]);
+                Some(size.subscribing(r.topics.as_deref().unwrap_or_default(), r.regex.as_deref()))
             }
-            _ => 0,
+            _ => None,
         }
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.size().map_or(0, MemberSize::bytes)
     }
 }
 

@@ -100,8 +100,10 @@ impl<T> Coordinator<T> {
         out: &mut Effects<T>,
     ) {
         let refuse = |e: ErrorCode, text: String| Reply::Heartbeat(Err((e, text)));
+        let is_joining = r.member_epoch == 0;
+        let request = Request::Consumer { group: name.to_string(), request: r };
         if !self.is_modern(name) {
-            if r.member_epoch != 0 {
+            if !is_joining {
                 let text = format!("Group {name} not found.");
                 return out.push(Effect::Reply(token, refuse(ErrorCode::GROUP_ID_NOT_FOUND, text)));
             }
@@ -113,13 +115,13 @@ impl<T> Coordinator<T> {
                 let text = format!("Group {name} is not a consumer group.");
                 return out.push(Effect::Reply(token, refuse(ErrorCode::GROUP_ID_NOT_FOUND, text)));
             }
-            if self.is_full(name, 1) {
+            if self.is_full(name, request.held_bytes()) {
                 let text = "all groups hold as much memory as they may".to_string();
                 return out.push(Effect::Reply(token, refuse(ErrorCode::GROUP_MAX_SIZE_REACHED, text)));
             }
             self.begin_modern(now, name);
         }
-        self.modern_request(now, name, Request::Consumer { group: name.to_string(), request: r }, token, out);
+        self.modern_request(now, name, request, token, out);
     }
 
     /// The group speaks the new protocol from now on, if the first request is taken.
@@ -155,8 +157,8 @@ impl<T> Coordinator<T> {
             Request::Consumer { request: r, .. } => Some((&r.member_id, &r.instance_id)),
             _ => None,
         };
-        let held = self.modern.get(name).zip(who).map_or(0, |(m, (id, i))| m.group.held_by(id, i.as_deref()));
-        let is_full = self.is_full(name, request.held_bytes().saturating_sub(held));
+        let held = self.modern.get(name).zip(who).and_then(|(m, (id, i))| m.group.size_of(id, i.as_deref()));
+        let is_full = request.size().is_some_and(|size| self.is_full(name, size.more_than(held)));
         match &request {
             Request::Join { request, .. } => {
                 let bounds = self.config.min_session_timeout_ms..=self.config.max_session_timeout_ms;

@@ -429,8 +429,8 @@ impl<T> Coordinator<T> {
             return out.push(Effect::Reply(token, Reply::Unavailable));
         }
         let instance = r.instance_id.as_deref();
-        let held = self.groups.get(group).map_or(0, |g| g.held_by(&r.member_id, instance));
-        if self.is_full(group, r.bytes().saturating_sub(held)) {
+        let held = self.groups.get(group).and_then(|g| g.size_of(&r.member_id, instance));
+        if self.is_full(group, r.size().more_than(held)) {
             let answer = JoinAnswer::error(ErrorCode::GROUP_MAX_SIZE_REACHED, &r.member_id);
             return out.push(Effect::Reply(token, Reply::Join(answer)));
         }

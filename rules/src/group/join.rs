@@ -312,10 +312,13 @@ impl<T> Group<T> {
 
     /// Of the protocols that all members know, the one that most members prefer.
     fn select_protocol(&self) -> Option<String> {
-        let known = |name: &str| self.members.values().all(|m| m.protocols.iter().any(|(n, _)| n == name));
+        let is_common =
+            |name: &&String| self.members.values().all(|m| m.protocols.iter().any(|(n, _)| n == *name));
+        let common: Vec<&String> =
+            self.members.values().next()?.protocols.iter().map(|(n, _)| n).filter(is_common).collect();
         let mut votes: Vec<(String, usize)> = Vec::new();
         for m in self.order.iter().filter_map(|id| self.members.get(id)) {
-            let Some((name, _)) = m.protocols.iter().find(|(n, _)| known(n)) else { continue };
+            let Some((name, _)) = m.protocols.iter().find(|(n, _)| common.contains(&n)) else { continue };
             match votes.iter_mut().find(|(n, _)| n == name) {
                 Some((_, v)) => *v += 1,
                 None => votes.push((name.clone(), 1)),

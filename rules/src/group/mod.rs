@@ -9,11 +9,13 @@ mod classic_test;
 pub mod consumer;
 pub mod in_flight;
 mod join;
+mod member_size;
 pub mod offsets;
 pub mod pending;
 mod sync;
 
 pub use classic::{Action, Group, GroupState, JoinAnswer, JoinRequest, MemberView, Persist, SyncAnswer};
+pub use member_size::MemberSize;
 pub use offsets::{CommittedOffset, Offsets};
 
 use bytes::Bytes;
@@ -43,29 +45,23 @@ impl Default for GroupConfig {
     }
 }
 
-/// Bytes of a member beside its own texts.
-pub(crate) const MEMBER_OVERHEAD: usize = 512;
-
 /// A member that was let in can always be given an assignment of this size.
 const ASSIGNMENT_FREE: usize = 1024;
 
-fn bytes_of(protocols: &[(String, Bytes)]) -> usize {
-    protocols.iter().map(|(n, m)| n.len() + m.len() + 64).sum()
-}
-
 impl JoinRequest {
-    /// About what a group will hold of this member in memory.
-    pub fn bytes(&self) -> usize {
-        let instance = self.instance_id.as_ref().map_or(0, String::len);
-        MEMBER_OVERHEAD + 2 * instance + self.client_id.len() + bytes_of(&self.protocols)
+    /// What a group will hold of this member in memory.
+    pub fn size(&self) -> MemberSize {
+        MemberSize::new(self.instance_id.as_deref(), &self.client_id, &self.protocols)
     }
 }
 
 impl<T> classic::Member<T> {
+    fn size(&self) -> MemberSize {
+        MemberSize::new(self.instance_id.as_deref(), &self.client_id, &self.protocols)
+    }
+
     fn bytes(&self, id: &str) -> usize {
-        let instance = self.instance_id.as_ref().map_or(0, String::len);
-        let texts = 2 * id.len() + 2 * instance + self.client_id.len() + self.assignment.len();
-        MEMBER_OVERHEAD + texts + bytes_of(&self.protocols)
+        self.size().bytes() + 2 * id.len() + self.assignment.len()
     }
 }
 
@@ -105,10 +101,10 @@ impl<T> Group<T> {
         assignments.iter().map(|(_, a)| a.len()).sum::<usize>().saturating_sub(held)
     }
 
-    /// About what a member holds already, or the one whose instance it is.
-    pub fn held_by(&self, member: &str, instance: Option<&str>) -> usize {
-        let of_instance = || self.members.get_key_value(self.static_ids.get(instance?)?);
-        self.members.get_key_value(member).or_else(of_instance).map_or(0, |(id, m)| m.bytes(id))
+    /// What a member holds already, or the one whose instance it is.
+    pub fn size_of(&self, member: &str, instance: Option<&str>) -> Option<MemberSize> {
+        let of_instance = || self.members.get(self.static_ids.get(instance?)?);
+        self.members.get(member).or_else(of_instance).map(classic::Member::size)
     }
 }
 

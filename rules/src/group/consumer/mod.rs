@@ -23,10 +23,12 @@ pub use parts::Parts;
 pub use sights::Sight;
 pub use target::Topics;
 
+use super::MemberSize;
 use crate::clock::Now;
 use bytes::Bytes;
 use protocol::Uuid;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Which way a group may change its protocol (`group.consumer.migration.policy`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,11 +79,15 @@ pub struct Facts {
 }
 
 impl Facts {
-    fn bytes(&self) -> usize {
-        let topics: usize = self.topics.iter().map(|t| t.len() + 32).sum();
-        let classic = self.classic.iter().flat_map(|c| &c.protocols).map(|(n, m)| n.len() + m.len() + 64);
-        let instance = self.instance_id.as_ref().map_or(0, String::len);
-        super::MEMBER_OVERHEAD + topics + 2 * instance + self.client_id.len() + classic.sum::<usize>()
+    /// A member's id stands in six maps.
+    fn bytes(&self, id: &str) -> usize {
+        self.size().bytes() + 6 * id.len()
+    }
+
+    fn size(&self) -> MemberSize {
+        let protocols = self.classic.as_ref().map_or(&[][..], |c| &c.protocols);
+        MemberSize::new(self.instance_id.as_deref(), &self.client_id, protocols)
+            .subscribing(&self.topics, self.regex.as_deref())
     }
 }
 
@@ -220,7 +226,7 @@ pub struct ConsumerGroup {
     /// Member of each instance id.
     static_ids: BTreeMap<String, String>,
     /// Who holds a partition, or has yet to let go of it.
-    owners: BTreeMap<(Uuid, i32), String>,
+    owners: BTreeMap<(Uuid, i32), Arc<str>>,
     timers: BTreeMap<String, Timers>,
     /// Of members that left since the last change was stored, and the time of the last event: if they have not left after
     /// all, they are watched again.
@@ -280,10 +286,10 @@ impl ConsumerGroup {
         self.held + 64 * self.owners.len()
     }
 
-    /// About what a member holds already, or the one whose instance it is.
-    pub fn held_by(&self, member: &str, instance: Option<&str>) -> usize {
+    /// What a member holds already, or the one whose instance it is.
+    pub fn size_of(&self, member: &str, instance: Option<&str>) -> Option<MemberSize> {
         let of_instance = || self.facts.get(self.static_ids.get(instance?)?);
-        self.facts.get(member).or_else(of_instance).map_or(0, Facts::bytes)
+        self.facts.get(member).or_else(of_instance).map(Facts::size)
     }
 
     /// Makes a change true and remembers it for the log.
@@ -315,9 +321,9 @@ impl ConsumerGroup {
             }
             Change::Member(id, new) => {
                 let instance = new.as_ref().and_then(|f| f.instance_id.clone());
-                self.held += new.as_ref().map_or(0, |f| f.bytes());
+                self.held += new.as_ref().map_or(0, |f| f.bytes(&id));
                 let old = replace(&mut self.facts, &id, new.map(|f| *f));
-                self.held -= old.as_ref().map_or(0, Facts::bytes);
+                self.held -= old.as_ref().map_or(0, |f| f.bytes(&id));
                 if let Some(i) = old.as_ref().and_then(|f| f.instance_id.as_ref())
                     && self.static_ids.get(i) == Some(&id)
                 {
@@ -329,12 +335,13 @@ impl ConsumerGroup {
             Change::Current(id, new) => {
                 let old = self.current.remove(&id);
                 for p in old.iter().flat_map(|c| c.assigned.all().chain(c.revoking.all())) {
-                    if self.owners.get(&p) == Some(&id) {
+                    if self.owners.get(&p).is_some_and(|owner| **owner == id) {
                         self.owners.remove(&p);
                     }
                 }
                 if let Some(c) = new {
-                    self.owners.extend(c.assigned.all().chain(c.revoking.all()).map(|p| (p, id.clone())));
+                    let owner: Arc<str> = id.as_str().into();
+                    self.owners.extend(c.assigned.all().chain(c.revoking.all()).map(|p| (p, owner.clone())));
                     self.current.insert(id.clone(), c);
                 }
                 Change::Current(id, old)

@@ -42,7 +42,7 @@ impl ConsumerGroup {
         if !revoking.is_empty() && !has_let_go(owned, &revoking) {
             return at(epoch, MemberState::Unrevoked, kept, revoking);
         }
-        let others = |p| self.owners.get(&p).is_some_and(|o| o != member);
+        let others = |p| self.owners.get(&p).is_some_and(|o| **o != *member);
         let wanted = target.minus(&kept);
         let free = wanted.filter(|p| !others(p) || wrong::is(Rule::PartitionBeforeRevoked));
         let state = if free.len() < wanted.len() { MemberState::Unreleased } else { MemberState::Stable };
@@ -55,7 +55,7 @@ impl ConsumerGroup {
     pub(super) fn waits_for_others(&self, member: &str) -> bool {
         let current = self.current_of(member);
         let target = self.targets.get(member).cloned().unwrap_or_default();
-        let held = |p| self.owners.get(&p).is_some_and(|o| o != member);
+        let held = |p| self.owners.get(&p).is_some_and(|o| **o != *member);
         current.state == MemberState::Unreleased && target.minus(&current.assigned).all().any(held)
     }
 }
