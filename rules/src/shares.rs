@@ -1,7 +1,7 @@
 //! Memory that stays after a request, such as groups or fetch sessions, by who asked for it.
 //!
-//! An owner is a principal, or the address of a client without one. Invariant: the last quarter is left to owners that hold little,
-//! so one owner cannot shut the others out. What was read back from a log has no owner until somebody makes it grow.
+//! An owner is a principal, or the address of a client without one. Invariant: the last quarter is left to owners that hold little
+//! (half of it also to work that is under way), so one owner cannot shut the others out. What was read back from a log has no owner until somebody makes it grow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,9 +31,18 @@ impl Shares {
 
     /// Whether `owner` may hold `more` bytes than it does. Who needs no more is always admitted.
     pub fn admits(&self, owner: &Owner, more: usize) -> bool {
+        self.admits_leaving(self.bytes_max / 4, owner, more)
+    }
+
+    /// The same for work that is under way, which may go on in half of the last quarter.
+    pub fn admits_running(&self, owner: &Owner, more: usize) -> bool {
+        self.admits_leaving(self.bytes_max / 8, owner, more)
+    }
+
+    fn admits_leaving(&self, for_others: usize, owner: &Owner, more: usize) -> bool {
         let own = owner.as_ref().map(|owner| self.of.get(owner).copied().unwrap_or(0) + more);
         let is_large = own.is_some_and(|own| own > self.bytes_max / LITTLE);
-        let most = if is_large { self.bytes_max - self.bytes_max / 4 } else { self.bytes_max };
+        let most = if is_large { self.bytes_max - for_others } else { self.bytes_max };
         more == 0 || self.bytes.saturating_add(more) <= most
     }
 
@@ -58,6 +67,7 @@ mod tests {
         assert!(s.admits(&a, 1200) && !s.admits(&a, 1201));
         s.change(&a, 0, 1200);
         assert!(!s.admits(&a, 1) && s.admits(&a, 0));
+        assert!(s.admits_running(&a, 200) && !s.admits_running(&a, 201));
         assert!(s.admits(&b, 100) && !s.admits(&b, 101));
         assert!(s.admits(&None, 400) && !s.admits(&None, 401));
         s.change(&None, 0, 400);

@@ -15,7 +15,7 @@ const OPEN_BYTES: usize = 1024;
 /// A partition beside its topic's name. It stands in the transaction, in its next state, and among those that lack a marker.
 const PART_BYTES: usize = 64;
 const PART_COPIES: usize = 3;
-/// A transaction of up to this size may use the memory that is left to small owners, so that producers which run go on.
+/// A transaction of up to this size may use some of the memory that is left to small owners, so that producers which run go on.
 const SMALL_TXN_BYTES: usize = 256 * 1024;
 /// Ids whose tombstones are on their way at the same time.
 const EXPIRING_MAX: usize = 1_000;
@@ -101,8 +101,11 @@ impl<T> Transactions<T> {
     /// Whether the id's transaction may become `next`.
     pub(super) fn has_room_for(&self, id: &str, e: &Entry<T>, next: &Txn) -> bool {
         let bytes = ID_BYTES + id.len() + open_bytes(id) + part_bytes(next.partitions.iter());
-        self.shares
-            .admits(if bytes <= SMALL_TXN_BYTES { &None } else { &e.owner }, bytes.saturating_sub(e.bytes))
+        let more = bytes.saturating_sub(e.bytes);
+        match bytes {
+            ..=SMALL_TXN_BYTES => self.shares.admits_running(&e.owner, more),
+            _ => self.shares.admits(&e.owner, more),
+        }
     }
 
     /// About the bytes that the reply to a question would take; 0 for a request whose reply is small.
