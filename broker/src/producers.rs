@@ -11,12 +11,15 @@ use rules::producer::{PRODUCER_BYTES, crowded_max};
 
 /// While they are too many, they are counted again after so long.
 const RECOUNT_MS: i64 = 10_000;
+/// And otherwise after so long, because followers learn of producers without `producers_added`.
+const COUNT_MS: i64 = 60_000;
 
 pub struct Watch {
     most: usize,
     /// At the last count, and what `producers_added` said then.
     counted: usize,
     added: usize,
+    counted_ms: i64,
     /// While they are too many.
     recount_ms: Option<i64>,
 }
@@ -24,15 +27,17 @@ pub struct Watch {
 impl Watch {
     pub fn new(broker: &Broker) -> Watch {
         let most = crate::memory::memory_bytes() / limits::PRODUCER_MEMORY_SHARE / PRODUCER_BYTES;
-        let mut watch = Watch { most, counted: 0, added: 0, recount_ms: None };
+        let mut watch = Watch { most, counted: 0, added: 0, counted_ms: 0, recount_ms: None };
         watch.count(broker);
         watch
     }
 
     /// Counts them if they may be too many. Counting locks every partition, so it is not done each time.
     pub fn look(&mut self, broker: &Broker) {
+        let now_ms = broker.clock.mono_ms();
         let is_due = match self.recount_ms {
-            Some(at_ms) => at_ms <= broker.clock.mono_ms(),
+            Some(at_ms) => at_ms <= now_ms,
+            None if self.counted_ms + COUNT_MS <= now_ms => true,
             None => self.counted + producers_added().wrapping_sub(self.added) > self.most,
         };
         if is_due {
@@ -44,7 +49,7 @@ impl Watch {
         let (topics, now_ms) = (broker.topics.all(), broker.clock.mono_ms());
         let all = || topics.iter().flat_map(|t| t.locals());
         let count = || all().map(|replica| replica.producer_count()).sum();
-        (self.added, self.counted) = (producers_added(), count());
+        (self.added, self.counted, self.counted_ms) = (producers_added(), count(), now_ms);
         if self.counted > self.most {
             all().for_each(|replica| replica.expire_producers(now_ms, PRODUCER_IDLE_MS));
             self.counted = count();

@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 const ASKED_MAX: usize = 10_000;
 /// An answer that nobody came back for.
 const FORGOTTEN_MS: i64 = 60_000;
+/// Making room looks at every entry, so it is not tried more often.
+const SWEEP_MS: i64 = 1_000;
 /// A refusal that nobody came back for says nothing of a batch that comes later.
 const REFUSED_MS: i64 = 1_000;
 
@@ -51,9 +53,22 @@ pub struct Verifications {
     /// By producer id and epoch.
     asked: BTreeMap<(i64, i16), Verification>,
     last_number: u64,
+    /// When old answers were last looked for to make room.
+    swept_ms: i64,
+    /// A lower bound than `ASKED_MAX`, while the broker knows too many producers.
+    pub crowded_max: Option<usize>,
 }
 
 impl Verifications {
+    /// Producers and epochs that are remembered.
+    pub fn count(&self) -> usize {
+        self.asked.len()
+    }
+
+    fn is_full(&self) -> bool {
+        self.asked.len() >= self.crowded_max.map_or(ASKED_MAX, |most| most.min(ASKED_MAX))
+    }
+
     /// What to do with a batch of the producer that begins with `sequence`.
     pub fn begin(&mut self, producer_id: i64, epoch: i16, sequence: i32, now_ms: i64) -> Verify {
         let Some(v) = self.asked.get_mut(&(producer_id, epoch)) else {
@@ -73,10 +88,11 @@ impl Verifications {
     }
 
     fn ask(&mut self, producer_id: i64, epoch: i16, lowest_sequence: i32, now_ms: i64) -> Verify {
-        if self.asked.len() >= ASKED_MAX {
+        if self.is_full() && now_ms.saturating_sub(self.swept_ms) >= SWEEP_MS {
+            self.swept_ms = now_ms;
             self.expire(now_ms);
         }
-        if self.asked.len() >= ASKED_MAX && !self.asked.contains_key(&(producer_id, epoch)) {
+        if self.is_full() && !self.asked.contains_key(&(producer_id, epoch)) {
             // Without a word of the coordinator it is refused, and may try again.
             return Verify::Go;
         }
@@ -91,7 +107,7 @@ impl Verifications {
     pub fn missed(&mut self, producer_id: i64, epoch: i16, sequence: i32, now_ms: i64) {
         if let Some(v) = self.asked.get_mut(&(producer_id, epoch)) {
             v.lowest_sequence = v.lowest_sequence.min(sequence);
-        } else if self.asked.len() < ASKED_MAX {
+        } else if !self.is_full() {
             let v = Verification {
                 number: 0,
                 state: State::Unasked,

@@ -33,7 +33,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     /// when the word is there.
     pub fn verify(&self, now: Now, h: &BatchHeader, origin: Origin, token: &W::Fetch) -> Verify {
         let mut s = self.state.lock();
+        let before = s.machine.verifications.count();
         let verify = s.machine.verify(h, origin, now.mono_ms);
+        count_added(before, s.machine.verifications.count());
         if verify != Verify::Go {
             s.unverified.push(token.clone());
         }
@@ -98,8 +100,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         self.state.lock().machine.producers.views().collect()
     }
 
+    /// With those that have only asked to begin a transaction.
     pub fn producer_count(&self) -> usize {
-        self.state.lock().machine.producers.len()
+        let s = self.state.lock();
+        s.machine.producers.len() + s.machine.verifications.count()
     }
 
     /// Forgets producers that were silent for so long.
@@ -109,6 +113,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
 
     /// Takes no new producer while it has `most`; `None` is the usual bound.
     pub fn limit_producers(&self, most: Option<usize>) {
-        self.state.lock().machine.producers.crowded_max = most;
+        let mut s = self.state.lock();
+        s.machine.producers.crowded_max = most;
+        s.machine.verifications.crowded_max = most;
     }
 }

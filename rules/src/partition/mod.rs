@@ -114,7 +114,7 @@ pub struct PartitionMachine<A, F> {
     write_caching: bool,
     ends: Ends,
     pub producers: Producers,
-    verifications: Verifications,
+    pub verifications: Verifications,
     /// Transactions whose marker is not below the high watermark yet: first offset -> the marker's.
     undecided: BTreeMap<i64, i64>,
     acks: VecDeque<AckWaiter<A>>,
