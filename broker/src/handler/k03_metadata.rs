@@ -140,6 +140,11 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> Repo
     let asked = q.topics.as_deref().unwrap_or_default();
     let by_id = asked.iter().any(|t| !t.topic_id.is_zero());
     let may_create = broker.config.auto_create_topics && q.allow_auto_topic_creation;
+    let unknown = asked.iter().filter_map(|t| t.name.as_ref()).filter(|n| broker.topics.by_name(n).is_none());
+    if may_create && unknown.count() > limits::AUTO_CREATED_TOPICS_MAX {
+        // Each run of this handler would make as many again.
+        head.need(limits::ANSWER_BYTES_MAX)?;
+    }
     // Each topic once, by what it is looked up by.
     let mut seen = HashSet::new();
     let mut may_make = if may_create { limits::AUTO_CREATED_TOPICS_MAX } else { 0 };
