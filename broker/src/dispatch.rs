@@ -167,6 +167,11 @@ impl Head {
         if answer.head.len() > limits::ANSWER_BYTES_MAX { Err(self.too_large()) } else { Ok(answer) }
     }
 
+    /// Whether the request has names above their bounds, which are kept for its answer.
+    pub fn has_long_names(&self) -> bool {
+        self.long_names.is_some()
+    }
+
     /// A copy for later: it holds nothing of the frame, whose buffer others need.
     pub fn kept(&self) -> Head {
         Head { client_id: None, ..self.clone() }
@@ -365,7 +370,7 @@ impl Call<'_> {
             return Ok(Step::NeedsRoom(room::claim_for(weight, weight)));
         };
         self.head.room = left.clamp(limits::LIGHT_BYTES_MAX, limits::ANSWER_BYTES_MAX);
-        let (head, frame) = (self.head.kept(), self.frame.clone());
+        let (head, frame) = (self.head.kept(), if needs_no_more { Bytes::new() } else { self.frame.clone() });
         let answer = handler(self.broker.clone(), self.head.clone(), request);
         let later = async move {
             match answer.await {
@@ -387,10 +392,7 @@ impl Call<'_> {
                 claim.shrink(weight);
             }
             // The claim lasts as long as the handler, which may outlast its connection.
-            later = Box::pin(async move {
-                let _claim = claim;
-                later.await
-            });
+            later = Box::pin(crate::net::memory::HANDLED.scope(claim, later));
         }
         if broker.audit.is_on() && apis::administers(head.api.key) && peer.from.is_none() {
             later = Box::pin(audited(broker.clone(), later));

@@ -3,7 +3,8 @@
 //! Only glibc needs to be told: it keeps what was freed between blocks that are in use, and reserves 64 MiB of addresses for each of
 //! up to eight arenas a core. Called by the broker's `memory`.
 
-/// Returns free pages of all arenas to the kernel. Other threads wait meanwhile if they allocate, for some milliseconds.
+/// Returns free pages to the kernel, except those at the end of a thread's arena, which glibc keeps up to 64 MiB of.
+/// Other threads wait meanwhile if they allocate, for some milliseconds.
 pub fn give_back() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     #[expect(unsafe_code, reason = "no safe wrapper exists")]

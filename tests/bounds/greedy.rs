@@ -8,6 +8,8 @@ use protocol::message::k00_produce::ProduceResponse;
 use protocol::message::k01_fetch::FetchRequest;
 use protocol::message::k03_metadata::MetadataRequest;
 use protocol::message::k03_metadata::request::MetadataRequestTopic;
+use protocol::message::k11_join_group::JoinGroupResponse;
+use protocol::message::k15_describe_groups::DescribeGroupsRequest;
 use protocol::message::k24_add_partitions_to_txn::request::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnTopic,
 };
@@ -16,6 +18,7 @@ use protocol::message::k27_write_txn_markers::request::{
 };
 use protocol::message::k32_describe_configs::request::{DescribeConfigsRequest, DescribeConfigsResource};
 use protocol::message::k61_describe_producers::request::{DescribeProducersRequest, TopicRequest};
+use protocol::message::k68_consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
 use protocol::records::{BatchBuilder, Codec, NewRecord};
 use protocol::{ErrorCode, Str};
 use std::time::Duration;
@@ -243,4 +246,45 @@ fn offsets_end_at_their_owners_share() {
     let of_all = shop.committed("shop-0", None).unwrap();
     assert_eq!(of_all[0].1.len(), 2_000, "a reply that needs more room is asked for again");
     assert!(rig.metric("lipno_state_refused_total{kind=\"groups\"}") > 0);
+}
+
+#[test]
+fn members_that_wait_for_a_rebalance_leave_the_request_memory_to_the_others() {
+    let rig = Rig::capped(&[]);
+    let mut join = requests::join("shop-group", "", None);
+    join.protocols[0].metadata = vec![0; 1_000_000].into();
+    let mut first = rig.connect(Sender::Shop);
+    let joined: JoinGroupResponse = first.call(11, 3, &join);
+    assert_eq!(joined.error_code, 0);
+    // Their claims are twice one owner's share.
+    let mut others = Vec::from_iter((0..40).map(|_| rig.connect(Sender::Shop)));
+    others.iter_mut().for_each(|member| member.send_request(11, 3, &join));
+    let describe = DescribeGroupsRequest { groups: vec![join.group_id.clone()], ..Default::default() };
+    until("all have joined", || first.ask(&describe).unwrap().groups[0].members.len() == 41);
+    join.member_id = joined.member_id;
+    assert_eq!(first.call::<_, JoinGroupResponse>(11, 3, &join).members.len(), 41);
+    for member in &mut others {
+        assert_eq!(member.read_answer::<JoinGroupResponse>(11, 3).unwrap().error_code, 0);
+    }
+}
+
+#[test]
+fn a_long_member_id_is_not_copied_for_each_partition() {
+    let rig = Rig::capped(&[]);
+    let mut shop = rig.connect(Sender::Shop);
+    shop.create_topic("shop-1", 500, &[]).unwrap();
+    let mut join = |group: usize| {
+        let q = ConsumerGroupHeartbeatRequest {
+            group_id: format!("shop-{group}").into(),
+            member_id: "m".repeat(8_000).into(),
+            rebalance_timeout_ms: 60_000,
+            subscribed_topic_names: Some(vec!["shop-1".into()]),
+            topic_partitions: Some(Vec::new()),
+            ..Default::default()
+        };
+        shop.ask(&q).unwrap().error_code
+    };
+    until("the coordinator is there", || join(0) == 0);
+    let ((), memory) = rig.growth(|| (1..=20).for_each(|group| assert_eq!(join(group), 0)));
+    assert!(memory < 40 * MIB, "{memory}");
 }

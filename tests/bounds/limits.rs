@@ -26,7 +26,7 @@ fn a_hundred_thousand_acls() {
     let all: Vec<Acl> =
         (had..=100_000).map(|n| Acl::allow("shop", Op::Read, On::Topic(&format!("topic-{n}")))).collect();
     let (one_more, all) = all.split_last().unwrap();
-    all.chunks(10_000).for_each(|some| admin.create_acls(some).unwrap());
+    all.chunks(1_000).for_each(|some| admin.create_acls(some).unwrap());
     assert_eq!(refusal(admin.create_acls(std::slice::from_ref(one_more))), ErrorCode::POLICY_VIOLATION);
     assert_eq!(admin.acls().unwrap().len(), 100_000);
 }

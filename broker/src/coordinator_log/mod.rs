@@ -8,6 +8,7 @@ mod task;
 mod turn;
 
 use crate::broker::Broker;
+use crate::net::memory::Escort;
 use crate::topics::{OFFSETS_TOPIC, TopicEntry};
 use crate::{groups, transactions};
 use protocol::ErrorCode;
@@ -35,6 +36,7 @@ struct Call<Q, A> {
     /// Bytes that the reply may take.
     room: usize,
     reply: Caller<A>,
+    _escort: Escort,
 }
 
 /// The callers' end of a coordinator's loop.
@@ -69,9 +71,14 @@ impl<Q, A> Handle<Q, A> {
 
     /// The same for a question whose reply may take `room` bytes. If it would take more, the error is `room::NO_ROOM`.
     pub async fn ask_within(&self, request: Q, room: usize) -> Result<A, ErrorCode> {
+        self.call(request, room, Escort::new(false)).await
+    }
+
+    /// The same with the caller's own escort.
+    pub async fn call(&self, request: Q, room: usize, escort: Escort) -> Result<A, ErrorCode> {
         let (reply, answer) = oneshot::channel();
         let gone = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-        self.calls.send(Call { request, room, reply }).await.map_err(|_| gone)?;
+        self.calls.send(Call { request, room, reply, _escort: escort }).await.map_err(|_| gone)?;
         answer.await.unwrap_or(Err(gone))
     }
 

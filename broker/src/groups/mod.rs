@@ -6,8 +6,10 @@ mod forward;
 
 use crate::broker::Broker;
 use crate::coordinator_log::{self, Caller, Handle, Twin, mismatch};
+use crate::dispatch::Head;
 use crate::limits;
 use crate::metrics::Full;
+use crate::net::memory::Escort;
 use crate::replicas::Replica;
 pub use forward::commit_anywhere;
 use protocol::ErrorCode;
@@ -63,8 +65,20 @@ pub async fn ask(broker: &Broker, request: Request) -> Result<Reply, ErrorCode> 
 
 /// As `ask`, for a question whose reply may take `room` bytes.
 pub async fn ask_within(broker: &Broker, request: Request, room: usize) -> Result<Reply, ErrorCode> {
+    call(broker, request, room, Escort::new(false)).await
+}
+
+/// As `ask`, for a request that may wait for the other members for minutes. The caller has dropped all of its frame but `head`.
+/// Its claim ends when the coordinator has it, or the members that it waits for might find no memory.
+pub async fn ask_as_member(broker: &Broker, head: Head, request: Request) -> Result<Reply, ErrorCode> {
+    // Long names are slices of the frame.
+    let escort = Escort::new(!head.has_long_names());
+    call(broker, request.by(head.who.owner()), usize::MAX, escort).await
+}
+
+async fn call(broker: &Broker, request: Request, room: usize, escort: Escort) -> Result<Reply, ErrorCode> {
     broker.offsets_topic().await?;
-    let reply = broker.groups.ask_within(request, room).await?;
+    let reply = broker.groups.call(request, room, escort).await?;
     if reply.is_full() {
         Full::Groups.counter().increment(1);
     }

@@ -22,15 +22,16 @@ fn failed(e: ErrorCode, member_id: &Str) -> JoinGroupResponse {
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: JoinGroupRequest) -> JoinGroupResponse {
-    let mut a = join(broker, &head, q).await;
+    let version = head.version;
+    let mut a = join(broker, head, q).await;
     // Null since version 7, where it can be.
-    if a.error_code != 0 && head.version >= 7 {
+    if a.error_code != 0 && version >= 7 {
         a.protocol_name = None;
     }
     a
 }
 
-async fn join(broker: Arc<Broker>, head: &Head, q: JoinGroupRequest) -> JoinGroupResponse {
+async fn join(broker: Arc<Broker>, head: Head, q: JoinGroupRequest) -> JoinGroupResponse {
     if let Err(e) = head.access(&broker).group(Op::Read, &q.group_id) {
         return failed(e, &Str::default());
     }
@@ -72,19 +73,14 @@ async fn join(broker: Arc<Broker>, head: &Head, q: JoinGroupRequest) -> JoinGrou
         instance_id,
         client_id,
     };
-    let group = q.group_id.to_string();
-    let request = Box::new(request);
-    let answer =
-        groups::ask(&broker, Request::Join { group, request }.by(head.who.owner())).await.and_then(|reply| {
-            match reply {
-                Reply::Join(answer) => Ok(answer),
-                other => mismatch(other),
-            }
-        });
-    match answer {
-        Ok(a) => response(a),
-        Err(e) => failed(e, &q.member_id),
-    }
+    let request = Request::Join { group: q.group_id.to_string(), request: Box::new(request) };
+    let (member_id, kept) = (Str::from(q.member_id.to_string()), head.kept());
+    drop((q, head));
+    let answer = groups::ask_as_member(&broker, kept, request).await.and_then(|reply| match reply {
+        Reply::Join(answer) => Ok(answer),
+        other => mismatch(other),
+    });
+    answer.map_or_else(|e| failed(e, &member_id), response)
 }
 
 fn response(a: JoinAnswer) -> JoinGroupResponse {

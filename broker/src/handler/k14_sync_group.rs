@@ -38,13 +38,13 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: SyncGroupRequest) -> Syn
             .map(|a| (a.member_id.to_string(), bytes::Bytes::copy_from_slice(&a.assignment)))
             .collect(),
     };
-    let answer =
-        groups::ask(&broker, Request::Sync { group, request }.by(head.who.owner())).await.and_then(|reply| {
-            match reply {
-                Reply::Sync(answer) => Ok(answer),
-                other => mismatch(other),
-            }
-        });
+    let kept = head.kept();
+    drop((q, head));
+    let answer = groups::ask_as_member(&broker, kept, Request::Sync { group, request }).await;
+    let answer = answer.and_then(|reply| match reply {
+        Reply::Sync(answer) => Ok(answer),
+        other => mismatch(other),
+    });
     match answer {
         Ok(a) => SyncGroupResponse {
             error_code: a.error.0,

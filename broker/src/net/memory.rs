@@ -164,6 +164,32 @@ impl Claim {
     }
 }
 
+tokio::task_local! {
+    /// The claim of the request that this task handles.
+    pub static HANDLED: Arc<Claim>;
+}
+
+/// Goes along with what a handler hands to another thread, so that the request stays counted if its client hangs up.
+pub struct Escort {
+    claim: Option<Arc<Claim>>,
+    ends_claim: bool,
+}
+
+impl Escort {
+    /// `ends_claim`: the handler keeps nothing of the request, and the other thread counts what it keeps.
+    pub fn new(ends_claim: bool) -> Escort {
+        Escort { claim: HANDLED.try_with(Arc::clone).ok(), ends_claim }
+    }
+}
+
+impl Drop for Escort {
+    fn drop(&mut self) {
+        if let Some(claim) = self.claim.as_ref().filter(|_| self.ends_claim) {
+            claim.shrink(limits::TINY_BYTES_MAX);
+        }
+    }
+}
+
 impl Drop for Claim {
     fn drop(&mut self) {
         self.account.memory.change(|ledger, woken| ledger.release(self.id, woken));

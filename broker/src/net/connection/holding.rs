@@ -162,8 +162,9 @@ impl Connection {
     }
 
     fn count(&mut self, bytes: usize) {
+        let is_new_answer = bytes > self.holding.bytes + limits::SMALL_BYTES_MAX;
         self.holding.set(bytes);
-        if self.holding.kept.is_some() {
+        if self.holding.kept.is_some() && (is_new_answer || self.holding.window_ends_ms == NEVER) {
             self.begin_window();
         }
     }
@@ -204,11 +205,10 @@ impl Connection {
         Ok(())
     }
 
+    /// A window that has begun ends unjudged, because the time that a client waited for the broker is not its slowness.
     fn begin_window(&mut self) {
-        if self.holding.window_ends_ms == NEVER {
-            (self.holding.window_ends_ms, self.holding.moved) = (self.now_ms() + WINDOW_MS, 0);
-            self.times.arm(&self.broker.clock, self.holding.window_ends_ms);
-        }
+        (self.holding.window_ends_ms, self.holding.moved) = (self.now_ms() + WINDOW_MS, 0);
+        self.times.arm(&self.broker.clock, self.holding.window_ends_ms);
     }
 
     /// The timer rang. If others wait for the memory that this connection holds, a fetch that waits is answered, and a client that

@@ -190,7 +190,11 @@ impl Connection {
                     self.current_bytes = 0;
                     self.check_session().and_then(|()| self.handle(frame))
                 }
-                Current::Fetch(f) => return self.try_fetch(f, false),
+                // A fetch of many partitions may have mail at every turn, so that its timer is never looked at.
+                Current::Fetch(f) => {
+                    let is_due = f.deadline_ms() <= self.now_ms();
+                    return self.try_fetch(f, is_due);
+                }
                 other => return self.current = other,
             };
             result.unwrap_or_else(|why| self.end(why));
