@@ -8,7 +8,12 @@ use crate::limits;
 pub(super) static SECURITY: &[Definition] = &[
     flag("allow.everyone.if.no.acl.found", "false", "Everybody may use a resource that no ACL names."),
     flag("audit.enable", "", "Keep the audit log. Empty: true if this broker has a login or asks for ACLs."),
-    long("audit.file.bytes", "67108864", Range(4096, MAX), "Size of each of the audit log's ten files."),
+    long(
+        "audit.file.bytes",
+        "67108864",
+        Range(4096, MAX),
+        "Size of each of the audit log's ten files. Each sender's share of the log follows it.",
+    ),
     text(
         "authorizer.class.name",
         "",

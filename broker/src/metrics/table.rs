@@ -166,7 +166,9 @@ table! {
     AUDIT_EVENTS: Counter "lipno_audit_events_total" []
         "Events of the audit log";
     AUDIT_DROPPED: Counter "lipno_audit_dropped_total" ["place"]
-        "Events that are missing in the audit log's `file`, in its `topic`, or in both because the `queue` was full";
+        "Events that are missing in the audit log's `file` or in its `topic`, or that both only count, because their sender had used up its `share` or the `queue` was full";
+    AUDIT_USES: Counter "lipno_audit_crowded_uses_total" ["fate"]
+        "First reads and writes of a topic beyond a share or a full queue: their row was `shortened`, or they were `refused` for want of one";
 }
 
 /// A label's value, as it may stand between quotes.

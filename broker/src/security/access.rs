@@ -2,9 +2,10 @@
 //! cluster.
 //!
 //! Invariants: a refusal of a name does not tell whether it exists; an id is no secret and is looked up first; every question
-//! is answered by the rules of that moment. tests/tidy.rs keeps handlers from going around this. Made by `Head::access`.
+//! is answered by the rules of that moment; no read or write is allowed before the audit log has the connection's first one.
+//! tests/tidy.rs keeps handlers from going around this. Made by `Head::access`.
 
-use super::audit::{self, Event, Outcome};
+use super::audit::{self, Event, Outcome, Weight};
 use super::{Authorizer, Kind, Op, Who};
 use crate::broker::Broker;
 use crate::limits::logged;
@@ -130,16 +131,29 @@ impl<'a> Access<'a> {
         }
     }
 
-    fn record(&self, verdict: Verdict, op: Op, kind: Kind, name: &str) {
+    /// Records a read or write that is about to be served. Without a row it is refused, with a code at which clients try again.
+    fn record_use(&self, verdict: Verdict, op: Op, topic: TopicId, name: &str) -> Result<(), ErrorCode> {
+        let record =
+            |outcome| self.broker.audit.record_use(&Event { outcome, ..self.event(op, Kind::Topic, name) });
+        let is_recorded = if verdict == Verdict::Allowed {
+            self.who.is_recorded(op, topic, || record(Outcome::Allowed))
+        } else {
+            self.authorizer().denials.fetch_add(1, Ordering::Relaxed);
+            record(Outcome::WouldDeny)
+        };
+        match self.api {
+            _ if is_recorded => Ok(()),
+            "OffsetCommit" | "TxnOffsetCommit" | "OffsetDelete" | "AddPartitionsToTxn" => {
+                Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+            }
+            _ => Err(ErrorCode::KAFKA_STORAGE_ERROR),
+        }
+    }
+
+    fn record_denial(&self, verdict: Verdict, op: Op, kind: Kind, name: &str) {
         let audit = &self.broker.audit;
         let (outcome, detail, words) = match verdict {
-            Verdict::Allowed => {
-                let is_use = kind == Kind::Topic && matches!(op, Op::Read | Op::Write);
-                if is_use && audit.is_on() && self.who.is_first_use(op, name) {
-                    audit.record(&self.event(op, kind, name));
-                }
-                return;
-            }
+            Verdict::Allowed => return,
             Verdict::WouldDeny => (Outcome::WouldDeny, "", "would be denied"),
             Verdict::Denied(why) => (Outcome::Denied, why, "is denied"),
         };
@@ -160,11 +174,20 @@ impl<'a> Access<'a> {
         );
     }
 
-    #[inline(never)]
     fn judge(&self, op: Op, kind: Kind, name: &str) -> Result<(), ErrorCode> {
+        self.judge_use(op, kind, name, None)
+    }
+
+    /// `topic` is that of `name` if there is one. A name alone is no use, because a right on a prefix has endless names.
+    #[inline(never)]
+    fn judge_use(&self, op: Op, kind: Kind, name: &str, topic: Option<TopicId>) -> Result<(), ErrorCode> {
         let verdict = self.verdict(op, kind, name);
         if !self.is_quiet && !self.is_free() {
-            self.record(verdict, op, kind, name);
+            let is_use = matches!(op, Op::Read | Op::Write) && !matches!(verdict, Verdict::Denied(_));
+            match topic.filter(|_| is_use && self.broker.audit.is_on()) {
+                Some(topic) => self.record_use(verdict, op, topic, name)?,
+                None => self.record_denial(verdict, op, kind, name),
+            }
         }
         match (verdict, kind) {
             (Verdict::Allowed | Verdict::WouldDeny, _) => Ok(()),
@@ -190,7 +213,12 @@ impl<'a> Access<'a> {
         if self.who.memo.has(epoch, topic.serial, op) && !self.are_rules_too_old() {
             return Ok(());
         }
-        self.judge(op, Kind::Topic, &topic.name)?;
+        self.judge_anew(epoch, op, topic)
+    }
+
+    #[inline(never)]
+    fn judge_anew(&self, epoch: u64, op: Op, topic: &TopicEntry) -> Result<(), ErrorCode> {
+        self.judge_use(op, Kind::Topic, &topic.name, Some(topic.id))?;
         if self.may_remember() {
             self.who.memo.keep(epoch, topic.serial, op);
         }
@@ -201,7 +229,7 @@ impl<'a> Access<'a> {
     pub fn topic(&self, op: Op, name: &str) -> Result<Arc<TopicEntry>, ErrorCode> {
         match self.broker.topics.by_name(name) {
             Some(topic) => self.judge_entry(op, &topic).map(|()| topic),
-            None => self.topic_name(op, name).and(Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)),
+            None => self.judge(op, Kind::Topic, name).and(Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)),
         }
     }
 
@@ -221,7 +249,14 @@ impl<'a> Access<'a> {
 
     /// The right alone, for a topic that need not exist.
     pub fn topic_name(&self, op: Op, name: &str) -> Result<(), ErrorCode> {
-        self.judge(op, Kind::Topic, name)
+        let may_be_use = matches!(op, Op::Read | Op::Write) && self.broker.audit.is_on();
+        let topic = may_be_use.then(|| self.broker.topics.by_name(name)).flatten();
+        self.judge_use(op, Kind::Topic, name, topic.map(|t| t.id))
+    }
+
+    /// The right on the tables of the topic with this id and name, which may have been deleted.
+    pub fn table(&self, op: Op, id: TopicId, name: &str) -> Result<(), ErrorCode> {
+        self.judge_use(op, Kind::Topic, name, Some(id))
     }
 
     /// Whether the ACLs allow `op` on any topic, which need not exist. A dry run does not change the answer.
@@ -274,7 +309,7 @@ impl<'a> Access<'a> {
     /// Records an administrator's change, with the code that it is answered with. A denial was recorded already.
     pub fn changed(&self, op: Op, kind: Kind, name: &str, detail: &str, code: ErrorCode) {
         let outcome = match code {
-            _ if self.is_quiet => return,
+            _ if self.is_quiet || !self.broker.audit.is_on() => return,
             ErrorCode::TOPIC_AUTHORIZATION_FAILED
             | ErrorCode::GROUP_AUTHORIZATION_FAILED
             | ErrorCode::CLUSTER_AUTHORIZATION_FAILED => return,
@@ -287,9 +322,12 @@ impl<'a> Access<'a> {
             | ErrorCode::COORDINATOR_NOT_AVAILABLE => Outcome::Unknown,
             _ => Outcome::Failed,
         };
+        let on_cluster =
+            Access { is_granted: false, ..*self }.verdict(Op::Alter, Kind::Cluster, CLUSTER_NAME);
         self.broker.audit.record(&Event {
             kind: audit::Kind::Change,
             outcome,
+            weight: if on_cluster == Verdict::Allowed { Weight::Administrator } else { Weight::Usual },
             detail,
             ..self.event(op, kind, name)
         });

@@ -6,6 +6,7 @@
 use crate::net::pace::Pace;
 use arc_swap::{ArcSwap, Guard};
 use parking_lot::Mutex;
+use protocol::ids::TopicId;
 use raft::{Image, Op, Security};
 use rules::access::{Memo, Rules};
 use std::collections::HashSet;
@@ -137,12 +138,16 @@ impl Who {
         }
     }
 
-    pub(super) fn is_first_use(&self, op: Op, topic: &str) -> bool {
+    /// Whether the audit log has this use. `record` is called unless it had it before, and says whether it got its row.
+    pub(super) fn is_recorded(&self, op: Op, topic: TopicId, record: impl FnOnce() -> bool) -> bool {
         let mut used = self.used.lock();
+        let hash = used.hasher().hash_one((op, topic));
+        if used.contains(&hash) {
+            return true;
+        }
         if used.len() >= USED_MAX {
             used.clear();
         }
-        let hash = used.hasher().hash_one((op, topic));
-        used.insert(hash)
+        record() && used.insert(hash)
     }
 }

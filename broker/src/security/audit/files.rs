@@ -73,7 +73,7 @@ mod tests {
     use std::os::unix::fs::MetadataExt;
 
     fn lines(numbers: std::ops::Range<u32>) -> Vec<Line> {
-        numbers.map(|n| Line { text: n.to_string(), wall_ms: 0, count: 1, kind: Kind::Login }).collect()
+        numbers.map(|n| Line { text: n.to_string(), ..Line::default() }).collect()
     }
 
     #[test]

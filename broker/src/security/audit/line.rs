@@ -1,10 +1,11 @@
 //! A row of the audit log as JSON, which is the same in the files and in the topic.
 
 use protocol::ids::BrokerId;
-use rules::audit::{Kind, Row};
+use rules::audit::{Kind, Row, Weight};
 use serde_json::Value;
 use tiering::layout::Day;
 
+#[derive(Default)]
 pub struct Line {
     /// One JSON object without a line break.
     pub text: String,
@@ -12,6 +13,8 @@ pub struct Line {
     /// The events that it stands for.
     pub count: u64,
     pub kind: Kind,
+    pub weight: Weight,
+    pub principal: Box<str>,
 }
 
 /// RFC 3339, in UTC.
@@ -41,7 +44,14 @@ impl Line {
         let fields = fields.map(|(name, text)| format!(r#""{name}":{}"#, json(text))).join(",");
         let text =
             format!(r#"{{"time":"{}","broker":{},{fields},"count":{count}}}"#, time(*wall_ms), broker.0);
-        Line { text, wall_ms: *wall_ms, count: *count, kind: e.kind }
+        Line {
+            text,
+            wall_ms: *wall_ms,
+            count: *count,
+            kind: e.kind,
+            weight: e.weight,
+            principal: e.principal.into(),
+        }
     }
 }
 
@@ -63,5 +73,18 @@ mod tests {
         assert!(v["resource"] == resource && v["result"] == "allowed" && v["principal"].is_null(), "{v}");
         let columns: BTreeSet<_> = COLUMNS.split(", ").filter_map(|c| c.split(' ').next()).collect();
         assert_eq!(columns, v.as_object().unwrap().keys().map(String::as_str).collect());
+    }
+
+    #[test]
+    fn no_line_is_longer_than_its_share_has_paid_for() {
+        let address = Some([0xffff_u16; 8].into());
+        for text in ["", "a", "\u{1}", "\"", "\\", "€", "\u{7f}"].map(|sign| sign.repeat(5_000)) {
+            let (kind, outcome, t) = (Kind::Dropped, rules::audit::Outcome::WouldDeny, text.as_str());
+            let e =
+                Event { kind, outcome, address, principal: t, resource: t, detail: t, ..Event::default() };
+            let row = Row { what: Kept::of(&e).into(), wall_ms: 1_709_168_523_004, count: u64::MAX };
+            let line = Line::of(&row, BrokerId(i32::MAX)).text;
+            assert!(line.len() < row.what.bytes() && line.len() < 3_500, "{line}");
+        }
     }
 }

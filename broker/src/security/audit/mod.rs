@@ -13,12 +13,13 @@ pub(crate) mod topic;
 mod writer;
 
 pub use crate::config::audit::AuditConfig;
-pub use rules::audit::{Event, Kind, Outcome, TOPIC};
+pub use rules::audit::{Event, Kind, Outcome, TOPIC, Weight};
 pub use writer::{Writer, start};
 
 use crate::clock::Clock;
+use crate::metrics::table::{AUDIT_DROPPED, AUDIT_USES};
 use parking_lot::Mutex;
-use rules::audit::{Kept, Queue};
+use rules::audit::{Fate, Kept, Lack, Queue};
 use std::sync::Arc;
 use tokio::sync::Notify;
 
@@ -38,7 +39,7 @@ impl Audit {
     /// Events wait in memory until `start`.
     pub fn new(config: &AuditConfig, clock: Clock) -> Audit {
         Audit(config.is_on.then(|| {
-            let (queue, filled, emptied) = Default::default();
+            let (queue, (filled, emptied)) = (Queue::new(config.file_bytes).into(), Default::default());
             Arc::new(Shared { clock, file_bytes: config.file_bytes, queue, filled, emptied })
         }))
     }
@@ -49,11 +50,33 @@ impl Audit {
 
     /// Allocates and takes a lock, so it is not for every produce or fetch.
     pub fn record(&self, event: &Event<'_>) {
-        let Some(shared) = &self.0 else { return };
-        let (now, kept) = (shared.clock.now(), Kept::of(event));
-        if shared.queue.lock().push(now, kept) {
+        self.push(event);
+    }
+
+    /// Records a connection's first read or write of a topic. False if it got no row, so that it must not be served.
+    #[must_use]
+    pub fn record_use(&self, event: &Event<'_>) -> bool {
+        self.push(&Event { weight: Weight::Use, ..*event }) != Fate::Refused
+    }
+
+    fn push(&self, event: &Event<'_>) -> Fate {
+        let Some(shared) = &self.0 else { return Fate::Kept };
+        let (now, kept) = (shared.clock.now(), Arc::new(Kept::of(event)));
+        let (fate, has_rows) = {
+            let mut queue = shared.queue.lock();
+            (queue.push(now, &kept), queue.has_rows())
+        };
+        if has_rows {
             shared.filled.notify_one();
         }
+        match fate {
+            Fate::Kept => {}
+            Fate::Shortened => AUDIT_USES.counter(&["shortened"]).increment(1),
+            Fate::Refused => AUDIT_USES.counter(&["refused"]).increment(1),
+            Fate::Dropped(Lack::Share) => AUDIT_DROPPED.counter(&["share"]).increment(1),
+            Fate::Dropped(Lack::Room) => AUDIT_DROPPED.counter(&["queue"]).increment(1),
+        }
+        fate
     }
 
     /// Waits until the log can take the events of an administrator's request.

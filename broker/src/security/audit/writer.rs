@@ -1,14 +1,15 @@
 //! The thread `audit`: it takes rows from the queue, writes them to the files, and keeps them until the topic has them.
 //!
-//! Invariants: it sleeps while nothing happens; what a file or the topic does not get is counted and logged.
+//! Invariants: it sleeps while nothing happens; what a file or the topic does not get is counted and logged; while neither
+//! can take more, no read or write that needs a row is served.
 
 use super::files::Files;
 use super::line::Line;
 use super::{Shared, TOPIC, topic};
 use crate::broker::Broker;
-use crate::metrics::table::{AUDIT_DROPPED, AUDIT_EVENTS};
-use rules::audit::{self, Kind, Row};
-use std::collections::VecDeque;
+use crate::metrics::table::{AUDIT_DROPPED, AUDIT_EVENTS, AUDIT_USES};
+use rules::audit::{self, Kind, Row, Weight};
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,8 +21,10 @@ const FILE_PAUSE: Duration = Duration::from_millis(5);
 const TOPIC_PAUSE: Duration = Duration::from_millis(100);
 /// How long the events of a first start wait for a client before they make the topic. Brokers that join meanwhile get copies.
 const FORMING_WAIT: Duration = Duration::from_secs(30);
-/// Of lines that wait for the topic. Changes may fill as much again.
+/// Of lines that wait for the topic. Changes, uses and counts may fill as much again.
 const BACKLOG_BYTES_MAX: usize = 32 << 20;
+/// Principals whose events are counted apart when the backlog is full.
+const MISSED_MAX: usize = 1_024;
 const BATCH_BYTES_MAX: usize = 512 << 10;
 /// How long a stop waits for the topic before it hands its partitions over, and after its last request.
 const SETTLE_WAIT: Duration = Duration::from_secs(2);
@@ -34,22 +37,33 @@ const FILE_WAIT: Duration = Duration::from_secs(5);
 struct Backlog {
     lines: VecDeque<Line>,
     bytes: usize,
-    /// Events that found no room, since the topic was last told of such.
-    missed: u64,
+    /// Events that found no room by their principal, since the topic was last told of such.
+    missed: BTreeMap<Box<str>, u64>,
+    /// The last write to the files failed.
+    are_files_failing: bool,
     /// A client has come or the broker stops, so the topic is needed now.
     is_due: bool,
 }
 
 impl Backlog {
     fn push(&mut self, line: Line) {
-        let is_precious = matches!(line.kind, Kind::Change | Kind::Dropped);
-        if self.bytes >= BACKLOG_BYTES_MAX * (1 + usize::from(is_precious)) {
+        let is_use = line.weight == Weight::Use;
+        let is_precious = is_use || matches!(line.kind, Kind::Change | Kind::Dropped);
+        // It was served, and is nowhere else. Only those that the queue has taken already can follow, because it is stuck.
+        let is_only_copy = is_use && self.are_files_failing;
+        if self.bytes >= BACKLOG_BYTES_MAX * (1 + usize::from(is_precious)) && !is_only_copy {
             AUDIT_DROPPED.counter(&["topic"]).increment(line.count);
-            self.missed += line.count;
+            let is_named = self.missed.len() < MISSED_MAX || self.missed.contains_key(&line.principal);
+            *self.missed.entry(if is_named { line.principal } else { "".into() }).or_default() += line.count;
         } else {
             self.bytes += line.text.len();
             self.lines.push_back(line);
         }
+    }
+
+    /// Neither the files nor the topic take rows, and the memory for them is used up.
+    fn is_stuck(&self) -> bool {
+        self.are_files_failing && self.bytes >= BACKLOG_BYTES_MAX
     }
 
     /// Time and text of the oldest lines.
@@ -76,8 +90,11 @@ pub struct Writer(Option<(mpsc::Sender<Flush>, watch::Receiver<Backlog>)>);
 /// Begins to write the broker's audit log, if that is on. Fails only if the system gives no thread.
 pub fn start(broker: &Arc<Broker>) -> io::Result<Writer> {
     // An alert on their increase needs them to be there before.
-    for place in ["queue", "file", "topic"] {
+    for place in ["share", "queue", "file", "topic"] {
         AUDIT_DROPPED.counter(&[place]).increment(0);
+    }
+    for fate in ["shortened", "refused"] {
+        AUDIT_USES.counter(&[fate]).increment(0);
     }
     AUDIT_EVENTS.counter(&[]).increment(0);
     let Some(shared) = broker.audit.0.clone() else { return Ok(Writer(None)) };
@@ -88,7 +105,7 @@ pub fn start(broker: &Arc<Broker>) -> io::Result<Writer> {
         runtime.block_on(async {
             tokio::select! {
                 () = to_files(&broker, &shared, flushes, &backlog) => {}
-                () = to_topic(&broker, &backlog) => {}
+                () = to_topic(&broker, &shared, &backlog) => {}
             }
         });
     })?;
@@ -128,7 +145,6 @@ async fn to_files(
     backlog: &watch::Sender<Backlog>,
 ) {
     let files = Files { dir: broker.config.data_dir.join("audit"), bytes_max: shared.file_bytes };
-    let mut is_failing = false;
     loop {
         let due_ms = shared.queue.lock().due_ms();
         let flush = tokio::select! {
@@ -136,15 +152,22 @@ async fn to_files(
             () = shared.filled.notified() => None,
             () = sleep_until(shared.clock.instant(due_ms.unwrap_or(0))), if due_ms.is_some() => None,
         };
-        let rows = shared.queue.lock().take(if flush.is_some() { i64::MAX } else { shared.clock.mono_ms() });
+        let rows = match flush {
+            Some(_) => shared.queue.lock().take_all(),
+            None => shared.queue.lock().take(shared.clock.mono_ms()),
+        };
         shared.emptied.notify_waiters();
         if flush.is_some() || rows.iter().any(|row| row.what.event().address.is_some()) {
             backlog.send_modify(|b| b.is_due = true);
         }
         if !rows.is_empty() {
-            let lines: Vec<Line> = rows.iter().map(|row| Line::of(row, broker.me)).collect();
-            is_failing = !write(&files, &lines, is_failing);
-            backlog.send_modify(|b| lines.into_iter().for_each(|line| b.push(line)));
+            let lines: Vec<Line> = rows.into_iter().map(|row| Line::of(&row, broker.me)).collect();
+            let is_written = write(&files, &lines, backlog.borrow().are_files_failing);
+            backlog.send_modify(|b| {
+                b.are_files_failing = !is_written;
+                lines.into_iter().for_each(|line| b.push(line));
+                shared.queue.lock().set_stuck(b.is_stuck());
+            });
         }
         if let Some(done) = flush {
             // Whoever stopped waiting needs no answer.
@@ -158,9 +181,6 @@ async fn to_files(
 fn write(files: &Files, lines: &[Line], was_failing: bool) -> bool {
     let events = lines.iter().map(|line| line.count).sum();
     AUDIT_EVENTS.counter(&[]).increment(events);
-    for line in lines.iter().filter(|line| line.kind == Kind::Dropped) {
-        AUDIT_DROPPED.counter(&["queue"]).increment(line.count);
-    }
     let (written, dir) = (files.append(lines), files.dir.display());
     match &written {
         Ok(()) if was_failing => tracing::info!("the audit log is written to {dir} again"),
@@ -170,7 +190,7 @@ fn write(files: &Files, lines: &[Line], was_failing: bool) -> bool {
     written.inspect_err(|_| AUDIT_DROPPED.counter(&["file"]).increment(events)).is_ok()
 }
 
-async fn to_topic(broker: &Broker, backlog: &watch::Sender<Backlog>) {
+async fn to_topic(broker: &Broker, shared: &Shared, backlog: &watch::Sender<Backlog>) {
     let (mut producer, mut seen) = (topic::Producer::default(), backlog.subscribe());
     if broker.topics.by_name(TOPIC).is_none() {
         drop(timeout(FORMING_WAIT, seen.wait_for(|b| b.is_due)).await);
@@ -179,10 +199,16 @@ async fn to_topic(broker: &Broker, backlog: &watch::Sender<Backlog>) {
         producer.deliver(broker, &batch).await;
         backlog.send_modify(|b| {
             b.forget(batch.len());
-            if let count @ 1.. = std::mem::take(&mut b.missed) {
-                let what = audit::dropped("the topic could not take them; see this broker's audit files");
+            let missed =
+                if b.bytes < BACKLOG_BYTES_MAX { std::mem::take(&mut b.missed) } else { BTreeMap::new() };
+            for (principal, count) in missed {
+                let what = audit::dropped(
+                    &principal,
+                    "the topic could not take them; see this broker's audit files",
+                );
                 b.push(Line::of(&Row { what, wall_ms: broker.clock.now().wall_ms, count }, broker.me));
             }
+            shared.queue.lock().set_stuck(b.is_stuck());
         });
         if backlog.borrow().bytes < BATCH_BYTES_MAX {
             sleep(TOPIC_PAUSE).await;
@@ -194,15 +220,44 @@ async fn to_topic(broker: &Broker, backlog: &watch::Sender<Backlog>) {
 mod tests {
     use super::*;
 
+    const FIT: usize = 2 * BACKLOG_BYTES_MAX / BATCH_BYTES_MAX;
+
+    fn line(kind: Kind, weight: Weight) -> Line {
+        Line {
+            text: "x".repeat(BATCH_BYTES_MAX / 2),
+            wall_ms: 0,
+            count: 3,
+            kind,
+            weight,
+            principal: "User:a".into(),
+        }
+    }
+
     #[test]
-    fn a_full_backlog_counts_reads_and_still_takes_changes() {
-        let line = |kind| Line { text: "x".repeat(BATCH_BYTES_MAX / 2), wall_ms: 0, count: 3, kind };
-        let (mut backlog, fit) = (Backlog::default(), 2 * BACKLOG_BYTES_MAX / BATCH_BYTES_MAX);
-        (0..fit + 2).for_each(|_| backlog.push(line(Kind::Access)));
-        backlog.push(line(Kind::Change));
-        assert_eq!((backlog.lines.len(), backlog.missed, backlog.batch().len()), (fit + 1, 6, 2));
-        backlog.forget(2);
-        backlog.push(line(Kind::Access));
-        assert_eq!((backlog.lines.len(), backlog.missed), (fit, 6));
+    fn a_full_backlog_counts_refusals_by_principal_and_still_takes_changes_and_uses() {
+        let mut backlog = Backlog::default();
+        (0..FIT + 2).for_each(|_| backlog.push(line(Kind::Access, Weight::Usual)));
+        backlog.push(line(Kind::Change, Weight::Usual));
+        backlog.push(line(Kind::Access, Weight::Use));
+        assert_eq!((backlog.lines.len(), backlog.missed["User:a"], backlog.batch().len()), (FIT + 2, 6, 2));
+        backlog.forget(3);
+        backlog.push(line(Kind::Access, Weight::Usual));
+        assert_eq!((backlog.lines.len(), backlog.missed["User:a"]), (FIT, 6));
+    }
+
+    #[test]
+    fn without_files_a_full_backlog_is_stuck_and_loses_no_use() {
+        let mut backlog = Backlog::default();
+        (0..2 * FIT + 1).for_each(|_| backlog.push(line(Kind::Access, Weight::Use)));
+        assert_eq!(
+            (backlog.lines.len(), backlog.is_stuck()),
+            (2 * FIT, false),
+            "the files have the last one"
+        );
+        backlog.are_files_failing = true;
+        backlog.push(line(Kind::Access, Weight::Use));
+        assert_eq!((backlog.lines.len(), backlog.is_stuck()), (2 * FIT + 1, true));
+        backlog.forget(FIT + 2);
+        assert!(!backlog.is_stuck());
     }
 }
