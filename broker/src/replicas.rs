@@ -185,7 +185,7 @@ impl Replicas {
     }
 
     fn config_of(&self, image: &Image, name: &str) -> TopicConfig {
-        topic::effective(&self.live.load().topic_defaults, image.topic_configs(name).map(|c| &**c))
+        topic::effective(&self.live.for_topic(name).topic_defaults, image.topic_configs(name).map(|c| &**c))
     }
 
     fn follow_configs(&self, old: &Image, image: &Image) {

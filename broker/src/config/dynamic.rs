@@ -149,11 +149,19 @@ pub struct Live {
     /// What files, variables and flags say.
     set: Values,
     now: ArcSwap<Dynamic>,
+    at_start: Arc<Dynamic>,
 }
 
 impl Live {
     pub fn new(config: &BrokerConfig) -> Live {
-        Live { set: config.set.clone(), now: ArcSwap::from_pointee(config.clone().into()) }
+        let at_start = Arc::new(Dynamic::from(config.clone()));
+        Live { set: config.set.clone(), now: ArcSwap::new(at_start.clone()), at_start }
+    }
+
+    /// The values from which this topic has its defaults. What is set while the broker runs does not reach the audit log's
+    /// topic, because that takes fewer rights than a change of the topic itself.
+    pub fn for_topic(&self, name: &str) -> Arc<Dynamic> {
+        if name == rules::audit::TOPIC { self.at_start.clone() } else { self.now.load_full() }
     }
 
     pub fn load(&self) -> Guard<Arc<Dynamic>> {

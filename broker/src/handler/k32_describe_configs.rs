@@ -68,7 +68,7 @@ fn topic_entries(broker: &Broker, t: &TopicEntry) -> Vec<Entry<'static>> {
     let image = broker.metadata.image();
     let own = image.topic_configs(&t.name);
     let replicas = t.state.partitions.first().map_or(1, |p| p.replicas.len());
-    let live = broker.live.load();
+    let live = broker.live.for_topic(&t.name);
     DEFINITIONS
         .iter()
         .map(|d| {

@@ -6,9 +6,11 @@
 use super::TOPIC;
 use crate::placement::{self, Unplaced};
 use protocol::ids::TopicId;
-use raft::{Command, Image};
+use raft::{Command, Image, Resource};
 
 const NINETY_DAYS_MS: &str = "7776000000";
+/// Of each partition. One sender needs weeks to write this much within its shares.
+const RETENTION_BYTES: &str = "4294967296";
 /// The table has all of these from its first row on, also those that are seldom set.
 pub const COLUMNS: &str = "time timestamptz, broker long, kind string, principal string, address string, listener string, \
     api string, operation string, resource_type string, resource string, result string, detail string, count long";
@@ -17,7 +19,7 @@ pub const COLUMNS: &str = "time timestamptz, broker long, kind string, principal
 const CONFIGS: [(&str, &str); 9] = [
     ("cleanup.policy", "delete"),
     ("retention.ms", NINETY_DAYS_MS),
-    ("retention.bytes", "-1"),
+    ("retention.bytes", RETENTION_BYTES),
     ("write.caching", "false"),
     ("unclean.leader.election.enable", "false"),
     ("lake.format", "raw+typed"),
@@ -49,12 +51,50 @@ pub fn missing(image: &Image, voters: usize, id: TopicId) -> Result<Option<Comma
     }))
 }
 
+/// The command that gives the topic the audit log's configs in place of all others, if a client has made it before the log was
+/// on. A retention that keeps more than the log's stays, because nothing may be deleted unasked.
+pub fn takeover(image: &Image) -> Option<Command> {
+    let id = image.topic(TOPIC)?.id;
+    let own = image.topic_configs(TOPIC).map(|own| (**own).clone()).unwrap_or_default();
+    if own.get("lake.columns").is_some_and(|columns| columns.starts_with(COLUMNS)) {
+        return None;
+    }
+    // -1 keeps everything.
+    let amount = |text: &str| text.trim().parse::<i64>().ok().map(i64::cast_unsigned);
+    let ours = CONFIGS.map(|(key, value)| {
+        let longer =
+            own.get(key).filter(|theirs| key.contains("retention") && amount(theirs) > amount(value));
+        (key.to_string(), Some(longer.map_or(value, String::as_str).to_string()))
+    });
+    let changes = own.keys().map(|key| (key.clone(), None)).chain(ours).collect();
+    Some(Command::AlterConfigs { resource: Resource::Topic(TOPIC.into()), topic: Some(id), changes })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use protocol::ids::{BrokerId, Uuid};
     use raft::machine::apply;
     use raft::{Broker, BrokerState, Outcome};
+
+    #[test]
+    fn a_clients_topic_gets_the_logs_configs_and_keeps_a_longer_retention() {
+        let (mut image, id) = (Image::default(), TopicId(Uuid([1; 16])));
+        image.brokers.insert(BrokerId(1), Broker { state: BrokerState::Live, ..Broker::default() });
+        let mut ours = image.clone();
+        apply(&mut ours, &missing(&image, 0, id).unwrap().unwrap());
+        assert!(takeover(&image).is_none() && takeover(&ours).is_none());
+        let configs = [("lake.mode", "off"), ("retention.ms", "-1"), ("retention.bytes", "7")];
+        let configs = configs.map(|(key, value)| (key.to_string(), value.to_string())).to_vec();
+        let assignment = vec![vec![BrokerId(1)]];
+        apply(&mut image, &Command::CreateTopic { name: TOPIC.into(), id, assignment, configs });
+        let command = takeover(&image).unwrap();
+        assert_eq!(apply(&mut image, &command), Outcome::Done);
+        let mut wanted = (**ours.topic_configs(TOPIC).unwrap()).clone();
+        wanted.insert("retention.ms".into(), "-1".into());
+        assert_eq!(**image.topic_configs(TOPIC).unwrap(), wanted);
+        assert!(takeover(&image).is_none());
+    }
 
     #[test]
     fn the_topic_gets_more_copies_as_the_cluster_grows() {

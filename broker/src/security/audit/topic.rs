@@ -3,6 +3,7 @@
 //! Invariants: each broker is an idempotent producer with one batch in flight, so a change of leader neither loses nor doubles
 //! a row; nothing but this topic can be written this way, and only over the peer port.
 
+use super::{Event, Kind};
 use crate::broker::Broker;
 use crate::coordinator_log::append::{Begun, ready};
 use crate::coordinator_log::until;
@@ -69,6 +70,25 @@ async fn provide(broker: &Broker) -> Result<(), String> {
     outcome.refusal().map_or(Ok(()), |why| Err(why.to_string()))
 }
 
+/// Gives a topic that a client has made the audit log's configs.
+async fn take_over(broker: &Broker) -> Result<(), String> {
+    let Some(command) = place::takeover(&broker.metadata.image()) else { return Ok(()) };
+    let outcome = broker.metadata.propose(command).await.map_err(|e| e.to_string())?;
+    outcome.refusal().map_or(Ok(()), |why| Err(why.to_string()))?;
+    let detail = "it lacked the audit log's configs and now has them; its earlier records may be a client's";
+    tracing::warn!("the topic {TOPIC} was not made by a broker, or its columns were changed: {detail}");
+    let (kind, operation, resource_type) = (Kind::Change, "AlterConfigs", "Topic");
+    broker.audit.record(&Event {
+        kind,
+        operation,
+        resource_type,
+        resource: TOPIC,
+        detail,
+        ..Event::default()
+    });
+    Ok(())
+}
+
 impl Producer {
     /// Returns when all replicas in sync have these lines, each with its time, however long that takes.
     pub async fn deliver(&mut self, broker: &Broker, lines: &[(i64, String)]) {
@@ -89,6 +109,9 @@ impl Producer {
         let is_led = |next: &Next| leader(&broker.metadata.image(), next.partition).is_some();
         if let Some(next) = self.next.filter(|next| self.was_sent && is_led(next)) {
             return Ok(next);
+        }
+        if self.next.is_none() {
+            take_over(broker).await?;
         }
         // If there is a partition, it will do until the next batch asks for a better one again.
         let provided = provide(broker).await;
