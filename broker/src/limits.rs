@@ -116,9 +116,20 @@ pub const FRAME_BYTES_PER_SECOND_MIN: u64 = 1024;
 /// Bytes that a socket takes before it makes its connection wait (`socket.send.buffer.bytes`). What the kernel would
 /// grow it to, some megabytes, no longer fits the processor's cache when the client reads it: sending costs half as much.
 pub const SEND_BUFFER_BYTES: usize = 450 * 1024;
-/// Connections of the HTTP listener, and how long one of them may be silent.
-pub const HTTP_CONNECTIONS_MAX: usize = 64;
+/// Connections of the HTTP listener if the process may open enough files, and how long one of them may be silent.
+pub const HTTP_CONNECTIONS_MAX: usize = 256;
 pub const HTTP_SILENCE_MS_MAX: u64 = 30 * 1000;
+/// Target and headers of an HTTP request, and the parameters in its query.
+pub const HTTP_HEAD_BYTES_MAX: usize = 64 * 1024;
+pub const HTTP_PARAMETERS_MAX: usize = 100;
+/// A report on a scan is some kilobytes; a commit, which is refused anyway, is read so far and no further.
+pub const HTTP_BODY_BYTES_MAX: usize = 1024 * 1024;
+/// The body of an HTTP answer, and all that wait for their clients. /metrics leaves series out before it gets there.
+pub const HTTP_ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
+pub const HTTP_UNSENT_BYTES_MAX: usize = 2 * HTTP_ANSWER_BYTES_MAX;
+pub const METRICS_BYTES_MAX: usize = HTTP_ANSWER_BYTES_MAX - 1024 * 1024;
+/// Requests to verify a table that run or wait, and as many to rebuild one.
+pub const HTTP_JOBS_MAX: usize = 32;
 /// An answer of the HTTP listener that waits for the lake's store is a 503 after this time.
 pub const HTTP_ANSWER_MS_MAX: u64 = 25 * 1000;
 /// Largest buffer that may be asked for a socket.
@@ -181,6 +192,11 @@ pub struct ConnectionLimits {
 pub fn connection_limits(files_max: u64) -> ConnectionLimits {
     let total = usize::try_from(files_max / 2).unwrap_or(usize::MAX).clamp(64, 1_000_000);
     ConnectionLimits { total, per_ip: total / 2 }
+}
+
+/// The HTTP listener gets a sixteenth of the files, so that whoever opens many connections takes none from Kafka's clients.
+pub fn http_connections() -> usize {
+    usize::try_from(files_max() / 16).unwrap_or(usize::MAX).clamp(64, HTTP_CONNECTIONS_MAX)
 }
 
 /// The process's limit on open files.

@@ -243,7 +243,8 @@ fn routes() -> String {
 (refused) or 503 (the lake's store does not answer). `lipno lake` uses these paths.
 
 On all paths, 403 with such a reason refuses what [web pages](../OPERATIONS.md#the-http-port) send. Outside of the catalog, a path
-that is not listed here answers 404, and another method than the listed one 405, both without a body.
+that is not listed here answers 404, and another method than the listed one 405, both without a body. 503 with `Retry-After` says that
+the sender has [its share of the port](../SECURITY.md#http); 431 and 400 also refuse [requests that are too large](../LIMITS.md#sizes).
 
 ## Iceberg REST catalog
 `/v1` is the reading half of [Iceberg's REST catalog](https://iceberg.apache.org/rest-catalog-spec/). Every request that would change

@@ -51,6 +51,8 @@ table! {
         "Connections that were closed because they held too much of that memory, or held it too long while others waited";
     STATE_REFUSED: Counter "lipno_state_refused_total" ["kind"]
         "Requests that were refused because the memory for groups, transactions or producers is full";
+    HTTP_REFUSED: Counter "lipno_http_refused_total" ["limit"]
+        "Times that the HTTP port closed a slow client because it had no free `connections`, answered 503 because a sender had its share of `requests`, `jobs` or unsent `answers`, or refused or cut something for its `size`";
     LOGINS: Counter "lipno_logins_total" ["listener" "result"]
         "SASL logins; the result is ok, failed, or renewed for a re-authentication";
     REQUEST_SECONDS: Histogram "lipno_request_seconds" ["api"]
@@ -213,9 +215,11 @@ impl Metric {
         let _ = writeln!(out, "{} {n}", self.name);
     }
 
-    /// One line, with a value for each label.
+    /// One line, with a value for each label. It is left out of a full page, because clients choose how many series there are.
     pub fn line(&self, out: &mut String, values: &[&str], n: impl Display) {
-        let _ = writeln!(out, "{}{{{}}} {n}", self.name, self.pairs(values));
+        if out.len() < crate::limits::METRICS_BYTES_MAX {
+            let _ = writeln!(out, "{}{{{}}} {n}", self.name, self.pairs(values));
+        }
     }
 }
 
@@ -241,6 +245,13 @@ mod tests {
             "group=\"g\",topic=\"plain.name-1\",partition=\"0\""
         );
         assert_eq!(escaped("a\"b\\c\nd"), "a\\\"b\\\\c\\nd");
+    }
+
+    #[test]
+    fn a_full_page_takes_no_more_series() {
+        let (mut page, group) = (" ".repeat(crate::limits::METRICS_BYTES_MAX - 1), "g".repeat(4_096));
+        (0..1_000).for_each(|_| CONSUMER_LAG.line(&mut page, &[&group, "t", "0"], 1));
+        assert_eq!(page.trim_start().lines().count(), 1);
     }
 
     #[test]

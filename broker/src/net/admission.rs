@@ -60,7 +60,7 @@ impl Ticket {
 }
 
 /// Whom an address counts for: an IPv6 client has a whole /64 to choose from.
-pub(crate) fn owner(ip: IpAddr) -> IpAddr {
+pub fn owner(ip: IpAddr) -> IpAddr {
     match ip.to_canonical() {
         IpAddr::V6(v6) => {
             let [a, b, c, d, ..] = v6.segments();

@@ -1,12 +1,16 @@
 //! Seats for the connections of the HTTP listener: few, so that whoever opens many takes no files from Kafka's clients, and
 //! none for a slow client while another one waits, which may be a liveness probe.
 //!
-//! Invariants: a connection gives way only if it waits for its client, never while the broker works for it; bytes that do not
-//! complete a request buy no time; a connection on which nothing moves for long is closed anyway. Used by `connection`.
+//! Invariants: a connection gives way only if it waits for its client, never while the broker works for it; the network with
+//! the most such connections gives way first; bytes that do not complete a request buy no time; a connection on which nothing
+//! moves for long is closed anyway. Used by `connection`.
 
+use super::share::Limit;
 use parking_lot::Mutex;
+use std::collections::{HashMap, VecDeque};
 use std::future::Future;
 use std::io;
+use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -17,14 +21,51 @@ use tokio::sync::{AcquireError, Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 
 /// How long an answer may be held up by its client while the seat is wanted.
-const STALL: Duration = Duration::from_secs(2);
+const STALL: Duration = Duration::from_secs(1);
+/// So many slow clients that gave way within `FLOOD_TIME` are a flood. Mere load has none, so it is never hurried.
+const FLOOD_CLIENTS: usize = 16;
+const FLOOD_TIME: Duration = Duration::from_secs(3);
+/// All the time that the flooding network's clients get. A probe waits behind them in the kernel's queue, so that must move fast.
+const HURRIED: Duration = Duration::from_millis(100);
 /// Between two looks for a connection that can give way.
-const LOOK: Duration = Duration::from_millis(20);
+const LOOK: Duration = Duration::from_millis(10);
+
+/// A connection that waits for its client.
+#[derive(Clone, Copy)]
+struct Wait {
+    network: IpAddr,
+    so_far: Duration,
+    /// What it may take unless it is hurried.
+    allowed: Duration,
+    /// It does not merely stay open after an answer.
+    is_slow: bool,
+}
+
+/// The index of the connection that gives way, if any has used up its time. Pure.
+fn next_to_leave(waits: &[Wait], seats: usize, is_flood: bool) -> Option<usize> {
+    let mut counts: HashMap<IpAddr, usize> = HashMap::new();
+    waits.iter().for_each(|wait| *counts.entry(wait.network).or_default() += 1);
+    let most = counts.values().copied().max()?;
+    let overdue = waits.iter().enumerate().filter_map(|(at, wait)| {
+        let count = counts.get(&wait.network).copied()?;
+        let allowed = match count == most {
+            true if is_flood => wait.allowed.min(HURRIED),
+            // Nobody pays for a network that has more than its share.
+            false if most > seats / 2 => return None,
+            _ => wait.allowed,
+        };
+        Some((count, wait.so_far.checked_sub(allowed)?, at))
+    });
+    overdue.max().map(|(.., at)| at)
+}
 
 /// Those of all sockets of the listener.
 pub struct Seats {
+    count: usize,
     free: Arc<Semaphore>,
     taken: Mutex<Vec<Weak<Seat>>>,
+    /// When the last slow clients were asked to give way.
+    slow_ones: Mutex<VecDeque<Instant>>,
     waiting: AtomicUsize,
     grace: Duration,
 }
@@ -32,18 +73,19 @@ pub struct Seats {
 impl Seats {
     /// `grace` is the time that a client has for a whole request while its seat is wanted.
     pub fn new(count: usize, grace: Duration) -> Seats {
-        let free = Arc::new(Semaphore::new(count));
-        Seats { free, taken: Mutex::default(), waiting: AtomicUsize::new(0), grace }
+        let (free, (taken, slow_ones, waiting)) = (Arc::new(Semaphore::new(count)), Default::default());
+        Seats { count, free, taken, slow_ones, waiting, grace }
     }
 
-    /// Waits for a seat, and has the slowest client give way if there is none. The semaphore is never closed.
-    pub async fn take(&self) -> Result<Arc<Seat>, AcquireError> {
+    /// Waits for a seat for a client of this network, and has a slow one give way if there is none. The semaphore is never closed.
+    pub async fn take(&self, network: IpAddr) -> Result<Arc<Seat>, AcquireError> {
         let permit = match self.free.clone().try_acquire_owned() {
             Ok(permit) => permit,
             Err(_) => self.make_room().await?,
         };
-        let state = Mutex::new(State { since: Instant::now(), is_working: false, stalled: None });
-        let seat = Arc::new(Seat { state, grace: self.grace, wanted: Notify::new(), _permit: permit });
+        let state =
+            Mutex::new(State { since: Instant::now(), stage: Stage::New, stalled: None, is_asked: false });
+        let seat = Arc::new(Seat { state, network, wanted: Notify::new(), _permit: permit });
         let mut taken = self.taken.lock();
         taken.retain(|seat| seat.strong_count() > 0);
         taken.push(Arc::downgrade(&seat));
@@ -63,9 +105,17 @@ impl Seats {
     }
 
     fn ask_the_slowest(&self) {
-        let taken = self.taken.lock();
-        let overdue = taken.iter().filter_map(Weak::upgrade).filter_map(|seat| Some((seat.overdue()?, seat)));
-        if let Some((_, seat)) = overdue.max_by_key(|(by, _)| *by) {
+        let (taken, mut slow_ones, now) = (self.taken.lock(), self.slow_ones.lock(), Instant::now());
+        let waiting =
+            taken.iter().filter_map(Weak::upgrade).filter_map(|s| Some((s.wait(now, self.grace)?, s)));
+        let (waits, seats): (Vec<Wait>, Vec<Arc<Seat>>) = waiting.unzip();
+        while slow_ones.len() > FLOOD_CLIENTS || slow_ones.front().is_some_and(|at| now - *at > FLOOD_TIME) {
+            slow_ones.pop_front();
+        }
+        let next = next_to_leave(&waits, self.count, slow_ones.len() == FLOOD_CLIENTS);
+        if let Some((wait, seat)) = next.and_then(|at| waits.get(at).zip(seats.get(at))) {
+            slow_ones.extend(wait.is_slow.then_some(now));
+            seat.state.lock().is_asked = true;
             seat.wanted.notify_one();
         }
     }
@@ -76,45 +126,63 @@ impl Seats {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// Its first request has not come.
+    New,
+    Working,
+    Answered,
+}
+
 struct State {
     /// When the connection came, or last got a part of an answer.
     since: Instant,
-    is_working: bool,
+    stage: Stage,
     stalled: Option<Instant>,
+    /// It is to give way, unless its client gets on before it hears of that.
+    is_asked: bool,
+}
+
+impl State {
+    fn got_on(&mut self, stage: Stage) {
+        *self = State { since: Instant::now(), stage, stalled: None, is_asked: false };
+    }
 }
 
 /// One connection's place, which is free again when this is dropped.
 pub struct Seat {
     state: Mutex<State>,
-    grace: Duration,
+    network: IpAddr,
     wanted: Notify,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Seat {
-    /// By how much the client has used up its time.
-    fn overdue(&self) -> Option<Duration> {
-        let due = match *self.state.lock() {
-            State { stalled: Some(since), .. } => since + STALL,
-            State { is_working: true, .. } => return None,
-            State { since, .. } => since + self.grace,
+    /// `None` while the broker works for it.
+    fn wait(&self, now: Instant, grace: Duration) -> Option<Wait> {
+        let (since, allowed, is_slow) = match *self.state.lock() {
+            State { stalled: Some(since), .. } => (since, STALL, true),
+            State { stage: Stage::Working, .. } => return None,
+            State { since, stage, .. } => (since, grace, stage == Stage::New),
         };
-        Instant::now().checked_duration_since(due)
+        Some(Wait { network: self.network, so_far: now - since, allowed, is_slow })
     }
 
     /// Returns when the connection is to be closed for another one.
     pub async fn lost(&self) {
         loop {
             self.wanted.notified().await;
-            if self.overdue().is_some() {
-                return;
+            if self.state.lock().is_asked {
+                return Limit::Connections.count(1);
             }
         }
     }
 
     /// A whole request has come.
     pub fn work(self: &Arc<Self>) -> Working {
-        self.state.lock().is_working = true;
+        let mut state = self.state.lock();
+        // Further requests do not excuse a client that has not taken the last answer.
+        (state.stage, state.is_asked) = (Stage::Working, state.is_asked && state.stalled.is_some());
         Working(self.clone())
     }
 
@@ -122,15 +190,15 @@ impl Seat {
     pub async fn stalled_by<T>(&self, slow: impl Future<Output = T>) -> T {
         self.state.lock().stalled = Some(Instant::now());
         let done = slow.await;
-        self.state.lock().stalled = None;
+        self.state.lock().got_on(Stage::Working);
         done
     }
 
     fn sent(&self, is_taken: bool) {
-        let (mut state, now) = (self.state.lock(), Instant::now());
-        match is_taken {
-            true => (state.since, state.stalled) = (now, None),
-            false => state.stalled = state.stalled.or(Some(now)),
+        let mut state = self.state.lock();
+        match (is_taken, state.stage) {
+            (true, stage) => state.got_on(stage),
+            (false, _) => state.stalled = state.stalled.or(Some(Instant::now())),
         }
     }
 }
@@ -141,7 +209,7 @@ pub struct Working(Arc<Seat>);
 impl Drop for Working {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
-        (state.is_working, state.since) = (false, Instant::now());
+        (state.stage, state.since) = (Stage::Answered, Instant::now());
     }
 }
 
@@ -221,11 +289,43 @@ mod tests {
 
     const SHORT: Duration = Duration::from_millis(100);
     const LONG: Duration = Duration::from_secs(60);
+    const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
+
+    /// Of clients by the last byte of their address and the milliseconds that they have taken, of 1,000.
+    fn leaves(waits: &[(u8, u64)], seats: usize, is_flood: bool) -> Option<usize> {
+        let wait = |(last, ms): &(u8, u64)| Wait {
+            network: IpAddr::from([10, 0, 0, *last]),
+            so_far: Duration::from_millis(*ms),
+            allowed: Duration::from_secs(1),
+            is_slow: true,
+        };
+        next_to_leave(&Vec::from_iter(waits.iter().map(wait)), seats, is_flood)
+    }
+
+    #[test]
+    fn the_network_with_the_most_slow_clients_gives_way_and_only_it_is_hurried() {
+        assert_eq!(leaves(&[(1, 9_000), (2, 1_100), (2, 1_200)], 8, false), Some(2));
+        assert_eq!(leaves(&[(1, 9_000), (2, 500), (2, 600)], 8, false), Some(0));
+        assert_eq!(leaves(&[(1, 9_000), (2, 500), (2, 600)], 3, false), None, "it has more than half");
+        assert_eq!(leaves(&[(1, 900), (2, 500), (2, 600)], 8, true), Some(2));
+        assert_eq!(leaves(&[(1, 900), (2, 50), (2, 60)], 8, true), None);
+    }
+
+    #[tokio::test]
+    async fn slow_clients_that_give_way_begin_a_hurry_and_idle_ones_do_not() {
+        for is_idle in [false, true] {
+            let seats = Seats::new(1, Duration::ZERO);
+            let seat = seats.take(HERE).await.unwrap();
+            drop(is_idle.then(|| seat.work()));
+            seats.ask_the_slowest();
+            assert_eq!(seats.slow_ones.lock().len(), usize::from(!is_idle));
+        }
+    }
 
     /// Whether a newcomer makes this seat's connection end within the time.
     async fn gives_way(seats: &Seats, seat: &Seat, within: Duration) -> bool {
         tokio::select! {
-            _ = seats.take() => panic!("one seat was given twice"),
+            _ = seats.take(HERE) => panic!("one seat was given twice"),
             lost = timeout(within, seat.lost()) => lost.is_ok(),
         }
     }
@@ -234,19 +334,19 @@ mod tests {
     async fn a_silent_connection_ends_and_frees_its_seat() {
         let seats = Seats::new(1, LONG);
         let (mut client, stream) = tokio::io::duplex(8);
-        let mut served = Guarded::new(Box::new(stream), seats.take().await.unwrap(), SHORT);
+        let mut served = Guarded::new(Box::new(stream), seats.take(HERE).await.unwrap(), SHORT);
         assert!(!gives_way(&seats, &served.seat, SHORT).await, "it has only just come");
         client.write_all(b"x").await.unwrap();
         served.read_u8().await.unwrap();
         assert_eq!(served.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
         drop(served);
-        seats.take().await.unwrap();
+        seats.take(HERE).await.unwrap();
     }
 
     #[tokio::test]
     async fn only_who_waits_for_its_client_gives_way_and_only_to_a_newcomer() {
         let seats = Seats::new(1, Duration::ZERO);
-        let seat = seats.take().await.unwrap();
+        let seat = seats.take(HERE).await.unwrap();
         assert!(timeout(SHORT, seat.lost()).await.is_err(), "nobody wants the seat");
         let working = seat.work();
         assert!(!gives_way(&seats, &seat, SHORT).await, "an answer is owed");
@@ -257,7 +357,7 @@ mod tests {
     #[tokio::test]
     async fn a_client_that_does_not_take_its_answer_gives_way() {
         let seats = Seats::new(1, LONG);
-        let (seat, (_client, stream)) = (seats.take().await.unwrap(), tokio::io::duplex(8));
+        let (seat, (_client, stream)) = (seats.take(HERE).await.unwrap(), tokio::io::duplex(8));
         let (mut served, _working) = (Guarded::new(Box::new(stream), seat.clone(), LONG), seat.work());
         assert!(timeout(SHORT, served.write_all(&[0; 9])).await.is_err());
         assert!(gives_way(&seats, &seat, LONG).await);

@@ -25,7 +25,7 @@ const CONNECT: Duration = Duration::from_secs(5);
 /// Between two lines of an answer; a proof sends one every half second.
 const SILENCE: Duration = Duration::from_secs(60);
 /// Of an answer that is no stream.
-pub const ANSWER_BYTES_MAX: usize = 64 << 20;
+pub const ANSWER_BYTES_MAX: usize = crate::limits::HTTP_ANSWER_BYTES_MAX;
 const FILE_BYTES_MAX: u64 = 4 << 20;
 const REDIRECTS_MAX: usize = 10;
 const IS_IT_THERE: &str = "; is the broker running, and is this its http.listeners?";

@@ -1,16 +1,22 @@
 //! One connection of the HTTP listener, from its TLS handshake to its last answer.
 //!
 //! Invariants: the handshake runs in the connection's own task, so a slow one holds no other up; the router gets a request only
-//! when all of it has come, and always with its `Arrival`. Started by `HttpThread`.
+//! when all of it has come, within the limits, and with its `Arrival`; a connection's own buffers are bounded. Started by `HttpThread`.
 
 use super::bounded::{Guarded, Seat, Seats, Stream, Working};
 use super::door::LISTENER;
-use crate::limits;
+use super::rights::Refusal;
+use super::share::Limit;
+use super::work::Held;
+use crate::limits::{self, HTTP_BODY_BYTES_MAX, HTTP_HEAD_BYTES_MAX, HTTP_PARAMETERS_MAX};
 use crate::metrics::table;
+use crate::net::admission::owner;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::CONNECTION;
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, Request, Response, StatusCode};
+use futures::StreamExt;
 use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::TokioIo;
@@ -24,15 +30,21 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
-/// A report on a scan is some kilobytes; a commit, which is refused anyway, is read so far and no further.
-pub const BODY_BYTES_MAX: usize = 1024 * 1024;
+/// No route reads more of a body than a form for a token has, so no more is kept.
+pub const FORM_BYTES_MAX: usize = 16 * 1024;
+/// Answers go to the socket in pieces of this size, because hyper would copy a whole one and keep the room for it.
+pub const PIECE_BYTES: usize = 16 * 1024;
+/// The kernel doubles this. By itself it would keep megabytes for each client that does not read.
+const SEND_BUFFER_BYTES: usize = 256 * 1024;
+/// Connections that wait in the kernel. A probe that finds no room there tries again only after a second.
+const BACKLOG: i32 = 1024;
 /// Pause after a failed accept.
 const RETRY: Duration = Duration::from_millis(100);
 /// A client's time for a request while its seat is wanted. A handshake needs several round trips more.
@@ -76,7 +88,7 @@ pub struct Port {
 impl Port {
     pub fn new(Service { router, audit }: Service, tls: Option<Arc<Tls>>) -> Arc<Port> {
         let seats =
-            Seats::new(limits::HTTP_CONNECTIONS_MAX, if tls.is_some() { GRACE_WITH_TLS } else { GRACE });
+            Seats::new(limits::http_connections(), if tls.is_some() { GRACE_WITH_TLS } else { GRACE });
         Arc::new(Port {
             router: TowerToHyperService::new(router),
             tls,
@@ -88,11 +100,12 @@ impl Port {
 
     /// Serves one socket. While a connection waits for a seat, later ones wait in the kernel's queue.
     pub async fn accept(self: Arc<Self>, listener: std::net::TcpListener) -> io::Result<()> {
+        rustix::net::listen(&listener, BACKLOG)?;
         let listener = TcpListener::from_std(listener)?;
         loop {
             match listener.accept().await {
                 Ok((socket, from)) => {
-                    let seat = self.seats.take().await.map_err(io::Error::other)?;
+                    let seat = self.seats.take(owner(from.ip())).await.map_err(io::Error::other)?;
                     tokio::spawn(self.clone().run(socket, from, seat));
                 }
                 Err(e) => {
@@ -118,6 +131,8 @@ impl Port {
     async fn serve(self: &Arc<Self>, socket: TcpStream, from: SocketAddr, seat: Arc<Seat>) -> io::Result<()> {
         let at_loopback = socket.local_addr()?.ip().to_canonical().is_loopback();
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
+        rustix::net::sockopt::set_socket_send_buffer_size(&socket, SEND_BUFFER_BYTES)?;
+        socket.set_nodelay(true)?;
         let (stream, certified) = match &self.tls {
             None => (Box::new(socket) as Box<dyn Stream>, None),
             Some(tls) => {
@@ -130,9 +145,14 @@ impl Port {
         let arrival = Arc::new(Arrival { from, at_loopback, tls, certified, who: Mutex::default(), seat });
         let port = self.clone();
         let service = service_fn(move |request| port.clone().answer(arrival.clone(), request));
+        let mut http = hyper::server::conn::http1::Builder::new();
+        // With room for what `refusal` does not count: the method, and the signs between headers.
         let served =
-            hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service);
-        served.await.map_err(io::Error::other)
+            http.max_buf_size(HTTP_HEAD_BYTES_MAX + 1024).serve_connection(TokioIo::new(stream), service);
+        served
+            .await
+            .inspect_err(|e| Limit::Size.count(e.is_parse_too_large().into()))
+            .map_err(io::Error::other)
     }
 
     fn tell_failed(&self, from: SocketAddr, e: &io::Error) {
@@ -168,32 +188,64 @@ impl Port {
     ) -> Result<Response<Owed>, Infallible> {
         let (mut head, body) = request.into_parts();
         // Read before anything is refused: a client that still sends would see a reset connection and not the answer.
-        let body = match axum::body::to_bytes(Body::new(body), BODY_BYTES_MAX).await {
-            Ok(whole) => Body::from(whole),
+        let body = match start_of(body).await {
+            Ok(start) => Body::from(start),
             Err(e) => Body::from_stream(futures::stream::iter([Err::<Bytes, _>(e)])),
         };
         let _working = arrival.seat.work();
+        // A client that sends many requests at once gets one answer in each round of all connections.
+        tokio::task::yield_now().await;
         head.extensions.insert(arrival.clone());
-        let mut answer = self.router.call(Request::from_parts(head, body)).await?;
+        let mut answer = match refusal(&head) {
+            Some(refusal) => refusal.answer(head.uri.path()),
+            None => self.router.call(Request::from_parts(head, body)).await?,
+        };
         // Only a new connection can show a new certificate, and clients that ask without a pause would keep all seats.
         let is_spent = arrival.certified.is_some() && answer.status() == StatusCode::UNAUTHORIZED;
         if is_spent || self.seats.are_wanted() {
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
-        Ok(answer.map(|body| Owed { body, _working }))
+        let _held = answer.extensions_mut().remove();
+        Ok(answer.map(|body| Owed { body, rest: Bytes::new(), _working, _held }))
     }
+}
+
+/// Why a request with this head is too large, if it is.
+fn refusal(head: &Parts) -> Option<Refusal> {
+    let (path, query) = (head.uri.path(), head.uri.query().unwrap_or_default());
+    let headers: usize = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+    if path.len() + query.len() + headers > HTTP_HEAD_BYTES_MAX {
+        let why = format!("the URL and the headers are larger than {HTTP_HEAD_BYTES_MAX} bytes");
+        return Some(Refusal::oversized(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, why));
+    }
+    let why = || format!("the query has more than {HTTP_PARAMETERS_MAX} parameters");
+    let mut parameters = query.split('&').filter(|one| !one.is_empty());
+    parameters.nth(HTTP_PARAMETERS_MAX).map(|_| Refusal::oversized(StatusCode::BAD_REQUEST, why()))
+}
+
+/// Reads a whole body, and keeps as much as shows whether it is too large for a form. Fails at one that is too large for any route.
+async fn start_of(body: Incoming) -> Result<Vec<u8>, axum::Error> {
+    let (mut pieces, mut start, mut bytes) = (Body::new(body).into_data_stream(), Vec::new(), 0);
+    while let Some(piece) = pieces.next().await.transpose()? {
+        bytes += piece.len();
+        if bytes > HTTP_BODY_BYTES_MAX {
+            Limit::Size.count(1);
+            return Err(axum::Error::new("the body is too large"));
+        }
+        start.extend(piece.iter().take(FORM_BYTES_MAX + 1 - start.len()));
+    }
+    Ok(start)
 }
 
 async fn handshake(tls: &Tls, mut socket: TcpStream) -> io::Result<(Box<dyn Stream>, Option<Certified>)> {
     let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
-    socket.set_nodelay(true)?;
     let mut first = [0];
     socket.peek(&mut first).await?;
     if first.iter().all(u8::is_ascii_uppercase) {
         socket.write_all(NOT_PLAIN.as_bytes()).await?;
         socket.shutdown().await?;
         // Closing with unread bytes would reset the connection before the client has read why.
-        tokio::io::copy(&mut socket.take(BODY_BYTES_MAX as u64), &mut tokio::io::sink()).await?;
+        tokio::io::copy(&mut socket.take(HTTP_BODY_BYTES_MAX as u64), &mut tokio::io::sink()).await?;
         return Err(invalid("the client speaks plain HTTP".into()));
     }
     let loaded = tls.current();
@@ -205,7 +257,10 @@ async fn handshake(tls: &Tls, mut socket: TcpStream) -> io::Result<(Box<dyn Stre
 /// The body of an answer. One that comes in lines keeps its seat between them.
 struct Owed {
     body: Body,
+    /// Of the last frame of `body`.
+    rest: Bytes,
     _working: Working,
+    _held: Option<Held>,
 }
 
 impl HttpBody for Owed {
@@ -216,14 +271,24 @@ impl HttpBody for Owed {
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        Pin::new(&mut self.get_mut().body).poll_frame(cx)
+        let me = self.get_mut();
+        if me.rest.is_empty() {
+            match ready!(Pin::new(&mut me.body).poll_frame(cx)).map(|frame| frame.map(Frame::into_data)) {
+                Some(Ok(Ok(data))) => me.rest = data,
+                Some(Ok(Err(trailers))) => return Poll::Ready(Some(Ok(trailers))),
+                Some(Err(e)) => return Poll::Ready(Some(Err(e))),
+                None => return Poll::Ready(None),
+            }
+        }
+        Poll::Ready(Some(Ok(Frame::data(me.rest.split_to(me.rest.len().min(PIECE_BYTES))))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.rest.is_empty() && self.body.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
+        let exact = self.body.size_hint().exact();
+        exact.map_or_else(SizeHint::new, |bytes| SizeHint::with_exact(bytes + self.rest.len() as u64))
     }
 }

@@ -5,7 +5,7 @@
 //! no `Authorization`. Mounted before every route, to which it gives a `Caller`.
 
 use super::connection::Arrival;
-use super::rights::{Caller, Need, Refusal};
+use super::rights::{Caller, Refusal};
 use super::tokens::{self, Token};
 use super::{catalog, oauth};
 use crate::broker::Broker;
@@ -212,7 +212,11 @@ pub async fn admit(
     if head.method == Method::POST && head.uri.path() == catalog::TOKENS && is_watched(&door.broker) {
         return oauth::answer(&door, &arrival, &head.headers, body).await;
     }
-    let is_probe = super::routes().any(|r| r.needs == Need::Nothing && r.path == head.uri.path());
+    // Its answer is the same for all, and a password would wait behind those of guessers.
+    if head.uri.path() == super::HEALTH {
+        return next.run(Request::from_parts(head, body)).await;
+    }
+    let is_probe = super::is_probe(head.uri.path());
     match door.caller(&arrival, &head, is_probe).await {
         Ok(caller) => drop(head.extensions.insert(caller)),
         Err(_) if is_probe => {}

@@ -8,6 +8,7 @@
 use super::connection::Arrival;
 use crate::config::listeners::advertised_for;
 use crate::config::{BrokerConfig, ListenerAddress};
+use crate::limits::logged;
 use crate::listen::host_name;
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -59,6 +60,7 @@ fn name_of(authority: &str) -> &str {
 fn refusal(method: &Method, headers: &HeaderMap, at_loopback: bool, names: &Names) -> Option<String> {
     let all = |name: HeaderName| headers.get_all(name).into_iter().map(|v| v.to_str().unwrap_or("?"));
     if at_loopback && let Some(host) = all(HOST).map(name_of).find(|host| !names.have(host)) {
+        let host = logged(host);
         return Some(format!("'{host}' is not known as a name of this broker: http.hosts can name it"));
     }
     let changes = ![Method::GET, Method::HEAD, Method::OPTIONS].contains(method);
@@ -67,7 +69,7 @@ fn refusal(method: &Method, headers: &HeaderMap, at_loopback: bool, names: &Name
         page.is_some_and(|page| all(HOST).any(|host| host.eq_ignore_ascii_case(page)))
     };
     let foreign = all(ORIGIN).find(|origin| changes && !is_own(origin))?;
-    Some(format!("a page of '{foreign}' may not change anything here"))
+    Some(format!("a page of '{}' may not change anything here", logged(foreign)))
 }
 
 /// Answers 403 to what a page sends without its user knowing.

@@ -102,7 +102,7 @@ async fn half_sent_requests_keep_no_probe_out() {
     for half in ["GET /healthz HTTP/1.1\r\nx: ", "POST /v1/config HTTP/1.1\r\ncontent-length: 99999\r\n\r\n"]
     {
         let mut slow = Vec::new();
-        for _ in 0..limits::HTTP_CONNECTIONS_MAX {
+        for _ in 0..limits::http_connections() {
             let mut client = TcpStream::connect(broker.http).await.unwrap();
             client.write_all(half.as_bytes()).await.unwrap();
             slow.push(client);

@@ -3,12 +3,14 @@
 //! Invariants: errors are `{"error": text}` with a status that fits; only `seek` and `rebuild` change anything, and a
 //! `verify` that ends the doubt after a recovery. Mounted by the listener; brokers without the lake point to one that has it.
 
-use super::rights::{self, Caller, Need};
+use super::rights::{self, Caller, Need, Refusal};
 use super::routes::{self, Doc, Route, route};
+use super::share::{Limit, Sender, Share, Shares, Turns};
 use crate::broker::Broker;
 use crate::lake::snapshots::{self, NoAnswer, SnapshotEnd};
 use crate::lake::verify::Progress;
 use crate::lake::{Lake, rebuild, status, verify};
+use crate::limits::{self, logged};
 use crate::topics::TopicEntry;
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, Query, State};
@@ -33,11 +35,31 @@ use tokio::time::Instant;
 const PROGRESS: Duration = Duration::from_millis(500);
 /// Lines that wait for a client; more are left out.
 const LINES: usize = 64;
+/// Between two tries of the job whose turn it is, while the last one ends or the lake's upkeep has the pool.
+const RETRY: Duration = Duration::from_millis(10);
 
 #[derive(Clone)]
 struct Api {
     broker: Arc<Broker>,
     lake: Arc<Lake>,
+    /// For lists of all tables, because each takes memory for every table.
+    lists: Arc<Turns>,
+    proofs: Arc<Jobs>,
+    rebuilds: Arc<Jobs>,
+}
+
+/// The long jobs of one kind. One runs at a time, a few wait, and their senders take turns.
+struct Jobs {
+    pool: Arc<Pool>,
+    places: Shares,
+    turns: Turns,
+}
+
+impl Jobs {
+    fn on(pool: &Arc<Pool>) -> Arc<Jobs> {
+        let places = Shares::new(limits::HTTP_JOBS_MAX, Limit::Jobs);
+        Arc::new(Jobs { pool: pool.clone(), places, turns: Turns::new(1, 1) })
+    }
 }
 
 const SEEK: &str = "/lake/v1/topics/{topic}/seek";
@@ -108,7 +130,14 @@ pub fn documented() -> impl Iterator<Item = &'static Doc> {
 }
 
 pub fn router(broker: Arc<Broker>, lake: Arc<Lake>) -> Router {
-    routes::router(&ROUTES).with_state(Api { broker, lake })
+    let (proofs, rebuilds) = (Jobs::on(&lake.audits), Jobs::on(&lake.rebuilds));
+    routes::router(&ROUTES).with_state(Api {
+        broker,
+        lake,
+        lists: Arc::new(Turns::new(2, 1)),
+        proofs,
+        rebuilds,
+    })
 }
 
 struct Failure(StatusCode, String);
@@ -146,7 +175,7 @@ fn unavailable(why: String) -> Failure {
 
 impl Api {
     fn topic(&self, name: &str) -> Result<Arc<TopicEntry>, Failure> {
-        let none = || Failure(StatusCode::NOT_FOUND, format!("there is no topic {name}"));
+        let none = || Failure(StatusCode::NOT_FOUND, format!("there is no topic {}", logged(name)));
         self.broker.topics.by_name(name).ok_or_else(none)
     }
 }
@@ -167,7 +196,7 @@ type Parameters = Query<BTreeMap<String, String>>;
 
 /// A number among the parameters.
 fn number<T: std::str::FromStr>(q: &Parameters, name: &str) -> Result<Option<T>, Failure> {
-    let wrong = |text: &String| bad(format!("{name} must be a whole number, it is {text}"));
+    let wrong = |text: &String| bad(format!("{name} must be a whole number, it is {}", logged(text)));
     q.get(name).map(|text| text.parse().map_err(|_| wrong(text))).transpose()
 }
 
@@ -176,16 +205,23 @@ fn needed<T>(name: &str, value: Option<T>) -> Result<T, Failure> {
 }
 
 async fn all(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Result<Response, Failure> {
+    let _turn = api.lists.wait(&caller.sender()).await;
     let is_shown =
         move |image: &raft::Image, id| status::is_listed(&caller.broker, image, id) && caller.sees(image, id);
     let all = status::status(&api.broker, &api.lake, is_shown).await.map_err(unavailable)?;
     Ok(answer(StatusCode::OK, &all))
 }
 
-async fn one(State(api): State<Api>, Path(name): Path<String>) -> Result<Response, Failure> {
-    let none =
-        || Failure(StatusCode::NOT_FOUND, format!("there is no topic {name}, nor a table of this name"));
-    let id = rights::topic_or_table(&api.broker.metadata.image(), &name).ok_or_else(none)?;
+async fn one(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+) -> Result<Response, Failure> {
+    let why = || format!("there is no topic {}, nor a table of this name", logged(&name));
+    let image = api.broker.metadata.image();
+    let id = rights::topic_or_table(&image, &name).filter(|id| caller.sees(&image, *id));
+    drop(image);
+    let id = id.ok_or_else(|| Failure(StatusCode::NOT_FOUND, why()))?;
     let one =
         status::status(&api.broker, &api.lake, move |_, other| other == id).await.map_err(unavailable)?;
     Ok(answer(StatusCode::OK, &one))
@@ -237,7 +273,7 @@ async fn seek(
     let entry = api.topic(&topic)?;
     let snapshot: i64 = needed("snapshot", number(&q, "snapshot")?)?;
     let group = needed("group", q.get("group").filter(|g| !g.is_empty()).cloned())?;
-    if group.len() > crate::limits::GROUP_ID_MAX {
+    if group.len() > limits::GROUP_ID_MAX {
         return Err(bad("the group's name is too long"));
     }
     let history = snapshots::history(&api.broker, &api.lake, &entry).await?;
@@ -252,10 +288,13 @@ async fn seek(
     Ok(answer(StatusCode::OK, &to_the_end(change).await??))
 }
 
-async fn prove(State(api): State<Api>, Path(topic): Path<String>) -> Result<Response, Failure> {
+async fn prove(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(topic): Path<String>,
+) -> Result<Response, Failure> {
     let entry = api.topic(&topic)?;
-    let pool = api.lake.audits.clone();
-    Ok(lines_of(pool, move |job| async move {
+    Ok(lines_of(api.proofs.clone(), caller.sender(), move |job| async move {
         let told = |p| job.progress(p);
         let found = verify::prove(&api.broker, &api.lake, &entry, || job.is_stopped(), told).await;
         found.map(|v| json!(v))
@@ -273,9 +312,8 @@ async fn rebuild_table(
     {
         return Ok(answer);
     }
-    let pool = api.lake.rebuilds.clone();
     api.broker.audit.room().await;
-    Ok(lines_of(pool, move |job| async move {
+    Ok(lines_of(api.rebuilds.clone(), caller.sender(), move |job| async move {
         let (stop, told) = (api.lake.rebuilds.stop_flag(), |p| job.progress(p));
         let done = rebuild::rebuild(&api.broker, &api.lake, &entry, &stop, || job.is_stopped(), told).await;
         caller.access(REBUILD).changed(Op::Alter, Kind::Topic, &topic, "rebuild", outcome(&done));
@@ -327,13 +365,17 @@ impl Listener {
 }
 
 /// Runs a job on a thread of its own, once no other of its pool runs, and answers with lines of JSON: what it tells
-/// meanwhile, and last its result. It ends early if nobody listens any more.
+/// meanwhile, and last its result. It ends early if nobody listens any more. 503 if the sender has its share of jobs.
 fn lines_of<F: Future<Output = Result<serde_json::Value, String>> + 'static>(
-    pool: Arc<Pool>,
+    jobs: Arc<Jobs>,
+    sender: Sender,
     job: impl FnOnce(Listener) -> F + Send + 'static,
 ) -> Response {
+    let Some(place) = jobs.places.take(&sender, 1) else {
+        return Refusal::Crowded("too many such jobs wait for their turn").answer("/lake/v1");
+    };
     let (tell, told) = mpsc::channel(LINES);
-    tokio::spawn(start(pool, tell, job));
+    tokio::spawn(start(jobs, (sender, place), tell, job));
     let lines = futures::stream::unfold(Some(told), |told| async move {
         let mut told = told?;
         let line = match tokio::time::timeout(PROGRESS, told.recv()).await {
@@ -352,16 +394,21 @@ fn line_of(value: &serde_json::Value) -> Result<Bytes, std::convert::Infallible>
 }
 
 async fn start<F: Future<Output = Result<serde_json::Value, String>> + 'static>(
-    pool: Arc<Pool>,
+    jobs: Arc<Jobs>,
+    (sender, place): (Sender, Share),
     tell: mpsc::Sender<Line>,
     job: impl FnOnce(Listener) -> F + Send + 'static,
 ) {
-    let stop = pool.stop_flag();
+    let (pool, stop) = (&jobs.pool, jobs.pool.stop_flag());
+    let turn = tokio::select! {
+        turn = jobs.turns.wait(&sender) => turn,
+        () = tell.closed() => return,
+    };
     let slot = loop {
         match pool.slot() {
             Some(slot) => break slot,
             None if tell.is_closed() || stop.is_set() => return,
-            None => tokio::time::sleep(PROGRESS).await,
+            None => tokio::time::sleep(RETRY).await,
         }
     };
     let last = tell.clone();
@@ -369,6 +416,7 @@ async fn start<F: Future<Output = Result<serde_json::Value, String>> + 'static>(
         let at_the_end = tell.clone();
         let listener = Listener { tell, stop, next: Cell::new(Instant::now()) };
         let line = job(listener).await.unwrap_or_else(|e| json!({ "error": e }));
+        drop((turn, place));
         drop(at_the_end.send(Line::Last(line)).await);
     };
     if let Err(e) = pool.run(slot, run) {

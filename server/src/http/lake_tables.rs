@@ -5,7 +5,7 @@
 
 use super::catalog::{self, Listed, Tables};
 use super::door;
-use super::rights::{self, Caller, Need, Refusal};
+use super::rights::{Caller, Need, Refusal};
 use crate::broker::Broker;
 use crate::config::lake::{ClientConfig, LakeConfig};
 use crate::lake::Lake;
@@ -102,12 +102,12 @@ impl Tables for LakeTables {
     }
 
     fn find(&self, table: &str) -> Result<Option<Listed>, Refusal> {
-        let (image, access) = (self.caller.broker.metadata.image(), self.caller.access("LoadTable"));
+        let image = self.caller.broker.metadata.image();
         let named = self.shown(&image).into_iter().filter(|(_, t)| t.name == table);
-        match named.min_by_key(|(_, t)| t.uuid_key.ends_with("dead letters")) {
-            Some((topic, found)) if rights::allows_table(access, Op::Read, &image, topic) => Ok(Some(found)),
-            None if access.topic_name(Op::Read, table).is_ok() => Ok(None),
-            _ => Err(self.caller.lacks(Need::Table(Op::Read))),
+        let (topic, listed) = named.min_by_key(|(_, t)| t.uuid_key.ends_with("dead letters")).unzip();
+        match self.caller.finds_table("LoadTable", Op::Read, &image, table, topic) {
+            Ok(is_found) => Ok(listed.filter(|_| is_found)),
+            Err(code) => Err(self.caller.refusal(Need::Table(Op::Read), code)),
         }
     }
 

@@ -1,7 +1,8 @@
 //! The HTTP listener: /metrics, /healthz, /readyz, /cluster/v1, the catalog under /v1 and the lake's own
 //! answers under /lake/v1. `routes()` lists all but the catalog's.
 //!
-//! A request passes `guard` (web pages), `door` (who asks), `lake_home` (which broker) and `rights` (what it needs), in this order.
+//! A request passes `guard` (web pages), `door` (who asks), `work` (its sender's share), `lake_home` (which broker) and `rights`
+//! (what it needs), in this order.
 //! Gauges that would cost something to keep (log sizes, lags) are computed when somebody asks, in `series`.
 
 mod bounded;
@@ -20,9 +21,11 @@ mod oauth;
 mod rights;
 mod routes;
 mod series;
+mod share;
 mod starting;
 mod thread;
 mod tokens;
+mod work;
 
 pub use catalog::documented as catalog_routes;
 pub use connection::Service;
@@ -45,25 +48,34 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use lipno_broker::security::Op;
 use metrics_exporter_prometheus::PrometheusHandle;
+use parking_lot::Mutex;
 use rights::Caller;
 use routes::{Route, route};
+use share::{Limit, Turns};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
+
+const HEALTH: &str = "/healthz";
+/// A look at every replica counts for so many times as long as it took, because anybody may ask for one.
+const LOOK_LASTS: u32 = 20;
 
 #[derive(Clone)]
 struct Http {
     broker: Arc<Broker>,
     lake: Arc<Lake>,
     metrics: PrometheusHandle,
+    /// One page of metrics is made at a time, because each takes a copy of all committed offsets.
+    pages: Arc<Turns>,
+    /// What `failure` last said, and until when that counts.
+    failure: Arc<Mutex<(Option<String>, Instant)>>,
 }
 
 static ROUTES: [Route<Http>; 3] = [
     route("GET", "/metrics", Need::Cluster(Op::Describe), "", "all metrics as Prometheus text", || {
         get(render)
     }),
-    route("GET", "/healthz", Need::Nothing, "", "200 `ok` while the process runs", || {
-        get(|| async { "ok\n" })
-    }),
+    route("GET", HEALTH, Need::Nothing, "", "200 `ok` while the process runs", || get(|| async { "ok\n" })),
     route(
         "GET",
         "/readyz",
@@ -80,18 +92,31 @@ pub fn routes() -> impl Iterator<Item = &'static Doc> {
     ROUTES.iter().map(|r| &r.doc).chain(cluster_api::documented()).chain(lake_api::documented())
 }
 
+/// Method, path and documented parameters of all that the port knows, with the catalog and the writes that it refuses.
+pub fn every_route() -> impl Iterator<Item = (&'static str, String, &'static str)> {
+    let own = routes().map(|r| (r.method, r.path.to_string(), r.takes));
+    own.chain(catalog::every_route().map(|(method, path)| (method, path, "")))
+}
+
+/// Whether the path is served to everybody.
+fn is_probe(path: &str) -> bool {
+    routes().any(|r| r.needs == Need::Nothing && r.path == path)
+}
+
 /// All routes of a broker that serves. `secret` is the cluster's.
 pub fn service(broker: Arc<Broker>, lake: Arc<Lake>, metrics: PrometheusHandle, secret: &Secret) -> Service {
     let names = guard::Names::of(&broker.config);
     let (door, audit) = (door::Door { broker: broker.clone(), secret: secret.clone() }, broker.audit.clone());
     let tables = lake_tables::router(&broker, lake.clone());
     let api = lake_api::router(broker.clone(), lake.clone()).layer(axum::middleware::from_fn(in_time));
+    let (pages, failure) = (Arc::new(Turns::new(1, 1)), Arc::new(Mutex::new((None, Instant::now()))));
     let router = routes::router(&ROUTES)
-        .with_state(Http { broker: broker.clone(), lake, metrics })
+        .with_state(Http { broker: broker.clone(), lake, metrics, pages, failure })
         .merge(cluster_api::router(broker.clone()))
         .merge(tables)
         .merge(api)
         .layer(axum::middleware::from_fn_with_state(broker, lake_home::point))
+        .layer(axum::middleware::from_fn_with_state(Arc::new(work::Work::new()), work::share))
         .layer(axum::middleware::from_fn_with_state(Arc::new(door), door::admit))
         .layer(axum::middleware::from_fn_with_state(names, guard::check));
     Service { router, audit }
@@ -112,7 +137,8 @@ async fn in_time(request: Request, next: Next) -> Response {
     }
 }
 
-async fn render(State(h): State<Http>) -> impl IntoResponse {
+async fn render(State(h): State<Http>, Extension(caller): Extension<Caller>) -> impl IntoResponse {
+    let _turn = h.pages.wait(&caller.sender()).await;
     h.metrics.run_upkeep();
     let mut text = h.metrics.render();
     h.broker.metrics.render(&mut text);
@@ -124,6 +150,11 @@ async fn render(State(h): State<Http>) -> impl IntoResponse {
     series::partitions(&mut text, &h.broker, &topics);
     series::columns(&mut text, &h.broker, &h.lake, &topics);
     series::groups(&mut text, &h.broker).await;
+    if text.len() >= limits::METRICS_BYTES_MAX {
+        Limit::Size.count(1);
+        text.push_str("# Series are left out, because the page is full.\n");
+    }
+    text.shrink_to_fit();
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
 }
 
@@ -139,11 +170,21 @@ fn failure(broker: &Broker) -> Option<String> {
     })
 }
 
+impl Http {
+    fn recent_failure(&self) -> Option<String> {
+        let (mut last, now) = (self.failure.lock(), Instant::now());
+        if now >= last.1 {
+            *last = (failure(&self.broker), now + (now.elapsed() * LOOK_LASTS).min(Duration::from_secs(1)));
+        }
+        last.0.clone()
+    }
+}
+
 /// Another broker that is missing is named, but is no reason to take clients away from this one.
 async fn ready(State(h): State<Http>, caller: Option<Extension<Caller>>) -> (StatusCode, String) {
     let broker = &h.broker;
     let (image, quorum) = (broker.metadata.image(), broker.metadata.quorum());
-    let failure = failure(broker);
+    let failure = h.recent_failure();
     let (code, first) = match failure {
         None if quorum.has_quorum && image.gives_roles(broker.me, broker.incarnation) => {
             (StatusCode::OK, Some("ready".into()))

@@ -5,15 +5,18 @@
 
 use super::catalog;
 use super::routes::Doc;
+use super::share::{Limit, Sender};
 use super::tokens::Token;
 use crate::broker::Broker;
+use crate::net::admission::owner;
 use axum::extract::{RawPathParams, Request, State};
-use axum::http::header::WWW_AUTHENTICATE;
+use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use lipno_broker::security::{Access, Op, Who};
+use protocol::ErrorCode;
 use protocol::ids::TopicId;
 use raft::Image;
 use serde_json::json;
@@ -62,24 +65,37 @@ pub enum Refusal {
     Forbidden(String),
     #[error("too many passwords are being checked: try again")]
     Busy,
+    /// The sender has its share of something, or all of it is taken.
+    #[error("{0}: try again")]
+    Crowded(&'static str),
+    #[error("{1}")]
+    Oversized(StatusCode, String),
 }
 
 impl Refusal {
+    /// Of a request or an answer that is too large; it is counted in the metrics.
+    pub fn oversized(status: StatusCode, why: String) -> Refusal {
+        Limit::Size.count(1);
+        Refusal::Oversized(status, why)
+    }
+
     pub fn status(&self) -> StatusCode {
         match self {
             Refusal::Stranger(_) => StatusCode::UNAUTHORIZED,
             Refusal::Forbidden(_) => StatusCode::FORBIDDEN,
-            Refusal::Busy => StatusCode::SERVICE_UNAVAILABLE,
+            Refusal::Busy | Refusal::Crowded(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Refusal::Oversized(status, _) => *status,
         }
     }
 
     /// In the form that errors have at this path.
     pub fn answer(self, path: &str) -> Response {
+        let again = matches!(self, Refusal::Crowded(_)).then_some([(RETRY_AFTER, "1")]);
         if path == "/v1" || path.starts_with("/v1/") {
-            return catalog::refused(self);
+            return (again, catalog::refused(self)).into_response();
         }
         let challenge = matches!(self, Refusal::Stranger(_)).then_some([(WWW_AUTHENTICATE, CHALLENGE)]);
-        (self.status(), challenge, Json(json!({ "error": self.to_string() }))).into_response()
+        (self.status(), challenge, again, Json(json!({ "error": self.to_string() }))).into_response()
     }
 }
 
@@ -101,22 +117,52 @@ impl Caller {
 
     /// Whether a list may show this topic's table.
     pub fn sees(&self, image: &Image, topic: TopicId) -> bool {
-        allows_table(self.access("").quiet(), Op::Describe, image, topic)
+        allows_table(self.access("").quiet(), Op::Describe, image, topic).is_ok()
     }
 
-    pub fn lacks(&self, need: Need) -> Refusal {
+    /// Whose share of the port the request takes.
+    pub fn sender(&self) -> Sender {
+        match self.has_logged_in {
+            true => Sender::Principal(self.who.principal.clone()),
+            false => Sender::Network(owner(self.who.address.ip())),
+        }
+    }
+
+    /// Whether there is a table of this name for the caller to do `op` with; `topic` is that of the table that has the name. One
+    /// whose topic the caller may not see counts as none, because a table's name can fit a prefix that its topic's does not.
+    pub fn finds_table(
+        &self,
+        api: &'static str,
+        op: Op,
+        image: &Image,
+        name: &str,
+        topic: Option<TopicId>,
+    ) -> Result<bool, ErrorCode> {
+        let access = self.access(api);
+        let Some(topic) = topic else { return access.topic_name(op, name).map(|()| false) };
+        match allows_table(access, op, image, topic) {
+            Err(_) if !self.sees(image, topic) => access.quiet().topic_name(op, name).map(|()| false),
+            allowed => allowed.map(|()| true),
+        }
+    }
+
+    /// For a request with this need, to which `Access` has said `code`.
+    pub fn refusal(&self, need: Need, code: ErrorCode) -> Refusal {
+        if code == ErrorCode::KAFKA_STORAGE_ERROR {
+            return Refusal::Crowded("the audit log has no room for this read");
+        }
         let why = format!("{} is not authorized: this needs {need}", self.who.principal);
         if self.has_logged_in { Refusal::Forbidden(why) } else { Refusal::Stranger(format!("{why}; log in")) }
     }
 }
 
 /// Whether `op` is allowed on the tables of this topic, which may be deleted.
-pub fn allows_table(access: Access<'_>, op: Op, image: &Image, topic: TopicId) -> bool {
+fn allows_table(access: Access<'_>, op: Op, image: &Image, topic: TopicId) -> Result<(), ErrorCode> {
     let kept = || image.lake.get(&topic).map(|table| &table.topic).filter(|name| !name.is_empty());
     match image.topics.get(&topic).map(|t| &t.name).or_else(kept) {
-        Some(name) => access.topic_name(op, name).is_ok(),
+        Some(name) => access.table(op, topic, name),
         // It was deleted before names were kept, so no DENY could protect it: it is for those who make the ACLs.
-        None => access.cluster(Op::Alter).is_ok(),
+        None => access.cluster(Op::Alter),
     }
 }
 
@@ -126,23 +172,22 @@ pub fn topic_or_table(image: &Image, name: &str) -> Option<TopicId> {
     image.topic(name).map(|t| t.id).or_else(of_table)
 }
 
-fn allows(caller: &Caller, route: &'static Doc, topic: &str, query: &str) -> bool {
+fn allows(caller: &Caller, route: &'static Doc, topic: &str, query: &str) -> Result<(), ErrorCode> {
     let access = caller.access(route.path);
     match route.needs {
-        Need::Nothing | Need::Login | Need::Listing => true,
-        Need::Cluster(op) => access.cluster(op).is_ok(),
-        Need::Topic(op) => access.topic_name(op, topic).is_ok(),
+        Need::Nothing | Need::Login | Need::Listing => Ok(()),
+        Need::Cluster(op) => access.cluster(op),
+        Need::Topic(op) => access.topic_name(op, topic),
+        // The route gets on if there is no table for the caller, and must ask `Caller::sees` before it shows one.
         Need::Table(op) => {
             let image = caller.broker.metadata.image();
-            match topic_or_table(&image, topic) {
-                Some(id) => allows_table(access, op, &image, id),
-                None => access.topic_name(op, topic).is_ok(),
-            }
+            caller.finds_table(route.path, op, &image, topic, topic_or_table(&image, topic)).map(drop)
         }
         Need::TopicAndGroup(op) => {
+            access.topic_name(op, topic)?;
             // A query may name several, and it must not matter which of them the route takes.
             let mut groups = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == "group");
-            access.topic_name(op, topic).is_ok() && groups.all(|(_, group)| access.group(op, &group).is_ok())
+            groups.try_for_each(|(_, group)| access.group(op, &group))
         }
     }
 }
@@ -156,8 +201,8 @@ pub async fn check(
     next: Next,
 ) -> Response {
     let topic = names.iter().find(|(key, _)| *key == "topic").map_or("", |(_, name)| name);
-    if !allows(&caller, route, topic, request.uri().query().unwrap_or_default()) {
-        return caller.lacks(route.needs).answer(route.path);
+    if let Err(code) = allows(&caller, route, topic, request.uri().query().unwrap_or_default()) {
+        return caller.refusal(route.needs, code).answer(route.path);
     }
     next.run(request).await
 }

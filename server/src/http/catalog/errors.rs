@@ -99,7 +99,9 @@ impl From<Refusal> for Failure {
         let kind = match refusal {
             Refusal::Stranger(_) => "NotAuthorizedException",
             Refusal::Forbidden(_) => "ForbiddenException",
-            Refusal::Busy => "ServiceUnavailableException",
+            Refusal::Busy | Refusal::Crowded(_) => "ServiceUnavailableException",
+            Refusal::Oversized(status, _) if status.is_server_error() => "InternalServerError",
+            Refusal::Oversized(..) => "BadRequestException",
         };
         Failure::new(refusal.status(), kind, refusal.to_string())
     }

@@ -1,7 +1,7 @@
 //! The reading half of the Iceberg REST catalog, under `/v1`: engines find the topics' tables here and load them.
 //!
 //! Invariants: nothing here changes a table, every write is refused with the reason; whatever is refused below `/v1`
-//! is refused in the spec's error form; no request's body takes more than `BODY_BYTES_MAX`. Knows nothing of the
+//! is refused in the spec's error form; no request's body takes more than `HTTP_BODY_BYTES_MAX`. Knows nothing of the
 //! broker but `Tables`; mounted by the HTTP listener.
 
 mod answers;
@@ -14,9 +14,8 @@ mod snapshots;
 #[cfg(test)]
 mod catalog_test;
 
-use super::connection::BODY_BYTES_MAX;
 use super::rights::Refusal;
-use crate::limits;
+use crate::limits::{self, HTTP_BODY_BYTES_MAX};
 use answers::Parameters;
 pub use answers::{elsewhere, without_key};
 use axum::body::Body;
@@ -25,7 +24,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use errors::Failure;
 use routes::Action;
-pub use routes::{CONFIG, TOKENS, documented};
+pub use routes::{CONFIG, TOKENS, documented, every_route, is_constant};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
@@ -96,7 +95,7 @@ async fn answer<T: Tables>(tables: &T, request: Request) -> Result<Response, Fai
         Action::ListTables => answers::list_tables(tables, &path.namespace, &parameters),
         Action::LoadTable => answers::load_table(tables, &path, &parameters, &head.headers).await,
         Action::TableExists => answers::table_exists(tables, &path),
-        Action::Report if !fits => Err(Failure::too_large(BODY_BYTES_MAX)),
+        Action::Report if !fits => Err(Failure::too_large(HTTP_BODY_BYTES_MAX)),
         // What engines tell of their scans is of no use to the broker, but they want to be rid of it.
         Action::Report => answers::table_exists(tables, &path),
         Action::ListViews => answers::list_views(tables, &path.namespace, &parameters),
@@ -107,5 +106,5 @@ async fn answer<T: Tables>(tables: &T, request: Request) -> Result<Response, Fai
 
 /// Reads what the client sends and forgets it. False if there is too much of it.
 async fn discard(body: Body) -> bool {
-    axum::body::to_bytes(body, BODY_BYTES_MAX).await.is_ok()
+    axum::body::to_bytes(body, HTTP_BODY_BYTES_MAX).await.is_ok()
 }

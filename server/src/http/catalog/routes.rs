@@ -3,7 +3,7 @@
 //! Invariants: `ROUTES` is the one table of them; what the config endpoint advertises is read from it, so that it can
 //! name nothing that is not there. Called by the router for each request.
 
-use super::errors::Failure;
+use super::errors::{Failure, shown};
 use super::paging::hex;
 use crate::http::Need;
 use axum::http::Method;
@@ -74,6 +74,11 @@ pub fn documented() -> impl Iterator<Item = (&'static str, String, &'static str,
     })
 }
 
+/// Method and path of every route, also of those that are refused.
+pub fn every_route() -> impl Iterator<Item = (&'static str, String)> {
+    ROUTES.iter().map(|(method, path, _)| (*method, path.replace("{prefix}/", "")))
+}
+
 /// As the Iceberg REST spec writes them; `{prefix}/` stands for nothing here.
 static ROUTES: [(&str, &str, Action); 26] = [
     ("GET", CONFIG, Config),
@@ -142,11 +147,16 @@ pub fn find(method: &Method, path: &str) -> Result<Found, Failure> {
     };
     let mut decoded = names.into_iter().map(|name| match decode(name) {
         Some(text) => Ok(text),
-        None => Err(Failure::bad_request(format!("{name} is not percent-encoded UTF-8"))),
+        None => Err(Failure::bad_request(format!("{} is not percent-encoded UTF-8", shown(name)))),
     });
     let namespace = decoded.next().transpose()?.unwrap_or_default();
     let name = decoded.next().transpose()?.unwrap_or_default();
     Ok(Found { action, namespace, name })
+}
+
+/// Whether the catalog answers this without a look at any table.
+pub fn is_constant(method: &Method, path: &str) -> bool {
+    path.starts_with("/v1/") && find(method, path).is_ok_and(|found| found.action.needs() == Need::Login)
 }
 
 /// What stands in the path where the pattern has a name in braces; none if the path is another.
