@@ -53,16 +53,17 @@ pub struct Passwords {
 }
 
 /// Checks a password against the credential that the user was given last. All but `Good` comes after the delay of failed logins.
-/// `failed` is called before that delay, so that a client who hangs up is still recorded.
+/// `failed` is called before that delay, so that a client who hangs up is still recorded. `readings` are the one or two texts that
+/// the client may have meant; they count as one try.
 pub async fn check(
     broker: &Broker,
     from: IpAddr,
     name: &str,
-    password: &Secret,
+    readings: &[Secret],
     failed: impl FnOnce(Checked),
 ) -> Checked {
     let security = broker.replicas.authorizer.security();
-    let checked = broker.passwords.judge(&security.users, broker.clock, from, name, password).await;
+    let checked = broker.passwords.judge_any(&security.users, broker.clock, from, name, readings).await;
     if !matches!(checked, Checked::Good { .. }) {
         failed(checked);
         tokio::time::sleep(broker.passwords.delay(from, name, broker.clock.mono_ms())).await;
@@ -112,14 +113,27 @@ impl Passwords {
         name: &str,
         password: &Secret,
     ) -> Checked {
+        self.judge_any(users, clock, from, name, std::slice::from_ref(password)).await
+    }
+
+    async fn judge_any(
+        &self,
+        users: &Users,
+        clock: Clock,
+        from: IpAddr,
+        name: &str,
+        readings: &[Secret],
+    ) -> Checked {
         // Only the newest: an older one of the other mechanism may be of the password that it was meant to replace.
         let known = users
             .get(name)
             .and_then(|u| Some((Checked::Good { stamp: u.stamp }, u.credentials.last()?.clone())));
         let (if_it_fits, credential) =
             known.unwrap_or((Checked::Wrong, scram::decoy(users, Hash::Sha512, name)));
-        let pair = Secret::new([&credential.stored_key.0[..], password.reveal()].concat());
-        if self.remembers(name, &pair, clock.mono_ms()) {
+        let stored_key = credential.stored_key.0.clone();
+        let pair = |password: &Secret| Secret::new([&stored_key[..], password.reveal()].concat());
+        let is_remembered = || readings.iter().any(|one| self.remembers(name, &pair(one), clock.mono_ms()));
+        if is_remembered() {
             return if_it_fits;
         }
         let slots @ [network, _] = self.slots_of(from, name);
@@ -131,23 +145,23 @@ impl Passwords {
             return Checked::Busy;
         };
         // A client opens several connections at once.
-        if self.remembers(name, &pair, clock.mono_ms()) {
+        if is_remembered() {
             return if_it_fits;
         }
-        let (guesses, password) = (self.guesses.clone(), password.clone());
+        let (guesses, readings) = (self.guesses.clone(), readings.to_vec());
         let work = move || {
-            let fits = scram::fits(&credential, password.reveal());
-            if !fits {
+            let fits = readings.into_iter().find(|one| scram::fits(&credential, one.reveal()));
+            if fits.is_none() {
                 count(&guesses, slots, clock.mono_ms());
             }
             (fits, (turn, running))
         };
         match tokio::task::spawn_blocking(work).await {
-            Ok((true, _permits)) => {
-                self.remember(name, &pair, clock.mono_ms());
+            Ok((Some(password), _permits)) => {
+                self.remember(name, &pair(&password), clock.mono_ms());
                 if_it_fits
             }
-            Ok((false, _)) => Checked::Wrong,
+            Ok((None, _)) => Checked::Wrong,
             // The broker stops.
             Err(_) => Checked::Busy,
         }

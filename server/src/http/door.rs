@@ -102,14 +102,14 @@ impl Door {
         Refusal::Stranger(why.into())
     }
 
-    /// The stamp of a password that is right.
-    pub async fn password(&self, arrival: &Arrival, user: &str, password: &Secret) -> Result<u64, Refusal> {
+    /// The stamp of a password that is right in one of these readings.
+    pub async fn password(&self, arrival: &Arrival, user: &str, readings: &[Secret]) -> Result<u64, Refusal> {
         let refusal = |checked| match checked {
             Checked::Busy => Refusal::Busy,
             _ => Refusal::Stranger("the user or the password is wrong".into()),
         };
         let record = |checked| drop(self.failed(arrival, user, &refusal(checked).to_string()));
-        let check = passwords::check(&self.broker, arrival.from.ip(), user, password, record);
+        let check = passwords::check(&self.broker, arrival.from.ip(), user, readings, record);
         match arrival.seat.stalled_by(check).await {
             Checked::Good { stamp } => Ok(stamp),
             other => Err(refusal(other)),
@@ -166,7 +166,7 @@ impl Door {
         let (token, how) = if let Some(text) = bearer(tokens::TOKEN) {
             (self.token(arrival, text)?, "token")
         } else if let Some((user, password)) = basic(&head.headers)? {
-            let stamp = self.password(arrival, &user, &password).await?;
+            let stamp = self.password(arrival, &user, &[password]).await?;
             (Token::new(user, stamp, now_ms), "Basic")
         } else if let Some(read) = ticket.filter(|_| head.method.is_safe()) {
             (self.still_good(arrival, read)?, "ticket")

@@ -3,20 +3,19 @@
 //! Invariants: a token is for the user who has proved himself, never for another; errors have OAuth's form, the only one that
 //! clients read here, and repeat nothing that was sent. Called by `door`.
 
-use super::connection::Arrival;
+use super::connection::{Arrival, FORM_BYTES_MAX};
 use super::door::{self, Door};
-use super::rights::Refusal;
+use super::rights::{CHALLENGE, Refusal};
 use super::tokens::Token;
 use crate::config::Secret;
 use axum::Json;
 use axum::body::Body;
-use axum::http::header::CACHE_CONTROL;
+use axum::http::header::{CACHE_CONTROL, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use lipno_broker::security::audit::Outcome;
 use serde_json::json;
 
-const FORM_BYTES_MAX: usize = 16 * 1024;
 const EXCHANGE: &str = "urn:ietf:params:oauth:grant-type:token-exchange";
 
 /// With OAuth's word for it, and ours.
@@ -48,7 +47,22 @@ pub async fn answer(door: &Door, arrival: &Arrival, headers: &HeaderMap, body: B
         }
         Err(Failure(status, word, why)) => (status, json!({ "error": word, "error_description": why })),
     };
-    (status, [(CACHE_CONTROL, "no-store")], Json(body)).into_response()
+    let challenge = (status == StatusCode::UNAUTHORIZED).then_some([(WWW_AUTHENTICATE, CHALLENGE)]);
+    (status, [(CACHE_CONTROL, "no-store")], challenge, Json(body)).into_response()
+}
+
+/// `text` without the escapes of a form.
+fn decoded(text: &str) -> String {
+    let field = format!("={}", text.replace('&', "%26"));
+    form_urlencoded::parse(field.as_bytes()).map(|(_, value)| value).collect()
+}
+
+/// The user in Basic, and what its password may be. RFC 6749, 2.3.1 has both form-encoded first, but many clients do not do that.
+fn readings(door: &Door, user: String, password: Secret) -> (String, Vec<Secret>) {
+    let is_user = door.broker.replicas.authorizer.security().users.get(&user).is_some();
+    let other =
+        password.reveal_text().map(|text| Secret::new(decoded(text))).filter(|other| *other != password);
+    (if is_user { user } else { decoded(&user) }, [password].into_iter().chain(other).collect())
 }
 
 async fn grant(
@@ -70,6 +84,7 @@ async fn grant(
             return Err(bad("invalid_request", "nobody can act for another user here"));
         }
         Some(EXCHANGE) => true,
+        None | Some("") => return Err(bad("invalid_request", "grant_type is missing")),
         _ => {
             return Err(bad(
                 "unsupported_grant_type",
@@ -78,13 +93,13 @@ async fn grant(
         }
     };
     let credentials = match field("client_id").zip(field("client_secret")) {
-        Some((user, password)) => Some((user, Secret::new(password))),
-        None => door::basic(headers)?,
+        Some((user, password)) => Some((user, vec![Secret::new(password)])),
+        None => door::basic(headers)?.map(|(user, password)| readings(door, user, password)),
     };
     match (credentials, field("subject_token")) {
         // Java's client asks for an exchange with its password, too, once its token is no longer renewed.
-        (Some((user, password)), _) => {
-            let stamp = door.password(arrival, &user, &password).await?;
+        (Some((user, readings)), _) => {
+            let stamp = door.password(arrival, &user, &readings).await?;
             Ok(Token::new(user, stamp, now_ms))
         }
         (None, Some(old)) if is_exchange => {
