@@ -7,7 +7,7 @@ use protocol::ErrorCode;
 use serde_json::{Value, json};
 use std::path::Path;
 
-const TOPIC: &str = "_lipno_audit";
+pub const TOPIC: &str = "_lipno_audit";
 const DENIED: Option<ErrorCode> = Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
 
 /// The whole lines of the newest file.
@@ -41,19 +41,19 @@ pub fn in_topic(b: &Brokers) -> Vec<Value> {
 }
 
 /// The rows that have all fields of `like`.
-fn matching<'a>(rows: &'a [Value], like: &Value) -> Vec<&'a Value> {
+pub fn matching<'a>(rows: &'a [Value], like: &Value) -> Vec<&'a Value> {
     rows.iter()
         .filter(|row| like.as_object().unwrap().iter().all(|(name, value)| row[name] == *value))
         .collect()
 }
 
-fn events(rows: &[Value], like: Value) -> u64 {
+pub fn events(rows: &[Value], like: Value) -> u64 {
     matching(rows, &like).iter().map(|row| row["count"].as_u64().unwrap()).sum()
 }
 
 /// Waits until a single broker's topic has such a row, and gives all.
 #[track_caller]
-fn topic_gets(s: &Secured, like: Value) -> Vec<Value> {
+pub fn topic_gets(s: &Secured, like: Value) -> Vec<Value> {
     let mut admin = s.admin();
     eventually("the row", || {
         let values = admin.read_all(TOPIC).map_err(|e| e.to_string())?;

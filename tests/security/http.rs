@@ -11,19 +11,19 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::process::Command;
 
-const TABLES: &str = "/v1/namespaces/lipno/tables";
+pub const TABLES: &str = "/v1/namespaces/lipno/tables";
 const EXCHANGE: &str = "grant_type=urn:ietf:params:oauth:grant-type:token-exchange";
 const SETS: [&str; 3] = ["http.listeners=https://127.0.0.1:0", "lake.mode=copy", "lake.pause.free.percent=0"];
 
 #[derive(Debug)]
-struct Answer {
-    status: u16,
-    head: String,
-    body: String,
+pub struct Answer {
+    pub status: u16,
+    pub head: String,
+    pub body: String,
 }
 
 impl Answer {
-    fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|e| panic!("{e}: {self:?}"))
     }
 
@@ -33,8 +33,20 @@ impl Answer {
     }
 }
 
+/// One request to a port without TLS.
+pub fn ask_plainly(s: &Secured, request: &str, login: &str) -> Answer {
+    exchange(&mut Client::connect(s.http), request, login, "").unwrap()
+}
+
+/// The value of a series, at a broker whose port has no TLS and needs no login.
+pub fn metric(s: &Secured, series: &str) -> u64 {
+    let page = ask_plainly(s, "GET /metrics", "").body;
+    let value = page.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok());
+    value.unwrap_or_else(|| panic!("no {series} in {page}"))
+}
+
 /// `request` is a method and a path. The connection stays open.
-fn exchange(client: &mut Client, request: &str, login: &str, body: &str) -> io::Result<Answer> {
+pub fn exchange(client: &mut Client, request: &str, login: &str, body: &str) -> io::Result<Answer> {
     let login = if login.is_empty() { String::new() } else { format!("authorization: {login}\r\n") };
     let length = body.len();
     client.write_all(
@@ -70,12 +82,12 @@ fn token(s: &Secured, login: &str, form: &str) -> Answer {
     ask_with(s, &s.ca.tls(None), "POST /v1/oauth/tokens", login, form).unwrap()
 }
 
-fn basic(user: &str, password: &str) -> String {
+pub fn basic(user: &str, password: &str) -> String {
     format!("Basic {}", BASE64.encode(format!("{user}:{password}")))
 }
 
 /// Makes a user; the value of its `Authorization`.
-fn user(s: &Secured, name: &str) -> String {
+pub fn user(s: &Secured, name: &str) -> String {
     s.admin().set_user(name, &password_of(name)).unwrap();
     basic(name, &password_of(name))
 }
@@ -222,9 +234,9 @@ fn tables_have_the_rights_of_their_topic_also_when_it_is_gone() {
         assert_eq!((names.len(), tables(&s, &others)), (2, vec!["_lipno_audit".to_string()]));
         names
             .iter()
-            .for_each(|name| assert_eq!((load(name, &bi), load(name, &others)), (200, 403), "{name}"));
+            .for_each(|name| assert_eq!((load(name, &bi), load(name, &others)), (200, 404), "{name}"));
         let status = |login| ask(&s, &format!("GET /lake/v1/topics/{}", names[0]), login).status;
-        assert_eq!((status(&bi), status(&others)), (200, 403));
+        assert_eq!((status(&bi), status(&others)), (200, 404));
         let is_shown = |login| ask(&s, "GET /lake/v1/topics", login).body.contains("web_orders");
         assert!(is_shown(&bi) && !is_shown(&others));
         names
@@ -282,7 +294,8 @@ fn tokens_outlast_a_restart_but_not_their_password() {
         (expired, 400, "invalid_grant"),
         (format!("{renewal}&actor_token=x"), 400, "invalid_request"),
         ("x".repeat(20_000), 400, "invalid_request"),
-        (String::new(), 400, "unsupported_grant_type"),
+        (String::new(), 400, "invalid_request"),
+        ("grant_type=password".into(), 400, "unsupported_grant_type"),
     ] {
         let refused = token(&s, "", &form);
         assert_eq!((refused.status, &refused.json()["error"]), (status, &json!(word)));
@@ -299,6 +312,38 @@ fn tokens_outlast_a_restart_but_not_their_password() {
     s.admin().delete_user("bi").unwrap();
     s.admin().set_user("bi", "another").unwrap();
     assert_eq!(ask(&s, "GET /v1/config", &last).status, 401);
+}
+
+#[test]
+fn the_token_endpoint_takes_basic_with_and_without_form_encoding() {
+    let s = Secured::start(&SETS);
+    s.admin().set_user("bi@shop", "a+b/c= &").unwrap();
+    let ask = |user, password| token(&s, &basic(user, password), "grant_type=client_credentials");
+    assert_eq!([ask("bi%40shop", "a%2Bb%2Fc%3D+%26").status, ask("bi@shop", "a+b/c= &").status], [200, 200]);
+    let wrong = ask("bi%40shop", "a+b");
+    assert!(wrong.status == 401 && wrong.head.contains("www-authenticate: Basic"), "{wrong:?}");
+    let rows = crate::audit::topic_gets(&s, json!({"result": "failed", "principal": "User:bi@shop"}));
+    assert_eq!(crate::audit::events(&rows, json!({"result": "failed"})), 1, "two readings are one try");
+}
+
+#[test]
+fn a_tables_name_does_not_tell_that_a_hidden_topic_exists() {
+    let s = Secured::start(&SETS);
+    table(&s, "team.plan");
+    let bi = user(&s, "bi");
+    s.admin().create_acls(&[Acl::allow("bi", Op::All, On::Topic("team_")).prefixed()]).unwrap();
+    for path in [TABLES, "/lake/v1/topics"] {
+        for (hidden, unused) in [("team_plan", "team_play"), ("team_plan_dlq", "team_play_dlq")] {
+            let [there, absent] = [hidden, unused].map(|name| ask(&s, &format!("GET {path}/{name}"), &bi));
+            assert_eq!((there.status, there.body.replace(hidden, unused)), (404, absent.body));
+        }
+    }
+    s.admin().create_acls(&[Acl::allow("bi", Op::Describe, On::Topic("team.plan"))]).unwrap();
+    assert_eq!(
+        ask(&s, &format!("GET {TABLES}/team_plan"), &bi).status,
+        403,
+        "who sees it is told what is missing"
+    );
 }
 
 #[test]

@@ -6,12 +6,15 @@
 
 mod acls;
 mod audit;
+mod audit_floods;
 mod brokers;
 mod cli;
 mod cluster;
 mod compose;
 mod cves;
 mod http;
+mod http_shares;
+mod http_walk;
 mod login;
 mod matrix;
 mod middle;
