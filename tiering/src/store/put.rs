@@ -20,6 +20,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// A store that says "conflict" so often means that the name is taken.
 const CONFLICTS_MAX: u32 = 4;
 
+/// How the codes begin that come with status 400 and go by: the body arrived too slowly, or too many requests did.
+const PASSING: [&str; 4] =
+    ["<Code>RequestTimeout", "<Code>RequestThrottled", "<Code>Throttl", "<Code>SlowDown"];
+
 /// What came of one try.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Try {
@@ -47,6 +51,7 @@ impl Try {
                 304 | 412 => Try::Taken(why),
                 409 => Try::Conflict(why),
                 429 | 503 => Try::Busy(why),
+                400 if PASSING.iter().any(|code| why.contains(code)) => Try::Busy(why),
                 // A time-out of the store, or a region that is said to be another one.
                 408 | 500 | 502 | 504.. => Try::Unclear(why),
                 300.. => Try::Refused(why),

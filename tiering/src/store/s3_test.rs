@@ -296,7 +296,12 @@ async fn a_new_lake_in_a_prefix_that_engines_cut_off_is_refused() {
 async fn a_busy_store_is_waited_for_without_looking() {
     let mock = Mock::start();
     let store = open("x", &config(&mock), &[]);
-    for (status, code) in [(503, "SlowDown"), (429, "TooManyRequests"), (409, "ConditionalRequestConflict")] {
+    for (status, code) in [
+        (503, "SlowDown"),
+        (429, "TooManyRequests"),
+        (409, "ConditionalRequestConflict"),
+        (400, "RequestTimeout"),
+    ] {
         mock.says("PUT", status, code, 2);
         let (before, path) = (mock.seen().len(), format!("a{status}"));
         put(&store, &path).await.unwrap();
