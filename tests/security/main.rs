@@ -15,6 +15,7 @@ mod cves;
 mod http;
 mod http_shares;
 mod http_walk;
+mod kafka_configs;
 mod login;
 mod matrix;
 mod middle;

@@ -7,7 +7,8 @@
 use super::broker::{BrokerConfig, Reader, known_keys, lay_over, topic_config_of, topic_defaults};
 use super::definition::{Allowed, Definition};
 use super::source::Values;
-use super::{ConfigError, Kind, NetConfig, TopicDefaults};
+use super::{ConfigError, Kind, NetConfig, TopicDefaults, kafka};
+use crate::limits::logged;
 use arc_swap::{ArcSwap, Guard};
 use replica::pacing::Rates;
 use std::collections::BTreeMap;
@@ -38,6 +39,11 @@ const fn kept(name: &'static str, kind: Kind, least: i64) -> Definition {
 /// What tools for Kafka tune on a running broker, and nothing here acts on. It is kept and shown, as they expect.
 pub static KEPT: &[Definition] = &[
     kept("background.threads", Kind::Int, 1),
+    kept("follower.fetch.last.tiered.offset.enable", Kind::Bool, 0),
+    kept("group.consumer.assignment.interval.ms", Kind::Int, 0),
+    kept("group.coordinator.cached.buffer.max.bytes", Kind::Int, 512 << 10),
+    kept("group.share.assignment.interval.ms", Kind::Int, 0),
+    kept("group.streams.assignment.interval.ms", Kind::Int, 0),
     kept("log.cleaner.io.buffer.load.factor", Kind::Double, 0),
     kept("log.cleaner.io.buffer.size", Kind::Int, 0),
     kept("log.cleaner.io.max.bytes.per.second", Kind::Double, 0),
@@ -45,7 +51,17 @@ pub static KEPT: &[Definition] = &[
     kept("num.io.threads", Kind::Int, 1),
     kept("num.recovery.threads.per.data.dir", Kind::Int, 1),
     kept("num.replica.fetchers", Kind::Int, 1),
+    kept("remote.fetch.max.wait.ms", Kind::Int, 1),
+    kept("remote.list.offsets.request.timeout.ms", Kind::Long, 1),
+    kept("remote.log.index.file.cache.total.size.bytes", Kind::Long, 1),
+    kept("remote.log.manager.copier.thread.pool.size", Kind::Int, 1),
+    kept("remote.log.manager.copy.max.bytes.per.second", Kind::Long, 1),
+    kept("remote.log.manager.expiration.thread.pool.size", Kind::Int, 1),
+    kept("remote.log.manager.fetch.max.bytes.per.second", Kind::Long, 1),
+    kept("remote.log.manager.follower.thread.pool.size", Kind::Int, 1),
+    kept("remote.log.reader.threads", Kind::Int, 1),
     kept("replica.alter.log.dirs.io.max.bytes.per.second", Kind::Long, 0),
+    kept("share.coordinator.cached.buffer.max.bytes", Kind::Int, 512 << 10),
 ];
 
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
@@ -79,6 +95,17 @@ pub type Layer = BTreeMap<String, String>;
 
 pub fn is_dynamic(key: &str) -> bool {
     OWN.contains(&key) || topic_config_of(key).is_some() || kept_definition(key).is_some()
+}
+
+/// Refuses a key that cannot be set while the broker runs, with the reason.
+pub fn check_name(key: &str) -> Result<(), String> {
+    if is_dynamic(key) {
+        return Ok(());
+    }
+    Err(match kafka::why_not_dynamic(key) {
+        Some(why) => format!("{} {why}", logged(key)),
+        None => ConfigError::unknown(key, names().chain(kafka::names())).to_string(),
+    })
 }
 
 /// Every key that can be changed, under all its names.

@@ -1,7 +1,8 @@
 //! Configs of Apache Kafka's that Lipno does not have: what becomes of each.
 //!
 //! Invariants: a config that says what Lipno does anyway is taken; one that would change what clients see is refused, all
-//! such in one message; pure tuning is named in one warning. Called by `broker` before values are parsed.
+//! such in one message; pure tuning is named in one warning. Called by `broker` before values are parsed, and by
+//! `dynamic` for a running broker.
 
 use super::ConfigError;
 use super::broker::{definition, known_keys};
@@ -58,6 +59,7 @@ static FATES: &[(&str, Fate)] = &[
     ("eligible.leader.replicas.enable", Tuning),
     ("fetch.purgatory.", Tuning),
     ("follower.fetch.last.tiered.offset.enable", Tuning),
+    ("follower.replication.throttled.rate", Tuning),
     ("group.consumer.assignment.", Tuning),
     ("group.consumer.max.assignment.", Tuning),
     ("group.consumer.min.assignment.", Tuning),
@@ -74,6 +76,7 @@ static FATES: &[(&str, Fate)] = &[
     ("internal.", Tuning),
     ("kafka.metrics.", Tuning),
     ("leader.imbalance.", Tuning),
+    ("leader.replication.throttled.rate", Tuning),
     ("listener.name.", Security),
     ("listener.security.protocol.map", Cluster),
     ("log.cleaner.enable", Only("true", "topics with cleanup.policy=compact are always compacted")),
@@ -142,8 +145,55 @@ fn instead_of(key: &str) -> Option<&'static str> {
     if key == "log.message.timestamp.difference.max.ms" {
         return Some("log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms");
     }
+    if key.ends_with(".replication.throttled.rate") {
+        return Some("it while the broker runs, with kafka-configs");
+    }
     let rest = key.strip_prefix("listener.name.")?;
     ["max.connections", "max.connection.creation.rate"].into_iter().find(|limit| rest.ends_with(*limit))
+}
+
+/// The names of all broker configs of Kafka's.
+pub fn names() -> impl Iterator<Item = &'static str> {
+    include_str!("kafka_names.txt").lines().filter(|line| !line.starts_with('#'))
+}
+
+/// The config of Kafka's or Lipno's that a key is, or that it sets for one listener or mechanism.
+fn name_in(key: &str) -> Option<&'static str> {
+    let is_prefixed = key.starts_with("listener.name.");
+    let fits = |name: &&str| {
+        key.strip_suffix(name).is_some_and(|rest| rest.is_empty() || (is_prefixed && rest.ends_with('.')))
+    };
+    names().chain(known_keys()).filter(fits).max_by_key(|name| name.len())
+}
+
+/// Why a config cannot be set while the broker runs, as words to follow its key; `None` if neither Kafka nor Lipno has it.
+pub fn why_not_dynamic(key: &str) -> Option<String> {
+    const AT_START: &str = "is read at the start only: set it in the broker's file and start it again";
+    let name = name_in(key)?;
+    let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
+    let is_own = known_keys().any(|own| own == name) || RENAMED.iter().any(|(old, _)| *old == name);
+    let is_class = name.ends_with(".class") || name.ends_with(".class.name") || name.ends_with(".reporters");
+    Some(match (instead_of(key), fate(name)) {
+        (Some(other), _) => format!("is not enforced: set {other}"),
+        _ if begins(&["ssl.keystore.location", "ssl.truststore.location", "ssl.crl.location"]) => {
+            "need not be set to reload its files, because the broker reads them again every 10 s and at SIGHUP. Another path \
+             is read at the start only"
+                .into()
+        }
+        _ if name == "sasl.jaas.config" => {
+            "is read at the start only: change users with `lipno user`, or with kafka-configs --entity-type users".into()
+        }
+        _ if is_own || name == "config.providers" => AT_START.into(),
+        _ if is_class => format!("has no effect, because {NO_RULES}"),
+        _ if begins(&["sasl.kerberos.", "sasl.oauthbearer.", "sasl.login.", "delegation.token."]) => {
+            "has no effect, because Lipno has no Kerberos, OAUTHBEARER or delegation tokens".into()
+        }
+        _ if begins(&["sasl.mechanism."]) => "has no effect, because brokers prove the cluster's secret to each other".into(),
+        (_, Some(Only(_, why) | With(_, why) | Refused(why))) => format!("cannot be set: {why}"),
+        (_, Some(Security)) => "has no effect, because it tunes Java's TLS, and Lipno has no JVM".into(),
+        (_, Some(Tuning)) => "has no counterpart in Lipno, and Kafka does not change it on a running broker either".into(),
+        (_, Some(Cluster) | None) => AT_START.into(),
+    })
 }
 
 /// Tuning is known by prefix only, so any text in it may be a private key or a plugin's token.
@@ -271,8 +321,7 @@ mod tests {
     #[test]
     fn every_config_of_kafka_has_a_fate() {
         let known: BTreeSet<&str> = known_keys().collect();
-        let names: Vec<&str> =
-            include_str!("kafka_names.txt").lines().filter(|l| !l.starts_with('#')).collect();
+        let names: Vec<&str> = names().collect();
         assert!(names.len() > 350, "{}", names.len());
         let is_renamed = |n: &str| RENAMED.iter().any(|(old, _)| *old == n);
         let lost: Vec<&&str> =

@@ -7,9 +7,9 @@
 use super::k44_incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT, changed_list};
 use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
-use crate::config::broker::{known_keys, topic_config_of};
-use crate::config::dynamic::{Layer, is_dynamic, names};
-use crate::config::{ConfigError, Kind, topic};
+use crate::config::broker::topic_config_of;
+use crate::config::dynamic::{Layer, check_name};
+use crate::config::{Kind, topic};
 use crate::limits;
 use protocol::ErrorCode;
 use protocol::message::k44_incremental_alter_configs::request::{AlterConfigsResource, AlterableConfig};
@@ -17,17 +17,6 @@ use raft::{Command, Resource};
 
 fn refused(why: impl ToString) -> Failed {
     (ErrorCode::INVALID_REQUEST, why.to_string())
-}
-
-fn check_name(name: &str) -> Result<(), Failed> {
-    if is_dynamic(name) {
-        return Ok(());
-    }
-    if known_keys().any(|known| known == name) {
-        let why = "is read at the start only: set it in the broker's file and start it again";
-        return Err(refused(format!("{name} {why}")));
-    }
-    Err(refused(ConfigError::unknown(name, names())))
 }
 
 /// The value that a change leaves; `None` if it changes nothing.
@@ -63,7 +52,7 @@ pub async fn alter(broker: &Broker, r: &AlterConfigsResource, validate_only: boo
             DELETE if !after.contains_key(c.name.as_str()) => continue,
             DELETE => None,
             SET | APPEND | SUBTRACT => {
-                check_name(&c.name)?;
+                check_name(&c.name).map_err(refused)?;
                 let Some(value) = value(broker, &after, c)? else { continue };
                 Some(value)
             }
