@@ -6,6 +6,7 @@ use crate::cli_cluster::ClusterArgs;
 use crate::cli_health::HealthArgs;
 use crate::cli_lake::LakeArgs;
 use crate::config::broker::known_keys;
+use crate::config::java_options::JavaOptions;
 use crate::config::source::{self, Values};
 use crate::config::{BrokerConfig, ConfigError, image, is_secret, layers, providers};
 use crate::identity::has_data;
@@ -139,11 +140,12 @@ impl Args {
             })
             .collect();
         own.push(flags);
-        let mut variables = source::from_kafkas_environment(vars.iter());
+        let mut variables = source::from_kafkas_environment(&vars);
         let all = file.iter_mut().map(source::FromFile::values_mut).chain([&mut variables]).chain(&mut own);
         providers::fill(&mut all.collect::<Vec<_>>(), &vars)?;
         let merged = layers::merge(layers::Sources { defaults, file, variables, own }, has_data);
         let mut config = BrokerConfig::read(merged.values, &merged.of_kafka)?;
+        config.security.first_users.java_options = JavaOptions::of(&vars);
         config.remarks.extend(merged.remarks);
         config.remarks.extend(seen);
         Ok(config)

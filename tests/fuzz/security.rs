@@ -3,7 +3,7 @@
 use crate::allocator::capped;
 use crate::mutate::mutate;
 use crate::{Input, Target};
-use lipno_broker::security::login::jaas_users;
+use lipno_broker::config::first_users::FirstUsers;
 use lipno_broker::security::names::{Mapping, printed};
 use lipno_sim::rng::Rng;
 use lipno_tests::secure::{SCRAM_256, Scram};
@@ -79,13 +79,27 @@ fn run_token(input: &Input) -> Result<(), String> {
 }
 
 fn make_jaas(rng: &mut Rng) -> Input {
-    let text = "KafkaServer { // a\n a.PlainLoginModule required /* b */ user_a=\"hunter2\\101\" \\\n 'user_b'=hunter2; };";
-    damaged_text(rng, "file", text, "\"'\\/*;={} \n7ž")
+    let text = "KafkaServer { // a\n org.apache.kafka.common.security.plain.PlainLoginModule required /* b */ \
+        user_a=\"hunter2\\101\" \\\n 'user_b'=hunter2 user_c=\"${hunter2}${{x}}${/}\"; };";
+    damaged_text(rng, "file", text, "\"'\\/*;={}$ \n7ž")
 }
 
 fn run_jaas(input: &Input) -> Result<(), String> {
-    let read = capped(2 << 20, || jaas_users(&String::from_utf8_lossy(&input.bytes)))?;
-    read.err().filter(|why| why.contains("hunter2")).map_or(Ok(()), Err)
+    let first = FirstUsers {
+        jaas_file: Some("file".into()),
+        file_listeners: vec!["A".into()],
+        ..FirstUsers::default()
+    };
+    let chosen = capped(2 << 20, || first.choose(Some(&String::from_utf8_lossy(&input.bytes)), Vec::new()))?;
+    // Messages name users and sections, and a damaged text may have made the password a part of such a name.
+    let is_named = |fault: &&String| fault.contains("password of '") || fault.contains("twice");
+    chosen
+        .faults
+        .iter()
+        .filter(|fault| !is_named(fault))
+        .find(|fault| fault.contains("hunter2"))
+        .cloned()
+        .map_or(Ok(()), Err)
 }
 
 fn make_subject(rng: &mut Rng) -> Input {

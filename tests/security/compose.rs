@@ -4,10 +4,10 @@ use crate::cli::lipno;
 use lipno_tests::client::Client;
 use lipno_tests::secure::{PLAIN, SCRAM_512, Secured};
 
-const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+pub const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
 /// A broker with one listener, and with variables in place of the usual flags.
-fn composed(protocol: &str, variables: &[(&'static str, &str)]) -> Secured {
+pub fn composed(protocol: &str, variables: &[(&'static str, &str)]) -> Secured {
     let mut s = Secured::planned(&[]);
     s.spec.sets.retain(|set| ["http.", "peer.", "lake."].iter().any(|key| set.starts_with(key)));
     let map = format!("CONTROLLER:{protocol},FOR_HOST:{protocol}");
@@ -24,7 +24,7 @@ fn composed(protocol: &str, variables: &[(&'static str, &str)]) -> Secured {
     s
 }
 
-fn logs_in(s: &Secured, name: &str, password: &str) -> bool {
+pub fn logs_in(s: &Secured, name: &str, password: &str) -> bool {
     Client::connect(s.addresses[0]).login(PLAIN, name, password).is_ok()
 }
 

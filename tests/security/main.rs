@@ -12,6 +12,7 @@ mod cli;
 mod cluster;
 mod compose;
 mod cves;
+mod first_users;
 mod http;
 mod http_shares;
 mod http_walk;

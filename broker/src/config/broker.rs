@@ -4,6 +4,7 @@
 //! in `described`.
 
 use super::audit::AuditConfig;
+use super::bitnami::Bitnami;
 use super::definition::Allowed;
 pub use super::definition::Definition;
 pub use super::definitions::BROKER_DEFINITIONS;
@@ -339,6 +340,7 @@ impl BrokerConfig {
 
     /// `of_kafka` are keys of Kafka's own files and variables, see `kafka::take`.
     pub fn read(mut values: Values, of_kafka: &BTreeSet<String>) -> Result<BrokerConfig, ConfigError> {
+        let bitnami = &Bitnami::take(&mut values, of_kafka);
         let kafka::Taken { cluster, security, mut shown, mut refused, mut remarks } =
             kafka::take(&mut values, of_kafka);
         let r = Reader(&values);
@@ -353,8 +355,8 @@ impl BrokerConfig {
         let mut prefixed = Prefixed::new(&values, security);
         // A map that cannot be read was refused with the listeners.
         let names = listeners::Names::read(&cluster).unwrap_or_default();
-        let security = Reading { r: &r, values: &mut prefixed, refused: &mut refused, remarks: &mut remarks }
-            .read(&names, &bound, member.as_ref().ok().map(|m| &m.peer_listener));
+        let mut reading = Reading::new(&r, &mut prefixed, of_kafka, bitnami, &mut refused, &mut remarks);
+        let security = reading.read(&names, &bound, member.as_ref().ok().map(|m| &m.peer_listener));
         if security.has_tls() || security.is_secured() {
             refused.extend(prefixed.mistakes(of_kafka));
         }

@@ -6,8 +6,10 @@
 //! `definition` is one config of a table. `source` and `properties` read values, `image` has those of a container's image, `layers` lays
 //! them over one another, `kafka` takes out what only Kafka has. `broker` has the process's configs, `listeners` and `net` those of
 //! connections, `cluster` those of a member, `topic` a topic's, `security` those of TLS, logins and rights.
+//! `first_users` decides whom a start creates, with the variables that `bitnami` and `java_options` read.
 
 pub mod audit;
+mod bitnami;
 pub mod broker;
 pub mod cluster;
 pub mod definition;
@@ -15,8 +17,12 @@ pub mod definition;
 mod definition_test;
 pub mod definitions;
 pub mod dynamic;
+pub mod first_users;
+#[cfg(test)]
+mod first_users_test;
 pub mod group;
 pub mod image;
+pub mod java_options;
 mod kafka;
 pub mod lake;
 pub mod layers;

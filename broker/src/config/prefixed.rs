@@ -49,10 +49,15 @@ impl Prefixed {
         self.values.get(key).map(|value| value.trim().to_string())
     }
 
+    /// The key behind this listener's prefix as it is spelled, if it is set.
+    pub fn key(&self, listener: &str, key: &str) -> Option<String> {
+        let exact = format!("{PREFIX}{listener}.{key}").to_lowercase();
+        self.values.keys().filter(|k| is_same(k, &exact)).max_by_key(|k| **k == exact).cloned()
+    }
+
     /// The value behind this listener's prefix.
     pub fn own(&mut self, listener: &str, key: &str) -> Option<String> {
-        let exact = format!("{PREFIX}{listener}.{key}").to_lowercase();
-        let spelled = self.values.keys().filter(|k| is_same(k, &exact)).max_by_key(|k| **k == exact)?.clone();
+        let spelled = self.key(listener, key)?;
         self.general(&spelled)
     }
 
@@ -76,9 +81,7 @@ impl Prefixed {
     pub fn mistakes(&self, of_kafka: &BTreeSet<String>) -> Vec<ConfigError> {
         let is_known = |key: &str| {
             let mut ends = std::iter::successors(Some(key), |k| Some(k.split_once('.')?.1));
-            ends.any(|end| {
-                definition(end).is_some() || include_str!("kafka_names.txt").lines().any(|l| l == end)
-            })
+            ends.any(|end| definition(end).is_some() || super::kafka::names().any(|name| name == end))
         };
         let mistake = |(key, value): (&String, &String)| {
             if CLASSES.iter().any(|c| key.ends_with(c)) && !value.trim().starts_with("org.apache.kafka.") {

@@ -40,29 +40,28 @@ fn logical_lines(text: &str) -> Vec<String> {
     lines
 }
 
-fn unescape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
+/// Java's `\u` names a unit of UTF-16, so an emoji takes two. One that is malformed or alone becomes U+FFFD.
+pub(super) fn unescape(text: &str) -> String {
+    let mut units = Vec::with_capacity(text.len());
     let mut chars = text.chars();
     while let Some(c) = chars.next() {
-        if c != '\\' {
-            out.push(c);
-            continue;
-        }
-        match chars.next() {
-            Some('t') => out.push('\t'),
-            Some('n') => out.push('\n'),
-            Some('r') => out.push('\r'),
-            Some('f') => out.push('\x0c'),
-            Some('u') => {
+        let c = match (c == '\\').then(|| chars.next()) {
+            None => c,
+            Some(None) => break,
+            Some(Some('t')) => '\t',
+            Some(Some('n')) => '\n',
+            Some(Some('r')) => '\r',
+            Some(Some('f')) => '\x0c',
+            Some(Some('u')) => {
                 let digits: String = chars.by_ref().take(4).collect();
-                let code = u32::from_str_radix(&digits, 16).ok().and_then(char::from_u32);
-                out.push(code.unwrap_or(char::REPLACEMENT_CHARACTER));
+                units.push(u16::from_str_radix(&digits, 16).unwrap_or(char::REPLACEMENT_CHARACTER as u16));
+                continue;
             }
-            Some(other) => out.push(other),
-            None => {}
-        }
+            Some(Some(other)) => other,
+        };
+        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
     }
-    out
+    String::from_utf16_lossy(&units)
 }
 
 /// Key and value, still with their escapes. A key alone has an empty value.
@@ -116,6 +115,14 @@ mod tests {
             ("empty", ""),
         ];
         assert_eq!(parse(text), pairs.map(|(k, v)| (k.to_string(), v.to_string())).into());
+    }
+
+    #[test]
+    fn an_escaped_surrogate_pair_is_one_character() {
+        assert_eq!(
+            parse("k=\\uD83D\\ude00 \u{1f600} \\ud83d \\uzzzz")["k"],
+            "\u{1f600} \u{1f600} \u{fffd} \u{fffd}"
+        );
     }
 
     #[test]

@@ -3,15 +3,18 @@
 //! Invariants: a listener gets what its protocol names, or the start is refused; files with keys and users are read by the start,
 //! not here, because commands read these configs, too. Read by `broker`.
 
+use super::bitnami::Bitnami;
 use super::broker::{Reader, absolute};
 use super::definition::words;
+use super::first_users::{FirstUsers, Inline, Place};
 use super::listeners::{self, Names, Protocol, is_loopback};
 use super::prefixed::Prefixed;
 use super::source::Values;
 use super::{BrokerConfig, ConfigError, ListenerAddress, Secret, providers};
-use crate::security::login::{Mechanism, SaslConfig, jaas_users};
+use crate::security::login::{Mechanism, SaslConfig};
 use crate::security::tls::{self, ClientAuth, TlsConfig};
 use raft::{AclSettings, AclWish};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The name of the HTTP port, where a listener's name is needed.
@@ -53,15 +56,6 @@ impl ListenerSecurity {
 
 fn client_auth(tls: Option<&TlsConfig>) -> ClientAuth {
     tls.map_or(ClientAuth::None, |tls| tls.client_auth)
-}
-
-/// The users that a start creates once.
-#[derive(Clone, Debug, Default)]
-pub struct FirstUsers {
-    /// Names and passwords of `sasl.jaas.config`.
-    pub inline: Vec<(String, Secret)>,
-    pub jaas_file: Option<PathBuf>,
-    pub bootstrap_file: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -109,13 +103,27 @@ impl SecurityConfig {
 
 /// Reads the configs, and collects what is to be said of them.
 pub(super) struct Reading<'a> {
-    pub r: &'a Reader<'a>,
-    pub values: &'a mut Prefixed,
-    pub refused: &'a mut Vec<ConfigError>,
-    pub remarks: &'a mut Vec<String>,
+    r: &'a Reader<'a>,
+    values: &'a mut Prefixed,
+    /// The keys that come from Kafka's own files and variables.
+    of_kafka: &'a BTreeSet<String>,
+    bitnami: &'a Bitnami,
+    refused: &'a mut Vec<ConfigError>,
+    remarks: &'a mut Vec<String>,
 }
 
-impl Reading<'_> {
+impl<'a> Reading<'a> {
+    pub fn new(
+        r: &'a Reader<'a>,
+        values: &'a mut Prefixed,
+        of_kafka: &'a BTreeSet<String>,
+        bitnami: &'a Bitnami,
+        refused: &'a mut Vec<ConfigError>,
+        remarks: &'a mut Vec<String>,
+    ) -> Reading<'a> {
+        Reading { r, values, of_kafka, bitnami, refused, remarks }
+    }
+
     /// The result must not be used if anything was refused.
     pub fn read(
         &mut self,
@@ -146,7 +154,10 @@ impl Reading<'_> {
         let Protocol { has_tls, has_sasl } = protocol;
         let sasl =
             has_sasl.then(|| self.sasl(name, has_tls || is_local, &mut config.first_users)).transpose();
-        let tls = has_tls.then(|| self.tls(name, None, has_sasl)).transpose()?;
+        let mut tls = has_tls.then(|| self.tls(name, None, has_sasl)).transpose()?;
+        if let Some(tls) = &mut tls {
+            config.first_users.faults.extend(self.follow_bitnami(name, has_sasl, tls).err());
+        }
         config.listeners.push(ListenerSecurity { name: name.into(), tls, sasl: sasl? });
         Ok(())
     }
@@ -182,6 +193,27 @@ impl Reading<'_> {
         TlsConfig::read(name, &|key| found.get(key).cloned())
     }
 
+    /// Asks clients for certificates where Bitnami's image would.
+    fn follow_bitnami(&mut self, name: &str, has_sasl: bool, tls: &mut TlsConfig) -> Result<(), String> {
+        const KEY: &str = "ssl.client.auth";
+        if self.values.own(name, KEY).is_some() {
+            return Ok(());
+        }
+        let has_general = !has_sasl && self.values.general(KEY).is_none();
+        let Some((auth, setting)) = self.bitnami.client_auth(name, has_general)? else { return Ok(()) };
+        if auth != ClientAuth::None && !tls.has_truststore() {
+            return Err(format!(
+                "{setting} asks the clients of the listener {name} for certificates, but there is no ssl.truststore.location to \
+                 check them by: set that, or the variable to none"
+            ));
+        }
+        if auth != ClientAuth::None && !self.bitnami.says_client_auth() {
+            self.remarks.push(format!("{setting} asks the clients of the listener {name} for certificates"));
+        }
+        tls.client_auth = auth;
+        Ok(())
+    }
+
     /// `is_private`: nobody on the network can read what this listener's clients send.
     fn mechanisms(&mut self, name: &str, is_private: bool) -> Result<Vec<Mechanism>, ConfigError> {
         const KEY: &str = "sasl.enabled.mechanisms";
@@ -209,26 +241,61 @@ impl Reading<'_> {
         is_private: bool,
         users: &mut FirstUsers,
     ) -> Result<SaslConfig, ConfigError> {
-        const JAAS: &str = "sasl.jaas.config";
         const REAUTH: &str = "connections.max.reauth.ms";
         const FRAME: &str = "sasl.server.max.receive.size";
-        let mechanisms = self.mechanisms(name, is_private)?;
+        let mechanisms = self.mechanisms(name, is_private || self.bitnami.has_users())?;
         let mut reauth_ms = Vec::new();
         for mechanism in &mechanisms {
-            let mut of = |key: &str| {
-                self.values.own(name, &format!("{}.{key}", mechanism.name())).or(self.values.get(name, key))
-            };
-            reauth_ms.push((*mechanism, number(REAUTH, of(REAUTH))?));
-            match of(JAAS).filter(|text| !text.is_empty()) {
-                Some(text) => {
-                    let wrong = |why| ConfigError::File(format!("{JAAS} of the listener {name}: {why}"));
-                    users.inline.extend(jaas_users(&text).map_err(wrong)?);
-                }
-                None => users.jaas_file = self.path("sasl.jaas.file")?,
-            }
+            let own = self.values.own(name, &format!("{}.{REAUTH}", mechanism.name()));
+            reauth_ms.push((*mechanism, number(REAUTH, own.or(self.values.get(name, REAUTH)))?));
         }
+        self.users(name, &mechanisms, users)?;
         let frame_max = number::<usize>(FRAME, self.values.get(name, FRAME))?.min(LOGIN_FRAME_BYTES_MAX);
         Ok(SaslConfig { mechanisms, reauth_ms, frame_max })
+    }
+
+    /// Notes where the users of one listener stand.
+    fn users(
+        &mut self,
+        name: &str,
+        mechanisms: &[Mechanism],
+        users: &mut FirstUsers,
+    ) -> Result<(), ConfigError> {
+        const JAAS: &str = "sasl.jaas.config";
+        let (mut is_from_file, mut has_plain_entry) = (false, false);
+        for mechanism in mechanisms {
+            let exact = self.values.key(name, &format!("{}.{JAAS}", mechanism.name()));
+            let key = exact.clone().or_else(|| self.values.key(name, JAAS)).unwrap_or_else(|| JAAS.into());
+            let place = match (self.of_kafka.contains(&key), exact, mechanism) {
+                (false, ..) => Place::Own,
+                (true, None, _) => Place::Unprefixed,
+                (true, Some(_), Mechanism::Plain) => Place::Plain,
+                (true, Some(_), _) => Place::OtherMechanism,
+            };
+            let text = self.values.general(&key).filter(|text| !text.is_empty());
+            let has_entry = text.is_some() && place != Place::Unprefixed;
+            is_from_file |= !has_entry;
+            has_plain_entry |= has_entry && *mechanism == Mechanism::Plain;
+            if let Some(text) = text.filter(|_| users.inline.iter().all(|other| other.key != key)) {
+                users.inline.push(Inline { key, place, text: Secret::new(text) });
+            }
+        }
+        let file = if is_from_file { self.path("sasl.jaas.file")? } else { None };
+        // Lipno's default leaves PLAIN out where it could be overheard, and the same users then log in by SCRAM.
+        let is_default = self.values.get(name, "sasl.enabled.mechanisms").is_none_or(|text| text.is_empty());
+        let lacks_plain_users = (is_default || mechanisms.contains(&Mechanism::Plain)) && !has_plain_entry;
+        if mechanisms.iter().any(|m| *m != Mechanism::Plain) || (lacks_plain_users && file.is_none()) {
+            match self.bitnami.users(name) {
+                Ok(named) => users.of_image.extend(named),
+                Err(fault) if users.faults.contains(&fault) => {}
+                Err(fault) => users.faults.push(fault),
+            }
+        }
+        if file.is_some() {
+            users.jaas_file = file;
+            users.file_listeners.extend(lacks_plain_users.then(|| name.to_string()));
+        }
+        Ok(())
     }
 
     fn path(&self, key: &str) -> Result<Option<PathBuf>, ConfigError> {

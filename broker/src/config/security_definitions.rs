@@ -24,7 +24,7 @@ pub(super) static SECURITY: &[Definition] = &[
     text(
         "bootstrap.user.file",
         "",
-        "File with lines of name=password. A start creates each of these users once.",
+        "File with lines of name=password. A start creates each of these users once. It counts more than JAAS configs.",
     ),
     int(
         "connection.failed.authentication.delay.ms",
@@ -65,11 +65,14 @@ pub(super) static SECURITY: &[Definition] = &[
         "",
         "Any of PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512. Empty: all three, but PLAIN only with TLS or on loopback.",
     ),
-    password("sasl.jaas.config", "Kafka's JAAS entry. A start creates each user that it names once."),
+    password(
+        "sasl.jaas.config",
+        "Kafka's JAAS entry. A start creates each user_NAME of its PlainLoginModule once.",
+    ),
     text(
         "sasl.jaas.file",
         "",
-        "JAAS file with users, as for sasl.jaas.config. Empty: java.security.auth.login.config in KAFKA_OPTS.",
+        "JAAS file, whose users count as in Kafka. Empty: java.security.auth.login.config in KAFKA_OPTS.",
     ),
     int(
         "sasl.server.max.receive.size",

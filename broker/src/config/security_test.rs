@@ -140,5 +140,5 @@ fn no_text_of_the_configs_has_a_password() {
     ])
     .unwrap();
     assert!(!format!("{c:?}").contains("hunter2"));
-    assert_eq!(c.security.first_users.inline[0].1.reveal(), b"hunter2");
+    assert_eq!(c.security.first_users.choose(None, Vec::new()).users["a"].reveal(), b"hunter2");
 }

@@ -2,7 +2,8 @@
 //!
 //! Invariant: keys are kept as Kafka writes them (`log.retention.ms`); nested TOML tables are joined with dots.
 
-use super::{ConfigError, properties};
+use super::java_options::JavaOptions;
+use super::{ConfigError, bitnami, properties};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;
@@ -187,25 +188,18 @@ fn key_of(name: &str) -> String {
     name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_")
 }
 
-/// The JAAS file that options of a JVM name.
-fn jaas_file(options: &str) -> Option<&str> {
-    let (_, rest) = options.rsplit_once("-Djava.security.auth.login.config=")?;
-    Some(rest.split_whitespace().next()?.trim_matches(['=', '"', '\'']).trim_start_matches("file:"))
-}
-
 /// `KAFKA_LOG_RETENTION_MS` -> `log.retention.ms`, as Kafka's container images read it: `_` is a dot, `__` is `_`, `___` is
 /// `-`. The prefix `KAFKA_CFG_` of Bitnami's images means the same. `CLUSTER_ID` names a new cluster. Empty ones are not set:
 /// compose files have such for variables of the shell that are not there.
-pub fn from_kafkas_environment<'a>(vars: impl Iterator<Item = &'a (OsString, OsString)>) -> Values {
-    let mut out = Values::new();
+pub fn from_kafkas_environment(vars: &[(OsString, OsString)]) -> Values {
+    let mut out = Values::from_iter(
+        JavaOptions::of(vars).jaas_file().map(|file| ("sasl.jaas.file".into(), file.into())),
+    );
     for (name, value) in vars {
         // Variables that are no text cannot be meant, because no config holds such a value.
         let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else { continue };
         if value.trim().is_empty() && !name.ends_with("_SSL_ENDPOINT_IDENTIFICATION_ALGORITHM") {
             continue;
-        }
-        if let Some(file) = jaas_file(value).filter(|_| name == "KAFKA_OPTS") {
-            out.insert("sasl.jaas.file".into(), file.into());
         }
         if matches!(name, "CLUSTER_ID" | "KAFKA_KRAFT_CLUSTER_ID") {
             out.insert("cluster.id".into(), value.trim().into());
@@ -215,9 +209,14 @@ pub fn from_kafkas_environment<'a>(vars: impl Iterator<Item = &'a (OsString, OsS
         if is_jvms(rest) || is_service_link(rest) || is_services_port(rest, value) {
             continue;
         }
-        let rest = rest.strip_prefix("CFG_").unwrap_or(rest);
-        let key = key_of(rest);
-        if !key.is_empty() {
+        if rest.starts_with("CFG_") {
+            out.insert(bitnami::MARK.into(), "true".into());
+        }
+        let key = key_of(rest.strip_prefix("CFG_").unwrap_or(rest));
+        if key.ends_with("sasl.jaas.config") {
+            // The images write it into a properties file as it is, so Kafka's passwords lack one level of backslashes.
+            out.insert(key, properties::unescape(value));
+        } else if !key.is_empty() {
             out.insert(key, value.into());
         }
     }
@@ -367,9 +366,10 @@ mod tests {
         let expected = [
             ("log.retention.ms", "5"),
             ("node.id", "2"),
+            (bitnami::MARK, "true"),
             ("a_b-c", "x"),
             ("cluster.id", "4L6g3nShT-eMCtK--X86sw"),
         ];
-        assert_eq!(from_kafkas_environment(all.iter()), values(&expected));
+        assert_eq!(from_kafkas_environment(&all), values(&expected));
     }
 }

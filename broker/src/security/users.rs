@@ -3,8 +3,10 @@
 //! Invariant: a password leaves this file only as SCRAM's keys, never in a command or a message.
 
 use crate::broker::Broker;
+use crate::config::first_users::{Chosen, Doubtful};
 use crate::config::secret::Secret;
 use crate::handler::topic_admin::catch_up;
+use crate::limits::logged;
 use protocol::ErrorCode;
 use raft::SecurityChange;
 use raft::machine::users::{AlterUsers, Credential, Hash, Key, UserChange, Users};
@@ -93,40 +95,71 @@ pub async fn remove(broker: &Broker, name: &str) -> Result<bool, String> {
 }
 
 /// Makes the users that configs name, each name once in the life of the cluster. Returns the names that were new to this broker.
-pub async fn import(broker: &Broker, named: &[(String, Secret)]) -> Result<Vec<String>, String> {
-    if named.is_empty() {
+pub async fn import(broker: &Broker, chosen: &Chosen) -> Result<Vec<String>, String> {
+    if chosen.users.is_empty() && chosen.doubtful.is_empty() {
         return Ok(Vec::new());
     }
-    let (security, named) = (broker.replicas.authorizer.security(), named.to_vec());
-    let planned = tokio::task::spawn_blocking(move || plan_import(&security.users, &named)).await;
-    let (changes, new) = planned.map_err(|e| e.to_string())??;
-    alter(broker, changes).await.map(|()| new).map_err(|(_, why)| why)
+    let (security, chosen) = (broker.replicas.authorizer.security(), chosen.clone());
+    let planned = tokio::task::spawn_blocking(move || plan_import(&security.users, &chosen)).await;
+    let Plan { changes, new, warnings } = planned.map_err(|e| e.to_string())??;
+    alter(broker, changes).await.map_err(|(_, why)| why)?;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    Ok(new)
 }
 
-/// The changes and the new names. Warns of passwords without effect, because whoever edits one expects the old one to stop working.
-fn plan_import(users: &Users, named: &[(String, Secret)]) -> Result<(Vec<UserChange>, Vec<String>), String> {
-    let (mut changes, mut new) = (Vec::new(), Vec::new());
-    for (at, (name, password)) in named.iter().enumerate() {
-        if let Some((_, first)) = named.iter().take(at).find(|(other, _)| other == name) {
-            if first != password {
-                tracing::warn!(
-                    "the configs give user '{name}' two passwords; only the first counts, on all listeners"
-                );
+#[derive(Default)]
+struct Plan {
+    changes: Vec<UserChange>,
+    /// Names that no user has yet.
+    new: Vec<String>,
+    warnings: Vec<String>,
+}
+
+/// Warns of passwords without effect, because whoever edits one expects the old one to stop working.
+fn plan_import(users: &Users, chosen: &Chosen) -> Result<Plan, String> {
+    let (mut plan, mut doubted) = (Plan::default(), BTreeSet::new());
+    for Doubtful { name, password, why } in &chosen.doubtful {
+        let shown = logged(name);
+        let warning = match users.get(name) {
+            None if !chosen.users.contains_key(name) && !users.was_imported(name) => format!(
+                "user '{shown}' of the configs is not created, and its password there does not count, because {why}; `lipno \
+                 user add` creates it"
+            ),
+            Some(user)
+                if users.was_imported(name)
+                    && user.credentials.iter().any(|c| scram::fits(c, password.reveal())) =>
+            {
+                format!(
+                    "user '{shown}' can log in with a password of the configs that should not count, because {why}; give it \
+                     a new one with `lipno user password {shown}`, or run `lipno user delete {shown}`"
+                )
             }
-            continue;
-        }
+            _ => continue,
+        };
+        plan.warnings.extend(doubted.insert(name).then_some(warning));
+    }
+    for (name, password) in &chosen.users {
         let stored = users.get(name).and_then(|u| u.credentials.last());
-        if stored.is_some_and(|c| !scram::fits(c, password.reveal())) {
-            tracing::warn!(
+        if !doubted.contains(name) && stored.is_some_and(|c| !scram::fits(c, password.reveal())) {
+            plan.warnings.push(format!(
                 "user '{name}' keeps a password other than that in the configs, because users are imported only once; \
                  `lipno user password` changes it"
-            );
+            ));
         }
-        if !users.was_imported(name) {
-            let credentials = credentials(name, password, &Hash::ALL)?;
-            changes.push(UserChange::Import { name: name.clone(), credentials });
-            new.extend(stored.is_none().then(|| name.clone()));
+        if users.was_imported(name) {
+            continue;
+        }
+        plan.changes.push(UserChange::Import {
+            name: name.clone(),
+            credentials: credentials(name, password, &Hash::ALL)?,
+        });
+        plan.new.extend(stored.is_none().then(|| name.clone()));
+        if stored.is_none() && !password.reveal().is_ascii() {
+            plan.warnings.push(format!(
+                "the password of '{name}' has characters beyond ASCII. Java reads a properties file as ISO-8859-1, so write \
+                 them as \\u escapes in the file of a Java client"
+            ));
         }
     }
-    Ok((changes, new))
+    Ok(plan)
 }

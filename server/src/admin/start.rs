@@ -1,14 +1,14 @@
 //! What a start does for security: it reads certificates and first users, closes folders to others, and creates those users.
 //!
-//! Invariant: a file that cannot be used stops the start before anything is written. Used by `run`.
+//! Invariant: a file that cannot be used stops a first start before anything is written. Used by `run`.
 
 use crate::broker::Broker;
+use crate::config::first_users::Chosen;
 use crate::config::providers::read_text;
 use crate::config::security::{HTTP, PEER};
 use crate::config::{BrokerConfig, Secret};
 use crate::net::listener::Door;
 use lipno_broker::security::audit::Outcome;
-use lipno_broker::security::login::jaas_users;
 use lipno_broker::security::tls::{ClientAuth, Tls, TlsConfig};
 use lipno_broker::security::users;
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ pub struct Files {
     listeners: BTreeMap<String, Arc<Tls>>,
     pub http: Option<Arc<Tls>>,
     pub peer: Option<Arc<Tls>>,
-    users: Vec<(String, Secret)>,
+    users: Chosen,
 }
 
 /// Lines of `name=password` or `name:password`, without escapes. An error has only the number of its line.
@@ -39,35 +39,39 @@ fn parse_users(text: &str) -> Result<Vec<(String, Secret)>, String> {
     lines.map(user).collect()
 }
 
-fn first_users(config: &BrokerConfig) -> Result<Vec<(String, Secret)>, String> {
-    let first = &config.security.first_users;
-    let mut all = first.inline.clone();
-    if let Some(path) = &first.jaas_file {
-        let text = read_text(path).map_err(|why| format!("the JAAS file {why}"))?;
-        all.extend(jaas_users(&text).map_err(|why| format!("the JAAS file {}: {why}", path.display()))?);
+fn bootstrap_users(path: &Path, has_data: bool) -> Result<Vec<(String, Secret)>, String> {
+    if has_data && matches!(path.try_exists(), Ok(false)) {
+        tracing::info!("bootstrap.user.file={} is not there, so it adds no users", path.display());
+        return Ok(Vec::new());
     }
-    match &first.bootstrap_file {
-        Some(path)
-            if matches!(path.try_exists(), Ok(false))
-                && crate::identity::has_data(&config.metadata_log_dir) =>
-        {
-            tracing::info!("bootstrap.user.file={} is not there, so it adds no users", path.display());
-        }
-        Some(path) => {
-            let text = read_text(path).map_err(|why| format!("bootstrap.user.file={why}"))?;
-            all.extend(
-                parse_users(&text).map_err(|why| format!("bootstrap.user.file={}: {why}", path.display()))?,
-            );
-        }
-        None => {}
+    let text = read_text(path).map_err(|why| format!("bootstrap.user.file={why}"))?;
+    parse_users(&text).map_err(|why| format!("bootstrap.user.file={}: {why}", path.display()))
+}
+
+fn first_users(config: &BrokerConfig) -> Result<Chosen, String> {
+    let (first, has_data) =
+        (&config.security.first_users, crate::identity::has_data(&config.metadata_log_dir));
+    let bootstrap =
+        first.bootstrap_file.as_deref().map(|path| bootstrap_users(path, has_data)).transpose()?;
+    let jaas = first.jaas_file.as_deref().map(read_text).transpose();
+    let mut chosen =
+        first.choose(jaas.as_ref().ok().and_then(Option::as_deref), bootstrap.unwrap_or_default());
+    chosen.faults.extend(jaas.err().map(|why| format!("the JAAS file {why}")));
+    if !has_data && !chosen.faults.is_empty() {
+        return Err(chosen.faults.join("\n  "));
     }
-    for (name, password) in &all {
+    for fault in &chosen.faults {
+        tracing::warn!(
+            "configs: {fault}. This broker starts only because it has data, and its users stay as they are"
+        );
+    }
+    for (name, password) in &chosen.users {
         users::check_name(name).map_err(|why| format!("a user of the configs: {why}"))?;
         if password.reveal().is_empty() {
             return Err("a user of the configs has an empty password".into());
         }
     }
-    Ok(all)
+    Ok(chosen)
 }
 
 /// Takes a folder's rights from all but its owner, unless engines need to pass through it to the tables.

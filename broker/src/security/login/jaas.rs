@@ -1,8 +1,8 @@
-//! Reads the users out of a JAAS config: the value of `sasl.jaas.config`, or a whole file with sections.
+//! The syntax of a JAAS config: the value of `sasl.jaas.config`, or a whole file with sections. `config::first_users` decides
+//! whom it lets in.
 //!
 //! Invariant: an error quotes nothing of the text, because any word of a broken one may be a password.
 
-use crate::config::secret::Secret;
 use std::iter::Peekable;
 use std::str::Chars;
 
@@ -15,48 +15,56 @@ enum Token {
 const SIGNS: [char; 4] = ['=', ';', '{', '}'];
 const QUOTES: [char; 2] = ['"', '\''];
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
+/// Each entry has a copy of its section's name.
+const SECTION_BYTES_MAX: usize = 512;
 const FORM: &str = "a JAAS entry has the form `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"password\";`";
 
-/// Names and passwords: each `user_<name>` of Kafka's modules for PLAIN and SCRAM, and the `username` of the latter, for which
-/// Kafka's operators make a user by hand. Of a file, only the sections `KafkaServer` and `<listener>.KafkaServer` count.
-pub fn jaas_users(text: &str) -> Result<Vec<(String, Secret)>, String> {
+/// One login module with its options. It has no `Debug`, because those are passwords.
+pub struct Entry {
+    /// The name of the section around it.
+    pub section: Option<String>,
+    /// The name of its Java class.
+    pub module: String,
+    /// Keys and values in their order, repeats too.
+    pub options: Vec<(String, String)>,
+}
+
+#[derive(Default)]
+pub struct Jaas {
+    /// Names in their order, repeats too.
+    pub sections: Vec<String>,
+    pub entries: Vec<Entry>,
+}
+
+/// Reads what Java reads. It is more lenient about missing semicolons and quotes.
+pub fn parse(text: &str) -> Result<Jaas, String> {
     use Token::{Sign, Word};
     let tokens = tokens(text)?;
-    let (mut rest, mut users, mut is_ours) = (tokens.as_slice(), Vec::new(), true);
+    let (mut rest, mut jaas, mut section) = (tokens.as_slice(), Jaas::default(), None);
     loop {
         match rest {
-            [] => return Ok(users),
-            [Sign(';' | '}'), more @ ..] => rest = more,
-            [Word(section), Sign('{'), more @ ..] => {
-                (rest, is_ours) = (more, section.rsplit('.').next() == Some("KafkaServer"));
+            [] => return Ok(jaas),
+            [Sign(';'), more @ ..] => rest = more,
+            [Sign('}'), more @ ..] => (rest, section) = (more, None),
+            [Word(name), Sign('{'), more @ ..] => {
+                if name.len() > SECTION_BYTES_MAX {
+                    return Err(format!("the name of a JAAS section has at most {SECTION_BYTES_MAX} bytes"));
+                }
+                jaas.sections.push(name.clone());
+                (rest, section) = (more, Some(name));
             }
             [Word(module), Word(flag), more @ ..] if FLAGS.iter().any(|f| f.eq_ignore_ascii_case(flag)) => {
                 let mut options = Vec::new();
                 rest = more;
                 while let [Word(key), Sign('='), Word(value), more @ ..] = rest {
-                    options.push((key.as_str(), value.as_str()));
+                    options.push((key.clone(), value.clone()));
                     rest = more;
                 }
-                if is_ours {
-                    users.extend(users_of(module, &options));
-                }
+                jaas.entries.push(Entry { section: section.cloned(), module: module.clone(), options });
             }
             _ => return Err(FORM.to_string()),
         }
     }
-}
-
-fn users_of(module: &str, options: &[(&str, &str)]) -> Vec<(String, Secret)> {
-    let option = |wanted: &str| options.iter().find(|(key, _)| *key == wanted).map(|(_, value)| *value);
-    let own = match module.rsplit('.').next() {
-        Some("PlainLoginModule") => None,
-        Some("ScramLoginModule") => option("username").zip(option("password")),
-        _ => return Vec::new(),
-    };
-    let listed = options.iter().filter_map(|(key, value)| Some((key.strip_prefix("user_")?, *value)));
-    // Kafka lets nobody in with an empty password.
-    let usable = listed.chain(own).filter(|(name, password)| !name.is_empty() && !password.is_empty());
-    usable.map(|(name, password)| (name.to_string(), Secret::new(password))).collect()
 }
 
 fn tokens(text: &str) -> Result<Vec<Token>, String> {
@@ -64,14 +72,13 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
     let is_of_word = |c: &char| !(c.is_whitespace() || SIGNS.contains(c) || QUOTES.contains(c) || *c == '/');
     while let Some(c) = chars.next() {
         match c {
-            '/' if chars.next_if_eq(&'/').is_some() => {
-                while chars.next_if(|c| !matches!(c, '\n' | '\r')).is_some() {}
-            }
             '/' if chars.next_if_eq(&'*').is_some() => {
                 while chars.next().ok_or("a comment of the JAAS config is not closed")? != '*'
                     || chars.next_if_eq(&'/').is_none()
                 {}
             }
+            // For Java's tokenizer, one slash is enough to begin a comment.
+            '/' => while chars.next_if(|c| !matches!(c, '\n' | '\r')).is_some() {},
             // Compose files continue lines as a properties file does, because Kafka's image writes them into one.
             '\\' if chars.peek().is_none_or(|c| c.is_whitespace()) => {}
             _ if c.is_whitespace() => {}
@@ -124,29 +131,26 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> Vec<String> {
-        jaas_users(text)
-            .unwrap()
-            .iter()
-            .map(|(name, p)| format!("{name} {}", p.reveal_text().unwrap()))
-            .collect()
+        let line = |e: &Entry| {
+            let options: String = e.options.iter().map(|(key, value)| format!(" {key} {value}")).collect();
+            format!("{}:{}{options}", e.section.as_deref().unwrap_or_default(), e.module)
+        };
+        parse(text).unwrap().entries.iter().map(line).collect()
     }
 
     #[test]
-    fn a_value_names_users() {
-        let text = r#"a.PlainLoginModule required \
-            username="broker" password="b" user_ann="x;//\"\\\1011" "user_b@c"='=' user_d = bare-1 user_e="";"#;
-        assert_eq!(read(text), [r#"ann x;//"\A1"#, "b@c =", "d bare-1"]);
-        assert_eq!(read("a.ScramLoginModule REQUIRED username=ann password=p"), ["ann p"]);
-        assert!(read("a.ScramLoginModule required;").is_empty());
+    fn a_value_has_options() {
+        let text = r#"a.B REQUIRED \
+            user_ann="x;//\"\\\1011" "user_b@c"='=' user_d = bare-1 user_e="";"#;
+        assert_eq!(read(text), [r#":a.B user_ann x;//"\A1 user_b@c = user_d bare-1 user_e "#]);
     }
 
     #[test]
-    fn only_the_servers_sections_of_a_file_count() {
-        let text = "\u{feff}KafkaServer {\r\n a.PlainLoginModule required user_a=\"1\" // user_b=\"2\"\r\n\
-            /** user_c=\"3\" **/; a.DigestLoginModule required user_d=\"4\"; };\n\
-            KafkaClient { a.ScramLoginModule required username=e password=p; }; Client {};\n\
-            outside.KafkaServer{a.PlainLoginModule required user_f=\"6\";};";
-        assert_eq!(read(text), ["a 1", "f 6"]);
+    fn a_file_has_sections_and_comments() {
+        let text = "\u{feff}One {\r\n A required a=\"1\" // b=\"2\"\r\n / c=3\n /** c=\"3\" **/; B optional d=\"4\"; };\n\
+            Empty {}; C required; two.Two{D required f=\"6\";};";
+        assert_eq!(read(text), ["One:A a 1", "One:B d 4", ":C", "two.Two:D f 6"]);
+        assert_eq!(parse(text).unwrap().sections, ["One", "Empty", "two.Two"]);
     }
 
     #[test]
@@ -154,7 +158,7 @@ mod tests {
         for rest in
             ["user_a=hunter2", "required user_a=\"hunter2", "required user_a=x hunter2;", "/* hunter2"]
         {
-            assert!(!jaas_users(&format!("a.PlainLoginModule {rest}")).unwrap_err().contains("hunter2"));
+            assert!(!parse(&format!("a.PlainLoginModule {rest}")).err().unwrap().contains("hunter2"));
         }
     }
 }

@@ -3,9 +3,8 @@
 //! Invariants: a client learns of a failure only after the delay, and in the same words whatever the cause; the failure is
 //! counted and recorded before, so hanging up does not hide it. Called by the connection for every frame.
 
-mod jaas;
+pub mod jaas;
 
-pub use jaas::jaas_users;
 pub use rules::login::Mechanism;
 
 use super::audit::{Event, Kind, Outcome};

@@ -112,6 +112,10 @@ impl TlsConfig {
         Ok(config)
     }
 
+    pub fn has_truststore(&self) -> bool {
+        self.truststore.is_set()
+    }
+
     /// Reads the certificates of the key store.
     pub fn own_certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
         pem::owned(&self.keystore.blocks()?).map_err(|why| self.keystore.blame(why))
