@@ -6,6 +6,7 @@
 use crate::folder::{Folder, OnDisk};
 use crate::metadata::MetadataError;
 use crate::node::Node;
+use crate::peers::callers::Callers;
 use crate::peers::hello::{self, Denial, Hello, Purpose};
 use crate::peers::message::Answer;
 use crate::peers::tls::Encryption;
@@ -160,7 +161,7 @@ pub fn meet_over<'a>(
         };
         let found = tokio::select! {
             found = search(dialer, port, &own, &asked, Reminder::begin(&newcomer.waits_for)) => found?,
-            () = listener::accept(socket, |wire| Box::pin(say_empty(wire, port.secret.clone(), port.tls.clone(), own.clone()))) => {
+            () = listener::accept(socket, |wire| Box::pin(say_empty(wire, port.secret.clone(), port.tls.clone(), port.callers.clone(), own.clone()))) => {
                 return Err(MetadataError::of_port(io::Error::other("it was closed")));
             }
         };
@@ -170,9 +171,9 @@ pub fn meet_over<'a>(
     })
 }
 
-async fn say_empty(wire: Wire, secret: Vec<u8>, tls: Encryption, own: Hello) {
+async fn say_empty(wire: Wire, secret: Vec<u8>, tls: Encryption, callers: Arc<Callers>, own: Hello) {
     let judge = |other| hello::judge(&own, &other, &Membership::default(), None);
-    if let Err(e) = wire::answer(wire, &secret, &tls, &own, judge).await {
+    if let Err(e) = wire::answer(wire, &secret, &tls, &callers, &own, judge).await {
         tracing::debug!("a connection to the peer port was not let in: {e}");
     }
 }

@@ -22,6 +22,7 @@ mod matrix;
 mod middle;
 mod names;
 mod peer;
+mod peer_strangers;
 mod releases;
 mod tls;
 mod tls_files;

@@ -2,13 +2,10 @@
 
 use crate::brokers::{ALL, Brokers, eventually};
 use crate::middle::{Middle, Way};
-use lipno_tests::client::{Client, framed};
+use crate::peer_strangers::call;
+use lipno_tests::client::Client;
 use lipno_tests::harness::cluster::SECRET;
 use lipno_tests::secure::{Authority, Identity, password_of};
-use ring::hmac;
-use serde_json::{Value, json};
-use std::io::{self, Read, Write};
-use std::net::SocketAddr;
 
 const TOPIC: &str = "the-topic-of-payments";
 const RECORD: &str = "the content of a record ";
@@ -109,40 +106,17 @@ fn a_proxy_cannot_talk_members_out_of_tls() {
     assert!(middle.saw_only_tls());
 }
 
-/// The verdict on a member that has the secret and speaks in clear.
-fn verdict_in_clear(address: SocketAddr) -> io::Result<Value> {
-    let hear = |client: &mut Client| {
-        let mut len = [0; 4];
-        client.read_exact(&mut len)?;
-        let mut frame = vec![0; u32::from_be_bytes(len) as usize];
-        client.read_exact(&mut frame).map(|()| frame)
-    };
-    let hello = json!({
-        "versions": [1, 1], "is_empty": false, "broker": 2, "disk": 2, "incarnation": protocol::Uuid([2; 16]),
-        "address": "", "purpose": "Probe", "nonce": vec![7; 16],
-    });
-    let (mut client, said) = (Client::connect(address), hello.to_string().into_bytes());
-    client.write_all(&framed(&said))?;
-    let mut text = b"lipno peers".to_vec();
-    for part in [said, hear(&mut client)?, Vec::new()] {
-        text.extend((part.len() as u64).to_be_bytes().into_iter().chain(part));
-    }
-    client.write_all(&framed(
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, SECRET.as_bytes()), &text).as_ref(),
-    ))?;
-    Ok(serde_json::from_slice(&hear(&mut client)?)?)
-}
-
 #[test]
 fn off_loopback_clear_text_is_heard_only_if_tls_is_switched_off() {
     let mut b = Brokers::planned(1, &[]);
     let _middle = Middle::before(&mut b, 1, true);
     b.cluster.start(&[1]).unwrap();
-    assert!(verdict_in_clear(b.cluster[1].ports.peer).is_err());
+    let verdict = |b: &Brokers| call(b.cluster[1].ports.peer, SECRET, true).1;
+    assert_eq!(verdict(&b), None);
     b.cluster.kill(&[1]).unwrap();
     b.set(1, "peer.tls=false");
     b.cluster.start(&[1]).unwrap();
-    assert_eq!(verdict_in_clear(b.cluster[1].ports.peer).unwrap(), json!({"Ok": null}));
+    assert_eq!(verdict(&b).unwrap()["Ok"]["broker"], 1);
 }
 
 /// Gives a broker mutual TLS, with a certificate of `issuer` for its own address.

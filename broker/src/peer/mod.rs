@@ -15,7 +15,9 @@ mod wire;
 pub use calls::{CallError, Calls};
 
 use crate::broker::Broker;
+use crate::config::security::PEER;
 use crate::net::listener::NetworkThread;
+use crate::security::audit::{Event, Kind, Outcome};
 use protocol::ids::BrokerId;
 use raft::{DataConnection, Socket};
 use std::collections::BTreeMap;
@@ -76,6 +78,11 @@ pub fn start(broker: &Arc<Broker>, threads: &[NetworkThread]) -> JoinHandle<()> 
         if let Err(e) = arrive.try_send(c) {
             tracing::debug!("a broker's connection is not served: {e}");
         }
+    }));
+    let audit = broker.audit.clone();
+    broker.metadata.peers().on_wrong_secret(Box::new(move |address| {
+        let (kind, outcome, detail) = (Kind::Login, Outcome::Failed, "wrong cluster secret");
+        audit.record(&Event { kind, outcome, address, listener: PEER, detail, ..Event::default() });
     }));
     let broker = broker.clone();
     tokio::spawn(async move {

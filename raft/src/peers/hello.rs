@@ -63,6 +63,10 @@ pub struct Hello {
     /// Of a disk that asks for a place: the highest level of metadata that it knows. Releases up to level 2 leave it out.
     #[serde(default)]
     pub level: u32,
+    /// Of a caller: it can wait for the other's hello until it has proved the secret. Of an answer: this hello is blank, and the
+    /// real one comes in the verdict. Earlier releases leave it out.
+    #[serde(default)]
+    pub defers: bool,
 }
 
 /// Why a broker is turned away. The text follows "the broker at ADDRESS refuses this one: ".

@@ -71,7 +71,8 @@ fn let_in(node: &Arc<Node>, other: Hello) -> Result<(Hello, watch::Receiver<bool
 
 async fn greet(node: Arc<Node>, wire: Wire) {
     let (own, port) = (node.peers.hello(), &node.peers.port);
-    match wire::answer(wire, &port.secret, &port.tls, &own, |other| let_in(&node, other)).await {
+    match wire::answer(wire, &port.secret, &port.tls, &port.callers, &own, |other| let_in(&node, other)).await
+    {
         Ok((wire, (other, replaced))) => node.spawn(serve(node.clone(), wire, other, replaced)),
         // The caller tells its own user why.
         Err(e) => tracing::debug!("a connection to the peer port was not let in: {e}"),

@@ -4,6 +4,7 @@
 //! only a guess that the hello confirms; a new connection ends the older one of its purpose before it is served, so a delayed
 //! request cannot overtake a newer one.
 
+pub mod callers;
 pub mod hello;
 pub mod link;
 pub mod listener;
@@ -43,6 +44,7 @@ pub struct PeerPort {
     pub advertised: String,
     pub secret: Vec<u8>,
     pub tls: tls::Encryption,
+    pub callers: Arc<callers::Callers>,
     /// Brokers of the cluster that this one is to be in.
     pub join: Vec<String>,
     /// The brokers that form the cluster together; this one may be among them.
@@ -290,6 +292,11 @@ impl Peers {
             let disk = disk.ok_or_else(|| io::Error::other(format!("broker {} is not a member", to.0)))?;
             self.0.open(disk, Purpose::Data(lane)).await?.into_socket()
         })
+    }
+
+    /// `report` hears of each caller that fails to prove the secret from now on. It runs on the Raft thread and must not block.
+    pub fn on_wrong_secret(&self, report: callers::Report) {
+        *self.0.port.callers.report.lock() = Some(report);
     }
 
     /// `take` gets each connection that another broker opens from now on; earlier ones were closed. It runs on the Raft thread

@@ -1,13 +1,17 @@
 //! Sockets, frames (a length of four bytes, then the content), and the exchange of hellos.
 //!
 //! ```text
-//!  caller: [TLS]  hello        proof
-//!  called: [TLS]         hello        verdict, proof      (both empty if the caller's proof is wrong)
+//!  caller: [TLS]  hello               proof
+//!  called: [TLS]         blank hello         verdict with the real hello, proof    (both empty if the caller's proof is wrong)
 //! ```
-//! Invariants: nothing is read beyond the frame that was asked for; before the proof, frames are small; memory grows with
-//! the bytes that arrive, not with the length that was announced.
+//! A broker of an earlier release sends its real hello at once, and needs the other's at once. So its first call ends after its
+//! proof, and its next ones get that hello.
+//!
+//! Invariants: a stranger learns nothing of this broker; nothing is read beyond the frame that was asked for; before the proof,
+//! frames are small; memory grows with the bytes that arrive, not with the length that was announced.
 
 use super::PeerPort;
+use super::callers::Callers;
 use super::hello::{Demand, Denial, Hello, Transcript};
 use super::tls::{self, Binding, Encryption};
 use crate::types::Boxed;
@@ -15,6 +19,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -36,11 +41,20 @@ pub struct Socket {
 
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {
     fn into_socket(self: Box<Self>) -> io::Result<Socket>;
+
+    /// The other end's address, where there is one.
+    fn remote(&self) -> Option<IpAddr> {
+        None
+    }
 }
 
 impl Stream for TcpStream {
     fn into_socket(self: Box<Self>) -> io::Result<Socket> {
         Ok(Socket { tcp: *self, tls: None })
+    }
+
+    fn remote(&self) -> Option<IpAddr> {
+        Some(self.peer_addr().ok()?.ip())
     }
 }
 
@@ -184,7 +198,10 @@ async fn reach(dialer: &dyn Dialer, address: &str, tls: &Encryption, own: &Hello
             let wire = dialer.dial(address).await?;
             let (mut wire, binding) =
                 if is_encrypted { tls.connect(wire, address).await? } else { (wire, None) };
-            let (said, heard) = (say(&mut wire, tls.stamp(own.clone())).await?, hear(&mut wire).await?);
+            let (said, heard) = (
+                say(&mut wire, tls.stamp(Hello { defers: true, ..own.clone() })).await?,
+                hear(&mut wire).await?,
+            );
             Ok(Greeted { other: serde_json::from_slice(&heard)?, wire, binding, said, heard })
         })
     };
@@ -219,7 +236,8 @@ pub async fn call(
                 _ => Denial::Secret,
             }));
         }
-        Ok(serde_json::from_slice::<Result<(), Denial>>(&verdict)?.map(|()| (wire, other)))
+        let real: Result<Option<Hello>, Denial> = serde_json::from_slice(&verdict)?;
+        Ok(real.map(|real| (wire, real.unwrap_or(other))))
     };
     match within(STALL_MS, exchange).await {
         Ok(judged) => judged.map_err(Failure::Denied),
@@ -232,10 +250,12 @@ pub async fn answer<T>(
     wire: Wire,
     secret: &[u8],
     tls: &Encryption,
+    callers: &Callers,
     own: &Hello,
     judge: impl FnOnce(Hello) -> Result<T, Denial>,
 ) -> Result<(Wire, T), Failure> {
     let exchange = async {
+        let from = wire.remote();
         let (mut wire, binding) = tls.accept(wire).await?;
         let heard = hear(&mut wire).await?;
         let other: Hello = serde_json::from_slice(&heard)?;
@@ -244,15 +264,23 @@ pub async fn answer<T>(
             say(&mut wire, tls.stamp(Hello::default())).await?;
             return Err(io::Error::other("it is not encrypted"));
         }
-        let said = say(&mut wire, tls.stamp(own.clone())).await?;
+        let (can_wait, defers) = (other.defers, other.defers || !callers.knows(&other));
+        let first =
+            if defers { Hello { versions: own.versions, defers, ..Hello::default() } } else { own.clone() };
+        let said = say(&mut wire, tls.stamp(first)).await?;
         let both = Transcript(&heard, &said, binding);
         if !both.is_proven(secret, &[], &hear(&mut wire).await?) {
+            callers.refuse(from);
             write_frame(&mut wire, &[]).await?;
             write_frame(&mut wire, &[]).await?;
             return Ok(Err(Denial::Secret));
         }
+        if defers && !can_wait {
+            callers.remember(&other);
+            return Err(io::Error::other("it is of an earlier release, and is served when it calls again"));
+        }
         let judged = judge(other);
-        let verdict = serde_json::to_vec(&judged.as_ref().map(|_| ()))?;
+        let verdict = serde_json::to_vec(&judged.as_ref().map(|_| defers.then(|| tls.stamp(own.clone()))))?;
         write_frame(&mut wire, &verdict).await?;
         write_frame(&mut wire, both.proof(secret, &verdict).as_ref()).await?;
         Ok(judged.map(|judged| (wire, judged)))

@@ -181,6 +181,7 @@ impl Entry {
             join: self.join.clone(),
             voters: voters.collect(),
             tls: Encryption { demand, keys: Some(keys) },
+            callers: Arc::default(),
         })
     }
 
