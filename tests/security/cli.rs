@@ -70,7 +70,7 @@ fn secure_makes_a_cluster_and_renews_its_certificates() {
     let first = start_in(&out);
     assert!(!stranger(&first).is_served());
     assert!(!first.log().contains("configs: without") && !first.log().contains("other machines"));
-    assert_eq!([mode(&out.join("data/raft")), mode(&out.join("data/logs"))], [0o700; 2]);
+    assert_eq!(["data/raft", "data/logs", "data/lake"].map(|dir| mode(&out.join(dir))), [0o700; 3]);
     assert!(run(here, "--config lipno-secure/lipno.toml user list", "").unwrap().contains("super user"));
     run(here, "--config lipno-secure/lipno.toml health", "").unwrap();
 

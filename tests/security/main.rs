@@ -24,6 +24,7 @@ mod names;
 mod peer;
 mod peer_strangers;
 mod releases;
+mod slips;
 mod tls;
 mod tls_files;
 mod users;

@@ -29,11 +29,9 @@ pub async fn alter(broker: &Broker, who: &Who, add: Vec<Acl>, remove: Vec<Acl>) 
             return Err((code, format!("a request changes at most {CHANGES_MAX} ACLs, not {n}")));
         }
     }
-    if let Some(acl) = add.iter().find(|acl| !access::is_host(&acl.host)) {
-        tracing::warn!(
-            "an ACL for the host {} matches no client: a host is one IP address, or *",
-            logged(&acl.host)
-        );
+    // One line for a request, however many it has.
+    if let Some((acl, why)) = add.iter().find_map(|acl| Some((acl, access::doubt(acl)?))) {
+        tracing::warn!("the ACL {} may match nothing: {why}", logged(&acl.to_string()));
     }
     broker.audit.room().await;
     let result = propose(broker, SecurityChange::Acls { add: add.clone(), remove: remove.clone() }).await;

@@ -5,11 +5,13 @@
 
 mod binding;
 mod compiled;
+mod doubts;
 mod memo;
 mod switch;
 
 pub use binding::{Binding, Filter, check, pattern_code, permission_code};
 pub use compiled::{Rules, is_host};
+pub use doubts::doubt;
 pub use memo::Memo;
 pub use switch::{remarks, wish};
 

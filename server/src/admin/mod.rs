@@ -14,6 +14,7 @@ use lipno_broker::security::audit::{Event, Kind, Outcome};
 use lipno_broker::security::{Who, acls, users};
 use raft::Acl;
 use raft::machine::users::Hash;
+use rules::access::doubt;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
@@ -144,6 +145,15 @@ async fn answer(broker: &Broker, uid: u32, request: Request) -> Result<Reply, St
         Request::Acls => reply.acls.extend(security.acls.keys().cloned()),
         Request::AlterAcls { add, remove } => {
             let who = Who::trusted(&principal, (Ipv4Addr::LOCALHOST, 0).into(), socket::NAME);
+            let is_super_user =
+                |acl: &Acl| settings.as_ref().is_some_and(|s| s.super_users.contains(&acl.principal));
+            for acl in &add {
+                let why = doubt(acl)
+                    .or((!acl.allows && is_super_user(acl)).then_some("no DENY applies to a super user"));
+                reply.notes.extend(
+                    why.map(|why| format!("{} may match nothing: {why}", printable(&acl.to_string()))),
+                );
+            }
             acls::alter(broker, &who, add, remove).await.map_err(|(_, why)| why)?;
         }
     }

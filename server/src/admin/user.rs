@@ -45,6 +45,9 @@ struct Named {
     /// File with the password; - is stdin [default: what is piped in, or else a random one, which is printed]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
+    /// Make a random password and print it, without reading stdin
+    #[arg(long, conflicts_with = "password_file")]
+    random: bool,
     #[command(flatten)]
     configs: SameConfigs,
 }
@@ -53,6 +56,9 @@ struct Named {
 pub(crate) fn random_password() -> String {
     uuid::Uuid::new_v4().simple().to_string()
 }
+
+/// In a loop or a piped script, standard input has the next lines, which nobody meant as a password.
+const WAYS: &str = "use --password-file - to read it there, or --random to leave standard input alone";
 
 /// `None` if the caller gave none.
 fn given_password(file: Option<&Path>) -> Result<Option<String>, String> {
@@ -64,19 +70,25 @@ fn given_password(file: Option<&Path>) -> Result<Option<String>, String> {
     match text.lines().count() {
         0 if file.is_none() => Ok(None),
         1 => Ok(Some(text)),
+        n if file.is_none() => {
+            Err(format!("a password is one line, but standard input has {n} lines: {WAYS}"))
+        }
         n => Err(format!("a password is one line, but {n} lines were given")),
     }
 }
 
 async fn set_password(
     before: cli::Args,
-    Named { name, password_file, configs }: Named,
+    Named { name, password_file, random, configs }: Named,
     is_new: bool,
 ) -> Result<String, String> {
     if let Some(bare) = name.strip_prefix("User:").filter(|_| is_new) {
         return Err(format!("ACLs say {name}, but the user's name is {bare}"));
     }
-    let given = given_password(password_file.as_deref())?;
+    let given = if random { None } else { given_password(password_file.as_deref())? };
+    if given.is_some() && password_file.is_none() {
+        eprintln!("lipno: the password of {name} is taken from standard input: {WAYS}");
+    }
     let password = given.clone().unwrap_or_else(random_password);
     socket::ask(
         &configs.after(before),

@@ -17,7 +17,7 @@ use crate::config::source::{self, Values};
 use crate::identity::has_data;
 use authority::{Authority, CERTIFICATE, COMMON_NAME_MAX, DAYS, KEY};
 use clap::{ArgGroup, Args};
-use std::os::unix::fs::{MetadataExt, chown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown, lchown};
 use std::path::{Path, PathBuf};
 use texts::{Plan, for_shell};
 
@@ -103,6 +103,38 @@ fn write_new(dir: &Path, files: &[(&str, String)]) -> Result<(), String> {
     }
     std::fs::create_dir_all(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     files.iter().try_for_each(|(name, text)| write(dir, name, text))
+}
+
+/// Makes a data folder that is not there, with a lake that only its owner can open. A folder that exists stays as it is, because
+/// engines of other users may be reading its tables.
+fn make_data_dir(data_dir: &Path) -> std::io::Result<()> {
+    let parent = data_dir.parent().unwrap_or(data_dir);
+    std::fs::create_dir_all(parent)?;
+    std::fs::create_dir(data_dir)?;
+    let lake = data_dir.join("lake");
+    std::fs::DirBuilder::new().mode(0o700).create(&lake)?;
+    // Root may prepare it in the folder of the user that the broker runs as.
+    let owner = parent.metadata()?;
+    if data_dir.metadata()?.uid() == 0 && owner.uid() != 0 {
+        [&lake, data_dir].iter().try_for_each(|dir| lchown(dir, Some(owner.uid()), Some(owner.gid())))?;
+    }
+    Ok(())
+}
+
+/// Closes the lake of a new data folder, and says who can read its files. `is_here`: the broker will find what is made now.
+fn close_lake(data_dir: &Path, is_here: bool) -> String {
+    let lake = for_shell(&data_dir.join("lake"));
+    let open =
+        format!("Whoever can open {lake} can read all tables and the audit log: `chmod 700` closes it.\n");
+    match is_here.then(|| make_data_dir(data_dir)) {
+        Some(Ok(())) => format!(
+            "Only the owner of {lake} can read the tables' files: open it for engines that run as others.\n"
+        ),
+        Some(Err(e)) if e.kind() != std::io::ErrorKind::AlreadyExists => {
+            format!("{} is left to the broker to make: {e}.\n{open}", data_dir.display())
+        }
+        _ => open,
+    }
 }
 
 /// The folder and the host names of each broker that has files here, the first broker first.
@@ -224,13 +256,14 @@ impl SecureArgs {
             [CONFIG, JAVA, LIBRDKAFKA].map(|name| for_shell(&plan.dir.join(name)));
         Ok(format!(
             "{} has a new CA, a certificate for {DAYS} days, and the password of {ADMIN} in {USERS}.\n\
-             Give {CERTIFICATE} to your clients, and keep {KEY} secret. The data is in {}.\n\n\
+             Give {CERTIFICATE} to your clients, and keep {KEY} secret. The data is in {}.\n{}\n\
              Start the broker:\n  lipno --config {config}\n\
              Connect as {ADMIN}:\n  kafka-topics.sh --bootstrap-server {} --command-config {java} --list\n  kcat -F {librdkafka} -L\n\
-             Add a user:\n  lipno --config {config} user add alice\n  \
+             Add a user:\n  lipno --config {config} user add alice --random\n  \
              lipno --config {config} acl add --allow-principal User:alice --producer --topic orders\n",
             plan.dir.display(),
             plan.data_dir.display(),
+            close_lake(&plan.data_dir, true),
             plan.address(),
         ))
     }
@@ -271,9 +304,10 @@ impl SecureArgs {
             }
         };
         Ok(format!(
-            "{} has a further broker of this cluster, for clients at {}.\n{advice}\n  lipno --config {}\n",
+            "{} has a further broker of this cluster, for clients at {}.\n{}{advice}\n  lipno --config {}\n",
             plan.dir.display(),
             plan.address(),
+            close_lake(&plan.data_dir, is_loopback(host) || self.data_dir.is_none()),
             for_shell(&plan.dir.join(CONFIG))
         ))
     }
