@@ -71,6 +71,7 @@ def load_cases():
         cluster_tools,
         compaction,
         compat,
+        compat_cluster,
         drop_in,
         examples,
         failover,

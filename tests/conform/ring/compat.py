@@ -40,12 +40,17 @@ class Opened(Broker):
         return self.there
 
 
-def opened(context, name):
-    """The broker on a released folder, which was left by a kill."""
+def unpack(context, name):
+    """Enters a /tmp of its own, which then has the archive."""
     private_tmp.enter(context.binary, context.work, sys.prefix, FOLDERS.parents[1])
     with (FOLDERS / f"{name}.tar.zst").open("rb") as f:
         with tarfile.open(fileobj=zstandard.ZstdDecompressor().stream_reader(f), mode="r|") as archive:
             archive.extractall("/tmp", filter="data")
+
+
+def opened(context, name):
+    """The broker on a released folder, which was left by a kill."""
+    unpack(context, name)
     (folder,) = (f for f in Path("/tmp").iterdir() if f.name.startswith("lipno-") and (f / "raft").is_dir())
     return Opened(context.binary, context.work, folder, SETTINGS)
 
@@ -215,7 +220,8 @@ def check_kept(broker):
     assert d.execute(f"SELECT sum(n), count(*) FROM lake.lipno.{gone}").fetchone() == (45, 10)
 
 
-for _name in sorted(f.name.removesuffix(".tar.zst") for f in FOLDERS.glob("*.tar.zst")):
+# Those of clusters are in `compat_cluster.py`.
+for _name in sorted(f.name.removesuffix(".tar.zst") for f in FOLDERS.glob("*.tar.zst") if "-cluster" not in f.name):
     case(f"compat: the data of {_name} opens whole", needs=NEEDS)(lambda context, name=_name: opens(context, name))
     if _name not in WITHOUT_COLUMNS:
         case(f"compat: the columns of {_name} become complete", needs=NEEDS)(lambda context, name=_name: columns(context, name))

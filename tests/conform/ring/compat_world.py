@@ -166,3 +166,25 @@ ODD_TOPICS = {
     "odd": {"lake_columns": "at timestamptz, day date, n double, *"},
     "odd_typed": {"lake_columns": "at timestamptz, day date, n double, *", "lake_format": "typed"},
 }
+
+# Of a cluster. The JAAS file is that of all its brokers; aabb213 made a user of each name, with the first password as it stands.
+JAAS = """KafkaServer {
+  org.apache.kafka.common.security.plain.PlainLoginModule required
+    user_app="the password of app" user_ops="${OPS_PASSWORD}" user_bob="old" user_bob="new";
+  org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="admin-secret";
+};
+"""
+DOUBTFUL = {"ops": "${OPS_PASSWORD}", "bob": "old", "admin": "admin-secret"}
+# `ann` was added by the command.
+USERS = {"app": "the password of app", "ann": "the password of ann", **DOUBTFUL}
+# The flags of `lipno acl add`, and what `lipno acl list` shows of them.
+ACLS = {
+    "--allow-principal User:ann --operation Read --topic pla --group old --resource-pattern-type prefixed": [
+        "ALLOW User:ann from * to Read Topic:PREFIXED:pla",
+        "ALLOW User:ann from * to Read Group:PREFIXED:old",
+    ],
+    "--allow-principal User:app --topic *": ["ALLOW User:app from * to All Topic:LITERAL:*"],
+    "--deny-principal User:app --topic money": ["DENY User:app from * to All Topic:LITERAL:money"],
+}
+# Which of `TOPICS` each user may see.
+SEEN = {"ann": {"plain"}, "app": set(TOPICS) - {"money"}, "admin": set(TOPICS), "bob": set(), "ops": set()}
