@@ -7,6 +7,7 @@
 //! `kp=many`, see `shared`. Only the exact form that `FileName` writes is read back: what somebody else put into the folder is never taken for ours. Pure; called by the
 //! conversion, the clean-up at start and tests.
 
+use chrono::NaiveDate;
 use std::fmt;
 
 /// Kinds of files below a table's location.
@@ -25,17 +26,8 @@ impl Day {
     }
 
     fn parse(text: &str) -> Option<Day> {
-        let mut parts = text.splitn(3, '-').map(|p| p.parse::<i32>().ok());
-        let (y, m, d) = (parts.next()??, parts.next()??, parts.next()??);
-        if !(1970..=9999).contains(&y) || !(1..=12).contains(&m) || !(1..=31).contains(&d) {
-            return None;
-        }
-        // Days from civil: years start in March, so that the leap day comes last.
-        let (y, m) = if m <= 2 { (y - 1, m + 9) } else { (y, m - 3) };
-        let (era, yoe) = (y.div_euclid(400), y.rem_euclid(400));
-        let doy = (153 * m + 2) / 5 + d - 1;
-        let day = Day(era * 146_097 + yoe * 365 + yoe / 4 - yoe / 100 + doy - 719_468);
-        (day.to_string() == text).then_some(day)
+        let day = Day(text.parse::<NaiveDate>().ok()?.to_epoch_days());
+        ((0..=LAST_DAY).contains(&day.0) && day.to_string() == text).then_some(day)
     }
 }
 
@@ -44,15 +36,7 @@ const LAST_DAY: i32 = 2_932_896;
 
 impl fmt::Display for Day {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let z = self.0 + 719_468;
-        let (era, doe) = (z.div_euclid(146_097), z.rem_euclid(146_097));
-        let yoe = (doe - doe / 1_460 + doe / 36_524 - doe / 146_096) / 365;
-        let doy = doe - (365 * yoe + yoe / 4 - yoe / 100);
-        let mp = (5 * doy + 2) / 153;
-        let day = doy - (153 * mp + 2) / 5 + 1;
-        let month = if mp < 10 { mp + 3 } else { mp - 9 };
-        let year = yoe + era * 400 + i32::from(month <= 2);
-        write!(f, "{year:04}-{month:02}-{day:02}")
+        write!(f, "{}", NaiveDate::from_epoch_days(self.0).unwrap_or(NaiveDate::MAX))
     }
 }
 

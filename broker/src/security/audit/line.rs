@@ -1,9 +1,9 @@
 //! A row of the audit log as JSON, which is the same in the files and in the topic.
 
+use chrono::{DateTime, SecondsFormat};
 use protocol::ids::BrokerId;
 use rules::audit::{Kind, Row, Weight};
 use serde_json::Value;
-use tiering::layout::Day;
 
 #[derive(Default)]
 pub struct Line {
@@ -19,9 +19,7 @@ pub struct Line {
 
 /// RFC 3339, in UTC.
 fn time(wall_ms: i64) -> String {
-    let ms = wall_ms.rem_euclid(86_400_000);
-    let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
-    format!("{}T{hour:02}:{minute:02}:{second:02}.{:03}Z", Day::of_ms(wall_ms), ms % 1_000)
+    DateTime::from_timestamp_millis(wall_ms).unwrap_or_default().to_rfc3339_opts(SecondsFormat::Millis, true)
 }
 
 impl Line {
