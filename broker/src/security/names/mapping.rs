@@ -71,7 +71,13 @@ impl Mapping {
 
     /// The principal's name, without `User:`, for a certificate in DER. The error is a reason to refuse the client.
     pub fn principal(&self, certificate: &[u8]) -> Result<String, String> {
-        self.apply(&super::subject(certificate)?)
+        let subject = super::subject(certificate)?;
+        // An empty name would make one principal of all such certificates, whoever holds them.
+        match self.apply(&subject)? {
+            name if !name.is_empty() => Ok(name),
+            _ if subject.is_empty() => Err("the certificate has no subject, so it names no principal".into()),
+            _ => Err(format!("ssl.principal.mapping.rules leave nothing of the subject '{subject}'")),
+        }
     }
 
     /// Like `principal`, for a subject as text.
