@@ -10,6 +10,7 @@ mod files;
 mod mutate;
 mod records;
 mod security;
+mod stores;
 mod wire;
 
 use lipno_sim::rng::Rng;
@@ -34,10 +35,17 @@ pub struct Target {
 }
 
 fn targets() -> Vec<Target> {
-    [wire::targets(), records::targets(), files::targets(), security::targets(), certificates::targets()]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        wire::targets(),
+        records::targets(),
+        files::targets(),
+        security::targets(),
+        certificates::targets(),
+        stores::targets(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 fn number(name: &str, default: u64) -> u64 {
@@ -107,7 +115,7 @@ macro_rules! fuzz_tests {
 
 fuzz_tests! {
     requests responses log_records headers frames varints blobs batches codecs record_walk log_dirs configs
-    sasl_tokens jaas subjects mapping_rules certificates stores
+    sasl_tokens jaas subjects mapping_rules certificates stores java_stores chains
 }
 
 #[test]

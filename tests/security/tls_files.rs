@@ -1,7 +1,7 @@
 //! Keys, certificates and revocation lists as `openssl` writes them. The handshakes run in memory.
 
 use lipno_broker::clock::Clock;
-use lipno_broker::security::tls::{self, Tls, TlsConfig, Trust};
+use lipno_broker::security::tls::{self, Password, Tls, TlsConfig, Trust};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConnection};
 use std::sync::Arc;
@@ -14,11 +14,11 @@ issue() { m=$1; by=$2; shift 2; new $m | openssl x509 -req -CA $by.crt -CAkey $b
 echo basicConstraints=CA:TRUE > authority.ext
 "#;
 
-struct Folder(tempfile::TempDir);
+pub struct Folder(pub tempfile::TempDir);
 
 impl Folder {
     /// Has `ca` and `localhost`, and what the script makes.
-    fn with(script: &str) -> Folder {
+    pub fn with(script: &str) -> Folder {
         let dir = tempfile::tempdir().unwrap();
         let script = format!("{TOOLS}root ca; issue localhost ca\n{script}");
         let run = std::process::Command::new("sh").args(["-ec", &script]).current_dir(&dir).output().unwrap();
@@ -26,19 +26,19 @@ impl Folder {
         Folder(dir)
     }
 
-    fn read(&self, name: &str) -> Vec<u8> {
+    pub fn read(&self, name: &str) -> Vec<u8> {
         std::fs::read(self.0.path().join(name)).unwrap()
     }
 
     /// In the values, `@` stands for the folder.
-    fn load(&self, keystore: &str, more: &[(&str, &str)]) -> Result<Arc<Tls>, String> {
+    pub fn load(&self, keystore: &str, more: &[(&str, &str)]) -> Result<Arc<Tls>, String> {
         let all = [&[("ssl.keystore.location", keystore)], more].concat();
         let folder = format!("{}/", self.0.path().display());
         let get = |key: &str| all.iter().find(|(k, _)| *k == key).map(|(_, v)| v.replace('@', &folder));
         Tls::load("L", &TlsConfig::read("L", &get).unwrap(), Clock::new().now().wall_ms)
     }
 
-    fn mutual(&self, trusted: &str, lists: &str) -> Result<Arc<Tls>, String> {
+    pub fn mutual(&self, trusted: &str, lists: &str) -> Result<Arc<Tls>, String> {
         let more = [
             ("ssl.client.auth", "required"),
             ("ssl.truststore.location", trusted),
@@ -47,13 +47,13 @@ impl Folder {
         self.load("@localhost.key,@localhost.crt", &more)
     }
 
-    fn client(&self, name: &str) -> Option<Arc<CertifiedKey>> {
+    pub fn client(&self, name: &str) -> Option<Arc<CertifiedKey>> {
         let [key, chain] = ["key", "crt"].map(|end| self.0.path().join(format!("{name}.{end}")));
-        Some(tls::identity(&[&key, &chain]).unwrap())
+        Some(tls::identity(&[&key, &chain], &Password::new("no password", None)).unwrap())
     }
 
     /// The client's principal, or why the handshake failed; the same in both versions of TLS.
-    fn shake(&self, server: &Tls, host: &str, me: Option<Arc<CertifiedKey>>) -> Result<String, String> {
+    pub fn shake(&self, server: &Tls, host: &str, me: Option<Arc<CertifiedKey>>) -> Result<String, String> {
         let trust = Trust::new(tls::certificates(&self.read("ca.crt"))?)?;
         let [old, new] = [&rustls::version::TLS12, &rustls::version::TLS13].map(|version| {
             let config = ClientConfig::builder_with_provider(tls::provider().into())
@@ -90,7 +90,7 @@ fn carry(from: &mut Connection, to: &mut Connection) -> Result<(), String> {
 }
 
 #[track_caller]
-fn assert_refused<T>(result: Result<T, String>, words: &str) {
+pub fn assert_refused<T>(result: Result<T, String>, words: &str) {
     let Err(why) = result else { panic!("accepted instead of: {words}") };
     assert!(why.contains(words), "{why}");
 }
@@ -100,7 +100,7 @@ fn a_key_works_in_every_usual_form() {
     let f = Folder::with(
         r#"lock() { n=$1; shift; openssl pkcs8 -topk8 -in localhost.key -passout 'pass:sésame 1' -out $n "$@"; }
         lock aes256; lock aes128 -v2 aes128 -v2prf hmacWithSHA1; lock aes192 -v2 aes192 -v2prf hmacWithSHA512
-        lock des3 -v2 des3; lock java -v1 PBE-SHA1-3DES; lock locked-der -outform DER
+        lock des3 -v2 des3; lock java -v1 PBE-SHA1-3DES; lock locked-der -outform DER; lock scrypt -scrypt
         (openssl ecparam -name prime256v1; openssl ec -in localhost.key) > sec1
         openssl ec -in localhost.key -no_public | openssl pkcs8 -topk8 -nocrypt -out half
         openssl pkey -in localhost.key -outform DER -out der
@@ -110,7 +110,9 @@ fn a_key_works_in_every_usual_form() {
         openssl ecparam -genkey -name secp384r1 -out p384; own p384
         openssl genpkey -algorithm ed25519 -out ed25519; own ed25519"#,
     );
-    for form in "aes256 aes128 aes192 des3 java locked-der sec1 half der bags pkcs1 p384 ed25519".split(' ') {
+    for form in
+        "aes256 aes128 aes192 des3 java locked-der scrypt sec1 half der bags pkcs1 p384 ed25519".split(' ')
+    {
         let server = f.load(&format!("@ca.crt,@localhost.crt,@{form}"), &[("ssl.key.password", "sésame 1")]);
         assert_eq!(server.and_then(|s| f.shake(&s, "localhost", None)), Ok(String::new()), "{form}");
     }
@@ -127,16 +129,15 @@ fn a_key_works_in_every_usual_form() {
 #[test]
 fn a_store_that_cannot_be_used_is_refused_with_its_cause() {
     let f = Folder::with(
-        "openssl pkcs12 -export -inkey localhost.key -in localhost.crt -passout pass:x -out p12
-        openssl ec -in localhost.key -aes256 -passout pass:sesame -out old
-        openssl pkcs8 -topk8 -scrypt -in localhost.key -passout pass:sesame -out scrypt
+        "openssl ec -in localhost.key -aes256 -passout pass:sesame -out old
+        lock() { n=$1; shift; openssl pkcs8 -topk8 -in localhost.key -passout pass:sesame -out $n $*; }
+        lock camellia -v2 camellia128
         openssl crl2pkcs7 -nocrl -certfile ca.crt -out p7
         openssl genrsa -out short 1024; openssl ecparam -genkey -name secp521r1 -out p521",
     );
     let cases = [
-        ("p12", "openssl pkcs12 -in /"),
         ("old", "openssl pkcs8 -topk8"),
-        ("scrypt", "Encrypt it anew"),
+        ("camellia", "Encrypt it anew"),
         ("p7", "PKCS#7"),
         ("short", "1024 bits"),
         ("p521", "P-521"),
@@ -182,7 +183,7 @@ fn only_who_the_trust_store_vouches_for_gets_in() {
     let cases = [
         ("foreign", "not from an authority"),
         ("child", "not from an authority"),
-        ("other", "not itself in the trust store"),
+        ("other", "not from an authority"),
         ("server", "clientAuth"),
         ("sha1", "SHA-1"),
         ("forged", "wrong signature"),

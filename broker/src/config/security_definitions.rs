@@ -111,16 +111,16 @@ pub(super) static SECURITY: &[Definition] = &[
         "https",
         "Where the peer port has certificates, each must name its broker's host. An empty value turns that check off.",
     ),
-    password("ssl.key.password", "Password of an encrypted private key."),
+    password("ssl.key.password", "Password of an encrypted private key. Empty: ssl.keystore.password."),
     password("ssl.keystore.certificate.chain", "The certificates for ssl.keystore.key, as PEM text."),
     password("ssl.keystore.key", "The private key as PEM text, instead of ssl.keystore.location."),
     text(
         "ssl.keystore.location",
         "",
-        "File with the private key and its certificates, or several files with commas between them. They can change \
-         while the broker runs.",
+        "File with the private key and its certificates, as PEM, PKCS12 or JKS, or several files with commas between \
+         them. They can change while the broker runs.",
     ),
-    password("ssl.keystore.password", "Password of the key store."),
+    password("ssl.keystore.password", "Password of a PKCS12 or JKS key store."),
     text("ssl.keystore.type", "", "Accepted for Kafka's sake: the content of a file tells its format."),
     text(
         "ssl.principal.mapping.rules",
@@ -131,8 +131,15 @@ pub(super) static SECURITY: &[Definition] = &[
         "ssl.truststore.certificates",
         "Trusted authorities as PEM text, instead of ssl.truststore.location.",
     ),
-    text("ssl.truststore.location", "", "File with the authorities whose certificates are trusted."),
-    password("ssl.truststore.password", "Password of the trust store."),
+    text(
+        "ssl.truststore.location",
+        "",
+        "File with the authorities whose certificates are trusted, as PEM, PKCS12 or JKS.",
+    ),
+    password(
+        "ssl.truststore.password",
+        "Password of a PKCS12 or JKS trust store. JKS is also read without it.",
+    ),
     text("ssl.truststore.type", "", "Accepted for Kafka's sake: the content of a file tells its format."),
     text("super.users", "", "Who may do everything, with semicolons between them: User:admin;User:ops."),
 ];

@@ -8,7 +8,7 @@ use crate::clock::Clock;
 use crate::cluster::{entry, notes};
 use crate::config::{BrokerConfig, Secret};
 use crate::{cli, cli_health};
-use lipno_broker::security::tls::{self, TlsConfig, Trust};
+use lipno_broker::security::tls::{self, Password, TlsConfig, Trust};
 use reqwest::header::LOCATION;
 use reqwest::redirect::Policy;
 use reqwest::{Method, Response, StatusCode, Url};
@@ -42,12 +42,18 @@ pub struct Remote {
     /// File with the user's password, or - for standard input
     #[arg(long, global = true, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// Certificates to trust, as PEM [default: those in the broker's configs, else the system's]
+    /// Certificates to trust, as PEM, PKCS12 or JKS [default: those in the broker's configs, else the system's]
     #[arg(long, global = true, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Client certificate and its key, as PEM; give it twice if these are two files
+    /// File with the password of --ca-file
+    #[arg(long, global = true, value_name = "FILE")]
+    ca_password_file: Option<PathBuf>,
+    /// Client certificate and its key, as PEM, PKCS12 or JKS; give it twice if these are two files
     #[arg(long, global = true, value_name = "FILE")]
     cert_file: Vec<PathBuf>,
+    /// File with the password of --cert-file and of its key
+    #[arg(long, global = true, value_name = "FILE")]
+    cert_password_file: Option<PathBuf>,
 }
 
 impl Remote {
@@ -73,7 +79,9 @@ impl Remote {
             }
         };
         match (&self.user, &self.password_file) {
-            (Some(user), Some(file)) => client.proof = Proof::Password(user.clone(), password(file)?),
+            (Some(user), Some(file)) => {
+                client.proof = Proof::Password(user.clone(), password("--password-file", file)?)
+            }
             (None, None) if self.cert_file.is_empty() => {}
             (None, None) => client.proof = Proof::None(String::new()),
             _ => return Err("--user and --password-file are needed together".into()),
@@ -97,11 +105,14 @@ fn read(flag: &str, path: &Path) -> Result<Vec<u8>, String> {
     read.map(|_| bytes).map_err(|e| format!("{flag} {}: {e}", path.display()))
 }
 
-fn password(file: &Path) -> Result<Secret, String> {
-    let whole = Secret::new(read("--password-file", file)?);
-    let text =
-        whole.reveal_text().ok_or_else(|| format!("--password-file {} is not UTF-8", file.display()))?;
+fn password(flag: &str, file: &Path) -> Result<Secret, String> {
+    let whole = Secret::new(read(flag, file)?);
+    let text = whole.reveal_text().ok_or_else(|| format!("{flag} {} is not UTF-8", file.display()))?;
     Ok(Secret::new(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n'])))
+}
+
+fn store_password(flag: &'static str, file: Option<&Path>) -> Result<Password, String> {
+    Ok(Password::new(flag, file.map(|file| password(flag, file)).transpose()?))
 }
 
 /// How requests say who sends them.
@@ -142,8 +153,11 @@ impl Client {
     /// `None` if the system's certificates are to be trusted.
     fn trust(&self, checks_name: bool) -> Result<Option<ClientConfig>, String> {
         let trusted = match (&self.flags.ca_file, &self.tls) {
-            (Some(file), _) => tls::certificates(&read("--ca-file", file)?)
-                .map_err(|why| format!("--ca-file {}: {why}", file.display()))?,
+            (Some(file), _) => {
+                let password = store_password("--ca-password-file", self.flags.ca_password_file.as_deref())?;
+                tls::trusted(&read("--ca-file", file)?, &password)
+                    .map_err(|why| format!("--ca-file {}: {why}", file.display()))?
+            }
             (None, Some(own)) => [own.own_certificates()?, own.trusted_certificates()?].concat(),
             (None, None) if self.flags.cert_file.is_empty() => return Ok(None),
             (None, None) => return Err("--cert-file needs --ca-file".into()),
@@ -156,7 +170,11 @@ impl Client {
         Ok(Some(match files.is_empty() {
             true => config.with_no_client_auth(),
             false => {
-                config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(tls::identity(&files)?)))
+                let password =
+                    store_password("--cert-password-file", self.flags.cert_password_file.as_deref())?;
+                config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(tls::identity(
+                    &files, &password,
+                )?)))
             }
         }))
     }

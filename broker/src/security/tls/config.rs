@@ -2,8 +2,9 @@
 //!
 //! Invariants: reading them opens no file; the type of a store is not looked at, because its content tells.
 
+use super::locked::Password;
 use super::store::{Source, Store};
-use super::{pem, provider};
+use super::{entries, pem, provider};
 use crate::config::{ConfigError, Secret};
 use crate::limits::logged;
 use crate::security::names::Mapping;
@@ -12,6 +13,9 @@ use rustls::{CipherSuite, SupportedCipherSuite};
 use std::path::PathBuf;
 
 const KEYSTORE: &str = "ssl.keystore.location";
+const KEYSTORE_PASSWORD: &str = "ssl.keystore.password";
+const KEY_PASSWORD: &str = "ssl.key.password";
+const TRUSTSTORE_PASSWORD: &str = "ssl.truststore.password";
 const KEY: &str = "ssl.keystore.key";
 const CHAIN: &str = "ssl.keystore.certificate.chain";
 const TRUSTSTORE: &str = "ssl.truststore.location";
@@ -26,13 +30,13 @@ const REVOCATIONS: &str = "ssl.crl.location";
 pub const KEYS: [&str; 17] = [
     "ssl.keystore.type",
     KEYSTORE,
-    "ssl.keystore.password",
+    KEYSTORE_PASSWORD,
     KEY,
     CHAIN,
-    "ssl.key.password",
+    KEY_PASSWORD,
     "ssl.truststore.type",
     TRUSTSTORE,
-    "ssl.truststore.password",
+    TRUSTSTORE_PASSWORD,
     TRUSTED,
     CLIENT_AUTH,
     PROTOCOLS,
@@ -55,7 +59,7 @@ pub enum ClientAuth {
 pub struct TlsConfig {
     pub client_auth: ClientAuth,
     pub(super) keystore: Store,
-    pub(super) password: Option<Secret>,
+    pub(super) key_password: Password,
     pub(super) truststore: Store,
     pub(super) revocations: Store,
     /// Those of the enabled versions, the preferred one first.
@@ -77,6 +81,7 @@ impl TlsConfig {
         let flag = |key: &str| {
             word(key).map_or(Ok(false), |w| w.parse().map_err(|_| wrong(get, key, "must be true or false")))
         };
+        let password = |key: &'static str| Password::new(key, get(key).map(Secret::new));
         let mut left_out = Vec::new();
         let config = TlsConfig {
             client_auth: match word(CLIENT_AUTH).as_deref() {
@@ -85,10 +90,16 @@ impl TlsConfig {
                 Some("required") => ClientAuth::Required,
                 Some(_) => return Err(wrong(get, CLIENT_AUTH, "must be none, requested or required")),
             },
-            keystore: store(get, KEYSTORE, &[KEY, CHAIN])?,
-            password: get("ssl.key.password").or_else(|| get("ssl.keystore.password")).map(Secret::new),
-            truststore: store(get, TRUSTSTORE, &[TRUSTED])?,
-            revocations: store(get, REVOCATIONS, &[])?,
+            keystore: store(get, KEYSTORE, &[KEY, CHAIN], password(KEYSTORE_PASSWORD))?,
+            key_password: match (get(KEY_PASSWORD), get(KEYSTORE_PASSWORD)) {
+                (None, Some(text)) => Password::new(
+                    "ssl.keystore.password, which stands in for ssl.key.password,",
+                    Some(Secret::new(text)),
+                ),
+                _ => password(KEY_PASSWORD),
+            },
+            truststore: store(get, TRUSTSTORE, &[TRUSTED], password(TRUSTSTORE_PASSWORD))?,
+            revocations: store(get, REVOCATIONS, &[], password(TRUSTSTORE_PASSWORD))?,
             suites: suites(get, &mut left_out)?,
             left_out,
             mapping: match get(RULES) {
@@ -100,7 +111,7 @@ impl TlsConfig {
         };
         if get(KEYSTORE).is_none() && (get(KEY).is_none() || get(CHAIN).is_none()) {
             let why = format!(
-                "listener {listener} has TLS, so it needs a PEM file with a key and its certificate here, or both {KEY} and \
+                "listener {listener} has TLS, so it needs a file with a key and its certificate here, or both {KEY} and \
                  {CHAIN}; `lipno secure --host NAME` makes such a file"
             );
             return Err(wrong(get, KEYSTORE, why));
@@ -118,15 +129,15 @@ impl TlsConfig {
 
     /// Reads the certificates of the key store.
     pub fn own_certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
-        pem::owned(&self.keystore.blocks()?).map_err(|why| self.keystore.blame(why))
+        pem::owned(&self.keystore.read()?.blocks()?).map_err(|why| self.keystore.blame(why))
     }
 
-    /// Reads the certificates of the trust store; none if there is no such store.
+    /// Reads the certificates that the trust store has for servers; none if there is no such store.
     pub fn trusted_certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
         if !self.truststore.is_set() {
             return Ok(Vec::new());
         }
-        pem::owned(&self.truststore.blocks()?).map_err(|why| self.truststore.blame(why))
+        entries::for_servers(&self.truststore.read()?.blocks()?).map_err(|why| self.truststore.blame(why))
     }
 }
 
@@ -139,7 +150,12 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The files that `location` names, and the values of the configs that can stand for them.
-fn store(get: Get<'_>, location: &'static str, inline: &[&'static str]) -> Result<Store, ConfigError> {
+fn store(
+    get: Get<'_>,
+    location: &'static str,
+    inline: &[&'static str],
+    password: Password,
+) -> Result<Store, ConfigError> {
     let paths = get(location).unwrap_or_default();
     if paths.contains("-----BEGIN") {
         return Err(ConfigError::invalid(location, "...", "must be the name of a file, not its content"));
@@ -150,7 +166,7 @@ fn store(get: Get<'_>, location: &'static str, inline: &[&'static str]) -> Resul
         return Err(wrong(get, location, format!("set either this or {}", inline.join(" and "))));
     }
     sources.extend(items(&paths).map(|path| Source::File(location, PathBuf::from(path))));
-    Ok(Store(sources))
+    Ok(Store { sources, password })
 }
 
 fn suites(get: Get<'_>, left_out: &mut Vec<String>) -> Result<Vec<CipherSuite>, ConfigError> {

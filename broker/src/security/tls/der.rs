@@ -1,6 +1,8 @@
-//! The little of DER that certificates, keys and revocation lists need here.
+//! The little of DER that certificates, keys, key stores and revocation lists need here.
 //!
-//! Invariant: what is cut off or has another tag is `None`; nothing recurses or allocates while reading.
+//! Invariant: what is cut off or has another tag is `None`; nothing recurses, and only `all` allocates while reading.
+
+use chrono::NaiveDate;
 
 pub const BOOLEAN: u8 = 0x01;
 pub const INTEGER: u8 = 0x02;
@@ -11,6 +13,8 @@ pub const SEQUENCE: u8 = 0x30;
 pub const SET: u8 = 0x31;
 /// The tag `[0]`; `[n]` is this plus n.
 pub const FIELD: u8 = 0xa0;
+/// The same for a field that holds no other values.
+pub const PLAIN_FIELD: u8 = 0x80;
 const SHORT_TIME: u8 = 0x17;
 const LONG_TIME: u8 = 0x18;
 
@@ -52,26 +56,38 @@ impl<'a> Der<'a> {
         self.take(tag).map(Der)
     }
 
-    pub fn number(&mut self) -> Option<u32> {
-        self.take(INTEGER)?.iter().try_fold(0u32, |n, byte| Some(n.checked_mul(256)? + u32::from(*byte)))
+    /// Reads all that is left as items of one kind; `None` if one of them is damaged. `item` must take at least one value.
+    pub fn all<T>(mut self, mut item: impl FnMut(&mut Der<'a>) -> Option<T>) -> Option<Vec<T>> {
+        let mut items = Vec::new();
+        while !self.0.is_empty() {
+            items.push(item(&mut self)?);
+        }
+        Some(items)
+    }
+
+    /// An integer below 2^32. `tag` is `INTEGER`, or the tag that a field has in its place.
+    pub fn number(&mut self, tag: u8) -> Option<u32> {
+        self.take(tag)?.iter().try_fold(0u32, |n, byte| Some(n.checked_mul(256)? + u32::from(*byte)))
+    }
+
+    /// The content of a bit string that fills its last byte.
+    pub fn bits(&mut self) -> Option<&'a [u8]> {
+        self.take(BITS)?.strip_prefix(&[0])
     }
 
     /// A time of either form, in seconds since 1970.
     pub fn time(&mut self) -> Option<i64> {
         let text = self.take(SHORT_TIME).or_else(|| self.take(LONG_TIME))?.strip_suffix(b"Z")?;
         let (year, rest) = text.split_last_chunk::<10>().filter(|_| text.iter().all(u8::is_ascii_digit))?;
-        let number = |digits: &[u8]| digits.iter().fold(0, |n, digit| n * 10 + i64::from(digit - b'0'));
+        let number = |digits: &[u8]| digits.iter().fold(0, |n, digit| n * 10 + u32::from(digit - b'0'));
         let year = match year.len() {
             2 => 1950 + (number(year) + 50) % 100,
             4 => number(year),
             _ => return None,
         };
         let mut pairs = rest.chunks(2).map(number);
-        let (month, day) = (pairs.next()?, pairs.next()?);
-        // In years that begin with March, the leap day is the last one.
-        let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-        let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 719_469;
-        Some(days * 86_400 + pairs.fold(0, |seconds, n| seconds * 60 + n))
+        let day = NaiveDate::from_ymd_opt(year as i32, pairs.next()?, pairs.next()?)?;
+        Some(day.and_hms_opt(pairs.next()?, pairs.next()?, pairs.next()?)?.and_utc().timestamp())
     }
 }
 
@@ -113,5 +129,6 @@ mod tests {
         assert_eq!(time(SHORT_TIME, "240229123456Z"), Some(1_709_210_096));
         assert_eq!(time(LONG_TIME, "99991231235959Z"), Some(253_402_300_799));
         assert_eq!(time(SHORT_TIME, "24022912345 Z"), None);
+        assert_eq!(time(SHORT_TIME, "230229123456Z"), None);
     }
 }

@@ -19,7 +19,7 @@ pub fn explain(e: &io::Error) -> String {
             "these bytes are not TLS; a client of this port needs security.protocol=SSL or SASL_SSL, or https:// for HTTP".into()
         }
         Some(Error::NoCertificatesPresented) => "the client showed no certificate, and ssl.client.auth=required; \
-            Java shows none if its issuer is not in the broker's trust store"
+            clients show none if its issuer is not in the broker's trust store, or if its key is not RSA, Ed25519, P-256, P-384 or P-521"
             .into(),
         Some(Error::InvalidCertificate(e)) => refused(e),
         Some(Error::AlertReceived(
@@ -43,8 +43,9 @@ pub fn refused(e: &CertificateError) -> String {
         CertificateError::Revoked => "is revoked",
         CertificateError::UnknownIssuer => "is not from an authority (CA:TRUE) in the trust store",
         CertificateError::BadSignature => "has a wrong signature, or one by an RSA key below 2048 bits",
+        CertificateError::BadEncoding => "is malformed",
         CertificateError::InvalidPurpose => {
-            "is not for this use: its extended key usage needs clientAuth for a client, serverAuth for a broker"
+            "is not for this use: its extended key usage, and that of its issuers, needs clientAuth for a client, serverAuth for a broker"
         }
         CertificateError::Other(why) => &format!("is refused: {why}"),
         other => &format!("is refused: {other}"),

@@ -4,7 +4,7 @@
 
 use super::config::TlsConfig;
 use super::der::{self, Der, FIELD, INTEGER, OCTETS, SEQUENCE};
-use super::locked;
+use super::locked::{self, Budget, Password};
 use super::pem::{self, Block, Kind};
 use super::x509::{Certificate, covers};
 use crate::limits::logged;
@@ -37,14 +37,14 @@ pub struct Keys {
 
 impl Keys {
     /// The error is a sentence about "it", the store.
-    pub fn read(blocks: &[Block], password: Option<&str>) -> Result<Keys, String> {
+    pub fn read(blocks: &[Block], password: &Password) -> Result<Keys, String> {
+        let mut budget = Budget::default();
         let certificates = pem::parsed(blocks)?;
         let mut pairs = blocks.iter().filter(|b| matches!(b.kind, Kind::Key | Kind::EncryptedKey)).map(|b| {
             if b.kind == Kind::Key {
                 return pair(&b.der, &certificates);
             }
-            let password = password.ok_or("its key is encrypted: set ssl.key.password")?;
-            pair(&locked::open(&b.der, password)?, &certificates)
+            pair(&locked::open_key(&b.der, password, &mut budget)?, &certificates)
         });
         let first = pairs.next().ok_or("it has no private key; key and certificates go into one file")??;
         Ok(Keys { first, others: pairs.collect::<Result<_, _>>()? })

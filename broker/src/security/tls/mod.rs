@@ -3,12 +3,20 @@
 //! Invariants: what cannot be used never replaces what is in use; keys and trust change apart from each other, so a bad key store holds
 //! no revocation back; a client's certificate counts only as long as a new handshake would accept it. `net` moves the bytes.
 
+mod chain;
 mod config;
+mod constraints;
 pub(super) mod der;
+mod entries;
 mod explain;
+mod jks;
 mod keys;
 mod locked;
 mod pem;
+mod pkcs12;
+mod policies;
+mod revoked;
+mod signatures;
 mod store;
 mod trust;
 mod watch;
@@ -16,13 +24,17 @@ mod x509;
 
 pub use config::{ClientAuth, KEYS, TlsConfig};
 pub use explain::{explain, is_about_certificate};
+pub use locked::Password;
 pub use pem::certificates;
-pub use trust::{Trust, verify_signature};
+pub use signatures::verify_signature;
+pub use trust::Trust;
 pub use watch::watch;
 
 use arc_swap::ArcSwap;
+use chain::Role;
 use keys::Keys;
 use pem::{Block, Kind};
+use revoked::Revoked;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
@@ -32,8 +44,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::wrong::{self, Rule};
-use store::{Source, Store, fingerprint};
-use x509::{Certificate, Revoked};
+use store::{Content, Source, Store};
+use x509::Certificate;
 
 /// ring's cryptography with AES-128 first, which costs the least CPU.
 pub fn provider() -> CryptoProvider {
@@ -48,14 +60,16 @@ pub fn provider() -> CryptoProvider {
     provider
 }
 
-/// A client's unencrypted key with its chain, from files that have both between them.
-pub fn identity(files: &[&Path]) -> Result<Arc<CertifiedKey>, String> {
-    let store = Store(files.iter().map(|path| Source::File("", path.into())).collect());
-    let blocks = store.blocks()?;
-    if blocks.iter().any(|block| block.kind == Kind::EncryptedKey) {
-        return Err(store.blame("its key is encrypted; `openssl pkey` writes it without a password"));
-    }
-    Ok(Keys::read(&blocks, None).map_err(|why| store.blame(why))?.first.key)
+/// A client's key with its chain, from files that have both between them. `password` is that of the stores and of the key.
+pub fn identity(files: &[&Path], password: &Password) -> Result<Arc<CertifiedKey>, String> {
+    let sources = files.iter().map(|path| Source::File("", path.into())).collect();
+    let store = Store { sources, password: password.clone() };
+    Ok(Keys::read(&store.read()?.blocks()?, password).map_err(|why| store.blame(why))?.first.key)
+}
+
+/// The certificates that the content of a trust store has for servers. The error is a sentence about "it", the file.
+pub fn trusted(bytes: &[u8], password: &Password) -> Result<Vec<CertificateDer<'static>>, String> {
+    entries::for_servers(&store::blocks(bytes, password)?)
 }
 
 /// The TLS of one listener.
@@ -121,7 +135,7 @@ impl Loaded {
 impl Tls {
     /// Reads the files. The error names the listener, the config and the cause.
     pub fn load(listener: &str, config: &TlsConfig, wall_ms: i64) -> Result<Arc<Tls>, String> {
-        let loaded = first_load(config).map_err(|why| format!("listener {listener}: {why}"))?;
+        let loaded = first_load(listener, config).map_err(|why| format!("listener {listener}: {why}"))?;
         if let Err(why) = loaded.keys.check_time(wall_ms / 1000) {
             tracing::warn!("listener {listener}: {why}, so clients refuse it");
         }
@@ -158,8 +172,9 @@ impl Tls {
         }
         let trust = loaded.trust.as_ref().ok_or("there is no trust store")?;
         let time = UnixTime::since_unix_epoch(Duration::from_secs(now.max(0) as u64));
-        let usage = webpki::KeyUsage::client_auth();
-        trust.verify(&certified.own, &certified.issuers, time, usage).map_err(|e| explain::refused(&e))?;
+        trust
+            .verify(&certified.own, &certified.issuers, time, Role::Client)
+            .map_err(|e| explain::refused(&e))?;
         (certified.generation, certified.until) = (loaded.generation, certified.next_end(now));
         Ok(())
     }
@@ -167,12 +182,12 @@ impl Tls {
     /// Takes the key store if it has changed, and says whether it has. Only `watch` reloads, so no change is lost.
     fn reload_keys(&self, wall_ms: i64) -> Result<bool, String> {
         let (old, config) = (self.current(), &self.config);
-        let blocks = config.keystore.blocks()?;
-        let keys_print = fingerprint(&blocks);
+        let content = config.keystore.read()?;
+        let keys_print = content.fingerprint();
         if keys_print == old.keys_print {
             return Ok(false);
         }
-        let keys = read_keys(config, &blocks)?;
+        let keys = read_keys(config, &content)?;
         let fits = keys.check_time(wall_ms / 1000).and_then(|()| keys.check_names(&old.keys, config));
         fits.map_err(|why| config.keystore.blame(why))?;
         let trust = (old.trust.clone(), old.trust_print.clone());
@@ -188,49 +203,60 @@ impl Tls {
             return Ok(false);
         }
         let keys = (old.keys.clone(), old.keys_print.clone());
-        self.loaded.store(Arc::new(assemble(config, keys, (files.trust(config)?, files.print), Some(&old))?));
+        let trust = (files.trust(&self.listener, config)?, files.print);
+        self.loaded.store(Arc::new(assemble(config, keys, trust, Some(&old))?));
         Ok(true)
     }
 }
 
-fn first_load(config: &TlsConfig) -> Result<Loaded, String> {
-    let blocks = config.keystore.blocks()?;
-    let keys = (read_keys(config, &blocks)?, fingerprint(&blocks));
+fn first_load(listener: &str, config: &TlsConfig) -> Result<Loaded, String> {
+    let content = config.keystore.read()?;
+    let keys = (read_keys(config, &content)?, content.fingerprint());
     let files = TrustFiles::read(config)?;
-    assemble(config, keys, (files.trust(config)?, files.print), None)
+    assemble(config, keys, (files.trust(listener, config)?, files.print), None)
 }
 
-fn read_keys(config: &TlsConfig, blocks: &[Block]) -> Result<Arc<Keys>, String> {
-    let password = config.password.as_ref().and_then(|password| password.reveal_text());
-    Keys::read(blocks, password).map(Arc::new).map_err(|why| config.keystore.blame(why))
+fn read_keys(config: &TlsConfig, content: &Content<'_>) -> Result<Arc<Keys>, String> {
+    Keys::read(&content.blocks()?, &config.key_password)
+        .map(Arc::new)
+        .map_err(|why| config.keystore.blame(why))
 }
 
-struct TrustFiles {
-    trusted: Vec<Block>,
-    lists: Vec<Block>,
+struct TrustFiles<'a> {
+    trusted: Content<'a>,
+    lists: Content<'a>,
     print: Vec<u8>,
 }
 
-impl TrustFiles {
-    fn read(config: &TlsConfig) -> Result<TrustFiles, String> {
-        let (trusted, lists) = (config.truststore.blocks()?, config.revocations.blocks()?);
-        Ok(TrustFiles { print: [fingerprint(&trusted), fingerprint(&lists)].concat(), trusted, lists })
+impl TrustFiles<'_> {
+    fn read(config: &TlsConfig) -> Result<TrustFiles<'_>, String> {
+        let (trusted, lists) = (config.truststore.read()?, config.revocations.read()?);
+        Ok(TrustFiles { print: [trusted.fingerprint(), lists.fingerprint()].concat(), trusted, lists })
     }
 
-    fn trust(&self, config: &TlsConfig) -> Result<Option<Arc<Trust>>, String> {
+    /// Warns of each revocation list that no authority of the trust store is known to have signed.
+    fn trust(&self, listener: &str, config: &TlsConfig) -> Result<Option<Arc<Trust>>, String> {
+        let (trusted, lists) = (self.trusted.blocks()?, self.lists.blocks()?);
         let is_list = |block: &&Block| block.kind == Kind::Revocations;
-        if config.revocations.is_set() && !self.lists.iter().any(|block| is_list(&block)) {
+        if config.revocations.is_set() && !lists.iter().any(|block| is_list(&block)) {
             return Err(config.revocations.blame("it has no revocation list (-----BEGIN X509 CRL-----)"));
         }
-        let mut revoked = Revoked::default();
-        for (store, blocks) in [(&config.revocations, &self.lists), (&config.truststore, &self.trusted)] {
-            let added = blocks.iter().filter(is_list).try_for_each(|list| revoked.add(&list.der));
-            added.ok_or_else(|| {
-                store.blame("a revocation list is damaged, or is an indirect one, which is not supported")
-            })?;
+        if !config.truststore.is_set() {
+            return Ok(None);
         }
-        let trust = config.truststore.is_set().then(|| Trust::without(pem::owned(&self.trusted)?, revoked));
-        trust.transpose().map_err(|why| config.truststore.blame(why))
+        let entries = entries::read(&trusted).map_err(|why| config.truststore.blame(why))?;
+        let (mut revoked, mut doubts) = (Revoked::default(), Vec::new());
+        for (store, blocks) in [(&config.revocations, &lists), (&config.truststore, &trusted)] {
+            for list in blocks.iter().filter(is_list) {
+                let doubt = revoked.add(&list.der, &entries).ok_or_else(|| {
+                    store.blame("a revocation list is damaged, or is an indirect one, which is not supported")
+                })?;
+                doubts.extend(doubt.map(|why| store.blame(why)));
+            }
+        }
+        let trust = Trust::without(&entries, revoked).map_err(|why| config.truststore.blame(why))?;
+        doubts.iter().for_each(|why| tracing::warn!("listener {listener}: {why}"));
+        Ok(Some(trust))
     }
 }
 

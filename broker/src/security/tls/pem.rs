@@ -9,17 +9,16 @@ use base64::Engine;
 use rustls::pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
-const JKS: &str = "it is a JKS store, and this version reads only PEM. Convert it: `keytool -importkeystore -srckeystore FILE \
-    -destkeystore store.p12 -deststoretype PKCS12`, then `openssl pkcs12 -in store.p12 -nodes -out store.pem`";
-const PKCS12: &str = "it is a PKCS12 store, and this version reads only PEM. Convert it: `openssl pkcs12 -in FILE -nodes -out \
-    store.pem` (an old store also needs -legacy)";
 const PKCS7: &str =
     "it is a PKCS#7 bundle. Convert it: `openssl pkcs7 -print_certs -in FILE -out certificates.pem`";
 const OLD_ENCRYPTION: &str = "its key is encrypted in OpenSSL's traditional form. Convert it to PKCS#8: `openssl pkcs8 -topk8 -in FILE -out key.pem`";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
+    /// The marks of OpenSSL's `TRUSTED CERTIFICATE` may follow it.
     Certificate,
+    /// A certificate that a store has only as a part of a key's chain. Java does not trust those.
+    Issuer,
     /// PKCS#8, PKCS#1 or SEC1.
     Key,
     EncryptedKey,
@@ -31,10 +30,16 @@ pub struct Block {
     pub der: Zeroizing<Vec<u8>>,
 }
 
+impl Block {
+    pub fn new(kind: Kind, der: &[u8]) -> Block {
+        Block { kind, der: der.to_vec().into() }
+    }
+}
+
 /// The blocks that TLS has a use for. A file of DER counts as one block.
 pub fn blocks(bytes: &[u8]) -> Result<Vec<Block>, String> {
     if let Some(kind) = binary(bytes)? {
-        return Ok(vec![Block { kind, der: bytes.to_vec().into() }]);
+        return Ok(vec![Block::new(kind, bytes)]);
     }
     // What is left of UTF-16 and of a byte order mark is the same text.
     let mut text = Zeroizing::new(String::with_capacity(bytes.len()));
@@ -74,12 +79,10 @@ fn decode(body: &str) -> Option<Vec<u8>> {
 /// What a binary file holds; `None` for text.
 fn binary(bytes: &[u8]) -> Result<Option<Kind>, &'static str> {
     let content = match bytes {
-        [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => return Err(JKS),
         [SEQUENCE, 0x80, content @ ..] => content,
         _ => Der(bytes).take(SEQUENCE).unwrap_or_default(),
     };
     Ok(Some(match (content, Der(content).take(SEQUENCE)) {
-        ([INTEGER, 1, 3, ..], _) => return Err(PKCS12),
         ([OID, ..], _) => return Err(PKCS7),
         ([INTEGER, ..], _) => Kind::Key,
         (_, Some([OID, ..])) => Kind::EncryptedKey,
@@ -91,7 +94,8 @@ fn binary(bytes: &[u8]) -> Result<Option<Kind>, &'static str> {
 
 /// The certificates among `blocks`; an error if there is none, or one is damaged.
 pub fn parsed(blocks: &[Block]) -> Result<Vec<Certificate<'_>>, String> {
-    let all = blocks.iter().filter(|b| b.kind == Kind::Certificate).map(|b| Certificate::parse(&b.der));
+    let all = blocks.iter().filter(|b| matches!(b.kind, Kind::Certificate | Kind::Issuer));
+    let all = all.map(|b| Certificate::parse(&b.der));
     let all: Vec<_> = all.collect::<Option<_>>().ok_or("it has a damaged certificate")?;
     if all.is_empty() { Err("it has no certificate (-----BEGIN CERTIFICATE-----)".into()) } else { Ok(all) }
 }
@@ -101,7 +105,7 @@ pub fn owned(blocks: &[Block]) -> Result<Vec<CertificateDer<'static>>, String> {
     Ok(parsed(blocks)?.iter().map(|c| c.der.to_vec().into()).collect())
 }
 
-/// The certificates in a file's content, at least one. The error is a sentence about "it", the file.
+/// The certificates in the content of a file of PEM or DER, at least one. The error is a sentence about "it", the file.
 pub fn certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     owned(&blocks(bytes)?)
 }
@@ -127,10 +131,9 @@ mod tests {
 
     #[test]
     fn what_cannot_be_read_is_named() {
-        let cases: [(&[u8], &str); 7] = [
+        let cases: [(&[u8], &str); 6] = [
             (b"\n", "empty"),
             (b"hunter2", "not PEM"),
-            (b"\xfe\xed\xfe\xed\0\0\0\x02", "keytool -importkeystore"),
             (b"-----BEGIN PRIVATE KEY-----\nhunter2", "cut off"),
             (b"-----BEGIN PRIVATE KEY-----\nhunter2!\n-----END PRIVATE KEY-----", "not Base64"),
             (b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----", "damaged certificate"),

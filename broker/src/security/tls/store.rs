@@ -1,8 +1,10 @@
 //! Where keys, certificates and revocation lists come from: files, or the values of configs.
 //!
-//! Invariant: an error names the config and the file, and never shows a value that holds PEM.
+//! Invariant: an error names the config and the file, and never shows a value that holds PEM. The content tells the format.
 
+use super::locked::Password;
 use super::pem::{self, Block, Kind};
+use super::{jks, pkcs12};
 use crate::config::Secret;
 use ring::digest;
 use std::io::{self, Read};
@@ -12,6 +14,9 @@ use zeroize::Zeroizing;
 
 /// A revocation list with half a million entries fits.
 const FILE_BYTES_MAX: u64 = 32 << 20;
+/// Keys and certificates in one JKS or PKCS12 store. Java's own trust store has about 150.
+const ENTRIES_MAX: usize = 10_000;
+pub const CONVERT: &str = "Convert it: `keytool -importkeystore -srckeystore FILE -destkeystore new.p12`";
 
 /// Each with the name of its config, which is empty for a file from the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,14 +34,32 @@ impl Source {
         }
     }
 
-    fn blocks(&self) -> Result<Vec<Block>, String> {
+    fn read(&self) -> Result<Zeroizing<Vec<u8>>, String> {
         match self {
-            Source::Value(_, text) => pem::blocks(text.reveal()),
+            Source::Value(_, text) => Ok(text.reveal().to_vec().into()),
             Source::File(_, path) => {
-                let bytes = read(path).map_err(|e| format!("it cannot be read: {e}"))?;
-                pem::blocks(&bytes).map_err(|why| why.replace("FILE", &path.to_string_lossy()))
+                read(path).map_err(|e| format!("{}: it cannot be read: {e}", self.name()))
             }
         }
+    }
+
+    fn blocks(&self, bytes: &[u8], password: &Password) -> Result<Vec<Block>, String> {
+        blocks(bytes, password).map_err(|why| match self {
+            Source::Value(..) => format!("{}: {why}", self.name()),
+            Source::File(_, path) => {
+                format!("{}: {}", self.name(), why.replace("FILE", &path.to_string_lossy()))
+            }
+        })
+    }
+}
+
+/// The blocks of JKS, PKCS12, PEM or DER. Keys stay encrypted. The error is a sentence about "it", in which FILE stands for its path.
+pub fn blocks(bytes: &[u8], password: &Password) -> Result<Vec<Block>, String> {
+    match bytes {
+        [0xce, 0xce, 0xce, 0xce, ..] => Err(format!("it is a JCEKS store. {CONVERT}")),
+        _ if jks::is_store(bytes) => jks::blocks(bytes, password),
+        _ if pkcs12::is_store(bytes) => pkcs12::blocks(bytes, password),
+        _ => pem::blocks(bytes),
     }
 }
 
@@ -51,42 +74,66 @@ fn read(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     Ok(bytes)
 }
 
+/// Adds an entry of a JKS or PKCS12 store to those that were found.
+pub fn add_entry(found: &mut Vec<Block>, kind: Kind, der: &[u8]) -> Result<(), String> {
+    if found.len() == ENTRIES_MAX {
+        return Err(format!("it has more than {ENTRIES_MAX} keys and certificates"));
+    }
+    found.push(Block::new(kind, der));
+    Ok(())
+}
+
 /// Sources that are read as one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Store(pub Vec<Source>);
+pub struct Store {
+    pub sources: Vec<Source>,
+    /// Of those that are JKS or PKCS12.
+    pub password: Password,
+}
+
+/// The bytes that the sources of a store had at one time.
+pub struct Content<'a> {
+    store: &'a Store,
+    bytes: Vec<Zeroizing<Vec<u8>>>,
+}
 
 impl Store {
     pub fn is_set(&self) -> bool {
-        !self.0.is_empty()
+        !self.sources.is_empty()
     }
 
     /// Reads the files as they are now.
-    pub fn blocks(&self) -> Result<Vec<Block>, String> {
-        let mut all = Vec::new();
-        for source in &self.0 {
-            all.extend(source.blocks().map_err(|why| format!("{}: {why}", source.name()))?);
-        }
-        Ok(all)
+    pub fn read(&self) -> Result<Content<'_>, String> {
+        Ok(Content { store: self, bytes: self.sources.iter().map(Source::read).collect::<Result<_, _>>()? })
     }
 
     /// Puts the store's name before a sentence about its content.
     pub fn blame(&self, why: impl std::fmt::Display) -> String {
-        format!("{}: {why}", self.0.iter().map(Source::name).collect::<Vec<_>>().join(" with "))
+        format!("{}: {why}", self.sources.iter().map(Source::name).collect::<Vec<_>>().join(" with "))
     }
 
     /// Files with an unencrypted key that every user of the machine may read.
     pub fn open_to_all(&self) -> impl Iterator<Item = &Path> {
-        self.0.iter().filter_map(|source| {
+        self.sources.iter().filter_map(|source| {
             let Source::File(_, path) = source else { return None };
             let is_open = std::fs::metadata(path).ok()?.permissions().mode() & 0o004 != 0;
-            (is_open && source.blocks().ok()?.iter().any(|b| b.kind == Kind::Key)).then_some(path.as_path())
+            let found = is_open.then(|| blocks(&read(path).ok()?, &self.password).ok())??;
+            found.iter().any(|block| block.kind == Kind::Key).then_some(path.as_path())
         })
     }
 }
 
-/// Tells whether content has changed, without keeping a key.
-pub fn fingerprint(blocks: &[Block]) -> Vec<u8> {
-    let mut sum = digest::Context::new(&digest::SHA256);
-    blocks.iter().for_each(|block| sum.update(&block.der));
-    sum.finish().as_ref().to_vec()
+impl Content<'_> {
+    /// Tells whether the content has changed, without keeping a key and without the work of decrypting it.
+    pub fn fingerprint(&self) -> Vec<u8> {
+        self.bytes.iter().flat_map(|bytes| digest::digest(&digest::SHA256, bytes).as_ref().to_vec()).collect()
+    }
+
+    pub fn blocks(&self) -> Result<Vec<Block>, String> {
+        let mut all = Vec::new();
+        for (source, bytes) in self.store.sources.iter().zip(&self.bytes) {
+            all.extend(source.blocks(bytes, &self.store.password)?);
+        }
+        Ok(all)
+    }
 }
