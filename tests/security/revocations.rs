@@ -60,6 +60,17 @@ fn a_list_counts_only_for_the_key_that_signed_it_if_that_can_be_checked() {
 }
 
 #[test]
+fn the_list_of_an_authoritys_new_key_covers_its_old_one() {
+    let f = Folder::with(&format!(
+        "{TOOLS}issue middle ca -extfile authority.ext; issue app middle; issue other middle
+        openssl req -new -newkey rsa:2048 -nodes -keyout next.key -subj /CN=middle > request
+        openssl x509 -req -in request -CA ca.crt -CAkey ca.key -set_serial 7 -extfile authority.ext -out next.crt
+        revoke next app"
+    ));
+    assert_eq!(revoked(&f, "@ca.crt,@middle.crt,@next.crt", "@app.crl", "app other"), "app");
+}
+
+#[test]
 fn a_list_whose_signature_cannot_be_checked_is_warned_of() {
     let mut s = Secured::planned(&["ssl.crl.location={dir}/crl.pem"]);
     s.write("crl.pem", &s.ca.revoke(&[]));

@@ -1,6 +1,6 @@
 //! Revocation lists of version 1 and 2, and which certificates they name.
 //!
-//! Invariants: a list that a certificate of the trust store has signed counts only for what that key has issued. Any other list counts
+//! Invariants: a list that a root in the trust store has signed counts only for what that key has issued. Any other list counts
 //! for all issuers of its name, because the file is the operator's and must not be dropped in silence. A list's dates are not looked at.
 
 use super::der::{Der, FIELD, INTEGER, SEQUENCE};
@@ -18,7 +18,7 @@ pub struct Revoked(Vec<List>);
 #[derive(Debug)]
 struct List {
     issuer: Vec<u8>,
-    /// The SubjectPublicKeyInfo that its signature was checked with.
+    /// The SubjectPublicKeyInfo of the root that signed it.
     signer: Option<Vec<u8>>,
     serials: BTreeSet<Vec<u8>>,
 }
@@ -30,8 +30,8 @@ impl Revoked {
         let signed = Signed::parse(der)?;
         let (issuer, serials) = read(signed.content)?;
         let named = trusted.iter().map(|entry| entry.certificate).filter(|c| c.subject == issuer);
-        let verdicts: Vec<_> = named.map(|c| (c.key, is_signed_by(signed, c.key))).collect();
-        let signer = verdicts.iter().find(|(_, verdict)| *verdict == Some(true)).map(|(key, _)| key.to_vec());
+        let verdicts: Vec<_> = named.map(|c| (c, is_signed_by(signed, c.key))).collect();
+        let signer = verdicts.iter().find(|(_, verdict)| *verdict == Some(true)).map(|(c, _)| *c);
         let doubt = signer.is_none().then(|| {
             let why = match verdicts.as_slice() {
                 [] => "that authority is not in the trust store",
@@ -43,6 +43,8 @@ impl Revoked {
                 shown(issuer)
             )
         });
+        // Below a root, the list of an authority's new key also covers what its old one has issued (RFC 5280, 6.3.3).
+        let signer = signer.filter(|c| is_root(c)).map(|c| c.key.to_vec());
         self.0.push(List { issuer: issuer.to_vec(), signer, serials });
         Some(doubt)
     }
