@@ -87,7 +87,7 @@ pub fn check(chain: &[Certificate<'_>], role: Role) -> Result<(), CertificateErr
             anchor.shown()
         )));
     }
-    constraints::check(chain).and_then(|()| policies::check(shown)).map_err(refused)
+    constraints::check(chain, role).and_then(|()| policies::check(shown)).map_err(refused)
 }
 
 /// The error continues a sentence about the certificate.

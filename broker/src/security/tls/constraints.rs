@@ -2,6 +2,7 @@
 //!
 //! Invariant: in doubt, a name is outside what is permitted and inside what is excluded. Pure; called by `chain`.
 
+use super::chain::Role;
 use super::der::{self, Der, FIELD, PLAIN_FIELD, SEQUENCE, SET};
 use super::x509::{ADDRESS, ALTERNATIVE_NAMES, COMMON_NAME, Certificate, DNS_NAME};
 use crate::security::names::printed;
@@ -28,7 +29,7 @@ enum Side {
 }
 
 /// `chain` begins with the other end's own certificate and ends with the authority in the trust store.
-pub fn check(chain: &[Certificate<'_>]) -> Result<(), String> {
+pub fn check(chain: &[Certificate<'_>], role: Role) -> Result<(), String> {
     for (at, authority) in chain.iter().enumerate().skip(1) {
         if authority.extension(NAME_CONSTRAINTS).is_none() {
             continue;
@@ -37,10 +38,12 @@ pub fn check(chain: &[Certificate<'_>]) -> Result<(), String> {
             format!("the name constraints of {} are damaged, or have a minimum or maximum", authority.shown())
         })?;
         // An authority's certificate for its own next key is exempt.
-        for (_, below) in chain.iter().enumerate().take(at).filter(|(at, c)| *at == 0 || !c.is_self_issued())
+        for (place, below) in
+            chain.iter().enumerate().take(at).filter(|(at, c)| *at == 0 || !c.is_self_issued())
         {
             // Java follows no constraint of the trust store's own authority, so that one refuses only what is surely meant as a name.
-            let names = names(below, at + 1 < chain.len());
+            // A server's common name is, because it stands for the host.
+            let names = names(below, at + 1 < chain.len() || (place == 0 && role == Role::Server));
             let fits = names.is_some_and(|names| {
                 names.len() * (permitted.len() + excluded.len()) <= COMPARISONS_MAX
                     && names.iter().all(|name| is_allowed(name, &permitted, &excluded))
