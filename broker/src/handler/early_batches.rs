@@ -1,4 +1,4 @@
-//! Batches that came on a connection before this broker knew their partition.
+//! Batches that came on a connection before this broker knew their partition, or had room for their audit row.
 //!
 //! Another broker may name this one as the leader of a new partition a moment before the image arrives here. A producer's
 //! first batch is then refused, and its second one, which is already on the way, would be stored ahead of it. So the

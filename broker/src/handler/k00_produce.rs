@@ -212,7 +212,10 @@ impl Request<'_> {
                 }
                 if !matches!(a.error_code, 0 | WAITING) {
                     done.refused(&mut a);
-                    if !topic.as_ref().is_ok_and(|t| t.has(p.index)) && !self.broker.metadata.is_alone() {
+                    // The storage error says that the audit log has no room, which it may have for the next batch.
+                    if matches!(topic, Err(ErrorCode::KAFKA_STORAGE_ERROR))
+                        || !(self.broker.metadata.is_alone() || topic.as_ref().is_ok_and(|t| t.has(p.index)))
+                    {
                         early.note(self.broker.clock.now(), t, p);
                     }
                 }

@@ -19,6 +19,9 @@ use rules::coordinator::records::is_too_long;
 use rules::seat::route::{exists, exists_by_id};
 use std::sync::Arc;
 
+/// The audit log has no room for the first use of a topic.
+const UNRECORDED: ErrorCode = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
+
 /// A topic comes with its name or with its id.
 fn knows_all(broker: &Broker, image: &Image, q: &OffsetCommitRequest) -> bool {
     let mut all = q.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t, p.partition_index)));
@@ -83,6 +86,10 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> 
     let code = match allowed.and(items.finish(&head)?) {
         _ if allowed.is_ok() && group.len() > limits::GROUP_ID_MAX => ErrorCode::INVALID_GROUP_ID,
         Err(e) => e,
+        // librdkafka repeats a commit only if all of it was refused.
+        Ok(_) if topics.iter().flat_map(|t| &t.partitions).any(|p| p.error_code == UNRECORDED.0) => {
+            UNRECORDED
+        }
         Ok(items) => {
             groups::code(&broker, Request::Commit { group, request: request(items) }.by(head.who.owner()))
                 .await
