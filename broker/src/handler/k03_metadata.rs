@@ -130,6 +130,18 @@ fn brokers(broker: &Broker, image: &Image, head: &Head, q: &MetadataRequest) -> 
     listed.into_iter().map(shown).collect()
 }
 
+/// Each run of the handler creates up to the bound, so a request that may create more gets all its room at once.
+fn ask_room_to_create(broker: &Broker, head: &Head, q: &MetadataRequest) -> Result<(), crate::room::NoRoom> {
+    let (access, asked) = (head.access(broker).quiet(), q.topics.as_deref().unwrap_or_default());
+    let may_create = broker.config.auto_create_topics && q.allow_auto_topic_creation;
+    if !may_create || asked.len() <= limits::AUTO_CREATED_TOPICS_MAX {
+        return Ok(());
+    }
+    let names = asked.iter().filter_map(|t| t.name.as_ref());
+    let unknown = names.filter(|name| access.topic(Op::Describe, name).is_err()).count();
+    head.need(if unknown > limits::AUTO_CREATED_TOPICS_MAX { limits::ANSWER_BYTES_MAX } else { 0 })
+}
+
 pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> Report<MetadataResponse> {
     let access = head.access(&broker);
     let mut found: Vec<Found<'_>> = Vec::new();
@@ -140,11 +152,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> Repo
     let asked = q.topics.as_deref().unwrap_or_default();
     let by_id = asked.iter().any(|t| !t.topic_id.is_zero());
     let may_create = broker.config.auto_create_topics && q.allow_auto_topic_creation;
-    let unknown = asked.iter().filter_map(|t| t.name.as_ref()).filter(|n| broker.topics.by_name(n).is_none());
-    if may_create && unknown.count() > limits::AUTO_CREATED_TOPICS_MAX {
-        // Each run of this handler would make as many again.
-        head.need(limits::ANSWER_BYTES_MAX)?;
-    }
+    ask_room_to_create(&broker, &head, &q)?;
     // Each topic once, by what it is looked up by.
     let mut seen = HashSet::new();
     let mut may_make = if may_create { limits::AUTO_CREATED_TOPICS_MAX } else { 0 };

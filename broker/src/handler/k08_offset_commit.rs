@@ -28,6 +28,17 @@ fn knows_all(broker: &Broker, image: &Image, q: &OffsetCommitRequest) -> bool {
     all.all(|(t, p)| exists(image, broker.me, &t.name, p) || exists_by_id(image, TopicId(t.topic_id), p))
 }
 
+/// Then nothing is stored, because librdkafka repeats a commit only if all of it was refused.
+fn has_unrecorded(topics: &[OffsetCommitResponseTopic]) -> bool {
+    topics.iter().flat_map(|t| &t.partitions).any(|p| p.error_code == UNRECORDED.0)
+}
+
+/// Gives the commit's code to the partitions that have no error of their own.
+fn refuse_the_rest(topics: &mut [OffsetCommitResponseTopic], code: ErrorCode) {
+    let all = topics.iter_mut().flat_map(|t| t.partitions.iter_mut());
+    all.filter(|p| p.error_code == 0).for_each(|p| p.error_code = code.0);
+}
+
 pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> Report<OffsetCommitResponse> {
     let access = head.access(&broker);
     let allowed = access.group(Op::Read, &q.group_id);
@@ -86,18 +97,12 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetCommitRequest) -> 
     let code = match allowed.and(items.finish(&head)?) {
         _ if allowed.is_ok() && group.len() > limits::GROUP_ID_MAX => ErrorCode::INVALID_GROUP_ID,
         Err(e) => e,
-        // librdkafka repeats a commit only if all of it was refused.
-        Ok(_) if topics.iter().flat_map(|t| &t.partitions).any(|p| p.error_code == UNRECORDED.0) => {
-            UNRECORDED
-        }
+        Ok(_) if has_unrecorded(&topics) => UNRECORDED,
         Ok(items) => {
             groups::code(&broker, Request::Commit { group, request: request(items) }.by(head.who.owner()))
                 .await
         }
     };
-    if !code.is_ok() {
-        let all = topics.iter_mut().flat_map(|t| t.partitions.iter_mut());
-        all.filter(|p| p.error_code == 0).for_each(|p| p.error_code = code.0);
-    }
+    refuse_the_rest(&mut topics, code);
     Ok(OffsetCommitResponse { topics, ..Default::default() }.into())
 }
