@@ -252,17 +252,17 @@ fn offsets_end_at_their_owners_share() {
 fn members_that_wait_for_a_rebalance_leave_the_request_memory_to_the_others() {
     let rig = Rig::capped(&[]);
     let mut join = requests::join("shop-group", "", None);
-    join.protocols[0].metadata = vec![0; 1_000_000].into();
+    join.protocols[0].metadata = vec![0; 250_000].into();
     let mut first = rig.connect(Sender::Shop);
     let joined: JoinGroupResponse = first.call(11, 3, &join);
     assert_eq!(joined.error_code, 0);
-    // Their claims are twice one owner's share.
-    let mut others = Vec::from_iter((0..40).map(|_| rig.connect(Sender::Shop)));
+    // Their claims are more than one owner's share.
+    let mut others = Vec::from_iter((0..120).map(|_| rig.connect(Sender::Shop)));
     others.iter_mut().for_each(|member| member.send_request(11, 3, &join));
     let describe = DescribeGroupsRequest { groups: vec![join.group_id.clone()], ..Default::default() };
-    until("all have joined", || first.ask(&describe).unwrap().groups[0].members.len() == 41);
+    until("all have joined", || first.ask(&describe).unwrap().groups[0].members.len() == 121);
     join.member_id = joined.member_id;
-    assert_eq!(first.call::<_, JoinGroupResponse>(11, 3, &join).members.len(), 41);
+    assert_eq!(first.call::<_, JoinGroupResponse>(11, 3, &join).members.len(), 121);
     for member in &mut others {
         assert_eq!(member.read_answer::<JoinGroupResponse>(11, 3).unwrap().error_code, 0);
     }

@@ -214,7 +214,8 @@ fn shown(r: &mut Rig) -> Option<(TxnState, usize)> {
     r.ask(9, Request::Describe { ids: vec!["a".into()] });
     let Some(Effect::Reply(9, Reply::Described(described))) = r.out.pop() else { panic!() };
     let described = described[0].as_ref().ok().map(one);
-    assert_eq!(listed.first().map(one), described);
+    // A list has no partitions, because its answer names none.
+    assert_eq!(listed.first().map(one), described.map(|(state, _)| (state, 0)));
     described
 }
 
