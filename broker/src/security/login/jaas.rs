@@ -83,13 +83,20 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
             '\\' if chars.peek().is_none_or(|c| c.is_whitespace()) => {}
             _ if c.is_whitespace() => {}
             _ if SIGNS.contains(&c) => tokens.push(Token::Sign(c)),
-            _ if QUOTES.contains(&c) => {
-                tokens.push(Token::Word(
-                    quoted(&mut chars, c).ok_or("a quote of the JAAS config is not closed")?,
-                ));
+            _ => {
+                let is_quoted = QUOTES.contains(&c);
+                let word = match is_quoted {
+                    true => quoted(&mut chars, c).ok_or("a quote of the JAAS config is not closed")?,
+                    false => std::iter::successors(Some(c), |_| chars.next_if(is_of_word)).collect(),
+                };
+                let mut next = chars.clone();
+                let is_cut =
+                    next.next() == Some('/') && !(is_quoted && matches!(next.next(), Some('/' | '*')));
+                if is_cut && matches!(tokens.last(), Some(Token::Sign('='))) {
+                    return Err("a slash cuts a value of the JAAS config short, because it begins a comment: put the value in quotes".into());
+                }
+                tokens.push(Token::Word(word));
             }
-            _ => tokens
-                .push(Token::Word(std::iter::successors(Some(c), |_| chars.next_if(is_of_word)).collect())),
         }
     }
     Ok(tokens)
@@ -151,6 +158,14 @@ mod tests {
             Empty {}; C required; two.Two{D required f=\"6\";};";
         assert_eq!(read(text), ["One:A a 1", "One:B d 4", ":C", "two.Two:D f 6"]);
         assert_eq!(parse(text).unwrap().sections, ["One", "Empty", "two.Two"]);
+    }
+
+    #[test]
+    fn a_slash_does_not_cut_a_password_short() {
+        for value in ["k/9Zq", "k//9Zq", "k/*9*/", "\"k\"/9Zq\""] {
+            assert!(parse(&format!("A required a={value};")).err().unwrap().contains("slash"), "{value}");
+        }
+        assert_eq!(read("A required// x\n a=\"k/9\"// y\n;"), [":A a k/9"]);
     }
 
     #[test]
