@@ -57,6 +57,17 @@ fn first_users(config: &BrokerConfig) -> Result<Chosen, String> {
     let mut chosen =
         first.choose(jaas.as_ref().ok().and_then(Option::as_deref), bootstrap.unwrap_or_default());
     chosen.faults.extend(jaas.err().map(|why| format!("the JAAS file {why}")));
+    chosen.users.retain(|name, password| {
+        let fault = match users::check_name(name) {
+            Err(why) => format!("a user of the configs: {why}"),
+            Ok(()) if password.reveal().is_empty() => {
+                format!("a user of the configs has an empty password: {name}")
+            }
+            Ok(()) => return true,
+        };
+        chosen.faults.push(fault);
+        false
+    });
     if !has_data && !chosen.faults.is_empty() {
         return Err(chosen.faults.join("\n  "));
     }
@@ -64,12 +75,6 @@ fn first_users(config: &BrokerConfig) -> Result<Chosen, String> {
         tracing::warn!(
             "configs: {fault}. This broker starts only because it has data, and its users stay as they are"
         );
-    }
-    for (name, password) in &chosen.users {
-        users::check_name(name).map_err(|why| format!("a user of the configs: {why}"))?;
-        if password.reveal().is_empty() {
-            return Err("a user of the configs has an empty password".into());
-        }
     }
     Ok(chosen)
 }
