@@ -57,10 +57,12 @@ static FATES: &[(&str, Fate)] = &[
     ("delete.topic.enable", Only("true", "topics can always be deleted")),
     ("early.start.listeners", Tuning),
     ("eligible.leader.replicas.enable", Tuning),
+    ("errors.deadletterqueue.", Tuning),
     ("fetch.purgatory.", Tuning),
     ("follower.fetch.last.tiered.offset.enable", Tuning),
     ("follower.replication.throttled.rate", Tuning),
     ("group.consumer.assignment.", Tuning),
+    ("group.consumer.assignor.offload.enable", Tuning),
     ("group.consumer.max.assignment.", Tuning),
     ("group.consumer.min.assignment.", Tuning),
     ("group.coordinator.", Tuning),
@@ -90,8 +92,10 @@ static FATES: &[(&str, Fate)] = &[
     ("log.message.downconversion.enable", Tuning),
     ("log.message.format.version", Tuning),
     ("log.message.timestamp.difference.max.ms", Tuning),
+    ("log.remote.copy.lag.", Tuning),
     ("log.roll.jitter.hours", Tuning),
     ("max.connections.per.ip.overrides", Refused("max.connections.per.ip is the bound of every address")),
+    ("max.decompressed.message.bytes", Tuning),
     ("max.request.partition.size.limit", Tuning),
     ("metadata.", Tuning),
     ("metric.reporters", Tuning),
@@ -169,7 +173,7 @@ fn name_in(key: &str) -> Option<&'static str> {
 /// Why a config cannot be set while the broker runs, as words to follow its key; `None` if neither Kafka nor Lipno has it.
 pub fn why_not_dynamic(key: &str) -> Option<String> {
     const AT_START: &str = "is read at the start only: set it in the broker's file and start it again";
-    let name = name_in(key)?;
+    let name = name_in(if key.starts_with("config.providers.") { "config.providers" } else { key })?;
     let begins = |prefixes: &[&str]| prefixes.iter().any(|prefix| name.starts_with(prefix));
     let is_own = known_keys().any(|own| own == name) || RENAMED.iter().any(|(old, _)| *old == name);
     let is_class = name.ends_with(".class") || name.ends_with(".class.name") || name.ends_with(".reporters");
@@ -191,7 +195,7 @@ pub fn why_not_dynamic(key: &str) -> Option<String> {
         _ if begins(&["sasl.mechanism."]) => "has no effect, because brokers prove the cluster's secret to each other".into(),
         (_, Some(Only(_, why) | With(_, why) | Refused(why))) => format!("cannot be set: {why}"),
         (_, Some(Security)) => "has no effect, because it tunes Java's TLS, and Lipno has no JVM".into(),
-        (_, Some(Tuning)) => "has no counterpart in Lipno, and Kafka does not change it on a running broker either".into(),
+        (_, Some(Tuning)) => "has no counterpart in Lipno, so it would change nothing".into(),
         (_, Some(Cluster) | None) => AT_START.into(),
     })
 }
