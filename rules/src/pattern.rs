@@ -9,7 +9,7 @@ use regex::bytes::{Regex, RegexBuilder};
 pub const COMPILED_BYTES_MAX: usize = 1 << 20;
 /// Classes of a pattern that is read as Unicode, and of one that also ignores case.
 const CLASSES_MAX: usize = 64;
-const FOLDED_CLASSES_MAX: usize = 2;
+const FOLDED_CLASSES_MAX: usize = 8;
 
 /// A pattern in RE2's syntax that must match a whole name.
 #[derive(Clone, Debug)]
@@ -60,7 +60,8 @@ mod tests {
         let matches = |text: &str, name| Pattern::new(text).unwrap().matches(name);
         assert!(matches("a|b.", "bä") && !matches("a|b.", "ab"));
         assert!(matches(r"(?i)\p{L}+-\d", "Äb-1") && matches("colou?ur", "colour"));
-        assert!(matches(r"(?i)[a-z]+-[a-z]+-[0-9]+\.\w+", "EU-orders-7.v1"));
+        assert!(matches(r"(?i)[a-z]+-[a-zä]+-[0-9]+\.\p{Alpha}\d", "EU-orders-7.v1"));
+        assert!(matches(&format!("(?i){}", "[a-z]".repeat(9)), "ABCdefGHI"));
         assert!(matches(&r"\w".repeat(200), &"a".repeat(200)));
     }
 
@@ -69,7 +70,7 @@ mod tests {
         for (head, class) in [("(?i)", r"\p{Any}"), ("(?x)( ?i)", r"[\x{0}-\x{10ffff}]"), ("(?iu)", r"[\W]")]
         {
             let why = Pattern::new(&format!("{head}{}", class.repeat(100))).unwrap_err();
-            assert!(why.contains("2 character classes"), "{why}");
+            assert!(why.contains("8 character classes"), "{why}");
         }
     }
 }
