@@ -33,6 +33,8 @@ pub(super) struct Holding {
     window_ends_ms: i64,
     /// Bytes that came or left in this window.
     pub moved: usize,
+    /// The most that was to come or leave since the frame or answer began. Measured by what is left, it could take for ever.
+    owed: usize,
 }
 
 impl Holding {
@@ -45,6 +47,7 @@ impl Holding {
             is_paused: false,
             window_ends_ms: NEVER,
             moved: 0,
+            owed: 0,
         }
     }
 
@@ -207,7 +210,8 @@ impl Connection {
 
     /// A window that has begun ends unjudged, because the time that a client waited for the broker is not its slowness.
     fn begin_window(&mut self) {
-        (self.holding.window_ends_ms, self.holding.moved) = (self.now_ms() + WINDOW_MS, 0);
+        (self.holding.window_ends_ms, self.holding.moved, self.holding.owed) =
+            (self.now_ms() + WINDOW_MS, 0, 0);
         self.times.arm(&self.broker.clock, self.holding.window_ends_ms);
     }
 
@@ -217,19 +221,21 @@ impl Connection {
         if now_ms < self.holding.window_ends_ms {
             return Ok(());
         }
+        let is_reading = self.peer.claim.is_some() && self.may_take_more();
+        let left = if is_reading { self.need } else { 0 } + self.out.heap_len() + self.stream.unsent();
         let moved = self.holding.moved;
+        let owed = if left == 0 { 0 } else { left.max(self.holding.owed) };
         self.holding.window_ends_ms = NEVER;
         let held = [self.peer.claim.as_deref(), self.holding.kept.as_ref()];
         let (holds, is_in_the_way) =
             (held.iter().any(Option::is_some), held.into_iter().flatten().any(Claim::is_in_the_way));
         if holds {
             self.begin_window();
+            self.holding.owed = owed;
         }
         if !is_in_the_way {
             return Ok(());
         }
-        let is_reading = self.peer.claim.is_some() && self.may_take_more();
-        let owed = if is_reading { self.need } else { 0 } + self.out.heap_len() + self.stream.unsent();
         if moved.saturating_mul(WINDOWS_MAX) < owed {
             return Err(cut_off(Closed::InTheWay));
         }
