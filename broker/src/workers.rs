@@ -17,14 +17,19 @@ struct Worker {
 }
 
 fn start(name: &str) -> io::Result<Worker> {
-    let runtime = Builder::new_current_thread().enable_all().build()?;
-    let (stop, stopped) = oneshot::channel();
-    let worker = Worker { runtime: runtime.handle().clone(), _stop: stop };
+    let ((stop, stopped), (tell, told)) = (oneshot::channel(), std::sync::mpsc::channel());
+    // The runtime is made on its own thread: if that cannot start, dropping it here would panic.
     std::thread::Builder::new().name(name.into()).spawn(move || {
-        let _ = runtime.block_on(stopped);
-        runtime.shutdown_background();
+        match Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => {
+                drop(tell.send(Ok(runtime.handle().clone())));
+                let _ = runtime.block_on(stopped);
+                runtime.shutdown_background();
+            }
+            Err(e) => drop(tell.send(Err(e))),
+        }
     })?;
-    Ok(worker)
+    Ok(Worker { runtime: told.recv().map_err(io::Error::other)??, _stop: stop })
 }
 
 #[derive(Default)]
