@@ -4,7 +4,8 @@
 //! are only handed to system calls, where the kernel answers with an error instead of SIGBUS. Called by `log`, `dir` and
 //! the Raft log.
 
-pub mod direct;
+pub mod addresses;
+mod direct;
 mod once;
 mod reclaim;
 mod steps;
@@ -187,6 +188,7 @@ pub struct Map {
     map: memmap2::Mmap,
     /// Weak, or answers that wait for their clients would keep more files open than the process may have.
     file: Weak<File>,
+    _addresses: addresses::Addresses,
 }
 
 /// Pages asked about in one call.
@@ -359,13 +361,15 @@ impl RealFile {
         {
             return Ok(m.clone());
         }
-        let len = need.max(capacity).next_multiple_of(4096) as usize;
+        let stays = addresses::Addresses::are_plenty(need.max(capacity));
+        let len = if stays { need.max(capacity) } else { need }.next_multiple_of(4096);
+        let _addresses = addresses::Addresses::take(len)?;
         #[expect(unsafe_code, reason = "mapping a file is unsafe because others may shrink it")]
         // SAFETY: the map is read-only, its pages are only read by the kernel on our behalf (see `Slice`), log
         // files are never truncated while mapped, and pages past the end of the file are never sliced.
-        let map = unsafe { memmap2::MmapOptions::new().len(len).map(&*self.file)? };
-        let map = Arc::new(Map { map, file: Arc::downgrade(&self.file) });
-        *held = Some(map.clone());
+        let map = unsafe { memmap2::MmapOptions::new().len(len as usize).map(&*self.file)? };
+        let map = Arc::new(Map { map, file: Arc::downgrade(&self.file), _addresses });
+        *held = stays.then(|| map.clone());
         Ok(map)
     }
 }

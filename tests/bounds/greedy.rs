@@ -288,3 +288,16 @@ fn a_long_member_id_is_not_copied_for_each_partition() {
     let ((), memory) = rig.growth(|| (1..=20).for_each(|group| assert_eq!(join(group), 0)));
     assert!(memory < 40 * MIB, "{memory}");
 }
+
+#[test]
+fn reading_many_segments_leaves_addresses_for_requests() {
+    let rig = Rig::capped(&["lake.mode=off", "write.caching=true"]);
+    let mut shop = rig.connect(Sender::Shop);
+    shop.create_topic("shop-1", 1, &[]).unwrap();
+    let batch = batch_of(1_000_000);
+    (0..400).for_each(|_| drop(shop.produce("shop-1", 0, batch.clone()).unwrap()));
+    let before = rig.addresses();
+    assert_eq!(shop.read_all("shop-1").unwrap().len(), 400);
+    let taken = rig.addresses().saturating_sub(before);
+    assert!(taken < 256 * MIB, "{taken}");
+}

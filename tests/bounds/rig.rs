@@ -93,6 +93,11 @@ impl Rig {
         kib.expect("the broker lives") << 10
     }
 
+    /// Bytes of addresses that it has taken.
+    pub fn addresses(&self) -> usize {
+        self.status("VmSize:")
+    }
+
     /// Resident bytes that no file holds.
     pub fn memory(&self) -> usize {
         self.status("RssAnon:")
