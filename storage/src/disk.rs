@@ -4,8 +4,8 @@
 //! are only handed to system calls, where the kernel answers with an error instead of SIGBUS. Called by `log`, `dir` and
 //! the Raft log.
 
-pub mod addresses;
-mod direct;
+mod addresses;
+pub mod direct;
 mod once;
 mod reclaim;
 mod steps;

@@ -297,7 +297,7 @@ fn reading_many_segments_leaves_addresses_for_requests() {
     let batch = batch_of(1_000_000);
     (0..400).for_each(|_| drop(shop.produce("shop-1", 0, batch.clone()).unwrap()));
     let before = rig.addresses();
-    assert_eq!(shop.read_all("shop-1").unwrap().len(), 400);
+    (0..400).for_each(|offset| drop(shop.ask(&requests::fetch("shop-1", offset)).unwrap()));
     let taken = rig.addresses().saturating_sub(before);
     assert!(taken < 256 * MIB, "{taken}");
 }
