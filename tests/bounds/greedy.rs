@@ -295,7 +295,7 @@ fn reading_many_segments_leaves_addresses_for_requests() {
     let mut shop = rig.connect(Sender::Shop);
     shop.create_topic("shop-1", 1, &[]).unwrap();
     let batch = batch_of(1_000_000);
-    (0..400).for_each(|_| drop(shop.produce("shop-1", 0, batch.clone()).unwrap()));
+    (0..400).for_each(|offset| assert_eq!(shop.produce("shop-1", 0, batch.clone()).unwrap(), offset));
     let before = rig.addresses();
     (0..400).for_each(|offset| drop(shop.ask(&requests::fetch("shop-1", offset)).unwrap()));
     let taken = rig.addresses().saturating_sub(before);
