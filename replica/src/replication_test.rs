@@ -321,8 +321,7 @@ fn the_isr_shrinks_to_min_isr_and_no_further() {
     assert_eq!((c.isr().len(), c.tick(1, 10_001), heard(&answer)), (2, vec![], None));
     assert_eq!(heard(&c.produce(1, &numbered(0))), Some(Ack::Refused(Refuse::NotEnoughReplicas)));
     c.converges_at(2);
-    let overtaking = heard(&c.produce(1, &numbered(1)));
-    assert!(matches!(overtaking, Some(Ack::Refused(Refuse::Sequence(_)))), "{overtaking:?}");
+    assert_eq!(heard(&c.produce(1, &numbered(1))), Some(Ack::Refused(Refuse::BehindRefused)));
 }
 
 /// KAFKA-15583.

@@ -17,7 +17,8 @@ pub fn of_refuse(r: &Refuse) -> ErrorCode {
         Refuse::Sequence(SequenceError::OutsideTransaction(_)) => ErrorCode::INVALID_TXN_STATE,
         Refuse::Sequence(SequenceError::TooMany(_)) => ErrorCode::POLICY_VIOLATION,
         Refuse::Unverified(code) => *code,
-        Refuse::NotEnoughReplicas => ErrorCode::NOT_ENOUGH_REPLICAS,
+        // Every client sends a batch again after this code, and knows that it was not stored. Kafka uses it so, too.
+        Refuse::NotEnoughReplicas | Refuse::BehindRefused => ErrorCode::NOT_ENOUGH_REPLICAS,
         Refuse::Offline => ErrorCode::KAFKA_STORAGE_ERROR,
     }
 }

@@ -55,6 +55,8 @@ pub struct Verifications {
     last_number: u64,
     /// When old answers were last looked for to make room.
     swept_ms: i64,
+    /// When there last was no room for a first batch that comes again.
+    forgot_ms: Option<i64>,
     /// A lower bound than `ASKED_MAX`, while the broker knows too many producers.
     pub crowded_max: Option<usize>,
 }
@@ -103,19 +105,26 @@ impl Verifications {
         Verify::Ask(number)
     }
 
-    /// The first batch of a producer could not be written, and comes again.
-    pub fn missed(&mut self, producer_id: i64, epoch: i16, sequence: i32, now_ms: i64) {
+    /// The first batch of a producer could not be written, and comes again. False if there is no room to remember that.
+    pub fn missed(&mut self, producer_id: i64, epoch: i16, sequence: i32, now_ms: i64) -> bool {
         if let Some(v) = self.asked.get_mut(&(producer_id, epoch)) {
             v.lowest_sequence = v.lowest_sequence.min(sequence);
-        } else if !self.is_full() {
-            let v = Verification {
-                number: 0,
-                state: State::Unasked,
-                since_ms: now_ms,
-                lowest_sequence: sequence,
-            };
-            self.asked.insert((producer_id, epoch), v);
+            return true;
         }
+        if self.is_full() {
+            // Only a first batch counts, or the batches that are refused because of this would keep it up.
+            self.forgot_ms = (sequence == 0).then_some(now_ms).or(self.forgot_ms);
+            return false;
+        }
+        let v =
+            Verification { number: 0, state: State::Unasked, since_ms: now_ms, lowest_sequence: sequence };
+        self.asked.insert((producer_id, epoch), v);
+        true
+    }
+
+    /// True while a producer that is not remembered here may have a first batch that comes again.
+    pub fn has_forgotten(&self) -> bool {
+        self.forgot_ms.is_some()
     }
 
     /// The coordinator's answer to the question with this number. One that was taken back meanwhile is dropped.
@@ -172,6 +181,7 @@ impl Verifications {
 
     pub fn expire(&mut self, now_ms: i64) {
         self.asked.retain(|_, v| now_ms.saturating_sub(v.since_ms) < FORGOTTEN_MS);
+        self.forgot_ms.take_if(|ms| now_ms.saturating_sub(*ms) >= FORGOTTEN_MS);
     }
 }
 

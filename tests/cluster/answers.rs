@@ -201,9 +201,47 @@ fn a_first_batch_that_came_before_its_topic_is_not_overtaken() {
         let records = batch(BatchBuilder::new(Codec::None).producer(id, epoch, n as i32), n..n + 1);
         c.produce("t", 0, records).map_err(|e| e.code().unwrap())
     };
-    assert_eq!(send(0), Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+    assert_eq!([0, 1].map(&mut send), [Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION); 2]);
     Client::connect(rig[2].ports.kafka).ensure_topic("t", 1, &[2, 3, 1], &[]).unwrap();
-    assert_eq!([1, 0, 1].map(send), [Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER), Ok(0), Ok(1)]);
+    assert_eq!([2, 0, 1, 2].map(send), [Err(ErrorCode::NOT_ENOUGH_REPLICAS), Ok(0), Ok(1), Ok(2)]);
+}
+
+/// librdkafka takes the success of a batch for that of the ones before it, which would then be lost.
+#[test]
+fn no_first_batch_is_overtaken_if_hundreds_came_before_their_topic() {
+    let rig = Rig::three(&[]);
+    let mut c = Client::connect(rig[2].ports.kafka);
+    let mut send = |id: i64, n: i64| {
+        let records = batch(BatchBuilder::new(Codec::None).producer(id, 0, n as i32), n..n + 1);
+        c.produce("t", 0, records).map(drop).map_err(|e| e.code().unwrap())
+    };
+    (0..300).for_each(|id| assert_eq!(send(id, 0), Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)));
+    Client::connect(rig[2].ports.kafka).ensure_topic("t", 1, &[2, 3, 1], &[]).unwrap();
+    for id in [0, 299] {
+        assert_eq!([1, 0, 1].map(|n| send(id, n)), [Err(ErrorCode::NOT_ENOUGH_REPLICAS), Ok(()), Ok(())]);
+    }
+}
+
+/// After a sequence error librdkafka raises its epoch, and stores again what other partitions have not acknowledged yet.
+#[test]
+fn a_passing_refusal_is_no_sequence_error_for_the_batches_behind_it() {
+    let mut rig = Rig::three(&[]);
+    let mut r = rig.router();
+    create(&mut r, "t", &[2, 3, 1], &[("lake.mode", "off")]);
+    let (mut old, mut new) = (Client::connect(rig[2].ports.kafka), Client::connect(rig[3].ports.kafka));
+    let (id, epoch) = old.init_producer_id().unwrap();
+    let send = |c: &mut Client, n: i64| {
+        let records = batch(BatchBuilder::new(Codec::None).producer(id, epoch, n as i32), n..n + 1);
+        c.produce("t", 0, records).map_err(|e| e.code().unwrap())
+    };
+    write(&mut r, "t", 0..1);
+    assert_eq!(send(&mut old, 0), Ok(1));
+    assert_eq!(send(&mut new, 1), Err(NOT_LEADER));
+    rig.kill(&[2]).unwrap();
+    write(&mut r, "t", 2..3);
+    let (again, gap) = (Err(ErrorCode::NOT_ENOUGH_REPLICAS), Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER));
+    assert_eq!([2, 3, 2].map(|n| send(&mut new, n)), [again, again, gap]);
+    assert_eq!([1, 2, 3].map(|n| send(&mut new, n)), [Ok(3), Ok(4), Ok(5)]);
 }
 
 /// One record that is larger than a segment, and than what a follower asks for at once.

@@ -10,9 +10,8 @@ use protocol::Uuid;
 use protocol::message::k00_produce::request::{PartitionProduceData, TopicProduceData};
 use protocol::records::BatchHeader;
 use rules::clock::Now;
-use std::collections::VecDeque;
 
-/// Above this the oldest is forgotten.
+/// Above this, any batch of the connection may be behind one that was refused.
 const BATCHES_MAX: usize = 256;
 /// By then a producer has heard of the refusal, and keeps the order by itself.
 const KEPT_MS: i64 = 10_000;
@@ -27,32 +26,53 @@ struct Early {
 }
 
 #[derive(Default)]
-pub struct EarlyBatches(VecDeque<Early>);
+pub struct EarlyBatches {
+    known: Vec<Early>,
+    /// When the last one came for which there was no room.
+    unknown_ms: Option<i64>,
+}
+
+fn header_of(p: &PartitionProduceData) -> Option<BatchHeader> {
+    p.records.as_ref().and_then(|r| BatchHeader::read(&r.bytes())).filter(BatchHeader::has_producer)
+}
 
 impl EarlyBatches {
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.known.is_empty() && self.unknown_ms.is_none()
     }
 
-    /// Remembers a refused batch if it is the first one of an idempotent producer.
+    /// Remembers a batch of an idempotent producer that will come again.
     pub fn note(&mut self, now: Now, t: &TopicProduceData, p: &PartitionProduceData) {
-        let Some(header) = p.records.as_ref().and_then(|r| BatchHeader::read(&r.bytes())) else { return };
-        if !header.has_producer() || header.base_sequence != 0 || t.name.len() > limits::TOPIC_NAME_MAX {
+        let Some(header) = header_of(p).filter(|_| t.name.len() <= limits::TOPIC_NAME_MAX) else { return };
+        if self.known.first().is_some_and(|e| now.mono_ms - e.came_ms >= KEPT_MS) {
+            self.expire(now);
+        }
+        if self.known.len() >= BATCHES_MAX {
+            self.unknown_ms = Some(now.mono_ms);
             return;
         }
-        if self.0.len() >= BATCHES_MAX {
-            self.0.pop_front();
-        }
         let name = t.name.to_string();
-        self.0.push_back(Early { name, id: t.topic_id, partition: p.index, header, came_ms: now.mono_ms });
+        self.known.push(Early { name, id: t.topic_id, partition: p.index, header, came_ms: now.mono_ms });
     }
 
-    /// Tells the replicas of `topic` what was refused before they were there.
-    pub fn tell(&mut self, now: Now, topic: &TopicEntry) {
-        self.0.retain(|e| now.mono_ms - e.came_ms < KEPT_MS);
-        self.0.retain(|e| {
+    fn expire(&mut self, now: Now) {
+        self.known.retain(|e| now.mono_ms - e.came_ms < KEPT_MS);
+        self.unknown_ms.take_if(|ms| now.mono_ms - *ms >= KEPT_MS);
+    }
+
+    /// Tells the replicas of `topic` what was refused before they were there. `next` is about to be appended.
+    pub fn tell(&mut self, now: Now, topic: &TopicEntry, next: &[PartitionProduceData]) {
+        self.expire(now);
+        self.known.retain(|e| {
             let replica = topic.local(e.partition).filter(|_| e.id == topic.id.0 || e.name == *topic.name);
             replica.inspect(|r| r.note_refused(now, &e.header)).is_none()
         });
+        for p in next.iter().filter(|_| self.unknown_ms.is_some()) {
+            if let Some((replica, h)) = topic.local(p.index).zip(header_of(p).filter(|h| h.base_sequence > 0))
+            {
+                let before = BatchHeader { base_sequence: h.base_sequence - 1, last_offset_delta: 0, ..h };
+                replica.note_refused(now, &before);
+            }
+        }
     }
 }

@@ -187,7 +187,7 @@ impl Request<'_> {
             if !early.is_empty()
                 && let Ok(topic) = topic
             {
-                early.tell(self.broker.clock.now(), topic);
+                early.tell(self.broker.clock.now(), topic, &t.partition_data);
             }
             let mut parts = match done.parts.is_empty() {
                 true => Vec::with_capacity(t.partition_data.len()),
@@ -212,10 +212,15 @@ impl Request<'_> {
                 }
                 if !matches!(a.error_code, 0 | WAITING) {
                     done.refused(&mut a);
-                    // The storage error says that the audit log has no room, which it may have for the next batch.
-                    if matches!(topic, Err(ErrorCode::KAFKA_STORAGE_ERROR))
-                        || !(self.broker.metadata.is_alone() || topic.as_ref().is_ok_and(|t| t.has(p.index)))
-                    {
+                    let comes_again = match topic {
+                        Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => false,
+                        // The audit log has no room, which it may have for the next batch.
+                        Err(ErrorCode::KAFKA_STORAGE_ERROR) => true,
+                        _ => {
+                            !(self.broker.metadata.is_alone() || topic.as_ref().is_ok_and(|t| t.has(p.index)))
+                        }
+                    };
+                    if comes_again {
                         early.note(self.broker.clock.now(), t, p);
                     }
                 }

@@ -345,6 +345,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             Err(r) => {
                 if let Refuse::Unverified(_) = r {
                     s.machine.forget_verdict(h.producer_id, h.producer_epoch);
+                }
+                if let Refuse::Unverified(_) | Refuse::BehindRefused = r {
                     s.machine.not_appended(h, now.mono_ms);
                 }
                 // Its offsets are unstable until it hears this, and no lost record could give a producer its epoch back.
@@ -382,7 +384,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         Ok(self.conclude(state, (ack, target, appended), until, token, &mut readable))
     }
 
-    /// A batch was refused before it came here. If it is a new producer's first, no later one may overtake it.
+    /// A batch was refused before it came here. No later one may overtake it, or be blamed for the gap.
     pub fn note_refused(&self, now: Now, h: &BatchHeader) {
         self.state.lock().machine.not_appended(h, now.mono_ms);
     }

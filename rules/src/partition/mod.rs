@@ -11,6 +11,7 @@ mod doubt;
 mod follower;
 mod isr;
 mod nearest;
+mod refusals;
 mod role;
 
 pub use ailing::Aside;
@@ -46,6 +47,9 @@ pub enum Refuse {
     UnknownEpoch { asked: i32, current: i32 },
     #[error("{0}")]
     Sequence(#[from] SequenceError),
+    /// It may be sent again as it is: see `refusals`.
+    #[error("the batch before this one was refused, and must be stored first")]
+    BehindRefused,
     /// The transaction coordinator refuses the batch, or was not asked.
     #[error("the transaction coordinator does not allow it: {0}")]
     Unverified(ErrorCode),
@@ -115,6 +119,7 @@ pub struct PartitionMachine<A, F> {
     ends: Ends,
     pub producers: Producers,
     pub verifications: Verifications,
+    refusals: refusals::Refusals,
     /// Transactions whose marker is not below the high watermark yet: first offset -> the marker's.
     undecided: BTreeMap<i64, i64>,
     acks: VecDeque<AckWaiter<A>>,
@@ -149,6 +154,7 @@ impl<A, F> PartitionMachine<A, F> {
             ends: Ends { log_start, log_end, durable_end: log_end, high_watermark: log_end, last_stable },
             producers,
             verifications: Verifications::default(),
+            refusals: refusals::Refusals::default(),
             undecided: BTreeMap::new(),
             acks: VecDeque::new(),
             durable_acks: VecDeque::new(),
@@ -196,7 +202,7 @@ impl<A, F> PartitionMachine<A, F> {
     /// Decides on a validated batch without changing anything.
     pub fn plan(&self, h: &BatchHeader, origin: Origin) -> Result<Plan, Refuse> {
         self.check_epoch(-1)?;
-        match self.producers.check(h, origin)? {
+        match self.producers.check(h, origin).map_err(|e| self.refuse_sequence(h, e))? {
             Verdict::New => {
                 if self.needs_permission(h) {
                     let said = self.verifications.permission(h.producer_id, h.producer_epoch);
@@ -211,15 +217,26 @@ impl<A, F> PartitionMachine<A, F> {
         }
     }
 
+    #[cold]
+    fn refuse_sequence(&self, h: &BatchHeader, e: SequenceError) -> Refuse {
+        match e {
+            SequenceError::OutOfOrder { .. } if self.refusals.excuses(h) => Refuse::BehindRefused,
+            _ => Refuse::Sequence(e),
+        }
+    }
+
     /// Of a producer that is new here any sequence may be the first, but not one behind a batch that was refused, or could not
     /// be written, and comes again: it could never be stored after it.
-    fn check_first(&self, h: &BatchHeader) -> Result<(), SequenceError> {
+    fn check_first(&self, h: &BatchHeader) -> Result<(), Refuse> {
         if !h.has_producer() || self.producers.is_known(h.producer_id) {
             return Ok(());
         }
+        if self.refusals.excuses(h) || (h.base_sequence > 0 && self.verifications.has_forgotten()) {
+            return Err(Refuse::BehindRefused);
+        }
         let lowest = self.verifications.lowest_sequence(h.producer_id, h.producer_epoch);
         match lowest.filter(|l| h.base_sequence > *l) {
-            Some(expected) => Err(SequenceError::OutOfOrder { found: h.base_sequence, expected }),
+            Some(expected) => Err(SequenceError::OutOfOrder { found: h.base_sequence, expected }.into()),
             None => Ok(()),
         }
     }
@@ -240,10 +257,17 @@ impl<A, F> PartitionMachine<A, F> {
         self.verifications.begin(h.producer_id, h.producer_epoch, h.base_sequence, now_ms)
     }
 
-    /// A batch was not admitted, or could not be written.
+    /// A batch was not admitted, was behind one that was not, or could not be written. It will come again.
+    #[cold]
     pub fn not_appended(&mut self, h: &BatchHeader, now_ms: i64) {
-        if h.has_producer() && !self.producers.is_known(h.producer_id) {
-            self.verifications.missed(h.producer_id, h.producer_epoch, h.base_sequence, now_ms);
+        if !h.has_producer() {
+            return;
+        }
+        // Only producers that are counted elsewhere get an entry, because a client chooses its ids.
+        let is_counted = self.producers.is_known(h.producer_id)
+            || self.verifications.missed(h.producer_id, h.producer_epoch, h.base_sequence, now_ms);
+        if is_counted {
+            self.refusals.note(h, now_ms);
         }
     }
 
@@ -287,6 +311,7 @@ impl<A, F> PartitionMachine<A, F> {
     pub fn expire(&mut self, now_ms: i64, producer_expiration_ms: i64) {
         self.producers.expire(now_ms, producer_expiration_ms);
         self.verifications.expire(now_ms);
+        self.refusals.expire(now_ms);
     }
 
     /// The append succeeded: make it true. Returns whether readers can see more than before.

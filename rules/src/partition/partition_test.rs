@@ -141,13 +141,51 @@ fn a_batch_behind_one_that_could_not_be_written_waits_for_it() {
     let mut m = machine(false);
     assert_eq!(m.plan(&batch(0), Origin::CLIENT), Ok(Plan::Append));
     m.not_appended(&batch(0), 0);
-    let early = SequenceError::OutOfOrder { found: 1, expected: 0 };
-    assert_eq!(m.plan(&batch(1), Origin::CLIENT), Err(Refuse::Sequence(early)));
+    assert_eq!(m.plan(&batch(1), Origin::CLIENT), Err(Refuse::BehindRefused));
     assert_eq!(m.plan(&batch(0), Origin::CLIENT), Ok(Plan::Append));
     m.commit(&batch(0), 0, 1, 0);
     assert_eq!(m.plan(&batch(1), Origin::CLIENT), Ok(Plan::Append));
     // One that is known has its own sequence to go by.
     m.not_appended(&batch(1), 0);
+    assert_eq!(m.plan(&batch(1), Origin::CLIENT), Ok(Plan::Append));
+}
+
+#[test]
+fn a_refusal_excuses_only_the_batch_right_behind_it_and_that_once() {
+    let mut m = machine(false);
+    let gap = |found| Err(Refuse::Sequence(SequenceError::OutOfOrder { found, expected: 1 }));
+    m.commit(&batch(0), 0, 1, 0);
+    assert_eq!(m.plan(&batch(2), Origin::CLIENT), gap(2));
+    m.not_appended(&batch(1), 0);
+    assert_eq!(m.plan(&batch(3), Origin::CLIENT), gap(3));
+    let newer = BatchHeader { producer_epoch: 1, ..batch(2) };
+    assert!(matches!(m.plan(&newer, Origin::CLIENT), Err(Refuse::Sequence(_))));
+    for sequence in 2..5 {
+        assert_eq!(m.plan(&batch(sequence), Origin::CLIENT), Err(Refuse::BehindRefused));
+        m.not_appended(&batch(sequence), 0);
+    }
+    assert_eq!(m.plan(&batch(2), Origin::CLIENT), gap(2), "its producer gave up on the batch before");
+    m.expire(59_999, i64::MAX);
+    assert_eq!(m.plan(&batch(5), Origin::CLIENT), Err(Refuse::BehindRefused));
+    m.expire(60_000, i64::MAX);
+    assert_eq!(m.plan(&batch(5), Origin::CLIENT), gap(5));
+}
+
+#[test]
+fn no_batch_overtakes_a_refused_one_whose_producer_is_not_remembered() {
+    let mut m = machine(false);
+    m.commit(&batch(0), 0, 1, 0);
+    m.not_appended(&batch(1), 0);
+    m.on_cut(0, Producers::default());
+    assert_eq!(m.plan(&batch(2), Origin::CLIENT), Err(Refuse::BehindRefused));
+
+    let mut m = machine(false);
+    m.verifications.crowded_max = Some(0);
+    m.not_appended(&batch(0), 0);
+    assert_eq!(m.plan(&batch(1), Origin::CLIENT), Err(Refuse::BehindRefused));
+    assert_eq!(m.plan(&batch(0), Origin::CLIENT), Ok(Plan::Append));
+    m.not_appended(&batch(1), 50_000);
+    m.expire(60_000, i64::MAX);
     assert_eq!(m.plan(&batch(1), Origin::CLIENT), Ok(Plan::Append));
 }
 

@@ -101,7 +101,7 @@ def check(broker, acked):
     # are compared without one; no two have the same value.
     stored = {(p, value): offset for p, offset, value in found}
     wanted = sorted((p, stored.get((p, v), -1) if offset is None or offset < 0 else offset, v) for p, offset, v in acked)
-    assert found == wanted, f"{len(found)} rows, {len(wanted)} acknowledged"
+    assert found == wanted, f"{len(found)} rows, {len(wanted)} acknowledged; these differ: {sorted({*found} ^ {*wanted})[:4]}"
     return len(found)
 
 
