@@ -16,6 +16,7 @@ pub mod group;
 pub mod limits;
 pub mod login;
 pub mod moves;
+pub mod page;
 pub mod partition;
 pub mod pattern;
 pub mod placement;

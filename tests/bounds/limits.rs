@@ -2,12 +2,13 @@
 
 use crate::rig::{MIB, Rig, Sender, first_batch};
 use lipno_broker::limits::{
-    CLUSTER_PARTITIONS_MAX, CREATED_PARTITIONS_MAX, RECORDS_MAX, TRANSACTIONAL_IDS_MAX,
+    ANSWER_BYTES_MAX, CLUSTER_PARTITIONS_MAX, CREATED_PARTITIONS_MAX, RECORDS_MAX, TRANSACTIONAL_IDS_MAX,
 };
-use lipno_tests::client::{CallError, Client};
+use lipno_tests::client::{CallError, Client, requests};
 use lipno_tests::secure::{Acl, On, Op};
 use lipno_tests::wait::until;
 use protocol::ErrorCode;
+use protocol::message::k16_list_groups::ListGroupsRequest;
 use protocol::message::k22_init_producer_id::InitProducerIdRequest;
 use protocol::message::k66_list_transactions::ListTransactionsRequest;
 use protocol::records::{BatchBuilder, Codec, NewRecord};
@@ -112,6 +113,31 @@ fn long_transactional_ids_end_at_their_owners_share() {
     assert!((50_000..70_000).contains(&taken), "{taken}");
     assert_eq!(rig.connect(Sender::Shop).ask(&init("shop-1".into())).unwrap().error_code, 0, "others go on");
     assert!(rig.metric("lipno_state_refused_total{kind=\"transactions\"}") > 0);
+    let mut admin = rig.broker.admin();
+    let (answer, memory) = rig.growth(|| admin.ask(&ListTransactionsRequest::default()).map(drop));
+    assert!(
+        answer.is_err() && memory < ANSWER_BYTES_MAX + 10 * MIB,
+        "their list is too long; it took {memory}"
+    );
+    let of_shop = rig.connect(Sender::Shop).ask(&ListTransactionsRequest::default()).unwrap();
+    assert_eq!(of_shop.transaction_states.len(), 1, "and that does not keep others from theirs");
+}
+
+#[test]
+fn lists_of_many_pages_have_each_name_once() {
+    let rig = Rig::capped(&[]);
+    let names: Vec<String> = (0..400).map(|n| format!("{n:04096}")).collect();
+    assert_eq!(begin_ids(&rig, names.len(), |n| names[n].clone()), names.len());
+    let mut admin = rig.broker.admin();
+    admin.create_topic("t", 1, &[]).unwrap();
+    for name in &names {
+        let commit = requests::commit(name, "t", 0);
+        until("the commit", || admin.ask(&commit).unwrap().topics[0].partitions[0].error_code == 0);
+    }
+    let ids = admin.ask(&ListTransactionsRequest::default()).unwrap().transaction_states;
+    assert!(ids.iter().map(|t| &*t.transactional_id).eq(&names));
+    let groups = admin.ask(&ListGroupsRequest::default()).unwrap().groups;
+    assert!(groups.iter().map(|g| &*g.group_id).eq(&names));
 }
 
 #[test]
@@ -122,8 +148,12 @@ fn a_million_transactional_ids() {
     println!("{} MiB", rig.memory() / MIB);
     // Its answer is too large for the tests' decoder.
     let mut admin = rig.broker.admin();
-    admin.send_request(66, 1, &ListTransactionsRequest::default());
-    assert!(admin.read_frame().unwrap().len() > 36 * TRANSACTIONAL_IDS_MAX);
+    let (answer, memory) = rig.growth(|| {
+        admin.send_request(66, 1, &ListTransactionsRequest::default());
+        admin.read_frame().unwrap().len()
+    });
+    assert!(answer > 36 * TRANSACTIONAL_IDS_MAX && memory < ANSWER_BYTES_MAX, "{answer} bytes took {memory}");
+    println!("their list: {} MiB in {} MiB", answer / MIB, memory / MIB);
     assert_eq!(
         admin.ask(&init(format!("{:036}", 7))).unwrap().producer_epoch,
         1,

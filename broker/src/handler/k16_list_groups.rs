@@ -21,25 +21,30 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: ListGroupsRequest) -> Re
         filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
     };
     let access = head.access(&broker).quiet().or_cluster(Op::Describe);
-    let answer =
-        broker.groups.ask_within(Request::List, head.reply_room()).await.and_then(|reply| match reply {
-            Reply::Listed(all) => Ok(all),
+    let (mut groups, mut after) = (Items::new(&head), None);
+    loop {
+        let reply = broker.groups.ask_within(Request::List { after }, head.reply_room()).await;
+        let answer = reply.and_then(|reply| match reply {
+            Reply::Listed(page) => Ok(page),
             other => mismatch(other),
         });
-    let all = match head.checked(answer)? {
-        Ok(all) => all,
-        Err(e) => return Ok(ListGroupsResponse { error_code: e.0, ..Default::default() }.into()),
-    };
-    let mut groups = Items::new(&head);
-    for g in all.into_iter().filter(|g| passes(&states, g.state) && passes(&types, g.kind)) {
-        if access.group(Op::Describe, &g.group).is_ok() {
-            groups.push(&ListedGroup {
-                group_id: Str::from(g.group),
-                protocol_type: Str::from(g.protocol_type),
-                group_state: Str::from_static(g.state),
-                group_type: Str::from_static(g.kind),
-            })?;
+        let page = match head.checked(answer)? {
+            Ok(page) => page,
+            Err(e) => return Ok(ListGroupsResponse { error_code: e.0, ..Default::default() }.into()),
+        };
+        for g in page.items.into_iter().filter(|g| passes(&states, g.state) && passes(&types, g.kind)) {
+            if access.group(Op::Describe, &g.group).is_ok() {
+                groups.push(&ListedGroup {
+                    group_id: Str::from(g.group),
+                    protocol_type: Str::from(g.protocol_type),
+                    group_state: Str::from_static(g.state),
+                    group_type: Str::from_static(g.kind),
+                })?;
+            }
+        }
+        after = page.last;
+        if after.is_none() {
+            return Ok(groups.within(ListGroupsResponse::default()));
         }
     }
-    Ok(groups.within(ListGroupsResponse::default()))
 }

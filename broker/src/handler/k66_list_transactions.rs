@@ -47,30 +47,37 @@ pub async fn handle(
         Ok(p) => p,
         Err(e) => return Ok(ListTransactionsResponse { error_code: e.0, ..response }.into()),
     };
-    let filter =
-        TxnFilter { states: known, producer_ids: q.producer_id_filters, older_than_ms: q.duration_filter };
-    let all = match head.checked(transactions::list(&broker, filter, head.reply_room()).await)? {
-        Ok(all) => all,
-        Err(e) => return Ok(ListTransactionsResponse { error_code: e.0, ..response }.into()),
-    };
+    let producer_ids = q.producer_id_filters.into_iter().collect();
+    let filter = Arc::new(TxnFilter { states: known, producer_ids, older_than_ms: q.duration_filter });
     let (access, mut states) = (head.access(&broker).quiet(), Items::new(&head));
-    let mut matched = 0;
-    for v in all.into_iter().filter(|v| access.transactional_id(Op::Describe, &v.id).is_ok()) {
-        if let Some(pattern) = &id_pattern {
-            matched += v.id.len();
-            if matched >= TURN_BYTES {
-                matched = 0;
-                tokio::task::yield_now().await;
+    let (mut after, mut matched) = (None, 0);
+    loop {
+        let page = match head
+            .checked(transactions::list(&broker, filter.clone(), after, head.reply_room()).await)?
+        {
+            Ok(page) => page,
+            Err(e) => return Ok(ListTransactionsResponse { error_code: e.0, ..response }.into()),
+        };
+        for v in page.items.into_iter().filter(|v| access.transactional_id(Op::Describe, &v.id).is_ok()) {
+            if let Some(pattern) = &id_pattern {
+                matched += v.id.len();
+                if matched >= TURN_BYTES {
+                    matched = 0;
+                    tokio::task::yield_now().await;
+                }
+                if !pattern.matches(&v.id) {
+                    continue;
+                }
             }
-            if !pattern.matches(&v.id) {
-                continue;
-            }
+            states.push(&TransactionState {
+                producer_id: v.txn.producer_id,
+                transaction_state: Str::from_static(v.txn.state.name()),
+                transactional_id: Str::from(v.id),
+            })?;
         }
-        states.push(&TransactionState {
-            producer_id: v.txn.producer_id,
-            transaction_state: Str::from_static(v.txn.state.name()),
-            transactional_id: Str::from(v.id),
-        })?;
+        after = page.last;
+        if after.is_none() {
+            return Ok(states.within(response));
+        }
     }
-    Ok(states.within(response))
 }

@@ -12,6 +12,7 @@ use crate::limits;
 use crate::metrics::Full;
 use crate::replicas::Replica;
 use protocol::{ErrorCode, Str};
+use rules::page::Page;
 use rules::seat::{Asker, Unread};
 pub use rules::transaction::calls::Added;
 pub use rules::transaction::state::{Identity, MOVES_EPOCH, Part, Txn, TxnState};
@@ -134,10 +135,15 @@ pub async fn describe(broker: &Broker, id: String, room: usize) -> Result<TxnVie
     }
 }
 
-/// The ids that this broker answers for. They may take `room` bytes.
-pub async fn list(broker: &Broker, filter: TxnFilter, room: usize) -> Result<Vec<TxnView>, ErrorCode> {
-    match broker.txns.ask_within(Request::List { filter }, room).await? {
-        Reply::Listed(all) => Ok(all),
+/// A page of the ids that this broker answers for. It may take `room` bytes.
+pub async fn list(
+    broker: &Broker,
+    filter: Arc<TxnFilter>,
+    after: Option<String>,
+    room: usize,
+) -> Result<Page<TxnView>, ErrorCode> {
+    match broker.txns.ask_within(Request::List { filter, after }, room).await? {
+        Reply::Listed(page) => Ok(page),
         other => mismatch(other),
     }
 }

@@ -7,6 +7,7 @@ use crate::error_of::of_refuse;
 use crate::group::consumer::{Change, ConsumerGroupView, HeartbeatAnswer, HeartbeatRequest};
 use crate::group::in_flight::Key;
 use crate::group::{CommittedOffset, JoinAnswer, JoinRequest, MemberSize, MemberView, Persist, SyncAnswer};
+use crate::page::Page;
 use crate::partition::{Ack, Refuse};
 use bytes::Bytes;
 use protocol::ErrorCode;
@@ -115,7 +116,10 @@ pub enum Request {
     Describe {
         group: String,
     },
-    List,
+    List {
+        /// `Page::last` of the page before.
+        after: Option<String>,
+    },
     Delete {
         group: String,
     },
@@ -137,7 +141,7 @@ pub enum Reply {
     /// With those that an open transaction may still change.
     Offsets(Result<(OffsetList, BTreeSet<Key>), ErrorCode>),
     Described(Option<GroupView>),
-    Listed(Vec<GroupView>),
+    Listed(Page<GroupView>),
     AllOffsets(Vec<(String, OffsetList)>),
     /// The group's records cannot be read or written: 15 in every answer.
     Unavailable,

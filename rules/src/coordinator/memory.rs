@@ -5,16 +5,16 @@
 //! Part of the coordinator's machine.
 
 use super::{CommitItem, Coordinator, Request};
+use crate::group::Group;
 use crate::group::offsets::{TOPIC_BYTES, record_bytes};
 use crate::limits::{GROUP_OFFSETS_BYTES_MAX, GROUP_RECORD_BYTES_MAX};
+use crate::page::{ITEM_BYTES, Span};
 use crate::shares::Owner;
 use std::collections::BTreeSet;
 
 /// A group without members and offsets, beside its name, which the coordinator has in several maps.
 const GROUP_BYTES: usize = 1024;
 const NAMES: usize = 4;
-/// A group in a list of groups, beside its name and protocol type.
-const LISTED_BYTES: usize = 128;
 
 /// What one group holds.
 #[derive(Debug, Default)]
@@ -97,11 +97,22 @@ impl<T> Coordinator<T> {
             Request::Describe { group } | Request::DescribeConsumer { group } => {
                 2 * self.held.get(group).map_or(0, |held| held.members)
             }
-            Request::List => {
-                let types = self.groups.values().map(|g| g.protocol_type().map_or(0, str::len));
-                self.held.keys().map(|name| LISTED_BYTES + name.len()).chain(types).sum()
+            Request::List { after } => {
+                let span = self.span(after.as_deref());
+                let classic = span.of(&self.groups).map(|(name, g)| name.len() + listed_bytes(g));
+                classic.chain(span.of(&self.modern).map(|(name, _)| name.len())).map(|b| b + ITEM_BYTES).sum()
             }
             _ => 0,
         }
     }
+
+    /// The groups of one page of their list.
+    pub(super) fn span<'a>(&'a self, after: Option<&'a str>) -> Span<'a> {
+        Span::after(after).fit(&self.groups, listed_bytes).fit(&self.modern, |_| 0)
+    }
+}
+
+/// The texts that a list has of a classic group beside its name.
+fn listed_bytes<T>(g: &Group<T>) -> usize {
+    g.protocol_type().map_or(0, str::len) + g.protocol().map_or(0, str::len)
 }

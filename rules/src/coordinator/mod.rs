@@ -23,6 +23,7 @@ use super::group::{
     Action, CommittedOffset, Group, GroupConfig, GroupState, JoinAnswer, JoinRequest, SyncAnswer,
 };
 use crate::clock::Now;
+use crate::page::Page;
 use crate::shares::{Owner, Shares};
 pub use calls::{
     CommitItem, CommitRequest, Effect, Entry, GroupView, OffsetList, Outcome, Reply, Request, SyncRequest,
@@ -416,7 +417,7 @@ impl<T> Coordinator<T> {
                 let classic = self.groups.get(&group).filter(|_| !self.is_modern(&group));
                 Reply::Described(classic.map(|g| view(&group, g)))
             }
-            Request::List => Reply::Listed(self.list()),
+            Request::List { after } => Reply::Listed(self.list(after.as_deref())),
             Request::AllOffsets => {
                 Reply::AllOffsets(self.groups.iter().map(|(n, g)| (n.clone(), offset_list(g))).collect())
             }
@@ -503,9 +504,10 @@ impl<T> Coordinator<T> {
         }
     }
 
-    fn list(&self) -> Vec<GroupView> {
-        let classic = self.groups.iter().filter(|(name, _)| !self.is_modern(name));
-        let modern = self.modern.iter().map(|(name, m)| GroupView {
+    fn list(&self, after: Option<&str>) -> Page<GroupView> {
+        let span = self.span(after);
+        let classic = span.of(&self.groups).filter(|(name, _)| !self.is_modern(name));
+        let modern = span.of(&self.modern).map(|(name, m)| GroupView {
             group: name.clone(),
             state: m.group.state().name(),
             kind: "consumer",
@@ -513,7 +515,7 @@ impl<T> Coordinator<T> {
             protocol: String::new(),
             members: Vec::new(),
         });
-        classic.map(|(n, g)| facts(n, g)).chain(modern).collect()
+        span.page(classic.map(|(n, g)| facts(n, g)).chain(modern).collect())
     }
 }
 

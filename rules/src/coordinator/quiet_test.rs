@@ -157,7 +157,7 @@ impl World {
     }
 
     fn is_listed(&mut self) -> bool {
-        matches!(self.ask(Request::List), Reply::Listed(all) if !all.is_empty())
+        matches!(self.ask(Request::List { after: None }), Reply::Listed(page) if !page.items.is_empty())
     }
 }
 

@@ -46,7 +46,7 @@ impl<T> Machine<T> for Coordinator<Asker<T>> {
             | Request::Delete { group } => Scope::Key(group),
             Request::By(_, request) => Self::scope(request),
             Request::TxnEnded(ended) => Scope::Marker(ended.partition),
-            Request::List => Scope::Led,
+            Request::List { .. } => Scope::Led,
             Request::AllOffsets => Scope::AtHand,
         }
     }

@@ -311,9 +311,10 @@ fn nobody_waits_without_end_for_a_load() {
     let mut r = committed(1);
     r.elect(ME);
     assert!(r.ask(groups::Request::AllOffsets).is_ok(), "metrics do not wait");
-    for (request, want) in
-        [(fetch(), E::NOT_COORDINATOR), (groups::Request::List, E::COORDINATOR_LOAD_IN_PROGRESS)]
-    {
+    for (request, want) in [
+        (fetch(), E::NOT_COORDINATOR),
+        (groups::Request::List { after: None }, E::COORDINATOR_LOAD_IN_PROGRESS),
+    ] {
         r.send(request);
         assert!(r.replies.is_empty());
         r.wait(PARK_MS);

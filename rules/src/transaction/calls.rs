@@ -3,8 +3,11 @@
 //! Plain values. The coordinator's task and the simulator make and take them.
 
 use super::state::{Identity, Part, Txn, TxnState};
+use crate::page::Page;
 use crate::shares::Owner;
 use protocol::ErrorCode;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
@@ -62,7 +65,9 @@ pub enum Request {
         ids: Vec<String>,
     },
     List {
-        filter: TxnFilter,
+        filter: Arc<TxnFilter>,
+        /// `Page::last` of the page before.
+        after: Option<String>,
     },
 }
 
@@ -74,7 +79,7 @@ impl Request {
             Request::Add { partitions, .. } => Reply::Added(vec![code; partitions.len()]),
             Request::End { .. } => Reply::Ended(Err(code)),
             Request::Describe { ids } => Reply::Described(ids.iter().map(|_| Err(code)).collect()),
-            Request::List { .. } => Reply::Listed(Vec::new()),
+            Request::List { .. } => Reply::Listed(Page::default()),
         }
     }
 
@@ -97,7 +102,7 @@ impl Request {
 #[derive(Clone, Debug, Default)]
 pub struct TxnFilter {
     pub states: Vec<TxnState>,
-    pub producer_ids: Vec<i64>,
+    pub producer_ids: BTreeSet<i64>,
     /// -1: any age.
     pub older_than_ms: i64,
 }
@@ -119,7 +124,7 @@ pub enum Reply {
     Ended(Ended),
     Described(Vec<Result<TxnView, ErrorCode>>),
     /// Without their partitions.
-    Listed(Vec<TxnView>),
+    Listed(Page<TxnView>),
     /// The id's records cannot be read or written: 15 in every answer.
     Unavailable,
 }

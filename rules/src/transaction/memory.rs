@@ -6,6 +6,7 @@
 use super::state::{Part, TxnState};
 use super::{After, Effects, Entry, Request, Transactions, Txn};
 use crate::clock::Now;
+use crate::page::{PAGE_BYTES, Span};
 use crate::shares::Owner;
 
 /// An id at rest, beside its text.
@@ -48,8 +49,13 @@ impl<T> Transactions<T> {
 
     /// All ids with what is stored of them, in no order.
     pub(super) fn all(&self) -> impl Iterator<Item = (&String, &Txn)> {
-        let awake = self.ids.iter().map(|(id, e)| (id, &e.txn));
-        awake.chain(self.resting.iter().map(|(id, r)| (id, &r.txn)))
+        self.within(Span::after(None))
+    }
+
+    /// Those of one page.
+    pub(super) fn within<'a>(&'a self, span: Span<'a>) -> impl Iterator<Item = (&'a String, &'a Txn)> {
+        let awake = span.of(&self.ids).map(|(id, e)| (id, &e.txn));
+        awake.chain(span.of(&self.resting).map(|(id, r)| (id, &r.txn)))
     }
 
     pub(super) fn txn(&self, id: &str) -> Option<&Txn> {
@@ -112,7 +118,7 @@ impl<T> Transactions<T> {
     pub fn reply_bytes(&self, request: &Request) -> usize {
         match request {
             Request::Describe { ids } => ids.iter().filter_map(|id| self.ids.get(id)).map(|e| e.bytes).sum(),
-            Request::List { .. } => self.bytes(),
+            Request::List { .. } => self.bytes().min(2 * PAGE_BYTES),
             _ => 0,
         }
     }

@@ -17,6 +17,7 @@ pub mod verify;
 
 use crate::clock::Now;
 use crate::coordinator::{Outcome, partition_of};
+use crate::page::Span;
 use crate::shares::{Owner, Shares};
 use calls::Added;
 pub use calls::{Config, Effect, Marking, Reply, Request, TxnFilter, TxnView};
@@ -220,7 +221,9 @@ impl<T> Transactions<T> {
         let id = match &request {
             Request::Init { id, .. } | Request::Add { id, .. } | Request::End { id, .. } => id.clone(),
             Request::Describe { ids } => return out.push(Effect::Reply(token, self.describe(ids))),
-            Request::List { filter } => return out.push(Effect::Reply(token, self.list(now, filter))),
+            Request::List { filter, after } => {
+                return out.push(Effect::Reply(token, self.list(now, filter, after.as_deref())));
+            }
         };
         if self.is_lost(&id) {
             return out.push(Effect::Reply(token, Reply::Unavailable));
@@ -520,23 +523,23 @@ impl<T> Transactions<T> {
         Reply::Described(ids.iter().map(one).collect())
     }
 
-    fn list(&self, now: Now, f: &TxnFilter) -> Reply {
-        let producer_ids: BTreeSet<&i64> = f.producer_ids.iter().collect();
+    fn list(&self, now: Now, f: &TxnFilter, after: Option<&str>) -> Reply {
         let is_wanted = |t: &Txn| {
             // One that never began is as old as can be, as in Kafka.
             let age = now.wall_ms.saturating_sub(t.start_ms);
             t.epoch >= 0
                 && (f.states.is_empty() || f.states.contains(&t.state))
-                && (producer_ids.is_empty() || producer_ids.contains(&t.producer_id))
+                && (f.producer_ids.is_empty() || f.producer_ids.contains(&t.producer_id))
                 && (f.older_than_ms < 0 || age > f.older_than_ms)
         };
         let view = |(id, t): (&String, &Txn)| TxnView {
             id: id.clone(),
             txn: Txn { partitions: BTreeSet::new(), ..*t },
         };
-        let mut all: Vec<TxnView> = self.all().filter(|(_, t)| is_wanted(t)).map(view).collect();
+        let span = Span::after(after).fit(&self.ids, |_| 0).fit(&self.resting, |_| 0);
+        let mut all: Vec<TxnView> = self.within(span).filter(|(_, t)| is_wanted(t)).map(view).collect();
         all.sort_unstable_by(|a, b| a.id.cmp(&b.id));
-        Reply::Listed(all)
+        Reply::Listed(span.page(all))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests of the transaction coordinator's machine: what is answered when, markers that fail, time-outs, restarts.
 
 use super::*;
+use crate::page::Page;
 
 const STORED: Outcome = Outcome::Stored { base_offset: 0 };
 use state::Identity;
@@ -209,8 +210,11 @@ fn what_is_in_the_transaction_is_known_while_it_grows() {
 /// State and number of partitions of the id "a", as DescribeTransactions and ListTransactions have it.
 fn shown(r: &mut Rig) -> Option<(TxnState, usize)> {
     let one = |v: &TxnView| (v.txn.state, v.txn.partitions.len());
-    r.ask(9, Request::List { filter: TxnFilter { older_than_ms: -1, ..Default::default() } });
-    let Some(Effect::Reply(9, Reply::Listed(listed))) = r.out.pop() else { panic!() };
+    r.ask(
+        9,
+        Request::List { filter: TxnFilter { older_than_ms: -1, ..Default::default() }.into(), after: None },
+    );
+    let Some(Effect::Reply(9, Reply::Listed(Page { items: listed, .. }))) = r.out.pop() else { panic!() };
     r.ask(9, Request::Describe { ids: vec!["a".into()] });
     let Some(Effect::Reply(9, Reply::Described(described))) = r.out.pop() else { panic!() };
     let described = described[0].as_ref().ok().map(one);
@@ -248,13 +252,13 @@ fn lists_are_of_what_is_asked_for() {
     for (filter, want) in [
         (any(), "ab"),
         (TxnFilter { states: vec![TxnState::Ongoing], ..any() }, "a"),
-        (TxnFilter { producer_ids: vec![8], ..any() }, "b"),
+        (TxnFilter { producer_ids: [8].into(), ..any() }, "b"),
         (TxnFilter { older_than_ms: 499, ..any() }, "ab"),
         // One that never began is as old as can be.
         (TxnFilter { older_than_ms: 500, ..any() }, "b"),
     ] {
-        r.ask(9, Request::List { filter });
-        let Some(Effect::Reply(9, Reply::Listed(all))) = r.out.pop() else { panic!() };
+        r.ask(9, Request::List { filter: filter.into(), after: None });
+        let Some(Effect::Reply(9, Reply::Listed(Page { items: all, .. }))) = r.out.pop() else { panic!() };
         assert_eq!(all.into_iter().map(|v| v.id).collect::<String>(), want);
     }
 }
@@ -350,8 +354,11 @@ fn ids_are_bounded_and_expire() {
     r.finish(STORED);
     assert_eq!(r.stored.last().unwrap(), &("a".to_string(), None));
     assert_eq!(r.m.len(), 1);
-    r.ask(4, Request::List { filter: TxnFilter { older_than_ms: -1, ..Default::default() } });
-    let Some(Effect::Reply(4, Reply::Listed(all))) = r.out.pop() else { panic!() };
+    r.ask(
+        4,
+        Request::List { filter: TxnFilter { older_than_ms: -1, ..Default::default() }.into(), after: None },
+    );
+    let Some(Effect::Reply(4, Reply::Listed(Page { items: all, .. }))) = r.out.pop() else { panic!() };
     assert_eq!(all.iter().map(|v| v.id.as_str()).collect::<Vec<_>>(), ["b"]);
 }
 

@@ -31,7 +31,7 @@ impl Admin {
             0..50 => Request::Group(c::Request::Offsets { group, member: None }),
             50..60 => Request::Group(c::Request::Offsets { group: COPIED.into(), member: None }),
             60..64 => Request::Group(c::Request::Describe { group }),
-            64..66 => Request::Group(c::Request::List),
+            64..66 => Request::Group(c::Request::List { after: None }),
             66..68 => Request::Group(c::Request::AllOffsets),
             68..72 => Request::Group(c::Request::Delete { group }),
             72..74 => Request::TopicDeleted(TOPIC.into()),

@@ -873,7 +873,7 @@ impl CallInfo {
             | R::TxnEnded(_)
             | R::Describe { .. }
             | R::By(..)
-            | R::List
+            | R::List { .. }
             | R::AllOffsets => {}
         }
         info
