@@ -3,8 +3,22 @@
 //!
 //! Invariant: an error quotes nothing of the text, because any word of a broken one may be a password.
 
-use std::iter::Peekable;
-use std::str::Chars;
+/// What is not read yet. Unlike `Peekable`, it tells how much that is.
+#[derive(Clone)]
+struct Text<'a>(&'a str);
+
+impl Text<'_> {
+    fn next_if(&mut self, is_wanted: impl FnOnce(&char) -> bool) -> Option<char> {
+        let mut chars = self.0.chars();
+        let next = chars.next().filter(is_wanted)?;
+        self.0 = chars.as_str();
+        Some(next)
+    }
+
+    fn next(&mut self) -> Option<char> {
+        self.next_if(|_| true)
+    }
+}
 
 enum Token {
     /// With or without quotes.
@@ -36,10 +50,19 @@ pub struct Jaas {
     pub entries: Vec<Entry>,
 }
 
-/// Reads what Java reads. It is more lenient about missing semicolons and quotes.
+/// Reads what Java reads. It is more lenient about missing semicolons and quotes. An error names its line if there are several.
 pub fn parse(text: &str) -> Result<Jaas, String> {
     use Token::{Sign, Word};
-    let tokens = tokens(text)?;
+    let located = |why: &str, at: usize| match text.trim_end().contains('\n') {
+        true => format!("line {}: {why}", 1 + text.bytes().take(at).filter(|b| *b == b'\n').count()),
+        false => why.to_string(),
+    };
+    let mut starts = Vec::new();
+    let tokens =
+        tokens(text, &mut starts).map_err(|why| located(why, starts.last().copied().unwrap_or(0)))?;
+    let refused = |why: &str, rest: &[Token]| {
+        Err(located(why, starts.get(tokens.len() - rest.len()).copied().unwrap_or(0)))
+    };
     let (mut rest, mut jaas, mut section) = (tokens.as_slice(), Jaas::default(), None);
     loop {
         match rest {
@@ -48,7 +71,10 @@ pub fn parse(text: &str) -> Result<Jaas, String> {
             [Sign('}'), more @ ..] => (rest, section) = (more, None),
             [Word(name), Sign('{'), more @ ..] => {
                 if name.len() > SECTION_BYTES_MAX {
-                    return Err(format!("the name of a JAAS section has at most {SECTION_BYTES_MAX} bytes"));
+                    return refused(
+                        &format!("the name of a JAAS section has at most {SECTION_BYTES_MAX} bytes"),
+                        rest,
+                    );
                 }
                 jaas.sections.push(name.clone());
                 (rest, section) = (more, Some(name));
@@ -62,25 +88,28 @@ pub fn parse(text: &str) -> Result<Jaas, String> {
                 }
                 jaas.entries.push(Entry { section: section.cloned(), module: module.clone(), options });
             }
-            _ => return Err(FORM.to_string()),
+            _ => return refused(FORM, rest),
         }
     }
 }
 
-fn tokens(text: &str) -> Result<Vec<Token>, String> {
-    let (mut chars, mut tokens) = (text.trim_start_matches('\u{feff}').chars().peekable(), Vec::new());
+/// `starts` gets the place in bytes of each token, and after an error that of what could not be read.
+fn tokens(text: &str, starts: &mut Vec<usize>) -> Result<Vec<Token>, &'static str> {
+    let (mut chars, mut tokens) = (Text(text.trim_start_matches('\u{feff}')), Vec::new());
     let is_of_word = |c: &char| !(c.is_whitespace() || SIGNS.contains(c) || QUOTES.contains(c) || *c == '/');
     while let Some(c) = chars.next() {
+        starts.truncate(tokens.len());
+        starts.push(text.len() - chars.0.len() - c.len_utf8());
         match c {
-            '/' if chars.next_if_eq(&'*').is_some() => {
+            '/' if chars.next_if(|c| *c == '*').is_some() => {
                 while chars.next().ok_or("a comment of the JAAS config is not closed")? != '*'
-                    || chars.next_if_eq(&'/').is_none()
+                    || chars.next_if(|c| *c == '/').is_none()
                 {}
             }
             // For Java's tokenizer, one slash is enough to begin a comment.
             '/' => while chars.next_if(|c| !matches!(c, '\n' | '\r')).is_some() {},
             // Compose files continue lines as a properties file does, because Kafka's image writes them into one.
-            '\\' if chars.peek().is_none_or(|c| c.is_whitespace()) => {}
+            '\\' if chars.clone().next().is_none_or(char::is_whitespace) => {}
             _ if c.is_whitespace() => {}
             _ if SIGNS.contains(&c) => tokens.push(Token::Sign(c)),
             _ => {
@@ -93,7 +122,9 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
                 let is_cut =
                     next.next() == Some('/') && !(is_quoted && matches!(next.next(), Some('/' | '*')));
                 if is_cut && matches!(tokens.last(), Some(Token::Sign('='))) {
-                    return Err("a slash cuts a value of the JAAS config short, because it begins a comment: put the value in quotes".into());
+                    return Err(
+                        "a slash cuts a value of the JAAS config short, because it begins a comment: put the value in quotes",
+                    );
                 }
                 tokens.push(Token::Word(word));
             }
@@ -103,7 +134,7 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
 }
 
 /// The text up to the closing quote, with the escapes of Java's `StreamTokenizer`.
-fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Option<String> {
+fn quoted(chars: &mut Text<'_>, quote: char) -> Option<String> {
     let mut text = String::new();
     loop {
         text.push(match chars.next()? {
@@ -115,7 +146,7 @@ fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Option<String> {
     }
 }
 
-fn escaped(chars: &mut Peekable<Chars<'_>>) -> Option<char> {
+fn escaped(chars: &mut Text<'_>) -> Option<char> {
     Some(match chars.next()? {
         'a' => '\x07',
         'b' => '\x08',
@@ -166,6 +197,15 @@ mod tests {
             assert!(parse(&format!("A required a={value};")).err().unwrap().contains("slash"), "{value}");
         }
         assert_eq!(read("A required// x\n a=\"k/9\"// y\n;"), [":A a k/9"]);
+    }
+
+    #[test]
+    fn an_error_in_a_file_names_its_line() {
+        for broken in ["b=\"2", "b=k/9", "/* b", "b 2"] {
+            let why = parse(&format!("One {{ // \u{e9}\r\n A required a=1\n {broken}\n;}};")).err().unwrap();
+            assert!(why.starts_with("line 3: "), "{why}");
+        }
+        assert!(!parse("A required a\n").err().unwrap().starts_with("line"));
     }
 
     #[test]
