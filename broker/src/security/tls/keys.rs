@@ -17,6 +17,8 @@ use zeroize::Zeroizing;
 
 const P_521: &[u8] = &[0x06, 0x05, 0x2b, 0x81, 0x04, 0x00, 0x23];
 const SERVED: &str = "RSA with 2048, 3072 or 4096 bits, ECDSA with P-256 or P-384, and Ed25519 are supported";
+const NO_KEY: &str =
+    "it has no private key: is it a trust store, or a PEM file whose key is in another file?";
 const MISMATCH: &str = "the private key does not match any certificate";
 
 #[derive(Debug)]
@@ -46,7 +48,7 @@ impl Keys {
             }
             pair(&locked::open_key(&b.der, password, &mut budget)?, &certificates)
         });
-        let first = pairs.next().ok_or("it has no private key; key and certificates go into one file")??;
+        let first = pairs.next().ok_or(NO_KEY)??;
         Ok(Keys { first, others: pairs.collect::<Result<_, _>>()? })
     }
 
