@@ -169,9 +169,14 @@ async fn connect(config: &BrokerConfig) -> Result<UnixStream, String> {
 /// Asks the broker that has these configs.
 pub(super) async fn ask(args: &Args, request: &Request) -> Result<Reply, String> {
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
+    let raw = serde_json::to_vec(request).map_err(|e| e.to_string())?;
+    if raw.len() as u64 > REQUEST_BYTES_MAX {
+        let (has, most) = (raw.len(), REQUEST_BYTES_MAX);
+        return Err(format!("this command has {has} bytes, and a broker takes {most}: change less at once"));
+    }
     let mut stream = connect(&config).await?;
     let talk = async {
-        timeout(ANSWER, stream.write_all(&serde_json::to_vec(request)?)).await??;
+        timeout(ANSWER, stream.write_all(&raw)).await??;
         stream.shutdown().await?;
         let raw = timeout(ANSWER, receive(&mut stream, REPLY_BYTES_MAX)).await??;
         Ok::<Result<Reply, String>, io::Error>(serde_json::from_slice(&raw)?)
