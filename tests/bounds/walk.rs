@@ -114,9 +114,13 @@ impl Walk<'_> {
             f.times_its_size
                 .see(cost.memory.saturating_sub(cost.answer.unwrap_or(0)) as f64 / cost.request as f64, at);
         }
-        if self.part == 1 && cost.cpu > MEASURABLE && sender == Sender::Shop {
-            let quarter = once(self.rig, sender, &shape.frame(id, 4));
-            f.cpu_growth.see(cost.cpu.as_secs_f64() / quarter.cpu.as_secs_f64(), at);
+        if self.part == 1 && cost.cpu > MEASURABLE {
+            // Both are sent anew, because the first request may have deleted or made what it names.
+            let [whole, quarter] =
+                [frame, &shape.frame(id, 4)].map(|frame| once(self.rig, sender, frame).cpu);
+            if whole > MEASURABLE {
+                f.cpu_growth.see(whole.as_secs_f64() / quarter.as_secs_f64(), at);
+            }
         }
         cost
     }
@@ -222,7 +226,7 @@ fn every_api_with_a_tenth_of_the_items() {
 }
 
 #[test]
-#[ignore = "half an hour"]
+#[ignore = "some 20 minutes"]
 fn every_api_from_every_sender() {
     walk(&Rig::capped(&[]), SERVED, 1, |walk, key| walk.api(key, EVERYBODY, |_, _| true));
 }
