@@ -30,8 +30,10 @@ pub const LIGHT_BYTES_MAX: usize = 128 * 1024;
 pub const ITEM_BYTES: usize = 320;
 /// After requests of so much weight a connection lets the others of its thread run.
 pub const TURN_BYTES: usize = 2 * 1024 * 1024;
-/// Bytes of records that a network thread decompresses or compresses for one request; a worker does the rest.
+/// Bytes of records that a network thread decompresses or compresses in one turn of a request.
 pub const PRODUCE_EFFORT_BYTES: usize = 8 * 1024 * 1024;
+/// What any batch counts as in that, because its append is a system call. So a turn has 1,024 at most.
+pub const BATCH_EFFORT_BYTES: usize = 8 * 1024;
 /// Answers waiting for a connection's client, and produce requests waiting for their acks; above it no further request is read.
 pub const UNSENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// The same for answers that take memory, which records in the log do not. Above it, those that a client does not take at all

@@ -191,6 +191,28 @@ fn a_slow_frame_gives_way_to_one_that_waits() {
 }
 
 #[test]
+fn thousands_of_batches_are_appended_in_turns_and_in_their_order() {
+    let rig = Rig::capped(&[]);
+    let mut shop = rig.connect(Sender::Shop);
+    shop.create_topic("shop-1", 2, &[]).unwrap();
+    let many = (0..5_000).map(|n| (n % 2, batch_of(1))).collect();
+    let frames = [
+        produce_request(-1, 30_000, vec![("shop-1".into(), many)]),
+        requests::produce("shop-1", 0, batch_of(1), -1),
+    ];
+    shop.send(&frames.map(|q| framed(&encode(0, 9, 7, None, &q))).concat());
+    assert_eq!(offsets(&mut shop), Vec::from_iter((0..5_000).map(|n| (0, n / 2))));
+    assert_eq!(offsets(&mut shop), [(0, 2_500)]);
+    assert!(!rig.has_thread("requests-huge"), "wide producers would share one thread");
+}
+
+/// Error and offset of each batch in the next answer.
+fn offsets(client: &mut Client) -> Vec<(i16, i64)> {
+    let answer: ProduceResponse = client.read_answer(0, 9).unwrap();
+    answer.responses[0].partition_responses.iter().map(|p| (p.error_code, p.base_offset)).collect()
+}
+
+#[test]
 fn batches_that_decompress_to_much_are_appended_in_their_order() {
     let rig = Rig::capped(&[]);
     let mut shop = rig.connect(Sender::Shop);
@@ -202,12 +224,8 @@ fn batches_that_decompress_to_much_are_appended_in_their_order() {
         requests::produce("shop-1", 0, batch_of(1), -1),
     ];
     shop.send(&frames.map(|q| framed(&encode(0, 9, 7, None, &q))).concat());
-    let mut offsets = || {
-        let answer: ProduceResponse = shop.read_answer(0, 9).unwrap();
-        Vec::from_iter(answer.responses[0].partition_responses.iter().map(|p| (p.error_code, p.base_offset)))
-    };
-    assert_eq!(offsets(), Vec::from_iter((0..200).map(|n| (0, n / 2))));
-    assert_eq!(offsets(), [(0, 100)]);
+    assert_eq!(offsets(&mut shop), Vec::from_iter((0..200).map(|n| (0, n / 2))));
+    assert_eq!(offsets(&mut shop), [(0, 100)]);
     assert!(rig.has_thread("requests-huge"), "a network thread did it all");
 
     // Each of these records is refused, and would be named in the answer.

@@ -4,7 +4,7 @@
 //! answer and an error closes the connection. The first batch of a transaction in a partition waits until the
 //! transaction coordinator has been asked (`transactional`). Differs: compressed batches are checked by header and
 //! CRC unless `produce.validate=full`; a durable topic's acks=all waits for a sync on every in-sync replica.
-//! A request whose batches decompress to much is finished by a worker.
+//! A request with very many batches takes turns with others; one whose batches decompress to much is finished by a worker.
 //! A batch that waits when its broker stops leading gets NOT_LEADER_OR_FOLLOWER, as in Kafka, and may be stored or not.
 
 use super::early_batches::EarlyBatches;
@@ -24,6 +24,7 @@ use crate::net::out::{Out, Slices};
 use crate::replicas::Replica;
 use crate::security::{Access, Op};
 use crate::topics::{TopicEntry, is_internal};
+use crate::workers::Task;
 use protocol::ids::TopicId;
 use protocol::message::k00_produce::request::{PartitionProduceData, TopicProduceData};
 use protocol::message::k00_produce::response::{
@@ -49,7 +50,7 @@ type Found = Result<Arc<TopicEntry>, ErrorCode>;
 /// Names the records that a batch is refused for (KIP-467): clients send the others again.
 fn refuse_invalid(a: &mut PartitionProduceResponse, e: &Invalid) -> Result<(), Postponed> {
     if *e == Invalid::Effort {
-        return Err(Postponed);
+        return Err(Postponed::Heavy);
     }
     refuse(a, of_invalid(e), &e.to_string());
     let blame = |batch_index, why| BatchIndexAndErrorMessage {
@@ -139,10 +140,16 @@ struct Request<'a> {
 }
 
 /// Enough to check, decompress and compress again the largest batch.
-const EFFORT_OF_ONE: Effort = Effort(3 * DECOMPRESSED_MAX);
+const EFFORT_OF_ONE: Effort = Effort(3 * DECOMPRESSED_MAX + limits::BATCH_EFFORT_BYTES);
 
-/// The batch was neither appended nor refused, because it takes more effort than is left.
-struct Postponed;
+/// Why a batch was neither appended nor refused.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Postponed {
+    /// The batches before it have used the request's turn up.
+    TurnIsOver,
+    /// It takes more effort than is left.
+    Heavy,
+}
 
 /// What became of a request's batches so far.
 #[derive(Default)]
@@ -199,10 +206,13 @@ impl Request<'_> {
                 match topic {
                     Err(e) => a.error_code = e.0,
                     Ok(topic) => {
-                        let Ok(waits) = self.append(topic, p, part_number(at, parts.len()), &mut a, effort)
-                        else {
-                            done.parts = parts;
-                            return Err(Postponed);
+                        let waits = match self.append(topic, p, part_number(at, parts.len()), &mut a, effort)
+                        {
+                            Ok(waits) => waits,
+                            Err(why) => {
+                                done.parts = parts;
+                                return Err(why);
+                            }
                         };
                         done.waiting += u32::from(waits);
                         if matches!(a.error_code, 0 | WAITING) {
@@ -276,6 +286,7 @@ impl Request<'_> {
                 return Ok(false);
             }
         };
+        effort.spend(limits::BATCH_EFFORT_BYTES).map_err(|_| Postponed::TurnIsOver)?;
         let config = topic.config.load();
         let now = self.broker.clock.now();
         let records = p.records.as_ref().map(|r| r.bytes()).unwrap_or_default();
@@ -294,7 +305,7 @@ impl Request<'_> {
         let newest_ms = now.wall_ms.saturating_add(config.timestamp_after_max_ms);
         if !config.log_append_time && h.max_timestamp > newest_ms {
             // The header says that one is too new, not which.
-            let faults = validate::too_new(&records, &h, newest_ms, effort).map_err(|_| Postponed)?;
+            let faults = validate::too_new(&records, &h, newest_ms, effort).map_err(|_| Postponed::Heavy)?;
             refuse_invalid(a, &Invalid::Records(faults))?;
             let why = format!(
                 "timestamp {} lies more than message.timestamp.after.max.ms={} ahead of the broker's clock",
@@ -423,31 +434,48 @@ pub fn handle(
     peer.worked(limits::PRODUCE_EFFORT_BYTES - effort.0 + r.items() * limits::ITEM_BYTES);
     match appended {
         Ok(()) => answer(broker, head, &request, done, out),
-        Err(Postponed) => Ok(hand_over(broker, peer, head, &ctx, (request, topics.into_vec()), done)),
+        Err(why) => Ok(go_on(broker, peer, head, &ctx, (request, topics.into_vec()), (done, why))),
     }
 }
 
-/// Lets a worker append the other batches, so that this thread's other clients do not wait for their decompression.
+/// Appends the other batches so that this thread's other clients do not wait for them: in turns here, and on a worker from the first
+/// heavy one on.
 #[cold]
-fn hand_over(
+fn go_on(
     broker: &Arc<Broker>,
     peer: &Peer,
     head: &Head,
     &Request { number, version, acks, from_admin, origin, .. }: &Request<'_>,
     (request, topics): (ProduceRequest, Vec<Found>),
-    mut done: Done,
+    (mut done, why): (Done, Postponed),
 ) -> Step {
     let (own, head, mailbox) = (broker.clone(), head.kept(), peer.mailbox.clone());
-    let (claim, mut early) = (peer.claim.clone(), peer.early.take());
-    let rest = async move {
-        let _claim = claim;
+    let (broker, claim, mut early) = (broker.clone(), peer.claim.clone(), peer.early.take());
+    let mut turn = move |mut effort: Effort| {
         let ctx = Request { broker: &own, mailbox: &mailbox, number, version, acks, from_admin, origin };
-        while ctx.append_all((&request, &topics), &mut done, &mut early, &mut { EFFORT_OF_ONE }).is_err() {
-            tokio::task::yield_now().await;
-        }
-        (answer(&own, &head, &request, done, None), early)
+        ctx.append_all((&request, &topics), &mut done, &mut early, &mut effort)?;
+        Ok((answer(&own, &head, &request, std::mem::take(&mut done), None), std::mem::take(&mut early)))
     };
-    let rest = Box::pin(broker.workers.spawn(DECOMPRESSED_MAX, rest).finished());
+    let rest = async move {
+        let (_claim, mut outcome) = (claim, Err(why));
+        while matches!(outcome, Err(Postponed::TurnIsOver)) {
+            tokio::task::yield_now().await;
+            outcome = turn(Effort(limits::PRODUCE_EFFORT_BYTES));
+        }
+        if let Ok(finished) = outcome {
+            return finished;
+        }
+        let heavy = async move {
+            loop {
+                match turn(EFFORT_OF_ONE) {
+                    Ok(finished) => return finished,
+                    Err(_) => tokio::task::yield_now().await,
+                }
+            }
+        };
+        broker.workers.spawn(DECOMPRESSED_MAX, heavy).finished().await
+    };
+    let rest = Box::pin(Task(tokio::spawn(rest)).finished());
     Step::Appending(Box::new(Appending { rest, acks: Vec::new() }))
 }
 

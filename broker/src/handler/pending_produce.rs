@@ -1,4 +1,4 @@
-//! A produce request that is not answered at once: it waits for acks, or a worker still appends its batches.
+//! A produce request that is not answered at once: it waits for acks, or its batches are still being appended.
 //!
 //! Invariant: each part gets its first outcome and no other. Made by `k00_produce`, held by the connection.
 
@@ -139,7 +139,7 @@ pub(super) fn refuse(p: &mut PartitionProduceResponse, code: ErrorCode, why: &st
     p.error_message = Some(Str::from(why));
 }
 
-/// A produce request that a worker goes on with. It does so to the end, also if the connection does not last.
+/// A produce request that a task of its own goes on with. It does so to the end, also if the connection does not last.
 pub struct Appending {
     /// Gives the connection's early batches back.
     pub(super) rest: BoxFuture<'static, (Result<Step, String>, EarlyBatches)>,

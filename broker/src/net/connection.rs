@@ -109,7 +109,7 @@ enum Current {
     Retry(Bytes),
     /// Waits for memory; handled from the start again then.
     Waiting(Bytes),
-    /// A produce request that a worker goes on with.
+    /// A produce request that a task of its own goes on with.
     Appending(Box<Appending>),
     Fetch(Box<ParkedFetch>),
     Slow(Later, Started),

@@ -1,6 +1,6 @@
 //! A connection's requests from their frame to their answer: which one holds the others back, and in which order answers leave.
 //!
-//! Invariant: the current request has the last slot, except while it is to be handled again or a worker appends its batches.
+//! Invariant: the current request has the last slot, except while it is to be handled again or another task appends its batches.
 //! Part of `Connection`.
 
 use super::{Closed, Connection, Current, Slot};
