@@ -26,6 +26,7 @@ async fn run(broker: Arc<Broker>) {
     let mut retention = tokio::time::interval_at(tokio::time::Instant::now() + every, every);
     let mut flush = tokio::time::interval(FLUSH_CHECK);
     let mut disks = Watched::all(&broker);
+    let mut freed = crate::freed::Watch::default();
     let mut producers = crate::producers::Watch::new(&broker);
     loop {
         tokio::select! {
@@ -33,7 +34,7 @@ async fn run(broker: Arc<Broker>) {
             _ = flush.tick() => {
                 check_flush(&broker);
                 producers.look(&broker);
-                crate::memory::give_back();
+                freed.look(broker.clock.mono_ms());
                 disks.iter_mut().for_each(|disk| disk.look(broker.clock));
             }
         }

@@ -12,6 +12,7 @@ pub mod coordinator_log;
 mod disks;
 pub mod dispatch;
 pub mod flow;
+mod freed;
 pub mod groups;
 pub mod handler;
 pub mod housekeeping;

@@ -1,18 +1,14 @@
-//! How much memory the process may use: the machine's, or less in a container, a systemd service or under `ulimit -v`. And when what
-//! large requests have freed goes back to the kernel.
+//! How much memory the process may use: the machine's, or less in a container, a systemd service or under `ulimit -v`.
 //!
 //! Invariant: each control group above the process can have a limit, and the smallest counts. Read by `config::net` and the
 //! coordinators for their bounds.
 
 use rustix::process::{Resource, getrlimit};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Addresses that glibc reserves for each arena, and the part of a limit on addresses that all arenas may reserve in advance.
 const ARENA_BYTES: usize = 64 << 20;
 const ARENAS_SHARE: usize = 8;
-
-static HAS_FREED: AtomicBool = AtomicBool::new(false);
 
 /// Without any word of the machine.
 const UNKNOWN: usize = 1 << 30;
@@ -31,22 +27,6 @@ fn address_space() -> Option<usize> {
 pub fn fit_allocator() {
     if let Some(Ok(arenas)) = address_space().map(|bytes| u8::try_from(bytes / ARENAS_SHARE / ARENA_BYTES)) {
         storage::allocator::limit_arenas(arenas.max(1));
-    }
-}
-
-/// When this is dropped, much memory was freed that no ordinary request will use again.
-pub(crate) struct GiveBack;
-
-impl Drop for GiveBack {
-    fn drop(&mut self) {
-        HAS_FREED.store(true, Relaxed);
-    }
-}
-
-/// Called now and then.
-pub(crate) fn give_back() {
-    if HAS_FREED.swap(false, Relaxed) {
-        tokio::task::spawn_blocking(storage::allocator::give_back);
     }
 }
 

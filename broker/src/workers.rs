@@ -23,6 +23,7 @@ fn start(name: &str) -> io::Result<Worker> {
         match Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => {
                 drop(tell.send(Ok(runtime.handle().clone())));
+                runtime.spawn(crate::freed::keep_arena_short());
                 let _ = runtime.block_on(stopped);
                 runtime.shutdown_background();
             }
@@ -51,7 +52,7 @@ impl Workers {
         };
         let failed = |e: &io::Error| tracing::warn!("no thread {name}, so network threads do its work: {e}");
         let work = async move {
-            let _after = crate::memory::GiveBack;
+            let _after = crate::freed::GiveBack;
             work.await
         };
         Task(match worker.get_or_init(|| start(name).inspect_err(failed).ok()) {

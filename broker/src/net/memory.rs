@@ -194,7 +194,7 @@ impl Drop for Claim {
     fn drop(&mut self) {
         self.account.memory.change(|ledger, woken| ledger.release(self.id, woken));
         if self.is_unusual {
-            drop(crate::memory::GiveBack);
+            crate::freed::much();
         }
     }
 }
