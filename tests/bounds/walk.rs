@@ -61,6 +61,20 @@ fn once(rig: &Rig, sender: Sender, frame: &[u8]) -> Cost {
     Cost { request: frame.len(), answer, memory, cpu: rig.cpu().saturating_sub(before) }
 }
 
+/// Processor time of a request over that of one with a quarter of its items; 0 if it is too short to tell. Both are sent anew, because
+/// the first request may have deleted or made what it names. The least of up to four times counts, since the lake works meanwhile.
+fn growth(rig: &Rig, sender: Sender, frames: [&[u8]; 2]) -> f64 {
+    let (mut whole, mut quarter) = (Duration::MAX, Duration::MAX);
+    for _ in 0..4 {
+        let [a, b] = frames.map(|frame| once(rig, sender, frame).cpu);
+        (whole, quarter) = (whole.min(a), quarter.min(b));
+        if whole < 5 * quarter {
+            break;
+        }
+    }
+    if whole > MEASURABLE { whole.div_duration_f64(quarter) } else { 0.0 }
+}
+
 /// The largest value that was seen, and where.
 #[derive(Default)]
 struct Most(f64, String);
@@ -115,12 +129,7 @@ impl Walk<'_> {
                 .see(cost.memory.saturating_sub(cost.answer.unwrap_or(0)) as f64 / cost.request as f64, at);
         }
         if self.part == 1 && cost.cpu > MEASURABLE {
-            // Both are sent anew, because the first request may have deleted or made what it names.
-            let [whole, quarter] =
-                [frame, &shape.frame(id, 4)].map(|frame| once(self.rig, sender, frame).cpu);
-            if whole > MEASURABLE {
-                f.cpu_growth.see(whole.as_secs_f64() / quarter.as_secs_f64(), at);
-            }
+            f.cpu_growth.see(growth(self.rig, sender, [frame, &shape.frame(id, 4)]), at);
         }
         cost
     }
@@ -226,7 +235,7 @@ fn every_api_with_a_tenth_of_the_items() {
 }
 
 #[test]
-#[ignore = "some 20 minutes"]
+#[ignore = "some 15 minutes"]
 fn every_api_from_every_sender() {
     walk(&Rig::capped(&[]), SERVED, 1, |walk, key| walk.api(key, EVERYBODY, |_, _| true));
 }
