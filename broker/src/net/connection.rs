@@ -131,8 +131,6 @@ enum Event {
 pub struct Connection {
     broker: Arc<Broker>,
     peer: Peer,
-    ticket: Ticket,
-    stream: Transport,
     input: BytesMut,
     /// Bytes that the frame at the front still lacks.
     need: usize,
@@ -160,6 +158,9 @@ pub struct Connection {
     times: Deadlines,
     closing: Option<Box<Closing>>,
     guard: Option<Box<Guard>>,
+    /// These two are dropped last: the connection is counted until its memory is given back, and no longer when its client sees the end.
+    ticket: Ticket,
+    stream: Transport,
 }
 
 impl Connection {
