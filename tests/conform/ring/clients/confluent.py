@@ -224,9 +224,13 @@ class Copier:
         self.consumer.close()
 
 
+def admin_client(bootstrap: str) -> AdminClient:
+    # Warnings and worse: it also tells of partitions that were added, and of its end while it still hands out a result.
+    return AdminClient({"bootstrap.servers": bootstrap, **LOGIN, "log_level": 4})
+
+
 def admin(bootstrap, topic, filled, event):
-    # Warnings and worse: it also tells of the partitions that are added here.
-    a = AdminClient({"bootstrap.servers": bootstrap, **LOGIN, "log_level": 4})
+    a = admin_client(bootstrap)
     resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
 
     def done(futures):
@@ -267,7 +271,7 @@ def on_the_wire(a: AclBinding) -> list[int | str]:
 
 
 def acls(bootstrap: str, topic: str, event: Callable[..., None]) -> None:
-    a = AdminClient({"bootstrap.servers": bootstrap, **LOGIN})
+    a = admin_client(bootstrap)
     write, bobs = AclBinding("TOPIC", topic, "PREFIXED", "User:alice", "*", "WRITE", "ALLOW"), acls_of("User:bob")
     a.create_acls([write])[write].result(SECONDS)
     for acl in a.describe_acls(acls_of(None)).result(SECONDS):
