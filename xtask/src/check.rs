@@ -6,7 +6,7 @@
 //! `CI=true`. `--full` has the same steps with everything that takes hours, and goes on where it was stopped.
 
 use crate::kept::Kept;
-use crate::process::{self, has, is_ci};
+use crate::process::{self, Background, has, is_ci};
 use crate::times::{self, TestPrograms, Times};
 use crate::{conform, crash, generated, lint, sim};
 use std::process::Command;
@@ -144,12 +144,25 @@ fn cargo(args: &[&str]) -> Result<(), String> {
     process::check(Command::new("cargo").args(args))
 }
 
-/// `cargo test`, with the time of each test program.
-fn tests(step: &mut Step<'_>) -> Result<(), String> {
+fn start_clippy() -> Background {
+    Background::start(
+        "cargo",
+        &["clippy", "--workspace", "--all-targets", "--locked", "--", "--deny", "warnings"],
+    )
+}
+
+/// `cargo test`, with the time of each test program. Clippy runs beside it, because tests wait half of their time.
+fn tests(step: &mut Step<'_>, clippy: &mut Option<Background>) -> Result<(), String> {
     let mut programs = TestPrograms::default();
     let mut test = Command::new("cargo");
     test.args(["test", "--workspace", "--locked", "--no-fail-fast"]);
-    process::check_lines(&mut test, |line| step.parts.extend(programs.line(line)))
+    process::check_lines(&mut test, |line| {
+        // Not before the first test, because until then cargo has locked the target folder.
+        if line.starts_with("running ") {
+            clippy.get_or_insert_with(start_clippy);
+        }
+        step.parts.extend(programs.line(line));
+    })
 }
 
 /// The ring of real clients, with the time of each case. It says itself what could not be installed.
@@ -177,10 +190,9 @@ pub fn run(args: &[String]) -> Result<(), String> {
     gate.step("one copy of arrow, parquet, object_store, rustls", &[], |_| single_copies());
     gate.step("build", &[], |_| cargo(&["build", "--workspace", "--all-targets", "--locked"]));
     gate.step("generated code is up to date", &["rustfmt"], |_| generated::run(true));
-    gate.step("clippy", &["cargo-clippy"], |_| {
-        cargo(&["clippy", "--workspace", "--all-targets", "--locked", "--", "--deny", "warnings"])
-    });
-    gate.step("tests", &[], tests);
+    let mut clippy = None;
+    gate.step("tests", &[], |step| tests(step, &mut clippy));
+    gate.step("clippy", &["cargo-clippy"], |_| clippy.unwrap_or_else(start_clippy).finish());
     if full {
         long_parts(&mut gate, tools);
     } else {

@@ -2,7 +2,8 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
+use std::thread::JoinHandle;
 
 /// The project's root.
 pub fn root() -> PathBuf {
@@ -66,6 +67,28 @@ pub fn check_lines(command: &mut Command, mut each: impl FnMut(&str)) -> Result<
     if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
 }
 
+/// A command that gets only the processor time which nothing else wants.
+pub struct Background(JoinHandle<std::io::Result<Output>>);
+
+impl Background {
+    /// Without `chrt`, the command has the usual priority.
+    pub fn start(program: &str, args: &[&str]) -> Background {
+        let mut command = Command::new(if has("chrt") { "chrt" } else { program });
+        if has("chrt") {
+            command.args(["--idle", "0", program]);
+        }
+        as_from_a_shell(command.args(args));
+        Background(std::thread::spawn(move || command.output()))
+    }
+
+    /// Waits for its end, and shows what it wrote. A non-zero exit is an error.
+    pub fn finish(self) -> Result<(), String> {
+        let out = self.0.join().map_err(|_| "its thread panicked")?.map_err(|e| e.to_string())?;
+        print!("{}{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
+        if out.status.success() { Ok(()) } else { Err(out.status.to_string()) }
+    }
+}
+
 /// The standard output of a command.
 pub fn output(program: &str, args: &[&str]) -> Result<String, String> {
     let out = as_from_a_shell(Command::new(program).args(args))
@@ -76,4 +99,15 @@ pub fn output(program: &str, args: &[&str]) -> Result<String, String> {
         return Err(format!("{program} {}: {}", args.join(" "), out.status));
     }
     String::from_utf8(out.stdout).map_err(|e| e.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_in_the_background_fails_as_any_other() {
+        assert_eq!(Background::start("sh", &["-c", "exit 0"]).finish(), Ok(()));
+        assert_eq!(Background::start("sh", &["-c", "exit 3"]).finish(), Err("exit status: 3".into()));
+    }
 }
