@@ -13,6 +13,8 @@ pub fn of_refuse(r: &Refuse) -> ErrorCode {
         Refuse::Sequence(SequenceError::OldEpoch { .. } | SequenceError::MarkerEpoch { .. }) => {
             ErrorCode::INVALID_PRODUCER_EPOCH
         }
+        // After this code a producer aborts and goes on in a new epoch (KIP-360). A sequence error would be fatal for librdkafka.
+        Refuse::Sequence(SequenceError::BeforeAbort(_)) => ErrorCode::UNKNOWN_PRODUCER_ID,
         Refuse::Sequence(SequenceError::OldCoordinator { .. }) => ErrorCode::TRANSACTION_COORDINATOR_FENCED,
         Refuse::Sequence(SequenceError::OutsideTransaction(_)) => ErrorCode::INVALID_TXN_STATE,
         Refuse::Sequence(SequenceError::TooMany(_)) => ErrorCode::POLICY_VIOLATION,

@@ -4,6 +4,8 @@
 //! first offset; a sequence that is not the next one is refused; an unknown producer may start anywhere, since its
 //! state may have expired (one whose epoch moves with every transaction (KIP-890) may not). A transaction is open from its
 //! first batch to its marker; a marker ends only a transaction of an older epoch where epochs move with it (KIP-1228).
+//! Unlike in Kafka, no batch before an abort marker has a repeat: librdkafka gives its sequence to the next transaction's first batch,
+//! which would be acknowledged and committed without being stored.
 //! Invariants: `check` and `check_marker` change nothing; `record` and `end` are called only after the append
 //! succeeded; a producer with an open transaction is never forgotten.
 
@@ -29,10 +31,23 @@ pub fn crowded_max(count: usize, most: usize, partitions: usize) -> Option<usize
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Remembered {
+    /// Negative, with all bits turned over, if the batch cannot be repeated.
     pub first_sequence: i32,
     pub last_sequence: i32,
     pub base_offset: i64,
     pub end_offset: i64,
+}
+
+impl Remembered {
+    fn first(&self) -> i32 {
+        self.first_sequence.max(!self.first_sequence)
+    }
+
+    /// True if it cannot be repeated, and has a record with this sequence.
+    fn has_used_up(&self, sequence: i32) -> bool {
+        let distance = |to: i32| to.wrapping_sub(self.first()) & i32::MAX;
+        self.first_sequence < 0 && distance(sequence) <= distance(self.last_sequence)
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,8 +106,8 @@ impl Producer {
         let mut then = Producer { open_at: None, batches: Default::default(), len: 0, ..*self };
         self.batches().iter().filter(|b| b.end_offset <= start).for_each(|b| then.push(*b));
         // All that is remembered may yet be cut off. Then its first batch is due again, and nothing can be repeated.
-        if let Some(next) = self.batches().first().filter(|b| then.len == 0 && b.first_sequence > 0) {
-            let (base_offset, last_sequence) = (start - 1, next.first_sequence - 1);
+        if let Some(next) = self.batches().first().filter(|b| then.len == 0 && b.first() > 0) {
+            let (base_offset, last_sequence) = (start - 1, next.first() - 1);
             then.push(Remembered { first_sequence: -1, last_sequence, base_offset, end_offset: start });
         }
         then
@@ -127,6 +142,8 @@ pub enum Verdict {
 pub enum SequenceError {
     #[error("sequence {found} where {expected} was expected")]
     OutOfOrder { found: i32, expected: i32 },
+    #[error("sequence {0} was used before the producer's last abort, so the batch is not stored")]
+    BeforeAbort(i32),
     #[error("producer epoch {found} is older than {current}")]
     OldEpoch { found: i16, current: i16 },
     #[error("a marker with epoch {found} does not end a transaction of epoch {current}")]
@@ -231,6 +248,8 @@ impl Producers {
         let expected = p.batches().last().map_or(0, |last| wrap_sequence(last.last_sequence, 1));
         if h.base_sequence == expected {
             Ok(Verdict::New)
+        } else if h.is_transactional() && p.batches().iter().any(|b| b.has_used_up(h.base_sequence)) {
+            Err(SequenceError::BeforeAbort(h.base_sequence))
         } else {
             Err(SequenceError::OutOfOrder { found: h.base_sequence, expected })
         }
@@ -313,6 +332,9 @@ impl Producers {
         p.coordinator_epoch = marker.coordinator_epoch;
         p.last_append_ms = now_ms;
         p.last_timestamp = h.max_timestamp;
+        if !marker.is_commit {
+            p.batches.iter_mut().take(p.len.into()).for_each(|b| b.first_sequence = !b.first());
+        }
         let first_offset = p.open_at.take()?;
         self.open.remove(&first_offset);
         let aborted = (!marker.is_commit).then(|| AbortedTxn {

@@ -253,3 +253,37 @@ fn the_state_before_an_offset_knows_repeats_below_it_and_expects_what_lies_above
     assert_eq!(check(2, 2), Ok(Verdict::New), "all five that are remembered lie above it");
     assert_eq!(check(2, 3), Err(SequenceError::OutOfOrder { found: 3, expected: 2 }));
 }
+
+#[test]
+fn a_batch_before_an_abort_marker_has_no_repeat_also_after_a_checkpoint() {
+    let of = |sequence, records| {
+        let h = batch(1, 0, sequence, records);
+        // The bit of a transaction's batch.
+        BatchHeader { attributes: h.attributes | 0x10, ..h }
+    };
+    let ended = |is_commit| {
+        let mut p = Producers::default();
+        p.record(&of(7, 1), 0, 0);
+        p.record(&of(8, 2), 1, 0);
+        p.end(&of(-1, 1), Marker { is_commit, coordinator_epoch: 0 }, 3, 0);
+        Producers::decode(&p.encode(&Aborted::default()), 0).unwrap().0
+    };
+    assert!(matches!(ended(true).check(&of(8, 2), Origin::CLIENT), Ok(Verdict::Duplicate(_))));
+    let p = ended(false);
+    for (sequence, records) in [(7, 1), (8, 2), (8, 5), (9, 1)] {
+        assert_eq!(
+            p.check(&of(sequence, records), Origin::CLIENT),
+            Err(SequenceError::BeforeAbort(sequence))
+        );
+    }
+    assert_eq!(p.check(&of(10, 1), Origin::CLIENT), Ok(Verdict::New));
+    assert_eq!(
+        p.check(&of(11, 1), Origin::CLIENT),
+        Err(SequenceError::OutOfOrder { found: 11, expected: 10 })
+    );
+    assert_eq!(
+        p.before(0).check(&of(7, 1), Origin::CLIENT),
+        Ok(Verdict::New),
+        "a copy that begins before them"
+    );
+}
