@@ -220,7 +220,8 @@ impl Node {
             && !applied.image.removed.contains(&self.disk)
     }
 
-    /// If Raft takes this node for the leader and a majority answers it: since when, and when a majority last followed.
+    /// If Raft takes this node for the leader and a majority answers and calls it: since when, and when a majority last followed.
+    /// A leader whose port is blocked still gets answers. It must give way, or it would fence all the others.
     fn reign(&self) -> Option<(Reign, Option<u64>)> {
         let reign =
             Some(*self.reign.lock()).filter(|r| r.vote.committed && r.vote == self.peers.log.vote())?;
@@ -230,7 +231,7 @@ impl Node {
         let followed = |disk| match disk == self.disk {
             true => Some(Some(self.peers.now())),
             false => self.peers.with(disk, |p, now| {
-                p.answers(now).then(|| p.followed.at.filter(|_| p.followed.vote == reign.vote))
+                p.is_alive(now).then(|| p.followed.at.filter(|_| p.followed.vote == reign.vote))
             }),
         };
         Some((reign, members::of_majority(self.members().membership(), followed)?))
