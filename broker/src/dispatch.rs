@@ -225,6 +225,9 @@ fn dispatch_other(
     started: Started,
     frame: &Bytes,
 ) -> Result<Step, String> {
+    if matches!(api.key, 3 | 10 | 60) && peer.from.is_none() {
+        peer.patience.may_ask(broker)?;
+    }
     // The handler's future may live long: it must not hold the buffer that the next frames are read into.
     let own = if frame.len() <= OWN_FRAME_MAX { Bytes::copy_from_slice(frame) } else { frame.clone() };
     let mut r = Reader::of_request(&own, limits::REQUEST_ITEMS_MAX);

@@ -255,6 +255,14 @@ impl Metadata {
         self.node.lease_age_ms()
     }
 
+    /// False if so many voters refuse connections that no majority can be at work without this broker. A firewall that rejects
+    /// looks the same, so nothing may be lost by it.
+    pub fn may_be_outvoted(&self) -> bool {
+        let node = &self.node;
+        let may_run = |disk| disk != node.disk && node.peers.with(disk, |p, now| p.refused_ms(now).is_none());
+        members::of_majority(node.members().membership(), may_run)
+    }
+
     pub fn peers(&self) -> Peers {
         Peers(self.node.peers.clone())
     }

@@ -13,13 +13,14 @@ use crate::topics::{OFFSETS_TOPIC, TopicEntry};
 use crate::{groups, transactions};
 use protocol::ErrorCode;
 use raft::Image;
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 pub use task::Twin;
 use tokio::runtime::Builder;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 /// Calls that wait for the loop; more callers wait at the door.
 const CALLS_MAX: usize = 4096;
@@ -43,24 +44,27 @@ struct Call<Q, A> {
 pub struct Handle<Q, A> {
     calls: mpsc::Sender<Call<Q, A>>,
     drain: Arc<Notify>,
+    cut_off: watch::Sender<BTreeSet<i32>>,
 }
 
 /// The loop's end.
 pub struct Inbox<Q, A> {
     calls: mpsc::Receiver<Call<Q, A>>,
     drain: Arc<Notify>,
+    cut_off: watch::Receiver<BTreeSet<i32>>,
 }
 
 impl<Q, A> Clone for Handle<Q, A> {
     fn clone(&self) -> Self {
-        Handle { calls: self.calls.clone(), drain: self.drain.clone() }
+        Handle { calls: self.calls.clone(), drain: self.drain.clone(), cut_off: self.cut_off.clone() }
     }
 }
 
 impl<Q, A> Handle<Q, A> {
     pub fn channel() -> (Handle<Q, A>, Inbox<Q, A>) {
         let ((tx, rx), drain) = (mpsc::channel(CALLS_MAX), Arc::new(Notify::new()));
-        (Handle { calls: tx, drain: drain.clone() }, Inbox { calls: rx, drain })
+        let (tell, told) = watch::channel(BTreeSet::new());
+        (Handle { calls: tx, drain: drain.clone(), cut_off: tell }, Inbox { calls: rx, drain, cut_off: told })
     }
 
     /// Asks and waits, also while the partition loads. Clients try again on each error, and none of them says whether the
@@ -80,6 +84,13 @@ impl<Q, A> Handle<Q, A> {
         let gone = ErrorCode::COORDINATOR_NOT_AVAILABLE;
         self.calls.send(Call { request, room, reply, _escort: escort }).await.map_err(|_| gone)?;
         answer.await.unwrap_or(Err(gone))
+    }
+
+    /// Names the partitions of the coordinator's topic whose replicas are cut off now.
+    pub fn set_cut_off(&self, partitions: BTreeSet<i32>) {
+        if *self.cut_off.borrow() != partitions {
+            self.cut_off.send_replace(partitions);
+        }
     }
 
     /// The broker stops: who waits for others is sent away. This does not wait.

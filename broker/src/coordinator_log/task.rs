@@ -11,6 +11,7 @@ use protocol::records::BatchHeader;
 use replica::load;
 use rules::producer::Origin;
 use rules::seat::{Around, Effect, Event, Machine, Outcome, Seat, Term, Unread, outcome_of};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -57,6 +58,7 @@ pub async fn run<M: Twin<Q, A>, Q: Send + 'static, A: Send + 'static>(
     let mut expiry = tokio::time::interval_at(tokio::time::Instant::now() + check, check);
     let mut images = broker.metadata.images();
     let (mut turn, mut event) = (Turn::default(), Event::Image);
+    let mut cut_off = BTreeSet::new();
     loop {
         for effect in decide(&broker, &mut seat, event) {
             // The same event may have given the partition up after it asked for this.
@@ -87,6 +89,11 @@ pub async fn run<M: Twin<Q, A>, Q: Send + 'static, A: Send + 'static>(
                 }
             }
             Ok(()) = images.changed() => Event::Image,
+            Ok(()) = inbox.cut_off.changed() => {
+                let before = std::mem::replace(&mut cut_off, inbox.cut_off.borrow_and_update().clone());
+                cut_off.difference(&before).for_each(|partition| drop(events.send(Event::CutOff(*partition))));
+                Event::Image
+            }
         };
     }
 }

@@ -3,7 +3,8 @@
 //! Like Kafka 4: partitions in the order asked, at least one whole batch, long poll until min bytes, incremental
 //! sessions (KIP-227), leader epochs and diverging epochs, records empty and never null, the nearest replica (`rack`).
 //! Differs: answers end at a batch where that is known cheaply; a follower serves only consumers of its own rack; a fetch
-//! with a replica id closes the connection, because followers fetch on the peer port (`peer::leader`).
+//! with a replica id closes the connection, because followers fetch on the peer port (`peer::leader`); a leader that is cut off
+//! refuses a fetch that it has no records for (`old_metadata`).
 
 use super::error_of::of_log;
 use super::leader_hint::Hints;
@@ -53,6 +54,8 @@ struct Plan {
     min_bytes: u64,
     read_committed: bool,
     rack: Option<Rack>,
+    /// Also a leader that is cut off answers at the end of its log.
+    sees_end: bool,
 }
 
 /// One reading of all partitions.
@@ -62,6 +65,8 @@ struct Reading {
     bytes: u64,
     /// Something that must be answered now: an error, a diverging epoch or another replica.
     urgent: bool,
+    /// A leader that is cut off has refused.
+    is_sent_away: bool,
 }
 
 pub(super) fn topic_of(access: Access<'_>, name: &Str, id: Uuid) -> Result<Arc<TopicEntry>, ErrorCode> {
@@ -173,8 +178,13 @@ impl Plan {
         };
         let replica = topic.replica(key.partition)?;
         let Some(lent) = lent else {
-            replica.check_epoch(w.leader_epoch).map_err(|e| of_refuse(&e))?;
-            return self.read_log((replica, replica.ends()), key, w, left, first, r);
+            let is_cut_off = replica.check_reader(w.leader_epoch).map_err(|e| of_refuse(&e))?;
+            let ends = replica.ends();
+            if is_cut_off && !self.sees_end && w.fetch_offset >= self.bound(&ends) {
+                r.is_sent_away = true;
+                return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            }
+            return self.read_log((replica, ends), key, w, left, first, r);
         };
         let data = self.read_log((replica, lent.ends), key, w, left, first, r)?;
         let is_uncut = replica.reader().generation() == lent.generation;
@@ -248,6 +258,7 @@ impl Plan {
             slices: Slices::new(),
             bytes: 0,
             urgent: false,
+            is_sent_away: false,
         };
         let mut topics = Topics::new(access);
         for (key, w) in &self.wanted {
@@ -428,15 +439,20 @@ pub fn handle(
     };
     peer.worked(wanted.len() * 8 * PARKED_BYTES);
     let max_bytes = q.max_bytes.min(broker.config.fetch_max_bytes).max(0) as u32;
-    let plan = Plan {
+    let mut plan = Plan {
         mode,
         wanted,
         max_bytes,
         min_bytes: u64::from(q.min_bytes.max(0) as u32).min(max_bytes.into()),
         read_committed: q.isolation_level == 1,
         rack: Rack::of(broker, head.listener, &q.rack_id, now_ms),
+        sees_end: false,
     };
-    let reading = plan.read_all(head.access(broker));
+    let mut reading = plan.read_all(head.access(broker));
+    if reading.is_sent_away && peer.patience.may_see_end(broker) {
+        plan.sees_end = true;
+        reading = plan.read_all(head.access(broker).quiet());
+    }
     if q.max_wait_ms <= 0 || plan.wanted.is_empty() || plan.is_enough(&reading) {
         return Ok(answer(broker, head, plan, reading, out));
     }

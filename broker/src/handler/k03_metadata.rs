@@ -5,7 +5,7 @@
 //! just left may still be listed (`rules::departures`).
 
 use super::shown_partition::Sight;
-use super::{authorized, topic_admin};
+use super::{authorized, old_metadata, topic_admin};
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::limits;
@@ -109,10 +109,15 @@ async fn named(
     })
 }
 
-/// The broker to which clients send admin requests. Any broker can serve them, so it is this one while no other is known.
+/// The broker to which clients send admin requests. Any broker can serve them, so it is this one while no controller is known,
+/// unless it is cut off.
 pub fn controller(broker: &Broker, image: &Image, listener: usize) -> i32 {
     let is_listed = |id: &_| image.is_live(*id) && broker.endpoint(image, *id, listener).is_some();
-    broker.metadata.controller().filter(is_listed).unwrap_or(broker.me).0
+    let other = || {
+        let others = image.brokers.keys().copied().filter(|id| *id != broker.me);
+        old_metadata::is_outvoted(broker).then_some(others)?.find(is_listed)
+    };
+    broker.metadata.controller().filter(is_listed).or_else(other).unwrap_or(broker.me).0
 }
 
 /// The live brokers, and for producers and consumers that ask as librdkafka 2.10 does, those that just left. Admin clients
@@ -174,7 +179,9 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> Repo
     // After the topics, so that it knows every broker that they name.
     let image = broker.metadata.image();
     let brokers = brokers(&broker, &image, &head, &q);
-    let sight = Sight { image: &image, me: broker.me, listed: brokers.iter().map(|b| b.node_id).collect() };
+    let (listed, is_outvoted) =
+        (brokers.iter().map(|b| b.node_id).collect(), old_metadata::is_outvoted(&broker));
+    let sight = Sight { image: &image, me: broker.me, listed, is_outvoted };
     let operations = |name: &str| authorized::topic(access, name, q.include_topic_authorized_operations);
     let answer = |found: Found<'_>| match found {
         Ok(t) => MetadataResponseTopic {

@@ -2,6 +2,7 @@
 //!
 //! Differs: share groups (key type 2) answer 42.
 
+use super::old_metadata;
 use crate::broker::Broker;
 use crate::coordinator_log;
 use crate::dispatch::Head;
@@ -39,8 +40,11 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: FindCoordinatorRequest) 
         let topic = topic_of(head.access(&broker), q.key_type, key)?;
         made.map_err(|e| (e, "the coordinators' topic could not be created yet"))?;
         let unavailable = |why| (ErrorCode::COORDINATOR_NOT_AVAILABLE, why);
-        let (_, leader) = coordinator_of(&image, topic, key)
+        let (partition, leader) = coordinator_of(&image, topic, key)
             .ok_or(unavailable("the coordinator's partition has no leader"))?;
+        if broker.replicas.local(topic, partition).is_some_and(|r| old_metadata::disowns(&broker, &r)) {
+            return Err(unavailable("this broker is cut off from the others"));
+        }
         broker
             .endpoint(&image, leader, head.listener)
             .ok_or(unavailable("the coordinator has no listener of this name"))

@@ -66,7 +66,12 @@ pub async fn handle(
 ) -> Report<DescribeTopicPartitionsResponse> {
     let (access, image) = (head.access(&broker), broker.metadata.image());
     let listed = broker.endpoints(&image, head.listener).map(|(id, ..)| id).collect();
-    let sight = Sight { image: &image, me: broker.me, listed };
+    let sight = Sight {
+        image: &image,
+        me: broker.me,
+        listed,
+        is_outvoted: super::old_metadata::is_outvoted(&broker),
+    };
     let mut names: Vec<String> = if q.topics.is_empty() {
         head.need(super::topic_admin::listing_bytes(&broker))?;
         access.topics(Op::Describe).map(|t| t.name.to_string()).collect()

@@ -32,19 +32,24 @@ pub fn awaits_news(broker: &Broker, peer: &Peer) -> bool {
 /// The leaders that one answer names.
 pub struct Hints {
     image: Arc<Image>,
+    is_old: bool,
     named: BTreeSet<BrokerId>,
 }
 
 impl Hints {
     pub fn new(broker: &Broker) -> Hints {
         // A replica that stops leading answers its waiters before its topic's entry shows the new leader.
-        Hints { image: broker.metadata.image(), named: BTreeSet::new() }
+        Hints {
+            image: broker.metadata.image(),
+            is_old: super::old_metadata::is_old(broker),
+            named: BTreeSet::new(),
+        }
     }
 
-    /// The leader's id, or -1 without a leader, and the leader epoch. Both are -1 if the partition is gone.
+    /// The leader's id, or -1 without a leader, and the leader epoch. Both are -1 if the partition is gone, or the metadata old.
     pub fn leader(&mut self, topic: TopicId, partition: i32) -> (i32, i32) {
         let id = TopicPartition { topic, partition: PartitionIndex(partition) };
-        let Some(p) = self.image.partition(id) else { return (-1, -1) };
+        let Some(p) = self.image.partition(id).filter(|_| !self.is_old) else { return (-1, -1) };
         self.named.extend(p.led_by());
         (p.leader.0, p.leader_epoch.0)
     }

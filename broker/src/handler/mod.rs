@@ -62,6 +62,7 @@ pub mod k75_describe_topic_partitions;
 pub mod k80_add_raft_voter;
 pub mod k81_remove_raft_voter;
 mod leader_hint;
+pub mod old_metadata;
 pub mod pending_produce;
 mod rack;
 mod repeats;

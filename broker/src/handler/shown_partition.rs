@@ -24,6 +24,8 @@ pub struct Sight<'a> {
     pub me: BrokerId,
     /// The brokers whose addresses the client is told.
     pub listed: Vec<i32>,
+    /// See `old_metadata::is_outvoted`.
+    pub is_outvoted: bool,
 }
 
 fn ids(all: &[BrokerId], is_meant: impl Fn(BrokerId) -> bool) -> Vec<i32> {
@@ -33,7 +35,11 @@ fn ids(all: &[BrokerId], is_meant: impl Fn(BrokerId) -> bool) -> Vec<i32> {
 impl Sight<'_> {
     /// `p` is partition `index` of `t`.
     pub fn show(&self, t: &TopicEntry, index: i32, p: &Partition) -> Shown {
-        self.of(p, t.local(index).is_some_and(|r| r.why_offline().is_some()))
+        let shown = self.of(p, t.local(index).is_some_and(|r| r.why_offline().is_some()));
+        match self.is_outvoted && t.local(index).is_some_and(|r| r.is_cut_off()) {
+            true => Shown { error: ErrorCode::LEADER_NOT_AVAILABLE, leader: -1, ..shown },
+            false => shown,
+        }
     }
 
     fn of(&self, p: &Partition, has_failed_here: bool) -> Shown {
@@ -69,7 +75,8 @@ mod tests {
         let image = Image { brokers: brokers.collect(), ..Image::default() };
         let show = |leader, listed: &[i32], has_failed| {
             let p = Partition { leader: BrokerId(leader), ..Partition::new(&[1, 2, 3].map(BrokerId)) };
-            Sight { image: &image, me: BrokerId(1), listed: listed.to_vec() }.of(&p, has_failed)
+            Sight { image: &image, me: BrokerId(1), listed: listed.to_vec(), is_outvoted: false }
+                .of(&p, has_failed)
         };
         let s = show(2, &[1, 2], true);
         assert_eq!(

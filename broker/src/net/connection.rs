@@ -25,6 +25,7 @@ use crate::dispatch::{Later, Started};
 use crate::flow;
 use crate::handler::early_batches::EarlyBatches;
 use crate::handler::k01_fetch::ParkedFetch;
+use crate::handler::old_metadata::Patience;
 use crate::handler::pending_produce::{Appending, PendingProduce};
 use crate::limits;
 use crate::security::Who;
@@ -56,6 +57,7 @@ pub struct Peer {
     pub early: RefCell<EarlyBatches>,
     /// The request at the front has waited for metadata; see `leader_hint::awaits_news`.
     pub has_awaited_news: Cell<bool>,
+    pub patience: Patience,
     /// The memory that was granted to the request at the front, if it is large.
     pub claim: Option<Arc<Claim>>,
     /// The weight of the requests since the connection last let others run.
@@ -64,7 +66,7 @@ pub struct Peer {
 
 impl Peer {
     pub fn new(who: Arc<Who>, listener: usize, from: Option<BrokerId>, mailbox: Arc<Mailbox>) -> Peer {
-        let (early, has_awaited_news, work) = Default::default();
+        let (early, has_awaited_news, patience, work) = Default::default();
         Peer {
             address: who.address,
             listener,
@@ -73,6 +75,7 @@ impl Peer {
             mailbox,
             early,
             has_awaited_news,
+            patience,
             claim: None,
             work,
         }

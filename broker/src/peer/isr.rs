@@ -4,10 +4,13 @@
 //! not hold the replicas' clocks up; a broker without replicated partitions sets no timer.
 
 use crate::broker::Broker;
+use crate::handler::old_metadata;
+use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use raft::Command;
 use replica::replicas::TICK_MS;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Proposals in flight. What finds no room is left out: replicas repeat what the image does not answer.
@@ -24,6 +27,8 @@ pub async fn run(broker: &Broker) {
             let now = broker.clock.now();
             let silent_ms = i64::try_from(broker.metadata.controller_silent_ms()).ok();
             let commands = set.tick(now, silent_ms.map(|ms| now.mono_ms - ms));
+            broker.groups.set_cut_off(cut_off(broker, OFFSETS_TOPIC));
+            broker.txns.set_cut_off(cut_off(broker, TRANSACTIONS_TOPIC));
             let room = PROPOSALS_MAX - proposals.len();
             proposals.extend(commands.into_iter().take(room).map(|c| propose(broker, c)));
         }
@@ -35,6 +40,12 @@ pub async fn run(broker: &Broker) {
             Some(()) = proposals.next() => {}
         }
     }
+}
+
+/// The partitions of a topic whose leader is here and cut off.
+fn cut_off(broker: &Broker, topic: &str) -> BTreeSet<i32> {
+    let topic = old_metadata::is_old(broker).then(|| broker.topics.by_name(topic)).flatten();
+    topic.iter().flat_map(|t| t.locals()).filter(|r| r.is_cut_off()).map(|r| r.id.partition.0).collect()
 }
 
 async fn propose(broker: &Broker, command: Command) {

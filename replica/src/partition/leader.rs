@@ -17,7 +17,7 @@ use raft::IsrChange;
 use rules::clock::Now;
 use rules::error_of::of_refuse;
 use rules::moves::pace;
-use rules::partition::{Agreement, Ends, Fetched, FollowerState, Role, View};
+use rules::partition::{Agreement, Ends, Fetched, FollowerState, Refuse, Role, View};
 use rules::producer::Aborted;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -117,15 +117,25 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     pub fn leading(&self) -> Option<Leading> {
         let s = self.state.lock();
         s.machine.check_epoch(-1).ok()?;
-        let heard = |m: &Fetched| s.links.iter().find(|(l, _)| l.follower == m.by)?.0.heard_ms();
-        let oldest = s.machine.isr().and_then(|isr| isr.members().map(heard).min());
         Some(Leading {
             epoch: s.machine.leader_epoch(),
             ends: s.machine.ends(),
             epoch_start: s.machine.epoch_start(),
             is_replicated: s.machine.isr().is_some(),
-            heard_ms: oldest.unwrap_or(Some(i64::MAX)),
+            heard_ms: s.members_heard_ms(),
         })
+    }
+
+    /// True if it leads by this broker's metadata, but may have a successor, and can commit nothing.
+    pub fn is_cut_off(&self) -> bool {
+        self.state.lock().machine.is_cut_off()
+    }
+
+    /// `check_epoch` and `is_cut_off` in one lock hold.
+    #[inline]
+    pub fn check_reader(&self, asked: i32) -> Result<bool, Refuse> {
+        let s = self.state.lock();
+        s.machine.check_epoch(asked).map(|()| s.machine.is_cut_off())
     }
 
     /// False while an earlier leader may have shown a higher high watermark than this one has (KIP-207).
@@ -314,9 +324,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             return may_leave.then_some(Wish::Leave(partition_epoch));
         }
         s.machine.isr()?;
-        let heard_ms = s.links.iter().filter_map(|(l, _)| l.heard_ms()).chain(controller_heard_ms).max();
-        s.machine.check_contact(heard_ms, now.mono_ms.saturating_sub(cut_off_ms));
-        let is_more = s.machine.review(now.mono_ms);
+        let (heard_ms, since_ms) =
+            (s.members_heard_ms().max(controller_heard_ms), now.mono_ms.saturating_sub(cut_off_ms));
+        let mut sent_away: Released<W> = SmallVec::new();
+        // Fetches that wait look again, and are sent away, too.
+        let is_news = s.machine.check_contact(heard_ms, since_ms, |t, a| sent_away.push((t, a)));
+        let is_more = s.machine.review(now.mono_ms) || is_news;
         let successor = s.machine.successor(now.mono_ms);
         let followers = s.machine.proposal(now.mono_ms);
         let ails = successor.is_none() && self.dir.health.trouble().is_some();
@@ -326,6 +339,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
         if is_more {
             self.announce(s, true);
+            sent_away.into_iter().for_each(|(t, a)| W::acked(t, a));
         }
         let change = |isr, successor| {
             Wish::Isr(IsrChange { partition: self.id, leader_epoch, partition_epoch, isr, successor })
@@ -348,6 +362,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
 }
 
 impl<D: Disk, W: Wake> State<D, W> {
+    /// See `Leading::heard_ms`.
+    fn members_heard_ms(&self) -> Option<i64> {
+        let heard = |m: &Fetched| self.links.iter().find(|(l, _)| l.follower == m.by)?.0.heard_ms();
+        self.machine.isr().and_then(|isr| isr.members().map(heard).min()).unwrap_or(Some(i64::MAX))
+    }
+
     fn low_watermark(&self) -> i64 {
         let members = self.machine.isr().into_iter().flat_map(|isr| isr.members());
         members.map(|m| m.log_start).fold(self.machine.ends().log_start, i64::min)

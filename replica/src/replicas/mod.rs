@@ -34,7 +34,7 @@ const CHANGES_MAX: usize = 1_000;
 pub struct Settings {
     /// A follower that has not caught up for so long leaves the ISR.
     pub lag_ms: i64,
-    /// A leader that has heard nobody for so long refuses writes.
+    /// A leader that has heard neither the controller nor all of its ISR for so long sends its clients away.
     pub cut_off_ms: i64,
     /// How long a follower's fetch waits for records.
     pub fetch_wait_ms: i32,

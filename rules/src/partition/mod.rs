@@ -68,7 +68,7 @@ pub enum Ack {
     Refused(Refuse),
     /// The dir failed before the data was durable: the outcome is unknown.
     Lost,
-    /// The leader epoch ended before the data was committed: the outcome is unknown.
+    /// The leader epoch ended, or the leader was cut off, before the data was committed: the outcome is unknown.
     Moved,
 }
 

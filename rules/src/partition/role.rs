@@ -105,14 +105,14 @@ impl<A, F> PartitionMachine<A, F> {
 
     /// Takes over what an image says; an older one changes nothing. Returns whether role or leader epoch changed: `give`
     /// then gets all who waited.
-    pub fn follow(&mut self, view: View, now_ms: i64, mut give: impl FnMut(A, Ack)) -> bool {
+    pub fn follow(&mut self, view: View, now_ms: i64, give: impl FnMut(A, Ack)) -> bool {
         if view.leader_epoch < self.view.leader_epoch {
             return false;
         }
         let is_new = (view.role, view.leader_epoch) != (self.view.role, self.view.leader_epoch);
         self.view = view;
         if is_new {
-            self.acks.drain(..).chain(self.durable_acks.drain(..)).for_each(|w| give(w.token, Ack::Moved));
+            self.send_away(give);
             self.verifications.take_back();
             self.set_in_doubt(self.doubt.is_some());
             (self.isr, self.limit, self.is_cut_off) = (None, -1, false);
@@ -176,11 +176,26 @@ impl<A, F> PartitionMachine<A, F> {
         self.isr.as_mut().is_none_or(|isr| !is_waiting && isr.rests(&self.ends))
     }
 
-    /// A leader that others can replace takes no writes once it has heard nobody since `since_ms`. `heard_ms` is when it
-    /// last heard the controller or any follower.
-    pub fn check_contact(&mut self, heard_ms: Option<i64>, since_ms: i64) {
+    /// A leader is cut off once it has heard neither the controller nor all members of its ISR since `since_ms`: nothing can be
+    /// committed then, and it may have a successor. `heard_ms` is when it last heard the one or the other. Returns whether that
+    /// begins now: `give` then gets all who waited.
+    pub fn check_contact(&mut self, heard_ms: Option<i64>, since_ms: i64, give: impl FnMut(A, Ack)) -> bool {
         let is_replaceable = self.isr().is_some_and(|isr| isr.members().next().is_some());
-        self.is_cut_off = is_replaceable && heard_ms.unwrap_or(i64::MIN).max(self.epoch_ms) < since_ms;
+        let is_cut_off = is_replaceable && heard_ms.unwrap_or(i64::MIN).max(self.epoch_ms) < since_ms;
+        let begins = !std::mem::replace(&mut self.is_cut_off, is_cut_off) && is_cut_off;
+        if begins {
+            self.send_away(give);
+        }
+        begins
+    }
+
+    /// It takes no writes then: see `check_contact`.
+    pub fn is_cut_off(&self) -> bool {
+        self.is_cut_off
+    }
+
+    fn send_away(&mut self, mut give: impl FnMut(A, Ack)) {
+        self.acks.drain(..).chain(self.durable_acks.drain(..)).for_each(|w| give(w.token, Ack::Moved));
     }
 
     /// The followers that the ISR should have, with their broker epochs, if that is to be proposed now.

@@ -79,6 +79,8 @@ pub enum Event<M: Machine<T>, T> {
         part: Part,
         is_done: bool,
     },
+    /// This partition's replica has been cut off from the controller and its followers: who waits for it is sent away.
+    CutOff(i32),
     /// The deadline may have passed.
     Tick,
     /// It is time to look for what has expired.

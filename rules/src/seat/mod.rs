@@ -174,6 +174,7 @@ impl<M: Machine<T>, T> Seat<M, T> {
                     self.feed(a, Input::Marked { marking, part, is_done }, out);
                 }
             }
+            Event::CutOff(partition) => self.load_again(a, partition, out),
             Event::Tick => self.tick(a, out),
             Event::Expire => self.feed(a, Input::Expire, out),
             Event::Drain => {
@@ -355,6 +356,11 @@ impl<M: Machine<T>, T> Seat<M, T> {
             Some(partition) => Some(self.state(partition)),
             None => self.led.keys().map(|p| self.state(*p)).find(|s| *s == State::Loading && !may_skip),
         };
+        let is_cut_off = || {
+            let led =
+                partition.and_then(|p| self.led.get(&p)).filter(|l| (a.standing)(l.term.partition).is_some());
+            led.is_some_and(|l| !l.has_lease(a))
+        };
         let may_wait = a.now.mono_ms < p.until_ms && self.parked.len() < PARKED_MAX && !self.is_stopping;
         let code = match state {
             Some(State::Serving(_)) if self.is_stopping && !is_marker => self.elsewhere(),
@@ -364,7 +370,9 @@ impl<M: Machine<T>, T> Seat<M, T> {
             Some(State::Loading) if is_marker && !wrong::is(Rule::MarkerLostDuringLoad) => {
                 return self.markers.push((p.request, p.token));
             }
-            Some(State::Loading) if !is_marker && may_wait => return self.parked.push_back(p),
+            Some(State::Loading) if !is_marker && may_wait && !is_cut_off() => {
+                return self.parked.push_back(p);
+            }
             Some(State::Loading) if partition.is_none() => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
             Some(State::Loading | State::Absent) => self.elsewhere(),
             Some(State::Lost) => ErrorCode::COORDINATOR_NOT_AVAILABLE,

@@ -1,0 +1,59 @@
+//! What a broker tells clients while it knows that its metadata is old: whatever makes them ask another broker.
+//!
+//! Clients ask for metadata on a connection that they have, however often the answer is of no use. So only the end of that connection
+//! moves them. Invariant: where no majority is left that could know better, a new connection is served as before, so that the
+//! records of the last broker can be read. Called by `dispatch`, Fetch, and the APIs that name leaders.
+
+use crate::broker::Broker;
+use crate::replicas::Replica;
+use std::cell::Cell;
+
+/// For so long a connection is answered from old metadata. A client that asks after that has not been helped.
+const PATIENCE_MS: i64 = 500;
+
+/// True if this broker has not heard a controller for as long as that takes to fence it.
+pub fn is_old(broker: &Broker) -> bool {
+    broker.metadata.controller_silent_ms() >= broker.config.cluster.session_timeout_ms
+}
+
+/// True if the other brokers may have gone on without this one.
+pub fn is_outvoted(broker: &Broker) -> bool {
+    is_old(broker) && broker.metadata.may_be_outvoted()
+}
+
+/// True if clients must not be told that this replica leads.
+pub fn disowns(broker: &Broker, replica: &Replica) -> bool {
+    is_outvoted(broker) && replica.is_cut_off()
+}
+
+/// When a connection was first answered from old metadata; monotonic, and 0 if it was not.
+#[derive(Default)]
+pub struct Patience {
+    asked_ms: Cell<i64>,
+    fetched_ms: Cell<i64>,
+}
+
+fn lasts(since_ms: &Cell<i64>, now_ms: i64) -> bool {
+    if since_ms.get() == 0 {
+        since_ms.set(now_ms);
+    }
+    now_ms - since_ms.get() < PATIENCE_MS
+}
+
+impl Patience {
+    /// For a request that asks where leaders or coordinators are. An error closes the connection.
+    pub fn may_ask(&self, broker: &Broker) -> Result<(), String> {
+        if !is_old(broker) {
+            self.asked_ms.set(0);
+            self.fetched_ms.set(0);
+        } else if !lasts(&self.asked_ms, broker.clock.mono_ms()) {
+            return Err("this broker hears no controller, so the client is to ask another one".into());
+        }
+        Ok(())
+    }
+
+    /// Whether a fetch may be told that it is at the end of a log whose leader is cut off.
+    pub(super) fn may_see_end(&self, broker: &Broker) -> bool {
+        !broker.metadata.may_be_outvoted() && lasts(&self.fetched_ms, broker.clock.mono_ms())
+    }
+}
