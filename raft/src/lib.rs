@@ -4,7 +4,7 @@
 //! rules (`apply`: state and command in, outcome out), `metadata` the handle that the broker holds. `log_store`,
 //! `state_store` and `network` are openraft's adapters, `peers` is the port on which brokers talk to each other.
 //! `campaign` decides when to stand for election and `members` who is a member and who votes; `election` and
-//! `admission` do what they decide. `succession` hands the lead over at a stop.
+//! `admission` do what they decide. `succession` hands the lead over at a stop. `report` is what heartbeats carry.
 
 mod admission;
 mod campaign;
@@ -24,6 +24,7 @@ mod node;
 mod peers;
 mod propose;
 mod recover;
+mod report;
 mod security;
 mod shared_lake;
 mod start;
@@ -43,6 +44,7 @@ pub use peers::tls::{Encryption, Keys};
 pub use peers::wire::Socket;
 pub use peers::{DataConnection, PeerPort, Peers};
 pub use recover::{Recovered, recover};
+pub use report::{Finding, Report};
 pub use security::{Acl, AclSettings, AclWish, CLUSTER_NAME, Kind, Op, Security, SecurityChange};
 pub use shared_lake::{LakeSharing, SharedLake, WriterTerm};
 pub use start::{Cluster, Start, Times};

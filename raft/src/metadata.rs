@@ -11,6 +11,7 @@ use crate::peers::message::Answer;
 use crate::peers::wire::{self, Tcp, pause};
 use crate::peers::{ANSWER_MS, Peers};
 use crate::propose::{self, Asked, Proposal};
+use crate::report::{self, Finding, Kept, Report};
 use crate::start::{self, Cluster, Start};
 use crate::succession;
 use crate::types::{Boxed, NodeId, end_of};
@@ -94,7 +95,7 @@ pub struct MemberView {
 }
 
 /// What this broker's connections say about a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Liveness {
     pub broker: BrokerId,
     /// The one that was heard last.
@@ -103,6 +104,10 @@ pub struct Liveness {
     pub silent_ms: u64,
     /// For how long it has had no connection and refused new ones.
     pub refused_ms: Option<u64>,
+    /// How many entries it has applied, if this broker has more.
+    pub behind_at: Option<u64>,
+    /// Its last one, with the clock as it would stand now; `None` if it never sent any, as earlier releases do not.
+    pub report: Option<Report>,
 }
 
 #[derive(Clone)]
@@ -236,7 +241,16 @@ impl Metadata {
     pub fn liveness(&self) -> Vec<Liveness> {
         let node = &self.node;
         let incarnation = Some(node.peers.own.incarnation);
-        let mut all = vec![Liveness { broker: node.broker, incarnation, silent_ms: 0, refused_ms: None }];
+        let (applied, report) = (node.applied_end(), Some(report::own(node)));
+        let own = Liveness {
+            broker: node.broker,
+            incarnation,
+            silent_ms: 0,
+            refused_ms: None,
+            behind_at: None,
+            report,
+        };
+        let mut all = vec![own];
         for (disk, member) in members::present(node.members().membership()) {
             let Some(broker) = member.broker.filter(|_| disk != node.disk) else { continue };
             all.push(node.peers.with(disk, |p, now| Liveness {
@@ -244,9 +258,18 @@ impl Metadata {
                 incarnation: p.hello.as_ref().map(|h| h.incarnation),
                 silent_ms: p.silent_ms(now),
                 refused_ms: p.refused_ms(now),
+                behind_at: Some(p.applied).filter(|theirs| *theirs < applied),
+                report: p.report.as_ref().map(|kept| kept.at(now)),
             }));
         }
         all
+    }
+
+    /// What this broker's heartbeats say from now on. `wall_ms` is its clock at this moment.
+    pub fn set_report(&self, wall_ms: i64, findings: Vec<Finding>) {
+        let mut own = Report::default();
+        (own.wall_ms, own.findings) = (Some(wall_ms), findings);
+        *self.node.report.lock() = Kept::of(own, self.node.peers.now(), None);
     }
 
     /// The age of the lease: how long ago a controller with a majority took this broker for alive and had no metadata that the

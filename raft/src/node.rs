@@ -54,6 +54,8 @@ pub struct Node {
     pub images: Images,
     pub campaign: Mutex<Campaign>,
     pub succession: Succession,
+    /// What the broker last said of itself.
+    pub(crate) report: Mutex<crate::report::Kept>,
     /// Held from reading the membership until its change is committed.
     pub changing: tokio::sync::Mutex<()>,
     reign: Mutex<Reign>,
@@ -83,6 +85,7 @@ impl Node {
             snapshots,
             images,
             succession: Succession::default(),
+            report: Mutex::default(),
             changing: Default::default(),
             reign: Mutex::default(),
             lease_at: AtomicU64::new(0),

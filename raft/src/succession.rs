@@ -62,7 +62,12 @@ async fn find_successor(node: &Node) -> Option<()> {
             continue;
         };
         node.campaign.lock().voted(node.peers.now());
-        let request = Request::Heartbeat { leads: Some(vote), applied: node.applied_end(), hands_over: true };
+        let request = Request::Heartbeat {
+            leads: Some(vote),
+            applied: node.applied_end(),
+            hands_over: true,
+            report: None,
+        };
         if matches!(node.peers.call(heirs.swap_remove(at), request).await, Answer::Stands) {
             let has_successor = || node.live_leader().is_some_and(|leader| leader != node.disk);
             return node.peers.until(HAND_OVER_MS, has_successor).await.then_some(());

@@ -136,6 +136,9 @@ async fn link(dialler: Dialler, to: BrokerId, mut calls: mpsc::Receiver<Call>) {
                 let line = Line::new(Wire::asking(socket, clock), clock, silence_ms);
                 if let Err(e) = line.run(first, &mut calls).await {
                     tracing::debug!("requests to broker {}: {e}", to.0);
+                    if e.kind() == io::ErrorKind::TimedOut {
+                        peers.suspect(to);
+                    }
                 }
             }
             Err(e) => {

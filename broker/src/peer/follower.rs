@@ -25,11 +25,17 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 /// Failures in a row that are worth a line in the log. A leader that died is replaced before there are so many.
 const FAILURES_TOLD: u32 = 8;
 
+/// An answer that is silent for so long beyond the fetch's own wait has its link probed.
+const LATE_MS: i64 = 1_000;
+
 /// Copies from `leader` until the task is dropped.
 pub async fn run(broker: Arc<Broker>, leader: BrokerId) {
     let mut failures = 0;
     loop {
         let Err(e) = copy(&broker, leader, &mut failures).await;
+        if e.kind() == io::ErrorKind::TimedOut {
+            broker.metadata.peers().suspect(leader);
+        }
         let pause = PAUSE_MIN.saturating_mul(2u32.saturating_pow(failures)).min(PAUSE_MAX);
         failures = failures.saturating_add(1);
         if failures == FAILURES_TOLD {
@@ -65,10 +71,17 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
         }
         correlation = correlation.wrapping_add(1);
         wire.send(form.request(correlation, &request));
-        let silence_ms = i64::from(request.max_wait_ms) + broker.config.cluster.session_timeout_ms as i64;
         let mut buffer_for = |id, len| fetcher.buffer(id, len);
         let mut arrival = Arrival::new(&mut buffer_for);
-        let frame = answer(&mut wire, &mut arrival, clock, silence_ms).await?;
+        let frame =
+            match answer(&mut wire, &mut arrival, clock, i64::from(request.max_wait_ms) + LATE_MS).await {
+                Err(e) if e.kind() == io::ErrorKind::TimedOut => {
+                    broker.metadata.peers().suspect(leader);
+                    answer(&mut wire, &mut arrival, clock, broker.config.cluster.session_timeout_ms as i64)
+                        .await?
+                }
+                frame => frame?,
+            };
         let mut response: FetchResponse = form.read_answer(correlation, &frame)?;
         arrival.complete(&mut response);
         fetcher.apply(clock.now(), &response).map_err(invalid)?;

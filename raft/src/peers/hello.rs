@@ -15,7 +15,7 @@ pub const VERSIONS: (u32, u32) = (1, 1);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Purpose {
-    /// Only to learn who is there.
+    /// To learn who is there, or whether large packets pass.
     #[default]
     Probe,
     /// An empty disk asks for a place.

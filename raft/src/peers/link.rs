@@ -5,8 +5,9 @@
 use super::hello::{Denial, Purpose};
 use super::message::{Answer, Request};
 use super::wire::{self, Failure, STALL_MS, Wire, pause};
-use super::{Call, INSIST_MS};
+use super::{Call, INSIST_MS, probe};
 use crate::node::{Node, TICK_MS};
+use crate::report;
 use crate::types::NodeId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -25,7 +26,13 @@ const SLOW_MS: u64 = 250;
 /// Keeps a connection to the disk for as long as it is a member, or calls this broker.
 pub fn ensure(node: &Arc<Node>, to: NodeId) {
     if to != node.disk && !node.peers.with(to, |p, _| std::mem::replace(&mut p.has_link, true)) {
-        node.spawn(run(node.clone(), to));
+        let own = node.clone();
+        node.spawn(async move {
+            tokio::select! {
+                () = run(own.clone(), to) => {}
+                () = probe::run(&own.peers, to) => {}
+            }
+        });
     }
 }
 
@@ -66,10 +73,11 @@ async fn run(node: Arc<Node>, to: NodeId) {
 /// Where the disk may be, the newest knowledge first.
 fn addresses(node: &Node, to: NodeId) -> Vec<String> {
     let member = node.member(to).unwrap_or_default();
-    let said = node.peers.with(to, |p, _| p.hello.as_ref().map(|h| h.address.clone()));
+    let (said, told) =
+        node.peers.with(to, |p, _| (p.hello.as_ref().map(|h| h.address.clone()), p.said_to_be_at.clone()));
     let listed = node.peers.port.voters.iter().find(|(id, _)| Some(*id) == member.broker);
     let mut all = Vec::new();
-    for address in [said, Some(member.addr), listed.map(|(_, a)| a.clone())].into_iter().flatten() {
+    for address in [said, Some(member.addr), told, listed.map(|(_, a)| a.clone())].into_iter().flatten() {
         if !address.is_empty() && !all.contains(&address) {
             all.push(address);
         }
@@ -168,7 +176,8 @@ async fn beat(node: &Arc<Node>, to: NodeId, wake: &Notify) {
         while on_the_way.try_join_next().is_some() {}
         let (leads, sent_at, sender) = (node.claim(), node.peers.now(), node.clone());
         on_the_way.spawn(async move {
-            let request = Request::Heartbeat { leads, applied: sender.applied_end(), hands_over: false };
+            let (applied, report) = (sender.applied_end(), Some(report::own(&sender)));
+            let request = Request::Heartbeat { leads, applied, hands_over: false, report };
             if let Answer::Lease { age_ms, end } = sender.peers.call(to, request).await {
                 sender.renew_lease(sent_at.saturating_sub(age_ms), end).await;
             }

@@ -6,11 +6,11 @@
 use super::hello::{Denial, Hello, Purpose};
 use super::message::{Answer, Request};
 use super::wire::{self, Acceptor, FRAME_BYTES_MAX, STALL_MS, Socket, Wire, pause};
-use super::{DataConnection, link};
+use super::{DataConnection, link, probe};
 use crate::members::Applicant;
 use crate::node::Node;
 use crate::types::{Boxed, Vote};
-use crate::{admission, election, propose, succession};
+use crate::{admission, election, propose, report, succession};
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ async fn serve(node: Arc<Node>, wire: Wire, other: Hello, mut replaced: watch::R
     let for_broker = replaced.clone();
     let work = async {
         match other.purpose {
-            Purpose::Probe => Ok(()),
+            Purpose::Probe => probe::echo(wire).await,
             Purpose::Join => join(&node, wire, &other).await,
             Purpose::Control => control(&node, wire, &other).await,
             Purpose::Snapshot => snapshot(&node, wire).await,
@@ -179,7 +179,8 @@ async fn begin(node: Arc<Node>, other: &Hello, request: Request) -> Boxed<'stati
         Request::Heartbeat { leads: Some(vote), hands_over: true, .. } => {
             Box::pin(async move { succession::accept(&node, vote).await })
         }
-        Request::Heartbeat { leads, applied, .. } => {
+        Request::Heartbeat { leads, applied, report, .. } => {
+            report.into_iter().for_each(|report| report::hear(&node, other.disk, report));
             leads.into_iter().for_each(|vote| node.hear_leader(vote));
             let silent_ms = node.peers.with(other.disk, |p, now| {
                 p.applied = applied;

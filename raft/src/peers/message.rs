@@ -3,6 +3,7 @@
 use super::hello::Denial;
 use crate::command::{Command, Outcome};
 use crate::members::Applicant;
+use crate::report::Report;
 use crate::types::{LogId, NodeId, TypeConfig, Vote};
 use crate::votes::NoExchange;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
@@ -18,6 +19,8 @@ pub enum Request {
         /// The leader stops, and the receiver is to stand for election now. An older release passes over it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         hands_over: bool,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        report: Option<Report>,
     },
     Append(AppendEntriesRequest<TypeConfig>),
     PreVote {

@@ -9,6 +9,7 @@ pub mod hello;
 pub mod link;
 pub mod listener;
 pub mod message;
+pub mod probe;
 pub mod tls;
 pub mod wire;
 
@@ -91,6 +92,14 @@ pub struct Peer {
     /// How many entries it has applied.
     pub applied: u64,
     pub followed: Followed,
+    /// `None` for a release that sends none.
+    pub(crate) report: Option<crate::report::Kept>,
+    /// Where a third broker has met it.
+    pub said_to_be_at: Option<String>,
+    /// Tells its `probe` to begin.
+    suspected: Arc<Notify>,
+    /// The last probe failed.
+    pub loses_large: bool,
 }
 
 /// What a peer has acknowledged to this broker as the leader of `vote`.
@@ -292,6 +301,13 @@ impl Peers {
             let disk = disk.ok_or_else(|| io::Error::other(format!("broker {} is not a member", to.0)))?;
             self.0.open(disk, Purpose::Data(lane)).await?.into_socket()
         })
+    }
+
+    /// A connection to this broker is silent although an answer is due. If large packets are lost, the reports will say so.
+    pub fn suspect(&self, broker: BrokerId) {
+        let disk =
+            members::of_broker(self.0.applied.borrow().members.membership(), broker).map(|(disk, _)| disk);
+        disk.into_iter().for_each(|disk| self.0.with(disk, |p, _| p.suspected.notify_one()));
     }
 
     /// `report` hears of each caller that fails to prove the secret from now on. It runs on the Raft thread and must not block.
