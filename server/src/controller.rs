@@ -30,13 +30,20 @@ fn contact(all: &[Liveness], id: BrokerId, now_ms: i64) -> Contact {
     all.iter().find(|l| l.broker == id).map_or_else(Contact::default, |l| Contact {
         heard: l.incarnation.map(|incarnation| (incarnation, ago(l.silent_ms))),
         refused_since_ms: l.refused_ms.map(ago),
+        behind_at: l.behind_at,
+        unreached: l.report.as_ref().map(|r| r.unreached.clone()).unwrap_or_default(),
     })
 }
 
 async fn propose(metadata: Metadata, term: u64, command: Command) {
     let what = match &command {
-        Command::FenceBroker { id, .. } => format!("fencing broker {}, which does not answer", id.0),
+        Command::FenceBroker { id, .. } => {
+            format!("fencing broker {}, which does not answer or follows no metadata", id.0)
+        }
         Command::UnfenceBroker { id, .. } => format!("unfencing broker {}, which is heard again", id.0),
+        Command::AlterPartitions { id, changes, .. } => {
+            format!("taking {} partitions of broker {} off a link that fails", changes.len(), id.0)
+        }
         _ => "giving partitions back to their preferred leaders".into(),
     };
     match metadata.propose_here(term, command).await {

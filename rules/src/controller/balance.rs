@@ -3,7 +3,7 @@
 //! Invariant: a leadership moves only if its partition did not change between two looks, so a broker that comes and goes gets
 //! none. Called by the controller.
 
-use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
+use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
 use raft::machine::candidate;
 use raft::{Command, Image};
 use std::collections::BTreeSet;
@@ -20,22 +20,28 @@ pub(super) struct Balance {
 }
 
 impl Balance {
-    pub(super) fn tick(&mut self, now_ms: i64, every_ms: i64, image: &Image) -> Option<Command> {
+    /// The brokers `aside` get no lead.
+    pub(super) fn tick(
+        &mut self,
+        now_ms: i64,
+        every_ms: i64,
+        image: &Image,
+        aside: &BTreeSet<BrokerId>,
+    ) -> Option<Command> {
         if self.looked_ms.is_none_or(|ms| now_ms.saturating_sub(ms) >= every_ms) {
             self.looked_ms = Some(now_ms);
-            self.look(image);
+            self.look(image, aside);
         }
         let partitions: Vec<_> = self.due.drain(..self.due.len().min(MOVES_MAX)).collect();
         (!partitions.is_empty()).then_some(Command::ElectLeaders { unclean: false, partitions })
     }
 
-    fn look(&mut self, image: &Image) {
+    fn look(&mut self, image: &Image, aside: &BTreeSet<BrokerId>) {
         let before = std::mem::take(&mut self.seen);
         self.due.clear();
+        let is_due = |p| candidate(image, p, false).is_ok_and(|id| !aside.contains(&id));
         for topic in image.topics.values() {
-            for (p, index) in
-                topic.partitions.iter().zip(0..).filter(|(p, _)| candidate(image, p, false).is_ok())
-            {
+            for (p, index) in topic.partitions.iter().zip(0..).filter(|(p, _)| is_due(*p)) {
                 let id = TopicPartition { topic: topic.id, partition: PartitionIndex(index) };
                 self.seen.insert((id, p.partition_epoch));
                 if before.contains(&(id, p.partition_epoch)) {

@@ -20,7 +20,7 @@ fn world() -> World {
 }
 
 fn heard(ms: i64) -> Contact {
-    Contact { heard: Some((Uuid::ZERO, ms)), refused_since_ms: None }
+    Contact { heard: Some((Uuid::ZERO, ms)), ..Contact::default() }
 }
 
 impl World {
@@ -89,4 +89,30 @@ fn preferred_leaders_return_after_a_quiet_minute_in_bounded_entries() {
         w.run(times, heard);
         assert_eq!(led(&w), expected);
     }
+}
+
+#[test]
+fn a_broker_whose_metadata_stands_still_is_fenced_until_it_moves() {
+    let mut w = world();
+    let at = |entries: i64, now| Contact { behind_at: Some(entries as u64), ..heard(now) };
+    assert_eq!(w.run(0..30_000, |now| at(now / 9_000, now)), [], "it is slow, but moves");
+    assert_eq!(w.run(30_000..60_000, |now| at(3, now)), [(37_000, FENCE)]);
+    w.0.resign();
+    assert_eq!(w.run(60_000..70_000, |now| at(3, now)), [], "a new controller does not believe in it either");
+    assert_eq!(w.run(70_000..71_000, |now| at(4, now)), [(70_000, UNFENCE)]);
+    assert_eq!(w.run(71_000..99_000, heard), [], "an idle one is not stuck");
+}
+
+#[test]
+fn a_link_counts_only_while_both_ends_are_heard_and_the_balance_respects_it() {
+    let mut w = world();
+    let (assignment, configs) =
+        (vec![vec![OTHER, BrokerId(1)]], vec![("min.insync.replicas".into(), "2".into())]);
+    apply(&mut w.1, &Command::CreateTopic { name: "t".into(), id: TopicId::default(), assignment, configs });
+    let blames = |ms| Contact { unreached: vec![BrokerId(1)], ..heard(ms) };
+    assert_eq!(w.run(0..9_000, |now| blames(now - FRESH_MS)), []);
+    assert_eq!(w.run(9_000..200_000, blames).len(), 1);
+    assert_eq!(w.1.topic("t").unwrap().partitions[0].leader, BrokerId(1));
+    w.run(200_000..330_000, heard);
+    assert_eq!(w.1.topic("t").unwrap().partitions[0].leader, OTHER);
 }

@@ -1,12 +1,15 @@
-//! The controller: judges by clocks and connections which brokers are alive, and gives leaderships back to preferred leaders.
+//! The controller: judges by clocks and connections which brokers are alive, takes the lead from one end of a broken link, and gives
+//! leaderships back to preferred leaders.
 //!
 //! Invariants: silence counts only while this controller watched, so a lease from its predecessor ends before a broker is fenced
 //! for it; a broker is unfenced only when this very start of it is heard; every command names the epoch that was judged.
 //! Elections themselves are in `raft::machine`. Ticked on the Raft leader, which must not forward these commands.
 
 mod balance;
+mod links;
 
 use balance::Balance;
+use links::Links;
 use protocol::ids::{BrokerId, Uuid};
 use raft::{Broker, BrokerState, Command, Image};
 use std::collections::BTreeMap;
@@ -15,6 +18,10 @@ use std::collections::BTreeMap;
 const GAP_MS: i64 = 1_000;
 /// A command that the image does not show after this time is given again.
 const REPEAT_MS: i64 = 500;
+/// A broker that lacks entries of the metadata and applies none for so long is fenced.
+const STUCK_MS: i64 = 10_000;
+/// What a broker says of its links counts while it was heard within this time: two heartbeats.
+const FRESH_MS: i64 = 1_100;
 
 /// The controller's times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,12 +41,16 @@ impl Default for Settings {
 }
 
 /// What the peer port knows of a broker, in milliseconds of the monotonic clock.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contact {
     /// The incarnation that was heard last, and when.
     pub heard: Option<(Uuid, i64)>,
     /// There is no connection with it, and new ones are refused since then.
     pub refused_since_ms: Option<i64>,
+    /// How many entries of the metadata it has applied, if the controller has more.
+    pub behind_at: Option<u64>,
+    /// The brokers that it says it cannot reach.
+    pub unreached: Vec<BrokerId>,
 }
 
 /// One state of one start of a broker, from when this controller first saw it.
@@ -57,7 +68,10 @@ pub struct Controller {
     settings: Settings,
     ticked_ms: i64,
     watched: BTreeMap<BrokerId, Watched>,
+    /// `Contact::behind_at`, and since when it is that.
+    behind: BTreeMap<BrokerId, (u64, i64)>,
     balance: Balance,
+    links: Links,
 }
 
 impl Controller {
@@ -68,14 +82,17 @@ impl Controller {
             settings,
             ticked_ms: 0,
             watched: BTreeMap::new(),
+            behind: BTreeMap::new(),
             balance: Balance::default(),
+            links: Links::default(),
         }
     }
 
     /// This node no longer leads Raft: all clocks start anew at the next tick.
     pub fn resign(&mut self) {
         self.watched.clear();
-        self.balance = Balance::default();
+        self.behind.clear();
+        (self.balance, self.links) = Default::default();
     }
 
     /// The commands that are due. Call it several times a second; outcomes are read from later images.
@@ -88,17 +105,43 @@ impl Controller {
         if now_ms.saturating_sub(std::mem::replace(&mut self.ticked_ms, now_ms)) > GAP_MS {
             self.resign();
         }
-        let (me, own) = (self.me.0, Contact { heard: Some((self.me.1, now_ms)), refused_since_ms: None });
-        let judge = |(id, b): (BrokerId, &Broker)| {
-            self.judge(now_ms, id, b, if id == me { own } else { contact(id) })
+        let (me, incarnation) = self.me;
+        let own = || Contact {
+            heard: Some((incarnation, now_ms)),
+            unreached: contact(me).unreached,
+            ..Contact::default()
         };
-        let mut commands: Vec<Command> = image.registered().filter_map(judge).collect();
-        commands
-            .extend(self.settings.balance_ms.and_then(|every_ms| self.balance.tick(now_ms, every_ms, image)));
+        let (mut commands, mut steady) = (Vec::new(), BTreeMap::new());
+        for (id, broker) in image.registered() {
+            let contact = if id == me { own() } else { contact(id) };
+            commands.extend(self.judge(now_ms, id, broker, &contact));
+            // Others may not have noticed yet that a broker is back.
+            let is_settled = |w: &Watched| now_ms - w.since_ms >= self.settings.session_timeout_ms;
+            let is_heard =
+                contact.heard.is_some_and(|(who, ms)| who == broker.incarnation && now_ms - ms < FRESH_MS);
+            if broker.is_live() && is_heard && self.watched.get(&id).is_some_and(is_settled) {
+                steady.insert(id, contact.unreached);
+            }
+        }
+        let reported = steady.iter().flat_map(|(a, unreached)| unreached.iter().map(|b| (*a, *b)));
+        commands.extend(self.links.tick(now_ms, me, image, reported.filter(|(_, b)| steady.contains_key(b))));
+        let balance = |every_ms| self.balance.tick(now_ms, every_ms, image, self.links.aside());
+        commands.extend(self.settings.balance_ms.and_then(balance));
         commands
     }
 
-    fn judge(&mut self, now_ms: i64, id: BrokerId, broker: &Broker, contact: Contact) -> Option<Command> {
+    /// For how long a broker that lacks entries is known to have applied none; `None` if it has all, or has just applied some.
+    fn stuck_ms(&mut self, now_ms: i64, id: BrokerId, behind_at: Option<u64>) -> Option<i64> {
+        let before = self.behind.remove(&id);
+        let at = behind_at?;
+        let since_ms = before.filter(|(was, _)| *was == at).map_or(now_ms, |(_, ms)| ms);
+        self.behind.insert(id, (at, since_ms));
+        before.is_none_or(|(was, _)| was == at).then_some(now_ms - since_ms)
+    }
+
+    fn judge(&mut self, now_ms: i64, id: BrokerId, broker: &Broker, contact: &Contact) -> Option<Command> {
+        let stuck_ms =
+            self.stuck_ms(now_ms, id, contact.behind_at.filter(|_| broker.state != BrokerState::Starting));
         let Broker { epoch, state, incarnation, .. } = *broker;
         let new = Watched { epoch, state, since_ms: now_ms, asked_ms: None };
         let w = self.watched.entry(id).or_insert(new);
@@ -111,8 +154,12 @@ impl Controller {
             contact.refused_since_ms.map(|ms| now_ms.saturating_sub(ms.max(heard_ms.unwrap_or(w.since_ms))));
         let silent_ms = now_ms.saturating_sub(heard_ms.unwrap_or(w.since_ms).max(w.since_ms));
         let is_dead = refused_ms.is_some_and(|ms| ms >= self.settings.refused_ms)
-            || silent_ms >= self.settings.session_timeout_ms;
-        let is_back = !is_dead && refused_ms.is_none() && heard_ms.is_some_and(|ms| ms >= w.since_ms);
+            || silent_ms >= self.settings.session_timeout_ms
+            || stuck_ms.is_some_and(|ms| ms >= STUCK_MS);
+        let is_back = !is_dead
+            && stuck_ms.is_none()
+            && refused_ms.is_none()
+            && heard_ms.is_some_and(|ms| ms >= w.since_ms);
         let command = match state {
             _ if w.asked_ms.is_some_and(|ms| now_ms.saturating_sub(ms) < REPEAT_MS) => return None,
             BrokerState::Live if is_dead => Command::FenceBroker { id, epoch },

@@ -116,7 +116,15 @@ impl World {
                 let m = machine_of(id);
                 let refused =
                     self.machines[m].refuses_since.get().filter(|_| self.are_connected(m, me.machine));
-                Contact { heard: heard[m], refused_since_ms: refused.map(|us| me.mono_ms(us)) }
+                let unreached =
+                    self.processes().filter(|p| !self.are_connected(m, p.machine)).map(|p| p.id).collect();
+                let applied = self.process(m).map(|p| p.image().version);
+                Contact {
+                    heard: heard[m],
+                    refused_since_ms: refused.map(|us| me.mono_ms(us)),
+                    behind_at: applied.filter(|version| *version < image.version),
+                    unreached,
+                }
             };
             for command in controller.tick(now_ms, &image, contact) {
                 self.commit_at(self.now_us() + self.latency(), command);
