@@ -130,6 +130,16 @@ fn an_ailing_follower_leaves_an_idle_partition_and_returns_when_it_is_needed() {
 }
 
 #[test]
+fn an_ailing_follower_leaves_at_once_but_of_two_only_one() {
+    let mut c = Cluster::new();
+    [2, 3].into_iter().for_each(|n| ail(&c, n, Some(Trouble::Full)));
+    let wishes = [c.tick(3, 1), c.tick(2, 1)].concat();
+    assert_eq!(wishes.len(), 2);
+    wishes.into_iter().for_each(|command| c.apply(command));
+    assert_eq!((c.isr(), c.tick(2, 5_000)), (vec![1, 2], vec![]));
+}
+
+#[test]
 fn brokers_that_all_ail_keep_the_partition_going_and_the_lead_at_rest() {
     let mut c = Cluster::new();
     (1..=3).for_each(|n| ail(&c, n, Some(Trouble::Slow)));

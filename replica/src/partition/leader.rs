@@ -39,7 +39,8 @@ pub struct Leading {
 
 /// What a partition wants to be changed in the image.
 pub(crate) enum Wish {
-    Isr(IsrChange),
+    /// In the name of the partition's leader, with its broker epoch.
+    Isr((BrokerId, i64), IsrChange),
     /// It is offline, and the ISR of this partition epoch has it and others.
     Leave(i32),
 }
@@ -323,7 +324,14 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             }
             return may_leave.then_some(Wish::Leave(partition_epoch));
         }
-        s.machine.isr()?;
+        let change = |by, isr, successor| {
+            Wish::Isr(by, IsrChange { partition: self.id, leader_epoch, partition_epoch, isr, successor })
+        };
+        if s.machine.isr().is_none() {
+            // A leader that has not agreed with this log may have less.
+            self.dir.health.trouble().filter(|_| s.copy.is_confirmed())?;
+            return s.machine.withdraw(now.mono_ms).map(|(leader, isr)| change(leader, isr, None));
+        }
         let (heard_ms, since_ms) =
             (s.members_heard_ms().max(controller_heard_ms), now.mono_ms.saturating_sub(cut_off_ms));
         let mut sent_away: Released<W> = SmallVec::new();
@@ -341,11 +349,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             self.announce(s, true);
             sent_away.into_iter().for_each(|(t, a)| W::acked(t, a));
         }
-        let change = |isr, successor| {
-            Wish::Isr(IsrChange { partition: self.id, leader_epoch, partition_epoch, isr, successor })
-        };
         if let Some((next, isr)) = heirs {
-            return Some(change(isr, Some(next)));
+            return Some(change(me, isr, Some(next)));
         }
         let isr = match successor {
             Some(BrokerId(next)) => {
@@ -357,7 +362,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             }
             None => std::iter::once(me).chain(followers?).collect(),
         };
-        Some(change(isr, successor))
+        Some(change(me, isr, successor))
     }
 }
 

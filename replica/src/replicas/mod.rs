@@ -362,17 +362,22 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
     /// again until an image answers it. `controller_heard_ms` is monotonic.
     pub fn tick(&self, now: Now, controller_heard_ms: Option<i64>) -> Vec<Command> {
         let (id, epoch) = self.identity();
-        let (mut changes, mut lost) = (Vec::new(), Vec::new());
+        let (mut changes, mut lost) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for p in self.to_tick(now, controller_heard_ms) {
             match p.tick(now, (id, epoch), controller_heard_ms, self.settings.cut_off_ms, &self.awake) {
-                Some(Wish::Isr(change)) => changes.push(change),
+                Some(Wish::Isr(leader, change)) => changes.entry(leader).or_default().push(change),
                 Some(Wish::Leave(partition_epoch)) => lost.push((p.id, partition_epoch)),
                 None => {}
             }
         }
-        let alter =
-            changes.chunks(CHANGES_MAX).map(|c| Command::AlterPartitions { id, epoch, changes: c.to_vec() });
-        let mut commands: Vec<Command> = alter.collect();
+        let mut commands = Vec::new();
+        for ((id, epoch), all) in changes {
+            commands.extend(all.chunks(CHANGES_MAX).map(|c| Command::AlterPartitions {
+                id,
+                epoch,
+                changes: c.to_vec(),
+            }));
+        }
         if !lost.is_empty()
             && now.mono_ms.saturating_sub(self.reported_ms.load(Ordering::Relaxed)) >= REPEAT_MS
         {

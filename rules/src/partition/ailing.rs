@@ -4,14 +4,14 @@
 //! brokers that all ail do not pass the lead around; outside the ISR it cannot be elected, so the balance leaves it alone.
 //! Whether a disk ails is decided in `rules::disk`.
 
-use super::{PartitionMachine, REPEAT_MS};
+use super::{PartitionMachine, REPEAT_MS, Role};
 use protocol::ids::BrokerId;
 use std::cmp::Reverse;
 
 /// What a follower on an ailing disk does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Aside {
-    /// It stops fetching, so that its leader drops it from the ISR.
+    /// It stops fetching, and leaves the ISR.
     Rests,
     /// It copies what it can, and tells no log start, without which nobody joins the ISR.
     StaysOut,
@@ -23,6 +23,19 @@ impl<A, F> PartitionMachine<A, F> {
         let members = self.view.others.iter().filter(|p| p.is_in_isr && p.live_epoch.is_some());
         let how = if self.view.is_in_isr { Aside::Rests } else { Aside::StaysOut };
         (members.count() >= self.view.min_isr.max(1)).then_some(how)
+    }
+
+    /// On a follower that rests: its leader with that one's broker epoch, and the ISR without this replica, if that is to be proposed
+    /// now. It proposes that in the leader's name, because acknowledgements would wait until the leader finds it late. Of two that do
+    /// so at once, the second names an old partition epoch.
+    pub fn withdraw(&mut self, now_ms: i64) -> Option<((BrokerId, i64), Vec<(BrokerId, i64)>)> {
+        let is_due = self.resigned_ms.is_none_or(|ms| now_ms.saturating_sub(ms) >= REPEAT_MS);
+        let Role::Follower(leader) = self.view.role else { return None };
+        self.step_aside().filter(|how| *how == Aside::Rests && is_due)?;
+        let epoch = self.view.others.iter().find(|p| p.id == leader)?.live_epoch?;
+        self.resigned_ms = Some(now_ms);
+        // Broker epochs count only for those who join.
+        Some(((leader, epoch), self.view.others.iter().filter(|p| p.is_in_isr).map(|p| (p.id, -1)).collect()))
     }
 
     /// On a leader whose disk ails: who should lead instead, and the ISR without this replica, if that is to be proposed now.

@@ -109,7 +109,7 @@ pub struct PartitionMachine<A, F> {
     epoch_ms: i64,
     is_cut_off: bool,
     doubt: Option<doubt::Doubt>,
-    /// When it last proposed a successor because its disk ails.
+    /// When it last proposed to step aside because its disk ails.
     resigned_ms: Option<i64>,
     is_repairing: bool,
     /// The log's last records wait for a direct write, and whoever touches their file may wait with them.
