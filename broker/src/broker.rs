@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str, Uuid};
 use raft::{Command, Image, Listener, Metadata, MetadataError, Outcome};
+use rules::clock::{Confirmed, Now};
 use rules::fetch_session::FetchSessions;
 use std::sync::Arc;
 
@@ -39,6 +40,8 @@ pub struct Broker {
     pub incarnation: Uuid,
     pub epoch: i64,
     pub clock: Clock,
+    /// What the other brokers' clocks say.
+    confirmed: Mutex<Confirmed>,
     pub metadata: Metadata,
     pub replicas: Arc<Replicas>,
     pub topics: Arc<Topics>,
@@ -90,6 +93,7 @@ impl Broker {
             listeners: metadata.image().brokers.get(&me).map(|b| b.listeners.clone()).unwrap_or_default(),
             live,
             clock,
+            confirmed: Mutex::default(),
             incarnation,
             epoch,
             metadata,
@@ -112,6 +116,18 @@ impl Broker {
             producer_ids: tokio::sync::Mutex::new((0, 0)),
             internal_topics_lock: tokio::sync::Mutex::new(0),
         }
+    }
+
+    /// The time by which things are deleted for their age: this broker's, unless no other broker's clock agrees.
+    pub fn agreed_now(&self) -> Now {
+        self.confirmed.lock().correct(self.clock.now())
+    }
+
+    /// Takes the other brokers' clocks from their reports. Call it about once a second.
+    pub fn compare_clocks(&self) {
+        let others = self.metadata.liveness().into_iter().filter(|l| l.broker != self.me);
+        let times: Vec<i64> = others.filter_map(|l| l.report?.wall_ms).collect();
+        *self.confirmed.lock() = Confirmed::of(self.clock.mono_ms(), &times);
     }
 
     pub fn fresh_uuid(&self) -> Uuid {

@@ -55,7 +55,7 @@ fn clean_all(broker: &Broker, damaged: &mut BTreeSet<TopicPartition>, go_on: &dy
                 return;
             }
             let index = p.id.partition.0;
-            let now = broker.clock.now().wall_ms;
+            let now = broker.agreed_now().wall_ms;
             match p.clean(now, needed_by_lake(broker, &t, index), memory, go_on) {
                 Ok(None) | Err(LogError::NotReady | LogError::Stale) => {}
                 Ok(Some(done)) => tracing::info!(

@@ -32,6 +32,7 @@ async fn run(broker: Arc<Broker>) {
         tokio::select! {
             _ = retention.tick() => check_retention(&broker),
             _ = flush.tick() => {
+                broker.compare_clocks();
                 check_flush(&broker);
                 producers.look(&broker);
                 freed.look(broker.clock.mono_ms());
@@ -62,7 +63,7 @@ pub fn needed_by_lake(broker: &Broker, t: &TopicEntry, partition: i32) -> i64 {
 }
 
 fn check_retention(broker: &Arc<Broker>) {
-    let Now { mono_ms, wall_ms: now } = broker.clock.now();
+    let Now { mono_ms, wall_ms: now } = broker.agreed_now();
     let hold = broker.config.lake.hold_free_percent;
     let producer_ms = broker.live.load().producer_id_expiration_ms;
     let full: Vec<_> = broker

@@ -142,6 +142,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let broker =
         Broker::new(config, live.clone(), clock, metadata, incarnation, epoch, replicas, groups, txns);
     let broker = Arc::new(broker);
+    broker.compare_clocks();
     let lake = crate::lake::prepare(&broker).await.map_err(other)?;
     let dirs = broker.replicas.dirs().iter().cloned().map(dir_thread).collect::<Result<Vec<_>, _>>()?;
     let threads = network_threads(&broker)?;

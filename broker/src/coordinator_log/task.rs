@@ -118,7 +118,7 @@ fn decide<M: Twin<Q, A>, Q, A>(
         Event::Read(..) | Event::Tick => seat.forget_parked(is_over),
         _ => {}
     }
-    let (image, now) = (broker.metadata.image(), broker.clock.now());
+    let (image, now) = (broker.metadata.image(), broker.agreed_now());
     let standing = |partition| {
         let silent_ms = i64::try_from(broker.metadata.controller_silent_ms()).ok();
         let replica = broker.replicas.local(M::TOPIC, partition)?;
