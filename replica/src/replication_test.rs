@@ -356,7 +356,10 @@ fn a_leader_that_hears_nobody_refuses_writes_and_old_requests_prove_nothing() {
     c.now.mono_ms += 500;
     [2, 2].into_iter().for_each(|n| c.fetch(n, 1));
     c.nodes[&1].tick(c.now, None);
-    assert_eq!(heard(&c.put(1, "b")), None, "one follower is enough, also without a controller");
+    assert_eq!(heard(&c.put(1, "b")), Some(Ack::Refused(Refuse::NotLeader)), "nothing could be committed");
+    [3, 3].into_iter().for_each(|n| c.fetch(n, 1));
+    c.nodes[&1].tick(c.now, None);
+    assert_eq!(heard(&c.put(1, "b")), None, "the whole ISR is enough, also without a controller");
 }
 
 #[test]

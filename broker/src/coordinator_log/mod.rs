@@ -110,6 +110,11 @@ pub async fn topic(broker: &Broker, name: &str) -> Result<Arc<TopicEntry>, Error
     if name == OFFSETS_TOPIC { broker.offsets_topic().await } else { broker.transactions_topic().await }
 }
 
+/// True if this broker leads a partition of a coordinator's topic, but may have a successor.
+pub fn is_cut_off(broker: &Broker, topic: &str, partition: i32) -> bool {
+    broker.replicas.local(topic, partition).is_some_and(|r| r.is_cut_off())
+}
+
 /// Waits until this broker has followed an image for which `holds` is true.
 pub async fn until(broker: &Broker, holds: impl Fn(&Image) -> bool) {
     let mut images = broker.metadata.images();

@@ -42,7 +42,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: FindCoordinatorRequest) 
         let unavailable = |why| (ErrorCode::COORDINATOR_NOT_AVAILABLE, why);
         let (partition, leader) = coordinator_of(&image, topic, key)
             .ok_or(unavailable("the coordinator's partition has no leader"))?;
-        if broker.replicas.local(topic, partition).is_some_and(|r| old_metadata::disowns(&broker, &r)) {
+        if old_metadata::is_outvoted(&broker) && coordinator_log::is_cut_off(&broker, topic, partition) {
             return Err(unavailable("this broker is cut off from the others"));
         }
         broker

@@ -5,7 +5,6 @@
 //! records of the last broker can be read. Called by `dispatch`, Fetch, and the APIs that name leaders.
 
 use crate::broker::Broker;
-use crate::replicas::Replica;
 use std::cell::Cell;
 
 /// For so long a connection is answered from old metadata. A client that asks after that has not been helped.
@@ -19,11 +18,6 @@ pub fn is_old(broker: &Broker) -> bool {
 /// True if the other brokers may have gone on without this one.
 pub fn is_outvoted(broker: &Broker) -> bool {
     is_old(broker) && broker.metadata.may_be_outvoted()
-}
-
-/// True if clients must not be told that this replica leads.
-pub fn disowns(broker: &Broker, replica: &Replica) -> bool {
-    is_outvoted(broker) && replica.is_cut_off()
 }
 
 /// When a connection was first answered from old metadata; monotonic, and 0 if it was not.
