@@ -104,6 +104,34 @@ groups:
         annotations:
           summary: "The clocks of {{ $labels.instance }} and of Prometheus differ by more than a minute"
           runbook: docs/OPERATIONS.md#a-clock-jumps
+      - alert: LipnoWritesStandStill
+        expr: lipno_troubles{kind="writes"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Partitions that {{ $labels.instance }} leads acknowledge nothing"
+          runbook: docs/OPERATIONS.md#writes-stand-still
+      - alert: LipnoLinkFails
+        expr: lipno_troubles{kind="link"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot exchange records with another live broker"
+          runbook: docs/OPERATIONS.md#two-brokers-cannot-reach-each-other
+      - alert: LipnoCoordinatorFails
+        expr: lipno_troubles{kind="coordinator"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Groups or transactions cannot be loaded on {{ $labels.instance }}"
+          runbook: docs/OPERATIONS.md#other-messages
+      - alert: LipnoTableStandsStill
+        expr: lipno_troubles{kind=~"table|store"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tables get no rows from {{ $labels.instance }}"
+          runbook: docs/OPERATIONS.md#the-lake
       - alert: LipnoLakeFails
         expr: increase(lipno_lake_errors_total[10m]) > 0
         for: 15m

@@ -246,3 +246,51 @@ tests:
             exp_annotations:
               summary: "The certificate of SSL on a expires within a week"
               runbook: docs/OPERATIONS.md#watch
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_troubles{job="lipno", instance="a", kind="writes"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoWritesStandStill, eval_time: 19m}
+      - alertname: LipnoWritesStandStill
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, kind: writes, severity: critical}
+            exp_annotations:
+              summary: "Partitions that a leads acknowledge nothing"
+              runbook: docs/OPERATIONS.md#writes-stand-still
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_troubles{job="lipno", instance="a", kind="link"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoLinkFails, eval_time: 19m}
+      - alertname: LipnoLinkFails
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, kind: link, severity: warning}
+            exp_annotations:
+              summary: "a cannot exchange records with another live broker"
+              runbook: docs/OPERATIONS.md#two-brokers-cannot-reach-each-other
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_troubles{job="lipno", instance="a", kind="coordinator"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoCoordinatorFails, eval_time: 19m}
+      - alertname: LipnoCoordinatorFails
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, kind: coordinator, severity: critical}
+            exp_annotations:
+              summary: "Groups or transactions cannot be loaded on a"
+              runbook: docs/OPERATIONS.md#other-messages
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_troubles{job="lipno", instance="a", kind="table"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoTableStandsStill, eval_time: 19m}
+      - alertname: LipnoTableStandsStill
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, kind: table, severity: warning}
+            exp_annotations:
+              summary: "Tables get no rows from a"
+              runbook: docs/OPERATIONS.md#the-lake

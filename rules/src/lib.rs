@@ -24,5 +24,6 @@ pub mod producer;
 pub mod request_memory;
 pub mod seat;
 pub mod shares;
+pub mod stalls;
 pub mod transaction;
 pub mod verification;

@@ -54,7 +54,7 @@ fn switch(rig: &Rig, id: i32, fault: &str) -> PathBuf {
 }
 
 #[track_caller]
-fn shows(rig: &Rig, id: i32, metric: &str, n: u64) {
+pub fn shows(rig: &Rig, id: i32, metric: &str, n: u64) {
     eventually(metric, || rig.metric(id, &format!("lipno_{metric}")), |m| *m == Some(n));
 }
 
@@ -63,24 +63,24 @@ fn of_dir(rig: &Rig, id: i32, metric: &str) -> String {
 }
 
 #[track_caller]
-fn logs(rig: &mut Rig, id: i32, words: &str) {
+pub fn logs(rig: &mut Rig, id: i32, words: &str) {
     eventually(words, || rig.process(id).unwrap().words().contains(words), |has| *has);
 }
 
 #[track_caller]
-fn complains(rig: &Rig, id: i32, words: &str) {
+pub fn complains(rig: &Rig, id: i32, words: &str) {
     rig.until(id, words, |s| s["problems"].to_string().contains(words) && s["is_healthy"] == false).unwrap();
 }
 
 /// Leader, leader epoch and ISR of a topic, as one broker knows them.
-fn state(rig: &Rig, id: i32, topic: &str) -> (i32, i32, Vec<i32>) {
+pub fn state(rig: &Rig, id: i32, topic: &str) -> (i32, i32, Vec<i32>) {
     let all = rig.metadata(id).unwrap().topics;
     let p = &all.iter().find(|t| t.name.as_deref() == Some(topic)).unwrap().partitions[0];
     (p.leader_id, p.leader_epoch, p.isr_nodes.clone())
 }
 
 /// What one broker answers to a record without a sequence number.
-fn offer(rig: &Rig, id: i32, topic: &str, acks: i16, n: i64) -> ErrorCode {
+pub fn offer(rig: &Rig, id: i32, topic: &str, acks: i16, n: i64) -> ErrorCode {
     let records = by_topic([(topic.into(), 0, batch(BatchBuilder::new(Codec::None), n..n + 1))]);
     let answer = Client::connect(rig[id].ports.kafka).ask(&produce_request(acks, 20_000, records)).unwrap();
     ErrorCode(answer.responses[0].partition_responses[0].error_code)
@@ -110,6 +110,10 @@ fn steps_aside_and_returns(rig: &mut Rig, sick: i32, (fault, ms): (&str, usize),
     let without = eventually("it is in no ISR", || all(rig), |all| all.iter().all(|s| !s.2.contains(&sick)));
     shows(rig, sick, &of_dir(rig, sick, fault), 1);
     complains(rig, sick, &format!("on this broker is {fault}"));
+    // A broker whose metadata hangs is missing instead.
+    if ms < 10_000 {
+        complains(rig, next, &format!("a disk is {fault} on broker {sick} ({})", rig[sick].ports.kafka));
+    }
     logs(rig, sick, &format!("is {fault}: partitions with enough other replicas in sync go on without it"));
     meanwhile(rig);
     // The balance looks several times.
@@ -233,6 +237,43 @@ fn a_clock_that_jumps_by_a_day_moves_no_leader_and_ends_no_session() {
     assert_eq!(state(&rig, 1, "t"), (1, 0, ALL.to_vec()));
     assert_eq!(ALL.map(|id| rig.metric(id, "lipno_isr_shrinks_total")), [Some(0); 3]);
     holds(&mut r, "t", 6);
+}
+
+#[test]
+fn one_clock_that_is_ahead_is_named_and_deletes_nothing() {
+    let Some(mut rig) = faulty(&["lake.mode=off", "log.retention.check.interval.ms=100"]) else { return };
+    let mut r = rig.router();
+    create(&mut r, "t", &ALL, &[("retention.ms", "43200000"), ("message.timestamp.type", "LogAppendTime")]);
+    write(&mut r, "t", 0..10);
+    // Each has compared its clock with the others' by now.
+    wait::pass(Duration::from_secs(2)).unwrap();
+    std::fs::write(switch(&rig, 2, "ahead"), "").unwrap();
+    complains(&rig, 1, &format!("the clock of broker 2 ({}) differs from the others'", rig[2].ports.kafka));
+    shows(&rig, 2, "troubles{kind=\"clock\"}", 1);
+    wait::pass(Duration::from_secs(1)).unwrap();
+    std::fs::remove_file(switch(&rig, 2, "ahead")).unwrap();
+    rig.whole().unwrap();
+    rig.kill(&[1]).unwrap();
+    holds(&mut r, "t", 10);
+    assert_eq!(r.id_of(&leader("t")), Ok(2));
+}
+
+#[test]
+fn a_table_that_is_lost_with_the_first_disk_was_warned_of_and_is_a_problem() {
+    let mut rig = Rig::three(&["lake.commit.interval.ms=100"]);
+    let mut r = rig.router();
+    create(&mut r, "t", &[2, 3, 1], &[]);
+    write(&mut r, "t", 0..10);
+    crate::lake::gets_rows(&rig, 1, 10);
+    let is_warned =
+        |s: &serde_json::Value| s["notes"].to_string().contains("its tables are lost with that disk");
+    rig.until(3, "a note", |s| is_warned(s) && s["is_healthy"] == true).unwrap();
+    rig.kill(&[1]).unwrap();
+    rig.wipe(1);
+    rig[1].spec.join = Some(rig[2].ports.peer.to_string());
+    rig.start(&[1]).unwrap();
+    write(&mut r, "t", 10..20);
+    complains(&rig, 3, &format!("the lake cannot be written by broker 1 ({})", rig[1].ports.kafka));
 }
 
 #[test]

@@ -11,8 +11,10 @@ use crate::broker::Broker;
 use crate::net::memory::Escort;
 use crate::topics::{OFFSETS_TOPIC, TopicEntry};
 use crate::{groups, transactions};
+use parking_lot::Mutex;
 use protocol::ErrorCode;
 use raft::Image;
+use rules::seat::Seats;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
@@ -45,6 +47,7 @@ pub struct Handle<Q, A> {
     calls: mpsc::Sender<Call<Q, A>>,
     drain: Arc<Notify>,
     cut_off: watch::Sender<BTreeSet<i32>>,
+    seats: Arc<Mutex<Seats>>,
 }
 
 /// The loop's end.
@@ -52,11 +55,17 @@ pub struct Inbox<Q, A> {
     calls: mpsc::Receiver<Call<Q, A>>,
     drain: Arc<Notify>,
     cut_off: watch::Receiver<BTreeSet<i32>>,
+    seats: Arc<Mutex<Seats>>,
 }
 
 impl<Q, A> Clone for Handle<Q, A> {
     fn clone(&self) -> Self {
-        Handle { calls: self.calls.clone(), drain: self.drain.clone(), cut_off: self.cut_off.clone() }
+        Handle {
+            calls: self.calls.clone(),
+            drain: self.drain.clone(),
+            cut_off: self.cut_off.clone(),
+            seats: self.seats.clone(),
+        }
     }
 }
 
@@ -64,7 +73,9 @@ impl<Q, A> Handle<Q, A> {
     pub fn channel() -> (Handle<Q, A>, Inbox<Q, A>) {
         let ((tx, rx), drain) = (mpsc::channel(CALLS_MAX), Arc::new(Notify::new()));
         let (tell, told) = watch::channel(BTreeSet::new());
-        (Handle { calls: tx, drain: drain.clone(), cut_off: tell }, Inbox { calls: rx, drain, cut_off: told })
+        let handle = Handle { calls: tx, drain: drain.clone(), cut_off: tell, seats: Arc::default() };
+        let inbox = Inbox { calls: rx, drain, cut_off: told, seats: handle.seats.clone() };
+        (handle, inbox)
     }
 
     /// Asks and waits, also while the partition loads. Clients try again on each error, and none of them says whether the
@@ -91,6 +102,11 @@ impl<Q, A> Handle<Q, A> {
         if *self.cut_off.borrow() != partitions {
             self.cut_off.send_replace(partitions);
         }
+    }
+
+    /// What the coordinator answers for. No answer is newer than this.
+    pub fn seats(&self) -> Seats {
+        self.seats.lock().clone()
     }
 
     /// The broker stops: who waits for others is sent away. This does not wait.

@@ -60,7 +60,11 @@ pub async fn run<M: Twin<Q, A>, Q: Send + 'static, A: Send + 'static>(
     let (mut turn, mut event) = (Turn::default(), Event::Image);
     let mut cut_off = BTreeSet::new();
     loop {
-        for effect in decide(&broker, &mut seat, event) {
+        let effects = decide(&broker, &mut seat, event);
+        if let Some(seats) = seat.take_seats() {
+            *inbox.seats.lock() = seats;
+        }
+        for effect in effects {
             // The same event may have given the partition up after it asked for this.
             if !matches!(&effect, Effect::Append { number, .. } if !seat.awaits(*number)) {
                 act(&broker, &events, effect).await;

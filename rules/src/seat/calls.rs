@@ -36,6 +36,15 @@ pub struct Term {
     pub number: u64,
 }
 
+/// The partitions whose load has ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Seats {
+    /// Ascending by partition.
+    pub served: Vec<Term>,
+    /// Those that could not be read.
+    pub lost: Vec<i32>,
+}
+
 /// Where a replica stands that leads its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing {

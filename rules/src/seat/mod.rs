@@ -13,7 +13,7 @@ pub use crate::coordinator::calls::{Outcome, outcome_of};
 use crate::coordinator::{Coordinator, partition_of};
 use crate::transaction::{Marking, Transactions};
 pub use calls::{
-    Around, Asker, Batch, Effect, Event, Input, Machine, Output, Scope, Standing, State, Term, Unread,
+    Around, Asker, Batch, Effect, Event, Input, Machine, Output, Scope, Seats, Standing, State, Term, Unread,
 };
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicId};
@@ -104,6 +104,8 @@ pub struct Seat<M: Machine<T>, T> {
     last_number: u64,
     /// A partition changed its state during this event.
     has_changed: bool,
+    /// The same since `take_seats`.
+    has_news: bool,
     is_stopping: bool,
 }
 
@@ -124,6 +126,7 @@ impl<M: Machine<T>, T> Seat<M, T> {
             appends: BTreeMap::new(),
             last_number: 0,
             has_changed: false,
+            has_news: false,
             is_stopping: false,
         }
     }
@@ -137,6 +140,14 @@ impl<M: Machine<T>, T> Seat<M, T> {
             Phase::Early | Phase::Reading | Phase::Uncommitted { .. } => State::Loading,
             Phase::Serving => State::Serving(l.term.epoch),
             Phase::Lost => State::Lost,
+        })
+    }
+
+    /// `None` if no load has ended and no partition was given up since the last call.
+    pub fn take_seats(&mut self) -> Option<Seats> {
+        std::mem::take(&mut self.has_news).then(|| Seats {
+            served: self.led.keys().filter_map(|p| self.serving(*p)).collect(),
+            lost: self.led.keys().copied().filter(|p| self.state(*p) == State::Lost).collect(),
         })
     }
 
@@ -183,6 +194,7 @@ impl<M: Machine<T>, T> Seat<M, T> {
             }
         }
         if std::mem::take(&mut self.has_changed) {
+            self.has_news = true;
             for (request, token) in std::mem::take(&mut self.markers) {
                 self.admit(a, Parked { request, token, until_ms: i64::MAX }, out);
             }

@@ -1,9 +1,9 @@
 //! How the cluster is, as one broker sees it.
 //!
 //! Invariant: it follows from an image and a view of the quorum alone, and `/readyz`, the metrics, the log and `lipno cluster
-//! status` all say the same; `Status::at` adds the logs and disks of its broker. Field names are those of the JSON.
+//! status` all say the same; `Status::at` adds what the brokers report. Field names are those of the JSON.
 
-use super::progress;
+use super::{progress, troubles};
 use crate::broker::Broker;
 use crate::config::listeners::authority;
 use protocol::ids::BrokerId;
@@ -184,6 +184,16 @@ fn beyond_the_lake(broker: &Broker, image: &Image) -> Option<String> {
     })
 }
 
+/// Whether tables of a cluster are in a folder that only one of its brokers has.
+fn lake_on_one_disk(broker: &Broker, image: &Image) -> Option<String> {
+    let is_in_bucket = broker.config.lake.url.as_deref().and_then(tiering::store::bucket_of).is_some();
+    let is_so = !image.is_alone() && image.shared_lake.is_none() && !is_in_bucket && !image.lake.is_empty();
+    let home = troubles::name(image, image.lake_home.filter(|_| is_so)?);
+    Some(format!(
+        "the lake is in a folder of {home}, and its tables are lost with that disk: back it up, or use a bucket"
+    ))
+}
+
 /// What can be wrong with a partition, the worst first. Each partition is named under one of them.
 const TROUBLES: [&str; 4] = [
     "offline, because every replica that was in sync lost its data (only an unclean election helps)",
@@ -198,7 +208,19 @@ impl Status {
         let image = broker.metadata.image();
         let mut status = Status::of(broker.me, &image, &broker.metadata.quorum());
         status.problems.extend(progress::waiting(broker, &image).into_iter().chain(growth(&image)));
-        status.notes.extend(beyond_the_lake(broker, &image));
+        status
+            .notes
+            .extend(beyond_the_lake(broker, &image).into_iter().chain(lake_on_one_disk(broker, &image)));
+        for t in troubles::all(&image, &broker.metadata.liveness()) {
+            if t.is(troubles::SUSPENDED) {
+                status.notes.push(t.sentence);
+            } else if t.broker != broker.me
+                || ![troubles::OFFLINE, troubles::FULL, troubles::SLOW].map(|k| t.is(k)).contains(&true)
+            {
+                // This broker's own logs and disks follow, as they are at this moment.
+                status.problems.push(t.sentence);
+            }
+        }
         let mut failed = broker.replicas.set().all();
         failed.retain(|r| r.why_offline().is_some());
         if !failed.is_empty() {

@@ -1,12 +1,14 @@
 //! Tells the log what is wrong with the cluster, and counts changes of in-sync replicas and leaders.
 //!
-//! Invariants: a problem is logged when it begins and once a minute while it lasts; a single broker sets no timer. Spawned by `run`.
+//! Invariants: a problem is logged when it begins and once a minute while it lasts; a single broker counts nothing. Spawned by `run`.
 
 use super::status::{Status, missing};
+use super::troubles;
 use crate::broker::Broker;
 use crate::metrics::ClusterMetrics;
 use protocol::ids::BrokerId;
 use raft::Image;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +16,10 @@ const LOOK: Duration = Duration::from_secs(1);
 const REPEAT_MS: i64 = 60 * 1000;
 
 pub async fn run(broker: Arc<Broker>) {
+    tokio::join!(watch_cluster(&broker), tell_troubles(&broker));
+}
+
+async fn watch_cluster(broker: &Broker) {
     let mut images = broker.metadata.images();
     if images.wait_for(|image| !image.is_alone()).await.is_err() {
         return;
@@ -26,7 +32,28 @@ pub async fn run(broker: Arc<Broker>) {
             old = new;
         }
     };
-    tokio::join!(counting, tell_problems(&broker));
+    tokio::join!(counting, tell_problems(broker));
+}
+
+async fn tell_troubles(broker: &Broker) {
+    let (mut told, mut seen) = (BTreeMap::new(), BTreeSet::new());
+    loop {
+        tokio::time::sleep(LOOK).await;
+        let now_ms = broker.clock.mono_ms();
+        told.retain(|_, ms: &mut i64| now_ms - *ms < REPEAT_MS);
+        let all = troubles::all(&broker.metadata.image(), &broker.metadata.liveness());
+        // The reports of one moment may be half a second apart, so what they seem to say must last.
+        let before = std::mem::replace(&mut seen, all.iter().map(|t| (t.broker, t.kind.clone())).collect());
+        for t in all
+            .into_iter()
+            .filter(|t| !t.is(troubles::SUSPENDED) && before.contains(&(t.broker, t.kind.clone())))
+        {
+            told.entry((t.broker, t.kind)).or_insert_with(|| {
+                tracing::warn!("cluster: {}", t.sentence);
+                now_ms
+            });
+        }
+    }
 }
 
 /// Each change counts at the partition's leader, so that the sum over all brokers is the cluster's.

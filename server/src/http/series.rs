@@ -5,6 +5,7 @@
 
 use crate::broker::Broker;
 use crate::cluster::status::Status;
+use crate::cluster::troubles;
 use crate::lake::Lake;
 use crate::lake::columns::of_table;
 use crate::lake::status::crowded;
@@ -52,6 +53,12 @@ pub fn cluster(out: &mut String, broker: &Broker) {
     // A broker that has never heard a controller has waited since its start.
     let age_ms = broker.metadata.controller_silent_ms().min(broker.clock.mono_ms().unsigned_abs());
     table::METADATA_AGE.single(out, age_ms as f64 / 1000.0);
+    let found = troubles::all(&image, &broker.metadata.liveness());
+    table::TROUBLES.begin(out);
+    for kind in troubles::KINDS {
+        let own = found.iter().filter(|t| t.broker == broker.me && t.is(*kind));
+        table::TROUBLES.line(out, &[kind.word], own.map(|t| t.count).sum::<usize>());
+    }
     table::ACL_DENIALS.single(out, broker.replicas.authorizer.denials());
     table::METADATA_TERM.single(out, s.term);
     table::METADATA_VERSION.single(out, s.metadata_version);

@@ -1,0 +1,110 @@
+//! Looks for what is wrong on this broker, and has its heartbeats carry that.
+//!
+//! Invariants: it reads no file; a quiet partition costs a few numbers, and the more partitions there are, the more seldom it looks.
+//! `troubles` puts the findings into words. Spawned by `run`.
+
+use super::troubles::{COORDINATOR, FULL, OFFLINE, SLOW, STORE, SUSPENDED, TABLE, WRITES};
+use crate::broker::Broker;
+use crate::lake::view::{committed, has_new};
+use crate::lake::{self, Lake};
+use crate::replicas::Replica;
+use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use protocol::ids::TopicPartition;
+use raft::machine::home;
+use raft::{Finding, Image};
+use rules::stalls::Stalls;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use storage::dir::Trouble;
+use tiering::typed::BadRecords;
+
+const TICK: Duration = Duration::from_secs(1);
+/// Each so many replicas put the next look off by a tick.
+const REPLICAS_A_TICK: usize = 4_000;
+/// Records that wait for so long without any being acknowledged stand still. So does a table that fails meanwhile.
+const STILL_MS: i64 = 5_000;
+/// A table that does not fail has so long beyond two commit intervals.
+const TABLE_STILL_MS: i64 = 60_000;
+
+#[derive(Default)]
+struct Symptoms {
+    /// High watermarks below their logs' ends.
+    writes: Stalls<TopicPartition>,
+    /// Offsets of tables that lack records.
+    tables: Stalls<TopicPartition>,
+}
+
+/// "topic-partition"
+pub fn named(p: &Replica) -> String {
+    format!("{}-{}", p.topic, p.id.partition.0)
+}
+
+pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
+    let mut symptoms = Symptoms::default();
+    loop {
+        let replicas = broker.replicas.locals();
+        let (findings, ticks) =
+            (symptoms.look(&broker, &lake, &replicas), 1 + replicas.len() / REPLICAS_A_TICK);
+        drop(replicas);
+        for _ in 0..ticks {
+            broker.metadata.set_report(broker.clock.now().wall_ms, findings.clone());
+            tokio::time::sleep(TICK).await;
+        }
+    }
+}
+
+impl Symptoms {
+    fn look(&mut self, broker: &Broker, lake: &Lake, replicas: &[Arc<Replica>]) -> Vec<Finding> {
+        let (image, now_ms) = (broker.metadata.image(), broker.clock.mono_ms());
+        let waiting = replicas.iter().filter(|p| p.is_sync_pending() && p.leading().is_some());
+        let still = self.writes.look(now_ms, waiting.map(|p| (p.id, p.ends().high_watermark, p)));
+        let lost = [(OFFSETS_TOPIC, broker.groups.seats()), (TRANSACTIONS_TOPIC, broker.txns.seats())];
+        let lost =
+            lost.iter().flat_map(|(topic, seats)| seats.lost.iter().map(move |p| format!("{topic}-{p}")));
+        let dirs = |trouble| {
+            let all = broker.replicas.dirs().iter().filter(move |d| d.health.trouble() == Some(trouble));
+            all.map(|d| d.path.display().to_string())
+        };
+        let own = [
+            WRITES.of(still.into_iter().filter(|(_, ms)| *ms >= STILL_MS).map(|(p, _)| named(p))),
+            COORDINATOR.of(lost),
+            OFFLINE.of(replicas.iter().filter(|p| p.why_offline().is_some()).map(|p| named(p))),
+            FULL.of(dirs(Trouble::Full)),
+            SLOW.of(dirs(Trouble::Slow)),
+        ];
+        own.into_iter().chain(self.of_lake(broker, lake, &image, replicas)).flatten().collect()
+    }
+
+    fn of_lake(
+        &mut self,
+        broker: &Broker,
+        lake: &Lake,
+        image: &Image,
+        replicas: &[Arc<Replica>],
+    ) -> [Option<Finding>; 3] {
+        let writes = home::writes(image, broker.me);
+        let behind = replicas.iter().filter(|_| writes).filter_map(|p| {
+            let at = committed(image, p.id);
+            home::converts(image, broker.me, p.id).filter(|_| has_new(p, at))?;
+            let topic = broker.topics.by_id(p.id.topic).filter(|t| lake::wants(t))?;
+            Some((p.id, at.unwrap_or(-1), topic))
+        });
+        let behind = self.tables.look(broker.clock.mono_ms(), behind);
+        let is_needed = writes && !(behind.is_empty() && image.lake.is_empty());
+        let (mut still, mut suspended) = (BTreeSet::new(), BTreeSet::new());
+        for (topic, ms) in behind {
+            let (config, failure) =
+                (topic.config.load(), lake.failures.last(topic.id).filter(|_| ms >= STILL_MS));
+            let is_wanted = |why: &String| why.contains("lake.bad.records=suspend");
+            let patience_ms = config.lake_commit_interval_ms.saturating_mul(2).saturating_add(TABLE_STILL_MS);
+            if config.lake_format.bad == BadRecords::Suspend && failure.as_ref().is_some_and(is_wanted) {
+                suspended.insert(topic.name.to_string());
+            } else if failure.is_some() || ms >= patience_ms {
+                still.insert(topic.name.to_string());
+            }
+        }
+        let is_failing = is_needed && lake.trouble().is_some();
+        [STORE.of(is_failing.then(|| lake.uri())), TABLE.of(still), SUSPENDED.of(suspended)]
+    }
+}
