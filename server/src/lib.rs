@@ -5,6 +5,7 @@
 //! The binary runs `program`; tests use this library.
 
 pub mod admin;
+mod ask;
 pub mod cli;
 pub mod cli_cluster;
 pub mod cli_health;

@@ -144,6 +144,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let broker = Arc::new(broker);
     broker.compare_clocks();
     let lake = crate::lake::prepare(&broker).await.map_err(other)?;
+    crate::ask::listen(&broker, &lake);
     let dirs = broker.replicas.dirs().iter().cloned().map(dir_thread).collect::<Result<Vec<_>, _>>()?;
     let threads = network_threads(&broker)?;
     let mut tasks = vec![peer::start(&broker, &threads), tokio::spawn(cluster::watch::run(broker.clone()))];

@@ -1,9 +1,9 @@
-//! The frames of what the lakes of two brokers ask each other. They travel among Kafka's requests, under a key that no API has.
+//! The frames of what two brokers ask each other, such as their lakes. They travel among Kafka's requests, under a key that no API has.
 //!
 //! ```text
 //! question: length i32, key ff ff, correlation i32, body        answer: length i32, correlation i32, body
 //! ```
-//! Invariant: bodies are passed on unread. The server's lake writes and answers them.
+//! Invariant: bodies are passed on unread. The server's `ask` writes and answers them.
 
 use super::wire::invalid;
 use crate::broker::Broker;

@@ -3,8 +3,8 @@
 //! Invariants: all brokers measure against the offsets of the one that asks; a broker that does not answer is named, because its
 //! lag is missing from the sum. Called by `status` and `verify`.
 
-use super::ask::{self, Question, SOON};
 use super::{Lake, columns, home, status, view};
+use crate::ask::{self, Question, SOON};
 use crate::broker::Broker;
 use crate::replicas::Replica;
 use futures::future::join_all;

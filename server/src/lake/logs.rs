@@ -3,9 +3,9 @@
 //! Invariant: only a member of the ISR is read, because it has all that the table has. Reads of another broker's log block, as those
 //! of a disk do, so they belong on a thread of a pool.
 
-use super::ask::{self, SOON, plain};
 use super::view::{append_ms_before, lacking};
 use super::{Lake, home};
+use crate::ask::{self, SOON, plain};
 use crate::broker::Broker;
 use crate::handler::k02_list_offsets;
 use crate::replicas::{Replica, chunk_at};

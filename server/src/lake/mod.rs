@@ -4,7 +4,6 @@
 //! folder that is not shared before files of it at or past the record are gone. Called by the tier link and by whoever
 //! shows tables.
 
-pub(crate) mod ask;
 pub(crate) mod columns;
 pub(crate) mod commit;
 pub(crate) mod conversions;
@@ -298,7 +297,6 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
             look_into_folder(broker, &lake).await;
         }
     }
-    ask::listen(broker, &lake);
     Ok(lake)
 }
 

@@ -4,7 +4,7 @@
 //! renewed, so a broker that dies holds nobody up for long. Called by whoever commits to a shared lake.
 
 use super::Lake;
-use super::ask::{self, Question};
+use crate::ask::{self, Question};
 use crate::broker::Broker;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;

@@ -4,8 +4,8 @@
 //! Invariants: a broker stores no file of a table before its proof; one that cannot write the lake says why, in its log and in the
 //! image; a lone broker and one below `MOVES_LEVEL` do nothing here. Spawned by `run`.
 
-use super::ask::{self, Question, SOON};
 use super::{Lake, home};
+use crate::ask::{self, Question, SOON};
 use crate::broker::Broker;
 use futures::future::join_all;
 use protocol::ids::BrokerId;

@@ -4,8 +4,8 @@
 //! proves it, without a clock: files are listed, brokers that cannot be asked lose their terms, the others say what they hold, and
 //! the table is read last. So the sweep of an owner that was replaced meanwhile does no harm. Called by the upkeep.
 
-use super::ask::{self, Holding, Question, SOON};
 use super::{Lake, home, rebuild};
+use crate::ask::{self, Holding, Question, SOON};
 use crate::broker::Broker;
 use protocol::ids::TopicId;
 use raft::machine::home::{keepers, signed};

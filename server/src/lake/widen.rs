@@ -6,9 +6,9 @@
 //! sees a sum without them; larger tables show them at once and say what is missing. Only the table's owner fills, on a
 //! thread of low priority. Called before rows are committed and by the upkeep.
 
-use super::ask::{self, Question, SOON};
 use super::tidy::{Change, Tidying, named};
 use super::{Lake, columns, home, read};
+use crate::ask::{self, Question, SOON};
 use crate::broker::Broker;
 use protocol::ids::TopicId;
 use raft::LakeTable;

@@ -1,13 +1,13 @@
-//! What the brokers of a shared lake ask each other, over the peer port.
+//! What brokers ask each other over the peer port, beyond Kafka's requests.
 //!
 //! ```text
 //! question: JSON [image version, Question]        answer: length u32, JSON [image version, Ok or Err], bytes of a log
 //! ```
 //! Invariants: each side goes on only with an image as new as the other's; no question changes a table by itself, so any may be
-//! lost or repeated; none is sent below `MOVES_LEVEL`. Called by the rest of the lake; `listen` is called by the start.
+//! lost or repeated; none is sent below `MOVES_LEVEL`. `listen` is called by the start.
 
-use super::{Lake, lags, logs, sharing, widen};
 use crate::broker::Broker;
+use crate::lake::{Lake, lags, logs, sharing, widen};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::join_all;
 use lipno_broker::lake::farewell;
