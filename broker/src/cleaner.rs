@@ -1,18 +1,22 @@
 //! The thread that compacts logs with `cleanup.policy=compact`, one after the other, on followers as on leaders.
 //!
-//! Kafka's `log.cleaner.*` apply. A log that is damaged is named once and left alone until the next start: its records are all
+//! Kafka's `log.cleaner.*` apply. A log that is damaged is named, scanned, and left alone for a while: its records are all
 //! there. Started and stopped with the broker; a stop waits for no more than a chunk.
 
 use crate::broker::Broker;
 use crate::housekeeping::needed_by_lake;
 use protocol::ids::TopicPartition;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, TryRecvError, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use storage::LogError;
+use storage::damage::Suspicion;
+
+/// Time enough for a scan and the healing.
+const DAMAGED_MS: i64 = 600_000;
 
 pub struct Cleaner {
     stop: Sender<()>,
@@ -37,20 +41,21 @@ impl Cleaner {
 }
 
 fn run(broker: &Broker, stopped: &Receiver<()>) {
-    let mut damaged = BTreeSet::new();
+    let mut damaged = BTreeMap::new();
     let pause = || Duration::from_millis(broker.live.load().log_cleaner_backoff_ms);
     while stopped.recv_timeout(pause()) == Err(RecvTimeoutError::Timeout) {
         clean_all(broker, &mut damaged, &|| stopped.try_recv() == Err(TryRecvError::Empty));
     }
 }
 
-fn clean_all(broker: &Broker, damaged: &mut BTreeSet<TopicPartition>, go_on: &dyn Fn() -> bool) {
+fn clean_all(broker: &Broker, damaged: &mut BTreeMap<TopicPartition, i64>, go_on: &dyn Fn() -> bool) {
+    damaged.retain(|_, ms| broker.clock.mono_ms() - *ms < DAMAGED_MS);
     let memory = broker.live.load().log_cleaner_memory;
     for t in broker.topics.all() {
         if t.config.load().clean.is_none() {
             continue;
         }
-        for p in t.locals().filter(|p| !damaged.contains(&p.id)).collect::<Vec<_>>() {
+        for p in t.locals().filter(|p| !damaged.contains_key(&p.id)).collect::<Vec<_>>() {
             if !go_on() {
                 return;
             }
@@ -70,7 +75,8 @@ fn clean_all(broker: &Broker, damaged: &mut BTreeSet<TopicPartition>, go_on: &dy
                 Err(e) => {
                     tracing::warn!("{}-{index} is not compacted: {e}", t.name);
                     if matches!(e, LogError::Corrupt(_)) {
-                        damaged.insert(p.id);
+                        damaged.insert(p.id, broker.clock.mono_ms());
+                        p.reader().suspect(Suspicion::Anywhere);
                     }
                 }
             }

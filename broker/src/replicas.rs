@@ -34,7 +34,7 @@ pub type Replica = Partition<RealDisk, Waiters>;
 /// What opens logs and gives roles; the simulator runs it over another disk.
 pub type ReplicaSet = replica::replicas::Replicas<RealDisk, Waiters>;
 
-// The next three are here so that the generic code behind them is compiled in this crate, not in the server's.
+// The next four are here so that the generic code behind them is compiled in this crate, not in the server's.
 
 /// Opens a log dir and reads its journal.
 #[inline(never)]
@@ -48,10 +48,16 @@ pub fn run_dir(dir: Arc<Dir>) {
     dir.run();
 }
 
-/// The next whole batches of the offsets [from, to), as the lake reads them.
+/// The next whole batches of the offsets [from, to), for new rows: see `Partition::chunk_to_convert`.
 #[inline(never)]
 pub fn chunk_at(replica: &Replica, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
-    replica.reader().chunk_at(from, to, CHUNK_BYTES)
+    replica.chunk_to_convert(from, to, CHUNK_BYTES)
+}
+
+/// The same for who holds a table against the log, or writes its rows anew. A damaged batch is always an error.
+#[inline(never)]
+pub fn sound_chunk_at(replica: &Replica, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
+    replica.reader().sound_chunk_at(from, to, CHUNK_BYTES)
 }
 
 pub struct Replicas {

@@ -132,6 +132,19 @@ groups:
         annotations:
           summary: "Tables get no rows from {{ $labels.instance }}"
           runbook: docs/OPERATIONS.md#the-lake
+      - alert: LipnoLogDamaged
+        expr: lipno_troubles{kind=~"damage|lost"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Logs on {{ $labels.instance }} are damaged and not healed"
+          runbook: docs/OPERATIONS.md#a-log-is-damaged
+      - alert: LipnoDiskDamagesLogs
+        expr: sum by (job, instance) (increase(lipno_log_damage_total[1d])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damage in its logs: check its disks"
+          runbook: docs/OPERATIONS.md#a-log-is-damaged
       - alert: LipnoLakeFails
         expr: increase(lipno_lake_errors_total[10m]) > 0
         for: 15m

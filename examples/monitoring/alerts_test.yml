@@ -294,3 +294,27 @@ tests:
             exp_annotations:
               summary: "Tables get no rows from a"
               runbook: docs/OPERATIONS.md#the-lake
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_troubles{job="lipno", instance="a", kind="damage"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoLogDamaged, eval_time: 19m}
+      - alertname: LipnoLogDamaged
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, kind: damage, severity: critical}
+            exp_annotations:
+              summary: "Logs on a are damaged and not healed"
+              runbook: docs/OPERATIONS.md#a-log-is-damaged
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_log_damage_total{job="lipno", instance="a", remedy="mended"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoDiskDamagesLogs, eval_time: 19m}
+      - alertname: LipnoDiskDamagesLogs
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a has found damage in its logs: check its disks"
+              runbook: docs/OPERATIONS.md#a-log-is-damaged

@@ -130,6 +130,17 @@ fn an_ailing_follower_leaves_an_idle_partition_and_returns_when_it_is_needed() {
 }
 
 #[test]
+fn a_damaged_follower_of_an_idle_partition_leaves_and_copies_anew() {
+    let mut c = Cluster::new();
+    c.put(1, "b");
+    c.converges_at(2);
+    c.at(3).set_damaged("a bit has flipped");
+    settle_long(&mut c);
+    c.converges_at(2);
+    assert_eq!((c.at(3).why_offline(), c.isr().len()), (None, 3));
+}
+
+#[test]
 fn an_ailing_follower_leaves_at_once_but_of_two_only_one() {
     let mut c = Cluster::new();
     [2, 3].into_iter().for_each(|n| ail(&c, n, Some(Trouble::Full)));

@@ -249,7 +249,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
     }
 
     /// Makes partitions due whose own retention has moved the log start, since the leader sends consumers here by it, and
-    /// those whose disk ails.
+    /// those that are offline or whose disk ails, since the leader would take them for caught up.
     fn review(&mut self, now: Now) {
         if now.mono_ms - self.reviewed_ms < REVIEW_MS {
             return;
@@ -258,6 +258,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
         let has_news = |s: &Slot<D, W>| {
             s.asked.as_ref().is_some_and(|a| a.log_start_offset < s.partition.ends().log_start)
                 || s.partition.dir().health.trouble().is_some()
+                || s.partition.why_offline().is_some()
         };
         self.due.extend(self.slots.iter().filter(|(_, s)| has_news(s)).map(|(id, _)| *id));
     }

@@ -8,6 +8,7 @@ pub mod boot;
 pub mod clock;
 pub mod controller;
 pub mod coordinator;
+pub mod damage;
 pub mod departures;
 pub mod disk;
 pub mod error_of;

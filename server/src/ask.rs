@@ -7,11 +7,12 @@
 //! lost or repeated; none is sent below `MOVES_LEVEL`. `listen` is called by the start.
 
 use crate::broker::Broker;
+use crate::heal;
 use crate::lake::{Lake, lags, logs, sharing, widen};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::join_all;
 use lipno_broker::lake::farewell;
-use protocol::ids::{BrokerId, TopicId};
+use protocol::ids::{BrokerId, TopicId, TopicPartition};
 use raft::machine::home;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,8 @@ pub enum Question {
     Pause { topic: TopicId, id: u64, is_over: bool },
     /// `i64`: the records that are still not in the table.
     LastRows { topic: TopicId, patience_ms: u64 },
+    /// What `heal::peers::Question` says.
+    Damage(TopicPartition, heal::peers::Question),
 }
 
 /// What a broker is about to commit to a table.
@@ -171,6 +174,7 @@ async fn answer(broker: &Arc<Broker>, lake: &Arc<Lake>, question: &[u8]) -> Resu
         }
         Question::Lags(asked) => plain(lags::here(broker, lake, asked).await?),
         Question::Log(topic, question) => logs::answer(broker, topic, question).await,
+        Question::Damage(id, question) => heal::peers::answer(broker, id, question).await,
         Question::Fill { topic } => plain(widen::for_another(broker, lake, topic).await),
         Question::Pause { topic, id, is_over } => {
             lake.pauses.set(topic, id, is_over, broker.clock.now().mono_ms);

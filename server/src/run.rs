@@ -157,6 +157,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     tasks.extend([
         housekeeping::start(broker.clone()),
         tokio::spawn(cluster::symptoms::run(broker.clone(), lake.clone())),
+        tokio::spawn(crate::heal::run(broker.clone())),
         tokio::spawn(cluster::mover::run(broker.clone())),
         tokio::spawn(tier_link::run(broker.clone(), lake.clone())),
         tokio::spawn(crate::lake::sharing::run(broker.clone(), lake.clone())),

@@ -23,6 +23,9 @@ pub enum LogError {
     OutOfRange { offset: i64, start: i64, end: i64 },
     #[error("corrupt log data: {0}")]
     Corrupt(String),
+    /// The offsets [from, to) are known to be damaged; they may be healed.
+    #[error("the log is damaged at offsets {from} to {}", to - 1)]
+    Damaged { from: i64, to: i64 },
     #[error("{0}")]
     Io(#[from] io::Error),
 }
@@ -59,6 +62,7 @@ impl LogError {
             | LogError::NotReady
             | LogError::Stale
             | LogError::OutOfRange { .. }
+            | LogError::Damaged { .. }
             | LogError::Corrupt(_) => false,
             LogError::Offline(_) | LogError::Sync(_) => true,
             LogError::Io(e) => !is_shortage(e) && !self.is_full(),

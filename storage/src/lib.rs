@@ -8,6 +8,7 @@ pub mod allocator;
 pub mod checkpoint;
 pub mod clean;
 pub mod cuts;
+pub mod damage;
 pub mod dir;
 pub mod disk;
 pub mod error;

@@ -8,6 +8,7 @@
 use crate::checkpoint::{LogCheckpoint, SealedSum};
 use crate::clean::merge::Point;
 use crate::cuts::Cuts;
+use crate::damage::{Epochs, Suspicion};
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::error::LogError;
 use crate::files::FileCache;
@@ -51,6 +52,9 @@ pub struct SegmentList<D: Disk> {
     pub(crate) gone_below: i64,
     /// How often segments were exchanged for compacted ones.
     pub(crate) exchanged: u64,
+    pub(crate) suspicions: Vec<Suspicion>,
+    /// A scan has found damage at some time.
+    pub(crate) was_damaged: bool,
 }
 
 pub struct Log<D: Disk> {
@@ -202,6 +206,8 @@ impl<D: Disk> Log<D> {
                 has_aborted: false,
                 gone_below: 0,
                 exchanged: 0,
+                suspicions: Vec::new(),
+                was_damaged: false,
             })),
             active: None,
             unsealed: Vec::new(),
@@ -434,6 +440,10 @@ impl<D: Disk> Log<D> {
     /// Where the first epoch that is known begins; the end if none is.
     pub fn first_epoch_start(&self) -> i64 {
         self.epochs.first().map_or(self.end, |(_, start)| *start)
+    }
+
+    pub fn epochs(&self) -> Epochs {
+        Epochs { starts: self.epochs.clone(), end: self.end }
     }
 
     pub fn last_epoch(&self) -> Option<i32> {

@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 /// A handle for readers; cheap to clone.
 pub struct Reader<D: Disk> {
-    list: Arc<RwLock<SegmentList<D>>>,
+    pub(crate) list: Arc<RwLock<SegmentList<D>>>,
     /// How far a segment file may grow, for its map.
-    capacity: u64,
+    pub(crate) capacity: u64,
 }
 
 impl<D: Disk> Clone for Reader<D> {
@@ -87,7 +87,7 @@ impl Chunk {
 
 /// Bytes of the whole batches that `buf` starts with, and the first offset behind them; `None` if something in it is no
 /// batch.
-pub(crate) fn whole_batches(buf: &[u8]) -> Option<(usize, i64)> {
+pub fn whole_batches(buf: &[u8]) -> Option<(usize, i64)> {
     let (mut end, mut next_offset) = (0usize, 0);
     while let Some(h) = buf.get(end..).and_then(BatchHeader::read) {
         let next = end + h.total_len().filter(|_| h.magic == 2)?;
@@ -124,7 +124,7 @@ impl<D: Disk> Reader<D> {
     }
 
     /// The segment to read `offset` from: an offset in the gap behind a segment belongs to the next one.
-    fn segment_for_read(
+    pub(crate) fn segment_for_read(
         &self,
         offset: i64,
         generation: Option<u32>,
@@ -139,7 +139,7 @@ impl<D: Disk> Reader<D> {
     }
 
     /// Bytes from the batch that holds `from` up to `bound`, at most `max` (the first batch may be larger if
-    /// `whole_first`). One segment at most; empty if there is nothing below the bound.
+    /// `whole_first`). One segment at most; empty if there is nothing below the bound. It ends before known damage.
     pub fn slice(&self, from: i64, bound: i64, max: u32, whole_first: bool) -> Result<Slice, LogError> {
         self.slice_of(from, bound, max, whole_first, None)
     }
@@ -162,11 +162,16 @@ impl<D: Disk> Reader<D> {
         }
         let Some(s) = self.segment_for_read(from, generation)? else { return Ok(Slice::Bytes(Bytes::new())) };
         let read = || {
-            let start = s.position_of(from)?;
-            let end = s.position_of(bound)?;
-            s.slice(start, end, max, whole_first, self.capacity)
+            let end = match s.damage_from(from).filter(|d| d.from <= bound) {
+                Some(d) if d.from <= from.max(s.base) => {
+                    return Err(LogError::Damaged { from: d.from, to: d.to });
+                }
+                Some(d) => d.position,
+                None => s.position_of(bound)?,
+            };
+            s.slice(s.position_of(from)?, end, max, whole_first, self.capacity)
         };
-        read().map_err(|e| self.of_gone(&s, e))
+        read().map_err(|e| self.failed(from, self.of_gone(&s, e)))
     }
 
     /// Runs `read` again if segments were compacted meanwhile: records of aborted transactions leave the log together with
@@ -223,7 +228,7 @@ impl<D: Disk> Reader<D> {
     }
 
     /// A file that is missing because its segment was removed meanwhile is no fault of the disk.
-    fn of_gone(&self, s: &Arc<Segment<D>>, e: LogError) -> LogError {
+    pub(crate) fn of_gone(&self, s: &Arc<Segment<D>>, e: LogError) -> LogError {
         let is_missing = matches!(&e, LogError::Io(e) if e.kind() == std::io::ErrorKind::NotFound);
         let is_listed = || self.list.read().segments.iter().any(|l| Arc::ptr_eq(l, s));
         if is_missing && !is_listed() { LogError::Stale } else { e }
@@ -256,6 +261,10 @@ impl<D: Disk> Reader<D> {
 
     /// The batch that holds `offset` (or the first after it) below `bound`, copied and checked by CRC.
     pub fn batch_at(&self, offset: i64, bound: i64) -> Result<Option<FoundBatch>, LogError> {
+        self.batch_now(offset, bound).map_err(|e| self.failed(offset, e))
+    }
+
+    fn batch_now(&self, offset: i64, bound: i64) -> Result<Option<FoundBatch>, LogError> {
         if offset >= bound {
             return Ok(None);
         }
@@ -288,12 +297,17 @@ impl<D: Disk> Reader<D> {
             return Ok(None);
         }
         let Some(s) = self.segment_for_read(offset, None)? else { return Ok(None) };
-        let (start, end) = (s.position_of(offset)?, s.position_of(bound)?);
+        let ahead = s.damage_from(offset).filter(|d| offset.max(s.base) < d.from && d.from <= bound);
+        let (start, end) =
+            (s.position_of(offset)?, ahead.map_or_else(|| s.position_of(bound), |d| Ok(d.position))?);
         if start >= end {
             return Ok(None);
         }
         let file = s.file()?;
         let first = s.header_at(&file, start, end)?;
+        if s.state.read().base_at(start).is_some_and(|base| base != first.header.base_offset) {
+            return Err(s.corrupt(start));
+        }
         let mut buf = vec![0; (end - start).min(max.max(first.len)) as usize];
         read_exact_at(&*file, &mut buf, start.into())?;
         let (len, next_offset) = whole_batches(&buf)

@@ -9,6 +9,7 @@ mod answers;
 mod bad_days;
 mod clients;
 mod coordinators;
+mod damage;
 mod failover;
 mod forming;
 mod lake;

@@ -49,6 +49,10 @@ pub struct ClusterConfig {
     pub selects_by_rack: bool,
     /// A sync that takes so long makes its disk slow.
     pub slow_sync_ms: i64,
+    /// How often each log is scanned for damage; `None`: never.
+    pub scan_interval_ms: Option<i64>,
+    /// For each log dir.
+    pub scan_bytes_per_second: u64,
     pub voter_replace_ms: u64,
     /// How often partitions return to their preferred leaders; `None`: never.
     pub balance_ms: Option<i64>,
@@ -170,6 +174,8 @@ impl ClusterConfig {
             fetch_response_max_bytes: r.number("replica.fetch.response.max.bytes")?,
             selects_by_rack: r.optional(SELECTOR).is_some_and(|class| is_class(&class, BY_RACK)),
             slow_sync_ms: r.number("log.dir.slow.sync.ms")?,
+            scan_interval_ms: Some(r.number::<i64>("log.scan.interval.ms")?).filter(|ms| *ms > 0),
+            scan_bytes_per_second: r.number("log.scan.bytes.per.second")?,
             voter_replace_ms: r.number("controller.quorum.voter.replace.ms")?,
             balance_ms: r
                 .flag("auto.leader.rebalance.enable")?

@@ -362,6 +362,18 @@ static GENERAL: &[Definition] = &[
         "How often the broker looks for segments to delete.",
     ),
     int(
+        "log.scan.bytes.per.second",
+        "8388608",
+        Range(1024, INT),
+        "Pace of the scan for damage in each log dir.",
+    ),
+    long(
+        "log.scan.interval.ms",
+        "604800000",
+        MinusOneOr(1, MAX),
+        "How often a log is scanned for damage. -1: never.",
+    ),
+    int(
         "max.connection.creation.rate",
         "500",
         Range(1, INT),

@@ -81,6 +81,8 @@ table! {
         "1 from a write that found no space until the disk has had room for a while";
     LOG_DIR_SLOW: Gauge "lipno_log_dir_slow" ["dir"]
         "1 from a sync that took log.dir.slow.sync.ms until the disk has been fast for a while";
+    LOG_DAMAGE: Counter "lipno_log_damage_total" ["remedy"]
+        "Damaged ranges of logs: `mended` with another replica's batches, `copied` with the whole log, or `lost`";
     TROUBLES: Gauge "lipno_troubles" ["kind"]
         "Partitions, tables, disks, links or clocks of this broker that `lipno cluster status` complains of";
     BROKER_INFO: Gauge "lipno_broker_info" ["cluster_id" "node_id" "rack"]

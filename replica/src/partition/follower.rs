@@ -6,6 +6,7 @@
 
 use super::{Partition, State, Wake, inherit};
 use bytes::Bytes;
+use parking_lot::MutexGuard;
 use protocol::message::k01_fetch::request::FetchPartition;
 use protocol::message::k01_fetch::response::{PartitionData, SnapshotId};
 use protocol::{ErrorCode, Records};
@@ -13,6 +14,7 @@ use rules::clock::Now;
 use rules::partition::{Aside, Repair, Role};
 use rules::producer::{Aborted, Producers};
 use std::sync::Arc;
+use storage::damage::Suspicion;
 use storage::disk::Steps;
 use storage::disk::direct::Buffer;
 use storage::journal::RUN_MAX;
@@ -206,7 +208,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         steps: Steps,
         unsynced: &mut Vec<Arc<Self>>,
     ) -> Result<(), Stuck> {
-        let batches = checked(asked, answer)?;
+        let suspect = || self.reader.suspect(Suspicion::OfLeader(asked.fetch_offset));
+        let batches = checked(asked, answer, suspect)?;
         let mut s = self.state.lock();
         let is_current = s.follows_in(asked.current_leader_epoch) || wrong::is(Rule::LateResponseApplied);
         let is_free = s.copy.repair.is_none() && !s.machine.is_repairing() && !s.machine.is_offline();
@@ -221,15 +224,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             return s.plan_reset(answer.log_start_offset, compaction, producers);
         }
         if diverging.end_offset >= 0 {
-            let own_end = s.log.epoch_end(diverging.epoch).map_or(s.log.log_start(), |(_, end)| end);
-            let plan =
-                s.machine.plan_repair(diverging.epoch, own_end.min(diverging.end_offset), s.log.whole_from());
-            (s.copy.repair, s.copy.leader_start) = (plan.ok(), None);
-            drop(s);
-            if let Err(e) = plan {
-                tracing::error!("{}-{} is offline: {e} ({})", self.topic, self.id.partition.0, self.id);
-                self.set_offline(&e.to_string());
-            }
+            self.plan_cut(s, diverging.epoch, diverging.end_offset);
             return Ok(());
         }
         let compacted_to = (s.copy.compaction.as_ref() != Some(compaction)).then_some(compaction.end_offset);
@@ -246,6 +241,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if is_empty && matches!(copied, Err(LogError::OutOfRange { offset, .. }) if offset < end) {
             // It began where an earlier leader had the start of a batch, and this one has none.
             return s.plan_reset(0, compaction, Producers::default());
+        }
+        if let Err(LogError::OutOfRange { .. }) = copied {
+            suspect();
         }
         s.copy.leader_start = Some(answer.log_start_offset);
         s.copy.cached_bytes = s.machine.cached_bytes(answer.high_watermark, is_read);
@@ -267,6 +265,18 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             self.after_append(sync, upkeep);
         }
         self.dir.fail_if_fatal(copied).map_err(|e| Stuck::Failed(e.to_string()))
+    }
+
+    /// The leader's log differs from this one after `epoch`, which ends at `leader_end` there.
+    fn plan_cut(&self, mut s: MutexGuard<'_, State<D, W>>, epoch: i32, leader_end: i64) {
+        let own_end = s.log.epoch_end(epoch).map_or(s.log.log_start(), |(_, end)| end);
+        let plan = s.machine.plan_repair(epoch, own_end.min(leader_end), s.log.whole_from());
+        (s.copy.repair, s.copy.leader_start) = (plan.ok(), None);
+        drop(s);
+        if let Err(e) = plan {
+            tracing::error!("{}-{} is offline: {e} ({})", self.topic, self.id.partition.0, self.id);
+            self.set_offline(&e.to_string());
+        }
     }
 
     /// This broker's lake is going to read the log's new records, so a follower keeps them in the page cache. It must be repeated
@@ -316,8 +326,12 @@ pub(crate) fn records_of(answer: &PartitionData) -> Option<&Bytes> {
     }
 }
 
-/// The batches of an answer that is no refusal.
-fn checked<'a>(asked: &FetchPartition, answer: &'a PartitionData) -> Result<Batches<'a>, Stuck> {
+/// The batches of an answer that is no refusal. `suspect` is called if they are damaged.
+fn checked<'a>(
+    asked: &FetchPartition,
+    answer: &'a PartitionData,
+    suspect: impl Fn(),
+) -> Result<Batches<'a>, Stuck> {
     match ErrorCode(answer.error_code) {
         ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE => {}
         ErrorCode::NOT_LEADER_OR_FOLLOWER
@@ -326,10 +340,12 @@ fn checked<'a>(asked: &FetchPartition, answer: &'a PartitionData) -> Result<Batc
         code => return Err(Stuck::Failed(format!("the leader answers {code}"))),
     }
     let bytes = records_of(answer).map_or(&[][..], |bytes| bytes);
-    let batches = Batches::check(bytes).map_err(|e| Stuck::Failed(e.to_string()))?;
+    let batches =
+        Batches::check(bytes).inspect_err(|_| suspect()).map_err(|e| Stuck::Failed(e.to_string()))?;
     // No checksum covers a batch's length and epoch.
     let is_ahead = batches.iter().last().is_some_and(|(h, _)| h.leader_epoch > asked.current_leader_epoch);
     if is_ahead || (batches.is_empty() && !bytes.is_empty()) {
+        suspect();
         return Err(Stuck::Failed(format!(
             "the leader's batches from {} on are damaged",
             asked.fetch_offset

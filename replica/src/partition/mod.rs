@@ -5,6 +5,7 @@
 //! hold of the decision. Generic over the disk and the waiters, so that the simulator runs this very code.
 
 mod clean;
+mod damage;
 mod flush;
 mod follower;
 mod inherit;

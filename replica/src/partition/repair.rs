@@ -15,7 +15,7 @@ use storage::{Disk, LogError};
 
 impl<D: Disk, W: Wake> Partition<D, W> {
     /// Takes the replica offline, unless it is. Once it follows a leader from outside the ISR, it copies that one's log.
-    pub(crate) fn set_damaged(&self, why: &str) {
+    pub fn set_damaged(&self, why: &str) {
         let mut s = self.state.lock();
         if !s.machine.is_offline() {
             s.copy.is_damaged = true;

@@ -34,7 +34,8 @@ const PARKED_MAX: usize = 10_000;
 /// A load that waits for its replica looks again after a quarter of the time that it has taken, within these bounds.
 const LOOK_MS_MIN: i64 = 2;
 const LOOK_MS_MAX: i64 = 250;
-/// After this a partition that could not be read is tried again, if its replica still leads.
+/// A partition that could not be read is tried again within these bounds, if its replica still leads. Healing takes about a second.
+const LOST_MS_MIN: i64 = 1_000;
 const LOST_MS: i64 = 30_000;
 
 pub type GroupSeat<T> = Seat<Coordinator<Asker<T>>, T>;
@@ -304,7 +305,10 @@ impl<M: Machine<T>, T> Seat<M, T> {
             }
             Err(Unread::Failed) => {
                 l.phase = Phase::Lost;
-                self.looks.insert(term.partition, a.now.mono_ms + LOST_MS);
+                self.looks.insert(
+                    term.partition,
+                    a.now.mono_ms + (a.now.mono_ms - l.began_ms).clamp(LOST_MS_MIN, LOST_MS),
+                );
                 self.has_changed = true;
             }
         }

@@ -3,7 +3,7 @@
 //! Invariants: it reads no file; a quiet partition costs a few numbers, and the more partitions there are, the more seldom it looks.
 //! `troubles` puts the findings into words. Spawned by `run`.
 
-use super::troubles::{COORDINATOR, FULL, OFFLINE, SLOW, STORE, SUSPENDED, TABLE, WRITES};
+use super::troubles::{COORDINATOR, DAMAGE, FULL, LOST, OFFLINE, SLOW, STORE, SUSPENDED, TABLE, WRITES};
 use crate::broker::Broker;
 use crate::lake::view::{committed, has_new};
 use crate::lake::{self, Lake};
@@ -66,7 +66,15 @@ impl Symptoms {
             let all = broker.replicas.dirs().iter().filter(move |d| d.health.trouble() == Some(trouble));
             all.map(|d| d.path.display().to_string())
         };
+        let damage: Vec<_> =
+            replicas.iter().flat_map(|p| p.damage().into_iter().map(move |d| (p, d))).collect();
+        let damaged = |is_lost| {
+            let all = damage.iter().filter(move |(_, d)| d.is_lost == is_lost);
+            all.map(|(p, d)| format!("offsets {} to {} of {}", d.from, d.to - 1, named(p)))
+        };
         let own = [
+            DAMAGE.of(damaged(false)),
+            LOST.of(damaged(true)),
             WRITES.of(still.into_iter().filter(|(_, ms)| *ms >= STILL_MS).map(|(p, _)| named(p))),
             COORDINATOR.of(lost),
             OFFLINE.of(replicas.iter().filter(|p| p.why_offline().is_some()).map(|p| named(p))),

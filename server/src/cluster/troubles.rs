@@ -35,6 +35,16 @@ pub const WRITES: Kind = kind(
 pub const COORDINATOR: Kind =
     kind("coordinator", "groups or transactions cannot be loaded on", "That broker's log has the cause");
 pub const OFFLINE: Kind = kind("offline", "logs are offline on", "That broker's log has the cause");
+pub const DAMAGE: Kind = kind(
+    "damage",
+    "logs are damaged on",
+    "They are healed when the other replicas are in sync and answer; check that disk",
+);
+pub const LOST: Kind = kind(
+    "lost",
+    "records are damaged and have no sound copy on",
+    "Consumers get an error there, and must be moved past them; check that disk",
+);
 pub const FULL: Kind = kind("full", "a disk is full on", "Make room there");
 pub const SLOW: Kind = kind("slow", "a disk is slow on", "Look for what else uses it");
 pub const STORE: Kind = kind("store", "the lake cannot be written by", "lipno lake status has the cause");
@@ -45,7 +55,8 @@ pub const SUSPENDED: Kind =
 const CLOCK: Kind = kind("clock", "", "Correct it");
 const LINK: Kind = kind("link", "", "Repair the network between their peer ports, and compare the MTUs");
 
-pub const KINDS: &[Kind] = &[WRITES, COORDINATOR, OFFLINE, FULL, SLOW, STORE, TABLE, SUSPENDED, CLOCK, LINK];
+pub const KINDS: &[Kind] =
+    &[WRITES, COORDINATOR, OFFLINE, DAMAGE, LOST, FULL, SLOW, STORE, TABLE, SUSPENDED, CLOCK, LINK];
 
 impl Kind {
     /// `None` if it is about nothing.

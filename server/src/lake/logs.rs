@@ -1,6 +1,6 @@
 //! A partition's log as `verify` and `rebuild` read it: from the replica here if that is in sync, else from another broker's.
 //!
-//! Invariant: only a member of the ISR is read, because it has all that the table has. Reads of another broker's log block, as those
+//! Invariants: only a member of the ISR is read, because it has all that the table has; a damaged batch is never believed. Reads of another broker's log block, as those
 //! of a disk do, so they belong on a thread of a pool.
 
 use super::view::{append_ms_before, lacking};
@@ -8,7 +8,7 @@ use super::{Lake, home};
 use crate::ask::{self, SOON, plain};
 use crate::broker::Broker;
 use crate::handler::k02_list_offsets;
-use crate::replicas::{Replica, chunk_at};
+use crate::replicas::{Replica, sound_chunk_at};
 use crate::topics::TopicEntry;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -143,7 +143,7 @@ impl Log {
     /// The next whole batches of the offsets [from, to).
     pub fn chunk_at(&self, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
         let remote = match &self.place {
-            Place::Here(replica) => return chunk_at(replica, from, to),
+            Place::Here(replica) => return sound_chunk_at(replica, from, to),
             Place::There(remote) => remote,
         };
         let failed = |why: String| LogError::Io(std::io::Error::other(why));
@@ -240,7 +240,7 @@ async fn time_here(replica: &Arc<Replica>, ms: i64) -> Result<(i64, Option<i64>)
 }
 
 fn read_chunk(replica: &Replica, from: i64, to: i64) -> Result<(Value, Bytes), String> {
-    let (head, bytes) = match chunk_at(replica, from, to).map(|chunk| chunk.map(Chunk::into_parts)) {
+    let (head, bytes) = match sound_chunk_at(replica, from, to).map(|chunk| chunk.map(Chunk::into_parts)) {
         Ok(Some((bytes, appended, aborted))) => {
             let txn = |a: &AbortedTxn| [a.producer_id, a.first_offset, a.last_offset, a.last_stable];
             (Ok::<Option<ChunkHead>, String>(Some((appended, aborted.iter().map(txn).collect()))), bytes)

@@ -5,6 +5,7 @@
 
 use super::index::IndexEntry;
 use crate::checkpoint::TailPoint;
+use crate::damage::Damage;
 use crate::machine::roll::append_time;
 use protocol::records::BatchHeader;
 use std::collections::VecDeque;
@@ -42,6 +43,8 @@ pub struct SegmentState {
     /// Position of the next batch that gets an index entry.
     index_next: u32,
     tail: VecDeque<(i64, u32)>,
+    /// In order, and without overlaps.
+    pub(crate) damage: Vec<Damage>,
 }
 
 /// An entry speaks for the append times of the batches after it, so a batch so much later gets one of its own, however few
@@ -68,6 +71,7 @@ impl SegmentState {
             index_saved: 0,
             index_next: 0,
             tail: VecDeque::new(),
+            damage: Vec::new(),
         }
     }
 
@@ -163,11 +167,31 @@ impl SegmentState {
         self.max_timestamp_batch = p.max_timestamp_batch;
         self.last_append_ms = p.last_append_ms;
         self.index.retain(|e| e.position < p.position);
+        self.damage.retain(|d| d.to <= end_offset);
         self.index_saved = self.index_saved.min(p.index_entries as usize);
         if let Lazy::Prefix(n) = self.lazy {
             self.lazy = Lazy::Prefix(n.min(p.index_entries as usize));
         }
         self.tail = VecDeque::new();
+    }
+
+    /// Takes the place of the ranges that it overlaps, unless one of them has all of it.
+    pub(crate) fn note_damage(&mut self, new: Damage) {
+        if new.to <= self.end_offset && !self.damage.iter().any(|d| d.from <= new.from && new.to <= d.to) {
+            let mut all = new;
+            for d in self.damage.extract_if(.., |d| d.from < new.to && new.from < d.to) {
+                let (position, end) =
+                    (all.position.min(d.position), (all.position + all.len).max(d.position + d.len));
+                all = Damage {
+                    from: all.from.min(d.from),
+                    to: all.to.max(d.to),
+                    position,
+                    len: end - position,
+                    ..new
+                };
+            }
+            self.damage.insert(self.damage.partition_point(|d| d.from < all.from), all);
+        }
     }
 
     pub(super) fn lazy(&self) -> Lazy {
@@ -195,7 +219,7 @@ impl SegmentState {
     }
 
     /// Base offset of the batch that starts exactly at `position`, if it is remembered.
-    pub(super) fn base_at(&self, position: u32) -> Option<i64> {
+    pub(crate) fn base_at(&self, position: u32) -> Option<i64> {
         let i = self.tail.binary_search_by_key(&position, |(_, at)| *at).ok();
         i.and_then(|i| self.tail.get(i)).map(|(base, _)| *base).or_else(|| self.indexed_offset(position))
     }

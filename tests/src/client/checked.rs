@@ -20,6 +20,7 @@ use protocol::message::k14_sync_group::{self, SyncGroupRequest};
 use protocol::message::k19_create_topics::{self, CreateTopicsRequest};
 use protocol::message::k20_delete_topics::{self, DeleteTopicsRequest};
 use protocol::message::k22_init_producer_id::InitProducerIdRequest;
+use protocol::message::k44_incremental_alter_configs::IncrementalAlterConfigsRequest;
 use protocol::primitive::Records;
 use protocol::records::codec::DECOMPRESSED_MAX;
 use protocol::records::{BatchHeader, Codec, HEADER_LEN, Record, RecordIter};
@@ -309,6 +310,13 @@ impl Client {
         let t = answer.topics.first().ok_or_else(|| CallError::Broken("no topic in the answer".into()))?;
         refusal(t.error_code, t.error_message.as_ref())?;
         Ok(t.topic_id)
+    }
+
+    pub fn set_topic_config(&mut self, topic: &str, key: &str, value: &str) -> Result<(), CallError> {
+        let resources = vec![super::requests::alter(topic, key, 0, Some(value))];
+        let answer = self.ask(&IncrementalAlterConfigsRequest { resources, validate_only: false })?;
+        let t = answer.responses.first().ok_or_else(|| CallError::Broken("no topic in the answer".into()))?;
+        refusal(t.error_code, t.error_message.as_ref())
     }
 
     pub fn delete_topic(&mut self, name: &str) -> Result<(), CallError> {

@@ -1,0 +1,92 @@
+//! A partition's part in finding and healing damage: what `storage::damage` needs to know of the log, and the dir's thread.
+//!
+//! Invariant: the lock is held for no read or write. All but `mend` block on the disk. Called by the server's `heal`, and by the lake.
+
+use super::{Partition, Wake};
+use bytes::Bytes;
+use storage::damage::{Damage, Epochs, MENDED_MAX, Scanned, Via};
+use storage::read::Chunk;
+use storage::{Disk, LogError};
+
+impl<D: Disk, W: Wake> Partition<D, W> {
+    fn has_others(&self) -> bool {
+        !self.state.lock().machine.view().others.is_empty()
+    }
+
+    /// What is known to be damaged behind the log start.
+    pub fn damage(&self) -> Vec<Damage> {
+        let mut all = self.reader.damage();
+        all.retain(|d| d.to > self.ends().log_start);
+        all
+    }
+
+    /// One step of a scan; `None` behind the log's end. `Offline` if the replica is.
+    pub fn scan(&self, from: i64, via: Via) -> Result<Option<Scanned>, LogError> {
+        if let Some(why) = self.why_offline() {
+            return Err(LogError::Offline(why));
+        }
+        // Nobody could put a wrong epoch right on a single replica.
+        let epochs = if self.has_others() { self.state.lock().log.epochs() } else { Epochs::default() };
+        let step = self.reader.scan(from.max(self.ends().log_start), via, &epochs)?;
+        // It may have begun below the log start.
+        Ok(step.map(|step| Scanned { is_sound: step.is_sound || self.damage().is_empty(), ..step }))
+    }
+
+    /// Whether the batches from `offset` on are as they were appended, so that those of other replicas are the same.
+    pub fn is_uncompacted(&self, offset: i64) -> bool {
+        self.state.lock().log.compacted_to().is_some_and(|to| to <= offset)
+    }
+
+    /// The batches of the offsets [from, to) for another replica, which has `len` bytes of them. `Some(None)` if this log has the
+    /// offsets in other batches, and `None` if it lacks them or is damaged there. An error may go by.
+    pub fn sound_bytes(&self, from: i64, to: i64, len: u32) -> Result<Option<Option<Bytes>>, LogError> {
+        if self.ends().log_end < to {
+            return Ok(None);
+        }
+        let (mut all, mut at) = (Vec::new(), from);
+        while at < to && all.len() < len.min(MENDED_MAX) as usize {
+            let chunk = match self.reader.sound_chunk_at(at, to, len.min(MENDED_MAX)) {
+                Ok(Some(chunk)) => chunk,
+                Ok(None) => break,
+                Err(LogError::Corrupt(_)) => return Ok(None),
+                Err(e) => return Err(e),
+            };
+            at = storage::read::whole_batches(&chunk.bytes).map_or(to, |(_, next)| next);
+            all.extend_from_slice(&chunk.bytes);
+        }
+        Ok(Some((at == to && all.len() == len as usize && self.is_uncompacted(from)).then(|| all.into())))
+    }
+
+    /// Whether this broker's metadata has the replica in the ISR.
+    pub fn is_in_isr(&self) -> bool {
+        self.state.lock().machine.view().is_in_isr
+    }
+
+    /// Has the dir's thread write `bytes` over a damaged range; `done` hears whether they fitted.
+    pub fn mend(&self, d: Damage, bytes: Bytes, done: impl FnOnce(bool) + Send + 'static) {
+        let Some(me) = self.me.upgrade() else { return };
+        let work = move |_: &_| {
+            let _alone = me.marks.serve_alone();
+            let epochs = me.state.lock().log.epochs();
+            // A file that cannot be opened, as that of a deleted topic, is no reason to give up the dir.
+            match me.reader.mend(&d, &bytes, &epochs) {
+                Err(e @ LogError::Sync(_)) => Err(e),
+                mended => mended.map(done).or(Ok(())),
+            }
+        };
+        self.dir.submit(work, |_| {});
+    }
+
+    /// The next whole batches for a conversion. A damaged one is an error for as long as it may be healed.
+    pub fn chunk_to_convert(&self, from: i64, to: i64, max: u32) -> Result<Option<Chunk>, LogError> {
+        match self.reader.sound_chunk_at(from, to, max) {
+            Err(LogError::Corrupt(_))
+                if !self.has_others() || self.reader.damage_at(from).is_some_and(|d| d.is_lost) =>
+            {
+                // Only this batch, because later damage may still be healed.
+                self.reader.chunk_at(from, to, 0)
+            }
+            sound => sound,
+        }
+    }
+}
