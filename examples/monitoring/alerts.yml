@@ -145,6 +145,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found damage in its logs: check its disks"
           runbook: docs/OPERATIONS.md#a-log-is-damaged
+      - alert: LipnoTransactionHangs
+        expr: lipno_troubles{kind="hanging"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Transactions on {{ $labels.instance }} hold up consumers and tables, and nobody ends them"
+          runbook: docs/OPERATIONS.md#a-transaction-hangs
       - alert: LipnoLakeFails
         expr: increase(lipno_lake_errors_total[10m]) > 0
         for: 15m

@@ -318,3 +318,15 @@ tests:
             exp_annotations:
               summary: "a has found damage in its logs: check its disks"
               runbook: docs/OPERATIONS.md#a-log-is-damaged
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_troubles{job="lipno", instance="a", kind="hanging"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoTransactionHangs, eval_time: 19m}
+      - alertname: LipnoTransactionHangs
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, kind: hanging, severity: critical}
+            exp_annotations:
+              summary: "Transactions on a hold up consumers and tables, and nobody ends them"
+              runbook: docs/OPERATIONS.md#a-transaction-hangs

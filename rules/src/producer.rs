@@ -365,14 +365,27 @@ impl Producers {
     }
 
     pub fn views(&self) -> impl Iterator<Item = ProducerView> {
-        self.by_id.iter().map(|(id, p)| ProducerView {
+        self.by_id.iter().map(Producers::view_of)
+    }
+
+    pub fn view(&self, producer_id: i64) -> Option<ProducerView> {
+        self.by_id.get_key_value(&producer_id).map(Producers::view_of)
+    }
+
+    /// Those with an open transaction.
+    pub fn open_views(&self) -> impl Iterator<Item = ProducerView> {
+        self.open.values().filter_map(|id| self.view(*id))
+    }
+
+    fn view_of((id, p): (&i64, &Producer)) -> ProducerView {
+        ProducerView {
             producer_id: *id,
             epoch: p.epoch,
             last_sequence: p.last_sequence(),
             last_timestamp: p.last_timestamp,
             coordinator_epoch: p.coordinator_epoch,
             txn_start: p.open_at.unwrap_or(-1),
-        })
+        }
     }
 
     /// The form kept in checkpoints, with what is known of aborted transactions. Without times of the monotonic clock,

@@ -7,8 +7,8 @@
 //! lost or repeated; none is sent below `MOVES_LEVEL`. `listen` is called by the start.
 
 use crate::broker::Broker;
-use crate::heal;
 use crate::lake::{Lake, lags, logs, sharing, widen};
+use crate::{hanging, heal};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::join_all;
 use lipno_broker::lake::farewell;
@@ -45,6 +45,8 @@ pub enum Question {
     LastRows { topic: TopicId, patience_ms: u64 },
     /// What `heal::peers::Question` says.
     Damage(TopicPartition, heal::peers::Question),
+    /// What `hanging::Question` says.
+    Hanging(hanging::Question),
 }
 
 /// What a broker is about to commit to a table.
@@ -175,6 +177,7 @@ async fn answer(broker: &Arc<Broker>, lake: &Arc<Lake>, question: &[u8]) -> Resu
         Question::Lags(asked) => plain(lags::here(broker, lake, asked).await?),
         Question::Log(topic, question) => logs::answer(broker, topic, question).await,
         Question::Damage(id, question) => heal::peers::answer(broker, id, question).await,
+        Question::Hanging(question) => hanging::answer(broker, question).await,
         Question::Fill { topic } => plain(widen::for_another(broker, lake, topic).await),
         Question::Pause { topic, id, is_over } => {
             lake.pauses.set(topic, id, is_over, broker.clock.now().mono_ms);

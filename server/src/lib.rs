@@ -13,6 +13,7 @@ pub mod cli_lake;
 mod cli_moves;
 pub mod cluster;
 mod controller;
+mod hanging;
 mod heal;
 pub mod http;
 mod identity;

@@ -154,15 +154,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let audit = audit::start(&broker).map_err(other)?;
     let coordinators = Coordinators::start(broker.clone(), group_calls, txn_calls).map_err(other)?;
     let cleaner = Cleaner::start(broker.clone()).map_err(other)?;
-    tasks.extend([
-        housekeeping::start(broker.clone()),
-        tokio::spawn(cluster::symptoms::run(broker.clone(), lake.clone())),
-        tokio::spawn(crate::heal::run(broker.clone())),
-        tokio::spawn(cluster::mover::run(broker.clone())),
-        tokio::spawn(tier_link::run(broker.clone(), lake.clone())),
-        tokio::spawn(crate::lake::sharing::run(broker.clone(), lake.clone())),
-        tokio::spawn(crate::lake::upkeep::run(broker.clone(), lake.clone())),
-    ]);
+    tasks.extend(background_tasks(&broker, &lake));
     let net = Net::new(live, broker.metrics.connections.clone());
     let (addresses, accepting) = serve(&broker, &net, bound, &files, &threads)?;
     let http_thread = starting
@@ -186,6 +178,21 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         _locks,
         _member: member,
     })
+}
+
+/// What runs by itself on a broker that is ready.
+fn background_tasks(broker: &Arc<Broker>, lake: &Arc<crate::lake::Lake>) -> Vec<tokio::task::JoinHandle<()>> {
+    let hanging = crate::hanging::Found::default();
+    vec![
+        housekeeping::start(broker.clone()),
+        tokio::spawn(cluster::symptoms::run(broker.clone(), lake.clone(), hanging.clone())),
+        tokio::spawn(crate::hanging::run(broker.clone(), hanging)),
+        tokio::spawn(crate::heal::run(broker.clone())),
+        tokio::spawn(cluster::mover::run(broker.clone())),
+        tokio::spawn(tier_link::run(broker.clone(), lake.clone())),
+        tokio::spawn(crate::lake::sharing::run(broker.clone(), lake.clone())),
+        tokio::spawn(crate::lake::upkeep::run(broker.clone(), lake.clone())),
+    ]
 }
 
 fn dir_thread(dir: Arc<Dir>) -> Result<(Arc<Dir>, std::thread::JoinHandle<()>), StartError> {

@@ -106,7 +106,7 @@ impl Txn {
         }
     }
 
-    fn add(&self, r: &mut Router, topic: &str) {
+    pub fn add(&self, r: &mut Router, topic: &str) {
         let Txn { producer_id, producer_epoch, .. } = *self;
         let partitions = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: self.id.clone(),
@@ -131,10 +131,16 @@ impl Txn {
 
     /// Writes the number to a topic, and commits it as the group's offset there.
     pub fn send(&self, r: &mut Router, topic: &str, n: i64) {
-        let Txn { producer_id, producer_epoch, .. } = *self;
         if !self.is_new {
             self.add(r, topic);
         }
+        self.write(r, topic, n);
+        self.commit_offset(r, topic, n);
+    }
+
+    /// The producer's first record in a topic. An old producer does not tell its coordinator.
+    pub fn write(&self, r: &mut Router, topic: &str, n: i64) {
+        let Txn { producer_id, producer_epoch, .. } = *self;
         let b = BatchBuilder::new(Codec::None).producer(producer_id, producer_epoch, 0).transactional();
         let mut record = produce_request(-1, 30_000, by_topic([(topic.into(), 0, batch(b, n..n + 1))]));
         record.transactional_id = Some(self.id.clone());
@@ -143,6 +149,10 @@ impl Txn {
             refusal(answer.responses[0].partition_responses[0].error_code, None)
         });
         sent.unwrap();
+    }
+
+    fn commit_offset(&self, r: &mut Router, topic: &str, n: i64) {
+        let Txn { producer_id, producer_epoch, .. } = *self;
         let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset: n, ..Default::default() }];
         let offset = TxnOffsetCommitRequest {
             transactional_id: self.id.clone(),

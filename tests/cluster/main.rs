@@ -12,6 +12,7 @@ mod coordinators;
 mod damage;
 mod failover;
 mod forming;
+mod hanging;
 mod lake;
 mod lake_shared;
 mod members;

@@ -539,6 +539,13 @@ static GENERAL: &[Definition] = &[
         "SO_SNDBUF of connections, at most net.core.wmem_max. -1: the operating system chooses, which suits \
          clients that are far away.",
     ),
+    flag("transaction.hanging.abort.enable", "true", "End transactions that no coordinator is going to end."),
+    int(
+        "transaction.hanging.check.interval.ms",
+        "60000",
+        Range(100, INT),
+        "How long a transaction is open before its leader asks the coordinators about it, and until it asks again.",
+    ),
     int(
         "transaction.max.timeout.ms",
         "900000",

@@ -17,7 +17,7 @@ use protocol::message::k27_write_txn_markers::request::{WritableTxnMarker, Writa
 use protocol::message::k27_write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use rules::error_of::of_refuse;
 use rules::partition::Ack;
-use rules::producer::MarkerOf;
+use rules::producer::{MarkerOf, ProducerView};
 use rules::seat::Term;
 use rules::seat::route::{self, OFFSETS_TOPIC, Route};
 use rules::transaction::Marking;
@@ -107,8 +107,9 @@ pub async fn write(broker: &Arc<Broker>, m: MarkerOf, parts: &[Part]) -> Results
     let deadline = Instant::now() + WRITE_WAIT;
     let mut settling = Vec::with_capacity(parts.len());
     for part in parts {
-        let begun =
-            timeout_at(deadline, append(broker, &m, part)).await.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
+        let begun = timeout_at(deadline, append(broker, &m, None, part))
+            .await
+            .unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
         // A task of its own: the groups must hear of a marker also when nobody waits for it any more.
         settling.push(begun.map(|begun| tokio::spawn(settle(broker.clone(), m, part.clone(), begun))));
     }
@@ -125,11 +126,30 @@ pub async fn write(broker: &Arc<Broker>, m: MarkerOf, parts: &[Part]) -> Results
     out
 }
 
-async fn append(broker: &Broker, m: &MarkerOf, (topic, partition): &Part) -> Result<Begun, ErrorCode> {
+/// Appends a marker that no coordinator has sent, if its producer is still as it was `seen`, and waits for it.
+pub async fn write_unasked(
+    broker: &Arc<Broker>,
+    m: MarkerOf,
+    seen: ProducerView,
+    part: Part,
+) -> Result<(), ErrorCode> {
+    let deadline = Instant::now() + WRITE_WAIT;
+    let late = ErrorCode::REQUEST_TIMED_OUT;
+    let begun = timeout_at(deadline, append(broker, &m, Some(seen), &part)).await.unwrap_or(Err(late))?;
+    let settled = timeout_at(deadline, tokio::spawn(settle(broker.clone(), m, part, begun))).await;
+    settled.ok().and_then(Result::ok).unwrap_or(Err(late))
+}
+
+async fn append(
+    broker: &Broker,
+    m: &MarkerOf,
+    seen: Option<ProducerView>,
+    (topic, partition): &Part,
+) -> Result<Begun, ErrorCode> {
     let entry = broker.topics.by_name(topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
     let replica = entry.led(*partition)?;
     ready(replica).await;
-    Begun::new(|token| replica.end_transaction(broker.clock.now(), m, || token)).map_err(|e| {
+    Begun::new(|token| replica.end_if_unchanged(broker.clock.now(), m, seen, || token)).map_err(|e| {
         // The coordinator warns: it knows how often this was tried.
         tracing::debug!("{topic}-{partition}: no marker: {e}");
         of_log(&e)

@@ -6,7 +6,7 @@ use super::{Partition, Produced, Readable, Wake};
 use protocol::ErrorCode;
 use protocol::records::BatchHeader;
 use rules::clock::Now;
-use rules::partition::{Ack, Until};
+use rules::partition::{Ack, Refuse, Until};
 use rules::producer::{MarkerOf, Origin, ProducerView};
 use rules::verification::Verify;
 use smallvec::SmallVec;
@@ -60,6 +60,17 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         m: &MarkerOf,
         token: impl FnOnce() -> W::Ack,
     ) -> Result<Produced, LogError> {
+        self.end_if_unchanged(now, m, None, token)
+    }
+
+    /// The same, but refused as on a follower if the producer is no longer as it was `seen`: it may have begun anew with its coordinator.
+    pub fn end_if_unchanged(
+        &self,
+        now: Now,
+        m: &MarkerOf,
+        seen: Option<ProducerView>,
+        token: impl FnOnce() -> W::Ack,
+    ) -> Result<Produced, LogError> {
         let batch = m.marker.batch(m.producer_id, m.producer_epoch, now.wall_ms);
         let batch = batch.map_err(|e| LogError::Corrupt(format!("a marker cannot be built: {e}")))?;
         let h =
@@ -69,6 +80,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let s = &mut *state;
         if let Err(refuse) = s.machine.admit(-1, true) {
             return Ok(Produced::Now(Ack::Refused(refuse)));
+        }
+        if seen.is_some() && seen != s.machine.producers.view(m.producer_id) {
+            return Ok(Produced::Now(Ack::Refused(Refuse::NotLeader)));
         }
         let plan = s.machine.plan_marker(m);
         let (ack, target) = match &plan {
@@ -98,6 +112,13 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     /// Producers of the partition, for DescribeProducers.
     pub fn producers(&self) -> Vec<ProducerView> {
         self.state.lock().machine.producers.views().collect()
+    }
+
+    /// The leader epoch and the producers with an open transaction; `None` if this replica does not lead.
+    pub fn open_transactions(&self) -> Option<(i32, Vec<ProducerView>)> {
+        let s = self.state.lock();
+        s.machine.check_epoch(-1).ok()?;
+        Some((s.machine.leader_epoch(), s.machine.producers.open_views().collect()))
     }
 
     /// With those that have only asked to begin a transaction.

@@ -5,9 +5,10 @@
 //! `__transaction_state`; one record of a transactional id is on its way at a time; an append whose fate is unknown
 //! makes its whole partition unavailable until it was read back; a transaction that is decided on gets its marker
 //! into every partition before it is complete, whatever fails meanwhile. `T` is the token of a request. Driven by
-//! the broker's its `seat` and by the simulator.
+//! its `seat` and by the simulator.
 
 pub mod calls;
+pub mod hanging;
 pub mod markers;
 mod memory;
 pub mod records;

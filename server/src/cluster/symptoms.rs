@@ -3,7 +3,9 @@
 //! Invariants: it reads no file; a quiet partition costs a few numbers, and the more partitions there are, the more seldom it looks.
 //! `troubles` puts the findings into words. Spawned by `run`.
 
-use super::troubles::{COORDINATOR, DAMAGE, FULL, LOST, OFFLINE, SLOW, STORE, SUSPENDED, TABLE, WRITES};
+use super::troubles::{
+    COORDINATOR, DAMAGE, FULL, HANGING, LOST, OFFLINE, SLOW, STORE, SUSPENDED, TABLE, WRITES,
+};
 use crate::broker::Broker;
 use crate::lake::view::{committed, has_new};
 use crate::lake::{self, Lake};
@@ -33,6 +35,7 @@ struct Symptoms {
     writes: Stalls<TopicPartition>,
     /// Offsets of tables that lack records.
     tables: Stalls<TopicPartition>,
+    hanging: crate::hanging::Found,
 }
 
 /// "topic-partition"
@@ -40,8 +43,8 @@ pub fn named(p: &Replica) -> String {
     format!("{}-{}", p.topic, p.id.partition.0)
 }
 
-pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
-    let mut symptoms = Symptoms::default();
+pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, hanging: crate::hanging::Found) {
+    let mut symptoms = Symptoms { hanging, ..Symptoms::default() };
     loop {
         let replicas = broker.replicas.locals();
         let (findings, ticks) =
@@ -77,6 +80,7 @@ impl Symptoms {
             LOST.of(damaged(true)),
             WRITES.of(still.into_iter().filter(|(_, ms)| *ms >= STILL_MS).map(|(p, _)| named(p))),
             COORDINATOR.of(lost),
+            HANGING.of(self.hanging.lock().clone()),
             OFFLINE.of(replicas.iter().filter(|p| p.why_offline().is_some()).map(|p| named(p))),
             FULL.of(dirs(Trouble::Full)),
             SLOW.of(dirs(Trouble::Slow)),

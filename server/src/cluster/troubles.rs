@@ -34,6 +34,11 @@ pub const WRITES: Kind = kind(
 );
 pub const COORDINATOR: Kind =
     kind("coordinator", "groups or transactions cannot be loaded on", "That broker's log has the cause");
+pub const HANGING: Kind = kind(
+    "hanging",
+    "transactions hang on",
+    "They end by themselves, unless transaction.hanging.abort.enable is off: use kafka-transactions abort then",
+);
 pub const OFFLINE: Kind = kind("offline", "logs are offline on", "That broker's log has the cause");
 pub const DAMAGE: Kind = kind(
     "damage",
@@ -56,7 +61,7 @@ const CLOCK: Kind = kind("clock", "", "Correct it");
 const LINK: Kind = kind("link", "", "Repair the network between their peer ports, and compare the MTUs");
 
 pub const KINDS: &[Kind] =
-    &[WRITES, COORDINATOR, OFFLINE, DAMAGE, LOST, FULL, SLOW, STORE, TABLE, SUSPENDED, CLOCK, LINK];
+    &[WRITES, COORDINATOR, HANGING, OFFLINE, DAMAGE, LOST, FULL, SLOW, STORE, TABLE, SUSPENDED, CLOCK, LINK];
 
 impl Kind {
     /// `None` if it is about nothing.
