@@ -114,6 +114,7 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
     };
     'running: loop {
         let wait = Duration::from_millis(link.observe_all() as u64);
+        lake.pool.stop_starved(link.broker.clock.mono_ms());
         link.start_conversions();
         let timer = tokio::time::sleep(wait);
         tokio::pin!(timer);

@@ -137,7 +137,7 @@ impl Job {
             (order, ConversionReport { id, broker, lake: lake.clone(), attempts, reports, is_sent: false })
         };
         let orders: Vec<_> = self.orders.into_iter().map(reported).collect();
-        let (of, stop) = (lake.clone(), lake.pool.stop_flag());
+        let (of, stop) = (lake.clone(), lake.pool.stop_flag_of(&slot));
         let job = move || async move {
             let (lake, stop) = (&of, &stop);
             let one = |(order, report): (Order, ConversionReport)| async move {
@@ -230,13 +230,16 @@ fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Shaper<AnyC
     Shaper::new(format.unwrap_or_default(), AnyColumns::new(source))
 }
 
-/// Converts one range. An error of `None` says that the broker stops.
+/// Converts one range. An error of `None` says that it was stopped.
 async fn run(
     report: &ConversionReport,
     lake: &Arc<Lake>,
     order: Order,
     stop: &StopFlag,
 ) -> Result<Converted, Option<String>> {
+    if stop.is_set() {
+        return Err(None);
+    }
     let store = lake.store().map_err(Some)?;
     let shaper = shaper(&report.broker, lake, report.id.topic);
     let (range, to) = (order.range(report), order.to);
@@ -266,7 +269,7 @@ impl ConversionReport {
         Report::Event(self.id, upload::Event::ConvertFailed { leftovers: self.attempts.lock().clone() })
     }
 
-    /// An error of `None` says that the broker stops.
+    /// An error of `None` says that it was stopped.
     async fn send(mut self, result: Result<Converted, Option<String>>) {
         self.is_sent = true;
         let report = match result {

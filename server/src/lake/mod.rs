@@ -264,6 +264,7 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
         ));
     }
     let cores = std::thread::available_parallelism().map_or(1, |n| n.get());
+    let pool = Pool::new((cores / 4).clamp(1, 4) as u32);
     let lake = Arc::new(Lake {
         place,
         probed: OnceLock::new(),
@@ -278,12 +279,12 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
         pauses: pauses::Pauses::default(),
         alone: RwLock::new(()),
         runtime: tokio::runtime::Handle::current(),
-        pool: Pool::new((cores / 4).clamp(1, 4) as u32),
         tasks: Tasks::default(),
-        audits: Arc::new(Pool::new(1)),
-        rebuilds: Arc::new(Pool::new(1)),
-        fills: Pool::new(1),
-        widens: Pool::new(1),
+        audits: Arc::new(pool.beside()),
+        rebuilds: Arc::new(pool.beside()),
+        fills: pool.beside(),
+        widens: pool.beside(),
+        pool,
         tallies: columns::Tallies::default(),
         failures: failures::Failures::default(),
         stopping: Notify::new(),

@@ -3,6 +3,7 @@
 pub mod commit;
 #[cfg(test)]
 mod commit_test;
+pub mod share;
 pub mod upload;
 #[cfg(test)]
 mod upload_test;

@@ -1,32 +1,44 @@
-//! The few threads on which ranges are converted and tables are looked after: at nice 19 and, on Linux, in the idle
-//! class, away from everything that a client waits for.
+//! The few threads on which ranges are converted and tables are looked after. They take idle time where there is
+//! some, and otherwise the share that `machine::share` gives them.
 //!
 //! Invariants: at most `size` conversions and one job of upkeep run at once, so that a merge of minutes keeps no row from
 //! its table; each runs on a thread of its own that ends with the job, so that an idle broker has none; `stop` returns
 //! when no job runs any more, soon: one that waits for a store that does not answer is cut short, which is no worse than
 //! a crash. Called by the broker's tier link and upkeep.
 
+mod scheduler;
+
+use crate::machine::share::{Hunger, Priority, Share};
+use parking_lot::Mutex;
+use scheduler::Thread;
 use std::future::Future;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
-/// Leaves the processor to whoever wants it.
-const NICE: i32 = 19;
-
 /// How long a job may take to end once it was told to.
 const END: Duration = Duration::from_secs(3);
 
-/// Says to a running job that its broker stops.
+/// Says to a running job that its broker stops, or that it is to be begun again.
 #[derive(Clone, Debug, Default)]
-pub struct StopFlag(Arc<(AtomicBool, Notify)>);
+pub struct StopFlag(Arc<(AtomicBool, Notify)>, Option<Arc<Job>>);
+
+/// One job, as those who watch it see it.
+#[derive(Debug, Default)]
+struct Job {
+    /// Only if it is of the idle class.
+    thread: OnceLock<Thread>,
+    hunger: Mutex<Hunger>,
+    is_starved: AtomicBool,
+}
 
 impl StopFlag {
     pub fn is_set(&self) -> bool {
         self.0.0.load(Ordering::Acquire)
+            || self.1.as_ref().is_some_and(|job| job.is_starved.load(Ordering::Acquire))
     }
 
     pub fn set(&self) {
@@ -46,39 +58,22 @@ impl StopFlag {
     }
 }
 
-/// Makes this thread, and on Linux the threads that it starts, wait for everybody else.
-///
-/// Nice alone is not enough: a thread that wakes up for a client may have to wait until the slice of a nice one is
-/// over, and does not take its processor for a free one. Of the idle class it does both.
-fn take_lowest_priority() -> io::Result<()> {
-    rustix::process::setpriority_process(None, NICE)?;
-    #[cfg(target_os = "linux")]
-    {
-        let none = libc::sched_param { sched_priority: 0 };
-        #[expect(unsafe_code, reason = "sched_setscheduler has no safe wrapper")]
-        // SAFETY: thread 0 is the caller; `none` lives through the call, which only reads it.
-        let done = unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &none) };
-        if done != 0 {
-            return Err(io::Error::last_os_error());
-        }
-    }
-    Ok(())
-}
-
 pub struct Pool {
     free: Arc<Semaphore>,
     size: u32,
     upkeep: Arc<Semaphore>,
     stop: StopFlag,
+    share: Arc<Mutex<Share>>,
+    jobs: Mutex<Vec<Weak<Job>>>,
 }
 
 /// The right to run one job.
-pub struct Slot(OwnedSemaphorePermit);
+pub struct Slot(OwnedSemaphorePermit, Arc<Job>);
 
 /// Blocking calls of tasks that run at once.
 const TASK_THREADS: usize = 4;
 
-/// Threads of the same priority for tasks that wait for the store most of the time: commits of tables. Started when first
+/// Threads of low priority for tasks that wait for the store most of the time: commits of tables. Started when first
 /// needed.
 #[derive(Default)]
 pub struct Tasks(OnceLock<Option<Runtime>>);
@@ -87,13 +82,9 @@ impl Tasks {
     /// Where to spawn; the caller's own runtime if no thread can be started.
     pub fn handle(&self) -> Handle {
         let start = || {
-            let lowest = || match take_lowest_priority() {
-                Ok(()) => {}
-                Err(e) => tracing::debug!("a lake thread runs at a higher priority than it should: {e}"),
-            };
             let mut threads = tokio::runtime::Builder::new_multi_thread();
             threads.worker_threads(1).max_blocking_threads(TASK_THREADS).thread_name("lake-commit");
-            threads.on_thread_start(lowest).enable_time().build().ok()
+            threads.on_thread_start(|| scheduler::take(Priority::Low)).enable_time().build().ok()
         };
         self.0.get_or_init(start).as_ref().map_or_else(Handle::current, |rt| rt.handle().clone())
     }
@@ -112,7 +103,41 @@ impl Pool {
     pub fn new(size: u32) -> Pool {
         let size = size.max(1);
         let slots = |n: u32| Arc::new(Semaphore::new(n as usize));
-        Pool { free: slots(size), size, upkeep: slots(1), stop: StopFlag::default() }
+        Pool {
+            free: slots(size),
+            size,
+            upkeep: slots(1),
+            stop: StopFlag::default(),
+            share: Arc::default(),
+            jobs: Mutex::default(),
+        }
+    }
+
+    /// A pool for one job at a time that knows of the processor what this one knows.
+    pub fn beside(&self) -> Pool {
+        Pool { share: self.share.clone(), ..Pool::new(1) }
+    }
+
+    /// As `stop_flag`, and also set if the slot's job starves. For a job that is begun again after it was stopped.
+    pub fn stop_flag_of(&self, slot: &Slot) -> StopFlag {
+        let mut jobs = self.jobs.lock();
+        jobs.retain(|job| job.strong_count() > 0);
+        jobs.push(Arc::downgrade(&slot.1));
+        StopFlag(self.stop.0.clone(), Some(slot.1.clone()))
+    }
+
+    /// Stops such jobs if they starve, so that they get a higher priority the next time. Call it once a second or more often.
+    pub fn stop_starved(&self, now_ms: i64) {
+        let jobs: Vec<Arc<Job>> = self.jobs.lock().iter().filter_map(Weak::upgrade).collect();
+        for job in jobs {
+            let Some((thread, (ran_ms, _))) = job.thread.get().and_then(|t| Some((t, t.times()?))) else {
+                continue;
+            };
+            if let Some(waited_ms) = job.hunger.lock().look(now_ms, thread.is_runnable(), ran_ms) {
+                job.is_starved.store(true, Ordering::Release);
+                self.share.lock().ran(Priority::Idle, 0, waited_ms);
+            }
+        }
     }
 
     pub fn stop_flag(&self) -> StopFlag {
@@ -124,14 +149,14 @@ impl Pool {
         if self.stop.is_set() {
             return None;
         }
-        self.free.clone().try_acquire_owned().ok().map(Slot)
+        self.free.clone().try_acquire_owned().ok().map(|permit| Slot(permit, Arc::default()))
     }
 
     /// The slot of upkeep, once its last job is over; `None` if the pool is stopping.
     pub async fn upkeep_slot(&self) -> Option<Slot> {
         // The semaphore is never closed.
         let slot = self.upkeep.clone().acquire_owned().await.ok();
-        slot.filter(|_| !self.stop.is_set()).map(Slot)
+        slot.filter(|_| !self.stop.is_set()).map(|permit| Slot(permit, Arc::default()))
     }
 
     /// Runs a job to its end on a thread of its own.
@@ -139,7 +164,7 @@ impl Pool {
     where
         F: Future<Output = ()>,
     {
-        let stop = self.stop.clone();
+        let (stop, share) = (self.stop.clone(), self.share.clone());
         let overdue = async move {
             stop.wait().await;
             tokio::time::sleep(END).await;
@@ -147,10 +172,11 @@ impl Pool {
         std::thread::Builder::new()
             .name("lake".into())
             .spawn(move || {
-                let _held = slot.0;
-                if let Err(e) = take_lowest_priority() {
-                    tracing::debug!("a lake thread runs at a higher priority than it should: {e}");
+                let (Slot(_held, watched), priority, thread) = (slot, share.lock().priority(), Thread::own());
+                if let Some(thread) = thread.clone().filter(|_| priority == Priority::Idle) {
+                    watched.thread.get_or_init(|| thread);
                 }
+                scheduler::take(priority);
                 match tokio::runtime::Builder::new_current_thread().enable_time().build() {
                     Ok(rt) => rt.block_on(async {
                         tokio::select! {
@@ -160,6 +186,11 @@ impl Pool {
                         }
                     }),
                     Err(e) => tracing::error!("a lake thread has no runtime: {e}"),
+                }
+                let times =
+                    thread.and_then(|t| t.times()).filter(|_| !watched.is_starved.load(Ordering::Acquire));
+                if let Some((ran_ms, waited_ms)) = times {
+                    share.lock().ran(priority, ran_ms, waited_ms);
                 }
             })
             .map(|_| ())
@@ -180,6 +211,14 @@ mod tests {
 
     /// `policy` as the kernel counts them.
     const IDLE_CLASS: i32 = 5;
+    const BATCH_CLASS: i32 = 3;
+
+    /// A pool that has seen idle time.
+    fn idle_pool() -> Pool {
+        let pool = Pool::new(1);
+        pool.share.lock().ran(Priority::Low, 1_000, 0);
+        pool
+    }
 
     /// The scheduling class of this thread; 0 is the normal one, and what systems without classes have.
     fn class() -> i32 {
@@ -191,7 +230,7 @@ mod tests {
 
     #[tokio::test]
     async fn jobs_are_few_and_nice() {
-        let pool = Pool::new(1);
+        let pool = idle_pool();
         let (tx, rx) = std::sync::mpsc::channel();
         let slot = pool.slot().unwrap();
         assert!(pool.slot().is_none(), "the pool has one");
@@ -205,9 +244,13 @@ mod tests {
             tx.send(-1).unwrap();
         })
         .unwrap();
-        assert_eq!(rx.recv().unwrap(), NICE);
+        assert_eq!(rx.recv().unwrap(), Priority::Idle.nice());
         assert_eq!(rx.recv().unwrap(), if cfg!(target_os = "linux") { IDLE_CLASS } else { 0 });
-        assert_ne!(rustix::process::getpriority_process(None).unwrap(), NICE, "only the thread's own");
+        assert_ne!(
+            rustix::process::getpriority_process(None).unwrap(),
+            Priority::Idle.nice(),
+            "only the thread's own"
+        );
         assert_eq!(class(), 0, "only the thread's own");
         pool.stop().await;
         assert_eq!(rx.try_recv(), Ok(-1), "stop waits for the job");
@@ -215,13 +258,31 @@ mod tests {
         assert!(pool.upkeep_slot().await.is_none(), "of either kind");
     }
 
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_job_that_starves_is_stopped_and_the_next_gets_a_share() {
+        let (pool, (tx, rx)) = (idle_pool(), std::sync::mpsc::channel());
+        let slot = pool.slot().unwrap();
+        let stop = pool.stop_flag_of(&slot);
+        let spin = move || async move {
+            while !stop.is_set() {
+                std::hint::spin_loop();
+            }
+            tx.send(()).unwrap();
+        };
+        pool.run(slot, spin).unwrap();
+        // By a clock that races, it hardly runs.
+        (0..).map(|hours| pool.stop_starved(hours * 3_600_000)).find(|()| rx.try_recv().is_ok());
+        assert!(!pool.stop_flag().is_set() && pool.beside().share.lock().priority() > Priority::Idle);
+    }
+
     #[tokio::test]
     async fn tasks_are_nice_too_and_may_outlive_their_owner() {
         let tasks = Tasks::default();
         let seen =
             tasks.handle().spawn(async { (class(), tokio::task::spawn_blocking(class).await.unwrap()) });
-        let idle = if cfg!(target_os = "linux") { IDLE_CLASS } else { 0 };
-        assert_eq!(seen.await.unwrap(), (idle, idle));
+        let batch = if cfg!(target_os = "linux") { BATCH_CLASS } else { 0 };
+        assert_eq!(seen.await.unwrap(), (batch, batch));
         tasks.handle().spawn(std::future::pending::<()>());
         drop(tasks);
     }
