@@ -362,22 +362,22 @@ fn a_voter_that_stays_away_is_named_and_topics_may_count_on_it_but_not_on_a_four
 }
 
 #[test]
-fn a_wiped_first_broker_begins_another_cluster_unless_it_joins() {
+fn a_wiped_first_broker_stops_when_its_peers_call_and_can_join_them() {
     let mut rig = Rig::three(&["lake.mode=off"]);
     let mut r = rig.router();
     create(&mut r, "t", &[2, 3, 1], &[]);
     write(&mut r, "t", 0..10);
     let cluster_id = |rig: &Rig, id| rig.status(id).unwrap()["cluster_id"].as_str().unwrap().to_string();
+    let old = cluster_id(&rig, 2);
     rig.kill(&[1]).unwrap();
     rig.wipe(1);
-    rig.start(&[1]).unwrap();
-    logs(&mut rig, 1, "has no data: a new cluster begins there");
-    let (new, old) = (cluster_id(&rig, 1), cluster_id(&rig, 2));
-    assert_ne!(new, old);
-    shows(&rig, 1, &format!("broker_info{{cluster_id=\"{new}\",node_id=\"1\",rack=\"\"}}"), 1);
+    rig.spawn(1).unwrap();
+    let mut wiped = rig.take(1).unwrap();
+    assert_eq!(wiped.wait_exit().unwrap().code(), Some(1));
+    assert!(wiped.words().contains("expects broker 1 of its cluster here"), "{}", wiped.words());
     complains(&rig, 2, "is missing");
+    assert!(!rig.process(2).unwrap().words().contains("empty"), "who has the data is not told to give it up");
 
-    rig.kill(&[1]).unwrap();
     rig.wipe(1);
     rig[1].spec.join = Some(rig[2].ports.peer.to_string());
     rig.heal();

@@ -57,6 +57,9 @@ pub struct Hello {
     pub purpose: Purpose,
     /// The disk that the caller wants.
     pub to: Option<NodeId>,
+    /// The id that this disk has in the caller's cluster. Earlier releases leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to_broker: Option<BrokerId>,
     pub nonce: [u8; 16],
     #[serde(default)]
     pub tls: Demand,
@@ -80,7 +83,7 @@ pub enum Denial {
     #[error("their releases are too far apart to talk to each other: upgrade one release at a time")]
     Version,
     #[error(
-        "it belongs to another cluster ({there}; this broker's is {here}): check the address, or join with an empty data folder"
+        "it belongs to another cluster ({there}; this broker's is {here}): check the address, the volumes and cluster.id of both"
     )]
     OtherCluster { there: String, here: String },
     #[error("another broker, or another disk, has that address now")]
@@ -177,6 +180,16 @@ pub fn judge(
     Ok(())
 }
 
+/// True if a member of another cluster looks for this broker's id at this address, on another disk. Provided that this broker has
+/// no other members, it has begun a cluster of its own because its folder was lost.
+pub fn is_in_place_of_member(own: &Hello, other: &Hello) -> bool {
+    let is_meant = other.to_broker.is_some() && other.to_broker == own.broker;
+    is_meant
+        && other.purpose == Purpose::Control
+        && !other.is_empty
+        && other.to.is_some_and(|disk| disk != own.disk)
+}
+
 /// True if another has an entry that this disk wrote as the leader and has lost. Leading on, it would write a second entry of
 /// that id. Entries from before its last vote prove nothing, because a later leader may have cut them off.
 pub fn is_outdated(disk: NodeId, vote: Vote, last: Option<LogId>, others: Option<LogId>) -> bool {
@@ -216,6 +229,21 @@ mod tests {
         let empty = |purpose| Hello { is_empty: true, cluster: None, purpose, ..hello(7, 7) };
         assert_eq!(judged(empty(Purpose::Join)), None);
         assert_eq!(judged(empty(Purpose::Data(0))), Some(Denial::NoCluster));
+    }
+
+    #[test]
+    fn only_a_call_for_this_id_on_another_disk_shows_a_wiped_broker() {
+        let call = |id, disk| Hello {
+            purpose: Purpose::Control,
+            to_broker: Some(BrokerId(id)),
+            to: Some(disk),
+            ..hello(2, 2)
+        };
+        let shows = |other| is_in_place_of_member(&hello(1, 1), &other);
+        assert_eq!(
+            [call(1, 9), call(1, 1), call(3, 9), Hello { to_broker: None, ..call(1, 9) }].map(shows),
+            [true, false, false, false]
+        );
     }
 
     #[test]

@@ -220,6 +220,18 @@ impl Table {
         let (members, now) = (self.applied.borrow().members.clone(), self.now());
         let is_running = |p: &&Peer| p.is_calling() && now < p.asked_at + ALIVE_MS;
         let running = self.peers.lock().get(&other.disk).filter(is_running).and_then(|p| p.hello.clone());
+        // After a recovery, the lost members may come back.
+        let is_new_cluster = || {
+            let alone = members.membership().nodes().map(|(disk, _)| *disk).eq([self.own.disk]);
+            alone && self.applied.borrow().image.recoveries == 0
+        };
+        if hello::is_in_place_of_member(&self.own, other) && is_new_cluster() {
+            let (at, id) = (&other.address, self.own.broker.unwrap_or_default().0);
+            self.expel(format!(
+                "the broker at {at} expects broker {id} of its cluster here, but this folder has begun another cluster. If the \
+                 old disk is not mounted, mount it. If it is lost, move this folder aside, and start with --join {at} and node.id={id}"
+            ));
+        }
         hello::judge(&self.own, other, members.membership(), running.as_ref())?;
         if self.is_removed(other.disk) {
             return Err(Denial::Removed);
@@ -246,7 +258,9 @@ impl Table {
 
     /// Calls an address, where `to` or anybody of this cluster must answer.
     pub async fn dial(&self, address: &str, to: Option<NodeId>, purpose: Purpose) -> Result<Wire, Failure> {
-        let own = Hello { to, purpose, ..self.hello() };
+        let to_broker =
+            to.and_then(|disk| self.applied.borrow().members.membership().get_node(&disk)?.broker);
+        let own = Hello { to, to_broker, purpose, ..self.hello() };
         let (wire, other) = wire::call(&*self.dialer, address, &self.port, &own).await?;
         self.meet(&other).map_err(|d| io::Error::other(format!("the broker there is refused ({d})")))?;
         Ok(wire)
