@@ -374,8 +374,9 @@ fn replay(state: &mut State, content: &[u8], path: &Path) -> io::Result<u64> {
     let last = state.entries.last_key_value().map(|(i, _)| *i).or(state.purged.map(|p| p.index));
     if committed_in(rest).is_some_and(|c| last.is_none_or(|l| c > l)) {
         return Err(io::Error::other(format!(
-            "{} is damaged at byte {whole}, and records behind that were committed: restore the folder from a copy",
-            path.display()
+            "{} is damaged at byte {whole}, and records behind that were committed. {}",
+            path.display(),
+            crate::metadata::LOST_ADVICE
         )));
     }
     Ok(whole as u64)

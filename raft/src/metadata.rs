@@ -27,14 +27,15 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// How long a stop waits for other brokers to commit what was proposed.
 const STOP_MS: u64 = 1_000;
 
+/// What helps when a folder's metadata is damaged or missing. Nothing tells then whether it was a member's.
+pub(crate) const LOST_ADVICE: &str = "If this is the only broker, restore it from a backup. A member of a cluster must never start from a \
+                               copy: move its data folder aside, and join with an empty one and the same node.id";
+
 #[derive(Debug, thiserror::Error)]
 pub enum MetadataError {
     #[error("cluster metadata in {dir} cannot be opened: {source}")]
     Open { dir: String, source: io::Error },
-    #[error(
-        "{0} holds no metadata, but the log dirs hold records of its cluster: restore it from a copy, or move the \
-         log dirs away to begin anew"
-    )]
+    #[error("{0} holds no metadata, but the log dirs hold records of its cluster. {LOST_ADVICE}")]
     Lost(String),
     /// The command was not applied, and will not be.
     #[error("no controller with a majority of the voters was reached: see `lipno cluster status`")]

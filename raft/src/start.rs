@@ -84,7 +84,7 @@ impl Stores {
         let state = StateStore::open(Arc::new(OnDisk(disk, dir.to_path_buf()))).map_err(unopened)?;
         if log.purged() > state.last_applied() {
             let file = crate::state_store::FILE;
-            let why = format!("{file} is missing or older than the log: restore the folder from a copy");
+            let why = format!("{file} is missing or older than the log. {}", crate::metadata::LOST_ADVICE);
             return Err(unopened(io::Error::other(why)));
         }
         log.purge_behind(state.snapshots.clone());
