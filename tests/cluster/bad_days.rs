@@ -278,13 +278,8 @@ fn a_table_that_is_lost_with_the_first_disk_was_warned_of_and_is_a_problem() {
 
 #[test]
 fn the_minority_side_refuses_writes_and_says_that_its_metadata_is_old() {
-    let (proxy, mut rig) = (Proxy::default(), Rig::planned(0, &[]));
-    for id in ALL {
-        let spec = rig.spec(&id.to_string());
-        rig.add(spec, Some(&proxy)).unwrap();
-    }
-    rig.start(&[1]).unwrap();
-    rig.heal();
+    let proxy = Proxy::default();
+    let rig = Rig::behind(&proxy, &[]);
     let mut r = rig.router();
     create(&mut r, "t", &[3, 1, 2], &[]);
     create(&mut r, "probe", &[3, 1, 2], &[("lake.mode", "off")]);

@@ -15,6 +15,7 @@ mod forming;
 mod hanging;
 mod lake;
 mod lake_shared;
+mod links;
 mod members;
 mod moves;
 mod nearest;

@@ -2,6 +2,7 @@
 
 use lipno_tests::harness::cluster::Cluster;
 use lipno_tests::harness::process::{Process, Spec};
+use lipno_tests::harness::proxy::Proxy;
 use lipno_tests::harness::router::PATIENCE;
 use lipno_tests::harness::wait;
 use serde_json::Value;
@@ -91,6 +92,18 @@ impl Rig {
     /// Three brokers that are a whole cluster.
     pub fn three(sets: &[&str]) -> Rig {
         let mut rig = Rig::planned(3, sets);
+        rig.start(&[1]).unwrap();
+        rig.heal();
+        rig
+    }
+
+    /// The same with `proxy` between them.
+    pub fn behind(proxy: &Proxy, sets: &[&str]) -> Rig {
+        let mut rig = Rig::planned(0, &[]);
+        for id in ALL {
+            let spec = sets.iter().fold(rig.spec(&id.to_string()), |spec, set| spec.set(*set));
+            rig.add(spec, Some(proxy)).unwrap();
+        }
         rig.start(&[1]).unwrap();
         rig.heal();
         rig

@@ -53,6 +53,7 @@ use rights::Caller;
 use routes::{Route, route};
 use share::{Limit, Turns};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -69,6 +70,8 @@ struct Http {
     pages: Arc<Turns>,
     /// What `failure` last said, and until when that counts.
     failure: Arc<Mutex<(Option<String>, Instant)>>,
+    /// Set for good once all of its replicas were in sync.
+    has_caught_up: Arc<AtomicBool>,
 }
 
 static ROUTES: [Route<Http>; 3] = [
@@ -81,7 +84,7 @@ static ROUTES: [Route<Http>; 3] = [
         "/readyz",
         Need::Nothing,
         "",
-        "200 `ready`, or 503 with the reason: starting, no quorum, fenced, a failed log dir, an offline replica. Further \
+        "200 `ready`, or 503 with the reason: starting, catching up, no quorum, fenced, a failed log dir, an offline replica. Further \
          lines name brokers that are missing. Reasons and names need Describe on the cluster",
         || get(ready),
     ),
@@ -111,7 +114,14 @@ pub fn service(broker: Arc<Broker>, lake: Arc<Lake>, metrics: PrometheusHandle, 
     let api = lake_api::router(broker.clone(), lake.clone()).layer(axum::middleware::from_fn(in_time));
     let (pages, failure) = (Arc::new(Turns::new(1, 1)), Arc::new(Mutex::new((None, Instant::now()))));
     let router = routes::router(&ROUTES)
-        .with_state(Http { broker: broker.clone(), lake, metrics, pages, failure })
+        .with_state(Http {
+            broker: broker.clone(),
+            lake,
+            metrics,
+            pages,
+            failure,
+            has_caught_up: catch_up(&broker),
+        })
         .merge(cluster_api::router(broker.clone()))
         .merge(tables)
         .merge(api)
@@ -158,6 +168,32 @@ async fn render(State(h): State<Http>, Extension(caller): Extension<Caller>) -> 
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
 }
 
+/// Whether the broker is in the ISR of each partition that it can copy. A move that is under way does not count.
+fn is_in_sync(image: &raft::Image, me: protocol::ids::BrokerId) -> bool {
+    let mut all = image.topics.values().flat_map(|t| &t.partitions);
+    all.all(|p| {
+        p.isr.contains(&me) || !p.replicas.contains(&me) || p.adding.contains(&me) || p.led_by().is_none()
+    })
+}
+
+/// Who restarts brokers one after the other must not stop the next one earlier. To fall behind later is no reason to take clients away.
+fn catch_up(broker: &Broker) -> Arc<AtomicBool> {
+    let (mut images, me) = (broker.metadata.images(), broker.me);
+    let flag = Arc::new(AtomicBool::new(is_in_sync(&broker.metadata.image(), me)));
+    let set = flag.clone();
+    tokio::spawn(async move {
+        while !set.load(Ordering::Acquire) {
+            let image = images.borrow_and_update().clone();
+            if is_in_sync(&image, me) {
+                set.store(true, Ordering::Release);
+            } else if images.changed().await.is_err() {
+                return;
+            }
+        }
+    });
+    flag
+}
+
 /// What has failed on this broker's own disks.
 fn failure(broker: &Broker) -> Option<String> {
     if let Some(dir) = broker.replicas.dirs().iter().find(|dir| dir.is_failed()) {
@@ -184,7 +220,9 @@ impl Http {
 async fn ready(State(h): State<Http>, caller: Option<Extension<Caller>>) -> (StatusCode, String) {
     let broker = &h.broker;
     let (image, quorum) = (broker.metadata.image(), broker.metadata.quorum());
-    let failure = h.recent_failure();
+    let is_behind = !h.has_caught_up.load(Ordering::Acquire);
+    let failure =
+        h.recent_failure().or_else(|| is_behind.then(|| "its replicas are still catching up".into()));
     let (code, first) = match failure {
         None if quorum.has_quorum && image.gives_roles(broker.me, broker.incarnation) => {
             (StatusCode::OK, Some("ready".into()))
