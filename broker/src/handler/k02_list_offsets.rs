@@ -187,10 +187,12 @@ fn epoch_of(replica: &Replica, offset: i64, current: i32) -> i32 {
 }
 
 /// True if neither the followers (since `heard_ms`) nor the controller were heard for as long as it takes to fence a
-/// broker. It is asked at the answer, because a process that was frozen reads its requests before any timer rings.
+/// broker. It is asked at the answer, because a process that was frozen reads its requests before any timer rings. The followers
+/// count for less, because the controller's count may have begun a heartbeat before they were last heard.
 fn may_be_replaced(broker: &Broker, heard_ms: Option<i64>, controller_silent_ms: u64) -> bool {
     let most_ms = broker.config.cluster.session_timeout_ms;
-    heard_ms.is_none_or(|ms| ms <= broker.clock.mono_ms() - most_ms as i64) && controller_silent_ms >= most_ms
+    heard_ms.is_none_or(|ms| ms <= broker.clock.mono_ms() - most_ms as i64 * 2 / 3)
+        && controller_silent_ms >= most_ms
 }
 
 /// What is found, and its leader epoch.
