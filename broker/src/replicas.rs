@@ -155,6 +155,8 @@ impl Replicas {
         // Before their replicas go offline: who waits there is to hear that the topic is gone, not that a disk failed.
         let former = old.topics.unshared(&image.topics).map(|(id, _)| *id);
         former.filter(|id| !image.topics.contains_key(id)).for_each(|id| self.topics.hide(id));
+        let closed = image.closed.unshared(&old.closed).filter_map(|(id, _)| image.topics.get(id));
+        closed.for_each(|t| self.topics.close(t));
         self.follow_configs(&old, image);
         self.follow_rates(image, now);
         self.set.follow(now, image, &|t| self.config_of(image, &t.name).of_partitions());

@@ -49,6 +49,8 @@ pub struct TopicEntry {
     /// No other topic has had this number in this process. Connections remember their rights by it.
     pub serial: u64,
     pub name: Arc<str>,
+    /// See `raft::Topic::is_closed`. `Access` shows no such topic.
+    pub is_closed: bool,
     pub config: Arc<ArcSwap<TopicConfig>>,
     pub counters: Arc<TopicCounters>,
     /// Replicas, leader and ISR of each partition.
@@ -74,6 +76,7 @@ impl TopicEntry {
             id: state.id,
             serial: MADE.fetch_add(1, Ordering::Relaxed),
             name: Arc::from(state.name.as_str()),
+            is_closed: state.is_closed(),
             config: Arc::new(ArcSwap::from_pointee(config)),
             counters: Arc::default(),
             state: state.clone(),
@@ -87,6 +90,7 @@ impl TopicEntry {
             id: self.id,
             serial: self.serial,
             name: self.name.clone(),
+            is_closed: self.is_closed,
             config: self.config.clone(),
             counters: self.counters.clone(),
             state: state.clone(),
@@ -179,6 +183,17 @@ impl Topics {
         if let Some(entry) = tables.by_id.remove(&id) {
             tables.by_name.remove(&entry.name);
         }
+    }
+
+    /// Gives a topic that was just closed its new name, in one step, because the lake must not find it gone in between.
+    pub fn close(&self, state: &Arc<raft::Topic>) {
+        let mut tables = self.tables.write();
+        let Some(old) = tables.by_id.get(&state.id).filter(|t| !t.is_closed).cloned() else { return };
+        let renewed = old.renewed(state, old.locals().cloned().collect());
+        let entry = Arc::new(TopicEntry { name: Arc::from(state.name.as_str()), is_closed: true, ..renewed });
+        tables.by_name.remove(&old.name);
+        tables.by_name.insert(entry.name.clone(), entry.clone());
+        tables.by_id.insert(entry.id, entry);
     }
 
     /// Moves on to `image`, in which the topics of `entries` are new or changed. Those that it lacks must be hidden

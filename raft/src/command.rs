@@ -72,6 +72,13 @@ pub enum Command {
         #[serde(default)]
         drop_table: bool,
     },
+    /// Deletes a topic for its clients. Its logs stay until its table has their records. See `machine::closing::may_close` before
+    /// proposing it.
+    CloseTopic { id: TopicId, at_ms: i64 },
+    /// Where partitions of a closed topic end for good, from their leader.
+    EndClosedTopic { id: TopicId, ends: Vec<ClosedEnd> },
+    /// The logs of a closed topic go, whatever its table lacks.
+    GiveUpTopic { id: TopicId },
     /// Adds partitions behind the existing ones, if there are still as many as the proposer saw.
     CreatePartitions {
         id: TopicId,
@@ -177,6 +184,7 @@ impl Command {
             Command::CommitLakeRebuild { more, .. } => 1 + more.len(),
             Command::AddLakeColumns { columns, passed, .. } => 1 + columns.len() + passed.len() / 8,
             Command::ReadyBroker { gone, .. } => 1 + gone.len(),
+            Command::EndClosedTopic { ends, .. } => 1 + ends.len(),
             Command::LoseReplicas { lost, .. } => 1 + lost.len(),
             Command::AlterPartitions { changes, .. } => 1 + changes.len(),
             Command::ElectLeaders { partitions, .. } => 1 + partitions.len(),
@@ -216,6 +224,15 @@ pub struct Reassignment {
     /// See `Move::elects`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub elects: bool,
+}
+
+/// The offsets [start, end) of a partition that gets no more records. It is ignored unless the leader epoch is the partition's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClosedEnd {
+    pub partition: i32,
+    pub leader_epoch: LeaderEpoch,
+    pub start: i64,
+    pub end: i64,
 }
 
 /// How far a rebuild is with a partition.

@@ -4,6 +4,7 @@
 //! is a live member of its ISR.
 //! A new image shares with the one before what did not change. Read by every handler.
 
+use crate::machine::closing::Closed;
 use crate::map::Map;
 use crate::security::Security;
 use crate::shared_lake::SharedLake;
@@ -14,13 +15,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The newest rules of `machine::apply` that this release knows. Level 0 is that of the releases with one broker.
-pub const LEVEL: u32 = MOVES_LEVEL;
+pub const LEVEL: u32 = CLOSING_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
 pub const SECURITY_LEVEL: u32 = 2;
 /// Replicas move. It is reached as soon as there are two brokers and all know it, so a lone broker can go back to an older release.
 pub const MOVES_LEVEL: u32 = 3;
+/// A deleted topic keeps its logs until its table is complete. Only the first such deletion raises the level to this one.
+pub const CLOSING_LEVEL: u32 = 4;
 /// Replicas of a topic for which nobody names a number, if there are so many brokers.
 pub const USUAL_REPLICAS: usize = 3;
 /// The leader of a partition that has none, as Kafka's protocol writes it.
@@ -43,6 +46,9 @@ pub struct Image {
     /// metadata was lost.
     #[serde(default)]
     pub deleted: Vec<TopicId>,
+    /// Deleted topics whose logs wait for their tables. They are still among `topics`, under names that no client can give.
+    #[serde(default, with = "pairs", skip_serializing_if = "Map::is_empty")]
+    pub closed: Map<TopicId, Arc<Closed>>,
     /// Number of applied commands: grows with every change.
     pub version: u64,
     /// Topics made so far.
@@ -214,6 +220,11 @@ pub struct Topic {
 }
 
 impl Topic {
+    /// It was deleted, and only its table still needs it. No name that a client can give ends so.
+    pub fn is_closed(&self) -> bool {
+        self.name.ends_with(')')
+    }
+
     pub fn partition(&self, index: i32) -> Option<&Partition> {
         self.partitions.get(usize::try_from(index).ok()?)
     }

@@ -5,7 +5,7 @@
 
 use crate::command::Outcome;
 use crate::folder::Folder;
-use crate::image::{Image, MOVES_LEVEL, SECURITY_LEVEL};
+use crate::image::{CLOSING_LEVEL, Image, MOVES_LEVEL, SECURITY_LEVEL};
 use crate::machine;
 use crate::security::NOTICE;
 use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembership, TypeConfig, end_of};
@@ -23,6 +23,7 @@ const FILE_MAX: u64 = 1 << 30;
 /// As `NOTICE`: an older release fails on this text and shows it, instead of dropping the fields that it does not know.
 const MOVES_NOTICE: &str =
     "this folder is of a cluster whose replicas move (metadata level 3): use a newer release of Lipno";
+const CLOSING_NOTICE: &str = "in this folder deleted topics can wait for their tables (metadata level 4): use a newer release of Lipno";
 
 #[derive(Serialize, Deserialize)]
 pub struct Stored<I = Image> {
@@ -44,10 +45,12 @@ impl<I> Stored<I> {
 fn seal(stored: &Stored) -> io::Result<Vec<u8>> {
     let mut json = Vec::new();
     if stored.image.level >= SECURITY_LEVEL {
-        serde_json::to_writer(
-            &mut json,
-            if stored.image.level >= MOVES_LEVEL { MOVES_NOTICE } else { NOTICE },
-        )?;
+        let notice = match stored.image.level {
+            CLOSING_LEVEL.. => CLOSING_NOTICE,
+            MOVES_LEVEL => MOVES_NOTICE,
+            _ => NOTICE,
+        };
+        serde_json::to_writer(&mut json, notice)?;
     }
     serde_json::to_writer(&mut json, stored)?;
     let mut out = crc32c::crc32c(&json).to_be_bytes().to_vec();
@@ -60,7 +63,8 @@ fn unseal<I: DeserializeOwned>(bytes: &[u8]) -> io::Result<Stored<I>> {
     if crc32c::crc32c(json) != u32::from_be_bytes(*crc) {
         return Err(io::Error::other("the snapshot fails its CRC"));
     }
-    let notices = [serde_json::to_vec(NOTICE)?, serde_json::to_vec(MOVES_NOTICE)?];
+    let notices =
+        [serde_json::to_vec(NOTICE)?, serde_json::to_vec(MOVES_NOTICE)?, serde_json::to_vec(CLOSING_NOTICE)?];
     Ok(serde_json::from_slice(notices.iter().find_map(|n| json.strip_prefix(n.as_slice())).unwrap_or(json))?)
 }
 

@@ -131,6 +131,7 @@ fn full() -> Image {
     let config: BTreeMap<String, String> = [("retention.ms".into(), "5".into())].into();
     let resources = [Resource::Topic("t".into()), Resource::Broker("1".into()), Resource::Group("g".into())];
     Image {
+        closed: Default::default(),
         cluster_id: "cluster".into(),
         brokers: [(BrokerId(1), broker)].into(),
         names: [("t".to_string(), topic.id)].into_iter().collect(),

@@ -62,6 +62,15 @@ enum What {
         #[command(flatten)]
         how: Moving,
     },
+    /// Remove the log that a deleted topic keeps for its table; the records that the table lacks are lost
+    GiveUp {
+        /// The name that the topic had
+        topic: String,
+        #[command(flatten)]
+        remote: Remote,
+        #[command(flatten)]
+        configs: SameConfigs,
+    },
     /// Make a stopped broker a cluster of its own, after most voters were lost for good; records may be lost
     Recover {
         /// Do it; without this, nothing is changed
@@ -106,6 +115,7 @@ impl ClusterArgs {
                 how.change(before, node, if cancel { Goal::Serve } else { Goal::Drain }).await
             }
             What::Decommission { node, how } => how.change(before, node, Goal::Decommission).await,
+            What::GiveUp { topic, remote, configs } => give_up(&topic, remote, &configs.after(before)).await,
             What::Recover { yes, configs } => recover(yes, &configs.after(before)).await,
         };
         Answer::show(answer, self.json)
@@ -117,6 +127,16 @@ async fn status(remote: Remote, args: &cli::Args) -> Result<Answer, String> {
     let status: Status = cli_moves::ask(&client, Method::GET, "/cluster/v1/status", ANSWER).await?;
     let value = json!(status);
     Ok(Answer { value, text: status_text(&status), code: u8::from(!status.is_healthy) })
+}
+
+async fn give_up(topic: &str, remote: Remote, args: &cli::Args) -> Result<Answer, String> {
+    crate::handler::topic_admin::check_name(topic).map_err(|(_, why)| why)?;
+    let (client, path) = (remote.client_for_change(args).await?, format!("/cluster/v1/deleted/{topic}"));
+    let value = cli_moves::ask(&client, Method::DELETE, &path, 4 * ANSWER).await?;
+    let text = format!(
+        "the log of deleted topic {topic} is removed; if it has a table, lipno lake status shows the gaps\n"
+    );
+    Ok(Answer { value, text, code: 0 })
 }
 
 fn status_text(s: &Status) -> String {

@@ -319,7 +319,9 @@ fn one_line(text: &str) -> String {
 fn remarks(t: &Value, of_all: Option<&str>) -> Vec<String> {
     let name = match t.get("table").and_then(Value::as_str) {
         // None was made yet.
-        None | Some("") => format!("topic {}", cell(t, "topic")),
+        None | Some("") => {
+            format!("topic {}", cell(t, if t.get("waits_for").is_some() { "waits_for" } else { "topic" }))
+        }
         Some(name) => name.to_string(),
     };
     let number = |key: &str| t.get(key).and_then(Value::as_u64).unwrap_or(0);
@@ -328,6 +330,11 @@ fn remarks(t: &Value, of_all: Option<&str>) -> Vec<String> {
     out.extend(said.filter(|why| Some(*why) != of_all).map(|why| format!("{name}: {}\n", one_line(why))));
     for (column, why) in t.get("columns_incomplete").and_then(Value::as_object).into_iter().flatten() {
         out.push(format!("{name}.{column}: {}\n", why.as_str().unwrap_or_default()));
+    }
+    if let Some(topic) = t.get("waits_for").and_then(Value::as_str) {
+        out.push(format!(
+            "{name}: topic {topic} is deleted, and its log stays until the table has its last records\n"
+        ));
     }
     if number("gaps") > 0 {
         let gaps = number("gaps");

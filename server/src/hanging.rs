@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Transactions in one question.
-const ASKED_MAX: usize = 1_000;
+pub const ASKED_MAX: usize = 1_000;
 
 /// The transactions that hang, as the status names them.
 pub type Found = Arc<Mutex<Vec<String>>>;
@@ -94,11 +94,19 @@ pub async fn run(broker: Arc<Broker>, found: Found) {
     let (mut hanging, config) = (Hanging::default(), broker.config.transactions);
     loop {
         tokio::time::sleep(Duration::from_millis(config.hanging_check_ms as u64 / 6)).await;
-        let open: BTreeMap<Open, Seen> = broker.replicas.locals().iter().flat_map(open_in).collect();
+        let open: BTreeMap<Open, Seen> = {
+            // `lake::closed` ends those of deleted topics.
+            let (image, all) = (broker.metadata.image(), broker.replicas.locals());
+            all.iter().filter(|p| !image.closed.contains_key(&p.id.topic)).flat_map(open_in).collect()
+        };
         let due =
             hanging.look(broker.clock.mono_ms(), config.hanging_check_ms, open.keys().copied(), ASKED_MAX);
         let due: Vec<(&Open, &Seen)> = due.iter().filter_map(|o| open.get_key_value(o)).collect();
-        let told = if due.is_empty() { None } else { ask_all(&broker, &due).await };
+        let told = if due.is_empty() {
+            None
+        } else {
+            ask_all(&broker, due.iter().map(|(o, (p, _))| (o.producer_id, part_of(p))).collect()).await
+        };
         for (n, (o, seen)) in due.into_iter().enumerate() {
             // One that has ended meanwhile is rightly unknown to its coordinator.
             let told = told
@@ -128,11 +136,11 @@ async fn ask<T: DeserializeOwned>(broker: &Broker, to: BrokerId, question: Quest
 }
 
 /// For each, the coordinator that knows its producer. `None` unless all coordinators have answered.
-async fn ask_all(broker: &Broker, due: &[(&Open, &Seen)]) -> Option<Vec<Option<(BrokerId, Producer)>>> {
+async fn ask_all(broker: &Broker, due: Vec<(i64, Part)>) -> Option<Vec<Option<(BrokerId, Producer)>>> {
     let image = broker.metadata.image();
     let partitions = image.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|t| &t.partitions);
     let coordinators: BTreeSet<BrokerId> = partitions.filter_map(raft::Partition::led_by).collect();
-    let question = Question::About(due.iter().map(|(o, (p, _))| (o.producer_id, part_of(p))).collect());
+    let question = Question::About(due.clone());
     let answers = join_all(coordinators.iter().map(|id| ask::<Told>(broker, *id, question.clone()))).await;
     let (mut served, mut producers) = (Vec::new(), vec![None; due.len()]);
     for (id, told) in coordinators.into_iter().zip(answers) {
@@ -144,6 +152,18 @@ async fn ask_all(broker: &Broker, due: &[(&Open, &Seen)]) -> Option<Vec<Option<(
         }
     }
     (is_covered(&broker.metadata.image(), &served) && !is_old(broker)).then_some(producers)
+}
+
+/// For each producer id, whether its coordinator still has to bring a commit to the partition. `None` unless all have answered.
+pub async fn are_committing(broker: &Broker, asked: Vec<(i64, Part)>) -> Option<Vec<bool>> {
+    let is_committing = |p: &Producer| p.has_partition && p.known().state == TxnState::PrepareCommit;
+    Some(
+        ask_all(broker, asked)
+            .await?
+            .iter()
+            .map(|told| told.as_ref().is_some_and(|(_, p)| is_committing(p)))
+            .collect(),
+    )
 }
 
 async fn end(broker: &Arc<Broker>, (p, seen): &Seen, verdict: Verdict, told: Option<&(BrokerId, Producer)>) {

@@ -87,6 +87,14 @@ struct Link {
     effects: JoinSet<()>,
 }
 
+/// The name of a replica's topic before it was deleted.
+fn known_as(image: &Image, replica: &Replica) -> Arc<str> {
+    image
+        .closed
+        .get(&replica.id.topic)
+        .map_or_else(|| replica.topic.clone(), |closed| closed.name.as_str().into())
+}
+
 /// Runs until the lake stops; it only waits while this broker does not write the lake.
 pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
     if !lake::home::until_writer(&broker).await {
@@ -174,7 +182,10 @@ impl Link {
                     }
                     false => now_ms,
                 };
-                if self.broker.hurry.has(id.topic) || now_ms - since_ms >= wait_ms(&image, id.topic, &view) {
+                if t.is_closed
+                    || self.broker.hurry.has(id.topic)
+                    || now_ms - since_ms >= wait_ms(&image, id.topic, &view)
+                {
                     view.interval_ms = 0;
                     due.insert(id.topic);
                 }
@@ -315,7 +326,12 @@ impl Link {
             Action::Committed { rows, files } => {
                 self.lake.failures.forget(id.topic);
                 let took = self.broker.clock.instant_now() - part.began;
-                self.broker.metrics.lake.committed(&part.replica.topic, rows, files as u64, took);
+                self.broker.metrics.lake.committed(
+                    &known_as(&self.broker.metadata.image(), &part.replica),
+                    rows,
+                    files as u64,
+                    took,
+                );
             }
         }
         None
@@ -325,7 +341,7 @@ impl Link {
     fn propose(&mut self, id: TopicPartition, from: Option<i64>, to: i64) {
         let Some(part) = self.parts.get_mut(&id) else { return };
         let (start, files, dead) = part.converted.clone();
-        let (partition, name) = (id.partition.0, part.replica.topic.clone());
+        let (partition, name) = (id.partition.0, known_as(&self.broker.metadata.image(), &part.replica));
         let table = self.commits.entry(id.topic).or_insert_with(|| TableCommits::new(name));
         table.hold(partition, part.origin(&self.broker.metadata.image()), files, dead);
         let piece = Piece { partition, from, start, to, with: partition };

@@ -29,7 +29,7 @@ pub fn upload(lake: &Path) -> PathBuf {
 
 #[test]
 fn other_brokers_point_to_the_home_and_let_it_write_the_last_rows() {
-    let mut rig = Rig::three(&["lake.commit.interval.ms=3600000"]);
+    let mut rig = Rig::three(&["lake.commit.interval.ms=3600000", "level.max=3"]);
     let mut r = rig.router();
     create(&mut r, "t", &[2, 3, 1], &[]);
     write(&mut r, "t", 0..10);

@@ -142,7 +142,11 @@ fn partitions_with_one_copy_anywhere_get_rows_and_every_broker_answers_for_them(
 
 #[test]
 fn a_deleted_topic_gets_its_last_rows_from_all_brokers_and_a_dropped_one_leaves_nothing() {
-    let rig = shared(3, &[&ONE_COPY[..], &EAGER, &["lake.commit.interval.ms=3600000"]].concat());
+    ["level.max=3", "level.max=4"].into_iter().for_each(deletes_with_all_rows);
+}
+
+fn deletes_with_all_rows(level: &str) {
+    let rig = shared(3, &[&ONE_COPY[..], &EAGER, &["lake.commit.interval.ms=3600000", level]].concat());
     let mut r = rig.router();
     create(&mut r, 3, &[("lake.on.topic.delete", "drop"), ("lake.commit.interval.ms", "100")]);
     write(&mut r, 0..3, &json!({"n": 1}));
@@ -161,7 +165,8 @@ fn a_deleted_topic_gets_its_last_rows_from_all_brokers_and_a_dropped_one_leaves_
         eventually("the lag of all", || gets_rows(&rig, id, 1), |t| t["lag_offsets"] == 3);
     }
     Client::connect(rig[3].ports.kafka).delete_topic("t").unwrap();
-    assert_eq!(lake(&rig, 3, &["status"]).1["tables"][0]["rows"], 4);
+    let table = || lake(&rig, 3, &["status"]).1["tables"][0].take();
+    assert_eq!(eventually("its log is gone", table, |t| t["waits_for"].is_null())["rows"], 4);
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod bad_days;
 mod clients;
 mod coordinators;
 mod damage;
+mod deleting;
 mod failover;
 mod forming;
 mod hanging;

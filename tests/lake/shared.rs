@@ -1,6 +1,7 @@
 //! Quiet partitions share files: what readers, proofs, merges, wider columns, rebuilds, restarts and retention make of them.
 
 use crate::home::*;
+use lipno::run::Running;
 use lipno_tests::client::Client;
 use protocol::message::k20_delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::message::k21_delete_records::request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -158,6 +159,22 @@ fn small_files_of_very_many_partitions_become_a_shared_one() {
 fn many_topics_that_are_deleted_at_once_take_their_last_rows_along() {
     let home = Home::new();
     let broker = home.start(&[("lake.commit.interval.ms", "3600000")]);
+    fill_and_delete_many(&broker);
+    until("the logs are gone", || broker.broker.metadata.image().closed.is_empty());
+    assert_eq!(rows(&home.lake()).len(), 360, "nothing that was acknowledged is gone with the logs");
+    home.stop(broker);
+}
+
+#[test]
+fn until_all_brokers_know_of_closed_topics_a_deletion_answers_after_the_last_rows() {
+    let home = Home::new();
+    let broker = home.start(&[("lake.commit.interval.ms", "3600000"), ("level.max", "3")]);
+    fill_and_delete_many(&broker);
+    assert_eq!(rows(&home.lake()).len(), 360, "nothing that was acknowledged is gone with the logs");
+    home.stop(broker);
+}
+
+fn fill_and_delete_many(broker: &Running) {
     let mut c = Client::connect(broker.addresses[0]);
     let names: Vec<String> = (0..120).map(|n| format!("t{n}")).collect();
     for name in &names {
@@ -172,8 +189,6 @@ fn many_topics_that_are_deleted_at_once_take_their_last_rows_along() {
     };
     let a: DeleteTopicsResponse = c.call(20, 4, &q);
     assert!(a.responses.iter().all(|r| r.error_code == 0));
-    assert_eq!(rows(&home.lake()).len(), 360, "nothing that was acknowledged is gone with the logs");
-    home.stop(broker);
 }
 
 #[test]
@@ -182,7 +197,7 @@ fn a_deletion_that_waits_spares_a_newer_topic_of_the_name() {
     // While this file is in the lake's way, the deletion waits for the rows of "slow".
     std::fs::create_dir_all(home.lake()).unwrap();
     std::fs::write(home.lake().join("lipno"), b"in the way").unwrap();
-    let broker = home.start(&[]);
+    let broker = home.start(&[("level.max", "3")]);
     let id = |name: &str| broker.broker.metadata.image().topic(name).map(|t| t.id);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("slow", 1, &[]).unwrap();

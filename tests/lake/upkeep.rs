@@ -128,7 +128,8 @@ fn every_row_is_there_once_after_every_kind_of_upkeep_and_no_other_file_is() {
 #[test]
 fn a_topic_takes_its_last_rows_into_the_table_that_stays() {
     let home = Home::new();
-    let broker = home.start(&[("lake.commit.interval.ms", "3600000")]);
+    // Without the level at which its log stays.
+    let broker = home.start(&[("lake.commit.interval.ms", "3600000"), ("level.max", "3")]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 2, &[]).unwrap();
     for partition in 0..2 {
@@ -493,6 +494,7 @@ fn the_table_of_a_deleted_topic_keeps_its_columns_as_they_are() {
     };
     assert!(matches!(home.rt.block_on(broker.broker.metadata.propose(add)), Ok(Outcome::Done)));
     c.delete_topic("t").unwrap();
+    until("its log is gone", || broker.broker.metadata.image().closed.is_empty());
     home.stop(broker);
     let broker = home.start(&[("lake.upkeep.interval.ms", "50")]);
     let mut looks = 0;

@@ -137,6 +137,7 @@ fn matrix() -> Vec<(String, Vec<(Op, On<'static>)>, u16)> {
         (format!("POST {node}/drain"), altering(), 409),
         (format!("DELETE {node}/drain"), altering(), 200),
         (format!("POST {node}/decommission"), altering(), 409),
+        ("DELETE /cluster/v1/deleted/{topic}".into(), altering(), 404),
         ("GET /lake/v1/topics".into(), vec![], 200),
         (format!("GET {lake}"), topic(Op::Describe), 200),
         (format!("GET {lake}/verify"), topic(Op::Read), 200),

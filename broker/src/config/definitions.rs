@@ -316,8 +316,8 @@ static GENERAL: &[Definition] = &[
         "level.max",
         "",
         Range(2, INT),
-        "Keeps the cluster's metadata at this level or below, so that an upgrade can be taken back. Replicas move from level 3 on. \
-         Empty: the newest.",
+        "Keeps the cluster's metadata at this level or below, so that an upgrade can be taken back. Replicas move from level 3 on, \
+         and deleted topics keep their logs for their tables from level 4 on. Empty: the newest.",
     ),
     long(
         "leader.imbalance.check.interval.seconds",

@@ -1,6 +1,7 @@
-//! DeleteTopics (20), versions 1-6. By name, or from version 6 by id. A table that stays gets the topic's last rows first.
+//! DeleteTopics (20), versions 1-6. By name, or from version 6 by id. A topic whose table stays is closed, and keeps its logs for it.
 //!
-//! Unless the lake is shared only its home can write those, so other brokers hand such topics to it.
+//! While a broker is too old for that, the request waits for the last rows instead. Unless the lake is shared only its home can write
+//! those, so other brokers hand such topics to it.
 
 use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
@@ -17,6 +18,7 @@ use protocol::message::k20_delete_topics::response::DeletableTopicResult;
 use protocol::message::k20_delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 use protocol::{ErrorCode, Str, Uuid};
 use raft::Command;
+use raft::machine::closing::may_close;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,6 +82,10 @@ async fn delete_at(
     answer.responses.iter().map(|r| (TopicId(r.topic_id), outcome(r))).collect()
 }
 
+fn keeps_table(t: &TopicEntry) -> bool {
+    lake::wants(t) && !t.config.load().lake_drop_on_delete
+}
+
 /// Brings the last rows of these topics into their tables, if they stay. Returns the deletions that the home did with that.
 async fn last_rows(
     broker: &Broker,
@@ -87,8 +93,8 @@ async fn last_rows(
     mut topics: Vec<&Arc<TopicEntry>>,
     patience: Duration,
 ) -> Outcomes {
-    topics.retain(|t| lake::wants(t) && !t.config.load().lake_drop_on_delete);
     let image = broker.metadata.image();
+    topics.retain(|t| keeps_table(t) && !may_close(&image));
     let home = lake::other_home(broker).filter(|home| image.is_live(*home) && head.from.is_none());
     let done = match home {
         Some(home) if !topics.is_empty() => delete_at(broker, home, &topics, patience).await,
@@ -103,8 +109,11 @@ async fn delete(broker: &Broker, t: &TopicEntry, at_home: &mut Outcomes) -> Resu
     if let Some(outcome) = at_home.remove(&t.id) {
         return outcome;
     }
-    let drop_table = t.config.load().lake_drop_on_delete;
-    topic_admin::propose(broker, Command::DeleteTopic { id: t.id, drop_table }).await.map(drop)
+    let command = match keeps_table(t) && may_close(&broker.metadata.image()) {
+        true => Command::CloseTopic { id: t.id, at_ms: broker.agreed_now().wall_ms },
+        false => Command::DeleteTopic { id: t.id, drop_table: t.config.load().lake_drop_on_delete },
+    };
+    topic_admin::propose(broker, command).await.map(drop)
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteTopicsRequest) -> DeleteTopicsResponse {

@@ -1,4 +1,4 @@
-//! A topic that is about to be deleted brings its last rows into its table first, if that stays (`lake.on.topic.delete`).
+//! Below `CLOSING_LEVEL`, a topic that is about to be deleted brings its last rows into its table first, if that stays.
 //!
 //! Invariants: the deletion waits for a bounded time, whatever the store does; what did not make it is said, with its
 //! number. Called by DeleteTopics, and in a shared lake by the other brokers; the tier link asks who is in a hurry.
@@ -37,6 +37,11 @@ impl Hurry {
 
     pub fn has(&self, topic: TopicId) -> bool {
         self.topics.lock().contains(&topic)
+    }
+
+    /// Has the tier link look now, for a topic that was closed.
+    pub fn wake(&self) {
+        self.told.notify_one();
     }
 
     /// Returns when somebody is in a hurry.

@@ -227,7 +227,7 @@ impl<'a> Access<'a> {
 
     /// UNKNOWN_TOPIC_OR_PARTITION if `op` is allowed, but the cluster has no such topic.
     pub fn topic(&self, op: Op, name: &str) -> Result<Arc<TopicEntry>, ErrorCode> {
-        match self.broker.topics.by_name(name) {
+        match self.broker.topics.by_name(name).filter(|t| !t.is_closed) {
             Some(topic) => self.judge_entry(op, &topic).map(|()| topic),
             None => self.judge(op, Kind::Topic, name).and(Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)),
         }
@@ -235,14 +235,15 @@ impl<'a> Access<'a> {
 
     /// UNKNOWN_TOPIC_ID if the cluster has no such topic.
     pub fn topic_by_id(&self, op: Op, id: TopicId) -> Result<Arc<TopicEntry>, ErrorCode> {
-        let topic = self.broker.topics.by_id(id).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
+        let topic =
+            self.broker.topics.by_id(id).filter(|t| !t.is_closed).ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?;
         self.judge_entry(op, &topic).map(|()| topic)
     }
 
     /// The topics on which `op` is allowed, in the order of their ids.
     pub fn topics(&self, op: Op) -> impl Iterator<Item = Arc<TopicEntry>> + use<> {
         let mut all = self.broker.topics.all();
-        all.retain(|t| self.may(op, Kind::Topic, &t.name));
+        all.retain(|t| !t.is_closed && self.may(op, Kind::Topic, &t.name));
         all.sort_unstable_by_key(|t| t.id);
         all.into_iter()
     }

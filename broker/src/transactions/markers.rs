@@ -15,6 +15,7 @@ use protocol::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::message::k27_write_txn_markers::request::{WritableTxnMarker, WritableTxnMarkerTopic};
 use protocol::message::k27_write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
+use raft::Image;
 use rules::error_of::of_refuse;
 use rules::partition::Ack;
 use rules::producer::{MarkerOf, ProducerView};
@@ -48,13 +49,36 @@ pub fn send(
     tell: impl Fn(Arc<Marking>, Part, bool) + Clone + Send + 'static,
 ) {
     let image = broker.metadata.image();
-    let (m, version) = (route::marker(&image, term, &marking), image.version);
-    let mut routes: BTreeMap<Route, Vec<Part>> = BTreeMap::new();
-    for part in &marking.partitions {
-        routes.entry(route::route(&image, broker.me, part)).or_default().push(part.clone());
+    let is_closed = |(topic, _): &Part| image.closed.values().any(|c| c.name == *topic);
+    if !marking.is_commit || !marking.partitions.iter().any(is_closed) {
+        return send_since(broker, &image, term, (Arc::new(marking), i64::MAX), tell);
     }
-    let marking = Arc::new(marking);
-    for (way, parts) in routes {
+    let (broker, marking) = (broker.clone(), Arc::new(marking));
+    tokio::spawn(async move {
+        match super::describe(&broker, marking.id.clone(), usize::MAX).await {
+            Ok(view) => send_since(&broker, &image, term, (marking, view.txn.update_ms), tell),
+            Err(_) => marking.partitions.iter().for_each(|part| tell(marking.clone(), part.clone(), false)),
+        }
+    });
+}
+
+/// The same for a decision with its wall time, which tells whether it is still meant for topics that were deleted.
+fn send_since(
+    broker: &Arc<Broker>,
+    image: &Image,
+    term: Term,
+    (marking, decided_ms): (Arc<Marking>, i64),
+    tell: impl Fn(Arc<Marking>, Part, bool) + Clone + Send + 'static,
+) {
+    let (m, version) = (route::marker(image, term, &marking), image.version);
+    let mut routes: BTreeMap<Route, (Vec<Part>, Vec<Part>)> = BTreeMap::new();
+    for part in &marking.partitions {
+        let sent = (route::name_since(image, &part.0, decided_ms).to_string(), part.1);
+        let (all_sent, all_told) = routes.entry(route::route(image, broker.me, &sent)).or_default();
+        all_sent.push(sent);
+        all_told.push(part.clone());
+    }
+    for (way, (parts, told)) in routes {
         let (broker, marking, tell) = (broker.clone(), marking.clone(), tell.clone());
         tokio::spawn(async move {
             let results = match way {
@@ -63,7 +87,7 @@ pub fn send(
                 Route::To(to) if to == broker.me => write(&broker, m, &parts).await,
                 Route::To(to) => call(&broker, to, version, m, &parts).await,
             };
-            for (part, result) in parts.into_iter().zip(results) {
+            for (part, result) in told.into_iter().zip(results) {
                 if let Err(e) = result
                     && is_told(marking.attempt)
                 {

@@ -46,8 +46,10 @@ pub(super) fn create(
     // A table or a place that another topic has (or had) gets this topic's id: never merged.
     let table_name = free(table, "_", topic, |name| image.sums.has_name(name));
     let place = free(location, "__", topic, |place| image.sums.has_place(place));
-    let table = LakeTable { table: table_name, location: place, ..LakeTable::default() };
-    put(image, topic, table);
+    let closed = image.closed.get(&topic).cloned();
+    let name = if closed.is_some() { table.to_string() } else { table_name };
+    put(image, topic, LakeTable { table: name, location: place, ..LakeTable::default() });
+    closed.into_iter().for_each(|closed| topic_deleted(image, topic, &closed.name, false));
     Ok(Outcome::Done)
 }
 
@@ -125,6 +127,10 @@ pub(super) fn commit_table(
     if table.version != base {
         return Err(Refusal::LakeVersion { version: table.version, expected: base });
     }
+    // What the table of a topic that was given up lacks is on record.
+    if image.level >= crate::CLOSING_LEVEL && !moves.is_empty() && !image.topics.contains_key(&topic) {
+        return Err(Refusal::UnknownTopic);
+    }
     let mut table = (**table).clone();
     if rebuild.is_some() && table.rebuild.take_if(|r| rebuild == Some(r.location.as_str())).is_none() {
         return Err(Refusal::LakeRebuildGone);
@@ -158,7 +164,18 @@ pub(super) fn commit_table(
         table.dead_letters = Some(DeadLetters { table: name, ..d.clone() });
     }
     put(image, topic, table);
+    super::closing::release_if_complete(image, topic);
     Ok(Outcome::Done)
+}
+
+/// Each is a partition with the offsets [start, end).
+pub(super) fn add_gaps(image: &mut Image, topic: TopicId, gaps: &[(i32, i64, i64)]) {
+    let Some(mut table) = image.lake.get(&topic).filter(|_| !gaps.is_empty()).map(|t| (**t).clone()) else {
+        return;
+    };
+    gaps.iter()
+        .for_each(|(partition, start, end)| add_gap(table.gaps.entry(*partition).or_default(), *start, *end));
+    put(image, topic, table);
 }
 
 fn add_gap(gaps: &mut Vec<(i64, i64)>, start: i64, end: i64) {

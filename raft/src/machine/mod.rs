@@ -4,6 +4,7 @@
 //! entry, on every broker alike.
 
 mod brokers;
+pub mod closing;
 pub mod home;
 mod lake;
 mod moves;
@@ -65,6 +66,9 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
             topics::create(image, name, *id, assignment, configs)
         }
         Command::DeleteTopic { id, drop_table } => topics::delete(image, *id, *drop_table),
+        Command::CloseTopic { id, at_ms } => closing::close(image, *id, *at_ms),
+        Command::EndClosedTopic { id, ends } => closing::tell_ends(image, *id, ends),
+        Command::GiveUpTopic { id } => closing::give_up(image, *id),
         Command::ForgetLakeTable { topic } => lake::forget(image, *topic),
         Command::CreatePartitions { id, added, have } => topics::add_partitions(image, *id, added, *have),
         Command::AlterConfigs { resource, topic, changes } => alter_configs(image, resource, *topic, changes),

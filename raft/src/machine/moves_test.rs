@@ -168,7 +168,7 @@ fn a_broker_is_removed_only_without_replicas_and_its_disk_stays_out() {
     c.must(remove.clone());
     let again = |raft_node| Command::StartBroker {
         id,
-        broker: Broker { raft_node, level: MOVES_LEVEL, ..Broker::default() },
+        broker: Broker { raft_node, level: crate::LEVEL, ..Broker::default() },
         replaces: None,
     };
     assert_eq!(c.refusal(&again(44)), Refusal::Decommissioned(4));

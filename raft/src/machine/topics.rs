@@ -51,14 +51,27 @@ pub(super) fn create(
     Ok(Outcome::Done)
 }
 
-pub(super) fn delete(image: &mut Image, id: TopicId, drop_table: bool) -> Result<Outcome, Refusal> {
-    let topic = image.topics.remove(&id).ok_or(Refusal::UnknownTopic)?;
+/// A topic that was not deleted.
+pub(super) fn open(image: &Image, id: TopicId) -> Result<&Arc<Topic>, Refusal> {
+    image.topics.get(&id).filter(|t| !t.is_closed()).ok_or(Refusal::UnknownTopic)
+}
+
+/// Removes a topic with its name and configs, and remembers that it was deleted.
+pub(super) fn take_out(image: &mut Image, topic: &Topic) {
+    image.topics.remove(&topic.id);
     image.names.remove(&topic.name);
-    image.sums.remove(&topic);
-    image.deleted.push(id);
+    image.sums.remove(topic);
+    if !topic.is_closed() || !image.deleted.contains(&topic.id) {
+        image.deleted.push(topic.id);
+    }
     let many = image.deleted.len().saturating_sub(DELETED_MAX);
     image.deleted.drain(..many);
     image.set_configs(Resource::Topic(topic.name.clone()), Default::default());
+}
+
+pub(super) fn delete(image: &mut Image, id: TopicId, drop_table: bool) -> Result<Outcome, Refusal> {
+    let topic = open(image, id)?.clone();
+    take_out(image, &topic);
     super::lake::topic_deleted(image, id, &topic.name, drop_table);
     Ok(Outcome::Done)
 }
@@ -70,7 +83,7 @@ pub(super) fn add_partitions(
     have: Option<usize>,
 ) -> Result<Outcome, Refusal> {
     known_brokers(image, added)?;
-    let old = image.topics.get(&id).ok_or(Refusal::UnknownTopic)?;
+    let old = open(image, id)?;
     if added.is_empty() || have.is_some_and(|n| n != old.partitions.len()) {
         return Err(Refusal::PartitionCount(old.partitions.len()));
     }

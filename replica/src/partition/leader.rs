@@ -60,6 +60,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let mut state = self.state.lock();
         let s = &mut *state;
         let (before, was_caching) = (s.machine.ends(), s.machine.write_caching());
+        let is_closed = view.is_closed;
         let is_new = s.machine.follow(view, now.mono_ms, |t, a| moved.push((t, a)));
         s.in_lake = in_lake.unwrap_or(0);
         if is_new {
@@ -69,7 +70,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             wake.extend(s.unready.drain(..).chain(s.unverified.drain(..)));
         }
         // Who waits for the followers' log start may have waited for a member that is none any more.
-        let is_more = is_new || s.machine.isr().is_some() || s.machine.ends() != before;
+        let is_more = is_new || is_closed || s.machine.isr().is_some() || s.machine.ends() != before;
         // It has got its first follower, so what is in the page cache must be synced.
         let sync = was_caching && !s.machine.write_caching() && before.durable_end < before.log_end;
         self.announce(state, is_more);
@@ -125,6 +126,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             is_replicated: s.machine.isr().is_some(),
             heard_ms: s.members_heard_ms(),
         })
+    }
+
+    /// The leader epoch, and `PartitionMachine::final_ends`.
+    pub fn final_ends(&self) -> Option<(LeaderEpoch, Ends)> {
+        let s = self.state.lock();
+        s.machine.final_ends().map(|ends| (LeaderEpoch(s.machine.leader_epoch()), ends))
     }
 
     /// True if it leads by this broker's metadata, but may have a successor, and can commit nothing.

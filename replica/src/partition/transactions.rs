@@ -78,7 +78,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let mut readable: Readable<W> = SmallVec::new();
         let mut state = self.state.lock();
         let s = &mut *state;
-        if let Err(refuse) = s.machine.admit(-1, true) {
+        if let Err(refuse) = s.machine.admit_marker(-1, true) {
             return Ok(Produced::Now(Ack::Refused(refuse)));
         }
         if seen.is_some() && seen != s.machine.producers.view(m.producer_id) {

@@ -298,6 +298,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                 let min_isr =
                     if is_shared { policy.get_or_insert_with(|| image.policy(t)).min_isr_of(p) } else { 1 };
                 let view = View::of(image, p, self.me, has_roles, min_isr, self.settings.lag_ms);
+                let view = View { is_closed: t.is_closed(), ..view };
                 let (role, epoch) = (view.role, view.leader_epoch);
                 replica.follow(now, view, lake.and_then(|l| l.offsets.get(&index).copied()));
                 if !p.replicas.contains(&self.me) {

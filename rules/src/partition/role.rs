@@ -4,7 +4,7 @@
 //! answers and the coordinator's permissions end with it; one decision rests on one image.
 
 use super::isr::{Fetched, Isr};
-use super::{Ack, PartitionMachine, Refuse};
+use super::{Ack, Ends, PartitionMachine, Refuse};
 use protocol::ids::BrokerId;
 use raft::Image;
 
@@ -42,6 +42,8 @@ pub struct View {
     pub unclean_epoch: Option<i32>,
     /// `replica.lag.time.max.ms`.
     pub lag_ms: i64,
+    /// Its topic was deleted, and the log only waits for its table.
+    pub is_closed: bool,
 }
 
 impl View {
@@ -74,6 +76,7 @@ impl View {
             min_isr,
             unclean_epoch: p.unclean_epoch.map(|e| e.0),
             lag_ms,
+            is_closed: false,
         }
     }
 
@@ -132,6 +135,18 @@ impl<A, F> PartitionMachine<A, F> {
     /// Whether a write is taken at all; `epoch` is -1 or the only one in which it may be. These refusals wait for nothing.
     #[inline]
     pub fn admit(&self, epoch: i32, wait_all: bool) -> Result<(), Refuse> {
+        if self.view.is_closed { Err(Refuse::NotLeader) } else { self.admit_marker(epoch, wait_all) }
+    }
+
+    /// Where the log of a closed topic ends for good; `None` unless this replica leads, and all of it is committed and decided.
+    pub fn final_ends(&self) -> Option<Ends> {
+        let is_final = self.view.is_closed && self.ends.last_stable == self.ends.log_end;
+        self.admit_marker(-1, false).ok().filter(|()| is_final).map(|()| self.ends)
+    }
+
+    /// As `admit`, for the end of a transaction, which a closed topic still takes.
+    #[inline]
+    pub fn admit_marker(&self, epoch: i32, wait_all: bool) -> Result<(), Refuse> {
         self.check_epoch(-1)?;
         if self.is_cut_off || (epoch != -1 && epoch != self.view.leader_epoch) {
             return Err(Refuse::NotLeader);

@@ -40,13 +40,13 @@ pub fn coordinator_of(image: &Image, topic: &str, key: &str) -> Option<(i32, Bro
 
 /// Whether the coordinator on `me` takes offsets and transactions of a partition.
 pub fn exists(image: &Image, me: BrokerId, topic: &str, partition: i32) -> bool {
-    find(image, topic, partition)
-        .is_some_and(|p| !wrong::is(Rule::RemoteOffsetsRefused) || p.replicas.contains(&me))
+    let found = image.topic(topic).filter(|t| !t.is_closed()).and_then(|t| t.partition(partition));
+    found.is_some_and(|p| !wrong::is(Rule::RemoteOffsetsRefused) || p.replicas.contains(&me))
 }
 
 /// Whether the topic with this id has the partition.
 pub fn exists_by_id(image: &Image, topic: TopicId, partition: i32) -> bool {
-    image.topics.get(&topic).is_some_and(|t| t.partition(partition).is_some())
+    image.topics.get(&topic).is_some_and(|t| !t.is_closed() && t.partition(partition).is_some())
 }
 
 /// Whether a topic that the coordinator on `me` has offsets of was deleted.
@@ -63,6 +63,12 @@ pub fn route(image: &Image, me: BrokerId, (topic, partition): &Part) -> Route {
         Some(p) if wrong::is(Rule::RemoteMarkerSkipped) && !p.replicas.contains(&me) => Route::Deleted,
         Some(p) => p.led_by().map_or(Route::Nowhere, Route::To),
     }
+}
+
+/// The name under which a commit that was decided at `decided_ms` finds its topic: that of a closed one, if it was deleted since.
+pub fn name_since<'a>(image: &'a Image, topic: &'a str, decided_ms: i64) -> &'a str {
+    let since = image.closed.iter().filter(|(_, c)| c.name == topic && c.at_ms >= decided_ms);
+    since.min_by_key(|(_, c)| c.at_ms).and_then(|(id, _)| image.topics.get(id)).map_or(topic, |t| &t.name)
 }
 
 /// The marker of a decision, with the epoch in which that was loaded. With the epoch of the moment, an old coordinator's late

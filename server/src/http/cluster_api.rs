@@ -1,4 +1,4 @@
-//! The routes under /cluster/v1: status, rebalancing, drains and their progress. Any broker serves them.
+//! The routes under /cluster/v1: status, rebalancing, drains and their progress, and giving deleted topics up. Any broker serves them.
 //!
 //! Invariant: a request that changes something is answered when its moves have begun, and stands in the audit log.
 
@@ -7,6 +7,8 @@ use super::routes::{self, Doc, Route, route};
 use crate::broker::Broker;
 use crate::cluster::progress::{Plan, Progress, duty_name};
 use crate::cluster::status::Status;
+use crate::handler::topic_admin;
+use crate::limits::logged;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -16,7 +18,7 @@ use lipno_broker::moves;
 use lipno_broker::security::{Kind, Op};
 use protocol::ErrorCode;
 use protocol::ids::BrokerId;
-use raft::Duty;
+use raft::{Command, Duty};
 use serde::Serialize;
 use serde_json::json;
 use std::sync::Arc;
@@ -24,12 +26,13 @@ use std::sync::Arc;
 const REBALANCE: &str = "/cluster/v1/rebalance";
 const DRAIN: &str = "/cluster/v1/brokers/{node}/drain";
 const DECOMMISSION: &str = "/cluster/v1/brokers/{node}/decommission";
+const GIVE_UP: &str = "/cluster/v1/deleted/{topic}";
 const DESCRIBE: Need = Need::Cluster(Op::Describe);
 const ALTER: Need = Need::Cluster(Op::Alter);
 
 type Api = State<Arc<Broker>>;
 
-static ROUTES: [Route<Arc<Broker>>; 7] = [
+static ROUTES: [Route<Arc<Broker>>; 8] = [
     route(
         "GET",
         "/cluster/v1/status",
@@ -57,6 +60,14 @@ static ROUTES: [Route<Arc<Broker>>; 7] = [
         "begins a drain after which the broker is removed; the progress",
         || post(|caller, node| set_duty(caller, node, DECOMMISSION, Duty::Leaving)),
     ),
+    route(
+        "DELETE",
+        GIVE_UP,
+        ALTER,
+        "",
+        "removes the logs that a deleted topic keeps for its table, which gets a gap",
+        || delete(give_up),
+    ),
 ];
 
 pub fn documented() -> impl Iterator<Item = &'static Doc> {
@@ -73,7 +84,7 @@ fn answer(result: Result<impl Serialize, (ErrorCode, String)>) -> Response {
         Err(failed) => failed,
     };
     let status = match code {
-        ErrorCode::BROKER_ID_NOT_REGISTERED => StatusCode::NOT_FOUND,
+        ErrorCode::BROKER_ID_NOT_REGISTERED | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => StatusCode::NOT_FOUND,
         ErrorCode::REQUEST_TIMED_OUT => StatusCode::SERVICE_UNAVAILABLE,
         _ => StatusCode::CONFLICT,
     };
@@ -98,6 +109,25 @@ async fn rebalance(Extension(caller): Extension<Caller>) -> Response {
     };
     let result = begun.await;
     audit(&caller, REBALANCE, "rebalance", &result);
+    answer(result)
+}
+
+/// Several deleted topics can have had the name.
+async fn give_up(Extension(caller): Extension<Caller>, Path(name): Path<String>) -> Response {
+    let given_up = async {
+        topic_admin::catch_up(&caller.broker).await?;
+        let image = caller.broker.metadata.image();
+        let ids: Vec<_> = image.closed.iter().filter(|(_, c)| c.name == name).map(|(id, _)| *id).collect();
+        if ids.is_empty() {
+            let why = format!("no deleted topic {} keeps its log", logged(&name));
+            return Err((ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, why));
+        }
+        let all = ids.iter().map(|id| Command::GiveUpTopic { id: *id }).collect();
+        topic_admin::propose(&caller.broker, Command::Many(all)).await?;
+        Ok(json!({ "given_up": ids.iter().map(ToString::to_string).collect::<Vec<_>>() }))
+    };
+    let result = given_up.await;
+    audit(&caller, GIVE_UP, &format!("the log of deleted topic {} is given up", logged(&name)), &result);
     answer(result)
 }
 

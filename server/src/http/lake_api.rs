@@ -176,7 +176,7 @@ fn unavailable(why: String) -> Failure {
 impl Api {
     fn topic(&self, name: &str) -> Result<Arc<TopicEntry>, Failure> {
         let none = || Failure(StatusCode::NOT_FOUND, format!("there is no topic {}", logged(name)));
-        self.broker.topics.by_name(name).ok_or_else(none)
+        self.broker.topics.by_name(name).filter(|t| !t.is_closed).ok_or_else(none)
     }
 }
 

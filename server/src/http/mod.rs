@@ -152,7 +152,8 @@ async fn render(State(h): State<Http>, Extension(caller): Extension<Caller>) -> 
     h.metrics.run_upkeep();
     let mut text = h.metrics.render();
     h.broker.metrics.render(&mut text);
-    let topics = h.broker.topics.all();
+    let mut topics = h.broker.topics.all();
+    topics.retain(|t| !t.is_closed);
     series::cluster(&mut text, &h.broker);
     series::disks(&mut text, &h.broker);
     series::followers(&mut text, &topics);

@@ -159,7 +159,8 @@ impl Caller {
 /// Whether `op` is allowed on the tables of this topic, which may be deleted.
 fn allows_table(access: Access<'_>, op: Op, image: &Image, topic: TopicId) -> Result<(), ErrorCode> {
     let kept = || image.lake.get(&topic).map(|table| &table.topic).filter(|name| !name.is_empty());
-    match image.topics.get(&topic).map(|t| &t.name).or_else(kept) {
+    let closed = image.closed.get(&topic).map(|closed| &closed.name);
+    match closed.or(image.topics.get(&topic).map(|t| &t.name)).or_else(kept) {
         Some(name) => access.table(op, topic, name),
         // It was deleted before names were kept, so no DENY could protect it: it is for those who make the ACLs.
         None => access.cluster(Op::Alter),

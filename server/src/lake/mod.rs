@@ -4,6 +4,7 @@
 //! folder that is not shared before files of it at or past the record are gone. Called by the tier link and by whoever
 //! shows tables.
 
+pub(crate) mod closed;
 pub(crate) mod columns;
 pub(crate) mod commit;
 pub(crate) mod conversions;
@@ -401,13 +402,14 @@ async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(
     if let Some(table) = image.lake.get(&topic) {
         return clean(broker, lake, &image, table).await;
     }
-    let Some(entry) = broker.topics.by_id(topic) else { return Err("the topic was deleted".into()) };
-    let table = layout::table_name(&entry.name);
+    let Some(state) = image.topics.get(&topic) else { return Err("the topic was deleted".into()) };
+    let closed = image.closed.get(&topic);
+    let table = layout::table_name(closed.map_or(&state.name, |c| &c.name));
     let mut location = layout::location(&lake.namespace, &table);
     // Something lies there already, and no table of ours is known to: never merged with it.
     let store = lake.store_of(&image, &lake.namespace).await?;
     let found = store.list(&location).await.map_err(|e| e.to_string())?;
-    if !found.folders.is_empty() || !found.objects.is_empty() {
+    if closed.is_some() || !found.folders.is_empty() || !found.objects.is_empty() {
         location = layout::location_apart(&location, &topic.to_string());
     }
     match broker.metadata.propose(Command::CreateLakeTable { topic, table, location }).await {

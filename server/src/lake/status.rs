@@ -20,6 +20,9 @@ use tiering::typed::{COLUMNS_MAX, Column, Columns, Format, Kind, Role, ValueForm
 pub struct Status {
     /// None for a table whose topic is gone.
     pub topic: Option<String>,
+    /// The deleted topic whose log stays until this table has its records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
     pub topic_id: String,
     pub table: String,
     pub location: String,
@@ -114,7 +117,8 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     let format = entry.config.load().lake_format.clone();
     s.columns_max = format.columns_max;
     s.warning = table.filter(|t| t.is_in_doubt).map(|_| IN_DOUBT).or_else(|| warning(&format, &columns));
-    s.topic = Some(entry.name.to_string());
+    s.topic = Some(entry.name.to_string()).filter(|_| !entry.is_closed);
+    s.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
     s.partitions = entry.count() as usize;
     if entry.config.load().lake_mode == LakeMode::Copy {
         s.mode = "copy";

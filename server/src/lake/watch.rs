@@ -74,7 +74,8 @@ impl Watch {
             let Some(entry) = topics.by_id(*id).filter(|t| wants(t)) else { continue };
             let one = |p: &Arc<Replica>| Watched { topic: *id, replica: p.clone(), told: i64::MIN };
             self.partitions.extend(entry.locals().map(one));
-            if now.lake.get(id).is_none_or(|t| t.metadata.is_empty()) {
+            // A topic that is deleted without a record leaves no table.
+            if !entry.is_closed && now.lake.get(id).is_none_or(|t| t.metadata.is_empty()) {
                 self.missing.insert(*id);
             }
             let interval_ms = entry.config.load().lake_commit_interval_ms;

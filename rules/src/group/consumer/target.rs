@@ -37,15 +37,15 @@ impl Topics {
 
     /// Id and number of partitions.
     pub fn by_name(&self, name: &str) -> Option<(Uuid, i32)> {
-        self.0.topic(name).map(|t| (t.id.0, t.partitions.len() as i32))
+        self.0.topic(name).filter(|t| !t.is_closed()).map(|t| (t.id.0, t.partitions.len() as i32))
     }
 
     pub fn name(&self, id: Uuid) -> Option<&str> {
-        self.0.topics.get(&TopicId(id)).map(|t| t.name.as_str())
+        self.0.topics.get(&TopicId(id)).filter(|t| !t.is_closed()).map(|t| t.name.as_str())
     }
 
     fn names(&self) -> impl Iterator<Item = &String> {
-        self.0.names.keys()
+        self.0.names.iter().filter(|(_, id)| !self.0.closed.contains_key(id)).map(|(name, _)| name)
     }
 
     /// A config of the group; `None` if it was never set.
