@@ -3,10 +3,11 @@
 //! ```text
 //! question: JSON [image version, Question]        answer: length u32, JSON [image version, Ok or Err], bytes of a log
 //! ```
-//! Invariants: each side goes on only with an image as new as the other's; no question changes a table by itself, so any may be
-//! lost or repeated; none is sent below `MOVES_LEVEL`. `listen` is called by the start.
+//! Invariants: each side goes on only with an image as new as the other's; any question may be lost, and none
+//! is repeated here; none is sent below `MOVES_LEVEL`. `listen` is called by the start.
 
 use crate::broker::Broker;
+use crate::http::relay;
 use crate::lake::{Lake, lags, logs, sharing, widen};
 use crate::{hanging, heal};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -47,6 +48,8 @@ pub enum Question {
     Damage(TopicPartition, heal::peers::Question),
     /// What `hanging::Question` says.
     Hanging(hanging::Question),
+    /// What `relay::Question` says.
+    Http(relay::Question),
 }
 
 /// What a broker is about to commit to a table.
@@ -178,6 +181,10 @@ async fn answer(broker: &Arc<Broker>, lake: &Arc<Lake>, question: &[u8]) -> Resu
         Question::Log(topic, question) => logs::answer(broker, topic, question).await,
         Question::Damage(id, question) => heal::peers::answer(broker, id, question).await,
         Question::Hanging(question) => hanging::answer(broker, question).await,
+        Question::Http(question) => {
+            let served = lake.relayed.lock().clone();
+            relay::answer(broker, served, question).await
+        }
         Question::Fill { topic } => plain(widen::for_another(broker, lake, topic).await),
         Question::Pause { topic, id, is_over } => {
             lake.pauses.set(topic, id, is_over, broker.clock.now().mono_ms);

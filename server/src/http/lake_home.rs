@@ -1,11 +1,12 @@
 //! Points requests about the lake to a broker that has it, and rebuilds to the owner of their table.
 //!
 //! Invariant: a request is redirected only to another address than this broker's own, never out of TLS, and only to a live
-//! one. Mounted by the listener before the lake's answers and the catalog.
+//! one; where that cannot be reached, the request goes through `relay`. Mounted by the listener before the lake's answers and the catalog.
 
 use super::rights::Caller;
-use super::{catalog, client, door};
+use super::{catalog, client, door, relay};
 use crate::broker::Broker;
+use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::http::{Method, StatusCode};
@@ -18,19 +19,32 @@ use serde_json::json;
 use std::sync::Arc;
 use tiering::store::bucket_of;
 
-/// The home's `host:port`, with `https://` before it if it has TLS, or why clients cannot be sent there.
-fn address(image: &Image, me: BrokerId, home: BrokerId) -> Result<&str, String> {
-    let (id, own) = (home.0, image.brokers.get(&me).map(|b| &b.http));
-    let has_tls = |address: &String| address.starts_with("https://");
+/// In an answer's extensions: only this broker can give the real one, and the client cannot be sent there.
+#[derive(Clone, Copy)]
+struct OutOfReach(BrokerId);
+
+/// The home's `host:port`, with `https://` before it if it has TLS; `None` if that is of no use on this machine. An error says why
+/// it is not asked.
+fn address(image: &Image, me: BrokerId, home: BrokerId) -> Result<Option<&str>, String> {
+    let (id, own) = (home.0, image.brokers.get(&me));
+    let has_tls = |b: &raft::Broker| b.http.starts_with("https://");
+    let is_local =
+        |host: &str| host.starts_with("127.") || host.starts_with("localhost") || host.contains("::1");
+    let is_hidden = |b: &raft::Broker| {
+        let is_elsewhere = own.is_some_and(|own| {
+            b.listeners.iter().all(|l| !is_local(&l.host) && own.listeners.iter().all(|o| o.host != l.host))
+        });
+        b.http.is_empty()
+            || own.is_some_and(|own| own.http == b.http)
+            || (is_local(b.http.trim_start_matches("https://")) && is_elsewhere)
+    };
     match image.brokers.get(&home).filter(|b| b.is_live()) {
         None => Err(format!("broker {id} has the lake and is down: tables get no new rows until it is back")),
-        Some(b) if b.http.is_empty() || Some(&b.http) == own => Err(format!(
-            "broker {id} has the lake: ask there. Its http.listeners cannot be reached from this machine"
-        )),
-        Some(b) if own.is_some_and(has_tls) && !has_tls(&b.http) => {
+        Some(b) if is_hidden(b) => Ok(None),
+        Some(b) if own.is_some_and(has_tls) && !has_tls(b) => {
             Err(format!("broker {id} has the lake, but no TLS in its http.listeners"))
         }
-        Some(b) => Ok(&b.http),
+        Some(b) => Ok(Some(&b.http)),
     }
 }
 
@@ -68,16 +82,34 @@ pub fn to_owner(broker: &Broker, topic: TopicId, path: &str) -> Option<Response>
     let unavailable = |why: String| Some((StatusCode::SERVICE_UNAVAILABLE, as_json(why)).into_response());
     match home::owner(&image, topic) {
         Some(owner) if owner == broker.me => None,
-        Some(owner) => match address(&image, broker.me, owner).map(client::url) {
-            Ok(at) => Some(redirect(owner, &at, path, as_json)),
+        Some(owner) => match address(&image, broker.me, owner) {
+            Ok(Some(at)) => Some(redirect(owner, &client::url(at), path, as_json)),
+            Ok(None) => Some((StatusCode::SERVICE_UNAVAILABLE, Extension(OutOfReach(owner))).into_response()),
             Err(why) => unavailable(why),
         },
         None => unavailable("no live broker writes the lake: see lipno lake status".into()),
     }
 }
 
-/// Answers 307 or 503 where only another broker can answer. A lake in a bucket has its catalog on every broker.
+/// Answers 307 or 503, or passes the request on, where only another broker can answer.
 pub async fn point(State(broker): State<Arc<Broker>>, request: Request, next: Next) -> Response {
+    let is_catalog = request.uri().path().starts_with("/v1/");
+    if !is_catalog && !request.uri().path().starts_with("/lake/v1/") {
+        return next.run(request).await;
+    }
+    let (head, body) = request.into_parts();
+    let answer = here_or_there(&broker, Request::from_parts(head.clone(), body), next).await;
+    let Some(OutOfReach(to)) = answer.extensions().get().copied() else { return answer };
+    relay::send(broker.clone(), to, &head).await.unwrap_or_else(|why| {
+        let name = crate::cluster::troubles::name(&broker.metadata.image(), to);
+        let why = format!("{name} has the lake: ask on that host, because {why}");
+        (StatusCode::SERVICE_UNAVAILABLE, if is_catalog { catalog::unavailable(why) } else { as_json(why) })
+            .into_response()
+    })
+}
+
+/// A lake in a bucket has its catalog on every broker.
+async fn here_or_there(broker: &Broker, request: Request, next: Next) -> Response {
     let (image, path) = (broker.metadata.image(), request.uri().path_and_query().map_or("/", |p| p.as_str()));
     let is_catalog = path.starts_with("/v1/");
     let is_in_bucket = broker.config.lake.url.as_deref().and_then(bucket_of).is_some();
@@ -89,10 +121,11 @@ pub async fn point(State(broker): State<Arc<Broker>>, request: Request, next: Ne
     };
     let body = |why: String| if is_catalog { catalog::unavailable(why) } else { as_json(why) };
     let is_config = request.method() == Method::GET && request.uri().path() == catalog::CONFIG;
-    match address(&image, broker.me, other).map(client::url) {
+    match address(&image, broker.me, other).map(|at| at.map(client::url)) {
+        Ok(None) => (StatusCode::SERVICE_UNAVAILABLE, Extension(OutOfReach(other))).into_response(),
         // Engines that go by this answer need no redirect afterwards.
-        Ok(at) if is_config && door::is_watched(&broker) => catalog::elsewhere(&at),
-        Ok(at) => {
+        Ok(Some(at)) if is_config && door::is_watched(broker) => catalog::elsewhere(&at),
+        Ok(Some(at)) => {
             redirect(other, &at, &format!("{path}{}", ticket(&request, path).unwrap_or_default()), body)
         }
         Err(why) => (StatusCode::SERVICE_UNAVAILABLE, body(why)).into_response(),
@@ -111,9 +144,9 @@ mod tests {
             all.map(|(http, state)| raft::Broker { http: http.into(), state, ..raft::Broker::default() });
         let image = Image { brokers: (1..).map(BrokerId).zip(all).collect(), ..Image::default() };
         let to = |home| address(&image, BrokerId(1), BrokerId(home));
-        assert_eq!(to(5), Ok("https://e:1"));
+        assert_eq!(to(5), Ok(Some("https://e:1")));
         assert!(address(&image, BrokerId(5), BrokerId(2)).unwrap_err().contains("no TLS"));
-        assert_eq!(to(2), Ok("b:1"));
-        assert!(to(3).unwrap_err().contains("is down") && to(4).unwrap_err().contains("http.listeners"));
+        assert_eq!(to(2), Ok(Some("b:1")));
+        assert!(to(3).unwrap_err().contains("is down") && to(4) == Ok(None));
     }
 }

@@ -12,12 +12,11 @@ mod cluster_api;
 mod connection;
 mod door;
 mod guard;
-#[cfg(test)]
-mod http_test;
 mod lake_api;
 mod lake_home;
 mod lake_tables;
 mod oauth;
+pub(crate) mod relay;
 mod rights;
 mod routes;
 mod series;
@@ -113,10 +112,10 @@ pub fn service(broker: Arc<Broker>, lake: Arc<Lake>, metrics: PrometheusHandle, 
     let tables = lake_tables::router(&broker, lake.clone());
     let api = lake_api::router(broker.clone(), lake.clone()).layer(axum::middleware::from_fn(in_time));
     let (pages, failure) = (Arc::new(Turns::new(1, 1)), Arc::new(Mutex::new((None, Instant::now()))));
-    let router = routes::router(&ROUTES)
+    let behind_door = routes::router(&ROUTES)
         .with_state(Http {
             broker: broker.clone(),
-            lake,
+            lake: lake.clone(),
             metrics,
             pages,
             failure,
@@ -126,7 +125,11 @@ pub fn service(broker: Arc<Broker>, lake: Arc<Lake>, metrics: PrometheusHandle, 
         .merge(tables)
         .merge(api)
         .layer(axum::middleware::from_fn_with_state(broker, lake_home::point))
-        .layer(axum::middleware::from_fn_with_state(Arc::new(work::Work::new()), work::share))
+        .layer(axum::middleware::from_fn_with_state(Arc::new(work::Work::new()), work::share));
+    let relayed = relay::Served::new(behind_door.clone());
+    *lake.relayed.lock() = Arc::downgrade(&relayed);
+    let router = behind_door
+        .layer(Extension(relayed))
         .layer(axum::middleware::from_fn_with_state(Arc::new(door), door::admit))
         .layer(axum::middleware::from_fn_with_state(names, guard::check));
     Service { router, audit }
@@ -240,3 +243,6 @@ async fn ready(State(h): State<Http>, caller: Option<Extension<Caller>>) -> (Sta
     }
     (code, first.into_iter().chain(status::missing(&image, &quorum)).map(|line| line + "\n").collect())
 }
+
+#[cfg(test)]
+mod http_test;

@@ -113,6 +113,8 @@ pub struct Lake {
     pub(crate) widens: Pool,
     pub(crate) tallies: columns::Tallies,
     pub(crate) failures: failures::Failures,
+    /// Answers the HTTP requests that other brokers pass on.
+    pub(crate) relayed: parking_lot::Mutex<std::sync::Weak<crate::http::relay::Served>>,
     pub(crate) stopping: Notify,
     /// Held by the tier link as long as anything of it is under way.
     pub(crate) running: tokio::sync::Mutex<()>,
@@ -288,6 +290,7 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
         pool,
         tallies: columns::Tallies::default(),
         failures: failures::Failures::default(),
+        relayed: parking_lot::Mutex::default(),
         stopping: Notify::new(),
         running: tokio::sync::Mutex::new(()),
     });

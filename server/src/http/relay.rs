@@ -1,0 +1,206 @@
+//! Carries a request about the lake over the peer port, to a broker whose HTTP port its client cannot reach.
+//!
+//! Invariants: the first broker has found out who asks, and the other one decides what that caller may do; an answer comes in pieces,
+//! each when it is asked for, and is dropped when nobody asks any more; a request has no body, because no such route reads one.
+
+use super::door::LISTENER;
+use super::rights::Caller;
+use crate::ask;
+use crate::broker::Broker;
+use crate::limits;
+use axum::Router;
+use axum::body::{Body, BodyDataStream, HttpBody};
+use axum::extract::Request;
+use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName};
+use axum::response::Response;
+use bytes::Bytes;
+use futures::StreamExt;
+use hyper::service::Service as _;
+use hyper_util::service::TowerToHyperService;
+use lipno_broker::security::Who;
+use parking_lot::Mutex;
+use protocol::ids::BrokerId;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+const PIECE_BYTES: usize = 1 << 20;
+/// Answers that wait for their next question.
+const OPEN_MAX: usize = 64;
+/// For the start of an answer, and for each piece. Whoever asks has given up by then.
+const WAIT: Duration = Duration::from_millis(limits::HTTP_SILENCE_MS_MAX);
+/// To a broker that writes the lake, and from there to a table's owner.
+const HOPS_MAX: u8 = 2;
+
+/// How often a request has been carried on.
+#[derive(Clone, Copy, Default)]
+struct Hops(u8);
+
+/// Each names the type of its answer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Question {
+    /// `Head`.
+    Open(Asked),
+    /// `bool`: whether more may follow the piece that comes with it.
+    Next(u64),
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Asked {
+    method: String,
+    target: String,
+    headers: Vec<(String, String)>,
+    principal: String,
+    address: SocketAddr,
+    has_logged_in: bool,
+    hops: u8,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Head {
+    status: u16,
+    headers: Vec<(String, String)>,
+    /// For `Question::Next`; `None` if the answer has no body.
+    body: Option<u64>,
+}
+
+fn texts(headers: &HeaderMap, but: &HeaderName) -> Vec<(String, String)> {
+    let others = headers.iter().filter(|(name, _)| *name != but);
+    others.filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_string()))).collect()
+}
+
+/// What broker `to` answers to this request.
+pub async fn send(broker: Arc<Broker>, to: BrokerId, request: &Parts) -> Result<Response, String> {
+    let Hops(hops) = request.extensions.get().copied().unwrap_or_default();
+    let caller = request.extensions.get::<Caller>().ok_or("nobody is known to ask")?;
+    if hops >= HOPS_MAX || broker.metadata.image().level < raft::MOVES_LEVEL {
+        return Err("the request cannot be passed on now".into());
+    }
+    let asked = Asked {
+        method: request.method.to_string(),
+        target: request.uri.path_and_query().map_or("/", |p| p.as_str()).into(),
+        headers: texts(&request.headers, &AUTHORIZATION),
+        principal: caller.who.principal.to_string(),
+        address: caller.who.address,
+        has_logged_in: caller.has_logged_in,
+        hops: hops + 1,
+    };
+    let head: Head = ask::one(&broker, to, &ask::Question::Http(Question::Open(asked)), WAIT).await?;
+    let next = ask::Question::Http(Question::Next(head.body.unwrap_or(0)));
+    let pieces = futures::stream::try_unfold(head.body.is_some(), move |has_more| {
+        let (broker, next) = (broker.clone(), next.clone());
+        async move {
+            if !has_more {
+                return Ok(None);
+            }
+            let (has_more, piece) = ask::with_bytes::<bool>(&broker, to, &next, WAIT).await?;
+            Ok::<_, String>(Some((piece, has_more)))
+        }
+    });
+    let answer = head
+        .headers
+        .iter()
+        .fold(Response::builder().status(head.status), |b, (name, value)| b.header(name, value));
+    answer.body(Body::from_stream(pieces)).map_err(|e| e.to_string())
+}
+
+/// The rest of an answer.
+struct Rest {
+    stream: BodyDataStream,
+    piece: Bytes,
+    /// Dropped with it, as its place at the port is.
+    _held: axum::http::Extensions,
+}
+
+/// The other broker's end. It lives as long as the HTTP port.
+pub struct Served {
+    /// What comes behind the door.
+    routes: TowerToHyperService<Router>,
+    /// The last number, and by number how often each answer was asked for, and its rest. One that is being read is not among them.
+    open: Mutex<(u64, BTreeMap<u64, (u64, Rest)>)>,
+}
+
+impl Served {
+    pub fn new(routes: Router) -> Arc<Served> {
+        Arc::new(Served { routes: TowerToHyperService::new(routes), open: Mutex::default() })
+    }
+
+    /// Keeps an answer until its next question, or for as long as that may take.
+    fn keep(self: &Arc<Self>, number: u64, turn: u64, rest: Rest) {
+        self.open.lock().1.insert(number, (turn, rest));
+        let me = Arc::downgrade(self);
+        tokio::spawn(async move {
+            tokio::time::sleep(WAIT).await;
+            let Some(me) = me.upgrade() else { return };
+            me.open.lock().1.retain(|n, (t, _)| (*n, *t) != (number, turn));
+        });
+    }
+
+    async fn open(self: &Arc<Self>, broker: &Arc<Broker>, a: Asked) -> Result<Head, String> {
+        let number = {
+            let mut open = self.open.lock();
+            open.0 += 1;
+            Some(open.0)
+                .filter(|_| open.1.len() < OPEN_MAX)
+                .ok_or("too many answers wait for their clients")?
+        };
+        let who = match a.principal.strip_prefix("User:") {
+            Some(user) => Who::user(user, a.address, LISTENER),
+            None => Who::trusted(&a.principal, a.address, LISTENER),
+        };
+        let caller = Caller { broker: broker.clone(), who, has_logged_in: a.has_logged_in, token: None };
+        let request = Request::builder()
+            .method(a.method.as_str())
+            .uri(a.target)
+            .extension(caller)
+            .extension(Hops(a.hops));
+        let request = a.headers.iter().fold(request, |b, (name, value)| b.header(name, value));
+        let Ok(answer) = self.routes.call(request.body(Body::empty()).map_err(|e| e.to_string())?).await;
+        let (head, body) = answer.into_parts();
+        // Nobody would ask for it.
+        let number = Some(number).filter(|_| !body.is_end_stream());
+        if let Some(number) = number {
+            self.keep(
+                number,
+                0,
+                Rest { stream: body.into_data_stream(), piece: Bytes::new(), _held: head.extensions },
+            );
+        }
+        Ok(Head {
+            status: head.status.as_u16(),
+            headers: texts(&head.headers, &CONTENT_LENGTH),
+            body: number,
+        })
+    }
+
+    async fn next(self: &Arc<Self>, number: u64) -> Result<(Value, Bytes), String> {
+        let (turn, mut rest) = self.open.lock().1.remove(&number).ok_or("the answer was given up")?;
+        if rest.piece.is_empty() {
+            match tokio::time::timeout(WAIT / 2, rest.stream.next()).await {
+                Ok(None) => return Ok((false.into(), Bytes::new())),
+                Ok(Some(piece)) => rest.piece = piece.map_err(|e| e.to_string())?,
+                Err(_) => {}
+            }
+        }
+        let piece = rest.piece.split_to(rest.piece.len().min(PIECE_BYTES));
+        self.keep(number, turn + 1, rest);
+        Ok((true.into(), piece))
+    }
+}
+
+pub async fn answer(
+    broker: &Arc<Broker>,
+    served: Weak<Served>,
+    question: Question,
+) -> Result<(Value, Bytes), String> {
+    let served = served.upgrade().ok_or("it is starting or stopping")?;
+    match question {
+        Question::Open(asked) => ask::plain(served.open(broker, asked).await?),
+        Question::Next(number) => served.next(number).await,
+    }
+}
