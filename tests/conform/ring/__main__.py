@@ -19,7 +19,7 @@ import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from . import case, private_tmp, table
+from . import case, hosts, private_tmp, table
 from .broker import Broker
 from .java import Java, java_command, spark_command, trino_command
 
@@ -98,6 +98,7 @@ def load_cases():
         mirror,
         monitoring,
         nearest,
+        network_faults,
         produce_consume,
         programs,
         refusals,
@@ -212,6 +213,7 @@ def main():
     here |= {"trino"} if args.trino else set()
     # Under CI a case that lacks it fails and says so.
     here |= {"root for a /tmp of its own"} if os.environ.get("CI") == "true" or private_tmp.is_possible() else set()
+    here |= {hosts.NEEDS} if hosts.is_possible() else set()
     chosen, results = [], []
     behind = set(args.resume.read_text().splitlines()) if args.resume and args.resume.exists() else set()
     ahead = [c for c in cases.values() if args.only in c.name and (args.full or not c.full) and c.name not in behind]

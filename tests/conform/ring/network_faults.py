@@ -1,0 +1,270 @@
+"""Faults of hosts and links under real clients, most of them with their default settings.
+
+A fault lasts until every client has got on in spite of it. At the end each record is there once and in order, no committed offset
+went back, and the tables equal their logs. The longest pauses are noted, not judged.
+"""
+
+import collections
+import contextlib
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+
+from . import hosts, programs, records
+from .broker import wait_for
+from .case import Context, case
+from .drivers import Driver
+from .hosts import IDS, PEER_PORT, Hosts
+from .matrix import PARTITIONS, create, in_order, numbered, say
+from .probes import IMPATIENT, Member, Offsets, Probe, Records, Transactions
+
+SETTINGS = [
+    "lake.commit.interval.ms=1000",
+    "offsets.topic.num.partitions=3",
+    "transaction.state.log.num.partitions=3",
+    # Every broker leads again before the next fault.
+    "leader.imbalance.check.interval.seconds=1",
+]
+# Longer than the cluster takes to notice any fault.
+SECONDS_AT_LEAST = 6
+
+Fault = Callable[[Hosts], contextlib.AbstractContextManager[None]]
+FAULTS: dict[str, Fault] = {}
+
+
+def fault(name: str) -> Callable[[Callable[[Hosts], Iterator[None]]], None]:
+    """Registers a fault that holds while its function yields."""
+    return lambda run: FAULTS.__setitem__(name, contextlib.contextmanager(run))
+
+
+def of_network(name: str, begin: Callable[[Hosts, int, int, int], object]) -> None:
+    """`begin` gets the controller and the two other brokers."""
+
+    @fault(name)
+    def _(c: Hosts) -> Iterator[None]:
+        begin(c, *c.roles())
+        yield
+        c.heal()
+
+
+def mute(c: Hosts, n: int, *others: int, match: str = "") -> None:
+    for other in others:
+        c.deafen(other, n, match=match)
+
+
+def cut(c: Hosts, n: int, *others: int) -> None:
+    c.deafen(n, *others)
+    mute(c, n, *others)
+
+
+of_network("the controller's peer port is blocked", lambda c, boss, *_: c.hosts[boss].drop(f"tcp dport {PEER_PORT}"))
+of_network("another peer port is blocked", lambda c, _, a, b: c.hosts[a].drop(f"tcp dport {PEER_PORT}"))
+of_network("the controller is cut off from its peers", cut)
+of_network("the link between the controller and a broker is cut", lambda c, boss, a, _: cut(c, boss, a))
+of_network("the link between the two others is cut", lambda c, _, a, b: cut(c, a, b))
+of_network("a broker gets nothing from the others", lambda c, boss, a, b: c.deafen(a, boss, b))
+of_network("the others get nothing from the controller", mute)
+of_network("large packets of a broker are lost", lambda c, boss, a, b: mute(c, a, boss, b, match="meta length > 1400"))
+of_network("30 % of the packets to a broker are lost", lambda c, _, a, b: c.hosts[a].drop("numgen random mod 10 < 3"))
+of_network("a host is a black hole", lambda c, _, a, b: c.hosts[a].drop())
+of_network("the controller's host is a black hole", lambda c, boss, *_: c.hosts[boss].drop())
+
+
+@fault("the controller is cut off six times")
+def _flapping(c: Hosts) -> Iterator[None]:
+    roles = c.roles()
+    for _ in range(6):
+        cut(c, *roles)
+        time.sleep(3)
+        c.heal()
+        time.sleep(3)
+    yield
+
+
+@fault("kill -9 of the controller")
+def _killed(c: Hosts) -> Iterator[None]:
+    controller = c.brokers[c.roles()[0] - 1]
+    controller.kill()
+    yield
+    controller.start()
+
+
+@fault("SIGSTOP of the controller")
+def _frozen(c: Hosts) -> Iterator[None]:
+    process = c.brokers[c.roles()[0] - 1].process
+    process.send_signal(signal.SIGSTOP)
+    yield
+    process.send_signal(signal.SIGCONT)
+
+
+@fault("kill -9 of all")
+def _all_killed(c: Hosts) -> Iterator[None]:
+    c.kill()
+    time.sleep(1)
+    c.start_all()
+    yield
+
+
+@fault("a rolling restart")
+def _rolling(c: Hosts) -> Iterator[None]:
+    for broker in c.brokers:
+        assert broker.stop() == 0
+        broker.start()
+        c.wait_whole()
+    yield
+
+
+@fault("all restart with other peer addresses")
+def _moved(c: Hosts) -> Iterator[None]:
+    for port in (PEER_PORT + 1, PEER_PORT):
+        c.kill()
+        for broker in c.brokers:
+            broker.peer_port = port
+        c.start_all()
+        c.wait_whole()
+    yield
+
+
+@fault("a disk is full, and its broker is killed meanwhile")
+def _full(c: Hosts) -> Iterator[None]:
+    filler, third = c.small_disk / "filler", c.brokers[-1]
+    with filler.open("wb", buffering=0) as out, contextlib.suppress(OSError):
+        for _ in range(hosts.DISK_BYTES >> 16):
+            out.write(bytes(1 << 16))
+    wait_for("a full disk", lambda: "a disk is full on broker 3" in str(c.status(c.brokers[0])["problems"]), 120)
+    yield
+    third.kill()
+    third.start()
+    filler.unlink()
+
+
+class JavaRecords(Probe):
+    """Java's producer as it comes."""
+
+    def __init__(self, name: str, driver: Driver) -> None:
+        super().__init__(name)
+        self.driver = driver
+
+    def step(self, n: int) -> bool:
+        say(self.driver, [numbered(p, n) for p in range(PARTITIONS)])
+        while len(self.driver.of("sent")) <= n:
+            assert self.driver.process.poll() is None, self.driver.errors.read_text(errors="replace")[-2000:]
+            time.sleep(0.01)
+        return True
+
+    def check(self, bootstrap: str) -> None:
+        rows: dict[int, list[int]] = {p: [] for p in range(PARTITIONS)}
+        for key, value in programs.read(bootstrap, self.name, PARTITIONS):
+            rows[int(key)].append(int(value))
+        in_order(rows, dict.fromkeys(rows, self.steps))
+
+
+class JavaReader(Probe):
+    """Java's consumer as it comes. It reads what `JavaRecords` writes."""
+
+    def __init__(self, name: str, driver: Driver) -> None:
+        super().__init__(name)
+        self.driver, self.read = driver, 0
+
+    def rows(self) -> dict[int, list[int]]:
+        all_read = [records.from_json(e) for e in self.driver.of("record")]
+        return {p: [int(r.value) for r in all_read if r.partition == p] for p in range(PARTITIONS)}
+
+    def step(self, n: int) -> bool:
+        assert self.driver.process.poll() is None, self.driver.errors.read_text(errors="replace")[-2000:]
+        partitions = collections.Counter(e["partition"] for e in self.driver.of("record"))
+        before, self.read = self.read, min(partitions[p] for p in range(PARTITIONS))
+        return self.read > before
+
+    def check(self, bootstrap: str) -> None:
+        rows = self.rows()
+        in_order(rows, {p: len(got) for p, got in rows.items()})
+
+
+def get_on(probes: list[Probe]) -> None:
+    wanted = [p.count() + 3 for p in probes]
+
+    def late() -> list[str]:
+        return [p.name for p, n in zip(probes, wanted, strict=True) if p.count() < n]
+
+    wait_for(lambda: f"acknowledgements for {late()}", lambda: not late(), 150)
+
+
+def suffer(context: Context, c: Hosts, name: str, probes: list[Probe]) -> None:
+    def is_even() -> bool:
+        return all(broker["leaders"] >= PARTITIONS for broker in c.status(c.brokers[0])["brokers"])
+
+    wait_for("every broker leads", is_even)
+    get_on(probes)
+    began = time.monotonic()
+    with FAULTS[name](c):
+        time.sleep(SECONDS_AT_LEAST)
+        get_on(probes)
+    c.wait_whole()
+    get_on(probes)
+    context.note(f"{name}: " + ", ".join(f"{p.name} {p.longest_pause(began):.1f} s" for p in probes))
+
+
+def run(context: Context, names: list[str]) -> None:
+    hosts.enter()
+    topics = ["default", "impatient", "transactions", "java"]
+    with contextlib.ExitStack() as stack:
+        c = Hosts(context.binary, context.work, SETTINGS)
+        stack.callback(c.kill)
+        own = Context({**context.values, "bootstrap": c.bootstrap})
+        create(own, *topics, replicas=len(IDS))
+        default = {"bootstrap.servers": c.bootstrap}
+        producer = stack.enter_context(Driver(own, "java-4", "produce", topic="java"))
+        consumer = stack.enter_context(Driver(own, "java-4", "consume", topic="java", count=1 << 30))
+        probes = [
+            Records("default", default),
+            Records("impatient", {**default, **IMPATIENT, "request.timeout.ms": 2000}),
+            Transactions("transactions", {**default, **IMPATIENT, "request.timeout.ms": 2000}),
+            Offsets("offsets", {**default, **IMPATIENT}, "default"),
+            Member("member", default, "default"),
+            JavaRecords("java", producer),
+            JavaReader("java reads", consumer),
+        ]
+        for probe in probes:
+            probe.start()
+        for name in names:
+            suffer(context, c, name, probes)
+        for probe in probes:
+            probe.stop()
+            probe.check(c.bootstrap)
+        first = c.brokers[0]
+        wait_for("complete tables", lambda: not any(t["lag_offsets"] for t in first.lake_command("status")["tables"]))
+        for topic in topics:
+            first.lake_command("verify", topic)
+        # Two of them do not own the table.
+        for broker in c.brokers:
+            broker.lake_command("rebuild", "java")
+        assert not any("panicked" in line for broker in c.brokers for line in broker.complaints())
+
+
+IN_THE_GATE = ["the controller's peer port is blocked", "large packets of a broker are lost"]
+
+
+@case("hosts: a blocked port and a wrong MTU", needs=["java", hosts.NEEDS], limit=400)
+def a_few(context: Context) -> None:
+    run(context, IN_THE_GATE)
+
+
+for _name in FAULTS:
+    case(f"hosts: {_name}", needs=["java", hosts.NEEDS], full=True, limit=400)(lambda context, n=_name: run(context, [n]))
+
+
+@case("hosts: the lake's commands and its catalog work on every host", needs=[hosts.NEEDS])
+def lake_everywhere(context: Context) -> None:
+    hosts.enter()
+    with Hosts(context.binary, context.work, [*SETTINGS, "lake.shared=false"]) as c:
+        create(Context({**context.values, "bootstrap": c.bootstrap}), "t", replicas=len(IDS))
+        Records("t", {"bootstrap.servers": c.bootstrap}).step(0)
+        third = c.brokers[-1]
+        wait_for("the rows", lambda: third.lake_command("status", "t")["tables"][0]["rows"] == PARTITIONS)
+        for command in ("verify", "rebuild"):
+            third.lake_command(command, "t")
+        load = f"import urllib.request as r; print(r.urlopen('http://{third.http}/v1/namespaces/lipno/tables/t').read())"
+        assert b"metadata-location" in subprocess.check_output([*third.host.prefix, sys.executable, "-c", load], timeout=60)
