@@ -79,6 +79,8 @@ pub enum Command {
     EndClosedTopic { id: TopicId, ends: Vec<ClosedEnd> },
     /// The logs of a closed topic go, whatever its table lacks.
     GiveUpTopic { id: TopicId },
+    /// A table that is lost begins again without rows, at or near `location`, if it is still in this generation.
+    BeginLakeTableAgain { topic: TopicId, generation: u32, location: String },
     /// Adds partitions behind the existing ones, if there are still as many as the proposer saw.
     CreatePartitions {
         id: TopicId,

@@ -22,7 +22,8 @@ pub const CLUSTER_LEVEL: u32 = 1;
 pub const SECURITY_LEVEL: u32 = 2;
 /// Replicas move. It is reached as soon as there are two brokers and all know it, so a lone broker can go back to an older release.
 pub const MOVES_LEVEL: u32 = 3;
-/// A deleted topic keeps its logs until its table is complete. Only the first such deletion raises the level to this one.
+/// A deleted topic keeps its logs until its table is complete. A lost table can begin again. Only the first use of either
+/// raises the level to this one.
 pub const CLOSING_LEVEL: u32 = 4;
 /// Replicas of a topic for which nobody names a number, if there are so many brokers.
 pub const USUAL_REPLICAS: usize = 3;
@@ -352,6 +353,9 @@ pub struct LakeTable {
     /// A recovery may have lost newer versions of this record: no file is removed until the table was verified.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_in_doubt: bool,
+    /// How often the table was lost and has begun again at another location.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub generation: u32,
 }
 
 /// New files for rows that a table has, as far as they are: a table of their own that nobody sees.

@@ -39,6 +39,7 @@ fn table() -> LakeTable {
         topic: "T".into(),
         dropped: true,
         is_in_doubt: true,
+        generation: 0,
         location: "ns/t".into(),
         offsets: [(3, 40)].into(),
         append_ms: [(3, 8)].into(),

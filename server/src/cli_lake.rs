@@ -71,6 +71,14 @@ enum What {
         #[arg(long)]
         cancel: bool,
     },
+    /// Begin a lost table again from the log; without --yes it only says which offsets would be missing
+    BeginAgain {
+        /// Name of the topic
+        topic: String,
+        /// Do it
+        #[arg(long)]
+        yes: bool,
+    },
     /// Set the offsets of a consumer group without members to the end of a snapshot
     Seek {
         /// Name of the topic
@@ -157,6 +165,10 @@ impl Broker {
                     _ => format!("{t} is not being rebuilt\n"),
                 };
                 Ok(Answer { value, text, code: 0 })
+            }
+            What::BeginAgain { topic: t, yes } => {
+                let method = if *yes { Method::POST } else { Method::GET };
+                whole(self.send(method, &format!("{}/begin-again", topic(t)?), &[]).await?).await.map(begun)
             }
             What::Offsets { topic: t, snapshot } => {
                 let q = snapshot.map(|s| ("snapshot", s.to_string()));
@@ -360,6 +372,31 @@ fn snapshot_end(value: Value) -> Answer {
     offsets.sort();
     let rows: Vec<Vec<String>> = offsets.into_iter().map(|(p, o)| vec![p.to_string(), o]).collect();
     text.push_str(&table(&["partition", "offset"], &rows));
+    Answer { value, text, code: 0 }
+}
+
+fn begun(value: Value) -> Answer {
+    let mut text = format!("table {} is lost: {}\n", cell(&value, "table"), one_line(&cell(&value, "lost")));
+    for m in items(&value, "missing") {
+        let offset = |key: &str| m.get(key).and_then(Value::as_i64).unwrap_or(0);
+        let (partition, start, whole) = (cell(m, "partition"), offset("below"), offset("compacted_below"));
+        text.extend((start > 0).then(|| {
+            format!("partition {partition}: offsets 0 to {} will be missing, because the log no longer has them\n", start - 1)
+        }));
+        text.extend((whole > start).then(|| {
+            format!("partition {partition}: of offsets {start} to {}, those that compaction has removed will be missing\n", whole - 1)
+        }));
+    }
+    text.extend(
+        items(&value, "missing").is_empty().then_some("no offset will be missing: the log has them all\n"),
+    );
+    let old = cell(&value, "old_location");
+    text.push_str(&match value.get("location").and_then(Value::as_str) {
+        Some(new) => format!("the table begins again at {new}. Nothing at {old} is deleted\n"),
+        None => format!(
+            "nothing was changed. If the files at {old} cannot be mounted or restored, run this again with --yes\n"
+        ),
+    });
     Answer { value, text, code: 0 }
 }
 

@@ -87,14 +87,6 @@ struct Link {
     effects: JoinSet<()>,
 }
 
-/// The name of a replica's topic before it was deleted.
-fn known_as(image: &Image, replica: &Replica) -> Arc<str> {
-    image
-        .closed
-        .get(&replica.id.topic)
-        .map_or_else(|| replica.topic.clone(), |closed| closed.name.as_str().into())
-}
-
 /// Runs until the lake stops; it only waits while this broker does not write the lake.
 pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
     if !lake::home::until_writer(&broker).await {
@@ -197,11 +189,7 @@ impl Link {
         self.find_missing(&image);
         self.make_tables();
         self.ask_again();
-        let tables: Vec<TopicId> =
-            self.commits.iter().filter(|(_, t)| !t.machine.is_idle()).map(|(id, _)| *id).collect();
-        for topic in tables {
-            self.on_commit(topic, commit::Event::Tick);
-        }
+        self.tick_commits(&image);
         self.parts.retain(|id, part| {
             let stays = seen.contains(id) || !part.machine.is_idle();
             if !stays {
@@ -211,6 +199,18 @@ impl Link {
         });
         self.forget_quiet_tables(shortest);
         (shortest / 10).clamp(POLL_MS_MIN, POLL_MS_MAX)
+    }
+
+    fn tick_commits(&mut self, image: &Image) {
+        let tables: Vec<TopicId> =
+            self.commits.iter().filter(|(_, t)| !t.machine.is_idle()).map(|(id, _)| *id).collect();
+        for topic in tables {
+            if lake::again::is_past(image, topic, self.commits.get(&topic).and_then(TableCommits::generation))
+            {
+                self.on_commit(topic, commit::Event::Replaced);
+            }
+            self.on_commit(topic, commit::Event::Tick);
+        }
     }
 
     /// The state of a table that is not committed to all the time is read again when it is.
@@ -327,7 +327,7 @@ impl Link {
                 self.lake.failures.forget(id.topic);
                 let took = self.broker.clock.instant_now() - part.began;
                 self.broker.metrics.lake.committed(
-                    &known_as(&self.broker.metadata.image(), &part.replica),
+                    &part.known_as(&self.broker.metadata.image()),
                     rows,
                     files as u64,
                     took,
@@ -341,7 +341,7 @@ impl Link {
     fn propose(&mut self, id: TopicPartition, from: Option<i64>, to: i64) {
         let Some(part) = self.parts.get_mut(&id) else { return };
         let (start, files, dead) = part.converted.clone();
-        let (partition, name) = (id.partition.0, known_as(&self.broker.metadata.image(), &part.replica));
+        let (partition, name) = (id.partition.0, part.known_as(&self.broker.metadata.image()));
         let table = self.commits.entry(id.topic).or_insert_with(|| TableCommits::new(name));
         table.hold(partition, part.origin(&self.broker.metadata.image()), files, dead);
         let piece = Piece { partition, from, start, to, with: partition };
@@ -402,10 +402,9 @@ impl Link {
                 let write =
                     self.lake.store().map(|store| table.write(&broker, store, attempts, topic, pieces));
                 let (turn, lake, writes) = (self.lake.turn(topic), self.lake.clone(), self.writes.clone());
-                let is_starved = table.is_starved();
+                let how = (table.is_starved(), table.generation());
                 let store = async move {
-                    let stored =
-                        async { write_rows(&broker, &lake, &turn, &writes, is_starved, write?).await };
+                    let stored = async { write_rows(&broker, &lake, &turn, &writes, how, write?).await };
                     send(&reports, Report::Written(topic, stored.await.map(Box::new))).await;
                 };
                 self.effects.spawn_on(store, &self.lake.tasks.handle());
@@ -460,7 +459,7 @@ impl Link {
                 self.on_commit(topic, commit::Event::Written { base, metadata });
             }
             Report::Written(topic, Err(e)) => {
-                if e != lake::widen::WIDER {
+                if e != lake::widen::WIDER && e != lake::again::BEGUN {
                     self.lake.failed(&self.broker, topic, &e);
                 }
                 self.commits.get_mut(&topic).into_iter().for_each(TableCommits::let_others_go_on);

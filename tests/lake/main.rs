@@ -1,5 +1,6 @@
 //! The lake of a running broker: what its tables and a glob over its folder show, across restarts, crashes' leftovers and faults.
 
+mod again;
 mod columns;
 mod home;
 mod shared;

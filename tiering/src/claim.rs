@@ -28,8 +28,8 @@ pub enum ClaimError {
     Foreign { path: String, theirs: String, ours: String },
     #[error(
         "{path} is missing, although this cluster has tables there: is the lake's file system mounted, and is lake.url \
-         still right? If the tables are lost for good, create this file with the text {content}: new topics then get \
-         tables, and an old topic gets one when it is deleted and created again"
+         still right? If the tables are lost for good, run `lipno lake begin-again TOPIC` for each. If only this file is lost, \
+         create it with the text {content}"
     )]
     Missing { path: String, content: String },
     #[error("{0} does not name a cluster: it is damaged, or another program wrote it")]

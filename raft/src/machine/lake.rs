@@ -1,7 +1,7 @@
 //! The lake's tables: where they live, which metadata file is current, how far each partition is committed.
 //!
-//! Invariants: version, metadata and offsets move together, by CAS; an offset never goes back; what a commit leaves out
-//! is on record as a gap; a typed column, once there, stays as it is. Called by `apply`.
+//! Invariants: version, metadata and offsets move together, by CAS; an offset never goes back within a generation; what a
+//! commit leaves out is on record as a gap; a typed column, once there, stays as it is. Called by `apply`.
 
 use crate::command::{LakeMove, NewLakeColumn, Outcome, Refusal};
 use crate::image::{DeadLetters, Image, LakeColumn, LakeTable};
@@ -81,6 +81,34 @@ pub(super) fn forget(image: &mut Image, topic: TopicId) -> Result<Outcome, Refus
     }
 }
 
+/// The name and the columns stay, so that queries go on working. The version goes on, so that no commit to the lost table counts.
+pub(super) fn begin_again(
+    image: &mut Image,
+    topic: TopicId,
+    generation: u32,
+    location: &str,
+) -> Result<Outcome, Refusal> {
+    let is_there = image.topics.contains_key(&topic);
+    let old = image.lake.get(&topic).filter(|_| is_there).ok_or(Refusal::UnknownTopic)?.clone();
+    // A copy of this command, or somebody else's, was first.
+    if old.generation != generation {
+        return Ok(Outcome::Done);
+    }
+    super::brokers::raise_level(image, crate::CLOSING_LEVEL)?;
+    let table = LakeTable {
+        table: old.table.clone(),
+        topic: old.topic.clone(),
+        location: free(location, "__", topic, |place| image.sums.has_place(place)),
+        version: old.version + 1,
+        columns: old.columns.clone(),
+        passed: old.passed.clone(),
+        generation: generation.saturating_add(1),
+        ..LakeTable::default()
+    };
+    put(image, topic, table);
+    Ok(Outcome::Done)
+}
+
 pub(super) fn trust(image: &mut Image, topic: TopicId) -> Result<Outcome, Refusal> {
     let old = image.lake.get(&topic).ok_or(Refusal::UnknownTopic)?;
     let table = LakeTable { is_in_doubt: false, ..(**old).clone() };
@@ -145,7 +173,8 @@ pub(super) fn commit_table(
         if m.leader_epoch < unclean && !wrong::is(Rule::LakeEpochIgnored) {
             return Err(Refusal::LakeEpoch(m.partition));
         }
-        if let Some(from) = committed.filter(|c| *c < m.start) {
+        // A table that has begun again lacks all that the log no longer had.
+        if let Some(from) = committed.or((table.generation > 0).then_some(0)).filter(|c| *c < m.start) {
             add_gap(table.gaps.entry(m.partition).or_default(), from, m.start);
         }
         table.offsets.insert(m.partition, m.to);

@@ -341,3 +341,26 @@ fn a_column_is_refused_whose_proposer_had_not_heard_of_all_that_was_passed_over(
     assert_eq!(apply(&mut i, &add(1, &["old"], &[], false)), Outcome::Done);
     assert_eq!(i.lake[&topic].columns.len(), 2);
 }
+
+#[test]
+fn a_table_begins_again_once_and_no_commit_to_the_lost_one_counts() {
+    let (topic, broker) = (TopicId(Uuid([1; 16])), Broker { level: crate::LEVEL, ..Broker::default() });
+    let mut i = Image { brokers: [(BrokerId(1), broker)].into(), ..Image::default() };
+    let assignment = vec![vec![BrokerId(1)]];
+    apply(&mut i, &Command::CreateTopic { name: "t".into(), id: topic, assignment, configs: vec![] });
+    apply(&mut i, &Command::CreateLakeTable { topic, table: "t".into(), location: "l/t".into() });
+    let commit = |i: &mut Image, base, from, start, to| {
+        let moves = [LakeMove { partition: 0, from, start, to, leader_epoch: None, append_ms: None }];
+        commit_table(i, topic, base, "m", &moves, None, (None, None, &[]))
+    };
+    commit(&mut i, 0, None, 0, 10).unwrap();
+    let again = Command::BeginLakeTableAgain { topic, generation: 0, location: "l/t".into() };
+    assert_eq!(apply(&mut i, &again), Outcome::Done);
+    let t = &i.lake[&topic];
+    assert_eq!((&*t.table, &*t.location, &*t.metadata, t.offsets.len()), ("t", "l/t__01010101", "", 0));
+    assert!(commit(&mut i, 1, None, 0, 20).is_err(), "it was built on the lost table");
+    commit(&mut i, 2, None, 4, 20).unwrap();
+    let before = i.lake.clone();
+    apply(&mut i, &again);
+    assert_eq!((&i.lake, &i.lake[&topic].gaps[&0], i.level), (&before, &vec![(0, 4)], crate::CLOSING_LEVEL));
+}

@@ -77,6 +77,23 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::CommitLake { topic, partition, from, to } => {
             lake::commit(image, *topic, *partition, *from, *to)
         }
+        Command::CommitLakeTable { .. } | Command::CommitLakeRebuild { .. } => commit(image, command),
+        Command::BeginLakeTableAgain { topic, generation, location } => {
+            lake::begin_again(image, *topic, *generation, location)
+        }
+        Command::StartLakeRebuild { topic, location, format } => {
+            rebuild::start(image, *topic, location, format)
+        }
+        Command::EndLakeRebuild { topic, location } => rebuild::end(image, *topic, location),
+        Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed } => {
+            lake::add_columns(image, *topic, *have, columns, (passed, *knows_passed), left_out)
+        }
+    }
+}
+
+/// The next version of a table, or of its rebuild.
+fn commit(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
+    match command {
         Command::CommitLakeTable {
             topic,
             base,
@@ -90,17 +107,11 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
             let ends = (rebuild.as_deref(), *passed_to, settled.as_slice());
             lake::commit_table(image, *topic, *base, metadata, moves, dead_letters.as_ref(), ends)
         }
-        Command::StartLakeRebuild { topic, location, format } => {
-            rebuild::start(image, *topic, location, format)
-        }
         Command::CommitLakeRebuild { topic, location, base, metadata, partition, to, from_log, more } => {
             let first = RebuildStep { partition: *partition, to: *to, from_log: *from_log };
             rebuild::commit(image, *topic, (location, *base), metadata, first, more)
         }
-        Command::EndLakeRebuild { topic, location } => rebuild::end(image, *topic, location),
-        Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed } => {
-            lake::add_columns(image, *topic, *have, columns, (passed, *knows_passed), left_out)
-        }
+        other => change(image, other),
     }
 }
 

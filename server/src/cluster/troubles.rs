@@ -53,7 +53,11 @@ pub const LOST: Kind = kind(
 pub const FULL: Kind = kind("full", "a disk is full on", "Make room there");
 pub const SLOW: Kind = kind("slow", "a disk is slow on", "Look for what else uses it");
 pub const STORE: Kind = kind("store", "the lake cannot be written by", "lipno lake status has the cause");
-pub const TABLE: Kind = kind("table", "tables stand still on", "lipno lake status has the cause");
+pub const TABLE: Kind = kind(
+    "table",
+    "tables stand still on",
+    "lipno lake status has the cause; for one whose files are lost, see lipno lake begin-again",
+);
 /// It is as the topic's config wants it, so it is only a note.
 pub const SUSPENDED: Kind =
     kind("suspended", "tables wait at a bad record on", "lipno lake status names the record");

@@ -1,6 +1,6 @@
 //! `/lake/v1`: what `lipno lake` asks, for people and programs. `ROUTES` lists it.
 //!
-//! Invariants: errors are `{"error": text}` with a status that fits; only `seek` and `rebuild` change anything, and a
+//! Invariants: errors are `{"error": text}` with a status that fits; only `seek`, `rebuild` and `begin-again` change anything, and a
 //! `verify` that ends the doubt after a recovery. Mounted by the listener; brokers without the lake point to one that has it.
 
 use super::rights::{self, Caller, Need, Refusal};
@@ -9,7 +9,7 @@ use super::share::{Limit, Sender, Share, Shares, Turns};
 use crate::broker::Broker;
 use crate::lake::snapshots::{self, NoAnswer, SnapshotEnd};
 use crate::lake::verify::Progress;
-use crate::lake::{Lake, rebuild, status, verify};
+use crate::lake::{Lake, again, rebuild, status, verify};
 use crate::limits::{self, logged};
 use crate::topics::TopicEntry;
 use axum::body::{Body, Bytes};
@@ -42,7 +42,7 @@ const RETRY: Duration = Duration::from_millis(10);
 struct Api {
     broker: Arc<Broker>,
     lake: Arc<Lake>,
-    /// For lists of all tables, because each takes memory for every table.
+    /// For lists of all tables or of all files of one, because each takes much memory.
     lists: Arc<Turns>,
     proofs: Arc<Jobs>,
     rebuilds: Arc<Jobs>,
@@ -64,8 +64,9 @@ impl Jobs {
 
 const SEEK: &str = "/lake/v1/topics/{topic}/seek";
 const REBUILD: &str = "/lake/v1/topics/{topic}/rebuild";
+const AGAIN: &str = "/lake/v1/topics/{topic}/begin-again";
 
-static ROUTES: [Route<Api>; 8] = [
+static ROUTES: [Route<Api>; 10] = [
     route("GET", "/lake/v1/topics", Need::Listing, "", "every table: lag, size, snapshots", || get(all)),
     route(
         "GET",
@@ -122,6 +123,22 @@ static ROUTES: [Route<Api>; 8] = [
         "",
         "cancels a rebuild and discards what it wrote",
         || delete(cancel_rebuild),
+    ),
+    route(
+        "GET",
+        AGAIN,
+        Need::Topic(Op::Alter),
+        "",
+        "why a table is lost, and which offsets a new one would lack; 409 if it is whole",
+        || get(plan_again),
+    ),
+    route(
+        "POST",
+        AGAIN,
+        Need::Topic(Op::Alter),
+        "",
+        "begins a lost table again from the log, at a new location; 409 if it is whole",
+        || post(begin_again),
     ),
 ];
 
@@ -334,6 +351,33 @@ async fn cancel_rebuild(
         done.map(|cancelled| json!({ "topic": topic, "cancelled": cancelled }))
     };
     Ok(answer(StatusCode::OK, &to_the_end(change).await?.map_err(unavailable)?))
+}
+
+async fn plan_again(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(topic): Path<String>,
+) -> Result<Response, Failure> {
+    let _turn = api.lists.wait(&caller.sender()).await;
+    Ok(answer(StatusCode::OK, &again::plan(&api.broker, &api.lake, &*api.topic(&topic)?).await?))
+}
+
+async fn begin_again(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(topic): Path<String>,
+) -> Result<Response, Failure> {
+    let entry = api.topic(&topic)?;
+    let turn = api.lists.wait(&caller.sender()).await;
+    let plan = again::plan(&api.broker, &api.lake, &entry).await?;
+    drop(turn);
+    api.broker.audit.room().await;
+    let change = async move {
+        let done = again::begin(&api.broker, &api.lake, &entry, plan).await;
+        caller.access(AGAIN).changed(Op::Alter, Kind::Topic, &topic, "begin the table again", outcome(&done));
+        done
+    };
+    Ok(answer(StatusCode::OK, &to_the_end(change).await??))
 }
 
 /// A line that the client gets of a long job.

@@ -7,7 +7,7 @@
 
 use crate::broker::Broker;
 use crate::lake::pauses::{self, Pause};
-use crate::lake::{Lake, columns, home, read, widen};
+use crate::lake::{Lake, again, columns, home, read, widen};
 use protocol::ids::{LeaderEpoch, TopicId};
 use raft::machine::home::{Fate, fate};
 use raft::{Command, DeadLetters, Image, LakeMove, LakeTable, Outcome, Refusal};
@@ -34,6 +34,8 @@ pub struct Origin {
     /// The leader epoch and the broker's term in which it was cut.
     pub epoch: Option<LeaderEpoch>,
     pub term: u64,
+    /// The table's generation then.
+    pub generation: u32,
     /// Append time of its last row, if the lake is shared.
     pub append_ms: Option<i64>,
 }
@@ -113,6 +115,11 @@ impl TableCommits {
     /// Other brokers have been faster so often that they are to wait for the next version.
     pub fn is_starved(&self) -> bool {
         self.lost >= LOST_MAX
+    }
+
+    /// The oldest generation of the table that a held range was converted for.
+    pub fn generation(&self) -> Option<u32> {
+        self.origins.values().map(|o| o.generation).min()
     }
 
     /// Ranges that are held, as a commit names them.
@@ -246,15 +253,21 @@ pub struct Stored {
     pub pause: Option<Pause>,
 }
 
-/// Stores a version with new rows, once the older ones have the columns that these need.
+/// Stores a version with new rows, once the older ones have the columns that these need. Their files are of `generation`.
 pub async fn write_rows(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
     turn: &RwLock<()>,
     writes: &Semaphore,
-    is_starved: bool,
+    (is_starved, generation): (bool, Option<u32>),
     mut w: Write,
 ) -> Result<Stored, String> {
+    let topic = w.topic;
+    let check = || match again::is_past(&broker.metadata.image(), topic, generation) {
+        true => Err(again::BEGUN.to_string()),
+        false => Ok(()),
+    };
+    check()?;
     w.shows_open = widen::before_rows(broker, lake, w.topic).await?;
     if !is_starved {
         lake.pauses.wait(broker, w.topic).await;
@@ -263,7 +276,10 @@ pub async fn write_rows(
     let pause = if is_starved { pauses::ask_for(broker, lake, w.topic).await } else { None };
     // The semaphore is never closed.
     let _one = writes.acquire().await;
-    Ok(Stored { pause, ..write(w).await? })
+    let stored = write(w).await;
+    // Once more, because the version is built on the record as it was in between.
+    check()?;
+    Ok(Stored { pause, ..stored? })
 }
 
 /// Builds and stores a version on top of the record as it is now.

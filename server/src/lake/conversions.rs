@@ -52,9 +52,12 @@ pub async fn discard(
     files: Vec<String>,
     reports: mpsc::Sender<Report>,
 ) {
-    let is_alone = raft::machine::home::may_remove_files(&broker.metadata.image(), broker.me);
+    let image = broker.metadata.image();
+    let is_alone = raft::machine::home::may_remove_files(&image, broker.me);
+    // What is left of a lost table stays as it is.
+    let is_current = |file: &str| image.lake.get(&id.topic).is_none_or(|t| file.starts_with(&t.location));
     let mut gone = true;
-    for file in files.iter().filter(|_| is_alone && !lake.is_in_s3()) {
+    for file in files.iter().filter(|file| is_alone && !lake.is_in_s3() && is_current(file)) {
         let removed = async { lake.store()?.delete(file).await.map_err(|e| e.to_string()) };
         if let Err(e) = removed.await {
             broker.metrics.lake.failed(&format!("removing {file}, which was not committed: {e}"));

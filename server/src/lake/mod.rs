@@ -4,6 +4,7 @@
 //! folder that is not shared before files of it at or past the record are gone. Called by the tier link and by whoever
 //! shows tables.
 
+pub(crate) mod again;
 pub(crate) mod closed;
 pub(crate) mod columns;
 pub(crate) mod commit;

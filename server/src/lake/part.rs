@@ -23,6 +23,8 @@ pub struct Part {
     pub epoch: Option<LeaderEpoch>,
     /// The term in which the last range was cut.
     pub term: u64,
+    /// The table's generation when the machine was made.
+    generation: u32,
     /// Append time of the last row, once one was converted.
     pub append_floor_ms: Option<i64>,
     pub began: Instant,
@@ -38,16 +40,23 @@ impl Part {
             replica,
             epoch: None,
             term: 0,
+            generation: 0,
             append_floor_ms: None,
             began,
             converted: (0, vec![], vec![]),
         }
     }
 
+    /// The name of the topic, or the one that it had before it was deleted.
+    pub fn known_as(&self, image: &Image) -> Arc<str> {
+        let closed = image.closed.get(&self.replica.id.topic);
+        closed.map_or_else(|| self.replica.topic.clone(), |closed| closed.name.as_str().into())
+    }
+
     /// What the commit of the converted range says of it.
     pub fn origin(&self, image: &Image) -> Origin {
         let append_ms = self.append_floor_ms.filter(|_| image.shared_lake.is_some());
-        Origin { epoch: self.epoch, term: self.term, append_ms }
+        Origin { epoch: self.epoch, term: self.term, generation: self.generation, append_ms }
     }
 
     /// Between two ranges, takes over a new epoch, a new replica and what other brokers have committed, and forgets an end that was
@@ -64,7 +73,12 @@ impl Part {
         // The replica takes an image over a moment later, and may be cutting its log until then.
         let epoch = epoch.filter(|e| self.replica.confirmed_epoch() == Some(e.0));
         let committed = committed(image, self.replica.id);
-        if epoch != self.epoch || committed > self.machine.committed() {
+        let generation = image.lake.get(&self.replica.id.topic).map_or(0, |t| t.generation);
+        let is_new_table = std::mem::replace(&mut self.generation, generation) != generation;
+        if is_new_table {
+            self.append_floor_ms = None;
+        }
+        if is_new_table || epoch != self.epoch || committed > self.machine.committed() {
             (self.machine, self.epoch) = (UploadMachine::new(committed), epoch);
         }
         true

@@ -70,12 +70,15 @@ fn failed(e: impl Into<SweepError>) -> Option<String> {
 }
 
 impl Sweeper<'_> {
-    /// The version and the metadata file of the table, or of its dead letters.
-    fn current(&self, is_dead: bool) -> Option<(u64, String)> {
+    /// The version and the metadata file of the table, or of its dead letters. `None` if it has begun again somewhere else.
+    fn current(&self, location: &str, is_dead: bool) -> Option<(u64, String)> {
         let image = self.broker.metadata.image();
         let table = image.lake.get(&self.topic)?;
-        let metadata = if is_dead { &table.dead_letters.as_ref()?.metadata } else { &table.metadata };
-        Some((table.version, metadata.clone()))
+        let (at, metadata) = match is_dead {
+            true => table.dead_letters.as_ref().map(|d| (&d.location, &d.metadata))?,
+            false => (&table.location, &table.metadata),
+        };
+        (at == location).then(|| (table.version, metadata.clone()))
     }
 
     /// `held`, and what a rebuild has put on record since it let go of it.
@@ -100,7 +103,7 @@ impl Sweeper<'_> {
         // What a rebuild holds now it may have made its own by the time that the sweep asks.
         let kept = self.with_rebuild(self.lake.held.all()).await?;
         let held = || self.lake.held.all().union(&kept).cloned().collect();
-        let (current, now_ms) = (|| self.current(is_dead), self.broker.clock.now().wall_ms);
+        let (current, now_ms) = (|| self.current(location, is_dead), self.broker.clock.now().wall_ms);
         sweep(self.store, location, current, held, now_ms, &self.ages, (seen, self.stop))
             .await
             .map_err(failed)
@@ -119,14 +122,15 @@ impl Sweeper<'_> {
             .map_err(failed)?;
         let found = store.list_all(location).await.map_err(failed)?;
         // Most sweeps find nothing, and need ask nobody.
-        let (held, current) = (self.lake.held.of(self.topic), self.current(is_dead));
+        let (held, current) = (self.lake.held.of(self.topic), self.current(location, is_dead));
         let found = unused(store, found, &held, current, when, (seen, self.stop)).await.map_err(failed)?;
         if found.is_empty() {
             return Ok(Some(Swept::default()));
         }
         let Some(holding) = held_anywhere(self.broker, self.lake, self.topic).await else { return Ok(None) };
         let held = self.with_rebuild(holding.paths).await?;
-        let found = unused(store, found, &held, self.current(is_dead), when, (seen, self.stop)).await;
+        let found =
+            unused(store, found, &held, self.current(location, is_dead), when, (seen, self.stop)).await;
         remove(store, found.map_err(failed)?, self.stop).await.map(Some).map_err(failed)
     }
 }

@@ -8,7 +8,7 @@ use super::wants;
 use crate::replicas::Replica;
 use crate::topics::{TopicEntry, Topics};
 use protocol::ids::TopicId;
-use raft::Image;
+use raft::{Image, LakeTable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -28,6 +28,8 @@ struct Wanted {
 #[derive(Default)]
 pub struct Watch {
     shown: Arc<Image>,
+    /// The newest image at the last look.
+    newest: Arc<Image>,
     topics: BTreeMap<TopicId, Wanted>,
     partitions: Vec<Watched>,
     /// Topics whose table has no version yet.
@@ -43,7 +45,7 @@ fn readable_end(p: &Replica) -> i64 {
 
 impl Watch {
     /// Takes over what has changed since the last time; true if topics came or went. `now` is the newest image.
-    pub fn follow(&mut self, now: &Image, topics: &Topics) -> bool {
+    pub fn follow(&mut self, now: &Arc<Image>, topics: &Topics) -> bool {
         self.missing.retain(|id| now.lake.get(id).is_none_or(|t| t.metadata.is_empty()));
         // Not the newest one: its topics and configs may not have reached the replicas yet.
         let shown = topics.shown();
@@ -60,6 +62,11 @@ impl Watch {
         let names =
             both.filter(|(r, _)| image.configs.get(r) != old.configs.get(r)).filter_map(|(r, _)| r.topic());
         changed.extend(names.filter_map(|name| image.names.get(name)));
+        let before = std::mem::replace(&mut self.newest, now.clone());
+        let is_begun_again = |(id, t): &(&TopicId, &Arc<LakeTable>)| {
+            t.generation > 0 && before.lake.get(id).is_none_or(|old| old.generation != t.generation)
+        };
+        changed.extend(now.lake.unshared(&before.lake).filter(is_begun_again).map(|(id, _)| *id));
         if !changed.is_empty() {
             self.renew(now, topics, &changed);
         }

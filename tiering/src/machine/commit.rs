@@ -64,6 +64,8 @@ pub enum Event {
     Record(Option<Record>),
     /// Some time has passed.
     Tick,
+    /// The table has begun again since some of the ranges were converted, so no version with them can be stored.
+    Replaced,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -159,6 +161,12 @@ impl CommitMachine {
                 // The table may be gone.
                 out.push(Action::ReadRecord);
                 State::Reading(None)
+            }
+            (State::Waiting { .. }, Event::Replaced) => {
+                self.failures = 0;
+                self.pieces.append(&mut self.queue);
+                self.answer_all(Proposal::Refused, out);
+                self.begin(out)
             }
             (State::Proposed(_), Event::Proposed(Answer::Done)) => self.done(out),
             (State::Proposed(_), Event::Proposed(Answer::Refused)) => {

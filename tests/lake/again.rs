@@ -1,0 +1,88 @@
+//! Tables that are lost, and begin again from the log.
+
+use crate::home::*;
+use lipno::run::Running;
+use lipno_tests::client::Client;
+use protocol::message::k21_delete_records::request::{DeleteRecordsPartition, DeleteRecordsTopic};
+use protocol::message::k21_delete_records::{DeleteRecordsRequest, DeleteRecordsResponse};
+use protocol::records::Codec;
+use serde_json::{Value, json};
+
+/// The status and the body.
+fn again(broker: &Running, method: &str, topic: &str) -> (u16, Value) {
+    let said = ask(broker, method, &format!("/lake/v1/topics/{topic}/begin-again"));
+    (said[9..12].parse().unwrap(), serde_json::from_str(said.split_once("\r\n\r\n").unwrap().1).unwrap())
+}
+
+#[test]
+fn after_the_loss_of_the_lake_a_table_has_what_its_log_has_and_a_gap() {
+    let home = Home::new();
+    let broker = home.start(&[]);
+    let mut c = Client::connect(broker.addresses[0]);
+    for topic in ["t", "quiet", "empty"] {
+        c.create_topic(topic, 2, &[]).unwrap();
+    }
+    for (topic, partition) in [("t", 0), ("t", 1), ("quiet", 0)] {
+        c.produce(topic, partition, batch(0, 4, Codec::None)).unwrap();
+        c.produce(topic, partition, batch(4, 6, Codec::None)).unwrap();
+    }
+    wait_committed(&broker, "t", &[10, 10]);
+    wait_committed(&broker, "quiet", &[10]);
+    assert_table_is(&broker, "empty", &home.lake().join("lipno/empty"));
+    let partitions = vec![DeleteRecordsPartition { partition_index: 1, offset: 4 }];
+    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
+    let _: DeleteRecordsResponse = c.call(21, 1, &DeleteRecordsRequest { topics, timeout_ms: 5_000 });
+    assert_eq!((again(&broker, "GET", "t").0, again(&broker, "POST", "t").0), (409, 409), "it is whole");
+    home.stop(broker);
+
+    std::fs::remove_dir_all(home.lake()).unwrap();
+    let broker = home.start(&[]);
+    Client::connect(broker.addresses[0]).produce("t", 0, batch(10, 5, Codec::None)).unwrap();
+    let (status, plan) = again(&broker, "GET", "t");
+    assert_eq!(
+        (status, &plan["missing"]),
+        (200, &json!([{"partition": 1, "below": 4, "compacted_below": 4}]))
+    );
+    assert_eq!((location(&broker, "t").as_str(), &plan["location"]), ("lipno/t", &Value::Null));
+    for topic in ["t", "quiet", "empty"] {
+        assert_eq!(again(&broker, "POST", topic).0, 200);
+    }
+    wait_committed(&broker, "t", &[15, 10]);
+    wait_committed(&broker, "quiet", &[10]);
+    let folder = |topic| home.lake().join(location(&broker, topic));
+    until("the empty table is there", || folder("empty").join("metadata/version-hint.text").exists());
+    ["t", "quiet", "empty"].into_iter().for_each(|topic| assert_table_is(&broker, topic, &folder(topic)));
+    let kept =
+        expected(&[15, 10]).into_iter().filter(|(partition, offset, _)| *partition == 0 || *offset >= 4);
+    assert_eq!(live_rows(&folder("t")), kept.collect::<Vec<_>>());
+    let verdict = ask(&broker, "GET", "/lake/v1/topics/t/verify");
+    assert!(verdict.contains("\"ok\":true") && verdict.contains("\"gaps\":[[0,4]]"), "{verdict}");
+    assert_eq!(again(&broker, "POST", "t").0, 409, "it is whole again");
+    home.stop(broker);
+}
+
+#[test]
+fn rows_that_wait_for_the_lost_table_are_converted_again_and_its_files_stay() {
+    let home = Home::new();
+    let broker = home.start(&[]);
+    let mut c = Client::connect(broker.addresses[0]);
+    c.create_topic("t", 2, &[]).unwrap();
+    c.produce("t", 0, batch(0, 10, Codec::None)).unwrap();
+    wait_committed(&broker, "t", &[10]);
+    home.stop(broker);
+    let old = home.lake().join("lipno/t");
+    std::fs::remove_dir_all(old.join("metadata")).unwrap();
+    let sweeps = [("lake.upkeep.interval.ms", "100"), ("lake.orphan.age.ms", "1000")];
+    let broker = home.start(&sweeps);
+    // The partition has no offset in either table, so the offsets cannot tell which one this range is for.
+    Client::connect(broker.addresses[0]).produce("t", 1, batch(0, 5, Codec::None)).unwrap();
+    until("its file waits for a commit", || glob(&old).len() == 2);
+    assert_eq!(again(&broker, "POST", "t").1["missing"], json!([]));
+    wait_committed(&broker, "t", &[10, 5]);
+    let new = home.lake().join(location(&broker, "t"));
+    assert_table_is(&broker, "t", &new);
+    assert_eq!(live_rows(&new), expected(&[10, 5]));
+    home.stop(broker);
+    home.stop(home.start(&sweeps));
+    assert_eq!(rows(&old), expected(&[10, 5]));
+}
