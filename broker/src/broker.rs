@@ -56,6 +56,7 @@ pub struct Broker {
     pub audit: Audit,
     /// Topics that wait for their last rows to be in the lake.
     pub hurry: Hurry,
+    pub pacing: crate::pacing::Pacing,
     /// As it registered them. The image lacks them once this broker is decommissioned, and its clients still need the others.
     listeners: Vec<Listener>,
     /// Next id and end of the block in hand.
@@ -112,6 +113,7 @@ impl Broker {
             passwords: Passwords::new(config.security.failed_delay_ms),
             audit: Audit::new(&config.audit, clock),
             hurry: Hurry::default(),
+            pacing: crate::pacing::Pacing::default(),
             config,
             producer_ids: tokio::sync::Mutex::new((0, 0)),
             internal_topics_lock: tokio::sync::Mutex::new(0),

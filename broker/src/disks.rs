@@ -8,12 +8,14 @@ use crate::clock::Clock;
 use crate::lake::space;
 use crate::replicas::Dir;
 use futures::FutureExt;
+use rules::controller::Recent;
 use rules::disk::{DiskWatch, has_room};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
+use storage::dir::Trouble;
 use tokio::task::JoinHandle;
 
 const PROBE_FILE: &str = ".probe";
@@ -23,6 +25,7 @@ const PROBE_BYTES: usize = 64 << 10;
 pub struct Watched {
     dir: Arc<Dir>,
     watch: DiskWatch,
+    syncs: Recent,
     probe: Option<JoinHandle<Option<i64>>>,
 }
 
@@ -54,21 +57,30 @@ impl Watched {
             .replicas
             .dirs()
             .iter()
-            .map(|d| Watched { dir: d.clone(), watch: watch(), probe: None })
+            .map(|d| Watched { dir: d.clone(), watch: watch(), syncs: Recent::default(), probe: None })
             .collect()
     }
 
-    /// Call it at least once a second.
-    pub fn look(&mut self, clock: Clock) {
-        let (now_ms, health) = (clock.mono_ms(), &self.dir.health);
+    /// The median of its last syncs and probes.
+    pub fn sync_ms(&self, clock: Clock) -> Option<u32> {
+        self.syncs.median(clock.mono_ms())
+    }
+
+    /// Call it at least once a second. `is_outpaced`: the whole broker is to step aside.
+    pub fn look(&mut self, clock: Clock, is_outpaced: bool) {
+        let (now_ms, health, before) = (clock.mono_ms(), &self.dir.health, self.watch.trouble());
         self.watch.look(now_ms, health.signs());
+        let mut took_ms = health.take_sync_ms();
         if let Some(done) = self.probe.as_mut().and_then(FutureExt::now_or_never) {
+            let probe_ms = done.ok().flatten();
             self.probe = None;
-            self.watch.probed(now_ms, done.ok().flatten());
+            self.watch.probed(now_ms, probe_ms);
+            took_ms = took_ms.max(probe_ms.map(i64::unsigned_abs));
         }
+        took_ms.into_iter().for_each(|ms| self.syncs.add(now_ms, ms));
         let (trouble, path) = (self.watch.trouble(), &self.dir.path);
-        if trouble != health.trouble() {
-            health.set_trouble(trouble);
+        health.set_trouble(trouble.or(is_outpaced.then_some(Trouble::Outpaced)));
+        if trouble != before {
             match trouble {
                 Some(t) => tracing::warn!(
                     "the disk of {} is {}: partitions with enough other replicas in sync go on without it",
@@ -78,7 +90,7 @@ impl Watched {
                 None => tracing::info!("the disk of {} is well again", path.display()),
             }
         }
-        if trouble.is_some() && self.probe.is_none() && !self.dir.is_failed() {
+        if health.trouble().is_some() && self.probe.is_none() && !self.dir.is_failed() {
             let folder = path.clone();
             self.probe = Some(tokio::task::spawn_blocking(move || probe(&folder, clock)));
         }

@@ -36,7 +36,9 @@ async fn run(broker: Arc<Broker>) {
                 check_flush(&broker);
                 producers.look(&broker);
                 freed.look(broker.clock.mono_ms());
-                disks.iter_mut().for_each(|disk| disk.look(broker.clock));
+                let sync_ms = disks.iter().filter_map(|disk| disk.sync_ms(broker.clock)).max();
+                let is_outpaced = crate::pacing::look(&broker, sync_ms);
+                disks.iter_mut().for_each(|disk| disk.look(broker.clock, is_outpaced));
             }
         }
     }

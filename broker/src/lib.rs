@@ -23,6 +23,7 @@ pub mod memory;
 pub mod metrics;
 pub mod moves;
 pub mod net;
+pub mod pacing;
 pub mod peer;
 mod producers;
 pub mod replicas;

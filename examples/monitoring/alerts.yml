@@ -152,6 +152,12 @@ groups:
         annotations:
           summary: "Transactions on {{ $labels.instance }} hold up consumers and tables, and nobody ends them"
           runbook: docs/OPERATIONS.md#a-transaction-hangs
+      - alert: LipnoBrokerSlow
+        expr: max_over_time(lipno_troubles{kind="pace"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is much slower than the other brokers, and has stepped aside"
+          runbook: docs/OPERATIONS.md#a-broker-is-much-slower-than-the-others
       - alert: LipnoLakeFails
         expr: increase(lipno_lake_errors_total[10m]) > 0
         for: 15m

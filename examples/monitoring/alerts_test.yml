@@ -330,3 +330,15 @@ tests:
             exp_annotations:
               summary: "Transactions on a hold up consumers and tables, and nobody ends them"
               runbook: docs/OPERATIONS.md#a-transaction-hangs
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_troubles{job="lipno", instance="a", kind="pace"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoBrokerSlow, eval_time: 19m}
+      - alertname: LipnoBrokerSlow
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, kind: pace, severity: warning}
+            exp_annotations:
+              summary: "a is much slower than the other brokers, and has stepped aside"
+              runbook: docs/OPERATIONS.md#a-broker-is-much-slower-than-the-others

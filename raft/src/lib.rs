@@ -44,7 +44,7 @@ pub use peers::tls::{Encryption, Keys};
 pub use peers::wire::Socket;
 pub use peers::{DataConnection, PeerPort, Peers};
 pub use recover::{Recovered, recover};
-pub use report::{Finding, Report};
+pub use report::{Finding, Pace, Report};
 pub use security::{Acl, AclSettings, AclWish, CLUSTER_NAME, Kind, Op, Security, SecurityChange};
 pub use shared_lake::{LakeSharing, SharedLake, WriterTerm};
 pub use start::{Cluster, Start, Times};

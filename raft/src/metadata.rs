@@ -11,7 +11,7 @@ use crate::peers::message::Answer;
 use crate::peers::wire::{self, Tcp, pause};
 use crate::peers::{ANSWER_MS, Peers};
 use crate::propose::{self, Asked, Proposal};
-use crate::report::{self, Finding, Kept, Report};
+use crate::report::{self, Report};
 use crate::start::{self, Cluster, Start};
 use crate::succession;
 use crate::types::{Boxed, NodeId, end_of};
@@ -266,11 +266,9 @@ impl Metadata {
         all
     }
 
-    /// What this broker's heartbeats say from now on. `wall_ms` is its clock at this moment.
-    pub fn set_report(&self, wall_ms: i64, findings: Vec<Finding>) {
-        let mut own = Report::default();
-        (own.wall_ms, own.findings) = (Some(wall_ms), findings);
-        *self.node.report.lock() = Kept::of(own, self.node.peers.now(), None);
+    /// Changes what this broker's heartbeats say from now on. A `wall_ms` is its clock at this moment.
+    pub fn report(&self, change: impl FnOnce(&mut Report)) {
+        self.node.report.lock().change(self.node.peers.now(), change);
     }
 
     /// The age of the lease: how long ago a controller with a majority took this broker for alive and had no metadata that the

@@ -33,6 +33,18 @@ impl Finding {
     }
 }
 
+/// How fast a broker has been in the last seconds: medians in milliseconds, `None` without a sample.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Pace {
+    /// Of the syncs of its slowest log dir.
+    pub sync_ms: Option<u32>,
+    /// Of the waits for a turn on its network threads.
+    pub turn_ms: Option<u32>,
+    /// It has stepped aside because a controller found it slow.
+    pub is_aside: bool,
+}
+
 /// A broker at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -44,6 +56,10 @@ pub struct Report {
     pub unreached: Vec<BrokerId>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
+    pub pace: Pace,
+    /// From the controller: the broker that is to step aside because it is slow.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub too_slow: Option<BrokerId>,
     /// Members that it has met at another address than the membership's. If all addresses change, two may not find each other without.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     moved: Vec<(NodeId, String)>,
@@ -61,6 +77,13 @@ impl Kept {
     pub fn of(report: Report, now: u64, before: Option<&Kept>) -> Kept {
         let clock_ms = report.wall_ms.map(|ms| ms.saturating_sub_unsigned(now));
         Kept { report, clock_ms: clock_ms.or(before.and_then(|kept| kept.clock_ms)) }
+    }
+
+    /// Changes the own report. The clock goes on unless `change` sets it.
+    pub fn change(&mut self, now: u64, change: impl FnOnce(&mut Report)) {
+        let mut report = self.at(now);
+        change(&mut report);
+        *self = Kept::of(report, now, None);
     }
 
     /// With the clock as it would stand now.

@@ -21,6 +21,7 @@ pub fn settings(config: &ClusterConfig) -> Settings {
     Settings {
         session_timeout_ms: config.session_timeout_ms as i64,
         balance_ms: config.balance_ms,
+        slow_ms: config.slow_broker_ms,
         ..Settings::default()
     }
 }
@@ -32,6 +33,7 @@ fn contact(all: &[Liveness], id: BrokerId, now_ms: i64) -> Contact {
         refused_since_ms: l.refused_ms.map(ago),
         behind_at: l.behind_at,
         unreached: l.report.as_ref().map(|r| r.unreached.clone()).unwrap_or_default(),
+        pace: l.report.as_ref().map(|r| r.pace).unwrap_or_default(),
     })
 }
 
@@ -62,6 +64,7 @@ pub async fn run(metadata: Metadata, mut controller: Controller, clock: Clock) {
         let leads = metadata.leads().filter(|_| !image.is_alone());
         if std::mem::replace(&mut led, leads) != leads {
             controller.resign();
+            metadata.report(|r| r.too_slow = None);
         }
         let Some(term) = leads else {
             match changes.changed().await {
@@ -72,6 +75,7 @@ pub async fn run(metadata: Metadata, mut controller: Controller, clock: Clock) {
         while proposed.try_join_next().is_some() {}
         let (all, now_ms) = (metadata.liveness(), clock.mono_ms());
         let commands = controller.tick(now_ms, &image, |id| contact(&all, id, now_ms));
+        metadata.report(|r| r.too_slow = controller.too_slow());
         let is_calm = commands.is_empty() && all.iter().all(|l| l.refused_ms.is_none());
         for command in commands.into_iter().take(PROPOSED_MAX.saturating_sub(proposed.len())) {
             proposed.spawn(propose(metadata.clone(), term, command));

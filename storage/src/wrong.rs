@@ -134,6 +134,10 @@ pub enum Rule {
     MoveEndsBelowMinIsr,
     /// A replica that comes back begins with the generation that its removed log had.
     ReturnInSameGeneration,
+    /// A slow broker steps aside although the others are as slow.
+    SlowAmongSlowStepsAside,
+    /// A broker that has all of the metadata is fenced because it applies none.
+    IdleBrokerIsStuck,
     /// An ACL that allows counts although another one denies.
     AllowBeatsDeny,
     /// An ACL that denies Read denies Describe, too.

@@ -153,6 +153,29 @@ fn a_broker_with_a_slow_disk_steps_aside_and_returns() {
 }
 
 #[test]
+fn a_broker_that_is_much_slower_than_the_others_steps_aside_and_returns() {
+    let sets = ["leader.imbalance.check.interval.seconds=1", "broker.slow.ms=2000", "lake.mode=off"];
+    let Some(mut rig) = faulty(&sets) else { return };
+    let sick = rig.controller().unwrap() % 3 + 1;
+    let (next, third, mut r, mut end) = (sick % 3 + 1, (sick + 1) % 3 + 1, rig.router(), 0);
+    create(&mut r, "t", &[sick, next, third], &[]);
+    std::fs::write(switch(&rig, sick, "slow"), vec![0; 1_000]).unwrap();
+    let mut after_a_write = || {
+        write(&mut r, "t", end..end + 1);
+        end += 1;
+        state(&rig, next, "t")
+    };
+    eventually("it has left", &mut after_a_write, |s| s.0 != sick && !s.2.contains(&sick));
+    complains(&rig, next, &format!("without the much slower broker {sick} ({})", rig[sick].ports.kafka));
+    shows(&rig, sick, &of_dir(&rig, sick, "slow"), 0);
+    std::fs::remove_file(switch(&rig, sick, "slow")).unwrap();
+    eventually("it leads again", &mut after_a_write, |s| s.0 == sick);
+    logs(&mut rig, sick, "is as fast as the others again");
+    holds(&mut r, "t", end);
+    rig.whole().unwrap();
+}
+
+#[test]
 fn a_controller_whose_disk_hangs_steps_aside_and_returns() {
     let Some(mut rig) = faulty(&BRISK) else { return };
     let controller = rig.controller().unwrap();

@@ -49,6 +49,8 @@ pub struct ClusterConfig {
     pub selects_by_rack: bool,
     /// A sync that takes so long makes its disk slow.
     pub slow_sync_ms: i64,
+    /// `broker.slow.ms`; `None`: no broker is set aside for being slower than the others.
+    pub slow_broker_ms: Option<i64>,
     /// How often each log is scanned for damage; `None`: never.
     pub scan_interval_ms: Option<i64>,
     /// For each log dir.
@@ -174,6 +176,7 @@ impl ClusterConfig {
             fetch_response_max_bytes: r.number("replica.fetch.response.max.bytes")?,
             selects_by_rack: r.optional(SELECTOR).is_some_and(|class| is_class(&class, BY_RACK)),
             slow_sync_ms: r.number("log.dir.slow.sync.ms")?,
+            slow_broker_ms: Some(r.number::<i64>("broker.slow.ms")?).filter(|ms| *ms > 0),
             scan_interval_ms: Some(r.number::<i64>("log.scan.interval.ms")?).filter(|ms| *ms > 0),
             scan_bytes_per_second: r.number("log.scan.bytes.per.second")?,
             voter_replace_ms: r.number("controller.quorum.voter.replace.ms")?,

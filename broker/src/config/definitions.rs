@@ -106,6 +106,13 @@ static GENERAL: &[Definition] = &[
         Range(3000, INT),
         "A broker that is silent for this long is fenced: others lead its partitions.",
     ),
+    int(
+        "broker.slow.ms",
+        "60000",
+        Range(-1, INT),
+        "A broker whose syncs or threads take over 100 ms, and ten times the others', for this long gives its partitions to other \
+         replicas in sync. -1: never.",
+    ),
     text(
         "cluster.id",
         "",

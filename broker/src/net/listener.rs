@@ -128,6 +128,7 @@ pub fn network_thread(broker: Arc<Broker>, index: usize) -> io::Result<NetworkTh
     std::thread::Builder::new().name(format!("network-{index}")).spawn(move || {
         runtime.block_on(async move {
             tokio::spawn(crate::freed::keep_arena_short());
+            tokio::spawn(crate::pacing::time_turns(broker.clone()));
             let mut trim = tokio::time::interval(TRIM_EVERY);
             loop {
                 tokio::select! {

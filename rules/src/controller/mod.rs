@@ -1,5 +1,5 @@
-//! The controller: judges by clocks and connections which brokers are alive, takes the lead from one end of a broken link, and gives
-//! leaderships back to preferred leaders.
+//! The controller: judges by clocks and connections which brokers are alive, takes the lead from one end of a broken link, sets a
+//! slow broker aside, and gives leaderships back to preferred leaders.
 //!
 //! Invariants: silence counts only while this controller watched, so a lease from its predecessor ends before a broker is fenced
 //! for it; a broker is unfenced only when this very start of it is heard; every command names the epoch that was judged.
@@ -7,12 +7,17 @@
 
 mod balance;
 mod links;
+mod slow;
+
+pub use slow::Recent;
 
 use balance::Balance;
 use links::Links;
 use protocol::ids::{BrokerId, Uuid};
-use raft::{Broker, BrokerState, Command, Image};
+use raft::{Broker, BrokerState, Command, Image, Pace};
+use slow::Slow;
 use std::collections::BTreeMap;
+use storage::wrong::{self, Rule};
 
 /// After such a gap between two ticks it was this process that did not listen.
 const GAP_MS: i64 = 1_000;
@@ -32,11 +37,18 @@ pub struct Settings {
     pub refused_ms: i64,
     /// How often preferred leaders return; `None`: never.
     pub balance_ms: Option<i64>,
+    /// A broker that is much slower than the others for so long steps aside; `None`: never.
+    pub slow_ms: Option<i64>,
 }
 
 impl Default for Settings {
     fn default() -> Settings {
-        Settings { session_timeout_ms: 3_000, refused_ms: 200, balance_ms: Some(60_000) }
+        Settings {
+            session_timeout_ms: 3_000,
+            refused_ms: 200,
+            balance_ms: Some(60_000),
+            slow_ms: Some(60_000),
+        }
     }
 }
 
@@ -51,6 +63,7 @@ pub struct Contact {
     pub behind_at: Option<u64>,
     /// The brokers that it says it cannot reach.
     pub unreached: Vec<BrokerId>,
+    pub pace: Pace,
 }
 
 /// One state of one start of a broker, from when this controller first saw it.
@@ -72,6 +85,7 @@ pub struct Controller {
     behind: BTreeMap<BrokerId, (u64, i64)>,
     balance: Balance,
     links: Links,
+    slow: Slow,
 }
 
 impl Controller {
@@ -85,6 +99,7 @@ impl Controller {
             behind: BTreeMap::new(),
             balance: Balance::default(),
             links: Links::default(),
+            slow: Slow::default(),
         }
     }
 
@@ -92,7 +107,12 @@ impl Controller {
     pub fn resign(&mut self) {
         self.watched.clear();
         self.behind.clear();
-        (self.balance, self.links) = Default::default();
+        (self.balance, self.links, self.slow) = Default::default();
+    }
+
+    /// The broker that is to step aside because it is slow. This controller's reports tell it.
+    pub fn too_slow(&self) -> Option<BrokerId> {
+        self.slow.aside()
     }
 
     /// The commands that are due. Call it several times a second; outcomes are read from later images.
@@ -106,12 +126,11 @@ impl Controller {
             self.resign();
         }
         let (me, incarnation) = self.me;
-        let own = || Contact {
-            heard: Some((incarnation, now_ms)),
-            unreached: contact(me).unreached,
-            ..Contact::default()
+        let own = || {
+            let Contact { unreached, pace, .. } = contact(me);
+            Contact { heard: Some((incarnation, now_ms)), unreached, pace, ..Contact::default() }
         };
-        let (mut commands, mut steady) = (Vec::new(), BTreeMap::new());
+        let (mut commands, mut steady, mut paces) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         for (id, broker) in image.registered() {
             let contact = if id == me { own() } else { contact(id) };
             commands.extend(self.judge(now_ms, id, broker, &contact));
@@ -119,9 +138,13 @@ impl Controller {
             let is_settled = |w: &Watched| now_ms - w.since_ms >= self.settings.session_timeout_ms;
             let is_heard =
                 contact.heard.is_some_and(|(who, ms)| who == broker.incarnation && now_ms - ms < FRESH_MS);
+            paces.extend((broker.is_live() && is_heard).then_some((id, contact.pace)));
             if broker.is_live() && is_heard && self.watched.get(&id).is_some_and(is_settled) {
                 steady.insert(id, contact.unreached);
             }
+        }
+        if let Some(patience_ms) = self.settings.slow_ms {
+            self.slow.tick(now_ms, patience_ms, &paces);
         }
         let reported = steady.iter().flat_map(|(a, unreached)| unreached.iter().map(|b| (*a, *b)));
         commands.extend(self.links.tick(now_ms, me, image, reported.filter(|(_, b)| steady.contains_key(b))));
@@ -133,7 +156,7 @@ impl Controller {
     /// For how long a broker that lacks entries is known to have applied none; `None` if it has all, or has just applied some.
     fn stuck_ms(&mut self, now_ms: i64, id: BrokerId, behind_at: Option<u64>) -> Option<i64> {
         let before = self.behind.remove(&id);
-        let at = behind_at?;
+        let at = behind_at.or(wrong::is(Rule::IdleBrokerIsStuck).then_some(0))?;
         let since_ms = before.filter(|(was, _)| *was == at).map_or(now_ms, |(_, ms)| ms);
         self.behind.insert(id, (at, since_ms));
         before.is_none_or(|(was, _)| was == at).then_some(now_ms - since_ms)

@@ -4,7 +4,7 @@
 //! `troubles` puts the findings into words. Spawned by `run`.
 
 use super::troubles::{
-    COORDINATOR, DAMAGE, FULL, HANGING, LOST, OFFLINE, SLOW, STORE, SUSPENDED, TABLE, WRITES,
+    COORDINATOR, DAMAGE, FULL, HANGING, LOST, OFFLINE, PACE, SLOW, STORE, SUSPENDED, TABLE, WRITES,
 };
 use crate::broker::Broker;
 use crate::lake::view::{committed, has_new};
@@ -51,7 +51,9 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, hanging: crate::hanging::
             (symptoms.look(&broker, &lake, &replicas), 1 + replicas.len() / REPLICAS_A_TICK);
         drop(replicas);
         for _ in 0..ticks {
-            broker.metadata.set_report(broker.clock.now().wall_ms, findings.clone());
+            broker
+                .metadata
+                .report(|r| (r.wall_ms, r.findings) = (Some(broker.clock.now().wall_ms), findings.clone()));
             tokio::time::sleep(TICK).await;
         }
     }
@@ -84,6 +86,7 @@ impl Symptoms {
             OFFLINE.of(replicas.iter().filter(|p| p.why_offline().is_some()).map(|p| named(p))),
             FULL.of(dirs(Trouble::Full)),
             SLOW.of(dirs(Trouble::Slow)),
+            PACE.of(broker.pacing.why_aside()),
         ];
         own.into_iter().chain(self.of_lake(broker, lake, &image, replicas)).flatten().collect()
     }

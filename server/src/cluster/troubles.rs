@@ -52,6 +52,11 @@ pub const LOST: Kind = kind(
 );
 pub const FULL: Kind = kind("full", "a disk is full on", "Make room there");
 pub const SLOW: Kind = kind("slow", "a disk is slow on", "Look for what else uses it");
+pub const PACE: Kind = kind(
+    "pace",
+    "partitions go on without the much slower",
+    "Look for what else uses its disks or processors; it returns by itself",
+);
 pub const STORE: Kind = kind("store", "the lake cannot be written by", "lipno lake status has the cause");
 pub const TABLE: Kind = kind(
     "table",
@@ -64,8 +69,22 @@ pub const SUSPENDED: Kind =
 const CLOCK: Kind = kind("clock", "", "Correct it");
 const LINK: Kind = kind("link", "", "Repair the network between their peer ports, and compare the MTUs");
 
-pub const KINDS: &[Kind] =
-    &[WRITES, COORDINATOR, HANGING, OFFLINE, DAMAGE, LOST, FULL, SLOW, STORE, TABLE, SUSPENDED, CLOCK, LINK];
+pub const KINDS: &[Kind] = &[
+    WRITES,
+    COORDINATOR,
+    HANGING,
+    OFFLINE,
+    DAMAGE,
+    LOST,
+    FULL,
+    SLOW,
+    PACE,
+    STORE,
+    TABLE,
+    SUSPENDED,
+    CLOCK,
+    LINK,
+];
 
 impl Kind {
     /// `None` if it is about nothing.

@@ -6,12 +6,15 @@ use crate::error::LogError;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
 
 /// What is wrong with a disk that has lost nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     Full = 1,
     Slow = 2,
+    /// Its broker is much slower than the others, which may also be the fault of another disk or of the processors.
+    Outpaced = 3,
 }
 
 impl Trouble {
@@ -19,7 +22,7 @@ impl Trouble {
     pub fn word(self) -> &'static str {
         match self {
             Trouble::Full => "full",
-            Trouble::Slow => "slow",
+            Trouble::Slow | Trouble::Outpaced => "slow",
         }
     }
 }
@@ -39,6 +42,8 @@ pub struct Health {
     /// How many syncs have begun, and the numbers of those that run, ascending.
     syncs: Mutex<(u64, SmallVec<[u64; 8]>)>,
     trouble: AtomicU8,
+    /// Milliseconds that the last sync took, plus one; 0 once it was asked for.
+    last_sync: AtomicU64,
 }
 
 impl Health {
@@ -62,6 +67,16 @@ impl Health {
         done
     }
 
+    /// A sync has ended.
+    pub fn synced(&self, took: Duration) {
+        self.last_sync.store(took.as_millis() as u64 + 1, Ordering::Relaxed);
+    }
+
+    /// How many milliseconds the last sync took, if one has ended since the last call.
+    pub fn take_sync_ms(&self) -> Option<u64> {
+        self.last_sync.swap(0, Ordering::Relaxed).checked_sub(1)
+    }
+
     pub fn signs(&self) -> Signs {
         let oldest_sync = self.syncs.lock().1.first().copied();
         Signs { refusals: self.refusals.load(Ordering::Relaxed), oldest_sync }
@@ -69,7 +84,7 @@ impl Health {
 
     pub fn trouble(&self) -> Option<Trouble> {
         let now = self.trouble.load(Ordering::Relaxed);
-        [Trouble::Full, Trouble::Slow].into_iter().find(|t| *t as u8 == now)
+        [Trouble::Full, Trouble::Slow, Trouble::Outpaced].into_iter().find(|t| *t as u8 == now)
     }
 
     pub fn set_trouble(&self, trouble: Option<Trouble>) {

@@ -32,10 +32,15 @@ impl<D: Disk> LogDir<D> {
         let began = monotonic();
         let served = self.health.watch(|| self.queue.serve(t));
         match self.fail_if_fatal(served) {
-            Ok(true) => (self.on_round)(began.elapsed()),
+            Ok(true) => self.synced(began.elapsed()),
             Ok(false) => {}
             Err(_) => t.offline(&self.why_failed()),
         }
+    }
+
+    fn synced(&self, took: Duration) {
+        self.health.synced(took);
+        (self.on_round)(took);
     }
 
     /// Serves many targets at once; those that need more are queued again.
@@ -54,7 +59,7 @@ impl<D: Disk> LogDir<D> {
             self.queue.poke();
         }
         match self.fail_if_fatal(done) {
-            Ok(true) => (self.on_round)(began.elapsed()),
+            Ok(true) => self.synced(began.elapsed()),
             Ok(false) => {}
             Err(_) => targets.iter().for_each(|t| t.offline(&self.why_failed())),
         }

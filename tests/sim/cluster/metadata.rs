@@ -124,6 +124,7 @@ impl World {
                     refused_since_ms: refused.map(|us| me.mono_ms(us)),
                     behind_at: applied.filter(|version| *version < image.version),
                     unreached,
+                    pace: raft::Pace::default(),
                 }
             };
             for command in controller.tick(now_ms, &image, contact) {
