@@ -1,5 +1,7 @@
 //! Time as a value. The broker reads it from the real clocks; the simulator makes it up.
 
+use storage::wrong::{self, Rule};
+
 /// Monotonic and wall-clock milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
@@ -39,7 +41,11 @@ impl Confirmed {
     pub fn correct(&self, own: Now) -> Now {
         let [earliest, latest] = [self.earliest_ms, self.latest_ms].map(|ms| ms.saturating_add(own.mono_ms));
         let wall_ms = own.wall_ms.min(latest).max(earliest);
-        if wall_ms.abs_diff(own.wall_ms) <= TOLERANCE_MS as u64 { own } else { Now { wall_ms, ..own } }
+        if wall_ms.abs_diff(own.wall_ms) <= TOLERANCE_MS as u64 || wrong::is(Rule::OwnClockDeletes) {
+            own
+        } else {
+            Now { wall_ms, ..own }
+        }
     }
 }
 

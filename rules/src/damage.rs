@@ -4,6 +4,7 @@
 //! only when every other replica has answered. Driven by the server's `heal`.
 
 use protocol::ids::{BrokerId, TopicPartition};
+use storage::wrong::{self, Rule};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
@@ -58,6 +59,9 @@ impl Search {
         match (self.left.pop(), heard) {
             (Some(Step::Mend(_)), Heard::Yes) => self.left = vec![Step::Done],
             (Some(Step::Vouch(_)), Heard::Yes) => self.left = vec![Step::CopyAnew],
+            (Some(Step::Vouch(_)), Heard::No) if wrong::is(Rule::LastSoundReplicaGivesUp) => {
+                self.left = vec![Step::CopyAnew]
+            }
             // It may vouch when it is back in the ISR. One that lacks the offsets never gets there, so it is not waited for.
             (Some(Step::Mend(id)), Heard::Unfit) => self.missed |= !self.left.contains(&Step::Vouch(id)),
             _ => self.missed |= heard == Heard::Nothing,

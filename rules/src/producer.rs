@@ -332,7 +332,7 @@ impl Producers {
         p.coordinator_epoch = marker.coordinator_epoch;
         p.last_append_ms = now_ms;
         p.last_timestamp = h.max_timestamp;
-        if !marker.is_commit {
+        if !marker.is_commit && !wrong::is(Rule::RepeatAcrossAbort) {
             p.batches.iter_mut().take(p.len.into()).for_each(|b| b.first_sequence = !b.first());
         }
         let first_offset = p.open_at.take()?;

@@ -138,6 +138,28 @@ pub enum Rule {
     SlowAmongSlowStepsAside,
     /// A broker that has all of the metadata is fenced because it applies none.
     IdleBrokerIsStuck,
+    /// A follower on an ailing disk leaves the ISR although the partition needs it.
+    AilingLeavesBelowMinIsr,
+    /// A transaction counts as unknown to a coordinator that did not answer.
+    HangingSilenceIsUnknown,
+    /// The marker for a hanging transaction is written although its producer has begun another.
+    HangingFirstOffsetIgnored,
+    /// A transaction is old from its first moment on, as it is by the timestamp of a client with a wrong clock.
+    HangingAgeByTimestamp,
+    /// The lake converts a damaged batch that could be healed.
+    DamagedBatchConverted,
+    /// A damaged replica gives its log up although no other is sound.
+    LastSoundReplicaGivesUp,
+    /// Both ends of a broken link go on leading.
+    BrokenLinkIgnored,
+    /// A leader that hears nobody goes on taking requests.
+    CutOffLeaderKeepsClients,
+    /// A batch counts as the repeat of one that was aborted.
+    RepeatAcrossAbort,
+    /// Retention goes by a clock that no other broker confirms.
+    OwnClockDeletes,
+    /// The log of a deleted topic goes before its table has all records.
+    ClosedLogGoesEarly,
     /// An ACL that allows counts although another one denies.
     AllowBeatsDeny,
     /// An ACL that denies Read denies Describe, too.
@@ -182,7 +204,7 @@ impl Rule {
     ];
 
     /// The rules that only several brokers can break.
-    pub const CLUSTER: [Rule; 36] = [
+    pub const CLUSTER: [Rule; 49] = [
         Rule::TruncateToHighWatermark,
         Rule::UnsyncedReplicaCounted,
         Rule::EpochKeptOverRestart,
@@ -219,6 +241,19 @@ impl Rule {
         Rule::NewcomerElected,
         Rule::MoveEndsBelowMinIsr,
         Rule::ReturnInSameGeneration,
+        Rule::SlowAmongSlowStepsAside,
+        Rule::IdleBrokerIsStuck,
+        Rule::AilingLeavesBelowMinIsr,
+        Rule::HangingSilenceIsUnknown,
+        Rule::HangingFirstOffsetIgnored,
+        Rule::HangingAgeByTimestamp,
+        Rule::DamagedBatchConverted,
+        Rule::LastSoundReplicaGivesUp,
+        Rule::BrokenLinkIgnored,
+        Rule::CutOffLeaderKeepsClients,
+        Rule::RepeatAcrossAbort,
+        Rule::OwnClockDeletes,
+        Rule::ClosedLogGoesEarly,
     ];
 
     /// The rules of encryption, logins and rights.

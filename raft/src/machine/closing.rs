@@ -10,6 +10,7 @@ use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use storage::wrong::{self, Rule};
 
 /// What is known of a closed topic beyond its partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,7 +71,10 @@ fn lacking(image: &Image, id: TopicId) -> impl Iterator<Item = (i32, i64, i64, b
 
 /// After anything that may have completed a table.
 pub(super) fn release_if_complete(image: &mut Image, id: TopicId) {
-    if image.closed.contains_key(&id) && lacking(image, id).all(|(.., is_in_log)| !is_in_log) {
+    let may_go = |(_, _, to, is_in_log): (i32, i64, i64, bool)| {
+        !is_in_log || (to < i64::MAX && wrong::is(Rule::ClosedLogGoesEarly))
+    };
+    if image.closed.contains_key(&id) && lacking(image, id).all(may_go) {
         release(image, id);
     }
 }

@@ -192,7 +192,9 @@ fn allowed_isr(
     };
     let isr: Vec<BrokerId> =
         p.replicas.iter().copied().filter(|r| proposed.iter().any(|(b, _)| b == r)).collect();
-    let is_enough = isr.len() >= policy.min_isr_of(p).min(p.isr.len()) || wrong::is(Rule::ShrinkBelowMinIsr);
+    let is_enough = isr.len() >= policy.min_isr_of(p).min(p.isr.len())
+        || wrong::is(Rule::ShrinkBelowMinIsr)
+        || wrong::is(Rule::AilingLeavesBelowMinIsr);
     let is_sound = isr.len() == proposed.len() && isr.contains(&p.leader);
     (is_sound && is_enough && proposed.iter().all(may_be_in)).then_some(isr)
 }

@@ -6,6 +6,7 @@ use super::{Partition, Wake};
 use bytes::Bytes;
 use storage::damage::{Damage, Epochs, MENDED_MAX, Scanned, Via};
 use storage::read::Chunk;
+use storage::wrong::{self, Rule};
 use storage::{Disk, LogError};
 
 impl<D: Disk, W: Wake> Partition<D, W> {
@@ -81,7 +82,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     pub fn chunk_to_convert(&self, from: i64, to: i64, max: u32) -> Result<Option<Chunk>, LogError> {
         match self.reader.sound_chunk_at(from, to, max) {
             Err(LogError::Corrupt(_))
-                if !self.has_others() || self.reader.damage_at(from).is_some_and(|d| d.is_lost) =>
+                if !self.has_others()
+                    || wrong::is(Rule::DamagedBatchConverted)
+                    || self.reader.damage_at(from).is_some_and(|d| d.is_lost) =>
             {
                 // Only this batch, because later damage may still be healed.
                 self.reader.chunk_at(from, to, 0)

@@ -13,6 +13,7 @@ use smallvec::SmallVec;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use storage::disk::Disk;
 use storage::error::LogError;
+use storage::wrong::{self, Rule};
 
 static PRODUCERS_ADDED: AtomicUsize = AtomicUsize::new(0);
 
@@ -81,7 +82,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if let Err(refuse) = s.machine.admit_marker(-1, true) {
             return Ok(Produced::Now(Ack::Refused(refuse)));
         }
-        if seen.is_some() && seen != s.machine.producers.view(m.producer_id) {
+        if seen.is_some()
+            && seen != s.machine.producers.view(m.producer_id)
+            && !wrong::is(Rule::HangingFirstOffsetIgnored)
+        {
             return Ok(Produced::Now(Ack::Refused(Refuse::NotLeader)));
         }
         let plan = s.machine.plan_marker(m);

@@ -8,6 +8,7 @@ use super::REPEAT_MS;
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use raft::{Command, Image, IsrChange, Partition};
 use std::collections::{BTreeMap, BTreeSet};
+use storage::wrong::{self, Rule};
 
 /// A link is broken once it was reported for so long. A broker that was frozen reports all of its links for a moment.
 const BROKEN_MS: i64 = 1_500;
@@ -49,7 +50,10 @@ impl Links {
         let broken = self.since_ms.iter().filter(|(_, ms)| now_ms - **ms >= BROKEN_MS);
         let broken: BTreeMap<Link, i64> = broken.map(|(l, ms)| (*l, now_ms - ms - BROKEN_MS)).collect();
         self.choose(me, image, broken.keys().copied().collect());
-        if self.aside.is_empty() || self.asked_ms.is_some_and(|ms| now_ms - ms < REPEAT_MS) {
+        if self.aside.is_empty()
+            || wrong::is(Rule::BrokenLinkIgnored)
+            || self.asked_ms.is_some_and(|ms| now_ms - ms < REPEAT_MS)
+        {
             return Vec::new();
         }
         self.asked_ms = Some(now_ms);

@@ -7,6 +7,7 @@
 use super::{PartitionMachine, REPEAT_MS, Role};
 use protocol::ids::BrokerId;
 use std::cmp::Reverse;
+use storage::wrong::{self, Rule};
 
 /// What a follower on an ailing disk does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,7 +23,8 @@ impl<A, F> PartitionMachine<A, F> {
     pub fn step_aside(&self) -> Option<Aside> {
         let members = self.view.others.iter().filter(|p| p.is_in_isr && p.live_epoch.is_some());
         let how = if self.view.is_in_isr { Aside::Rests } else { Aside::StaysOut };
-        (members.count() >= self.view.min_isr.max(1)).then_some(how)
+        (members.count() >= self.view.min_isr.max(1) || wrong::is(Rule::AilingLeavesBelowMinIsr))
+            .then_some(how)
     }
 
     /// On a follower that rests: its leader with that one's broker epoch, and the ISR without this replica, if that is to be proposed

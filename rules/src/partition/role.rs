@@ -7,6 +7,7 @@ use super::isr::{Fetched, Isr};
 use super::{Ack, Ends, PartitionMachine, Refuse};
 use protocol::ids::BrokerId;
 use raft::Image;
+use storage::wrong::{self, Rule};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -195,7 +196,8 @@ impl<A, F> PartitionMachine<A, F> {
     /// committed then, and it may have a successor. `heard_ms` is when it last heard the one or the other. Returns whether that
     /// begins now: `give` then gets all who waited.
     pub fn check_contact(&mut self, heard_ms: Option<i64>, since_ms: i64, give: impl FnMut(A, Ack)) -> bool {
-        let is_replaceable = self.isr().is_some_and(|isr| isr.members().next().is_some());
+        let is_replaceable = self.isr().is_some_and(|isr| isr.members().next().is_some())
+            && !wrong::is(Rule::CutOffLeaderKeepsClients);
         let is_cut_off = is_replaceable && heard_ms.unwrap_or(i64::MIN).max(self.epoch_ms) < since_ms;
         let begins = !std::mem::replace(&mut self.is_cut_off, is_cut_off) && is_cut_off;
         if begins {

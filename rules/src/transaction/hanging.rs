@@ -10,6 +10,7 @@ use protocol::ids::{BrokerId, TopicPartition};
 use protocol::records::Marker;
 use raft::Image;
 use std::collections::BTreeMap;
+use storage::wrong::{self, Rule};
 
 /// One open transaction in one partition, under one leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,6 +81,7 @@ impl Verdict {
 pub fn is_covered(image: &Image, served: &[(BrokerId, i32, i32)]) -> bool {
     let all = image.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|t| &t.partitions);
     all.zip(0..).all(|(p, index)| served.contains(&(p.leader, index, p.leader_epoch.0)))
+        || wrong::is(Rule::HangingSilenceIsUnknown)
 }
 
 #[derive(Debug)]
@@ -103,9 +105,9 @@ impl Hanging {
         most: usize,
     ) -> Vec<Open> {
         let mut before = std::mem::take(&mut self.0);
-        self.0 = open
-            .map(|o| (o, before.remove(&o).unwrap_or(Watched { since_ms: now_ms, verdict: None })))
-            .collect();
+        let since_ms = if wrong::is(Rule::HangingAgeByTimestamp) { now_ms - interval_ms } else { now_ms };
+        self.0 =
+            open.map(|o| (o, before.remove(&o).unwrap_or(Watched { since_ms, verdict: None }))).collect();
         let mut due: Vec<_> = self.0.iter().filter(|(_, w)| now_ms - w.since_ms >= interval_ms).collect();
         due.sort_by_key(|(_, w)| w.since_ms);
         due.into_iter().take(most).map(|(o, _)| *o).collect()

@@ -6,15 +6,15 @@
 
 use super::handlers::{Batch, InTxn, NOT_LEADER};
 use super::net::{NOBODY, SILENCE};
-use super::options::{BRIEF, Topic};
+use super::options::{BRIEF, MIN_ISR, ORDERS, Topic};
 use super::process::Process;
 use super::world::{World, machine_of, uuid};
-use super::{groups, transactors};
+use super::{consumers, groups, hanging, transactors};
 use lipno_sim::timeline::{MILLI, SECOND};
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
-use raft::{Command, Image};
+use raft::{Command, Image, Resource};
 use rules::seat::route::coordinator_of;
 use std::fmt::Debug;
 use std::rc::Rc;
@@ -230,16 +230,17 @@ pub fn first_partition(topic: TopicId) -> TopicPartition {
 }
 
 /// Sends a command to one broker after the other, until the image shows its effect.
-async fn insist(w: &Rc<World>, command: Command, is_done: impl Fn(&Image) -> bool) {
+async fn insist(w: &Rc<World>, command: impl Fn() -> Command, is_done: impl Fn(&Image) -> bool) {
     while !is_done(&w.image()) {
-        w.send(w.any_machine(), command.clone()).take(w, w.now_us() + 300 * MILLI).await;
+        w.send(w.any_machine(), command()).take(w, w.now_us() + 300 * MILLI).await;
     }
 }
 
 /// Makes a topic and starts its clients. One with a table has a replica on the lake's home.
 async fn create(w: &Rc<World>, t: Topic) {
-    let (id, home) = (TopicId(uuid(w.fresh())), w.image().lake_home.filter(|_| t.has_table));
+    let id = TopicId(uuid(w.fresh()));
     let place = |_| {
+        let home = w.image().lake_home.filter(|_| t.has_table);
         let mut brokers: Vec<BrokerId> = w.image().brokers.keys().copied().collect();
         w.rng.borrow_mut().shuffle(&mut brokers);
         brokers.sort_by_key(|b| Some(*b) != home);
@@ -249,23 +250,15 @@ async fn create(w: &Rc<World>, t: Topic) {
     };
     let mut configs = vec![("unclean.leader.election.enable".to_string(), t.allows_unclean.to_string())];
     if !t.has_usual_min_isr() {
-        configs.push(("min.insync.replicas".into(), t.min_isr.to_string()));
+        configs.push((MIN_ISR.into(), t.min_isr.to_string()));
     }
-    let topic = Command::CreateTopic {
-        name: t.name.into(),
-        id,
-        assignment: (0..t.partitions).map(place).collect(),
-        configs,
+    let command = || {
+        let (name, assignment) = (t.name.into(), (0..t.partitions).map(place).collect());
+        let topic = Command::CreateTopic { name, id, assignment, configs: configs.clone() };
+        let table = Command::CreateLakeTable { topic: id, table: t.name.into(), location: t.name.into() };
+        Command::Many([topic].into_iter().chain(t.has_table.then_some(table)).collect())
     };
-    let table = t.has_table.then(|| Command::CreateLakeTable {
-        topic: id,
-        table: t.name.into(),
-        location: t.name.into(),
-    });
-    insist(w, Command::Many([topic].into_iter().chain(table).collect()), |image| {
-        image.topics.contains_key(&id)
-    })
-    .await;
+    insist(w, command, |image| image.topics.contains_key(&id)).await;
     if !t.name.starts_with("__") {
         let (id, name) = (first_partition(id), |what| format!("[{}-0] {what} {}", t.name, w.fresh()));
         w.client(name("producer"), &[1, 4, 10], move |c: Client| c.produce(id));
@@ -273,28 +266,48 @@ async fn create(w: &Rc<World>, t: Topic) {
     }
 }
 
-/// Makes the topics, replaces one now and then, and asks for an unclean election where no copy is left.
+/// Lowers the min ISR of `ORDERS`, or raises it again. That counts once every broker has heard of it.
+fn change_configs(w: &Rc<World>) {
+    let id = w.image().names[ORDERS];
+    let oldest = w.processes().map(|p| p.image().version).min().unwrap_or(0);
+    w.ledger(first_partition(id)).borrow_mut().lowered_below.take_if(|version| *version <= oldest);
+    if w.mishap(200) {
+        let changes = vec![(MIN_ISR.into(), w.chance(400).then(|| "1".into()))];
+        w.send(
+            w.any_machine(),
+            Command::AlterConfigs { resource: Resource::Topic(ORDERS.into()), topic: Some(id), changes },
+        );
+    }
+}
+
+/// Makes the topics, replaces one now and then, changes configs, and asks for an unclean election where no copy is left.
 pub async fn operate(w: Rc<World>) {
     w.clients.borrow_mut().insert("the operator".into(), w.task());
-    while w.image().brokers.len() < w.machines.len() {
+    while w.image().brokers.len() < w.machines.len() - usize::from(w.options.late_broker.is_some()) {
         w.sleep(200 * MILLI).await;
     }
     for topic in &w.options.topics {
         create(&w, *topic).await;
     }
     groups::start(&w);
-    transactors::start(&w);
+    consumers::start(&w);
+    transactors::start(&w, None);
+    hanging::start(&w);
     loop {
         if w.is_healing.get() {
             w.clients.borrow_mut().remove("the operator");
         }
         w.sleep(SECOND).await;
+        if w.options.changes_configs {
+            change_configs(&w);
+        }
         if let Some(id) = w.image().names.get(BRIEF).copied().filter(|_| w.mishap(120)) {
             w.log(|| format!("[{BRIEF}-0] is being deleted"));
-            insist(&w, Command::DeleteTopic { id, drop_table: false }, |image| {
-                !image.topics.contains_key(&id)
-            })
-            .await;
+            let command = || match w.options.topic(BRIEF).has_table {
+                true => Command::CloseTopic { id, at_ms: 0 },
+                false => Command::DeleteTopic { id, drop_table: false },
+            };
+            insist(&w, command, |image| !image.names.contains_key(BRIEF)).await;
             w.sleep(w.within(0, 3 * SECOND)).await;
             create(&w, w.options.topic(BRIEF)).await;
         }

@@ -48,7 +48,7 @@ impl Process {
 impl Connection {
     fn send(&self, request: Option<FetchRequest>) {
         let w = &self.follower.w;
-        self.requests.put(w, w.arrival(Some((self.follower.machine, self.leader.machine))), request);
+        self.requests.put(w, w.request_arrival(self.follower.machine, self.leader.machine), request);
     }
 
     async fn fetch(&self) {
@@ -113,7 +113,11 @@ impl Connection {
                     None => w.nap(p.time_of(session.deadline_ms()).min(loaded_at)).await,
                 }
             };
-            self.responses.put(w, w.arrival(Some((p.machine, self.follower.machine))), served.inline());
+            let (response, to) = (served.inline(), self.follower.machine);
+            let mut parts = response.responses.iter().flat_map(|t| &t.partitions);
+            let is_large = parts.any(|part| part.records.as_ref().is_some_and(|r| !r.is_empty()));
+            let earliest = if is_large { p.host().narrow_until[to].get() } else { 0 };
+            self.responses.put(w, w.arrival(Some((p.machine, to))).max(earliest), response);
         }
     }
 }

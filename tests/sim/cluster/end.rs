@@ -47,12 +47,13 @@ impl World {
 
     fn check_rest(&self) -> Result<(), String> {
         let image = self.image();
-        for m in 0..self.machines.len() {
+        for m in (0..self.machines.len()).filter(|m| !self.has_left(*m)) {
             let serves = self.dial(None, m).is_some_and(|p| image.gives_roles(p.id, p.incarnation));
             ensure!(serves, "broker {m} does not serve");
         }
         self.check_all(|id, l| {
             ensure!(l.state.led_by().is_some(), "has no leader");
+            ensure!(!l.has_flips(), "is not healed: {:?}", l.flips);
             ensure!(l.state.moving.is_none(), "still moves: {:?}", l.state);
             for p in self.processes().filter(|p| !l.state.replicas.contains(&p.id) && !p.had_disk_fault.get())
             {
@@ -68,6 +69,7 @@ impl World {
             Ok(())
         })?;
         ensure!(!rules::moves::is_growth_wanted(&image), "topics have not grown");
+        ensure!(image.closed.is_empty(), "a deleted topic keeps its log: {:?}", image.closed);
         let waiting: Vec<String> = self.clients.borrow().keys().cloned().collect();
         ensure!(waiting.is_empty(), "clients are not served: {}", waiting.join(", "));
         self.check_all(|id, l| {

@@ -31,9 +31,19 @@ pub enum Fault {
     Isolate,
     /// Some of its links are cut, each direction by itself.
     Cut,
+    /// No other broker can call it.
+    ClosePort,
+    /// Answers with records do not pass one of its links.
+    LoseLarge,
+    /// Its wall clock is off by a day.
+    WrongClock,
     HoldCommands,
     HoldImages,
     NewController,
+    /// A bit flips in one of its logs, and perhaps another in a second replica.
+    FlipBit,
+    /// Its syncs are slow, or those of all.
+    SlowDisk,
     StallDisk,
     FillDisk,
     /// Some writes or a sync fail.
@@ -41,7 +51,7 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub const ALL: [Fault; 16] = {
+    pub const ALL: [Fault; 21] = {
         use Fault::*;
         [
             Kill,
@@ -60,17 +70,28 @@ impl Fault {
             StallDisk,
             FillDisk,
             FailDisk,
+            ClosePort,
+            LoseLarge,
+            WrongClock,
+            FlipBit,
+            SlowDisk,
         ]
     };
 }
+
+pub const SLOW_SYNC_US: u64 = 300 * MILLI;
+const DAY_MS: i64 = 86_400_000;
 
 fn extend(fault: &Cell<u64>, until: u64) {
     fault.set(fault.get().max(until));
 }
 
 /// Whether every ISR that can follow keeps a whole copy if one more is destroyed.
-fn has_spare_copy(l: &Ledger) -> bool {
-    l.min_isr() > 1 && l.state.isr.len() > 1 && l.copies.iter().all(|c| c.lost_for.is_none())
+pub fn has_spare_copy(l: &Ledger) -> bool {
+    !l.has_flips()
+        && l.min_isr() > 1
+        && l.state.isr.len() > 1
+        && l.copies.iter().all(|c| c.lost_for.is_none())
 }
 
 impl World {
@@ -173,12 +194,30 @@ impl World {
                     }
                 }
             }
+            Fault::ClosePort => extend(&machine.closed_until, until),
+            Fault::LoseLarge => {
+                let other = self.another_machine(m);
+                self.log(|| format!("[network] no records go between {m} and {other}"));
+                extend(&machine.narrow_until[other], until);
+                extend(&self.machines[other].narrow_until[m], until);
+            }
+            Fault::WrongClock if self.wrong_clock.get().2 > self.now_us() => {}
+            Fault::WrongClock => {
+                self.wrong_clock.set((m, if self.chance(600) { DAY_MS } else { -DAY_MS }, until))
+            }
+            Fault::FlipBit => self.flip_bits(&p),
+            Fault::SlowDisk if self.chance(600) => extend(&machine.slow_until, until),
+            Fault::SlowDisk => self.machines.iter().for_each(|any| extend(&any.slow_until, until)),
             Fault::HoldCommands => extend(&machine.held_until, until),
             Fault::HoldImages => extend(&machine.blind_until, until),
             Fault::NewController => self.metadata.controller.set(None),
             Fault::StallDisk => extend(&machine.stalled_until, until),
             Fault::FillDisk | Fault::FailDisk => self.strike_disk(fault, &p, until),
         }
+    }
+
+    pub fn another_machine(&self, m: usize) -> usize {
+        (m + self.within(1, self.machines.len() as u64 - 1) as usize) % self.machines.len()
     }
 
     fn strike_disk(&self, fault: Fault, p: &Rc<Process>, until: u64) {
@@ -204,6 +243,7 @@ impl World {
         let Some(p) = machine.process.take() else { return };
         self.log(|| format!("broker {m} is down, {} power", if is_power_cut { "without" } else { "with" }));
         p.is_dead.set(true);
+        machine.fleeting.take().iter().for_each(|flip| flip.undo(&p.disk));
         if let Some((disk, _)) = &mut *machine.disk.borrow_mut() {
             *disk = if is_power_cut { disk.crash(self.rng.borrow_mut().next()) } else { disk.kill() };
             disk.clear_faults();
@@ -259,9 +299,17 @@ impl World {
     pub fn heal(self: &Rc<World>) {
         self.log(|| "everything is healed".into());
         self.is_healing.set(true);
+        self.wrong_clock.take();
         for (m, machine) in self.machines.iter().enumerate() {
-            let others = [&machine.held_until, &machine.blind_until, &machine.stalled_until];
-            machine.cut_until.iter().chain(others).for_each(|until| until.set(0));
+            let disk = [&machine.stalled_until, &machine.slow_until];
+            let others =
+                [&machine.held_until, &machine.blind_until, &machine.closed_until].into_iter().chain(disk);
+            machine
+                .cut_until
+                .iter()
+                .chain(&machine.narrow_until)
+                .chain(others)
+                .for_each(|until| until.set(0));
             self.start(m);
         }
         for p in self.processes() {

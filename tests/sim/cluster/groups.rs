@@ -44,7 +44,7 @@ impl Process {
         let code = match &reply {
             Reply::Join(a) => a.error,
             Reply::Sync(a) => a.error,
-            Reply::Code(code) | Reply::Offsets(Err(code)) => *code,
+            Reply::Heartbeat(Err((code, _))) | Reply::Code(code) | Reply::Offsets(Err(code)) => *code,
             _ => ErrorCode::NONE,
         };
         if code.is_ok() { Ok(reply) } else { Err(code) }

@@ -197,6 +197,10 @@ impl Process {
         if self.has_failed() {
             return Err(SILENCE);
         }
+        // Clients check the CRCs.
+        if self.w.ledger(id).borrow().has_flips_on(m) && !super::damage::is_sound(&replica) {
+            return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+        }
         self.w.judge(&self.w.ledger(id), |l| {
             let is_latest = leading.epoch == l.state.leader_epoch.0 && replica.is_latest_known();
             ensure!(

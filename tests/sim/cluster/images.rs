@@ -1,6 +1,7 @@
 //! What must hold from one image to the next, whatever the entry between them says.
 
 use super::ledger::Ledger;
+use super::options::{MIN_ISR, ORDERS};
 use super::world::{World, ensure, machine_of};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use raft::{Command, Image, Partition};
@@ -16,6 +17,18 @@ impl World {
     pub fn check_entry(self: &Rc<World>, old: &Image, command: &Command, new: &Image) {
         self.check_brokers(old, new);
         for (id, ledger) in self.ledgers.borrow().iter() {
+            if old.closed.contains_key(&id.topic) && !new.topics.contains_key(&id.topic) {
+                self.check_table(*id, old, new);
+                self.judge(ledger, |l| {
+                    ensure!(
+                        l.in_lake >= l.end(),
+                        "is gone, and its table is at {} of {}",
+                        l.in_lake,
+                        l.end()
+                    );
+                    Ok(())
+                });
+            }
             let (mut l, exists) = (ledger.borrow_mut(), new.topics.contains_key(&id.topic));
             if l.is_deleted && exists {
                 self.fail(format!("{} is back after it was deleted", l.name));
@@ -29,6 +42,10 @@ impl World {
                 let fresh = || Rc::new(RefCell::new(Ledger::new(self.options.topic(&t.name), index)));
                 let ledger = self.ledgers.borrow_mut().entry(id).or_insert_with(fresh).clone();
                 self.judge(&ledger, |l| {
+                    let is_lowered = t.name == ORDERS
+                        && new.topic_configs(ORDERS).is_some_and(|c| c.contains_key(MIN_ISR));
+                    l.lowered_below =
+                        if is_lowered { Some(u64::MAX) } else { l.lowered_below.map(|v| v.min(new.version)) };
                     if l.state != *p {
                         elected = p.led_by().filter(|_| p.leader_epoch != l.state.leader_epoch).or(elected);
                         self.check_change(l, command, p, new)?;
@@ -38,15 +55,19 @@ impl World {
                     }
                     l.check_isr()
                 });
-                if let (Some(before), Some(table)) = (old.lake.get(&t.id), new.lake.get(&t.id))
-                    && before.version != table.version
-                {
-                    self.check_commit(id, table.version, &table.metadata);
-                }
+                self.check_table(id, old, new);
             }
         }
         if let Some(leader) = elected {
             self.aim_at_leader(machine_of(leader));
+        }
+    }
+
+    fn check_table(&self, id: TopicPartition, old: &Image, new: &Image) {
+        if let (Some(before), Some(table)) = (old.lake.get(&id.topic), new.lake.get(&id.topic))
+            && before.version != table.version
+        {
+            self.check_commit(id, table.version, &table.metadata);
         }
     }
 

@@ -4,13 +4,13 @@
 //! every committed record once, and every file that it names is there. With an odd seed the brokers share the lake.
 
 use super::handlers::Batch;
-use super::ledger::rows;
+use super::ledger::rows_by;
 use super::process::{Process, Replica};
 use super::world::{World, ensure, machine_of};
 use lipno_sim::timeline::SECOND;
 use protocol::ids::{TopicId, TopicPartition, Uuid};
 use raft::machine::home::{self, Fate};
-use raft::{Command, Image, LakeMove, LakeSharing, MOVES_LEVEL, Outcome};
+use raft::{ClosedEnd, Command, Image, LakeMove, LakeSharing, MOVES_LEVEL, Outcome};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -70,9 +70,24 @@ impl Process {
             w.sleep(w.within(0, if w.is_healing.get() { SECOND } else { 4 * SECOND })).await;
             self.share(epoch).await;
             self.sweep(epoch).await;
+            self.tell_ends();
             for replica in self.image().lake.iter().flat_map(|(topic, _)| self.replicas.of_topic(*topic)) {
                 self.convert(&replica, epoch).await;
             }
+        }
+    }
+
+    /// Says where the closed topics end that it leads.
+    fn tell_ends(&self) {
+        for replica in self.image().closed.keys().flat_map(|topic| self.replicas.of_topic(*topic)) {
+            let Some((leader_epoch, e)) = replica.final_ends() else { continue };
+            let ends = vec![ClosedEnd {
+                partition: replica.id.partition.0,
+                leader_epoch,
+                start: e.log_start,
+                end: e.log_end,
+            }];
+            self.w.send(self.machine, Command::EndClosedTopic { id: replica.id.topic, ends });
         }
     }
 
@@ -153,7 +168,8 @@ impl Process {
             return;
         }
         // A log that stays unreadable shows as a table that does not catch up.
-        let (Some(table), Ok(rows)) = (image.lake.get(&id.topic), rows(replica, start, to)) else { return };
+        let rows = rows_by(&|at, to| replica.chunk_to_convert(at, to, 1 << 20), start, to);
+        let (Some(table), Ok(rows)) = (image.lake.get(&id.topic), rows) else { return };
         let (name, partition) = (format!("file-{}", w.fresh()), id.partition.0);
         let (machine, held_by) = (self.machine, Some(self.incarnation));
         let file = File { partition: id, machine, offsets: start..to, rows, named_in: None, held_by };

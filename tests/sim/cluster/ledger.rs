@@ -15,6 +15,7 @@ use rules::partition::{Ends, Role};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use storage::LogError;
+use storage::read::Chunk;
 
 /// For each offset the place of its batch among the written ones; `None` below the log start.
 type Offsets = Vec<Option<usize>>;
@@ -58,6 +59,10 @@ pub struct Ledger {
     /// The table has the rows below it.
     pub in_lake: i64,
     pub copies: [Copy; BROKERS_MAX],
+    /// Images below this version have min ISR 1, and some broker may still go by one.
+    pub lowered_below: Option<u64>,
+    /// Machine and base offset of each batch that had a bit flipped, and whether it may still have.
+    pub flips: BTreeMap<(usize, i64), bool>,
     written: Vec<Written>,
     /// By leader epoch and base offset.
     places: BTreeMap<(i32, i64), usize>,
@@ -72,11 +77,18 @@ pub struct Ledger {
     deleted: i64,
 }
 
-/// The batches between two offsets, each with whether its transaction was aborted.
-fn walk(replica: &Replica, from: i64, to: i64, mut each: impl FnMut(Batch, bool)) -> Result<(), LogError> {
+/// Reads the next batches between two offsets.
+type Read<'a> = &'a dyn Fn(i64, i64) -> Result<Option<Chunk>, LogError>;
+
+/// The batches between two offsets as they are, each with whether its transaction was aborted.
+pub fn walk(replica: &Replica, from: i64, to: i64, each: impl FnMut(Batch, bool)) -> Result<(), LogError> {
+    walk_by(&|at, to| replica.reader().chunk_at(at, to, 1 << 20), from, to, each)
+}
+
+fn walk_by(read: Read<'_>, from: i64, to: i64, mut each: impl FnMut(Batch, bool)) -> Result<(), LogError> {
     let mut at = from;
     while at < to {
-        let chunk = replica.reader().chunk_at(at, to, 1 << 20)?;
+        let chunk = read(at, to)?;
         let chunk = chunk.ok_or_else(|| LogError::Corrupt(format!("nothing at {at}, below {to}")))?;
         let mut rest = chunk.bytes.clone();
         while let Some(h) = BatchHeader::read(&rest) {
@@ -91,8 +103,12 @@ fn walk(replica: &Replica, from: i64, to: i64, mut each: impl FnMut(Batch, bool)
 
 /// The batches that a reader of committed records gets between two offsets.
 pub fn rows(replica: &Replica, from: i64, to: i64) -> Result<Vec<Batch>, LogError> {
+    rows_by(&|at, to| replica.reader().chunk_at(at, to, 1 << 20), from, to)
+}
+
+pub fn rows_by(read: Read<'_>, from: i64, to: i64) -> Result<Vec<Batch>, LogError> {
     let mut rows = Vec::new();
-    walk(replica, from, to, |(bytes, h), is_aborted| {
+    walk_by(read, from, to, |(bytes, h), is_aborted| {
         if !is_aborted && !h.is_control() && h.records_count > 0 {
             rows.push((bytes, h));
         }
@@ -152,9 +168,19 @@ impl Ledger {
     /// By the replicas that it had before its move, if it moves.
     pub fn min_isr(&self) -> usize {
         match self.state.origin().len() {
+            _ if self.lowered_below.is_some() => 1,
             replicas if self.topic.has_usual_min_isr() && replicas < 3 => 1,
             replicas => self.topic.min_isr.min(replicas),
         }
+    }
+
+    /// Whether a replica may have a flipped bit.
+    pub fn has_flips(&self) -> bool {
+        self.state.replicas.iter().any(|id| self.has_flips_on(machine_of(*id)))
+    }
+
+    pub fn has_flips_on(&self, m: usize) -> bool {
+        self.flips.iter().any(|((machine, _), is_there)| *machine == m && *is_there)
     }
 
     /// What is committed from this offset on is so no more.
@@ -246,6 +272,10 @@ impl Ledger {
             |offset| self.committed_at(offset).is_some_and(|c| c.header.leader_epoch == h.leader_epoch);
         let place = match self.places.get(&key) {
             Some(i) if self.written[*i].bytes == bytes => *i,
+            Some(i) if self.flips.contains_key(&(m, h.base_offset)) && !h.crc_matches(&bytes) => {
+                self.flips.insert((m, h.base_offset), true);
+                *i
+            }
             // Its records are compared at the end, key by key.
             _ if self.topic.is_compacted && is_of_epoch(h.base_offset) && is_of_epoch(h.last_offset()) => {
                 let offsets = &mut self.copies[m].offsets;

@@ -3,13 +3,14 @@
 //! `raft::machine::apply` and the controller are production's. Commands come late, twice or never, and answers are lost.
 //! Heartbeats are no messages: a broker is heard whenever it runs and the way is free.
 
+use super::faults::SLOW_SYNC_US;
 use super::process::Process;
 use super::tasks::Pipe;
 use super::world::{BROKERS_MAX, World, ensure, machine_of};
 use lipno_sim::timeline::{MILLI, SECOND};
 use protocol::ids::Uuid;
 use raft::machine::apply;
-use raft::{Command, Image, Outcome};
+use raft::{Command, Image, Outcome, Pace};
 use rules::controller::{Contact, Controller, Settings};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -99,17 +100,24 @@ impl World {
     }
 
     async fn control_on(self: &Rc<World>, me: &Process) {
-        let settings = Settings { balance_ms: Some(self.options.balance_ms), ..Settings::default() };
+        let settings = Settings {
+            balance_ms: Some(self.options.balance_ms),
+            slow_ms: Some(1_000),
+            ..Settings::default()
+        };
         let mut controller = Controller::new(me.id, me.incarnation, settings);
         let mut heard: [Option<(Uuid, i64)>; BROKERS_MAX] = Default::default();
         while self.has_majority(me) && self.metadata.controller.get().is_some() {
             let (image, now_ms) = (self.image(), me.now().mono_ms);
-            for p in self.processes().filter(|p| p.runs() && self.reaches(p.machine, me.machine)) {
+            for p in self.processes().filter(|p| p.runs() && self.are_connected(p.machine, me.machine)) {
                 heard[p.machine] = Some((p.incarnation, now_ms));
                 if p.image().version < image.version {
                     self.wake(p.image_thread.get());
-                } else if self.reaches(me.machine, p.machine) {
+                } else {
                     p.controller_heard_ms.set(Some(p.now().mono_ms));
+                }
+                if controller.too_slow() == Some(p.id) {
+                    p.outpaced_until.set(self.now_us() + SECOND);
                 }
             }
             let contact = |id| {
@@ -117,20 +125,43 @@ impl World {
                 let refused =
                     self.machines[m].refuses_since.get().filter(|_| self.are_connected(m, me.machine));
                 let unreached =
-                    self.processes().filter(|p| !self.are_connected(m, p.machine)).map(|p| p.id).collect();
+                    self.processes().filter(|p| !self.exchange_records(m, p.machine)).map(|p| p.id).collect();
                 let applied = self.process(m).map(|p| p.image().version);
                 Contact {
                     heard: heard[m],
                     refused_since_ms: refused.map(|us| me.mono_ms(us)),
                     behind_at: applied.filter(|version| *version < image.version),
                     unreached,
-                    pace: raft::Pace::default(),
+                    pace: self.process(m).map(|p| p.pace()).unwrap_or_default(),
                 }
             };
+            let before = controller.too_slow();
             for command in controller.tick(now_ms, &image, contact) {
+                self.judge_fencing(me, &image, &command);
                 self.commit_at(self.now_us() + self.latency(), command);
             }
+            let chosen = controller.too_slow().filter(|id| Some(*id) != before);
+            if let Some(p) = chosen.and_then(|id| self.process(machine_of(id))).filter(|p| !p.pace().is_aside)
+            {
+                self.log(|| format!("broker {} is too slow", p.machine));
+                if self.processes().all(|p| p.is_slow()) {
+                    self.fail(format!("broker {} is set aside, although all are slow", p.machine));
+                }
+            }
             self.sleep(250 * MILLI).await;
+        }
+    }
+
+    fn judge_fencing(&self, me: &Process, image: &Image, command: &Command) {
+        let Command::FenceBroker { id, epoch } = command else { return };
+        let is_well = |p: &Rc<Process>| {
+            p.runs()
+                && p.epoch() == Some(*epoch)
+                && p.image().version == image.version
+                && self.are_connected(p.machine, me.machine)
+        };
+        if self.process(machine_of(*id)).filter(is_well).is_some() {
+            self.fail(format!("broker {} is fenced, although it is heard and has all metadata", id.0));
         }
     }
 
@@ -154,6 +185,15 @@ impl World {
 }
 
 impl Process {
+    fn pace(&self) -> Pace {
+        let us = if self.is_slow() { SLOW_SYNC_US } else { self.w.options.sync_us };
+        Pace {
+            sync_ms: Some((us / MILLI) as u32),
+            turn_ms: None,
+            is_aside: self.w.now_us() < self.outpaced_until.get(),
+        }
+    }
+
     /// The outcome, once the own image has the entry; `None` if it is unknown.
     pub async fn propose(&self, command: Command) -> Option<Outcome> {
         let until = self.w.now_us() + SECOND / 2;

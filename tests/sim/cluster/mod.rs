@@ -1,16 +1,20 @@
 //! The world of a cluster: three or five brokers, the network between them, and a metadata log that loses answers.
 //!
 //! `tasks` runs everything, `net` and `metadata` carry messages, `faults` breaks things, `moves` moves replicas. A broker is a `process` with its
-//! `copying`, `handlers`, `seats` and `lake`. `ledger`, `images`, `story` and `end` judge.
+//! `copying`, `handlers`, `seats`, `lake`, `damage` and `hanging`. `ledger`, `images`, `story`, `lasting` and `end` judge.
 
 mod clients;
+mod consumers;
 mod copying;
+mod damage;
 mod end;
 mod faults;
 mod groups;
 mod handlers;
+mod hanging;
 mod images;
 mod lake;
+mod lasting;
 mod ledger;
 mod metadata;
 mod moves;
@@ -49,7 +53,9 @@ fn simulate(seed: u64, seconds: u64, keeps_log: bool) -> Ran {
 }
 
 fn run(w: &Rc<World>, seconds: u64) -> Result<Report, String> {
-    (0..w.machines.len()).for_each(|m| w.start_after(m, w.within(0, SECOND / 5)));
+    let start_us =
+        |m| w.within(0, if w.options.late_broker == Some(m) { seconds * SECOND } else { SECOND / 5 });
+    (0..w.machines.len()).for_each(|m| w.start_after(m, start_us(m)));
     w.spawn(w.clone().control());
     w.spawn(clients::operate(w.clone()));
     w.spawn(w.clone().disturb());
@@ -58,6 +64,7 @@ fn run(w: &Rc<World>, seconds: u64) -> Result<Report, String> {
     w.pass(seconds * SECOND);
     w.heal();
     w.settle()?;
+    w.outlast_fault()?;
     // What was reached by now must be there after a power cut of all.
     (0..w.machines.len()).for_each(|m| w.take_down(m, true, SECOND / 10));
     w.settle()?;

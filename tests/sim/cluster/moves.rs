@@ -29,6 +29,7 @@ impl World {
             if moves::has_work(&image) {
                 self.send_all(moves::due(&image, &|t| self.has_table(t)));
             }
+            (0..self.machines.len()).filter(|m| self.has_left(*m)).for_each(|m| self.take_down(m, false, 0));
             for (id, b) in image.registered() {
                 self.send_all(rules::boot::remainder(&image, id, b.epoch, true));
             }
@@ -50,7 +51,8 @@ impl World {
                 }
                 0 => self.send_all(moves::commands(&moves::rebalance(&image, &|t| self.has_table(t)), false)),
                 1 if moves::may_drain(&image, id, &|t| self.has_table(t)).is_ok() => {
-                    self.send_all([Command::SetDuty { id, duty: Duty::Draining }]);
+                    let duty = if id.0 == 4 { Duty::Leaving } else { Duty::Draining };
+                    self.send_all([Command::SetDuty { id, duty }]);
                 }
                 1 | 2 => {
                     self.send_all([Command::SetDuty { id, duty: Duty::Serving }]);

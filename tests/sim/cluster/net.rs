@@ -25,8 +25,25 @@ impl World {
         self.machines[from].cut_until[to].get() <= self.now_us()
     }
 
+    pub fn can_call(&self, from: usize, to: usize) -> bool {
+        let is_open = from == to || self.machines[to].closed_until.get() <= self.now_us();
+        is_open && self.reaches(from, to) && self.reaches(to, from)
+    }
+
+    /// Each can call the other.
     pub fn are_connected(&self, a: usize, b: usize) -> bool {
-        self.reaches(a, b) && self.reaches(b, a)
+        self.can_call(a, b) && self.can_call(b, a)
+    }
+
+    /// As heartbeats and probes tell it.
+    pub fn exchange_records(&self, a: usize, b: usize) -> bool {
+        let is_wide = |from: usize, to: usize| self.machines[from].narrow_until[to].get() <= self.now_us();
+        self.are_connected(a, b) && is_wide(a, b) && is_wide(b, a)
+    }
+
+    /// When a request arrives on a connection that is open already.
+    pub fn request_arrival(&self, from: usize, to: usize) -> u64 {
+        self.arrival(Some((from, to))).max(self.machines[to].closed_until.get())
     }
 
     /// When a message arrives that is sent now, from one machine to another, or with a client at one end.
@@ -44,7 +61,7 @@ impl World {
 
     /// The process that takes a new connection.
     pub fn dial(&self, from: Option<usize>, to: usize) -> Option<Rc<Process>> {
-        self.process(to).filter(|p| p.is_serving.get() && from.is_none_or(|m| self.are_connected(m, to)))
+        self.process(to).filter(|p| p.is_serving.get() && from.is_none_or(|m| self.can_call(m, to)))
     }
 
     /// Has machine `to` run `handler`, for a client or for machine `from`.

@@ -15,8 +15,11 @@ use std::sync::Arc;
 use storage::LogConfig;
 use storage::machine::clean::CleanConfig;
 
+pub const MIN_ISR: &str = "min.insync.replicas";
 /// The topic that groups commit offsets of. It has two replicas, so some coordinators have none.
 pub const PAIRS: &str = "pairs";
+/// The topic with three replicas that every run has. Its records expire after an hour, which no run reaches.
+pub const ORDERS: &str = "orders";
 /// The topic that is deleted and made again.
 pub const BRIEF: &str = "brief";
 
@@ -75,10 +78,16 @@ pub struct Options {
     pub rates: Rates,
     /// Some of what leaders send is not in memory.
     pub has_cold_logs: bool,
+    /// The machine that joins when the others have their topics.
+    pub late_broker: Option<usize>,
+    /// The min ISR of `ORDERS` goes down and up.
+    pub changes_configs: bool,
+    /// The fault that the cluster must outlast in the end.
+    pub lasting: Option<Fault>,
 }
 
 fn loses_disks(faults: &[Fault]) -> bool {
-    faults.contains(&Fault::Wipe) || faults.contains(&Fault::LoseLog)
+    faults.iter().any(|f| matches!(f, Fault::Wipe | Fault::LoseLog | Fault::FlipBit))
 }
 
 fn of<T: Copy>(r: &mut Rng, values: &[T]) -> T {
@@ -110,12 +119,12 @@ fn topics(r: &mut Rng, loses_disks: bool) -> Vec<Topic> {
             has_retention: r.one_in(3),
             ..topic("loose", of(r, &[(2, 1), (3, 1), (3, 2)]))
         },
-        Topic { is_expendable: true, ..topic(BRIEF, (3, 2)) },
+        Topic { is_expendable: true, has_table: r.one_in(2), ..topic(BRIEF, (3, 2)) },
     ];
     r.shuffle(&mut all);
     all.truncate(3);
     all.extend([
-        Topic { has_table: r.one_in(2), has_transactions: true, ..topic("orders", (3, 2)) },
+        Topic { has_table: r.one_in(2), has_transactions: true, ..topic(ORDERS, (3, 2)) },
         Topic { has_transactions: true, ..topic(PAIRS, (2, if loses_disks { 2 } else { 1 })) },
         Topic { is_compacted: true, partitions: of(r, &[1, 2]), ..topic(OFFSETS_TOPIC, of(r, safe)) },
         Topic { is_compacted: true, partitions: of(r, &[1, 1, 2]), ..topic(TRANSACTIONS_TOPIC, of(r, safe)) },
@@ -129,10 +138,15 @@ impl Options {
         let mut faults = Fault::ALL.to_vec();
         r.shuffle(&mut faults);
         faults.truncate(of(r, &[3, 5, 8, usize::MAX]));
+        let (brokers, lasting) =
+            (of(r, &[3, 3, 5]), of(r, &[Fault::Cut, Fault::LoseLarge, Fault::ClosePort, Fault::Isolate]));
         let mut options = Options {
             seed,
+            late_broker: (brokers == 5 && r.one_in(3)).then_some(3),
+            changes_configs: !loses_disks(&faults) && r.one_in(3),
+            lasting: r.one_in(4).then_some(lasting),
             has_cold_logs: seed % 5 == 2,
-            brokers: of(r, &[3, 3, 5]),
+            brokers,
             topics: topics(r, loses_disks(&faults)),
             faults,
             fault_every_us: of(r, &[2, 3, 5]) * SECOND,
@@ -175,8 +189,9 @@ impl Options {
         loses_disks(&self.faults)
     }
 
+    /// Also by the name that it has while it is closed.
     pub fn topic(&self, name: &str) -> Topic {
-        *self.topics.iter().find(|t| t.name == name).expect("a topic of this run")
+        *self.topics.iter().find(|t| name.split(' ').next() == Some(t.name)).expect("a topic of this run")
     }
 
     pub fn config_of(&self, topic: &raft::Topic) -> PartitionConfig {
@@ -190,7 +205,7 @@ impl Options {
         };
         PartitionConfig {
             log: LogConfig { segment_bytes, index_interval_bytes: 400, ..LogConfig::default() },
-            retention_ms: -1,
+            retention_ms: if t.name == ORDERS { 3_600_000 } else { -1 },
             retention_bytes: if t.has_retention { 500 } else { -1 },
             clean: t.is_compacted.then_some(clean),
             flush_messages: 20,

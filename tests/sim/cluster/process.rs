@@ -3,7 +3,9 @@
 //! It registers, opens its logs and follows images as the broker does. What is left out decides nothing: sockets, the
 //! encoding of messages, and the threads themselves.
 
+use super::faults::SLOW_SYNC_US;
 use super::ledger::Ledger;
+use super::options::ORDERS;
 use super::seats::Seats;
 use super::tasks::{NEVER, TaskId, Waiters};
 use super::world::{BROKERS_MAX, Machine, World, machine_of, uuid, world};
@@ -13,14 +15,14 @@ use protocol::ids::{BrokerId, Uuid};
 use raft::{Broker, BrokerState, Image};
 use replica::replicas::Replicas;
 use rules::boot;
-use rules::clock::Now;
+use rules::clock::{Confirmed, Now};
 use rules::partition::Ends;
 use std::cell::{Cell, RefCell};
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::dir::{LogDir, Pace};
+use storage::dir::{LogDir, Pace, Trouble};
 use storage::journal::Settings;
 
 pub type Replica = replica::partition::Partition<SimDisk, Waiters>;
@@ -54,6 +56,8 @@ pub struct Running {
     /// Its disk was full, or calls were made to fail.
     pub had_disk_fault: Cell<bool>,
     pub frozen_until: Cell<u64>,
+    /// A controller has told it to step aside.
+    pub outpaced_until: Cell<u64>,
     pub controller_heard_ms: Cell<Option<i64>>,
     /// For each other machine: when its newest request was sent, its newest connection for fetches, and whether
     /// this process fetches from it.
@@ -111,7 +115,7 @@ impl World {
     /// Starts a broker, unless the machine has one.
     pub fn start(self: &Rc<World>, machine: usize) {
         let m = &self.machines[machine];
-        if m.process.borrow().is_some() {
+        if m.process.borrow().is_some() || self.has_left(machine) {
             return;
         }
         self.log(|| format!("broker {machine} starts"));
@@ -162,13 +166,23 @@ impl Process {
         mono_ms.map_or(NEVER, |ms| (ms.max(0) as u64).saturating_mul(MILLI).saturating_add(self.started_us))
     }
 
-    /// The wall clocks of the machines differ.
     pub fn now(&self) -> Now {
-        let us = self.w.now_us();
-        Now {
-            mono_ms: self.mono_ms(us),
-            wall_ms: 1_700_000_000_000 + (us / MILLI) as i64 + 700 * self.machine as i64,
-        }
+        Now { mono_ms: self.mono_ms(self.w.now_us()), wall_ms: self.w.wall_ms(self.machine) }
+    }
+
+    /// The time by which things are deleted for their age.
+    pub fn agreed_now(&self) -> Now {
+        let (now, others) = (self.now(), (0..self.w.machines.len()).filter(|m| *m != self.machine));
+        Confirmed::of(now.mono_ms, &Vec::from_iter(others.map(|m| self.w.wall_ms(m)))).correct(now)
+    }
+
+    /// Its lease has run out.
+    pub fn has_old_metadata(&self) -> bool {
+        self.controller_heard_ms.get().is_none_or(|ms| self.now().mono_ms - ms >= 2_000)
+    }
+
+    pub fn is_slow(&self) -> bool {
+        self.host().slow_until.get() > self.w.now_us()
     }
 
     #[track_caller]
@@ -220,7 +234,7 @@ impl Process {
             }
         };
         let ready = boot::ready(&self.image(), self.id, epoch, found);
-        while self.image().brokers[&self.id].state == BrokerState::Starting {
+        while self.image().brokers.get(&self.id).is_some_and(|b| b.state == BrokerState::Starting) {
             self.propose(ready.clone()).await;
         }
         self.is_serving.set(true);
@@ -228,8 +242,14 @@ impl Process {
         self.take_roles();
         self.spawn(self.clone().keep_house());
         self.spawn(self.clone().keep_lake(epoch));
+        self.spawn(self.clone().heal_logs());
+        self.spawn(self.clone().end_hanging());
         loop {
             w.sleep(w.within(200 * MILLI, 600 * MILLI)).await;
+            let own = self.dir.health.trouble().filter(|t| *t != Trouble::Outpaced);
+            self.dir
+                .health
+                .set_trouble(own.or((w.now_us() < self.outpaced_until.get()).then_some(Trouble::Outpaced)));
             self.tick();
         }
     }
@@ -305,7 +325,8 @@ impl Process {
             }
             self.idle_dir_thread.set(Some(w.task()));
             w.nap(NEVER).await;
-            w.sleep(self.host().stalled_until.get().saturating_sub(w.now_us())).await;
+            let slow_us = if self.is_slow() { SLOW_SYNC_US } else { 0 };
+            w.sleep(self.host().stalled_until.get().saturating_sub(w.now_us()).max(slow_us)).await;
         }
     }
 
@@ -315,8 +336,8 @@ impl Process {
         while !w.is_healing.get() {
             w.sleep(w.within(SECOND / 2, 5 * SECOND)).await;
             for replica in self.replicas.all() {
-                let (topic, now_ms) = (w.options.topic(&replica.topic), self.now().wall_ms);
-                if topic.has_retention {
+                let (topic, now_ms) = (w.options.topic(&replica.topic), self.agreed_now().wall_ms);
+                if topic.has_retention || topic.name == ORDERS {
                     let below = if topic.has_table {
                         super::lake::offset(&self.image(), replica.id)
                     } else {

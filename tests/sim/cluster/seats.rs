@@ -114,6 +114,14 @@ impl Process {
         reply.take(&self.w, NEVER).await.unwrap_or(Err(NOBODY))
     }
 
+    /// The leader epoch in which it serves a partition of `__transaction_state`.
+    pub fn serves_transactions(&self, partition: i32) -> Option<i32> {
+        match self.seats.txns.seat.borrow().state(partition) {
+            State::Serving(epoch) => Some(epoch),
+            _ => None,
+        }
+    }
+
     fn seat_deadline<M: Seated>(&self) -> u64 {
         self.time_of(M::desk(&self.seats).seat.borrow().next_deadline()).max(self.w.now_us() + 10 * MILLI)
     }
@@ -130,7 +138,7 @@ impl Process {
         let standing =
             |index| load::standing(&*self.local(M::TOPIC, index).ok()?, self.controller_heard_ms.get());
         desk.seat.borrow_mut().on(
-            &Around { now: self.now(), image: &self.image(), standing: &standing },
+            &Around { now: self.agreed_now(), image: &self.image(), standing: &standing },
             event,
             &mut out,
         );

@@ -17,6 +17,10 @@ pub struct Story {
     commits: BTreeMap<i64, i64>,
     /// The member that was given the partition in each generation of the group that has members.
     pub owners: BTreeMap<i32, String>,
+    /// The same by the epochs of the consumer protocol.
+    pub consumers: BTreeMap<i32, String>,
+    /// Producers that no coordinator knows, and when each began to write.
+    pub strays: BTreeMap<i64, u64>,
 }
 
 pub fn records<'a>(h: &BatchHeader, batch: &'a [u8]) -> impl Iterator<Item = Record<'a>> + use<'a> {

@@ -2,9 +2,11 @@
 //!
 //! One has a new epoch for each transaction (KIP-890). The other keeps its epoch, so that only the coordinator's epoch
 //! tells a late marker from a new one. Nothing protects it from its own late requests, so it starts anew after a silence.
+//! Like librdkafka, it may give the sequence of an aborted batch to the next one.
 
 use super::clients::{Client, To, first_partition, is_passing};
 use super::net::SILENCE;
+use super::options::ORDERS;
 use super::process::Process;
 use super::seats::Txns;
 use super::world::World;
@@ -29,13 +31,18 @@ struct Transactor {
     /// The newest offset that it knows to be committed, and whether it has sent another since it last looked.
     offset: Option<i64>,
     has_sent_offset: bool,
+    /// `None`: any topic that has transactions.
+    topic: Option<&'static str>,
 }
 
-pub fn start(w: &Rc<World>) {
-    for (id, moves_epoch) in [("modern", true), ("classic", false)] {
+/// Transactional ids, and whether their epochs move.
+pub const IDS: [(&str, bool); 2] = [("modern", true), ("classic", false)];
+
+pub fn start(w: &Rc<World>, topic: Option<&'static str>) {
+    for (id, moves_epoch) in IDS {
         w.client(format!("[{id}]"), &[2, 8], move |client: Client| {
             let (who, sequences, offset, has_sent_offset) = Default::default();
-            Transactor { client, id, moves_epoch, who, sequences, offset, has_sent_offset }.run()
+            Transactor { client, id, moves_epoch, who, sequences, offset, has_sent_offset, topic }.run()
         });
     }
 }
@@ -50,7 +57,8 @@ impl Transactor {
     async fn run(mut self) {
         while let Err(code) = self.live().await {
             use ErrorCode as E;
-            let is_fenced = matches!(code, E::PRODUCER_FENCED | E::INVALID_PRODUCER_EPOCH);
+            let is_fenced = matches!(code, E::PRODUCER_FENCED | E::INVALID_PRODUCER_EPOCH)
+                || (code == E::UNKNOWN_PRODUCER_ID && !self.moves_epoch);
             if !is_fenced && code != SILENCE {
                 self.client.check(Err(format!("cannot go on: {code}")));
             }
@@ -73,8 +81,14 @@ impl Transactor {
                 self.look_at_offset().await?;
             }
             let is_last = self.client.rest().await;
+            let sequence = self.sequences.get(ORDERS).copied().unwrap_or(0);
             if w.chance(600) {
                 self.produce(txn).await?;
+            }
+            // The last batch has timed out in the client, which takes it for lost.
+            let gives_up = !self.moves_epoch && w.mishap(150);
+            if gives_up {
+                self.sequences.insert(ORDERS, sequence);
             }
             if w.mishap(500) {
                 self.commit_offset(txn).await?;
@@ -84,7 +98,7 @@ impl Transactor {
                 return Err(SILENCE);
             }
             let (is_commit, client_version) =
-                (!w.mishap(350), if self.moves_epoch { MOVES_EPOCH } else { 0 });
+                (!gives_up && !w.mishap(350), if self.moves_epoch { MOVES_EPOCH } else { 0 });
             w.story.borrow_mut().wanted.extend(is_commit.then_some(txn));
             self.ask(
                 "EndTxn",
@@ -146,7 +160,7 @@ impl Transactor {
         let w = self.client.w.clone();
         let topics: Vec<&'static str> =
             w.options.topics.iter().filter(|t| t.has_transactions).map(|t| t.name).collect();
-        let topic = w.pick(&topics).expect("a topic for transactions");
+        let topic = self.topic.or(w.pick(&topics)).expect("a topic for transactions");
         self.add(topic, 0).await?;
         let id = first_partition(w.image().topic(topic).expect("a topic that stays").id);
         let batch = w.batch(self.builder(self.sequences.get(topic).copied().unwrap_or(0)), txn);

@@ -2,6 +2,7 @@
 //!
 //! Invariant: nothing reads a clock, an address or a hash order, so a seed gives the same run every time.
 
+use super::damage::Flip;
 use super::lake::Store;
 use super::ledger::Ledger;
 use super::metadata::Metadata;
@@ -11,7 +12,7 @@ use super::story::Story;
 use super::tasks::{Step, TaskId, Tasks};
 use lipno_sim::disk::SimDisk;
 use lipno_sim::rng::Rng;
-use lipno_sim::timeline::Timeline;
+use lipno_sim::timeline::{MILLI, Timeline};
 use protocol::ids::{BrokerId, TopicPartition, Uuid};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -33,12 +34,20 @@ pub struct Machine {
     pub loses_log: Cell<bool>,
     /// What it sends to each other machine does not arrive.
     pub cut_until: [Cell<u64>; BROKERS_MAX],
+    /// The same for answers with records.
+    pub narrow_until: [Cell<u64>; BROKERS_MAX],
+    /// No other broker can call it, but it can call them.
+    pub closed_until: Cell<u64>,
     /// Its commands are on their way to the metadata log.
     pub held_until: Cell<u64>,
     /// It gets no images.
     pub blind_until: Cell<u64>,
     /// Its disk syncs nothing.
     pub stalled_until: Cell<u64>,
+    /// Its syncs take `SLOW_SYNC_US`.
+    pub slow_until: Cell<u64>,
+    /// Flipped bits that end with its process.
+    pub fleeting: RefCell<Vec<Flip>>,
 }
 
 pub struct World {
@@ -57,6 +66,8 @@ pub struct World {
     /// The process whose dir's thread runs at this moment. Only its syncs take time: others hold locks over theirs.
     pub syncing: Cell<Option<Rc<Process>>>,
     pub is_healing: Cell<bool>,
+    /// The one machine whose wall clock is wrong, by how many milliseconds, and until when.
+    pub wrong_clock: Cell<(usize, i64, u64)>,
 }
 
 impl std::ops::Deref for World {
@@ -110,6 +121,7 @@ impl World {
             lives: Cell::new(0),
             syncing: Cell::new(None),
             is_healing: Cell::new(false),
+            wrong_clock: Cell::default(),
         })
     }
 
@@ -130,6 +142,18 @@ impl World {
 
     pub fn processes(&self) -> impl Iterator<Item = Rc<Process>> {
         (0..self.machines.len()).filter_map(|m| self.process(m))
+    }
+
+    /// Its broker was decommissioned.
+    pub fn has_left(&self, machine: usize) -> bool {
+        self.image().former_ids.contains(&BrokerId(machine as i32))
+    }
+
+    /// The wall clocks of the machines differ.
+    pub fn wall_ms(&self, machine: usize) -> i64 {
+        let ((wrong, off_ms, until), us) = (self.wrong_clock.get(), self.now_us());
+        let off_ms = if wrong == machine && us < until { off_ms } else { 700 * machine as i64 };
+        1_700_000_000_000 + (us / MILLI) as i64 + off_ms
     }
 
     pub fn any_machine(&self) -> usize {
