@@ -226,3 +226,19 @@ fn who_is_elected_during_a_direct_write_that_hangs_hands_over() {
     }
     assert_eq!((leader(&c).0, c.isr(), c.at(2).ends().durable_end), (1, vec![1, 3], 2));
 }
+
+#[test]
+fn a_damaged_replica_keeps_its_log_while_its_leader_may_take_it_back() {
+    let mut c = Cluster::new();
+    c.at(3).set_damaged("a bit has flipped");
+    c.tick(3, 1).into_iter().for_each(|command| c.apply(command));
+    // By the last fetch before the damage was found.
+    let late = c.tick(1, 1);
+    assert_eq!((c.isr(), late.len()), (vec![1, 2], 1));
+    c.tick(2, 1_000);
+    c.catch_up(3, 1);
+    late.into_iter().for_each(|command| c.apply(command));
+    assert_eq!((c.isr(), c.batches(3).len()), (vec![1, 2, 3], 1), "it could be elected");
+    c.settle();
+    c.converges_at(1);
+}

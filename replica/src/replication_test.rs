@@ -334,6 +334,8 @@ fn below_min_isr_nothing_is_committed_and_a_lost_log_is_copied_anew() {
     std::fs::remove_dir_all(c.folder(2)).unwrap();
     c.start(2);
     assert_eq!((c.isr(), heard(&answer), c.at(2).why_offline().is_some()), (vec![1], None, true));
+    // The leader allows it to empty its log.
+    c.fetch(2, 1);
     c.ask(2, 1);
     c.disk(2);
     c.start(2);

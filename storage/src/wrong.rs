@@ -160,6 +160,8 @@ pub enum Rule {
     OwnClockDeletes,
     /// The log of a deleted topic goes before its table has all records.
     ClosedLogGoesEarly,
+    /// A damaged replica empties its log while its leader takes it back into the ISR.
+    MemberEmptiesItsLog,
     /// An ACL that allows counts although another one denies.
     AllowBeatsDeny,
     /// An ACL that denies Read denies Describe, too.
@@ -204,7 +206,7 @@ impl Rule {
     ];
 
     /// The rules that only several brokers can break.
-    pub const CLUSTER: [Rule; 49] = [
+    pub const CLUSTER: [Rule; 50] = [
         Rule::TruncateToHighWatermark,
         Rule::UnsyncedReplicaCounted,
         Rule::EpochKeptOverRestart,
@@ -254,6 +256,7 @@ impl Rule {
         Rule::RepeatAcrossAbort,
         Rule::OwnClockDeletes,
         Rule::ClosedLogGoesEarly,
+        Rule::MemberEmptiesItsLog,
     ];
 
     /// The rules of encryption, logins and rights.

@@ -27,6 +27,10 @@ const CONVERTED_MS: i64 = 60_000;
 /// Work on the dir's thread that failed is not begun again earlier.
 const RETRY_MS: i64 = 200;
 
+/// The offset by which a damaged replica asks whether it may empty its log. Its own image cannot tell, because the leader may be about
+/// to take it back into the ISR for what it had before.
+pub(super) const GIVES_UP: i64 = -1;
+
 /// What a replica keeps as a follower.
 #[derive(Debug, Default)]
 pub(super) struct Copying {
@@ -89,6 +93,18 @@ pub(crate) enum Ask {
     Away,
 }
 
+impl Ask {
+    fn to_give_up(partition: i32, current_leader_epoch: i32) -> Ask {
+        let position = FetchPartition {
+            partition,
+            current_leader_epoch,
+            fetch_offset: GIVES_UP,
+            ..FetchPartition::default()
+        };
+        Ask::Ready { position, again: false, standing: Standing::Behind }
+    }
+}
+
 /// Why an answer brought a follower no further.
 #[derive(Debug)]
 pub(crate) enum Stuck {
@@ -100,6 +116,17 @@ pub(crate) enum Stuck {
 impl<D: Disk, W: Wake> State<D, W> {
     fn follows_in(&self, epoch: i32) -> bool {
         matches!(self.machine.view().role, Role::Follower(_)) && self.machine.leader_epoch() == epoch
+    }
+
+    /// Takes the answer to `GIVES_UP`. A leader of an earlier release does not know the question, and is taken to agree.
+    fn give_up(&mut self, epoch: i32, answer: ErrorCode) -> Result<(), Stuck> {
+        let is_allowed = matches!(answer, ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::INVALID_REQUEST);
+        if !is_allowed || !self.follows_in(epoch) || !self.machine.is_offline() || !self.copy.is_damaged {
+            return Err(Stuck::Early);
+        }
+        self.copy.begin_epoch(Role::Idle, 0);
+        self.copy.repair = Some(Repair::ANEW);
+        Ok(())
     }
 
     fn plan_reset(&mut self, to: i64, compaction: &SnapshotId, producers: Producers) -> Result<(), Stuck> {
@@ -130,12 +157,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if !s.follows_in(epoch) || self.dir.is_failed() || aside == Some(Aside::Rests) {
             return Ask::Away;
         }
-        if s.machine.is_offline() {
-            if !s.copy.is_damaged || s.machine.view().is_in_isr {
-                return Ask::Away;
-            }
-            s.copy.begin_epoch(Role::Idle, 0);
-            s.copy.repair = Some(Repair::ANEW);
+        if s.machine.is_offline() && (!s.copy.is_damaged || s.machine.view().is_in_isr) {
+            return Ask::Away;
+        }
+        if s.machine.is_offline() && s.copy.repair != Some(Repair::ANEW) {
+            return Ask::to_give_up(self.id.partition.0, epoch);
         }
         let ends = s.machine.ends();
         let start = s.copy.leader_start.unwrap_or(0).min(ends.high_watermark);
@@ -208,6 +234,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         steps: Steps,
         unsynced: &mut Vec<Arc<Self>>,
     ) -> Result<(), Stuck> {
+        if asked.fetch_offset == GIVES_UP {
+            return self.state.lock().give_up(asked.current_leader_epoch, ErrorCode(answer.error_code));
+        }
         let suspect = || self.reader.suspect(Suspicion::OfLeader(asked.fetch_offset));
         let batches = checked(asked, answer, suspect)?;
         let mut s = self.state.lock();

@@ -3,6 +3,7 @@
 //! Invariants: only a fetch in this leader epoch, of a log that agrees, counts; records leave only if the epoch is still
 //! the same after they were read; a follower is attached in the lock hold of its fetch, so that it misses no append.
 
+use super::follower::GIVES_UP;
 use super::open::behind_lake;
 use super::{Awake, Partition, Readable, Released, State, Wake, inherit};
 use crate::session::{Link, is_prompt};
@@ -195,12 +196,21 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let by = link.follower;
         let mut s = self.state.lock();
         self.stir(&s);
-        if q.current_leader_epoch < q.last_fetched_epoch.max(0) || q.fetch_offset < 0 {
+        if q.current_leader_epoch < q.last_fetched_epoch.max(0) || q.fetch_offset < GIVES_UP {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         s.machine.check_lead(q.current_leader_epoch).map_err(|r| of_refuse(&r))?;
         if !s.machine.isr().is_some_and(|isr| isr.accepts(by, broker_epoch)) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
+        if q.fetch_offset == GIVES_UP {
+            s.machine.follower_left(by);
+            let must_wait = s.machine.is_member(by) && !wrong::is(Rule::MemberEmptiesItsLog);
+            return Err(if must_wait {
+                ErrorCode::NOT_LEADER_OR_FOLLOWER
+            } else {
+                ErrorCode::OFFSET_OUT_OF_RANGE
+            });
         }
         let found = s.log.epoch_end(q.last_fetched_epoch);
         let agreement = s.machine.compare(by, q.fetch_offset, q.last_fetched_epoch, found);

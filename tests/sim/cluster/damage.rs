@@ -68,7 +68,9 @@ impl World {
             if l.is_deleted || l.topic.is_expendable || !has_spare_copy(&l) || !l.state.isr.contains(&p.id) {
                 continue;
             }
-            let second = self.pick(&l.state.isr).filter(|id| *id != p.id && !l.topic.is_compacted);
+            let second = self
+                .pick(&l.state.isr)
+                .filter(|id| *id != p.id && !l.topic.is_compacted && l.state.isr.len() > 2);
             let second =
                 second.and_then(|id| self.process(machine_of(id))).filter(|other| other.is_serving.get());
             let first = p.flip_bit(replica.id, None);
@@ -103,7 +105,10 @@ impl Process {
         batch[bit / 8] ^= 1 << (bit % 8);
         let flip = Flip { path, at, batch, bit };
         flip.flip(&self.disk).then_some(())?;
-        if self.dir.checkpoint_of(&id).ok().flatten().is_none_or(|c| c.recovery_point < h.next_offset()) {
+        // The dir's thread may hold the checkpoint's lock.
+        let checkpoint =
+            (!self.is_turning.get()).then(|| self.dir.checkpoint_of(&id).ok().flatten()).flatten();
+        if checkpoint.is_none_or(|c| c.recovery_point < h.next_offset()) {
             self.host().fleeting.borrow_mut().push(flip);
         }
         Some(h.base_offset)

@@ -45,7 +45,7 @@ pub struct Running {
     /// While it waits for work.
     idle_dir_thread: Cell<Option<TaskId>>,
     /// The dir's thread is inside a sync, and holds locks.
-    is_turning: Cell<bool>,
+    pub is_turning: Cell<bool>,
     is_open: Cell<bool>,
     pub is_serving: Cell<bool>,
     pub is_dead: Cell<bool>,
