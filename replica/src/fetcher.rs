@@ -150,6 +150,9 @@ pub struct Fetcher<D: Disk, W: Wake> {
     applied_ms: i64,
     reviewed_ms: i64,
     is_in_flight: bool,
+    /// Large packets do not pass the link to the leader. Then no log start is told, without which nobody joins an ISR: a quiet
+    /// partition would join, and hold up its next write.
+    pub loses_large: bool,
 }
 
 impl<D: Disk, W: Wake> Fetcher<D, W> {
@@ -169,6 +172,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
             applied_ms: 0,
             reviewed_ms: 0,
             is_in_flight: false,
+            loses_large: false,
         }
     }
 
@@ -259,6 +263,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
             s.asked.as_ref().is_some_and(|a| a.log_start_offset < s.partition.ends().log_start)
                 || s.partition.dir().health.trouble().is_some()
                 || s.partition.why_offline().is_some()
+                || self.loses_large
         };
         self.due.extend(self.slots.iter().filter(|(_, s)| has_news(s)).map(|(id, _)| *id));
     }
@@ -311,6 +316,9 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
                 slot.step = turn.and(slot.lane).and_then(|lane| self.replicas.paces.of(lane).lock().step());
                 if let Some(bytes) = slot.step {
                     parts::allow(&mut position, bytes.max(self.replicas.settings().part_min_bytes));
+                }
+                if self.loses_large {
+                    position.log_start_offset = -1;
                 }
                 slot.asked = Some(position.clone());
                 out.push(id, position);

@@ -27,6 +27,8 @@ const FAILURES_TOLD: u32 = 8;
 
 /// An answer that is silent for so long beyond the fetch's own wait has its link probed.
 const LATE_MS: i64 = 1_000;
+/// Between two looks at what the probes say, because that takes locks.
+const LOOK_MS: i64 = 250;
 
 /// Copies from `leader` until the task is dropped.
 pub async fn run(broker: Arc<Broker>, leader: BrokerId) {
@@ -54,9 +56,14 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
     let mut wire = Wire::asking(broker.metadata.peers().connect(leader, FETCH_LANE).await?, clock);
     let mailbox = Arc::new(Mailbox::default());
     let mut fetcher = Fetcher::new(broker.replicas.set().clone(), leader, mailbox.clone());
-    let mut correlation = 0i32;
+    let (mut correlation, mut look_ms) = (0i32, 0);
     loop {
-        let request = match fetcher.request(clock.now()) {
+        let now = clock.now();
+        if now.mono_ms >= look_ms {
+            (fetcher.loses_large, look_ms) =
+                (broker.metadata.peers().loses_large(leader), now.mono_ms + LOOK_MS);
+        }
+        let request = match fetcher.request(now) {
             Next::Send(request) => request,
             Next::Wait { until_ms } => {
                 tokio::select! {

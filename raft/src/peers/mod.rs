@@ -324,6 +324,13 @@ impl Peers {
         disk.into_iter().for_each(|disk| self.0.with(disk, |p, _| p.suspected.notify_one()));
     }
 
+    /// Whether the last probe of the link to this broker has failed.
+    pub fn loses_large(&self, broker: BrokerId) -> bool {
+        let disk =
+            members::of_broker(self.0.applied.borrow().members.membership(), broker).map(|(disk, _)| disk);
+        disk.is_some_and(|disk| self.0.with(disk, |p, _| p.loses_large))
+    }
+
     /// `report` hears of each caller that fails to prove the secret from now on. It runs on the Raft thread and must not block.
     pub fn on_wrong_secret(&self, report: callers::Report) {
         *self.0.port.callers.report.lock() = Some(report);

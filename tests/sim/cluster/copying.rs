@@ -55,6 +55,7 @@ impl Connection {
         let (p, w) = (&self.follower, &self.follower.w);
         let mut fetcher = Fetcher::new(p.replicas.clone(), self.leader.id, w.task());
         while !p.disk.is_crashed() {
+            fetcher.loses_large = w.now_us() < self.leader.host().narrow_until[p.machine].get();
             let request = match fetcher.request(p.now()) {
                 Next::Send(request) => request,
                 Next::Wait { until_ms } => {
