@@ -23,6 +23,8 @@ mod inherit_test;
 #[cfg(test)]
 mod moves_test;
 #[cfg(test)]
+mod quiet_test;
+#[cfg(test)]
 mod replication_test;
 #[cfg(test)]
 mod rig_test;

@@ -13,6 +13,9 @@ use protocol::message::k45_alter_partition_reassignments::{
 use protocol::message::k55_describe_quorum::{DescribeQuorumResponse, request as quorum};
 use protocol::message::k60_describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};
 
+/// Types of resources.
+pub const TOPIC: i8 = 2;
+pub const BROKER: i8 = 4;
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
@@ -35,15 +38,21 @@ fn election(c: &mut Client, topic: &str, election_type: i8) -> ErrorCode {
 }
 
 fn min_isr(c: &mut Client, topic: &str) -> String {
-    let configuration_keys = Some(vec!["min.insync.replicas".into()]);
+    config(c, (TOPIC, topic), "min.insync.replicas")
+}
+
+/// Empty if it has no value.
+pub fn config(c: &mut Client, (resource_type, name): (i8, &str), key: &str) -> String {
+    let configuration_keys = Some(vec![key.into()]);
     let resources = vec![configs::DescribeConfigsResource {
-        resource_type: 2,
-        resource_name: topic.into(),
+        resource_type,
+        resource_name: name.into(),
         configuration_keys,
     }];
     let a: DescribeConfigsResponse =
         c.call(32, 4, &configs::DescribeConfigsRequest { resources, ..Default::default() });
-    a.results[0].configs[0].value.as_ref().unwrap().to_string()
+    assert_eq!(a.results[0].error_code, 0);
+    a.results[0].configs.first().and_then(|c| c.value.as_deref()).unwrap_or_default().to_string()
 }
 
 fn reassign(c: &mut Client, topic: &str, replicas: &[i32]) -> ErrorCode {

@@ -6,6 +6,7 @@
 
 mod admin;
 mod answers;
+mod at_once;
 mod bad_days;
 mod clients;
 mod coordinators;
@@ -20,4 +21,5 @@ mod links;
 mod members;
 mod moves;
 mod nearest;
+mod reuse;
 mod rig;

@@ -1,5 +1,6 @@
 //! A cluster that grows from one broker, is rebalanced, and lets brokers go.
 
+use crate::admin::{BROKER, TOPIC};
 use crate::clients::{committed, create, holds, leader, write};
 use crate::rig::{Rig, eventually, lipno, lipno_json, member, refused};
 use lipno_tests::client::Client;
@@ -45,7 +46,7 @@ impl Rig {
     }
 
     #[track_caller]
-    fn must(&self, at: i32, words: &str) -> Value {
+    pub fn must(&self, at: i32, words: &str) -> Value {
         let (code, said) = self.operate(at, words);
         assert_eq!(code, 0, "{words}: {said}");
         said
@@ -57,7 +58,7 @@ impl Rig {
     }
 
     /// So many brokers, all of which serve.
-    fn formed(brokers: i32, sets: &[&str]) -> Rig {
+    pub fn formed(brokers: i32, sets: &[&str]) -> Rig {
         let mut rig = Rig::planned(brokers, sets);
         rig.start(&[1]).unwrap();
         rig.start(&Vec::from_iter(1..=brokers)).unwrap();
@@ -85,22 +86,22 @@ pub fn reassign(c: &mut Client, replicas: Option<&[i32]>) -> i16 {
 }
 
 /// The replicas that are being added and removed.
-fn ongoing(c: &mut Client) -> Vec<(Vec<i32>, Vec<i32>)> {
+pub fn ongoing(c: &mut Client) -> Vec<(Vec<i32>, Vec<i32>)> {
     let answer: ListPartitionReassignmentsResponse =
         c.call(46, 0, &ListPartitionReassignmentsRequest { topics: None, ..Default::default() });
     let all = answer.topics.into_iter().flat_map(|t| t.partitions);
     all.map(|p| (p.adding_replicas, p.removing_replicas)).collect()
 }
 
-/// A config of the topic `t`, or of all brokers; `None` deletes it.
-fn configure(c: &mut Client, topic: Option<&str>, key: &str, value: Option<&str>) {
+/// A config of a resource, by its type and name; `None` deletes it.
+pub fn configure(c: &mut Client, (resource_type, name): (i8, &str), key: &str, value: Option<&str>) {
     let config = AlterableConfig {
         name: key.into(),
         config_operation: value.is_none().into(),
         value: value.map(Into::into),
     };
-    let (resource_type, resource_name) = topic.map_or((4, "".into()), |name| (2, name.into()));
-    let resources = vec![AlterConfigsResource { resource_type, resource_name, configs: vec![config] }];
+    let resources =
+        vec![AlterConfigsResource { resource_type, resource_name: name.into(), configs: vec![config] }];
     let answer: IncrementalAlterConfigsResponse =
         c.call(44, 1, &IncrementalAlterConfigsRequest { resources, validate_only: false });
     assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
@@ -152,8 +153,8 @@ fn a_throttled_reassignment_is_listed_cancelled_and_completed() {
     let (mut r, mut c) = (rig.router(), rig.client_of(3));
     create(&mut r, "t", &[1], NO_LAKE);
     (0..5).for_each(|n| drop(write(&mut r, "t", n * 10..n * 10 + 10)));
-    configure(&mut c, Some("t"), "follower.replication.throttled.replicas", Some("0:2"));
-    configure(&mut c, None, "follower.replication.throttled.rate", Some("1"));
+    configure(&mut c, (TOPIC, "t"), "follower.replication.throttled.replicas", Some("0:2"));
+    configure(&mut c, (BROKER, ""), "follower.replication.throttled.rate", Some("1"));
     assert_eq!(
         [None, Some(&[1, 1][..]), Some(&[7]), Some(&[])].map(|to| reassign(&mut c, to)),
         [85, 39, 39, 39]
@@ -171,7 +172,7 @@ fn a_throttled_reassignment_is_listed_cancelled_and_completed() {
         }
     }
     write(&mut r, "t", 50..60);
-    configure(&mut c, None, "follower.replication.throttled.rate", None);
+    configure(&mut c, (BROKER, ""), "follower.replication.throttled.rate", None);
     eventually("the move ends", || ongoing(&mut c), Vec::is_empty);
     eventually("the old log is removed", || rig.folders_of_logs(1), |n| *n == 0);
     holds(&mut r, "t", 60);

@@ -2,7 +2,7 @@
 
 use lipno_tests::client::Client;
 use lipno_tests::harness::process::Spec;
-use lipno_tests::secure::{PLAIN, SCRAM_256, SCRAM_512, Secured, program, upsertion};
+use lipno_tests::secure::{PLAIN, SCRAM_256, SCRAM_512, Secured, password_of, program, upsertion};
 use protocol::message::k50_describe_user_scram_credentials::request::{
     DescribeUserScramCredentialsRequest, UserName,
 };
@@ -62,6 +62,25 @@ fn each_user_of_a_request_is_changed_wholly_or_not_at_all() {
     assert_eq!(describe(c, &["both", "few", "both"]), ["both 92 []", "few 91 []"]);
     assert_eq!(alter(c, &[("both", 1), ("both", 2)], Vec::new()), ["both 0"]);
     assert!(describe(c, &[]).is_empty());
+}
+
+#[test]
+fn a_new_user_has_no_session_password_or_mechanism_of_a_deleted_namesake() {
+    let mut s = Secured::start(&[]);
+    let mut old = s.user("alice");
+    assert!(old.is_served());
+    // The old connection is silent meanwhile, so it never meets a list without the name.
+    s.admin().delete_user("alice").unwrap();
+    alter(&mut s.admin(), &[], vec![upsertion(SCRAM_256, "alice", "another")]);
+    assert!(!old.is_served());
+    for _ in 0..2 {
+        let logs_in = |mechanism, password: &str| s.stranger().login(mechanism, "alice", password).is_ok();
+        let with =
+            |password: &str| [PLAIN, SCRAM_256, SCRAM_512].map(|mechanism| logs_in(mechanism, password));
+        assert_eq!((with(&password_of("alice")), with("another")), ([false; 3], [true, true, false]));
+        s.kill();
+        s.run().unwrap();
+    }
 }
 
 #[test]
