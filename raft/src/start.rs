@@ -311,7 +311,10 @@ async fn watch_refusals(node: &Node, waits_for: &Mutex<String>) -> String {
                 "this broker waits for metadata from the controller, which must reach it at {} (advertised.peer.listener)",
                 node.peers.own.address
             ),
-            false => format!("this broker waits for a majority of the voters; {}", missing.join("; ")),
+            false => format!(
+                "this broker waits for a majority of the voters; {}. Only if their data is lost for good, see `lipno cluster recover --help`",
+                missing.join("; ")
+            ),
         };
         reminder.tell(sentence);
         pause(200).await;

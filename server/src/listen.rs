@@ -5,7 +5,7 @@
 
 use crate::cluster::entry::neighbour;
 use crate::cluster::notes::{Addresses, Port};
-use crate::config::listeners::{advertised_for, authority, is_unspecified};
+use crate::config::listeners::{advertised_for, authority, is_loopback, is_unspecified};
 use crate::config::{BrokerConfig, ListenerAddress, NetConfig};
 use crate::run::{StartError, other};
 use rustix::net::sockopt;
@@ -87,7 +87,9 @@ pub async fn bind_ports(config: &BrokerConfig) -> Result<Ports, StartError> {
     // One address of a name is enough, because brokers try all. Others cannot reach the loopback address.
     let peer = peer.into_iter().min_by_key(|s| s.local_addr().is_ok_and(|a| a.ip().is_loopback()));
     let peer = peer.ok_or_else(|| other("peer.listener: the name has no address"))?;
-    let port = peer.local_addr().map_err(other)?.port();
+    let bound = peer.local_addr().map_err(other)?;
+    only_here(&p.host, bound.ip()).into_iter().for_each(|why| tracing::warn!("{why}"));
+    let port = bound.port();
     let (host, told_port) = cluster.advertised_peer.as_ref().map_or((&p.host, port), |a| (&a.host, a.port));
     let host = if is_unspecified(host) { host_name().map_err(other)? } else { host.clone() };
     let now = Addresses {
@@ -106,6 +108,16 @@ pub async fn bind_ports(config: &BrokerConfig) -> Result<Ports, StartError> {
         peer: peer.into_std().map_err(other)?,
         advertised_http: advertised_http(config, &host, http_address.port()),
         advertised_peer: now.peer,
+    })
+}
+
+/// Debian's /etc/hosts gives a machine's own name the address 127.0.1.1.
+fn only_here(host: &str, bound: IpAddr) -> Option<String> {
+    (bound.is_loopback() && !is_loopback(host)).then(|| {
+        format!(
+            "peer.listener: {host} is {bound} on this machine, so no other machine can connect. Correct /etc/hosts, or listen on \
+             0.0.0.0 and name {host} in advertised.peer.listener and advertised.listeners"
+        )
     })
 }
 
@@ -247,6 +259,16 @@ pub fn advertised(config: &BrokerConfig, bound: &Bound) -> Result<Vec<raft::List
 mod tests {
     use super::*;
     use crate::config::source::Values;
+
+    #[test]
+    fn a_name_that_stands_for_a_loopback_address_is_told() {
+        let told = |host, ip: &str| only_here(host, ip.parse().unwrap());
+        assert!(told("one", "127.0.1.1").is_some_and(|why| why.contains("one is 127.0.1.1")));
+        assert_eq!(
+            [told("one", "10.0.0.1"), told("localhost", "127.0.0.1"), told("::1", "::1")],
+            [None, None, None]
+        );
+    }
 
     async fn bound(listeners: &str) -> (BrokerConfig, Bound) {
         let values = Values::from([("listeners".to_string(), listeners.to_string())]);
