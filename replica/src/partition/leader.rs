@@ -351,6 +351,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
         let (heard_ms, since_ms) =
             (s.members_heard_ms().max(controller_heard_ms), now.mono_ms.saturating_sub(cut_off_ms));
+        let State { links, machine, .. } = &mut *s;
+        links
+            .iter()
+            .filter_map(|(l, _)| Some((l.follower, l.heard_ms()?)))
+            .for_each(|(id, ms)| machine.follower_heard(id, ms));
         let mut sent_away: Released<W> = SmallVec::new();
         // Fetches that wait look again, and are sent away, too.
         let is_news = s.machine.check_contact(heard_ms, since_ms, |t, a| sent_away.push((t, a)));

@@ -11,6 +11,10 @@ use storage::wrong::{self, Rule};
 /// A command that the image has not answered is sent again after this time.
 pub const REPEAT_MS: i64 = 1_000;
 
+/// Only a follower that was heard within this time joins. One behind a cut link has all records of a quiet partition, and would hold up
+/// the next write.
+const HEARD_MS: i64 = 2_500;
+
 /// What a follower's fetch says of its log, which agrees with the leader's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fetched {
@@ -38,6 +42,8 @@ struct Follower {
     last: Fetched,
     /// It still asks for the partition, so `last` still holds.
     is_asking: bool,
+    /// When it last asked for this partition or any other.
+    heard_ms: i64,
     /// When it had everything that the leader had.
     caught_up_ms: i64,
     /// The time of its last fetch, and the leader's log end then.
@@ -87,6 +93,7 @@ impl Isr {
                     peer: *peer,
                     last: Fetched { by: peer.id, broker_epoch: -1, end: -1, log_start: -1 },
                     is_asking: false,
+                    heard_ms: i64::MIN,
                     caught_up_ms: if peer.is_in_isr { now_ms } else { i64::MIN },
                     target: (i64::MIN, i64::MAX),
                     moved_ms: i64::MIN,
@@ -110,7 +117,11 @@ impl Isr {
         if fetched.end != f.last.end {
             f.moved_ms = now_ms;
         }
-        (f.last, f.is_asking, f.target) = (fetched, true, (now_ms, log_end));
+        (f.last, f.is_asking, f.heard_ms, f.target) = (fetched, true, now_ms, (now_ms, log_end));
+    }
+
+    pub(super) fn heard(&mut self, id: BrokerId, ms: i64) {
+        self.followers.iter_mut().filter(|f| f.peer.id == id).for_each(|f| f.heard_ms = f.heard_ms.max(ms));
     }
 
     pub(super) fn left(&mut self, id: BrokerId) {
@@ -132,6 +143,7 @@ impl Isr {
         (is_same_start || wrong::is(Rule::JoinWithOldBrokerEpoch))
             && (has_epoch || wrong::is(Rule::JoinBeforeEpochStart))
             && f.last.end >= ends.high_watermark
+            && self.now_ms.saturating_sub(f.heard_ms) <= HEARD_MS
             // While it was alone with `write.caching`, the leader may have shown records that it has not synced yet.
             && ends.durable_end >= ends.high_watermark
             && f.last.log_start >= ends.log_start

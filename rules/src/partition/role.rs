@@ -167,6 +167,13 @@ impl<A, F> PartitionMachine<A, F> {
         self.review(now_ms)
     }
 
+    /// A follower made a request after `ms`, for whichever partition.
+    pub fn follower_heard(&mut self, id: BrokerId, ms: i64) {
+        if let Some(isr) = &mut self.isr {
+            isr.heard(id, ms);
+        }
+    }
+
     /// A follower does not ask for the partition any more, or its log does not agree.
     pub fn follower_left(&mut self, id: BrokerId) {
         if let Some(isr) = &mut self.isr {
