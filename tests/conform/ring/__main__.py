@@ -65,6 +65,7 @@ def arguments():
 
 def load_cases():
     from . import (  # noqa: F401
+        after_abort,
         audit,
         backup,
         beside,

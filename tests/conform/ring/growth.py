@@ -6,6 +6,7 @@ An upgrade begins with the program that OLDER_LIPNO names, or with today's, held
 import os
 
 from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, NewTopic
 
 from . import compat, programs
 from . import compat_world as world
@@ -21,6 +22,7 @@ from .matrix import PARTITIONS, create, numbered, say
 
 # The level of the last release.
 HELD_BACK = "level.max=2"
+DELETED_ROWS = 300
 
 
 def in_transaction(broker: Broker, name: str) -> Producer:
@@ -67,18 +69,39 @@ def has_taken_over(cluster: Cluster, witness: Broker) -> bool:
     return status["brokers"][0]["leaders"] == 0 and status["partitions"]["offline"] == 0 and status["is_current"]
 
 
+def fill_and_delete(cluster: Cluster, topic: str) -> None:
+    """The deletion follows the last acknowledgement at once, so the table lacks rows then."""
+    admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
+    admin.create_topics([NewTopic(topic, PARTITIONS, 3, config={"lake.commit.interval.ms": "3600000"})])[topic].result(30)
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True})
+    for n in range(DELETED_ROWS):
+        producer.produce(topic, b"%d" % n, partition=n % PARTITIONS)
+    assert producer.flush(60) == 0
+    admin.delete_topics([topic], operation_timeout=60)[topic].result(90)
+
+
 def upgrade(context: Context, cluster: Cluster, goes_on) -> None:
-    """One broker after the other, as docs/CLUSTER.md says it. The level rises with the last one, and no sooner."""
-    for broker in cluster.brokers:
+    """One broker after the other, as docs/CLUSTER.md says it. The level rises with the last one, and no sooner. A topic is
+    deleted at each stage."""
+    first_level = max(2, *(s.get("level", 0) for s in cluster.statuses()))
+    for stage, broker in enumerate(cluster.brokers):
+        fill_and_delete(cluster, f"brief{stage}")
         # The last release does not tell its level.
         levels = [s.get("level", 0) for s in cluster.statuses()]
-        assert max(levels) <= 2, levels
+        assert max(levels) <= first_level, levels
         assert broker.stop() == 0
         goes_on()
         broker.binary, broker.settings = context.binary, [s for s in broker.settings if s != HELD_BACK]
         broker.start()
         cluster.wait_whole()
     wait_for("the new level", lambda: all(s["level"] > 2 for s in cluster.statuses()))
+    fill_and_delete(cluster, "brief3")
+    wait_for("the level of closed topics", lambda: all(s["level"] > 3 for s in cluster.statuses()))
+
+    def left() -> list[int]:
+        return [t["rows"] for t in cluster.brokers[0].lake_command("status")["tables"] if t["table"].startswith("brief")]
+
+    wait_for(lambda: f"the deleted topics' rows: {left()}", lambda: left() == [DELETED_ROWS] * 4)
     cluster.binary, cluster.settings = context.binary, [s for s in cluster.settings if s != HELD_BACK]
 
 

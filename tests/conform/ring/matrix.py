@@ -122,11 +122,12 @@ def resume(context, name):
 class OwnBroker:
     """A broker to be killed, with a context that names it."""
 
-    def __init__(self, context, *topics):
-        self.broker = Broker(context.binary, context.work / "broker")
+    def __init__(self, context, *topics, settings=()):
+        self.broker = Broker(context.binary, context.work / "broker", settings)
         self.context = Context({**context.values, "bootstrap": self.broker.bootstrap})
         self.context.versions = context.versions
-        create(self.context, *topics)
+        if topics:
+            create(self.context, *topics)
         self.ask_anew()
 
     def __enter__(self) -> Self:

@@ -1,0 +1,89 @@
+"""What each library makes of UNKNOWN_PRODUCER_ID, the answer to a batch that looks like the repeat of an aborted one.
+
+Only librdkafka sends such a batch by itself. So a proxy spoils one batch, which the broker then does not store, and puts that
+code into the refusal. The copy must be exact afterwards, whether the library aborts, or ends and is started anew.
+"""
+
+import contextlib
+import functools
+import itertools
+import socket
+import struct
+import threading
+
+from confluent_kafka import Producer
+
+from .broker import Broker
+from .case import Context, case
+from .drivers import CLIENTS
+from .matrix import PARTITIONS, Copying, OwnBroker, create
+
+PRODUCE = b"\0\0"
+# The error code, and the base offset -1 that follows it.
+CORRUPT_MESSAGE, UNKNOWN_PRODUCER_ID = (struct.pack(">hq", code, -1) for code in (2, 59))
+SPOILED = 1_000_003
+# The client id of the producer whose batches stay as they are.
+SOURCE = b"fills-the-source"
+
+
+class Proxy:
+    """It spoils the first copied batch that has the value `SPOILED`."""
+
+    def __init__(self) -> None:
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self.listener.getsockname()[1]
+        self.has_spoiled, self.has_refused = threading.Event(), threading.Event()
+
+    def serve(self, broker: Broker) -> None:
+        host, port = broker.address.split(":")
+        while True:
+            near, far = self.listener.accept()[0], socket.create_connection((host, int(port)))
+            threading.Thread(target=self.pump, args=(near, far, True), daemon=True).start()
+            threading.Thread(target=self.pump, args=(far, near, False), daemon=True).start()
+
+    def pump(self, source: socket.socket, sink: socket.socket, is_request: bool) -> None:
+        value = b"%d" % SPOILED
+        with contextlib.suppress(OSError), source.makefile("rb") as frames:
+            while len(size := frames.read(4)) == 4:
+                frame = frames.read(int.from_bytes(size))
+                if is_request and frame.startswith(PRODUCE) and SOURCE not in frame and value in frame:
+                    if not self.has_spoiled.is_set():
+                        self.has_spoiled.set()
+                        frame = frame.replace(value, value[::-1], 1)
+                elif not is_request and self.has_spoiled.is_set() and not self.has_refused.is_set() and CORRUPT_MESSAGE in frame:
+                    self.has_refused.set()
+                    frame = frame.replace(CORRUPT_MESSAGE, UNKNOWN_PRODUCER_ID, 1)
+                sink.sendall(size + frame)
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)
+
+
+def goes_on(context: Context, name: str) -> None:
+    proxy = Proxy()
+    with OwnBroker(context, settings=[f"advertised.listeners=PLAINTEXT://127.0.0.1:{proxy.port}"]) as own:
+        threading.Thread(target=proxy.serve, args=(own.broker,), daemon=True).start()
+        create(own.context, "source", "target")
+        producer = Producer({"bootstrap.servers": own.broker.bootstrap, "enable.idempotence": True, "client.id": SOURCE.decode()})
+        copying = Copying(own, name, CLIENTS[name].copying, 20)
+        rounds = [[1, 2], [3, SPOILED, 4], [5]]
+        sent: list[int] = []
+        try:
+            for numbers in rounds:
+                sent += numbers
+                for n, partition in itertools.product(numbers, range(PARTITIONS)):
+                    producer.produce("source", b"%d" % n, b"%d" % partition, partition)
+                assert producer.flush(60) == 0
+                copying.until(
+                    lambda: f"{sent} in {own.numbers('target')}",
+                    lambda: all(got[-1:] == sent[-1:] for got in own.numbers("target").values()),
+                )
+        finally:
+            copying.driver.end()
+        assert proxy.has_refused.is_set()
+        assert own.numbers("target") == dict.fromkeys(range(PARTITIONS), sent), own.numbers("target")
+        context.note(f"started anew: {copying.gave_up[0][:150]}" if copying.gave_up else "goes on")
+
+
+for _name, _client in CLIENTS.items():
+    _case = case(f"after an abort: {_name} copies exactly", needs=_client.needs, full=_name != "confluent-kafka")
+    _case(functools.partial(goes_on, name=_name))
