@@ -3,7 +3,7 @@
 //! Invariants: each batch keeps a sound copy, so nothing may be given up; a bit behind the recovery point ends with the process, as
 //! one in the page cache does, because a start takes it for a torn write.
 
-use super::faults::has_spare_copy;
+use super::faults::{Fault, has_spare_copy};
 use super::ledger::walk;
 use super::process::{Process, Replica};
 use super::world::{World, ensure, machine_of};
@@ -60,25 +60,36 @@ fn scan(replica: &Replica) -> Option<bool> {
 }
 
 impl World {
-    /// In a few logs of this process. Where batches stay as they were written, another replica may be damaged at another one.
+    /// In a few logs of this process.
     pub fn flip_bits(&self, p: &Process) {
-        for replica in p.replicas.all().iter().filter(|_| p.is_serving.get() && self.chance(400)) {
-            let ledger = self.ledger(replica.id);
-            let mut l = ledger.borrow_mut();
-            if l.is_deleted || l.topic.is_expendable || !has_spare_copy(&l) || !l.state.isr.contains(&p.id) {
-                continue;
-            }
-            let second = self
-                .pick(&l.state.isr)
-                .filter(|id| *id != p.id && !l.topic.is_compacted && l.state.isr.len() > 2);
-            let second =
-                second.and_then(|id| self.process(machine_of(id))).filter(|other| other.is_serving.get());
-            let first = p.flip_bit(replica.id, None);
-            let second = second.and_then(|other| Some((other.machine, other.flip_bit(replica.id, first)?)));
-            for (m, offset) in first.map(|offset| (p.machine, offset)).into_iter().chain(second) {
-                self.log(|| format!("{} a bit flips at offset {offset} on broker {m}", l.name));
-                l.flips.insert((m, offset), true);
-            }
+        let some = p.replicas.all().into_iter().filter(|_| p.is_serving.get() && self.chance(400));
+        some.for_each(|replica| self.damage(p, replica.id));
+    }
+
+    /// The lake is about to read this log.
+    pub fn aim_at_conversion(&self, p: &Process, id: TopicPartition) {
+        if self.options.faults.contains(&Fault::FlipBit) && self.mishap(100) {
+            self.damage(p, id);
+        }
+    }
+
+    /// Where batches stay as they were written, another replica may be damaged at another one.
+    fn damage(&self, p: &Process, id: TopicPartition) {
+        let ledger = self.ledger(id);
+        let mut l = ledger.borrow_mut();
+        if l.is_deleted || l.topic.is_expendable || !has_spare_copy(&l) || !l.state.isr.contains(&p.id) {
+            return;
+        }
+        let second = self
+            .pick(&l.state.isr)
+            .filter(|other| *other != p.id && !l.topic.is_compacted && l.state.isr.len() > 2);
+        let second =
+            second.and_then(|other| self.process(machine_of(other))).filter(|other| other.is_serving.get());
+        let first = p.flip_bit(id, None);
+        let second = second.and_then(|other| Some((other.machine, other.flip_bit(id, first)?)));
+        for (m, offset) in first.map(|offset| (p.machine, offset)).into_iter().chain(second) {
+            self.log(|| format!("{} a bit flips at offset {offset} on broker {m}", l.name));
+            l.flips.insert((m, offset), true);
         }
     }
 }
@@ -183,6 +194,12 @@ impl Process {
                         ensure!(is_vouched_rightly, "broker {m} gives its log up for a damaged one");
                         Ok(())
                     });
+                    // The leader's wish to have it back comes late.
+                    if let Some(leader) =
+                        self.image().partition(id).and_then(|p| p.led_by()).filter(|l| *l != self.id)
+                    {
+                        w.strike(Fault::HoldCommands, machine_of(leader), w.within(0, 3 * SECOND));
+                    }
                     return replica.set_damaged("a bit has flipped");
                 }
                 Step::GiveUp

@@ -167,6 +167,7 @@ impl Process {
         if leader_epoch.is_none() || to <= start || replica.why_offline().is_some() {
             return;
         }
+        w.aim_at_conversion(self, id);
         // A log that stays unreadable shows as a table that does not catch up.
         let rows = rows_by(&|at, to| replica.chunk_to_convert(at, to, 1 << 20), start, to);
         let (Some(table), Ok(rows)) = (image.lake.get(&id.topic), rows) else { return };
