@@ -109,7 +109,7 @@ static GENERAL: &[Definition] = &[
     int(
         "broker.slow.ms",
         "60000",
-        Range(-1, INT),
+        MinusOneOr(1, INT),
         "A broker whose syncs or threads take over 100 ms, and ten times the others', for this long gives its partitions to other \
          replicas in sync. -1: never.",
     ),
