@@ -132,7 +132,8 @@ def world(context, on, seed=1, faults=False) -> Iterator[tuple[Broker, s3.Proxy]
         code = broker.stop()
         assert code == 0, f"the broker ended with {code}"
         # A write that a kill cut short leaves a tail, and failures of a store that was made to fail are spoken of.
-        known = ("torn bytes", "WARN lake:") if faults else ("torn bytes", "of unknown outcome")
+        of_store = ("WARN lake:", "the lake cannot be written by", "tables stand still on")
+        known = ("torn bytes", *of_store) if faults else ("torn bytes", "of unknown outcome")
         bad = [line for line in broker.complaints() if not any(k in line for k in known)]
         assert not bad, bad[:10]
 
