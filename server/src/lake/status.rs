@@ -108,6 +108,8 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     }
     s.owner = raft::machine::home::owner(image, id).map(|id| id.0);
     s.error = lag.why;
+    // By the image that has the rows: the topic may be gone in a newer one.
+    s.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
     let Some(entry) = broker.topics.by_id(id) else { return s };
     (s.lag_offsets, s.lag_ms, s.lag_bytes) = (lag.offsets, lag.ms, lag.bytes);
     s.keys_without_column = lag.keys_without_column;
@@ -118,7 +120,6 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     s.columns_max = format.columns_max;
     s.warning = table.filter(|t| t.is_in_doubt).map(|_| IN_DOUBT).or_else(|| warning(&format, &columns));
     s.topic = Some(entry.name.to_string()).filter(|_| !entry.is_closed);
-    s.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
     s.partitions = entry.count() as usize;
     if entry.config.load().lake_mode == LakeMode::Copy {
         s.mode = "copy";
