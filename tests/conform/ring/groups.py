@@ -229,6 +229,8 @@ def cooperative(client, options, name="cooperative"):
             g.balanced(a, b)
             g.produce(200)
             c = g.start()
+            # Records that come while the members join again make them commit in the middle of it.
+            wait_for("the third member's partitions", lambda: g.produce(1) or assigned(c))
             g.balanced(a, b, c)
             g.produce(200)
             g.all_read()

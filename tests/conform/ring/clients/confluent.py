@@ -126,6 +126,8 @@ class Member:
         }
         self.consumer = Consumer({k: v for k, v in config.items() if v is not None})
         self.topic = topic
+        self.uncommitted: dict[int, int] = {}
+        self.is_cooperative = options.get("partition.assignment.strategy") == "cooperative-sticky"
 
     def _failed(self, error):
         # As a message a fatal error has a code of its own and is not marked.
@@ -135,9 +137,30 @@ class Member:
 
     def _named(self, name):
         def told(consumer, partitions):
+            if name == "revoked":
+                self._commit()
+            if name != "assigned":
+                for p in partitions:
+                    self.uncommitted.pop(p.partition, None)
             self.event(event=name, partitions=sorted(p.partition for p in partitions))
 
         return told
+
+    def _commit(self) -> None:
+        """A cooperative member reads on while it joins, and until it has joined, its commits are refused, by Kafka too.
+
+        They are made after the next poll, or when their partition is revoked.
+        """
+        if not self.uncommitted:
+            return
+        offsets = [TopicPartition(self.topic, p, offset) for p, offset in self.uncommitted.items()]
+        try:
+            self.consumer.commit(offsets=offsets, asynchronous=False)
+        except KafkaException as e:
+            if self.is_cooperative and e.args[0].name() in ("ILLEGAL_GENERATION", "REBALANCE_IN_PROGRESS"):
+                return
+            raise
+        self.uncommitted.clear()
 
     def run(self):
         c = self.consumer
@@ -157,8 +180,8 @@ class Member:
                 got.setdefault(m.partition(), []).append(m.offset())
             for p, offsets in sorted(got.items()):
                 self.event(event="records", partition=p, first=offsets[0], count=len(offsets))
-            if got:
-                c.commit(offsets=[TopicPartition(self.topic, p, o[-1] + 1) for p, o in got.items()], asynchronous=False)
+                self.uncommitted[p] = offsets[-1] + 1
+            self._commit()
             self.event(event="has", partitions=sorted(p.partition for p in c.assignment()))
         c.close()
 
