@@ -37,7 +37,7 @@ fn allowed(c: &Cluster, n: i32) -> bytes::Bytes {
 fn abort(c: &Cluster, n: i32) -> Answer {
     let marker = Marker { is_commit: false, coordinator_epoch: 0 };
     let answer = Answer::default();
-    let m = MarkerOf { producer_id: 5, producer_epoch: 0, marker, moves_epoch: false };
+    let m = MarkerOf { producer_id: 5, producer_epoch: 0, marker, moves_epoch: false, sent: None };
     c.at(n).end_transaction(c.now, &m, || answer.clone()).unwrap();
     answer
 }

@@ -166,6 +166,17 @@ pub struct MarkerOf {
     pub marker: Marker,
     /// The transaction's epoch moved when it ended (transaction.version 2).
     pub moves_epoch: bool,
+    /// `None` if it does not come from a coordinator, or from one of an older release.
+    pub sent: Option<Sent>,
+}
+
+/// When a coordinator sent a marker: see `partition::late_markers`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sent {
+    /// From 1. Within a coordinator epoch, what is sent later has a higher one.
+    pub number: u64,
+    /// The partition's, as the coordinator knew it.
+    pub leader_epoch: i32,
 }
 
 /// A transaction that a marker ended.

@@ -91,7 +91,7 @@ fn marker(id: i64, epoch: i16, is_commit: bool, coordinator_epoch: i32) -> (Batc
 
 fn marker_of(id: i64, epoch: i16, coordinator_epoch: i32, moves_epoch: bool) -> MarkerOf {
     let marker = Marker { is_commit: true, coordinator_epoch };
-    MarkerOf { producer_id: id, producer_epoch: epoch, marker, moves_epoch }
+    MarkerOf { producer_id: id, producer_epoch: epoch, marker, moves_epoch, sent: None }
 }
 
 #[test]

@@ -364,6 +364,7 @@ fn markers(b: &mut Both) {
                 }],
                 coordinator_epoch,
                 transaction_version: version,
+                ..Default::default()
             }],
         }
     };

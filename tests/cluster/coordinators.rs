@@ -80,8 +80,8 @@ const TOPICS: [&str; 3] = ["on-1", "on-2", "on-3"];
 pub struct Txn {
     id: Str,
     coordinator: To,
-    producer_id: i64,
-    producer_epoch: i16,
+    pub producer_id: i64,
+    pub producer_epoch: i16,
     /// Its records and offsets add their partitions themselves (KIP-890).
     is_new: bool,
 }

@@ -17,6 +17,7 @@ mod forming;
 mod hanging;
 mod lake;
 mod lake_shared;
+mod late_markers;
 mod links;
 mod members;
 mod moves;

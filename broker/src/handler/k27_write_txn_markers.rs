@@ -14,7 +14,7 @@ use protocol::message::k27_write_txn_markers::response::{
 };
 use protocol::message::k27_write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use protocol::records::Marker;
-use rules::producer::MarkerOf;
+use rules::producer::{MarkerOf, Sent};
 use std::sync::Arc;
 
 async fn write(
@@ -27,13 +27,18 @@ async fn write(
         producer_epoch: m.producer_epoch,
         marker: Marker { is_commit: m.transaction_result, coordinator_epoch: m.coordinator_epoch },
         moves_epoch: m.transaction_version >= 2,
+        sent: None,
     };
     let is_valid = m.producer_id >= 0 && m.producer_epoch >= 0;
     let refusal = allowed.err().or((!is_valid).then_some(ErrorCode::INVALID_REQUEST));
     let mut codes = Vec::new();
     if refusal.is_none() {
         let (parts, places) = distinct(m.topics.iter().map(|t| (&t.name, &t.partition_indexes[..])));
-        let results = markers::write(broker, marker, &parts).await;
+        // A coordinator names each partition once, and its leader epochs in the same order.
+        let epochs = m.leader_epochs.iter().filter(|_| m.leader_epochs.len() == parts.len());
+        let number = m.send_number.cast_unsigned();
+        let sent: Vec<Sent> = epochs.map(|&leader_epoch| Sent { number, leader_epoch }).collect();
+        let results = markers::write(broker, marker, &parts, &sent).await;
         codes
             .extend(places.into_iter().filter_map(|at| results.get(at)).map(|r| r.err().unwrap_or_default()));
     }

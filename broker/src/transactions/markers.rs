@@ -18,7 +18,7 @@ use protocol::message::k27_write_txn_markers::{WriteTxnMarkersRequest, WriteTxnM
 use raft::Image;
 use rules::error_of::of_refuse;
 use rules::partition::Ack;
-use rules::producer::{MarkerOf, ProducerView};
+use rules::producer::{MarkerOf, ProducerView, Sent};
 use rules::seat::Term;
 use rules::seat::route::{self, OFFSETS_TOPIC, Route};
 use rules::transaction::Marking;
@@ -80,12 +80,13 @@ fn send_since(
     }
     for (way, (parts, told)) in routes {
         let (broker, marking, tell) = (broker.clone(), marking.clone(), tell.clone());
+        let sent: Vec<Sent> = parts.iter().map_while(|part| route::sent(image, &marking, part)).collect();
         tokio::spawn(async move {
             let results = match way {
                 Route::Deleted => vec![Ok(()); parts.len()],
                 Route::Nowhere => vec![Err(ErrorCode::LEADER_NOT_AVAILABLE); parts.len()],
-                Route::To(to) if to == broker.me => write(&broker, m, &parts).await,
-                Route::To(to) => call(&broker, to, version, m, &parts).await,
+                Route::To(to) if to == broker.me => write(&broker, m, &parts, &sent).await,
+                Route::To(to) => call(&broker, to, version, m, (&parts, &sent)).await,
             };
             for (part, result) in told.into_iter().zip(results) {
                 if let Err(e) = result
@@ -101,7 +102,13 @@ fn send_since(
 }
 
 /// Asks the broker that leads the partitions in the image of this version. A frozen one is not waited for once it is replaced.
-async fn call(broker: &Broker, to: BrokerId, version: u64, m: MarkerOf, parts: &[Part]) -> Results {
+async fn call(
+    broker: &Broker,
+    to: BrokerId,
+    version: u64,
+    m: MarkerOf,
+    (parts, sent): (&[Part], &[Sent]),
+) -> Results {
     let marker = WritableTxnMarker {
         producer_id: m.producer_id,
         producer_epoch: m.producer_epoch,
@@ -111,6 +118,8 @@ async fn call(broker: &Broker, to: BrokerId, version: u64, m: MarkerOf, parts: &
             .collect(),
         coordinator_epoch: m.marker.coordinator_epoch,
         transaction_version: if m.moves_epoch { 2 } else { 0 },
+        send_number: sent.first().map_or(0, |s| s.number.cast_signed()),
+        leader_epochs: sent.iter().map(|s| s.leader_epoch).collect(),
     };
     let q = WriteTxnMarkersRequest { markers: vec![marker] };
     let wait = Duration::from_millis(limits::COORDINATOR_CALL_MS);
@@ -127,10 +136,12 @@ async fn call(broker: &Broker, to: BrokerId, version: u64, m: MarkerOf, parts: &
 }
 
 /// Appends the marker to partitions that this broker leads, all at once, and waits for all. One result for each.
-pub async fn write(broker: &Arc<Broker>, m: MarkerOf, parts: &[Part]) -> Results {
+/// `sent` has an entry for each partition, or none.
+pub async fn write(broker: &Arc<Broker>, m: MarkerOf, parts: &[Part], sent: &[Sent]) -> Results {
     let deadline = Instant::now() + WRITE_WAIT;
     let mut settling = Vec::with_capacity(parts.len());
-    for part in parts {
+    for (at, part) in parts.iter().enumerate() {
+        let m = MarkerOf { sent: sent.get(at).copied(), ..m };
         let begun = timeout_at(deadline, append(broker, &m, None, part))
             .await
             .unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));

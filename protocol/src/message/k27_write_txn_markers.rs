@@ -45,6 +45,8 @@ pub mod request {
         pub topics: Vec<WritableTxnMarkerTopic>,
         pub coordinator_epoch: i32,
         pub transaction_version: i8,
+        pub send_number: i64,
+        pub leader_epochs: Vec<i32>,
     }
 
     impl Default for WritableTxnMarker {
@@ -56,6 +58,8 @@ pub mod request {
                 topics: Default::default(),
                 coordinator_epoch: 0,
                 transaction_version: 0,
+                send_number: 0,
+                leader_epochs: Default::default(),
             }
         }
     }
@@ -73,7 +77,17 @@ pub mod request {
             if v >= 2 {
                 m.transaction_version = r.i8()?;
             }
-            r.skip_tags()?;
+            r.tags(|r, tag| {
+                match tag {
+                    10000 if v >= 2 => m.send_number = r.i64()?,
+                    10001 if v >= 2 => {
+                        m.leader_epochs =
+                            r.array(true, 4, |r| Ok(r.i32()?))?.ok_or(DecodeError::NullNotAllowed)?
+                    }
+                    _ => return Ok(false),
+                }
+                Ok(true)
+            })?;
             Ok(m)
         }
 
@@ -88,7 +102,22 @@ pub mod request {
             if v >= 2 {
                 w.i8(self.transaction_version);
             }
-            w.no_tags();
+            w.uvarint(
+                0 + u32::from(v >= 2 && self.send_number != 0)
+                    + u32::from(v >= 2 && !self.leader_epochs.is_empty()),
+            );
+            if v >= 2 && self.send_number != 0 {
+                w.tag(10000, |w| {
+                    w.i64(self.send_number);
+                });
+            }
+            if v >= 2 && !self.leader_epochs.is_empty() {
+                w.tag(10001, |w| {
+                    w.array(true, Some(&self.leader_epochs), |w, x| {
+                        w.i32(*x);
+                    });
+                });
+            }
         }
     }
 

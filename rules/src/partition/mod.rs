@@ -10,6 +10,7 @@ mod ailing;
 mod doubt;
 mod follower;
 mod isr;
+mod late_markers;
 mod nearest;
 mod refusals;
 mod role;
@@ -120,6 +121,7 @@ pub struct PartitionMachine<A, F> {
     pub producers: Producers,
     pub verifications: Verifications,
     refusals: refusals::Refusals,
+    late_markers: late_markers::LateMarkers,
     /// Transactions whose marker is not below the high watermark yet: first offset -> the marker's.
     undecided: BTreeMap<i64, i64>,
     acks: VecDeque<AckWaiter<A>>,
@@ -155,6 +157,7 @@ impl<A, F> PartitionMachine<A, F> {
             producers,
             verifications: Verifications::default(),
             refusals: refusals::Refusals::default(),
+            late_markers: late_markers::LateMarkers::default(),
             undecided: BTreeMap::new(),
             acks: VecDeque::new(),
             durable_acks: VecDeque::new(),
@@ -284,7 +287,8 @@ impl<A, F> PartitionMachine<A, F> {
     /// Whether a transaction's marker may be appended.
     pub fn plan_marker(&self, m: &MarkerOf) -> Result<(), Refuse> {
         self.check_epoch(-1)?;
-        Ok(self.producers.check_marker(m)?)
+        self.producers.check_marker(m)?;
+        self.late_markers.check(m, self.view.leader_epoch)
     }
 
     /// The marker is in the log at `offset`: its transaction is over. Returns the transaction, and whether readers can see
@@ -297,6 +301,7 @@ impl<A, F> PartitionMachine<A, F> {
         now_ms: i64,
     ) -> (Option<Ended>, bool) {
         self.verifications.end(h.producer_id);
+        self.late_markers.note(m);
         let ended = self.producers.end(h, m.marker, offset, now_ms);
         if let Some(e) = &ended
             && !wrong::is(Rule::StableBeforeMarkerDurable)
@@ -312,6 +317,7 @@ impl<A, F> PartitionMachine<A, F> {
         self.producers.expire(now_ms, producer_expiration_ms);
         self.verifications.expire(now_ms);
         self.refusals.expire(now_ms);
+        self.late_markers.retain(|id| self.producers.is_known(id));
     }
 
     /// The append succeeded: make it true. Returns whether readers can see more than before.

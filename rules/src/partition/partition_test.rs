@@ -112,7 +112,13 @@ fn a_transaction_is_decided_when_its_marker_is_durable() {
         m.on_durable(1);
         wrong::set(rule, None);
         let marker = protocol::records::Marker { is_commit: true, coordinator_epoch: 0 };
-        let of = MarkerOf { producer_id: txn.producer_id, producer_epoch: 0, marker, moves_epoch: false };
+        let of = MarkerOf {
+            producer_id: txn.producer_id,
+            producer_epoch: 0,
+            marker,
+            moves_epoch: false,
+            sent: None,
+        };
         m.commit_marker(&BatchHeader { attributes: 0x30, ..batch(0) }, &of, 1, 0);
         wrong::set(None, None);
         let before = m.ends().last_stable;
@@ -224,7 +230,7 @@ fn txn(seq: i32) -> BatchHeader {
 /// Ends the transaction of producer 1 with a marker at `offset`.
 fn end(m: &mut PartitionMachine<u32, u32>, offset: i64) {
     let marker = protocol::records::Marker { is_commit: true, coordinator_epoch: 0 };
-    let of = MarkerOf { producer_id: 1, producer_epoch: 0, marker, moves_epoch: false };
+    let of = MarkerOf { producer_id: 1, producer_epoch: 0, marker, moves_epoch: false, sent: None };
     assert_eq!(m.plan_marker(&of), Ok(()));
     m.commit_marker(&BatchHeader { attributes: 0x30, ..batch(0) }, &of, offset, 0);
 }
@@ -285,7 +291,7 @@ fn a_dir_that_failed_takes_no_marker_and_answers_all_who_wait() {
     m.go_offline(|t, a| lost.push((t, a)));
     assert_eq!(lost, [(1, Ack::Lost), (2, Ack::Lost), (3, Ack::Lost)], "in the order of their requests");
     let marker = protocol::records::Marker { is_commit: true, coordinator_epoch: 0 };
-    let of = MarkerOf { producer_id: 1, producer_epoch: 0, marker, moves_epoch: false };
+    let of = MarkerOf { producer_id: 1, producer_epoch: 0, marker, moves_epoch: false, sent: None };
     assert_eq!(m.plan_marker(&of), Err(Refuse::Offline));
 }
 

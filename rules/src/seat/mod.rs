@@ -463,7 +463,8 @@ impl<M: Machine<T>, T> Seat<M, T> {
     fn mark(&mut self, a: &Around<'_>, partition: i32, m: Marking, out: &mut Effects<M, T>) {
         let Some(term) = self.serving(partition) else { return };
         if self.led.get(&partition).is_some_and(|l| l.has_stored || !l.is_shared) {
-            return out.push(Effect::Mark(term, m));
+            self.last_number += 1;
+            return out.push(Effect::Mark(term, Marking { send_number: self.last_number, ..m }));
         }
         match M::proof(a.now) {
             Ok(batch) => self.append(a, term, batch, Purpose::Markers(m), out),

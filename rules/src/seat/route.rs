@@ -5,7 +5,7 @@
 
 use super::Term;
 use crate::coordinator::partition_of;
-use crate::producer::MarkerOf;
+use crate::producer::{MarkerOf, Sent};
 use crate::transaction::Marking;
 pub use crate::transaction::markers::is_done;
 use crate::transaction::state::Part;
@@ -82,5 +82,12 @@ pub fn marker(image: &Image, term: Term, m: &Marking) -> MarkerOf {
         producer_epoch: m.producer_epoch,
         marker: Marker { is_commit: m.is_commit, coordinator_epoch },
         moves_epoch: m.moves_epoch,
+        sent: None,
     }
+}
+
+/// What tells the marker for one partition from its copies. `image` is that of the moment when the seat gave it out.
+pub fn sent(image: &Image, m: &Marking, (topic, partition): &Part) -> Option<Sent> {
+    let p = find(image, topic, *partition).filter(|_| !wrong::is(Rule::MarkerStampedWhenSent))?;
+    Some(Sent { number: m.send_number, leader_epoch: p.leader_epoch.0 })
 }

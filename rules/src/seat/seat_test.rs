@@ -561,7 +561,7 @@ fn a_successor_writes_the_markers_again_and_old_ones_count_for_nothing() {
     r.fail_over();
     r.store();
     let new = r.marks.remove(0);
-    assert_eq!((&new.1, new.0.epoch), (&old.1, 3));
+    assert_eq!((&new.1, new.0.epoch), (&Marking { send_number: new.1.send_number, ..old.1.clone() }, 3));
     rests_on(Rule::MarkerStampedWhenSent, || {
         route::marker(&r.image, old.0, &old.1).marker.coordinator_epoch == 1
     });
@@ -569,6 +569,18 @@ fn a_successor_writes_the_markers_again_and_old_ones_count_for_nothing() {
     let next = r.decide();
     assert!(!r.completes(old));
     assert!(r.completes(next));
+}
+
+#[test]
+fn a_marker_that_is_sent_again_after_a_load_in_the_same_epoch_outdates_the_first() {
+    let mut r = of_txns();
+    let first = r.decide();
+    r.on(Event::CutOff(first.0.partition));
+    r.load();
+    r.store();
+    let again = r.marks.remove(0);
+    assert_eq!(again.0.epoch, first.0.epoch);
+    assert!(again.1.send_number > first.1.send_number && first.1.send_number > 0);
 }
 
 #[test]

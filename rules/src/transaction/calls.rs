@@ -140,6 +140,8 @@ pub struct Marking {
     pub partitions: Vec<Part>,
     /// 1 for the first, which every partition is part of.
     pub attempt: u32,
+    /// 0 until the seat sends it: see `producer::Sent`.
+    pub send_number: u64,
 }
 
 #[derive(Debug)]

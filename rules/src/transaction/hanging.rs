@@ -69,6 +69,7 @@ impl Verdict {
     pub fn marker(self, p: &ProducerView) -> MarkerOf {
         let is_commit = self == Verdict::Commit;
         MarkerOf {
+            sent: None,
             producer_id: p.producer_id,
             producer_epoch: p.epoch.saturating_add(is_commit.into()),
             marker: Marker { is_commit, coordinator_epoch: p.coordinator_epoch.max(0) },

@@ -556,6 +556,7 @@ impl<T> After<T> {
 
 fn marking(id: &str, txn: &Txn, partitions: Vec<Part>, attempt: u32) -> Marking {
     Marking {
+        send_number: 0,
         id: id.to_string(),
         producer_id: txn.producer_id,
         producer_epoch: txn.epoch,

@@ -11,7 +11,7 @@ use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use replica::load;
 use rules::coordinator::Coordinator;
 use rules::group::GroupConfig;
-use rules::producer::Origin;
+use rules::producer::{MarkerOf, Origin};
 use rules::seat::route::{self, Route};
 use rules::seat::{Around, Asker, Effect, Event, Machine, Outcome, Seat, State, Term, Unread, outcome_of};
 use rules::transaction::state::Part;
@@ -223,11 +223,12 @@ impl Process {
     }
 
     async fn mark(self: Rc<Process>, term: Term, marking: Arc<Marking>, part: Part, is_held: bool) {
+        let sent = route::sent(&self.image(), &marking, &part);
         if is_held {
             self.hold_marker(term, &part).await;
         }
         let image = self.image();
-        let (marker, there) = (route::marker(&image, term, &marking), part.clone());
+        let (marker, there) = (MarkerOf { sent, ..route::marker(&image, term, &marking) }, part.clone());
         let written = match route::route(&image, self.id, &part) {
             Route::Deleted => Ok(()),
             Route::Nowhere => Err(NOBODY),

@@ -292,6 +292,7 @@ impl Node {
     fn mark(&self, w: &World, marking: &Arc<Marking>) {
         let marker = Marker { is_commit: marking.is_commit, coordinator_epoch: 0 };
         let m = MarkerOf {
+            sent: None,
             producer_id: marking.producer_id,
             producer_epoch: marking.producer_epoch,
             marker,
