@@ -13,11 +13,14 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.errors.RebalanceInProgressException;
 
 final class Member extends Thread implements ConsumerRebalanceListener {
     private final Properties properties;
     private final String topic;
     private final Consumer<Map<String, Object>> told;
+    private KafkaConsumer<byte[], byte[]> consumer;
+    private boolean hasUncommitted;
     volatile boolean running = true;
     volatile Exception failed;
 
@@ -41,6 +44,7 @@ final class Member extends Thread implements ConsumerRebalanceListener {
 
     @Override
     public void onPartitionsRevoked(Collection<TopicPartition> partitions) {
+        commit();
         told.accept(Map.of("event", "revoked", "partitions", numbers(partitions)));
     }
 
@@ -49,9 +53,21 @@ final class Member extends Thread implements ConsumerRebalanceListener {
         told.accept(Map.of("event", "lost", "partitions", numbers(partitions)));
     }
 
+    /** A cooperative member reads on while it joins, and can commit only after that: after a later poll, or when it is revoked. */
+    private void commit() {
+        if (!hasUncommitted) return;
+        try {
+            consumer.commitSync();
+            hasUncommitted = false;
+        } catch (RebalanceInProgressException e) {
+            if (!properties.getProperty("partition.assignment.strategy", "").contains("Cooperative")) throw e;
+        }
+    }
+
     @Override
     public void run() {
         try (KafkaConsumer<byte[], byte[]> c = new KafkaConsumer<>(properties)) {
+            consumer = c;
             c.subscribe(List.of(topic), this);
             Map<String, Object> last = Map.of();
             while (running) {
@@ -61,7 +77,8 @@ final class Member extends Thread implements ConsumerRebalanceListener {
                     told.accept(Map.of("event", "records", "partition", p.partition(), "first", some.get(0).offset(),
                         "count", some.size()));
                 }
-                if (!records.isEmpty()) c.commitSync();
+                hasUncommitted |= !records.isEmpty();
+                commit();
                 Map<String, Object> has = Map.of("event", "has", "partitions", numbers(c.assignment()),
                     "generation", c.groupMetadata().generationId());
                 if (!has.equals(last)) told.accept(has);
