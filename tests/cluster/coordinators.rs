@@ -138,12 +138,18 @@ impl Txn {
         self.commit_offset(r, topic, n);
     }
 
-    /// The producer's first record in a topic. An old producer does not tell its coordinator.
-    pub fn write(&self, r: &mut Router, topic: &str, n: i64) {
+    /// The number as a record with sequence 0.
+    pub fn first_batch(&self, topic: &str, n: i64) -> protocol::message::k00_produce::ProduceRequest {
         let Txn { producer_id, producer_epoch, .. } = *self;
         let b = BatchBuilder::new(Codec::None).producer(producer_id, producer_epoch, 0).transactional();
         let mut record = produce_request(-1, 30_000, by_topic([(topic.into(), 0, batch(b, n..n + 1))]));
         record.transactional_id = Some(self.id.clone());
+        record
+    }
+
+    /// The producer's first record in a topic. An old producer does not tell its coordinator.
+    pub fn write(&self, r: &mut Router, topic: &str, n: i64) {
+        let record = self.first_batch(topic, n);
         let sent = r.insist(&leader(topic), |c| {
             let answer = c.ask_version(&record, 11 + i16::from(self.is_new))?;
             refusal(answer.responses[0].partition_responses[0].error_code, None)

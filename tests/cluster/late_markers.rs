@@ -1,4 +1,4 @@
-//! A copy of a marker that reaches its leader when the producer's next transaction is open.
+//! What comes again after an abort: a copy of its marker, or a batch with a sequence of the aborted transaction.
 
 use crate::clients::{Stable, create, leader, read};
 use crate::coordinators::Txn;
@@ -40,4 +40,21 @@ fn a_late_copy_of_an_abort_does_not_end_the_next_transaction() {
         eventually(topic, || read(&mut r, topic).values, |found| *found == Stable::of(0..1).values);
         assert_eq!(abort(&mut r, &txn, topic, (i64::MAX, 0)), ErrorCode::NONE, "only the number was wrong");
     }
+}
+
+/// Java aborts on this answer only if it has the log start.
+#[test]
+fn a_sequence_from_before_an_abort_is_refused_with_the_log_start() {
+    let mut rig = Rig::planned(1, &["lake.mode=off"]);
+    rig.start(&[1]).unwrap();
+    let mut r = rig.router();
+    create(&mut r, "t", &[1], &[]);
+    let txn = Txn::begin(&mut r, "id", false);
+    txn.send(&mut r, "t", 0);
+    txn.end(&mut r, false);
+    txn.add(&mut r, "t");
+    let request = txn.first_batch("t", 1);
+    let answer = r.insist(&leader("t"), |c| c.ask_version(&request, 11)).unwrap();
+    let p = &answer.responses[0].partition_responses[0];
+    assert_eq!((ErrorCode(p.error_code), p.log_start_offset), (ErrorCode::UNKNOWN_PRODUCER_ID, 0));
 }

@@ -348,6 +348,8 @@ impl Request<'_> {
                 // A refusal by the log itself says where that starts; what a transaction's coordinator says does not.
                 let by_log = match a.error_code {
                     code if code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER.0 => true,
+                    // Without the log start, Java sends the batch again until it times out.
+                    code if code == ErrorCode::UNKNOWN_PRODUCER_ID.0 => true,
                     code if code == ErrorCode::INVALID_PRODUCER_EPOCH.0 => !h.is_transactional(),
                     code if code == ErrorCode::INVALID_TXN_STATE.0 => !h.is_transactional(),
                     code => code == ErrorCode::NOT_ENOUGH_REPLICAS.0,
