@@ -13,22 +13,37 @@ fn numbers(ids: &[BrokerId]) -> Vec<i32> {
 }
 
 impl World {
+    /// A closed topic's end covers all that is committed when it is told, and the topic goes when its table is there. A later leader
+    /// may commit more: records that it took in an earlier epoch, whose producers never heard of success and can no longer repeat them.
+    fn check_closed(
+        self: &Rc<World>,
+        id: TopicPartition,
+        ledger: &Rc<RefCell<Ledger>>,
+        old: &Image,
+        new: &Image,
+    ) {
+        let told = |image: &Image| Some(image.closed.get(&id.topic)?.ends.get(&id.partition.0)?.1);
+        if let Some(end) = told(new).filter(|_| told(old).is_none()) {
+            self.judge(ledger, |l| {
+                ensure!(end >= l.end(), "is said to end at {end}, and has committed {}", l.end());
+                Ok(())
+            });
+        }
+        if old.closed.contains_key(&id.topic) && !new.topics.contains_key(&id.topic) {
+            self.check_table(id, old, new);
+            self.judge(ledger, |l| {
+                let end = told(old).unwrap_or(l.end());
+                ensure!(l.in_lake >= end, "is gone, and its table is at {} of {end}", l.in_lake);
+                Ok(())
+            });
+        }
+    }
+
     /// Judges an entry, and brings the ledgers up to its image.
     pub fn check_entry(self: &Rc<World>, old: &Image, command: &Command, new: &Image) {
         self.check_brokers(old, new);
         for (id, ledger) in self.ledgers.borrow().iter() {
-            if old.closed.contains_key(&id.topic) && !new.topics.contains_key(&id.topic) {
-                self.check_table(*id, old, new);
-                self.judge(ledger, |l| {
-                    ensure!(
-                        l.in_lake >= l.end(),
-                        "is gone, and its table is at {} of {}",
-                        l.in_lake,
-                        l.end()
-                    );
-                    Ok(())
-                });
-            }
+            self.check_closed(*id, ledger, old, new);
             let (mut l, exists) = (ledger.borrow_mut(), new.topics.contains_key(&id.topic));
             if l.is_deleted && exists {
                 self.fail(format!("{} is back after it was deleted", l.name));
