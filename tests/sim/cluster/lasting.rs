@@ -2,8 +2,8 @@
 
 use super::faults::Fault;
 use super::options::ORDERS;
-use super::transactors;
 use super::world::{World, ensure, machine_of};
+use super::{seats, transactors};
 use lipno_sim::timeline::SECOND;
 use rules::seat::route::TRANSACTIONS_TOPIC;
 use std::rc::Rc;
@@ -16,6 +16,10 @@ const SERVED_US: u64 = 8 * SECOND;
 impl World {
     /// Call it on a cluster at rest; it leaves it so. Nothing happens unless transactions can do without any one broker.
     pub fn outlast_fault(self: &Rc<World>) -> Result<(), String> {
+        if self.options.lasting.is_some() {
+            // A marker that is still held may be for a partition with two replicas, which the fault takes away.
+            self.pass(seats::HOLD_US + SECOND);
+        }
         let image = self.image();
         let needed: Vec<_> = [ORDERS, TRANSACTIONS_TOPIC]
             .into_iter()

@@ -21,6 +21,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+/// A marker that is held waits at least so long.
+pub const HOLD_US: u64 = 4_500 * MILLI;
+
 pub type Groups = Coordinator<Asker<u64>>;
 pub type Txns = Transactions<Asker<u64>>;
 
@@ -213,7 +216,7 @@ impl Process {
         let (w, image) = (&self.w, self.w.image());
         let topic = image.topic(topic).expect("a topic that stays").id;
         let ledger = w.ledger(TopicPartition { topic, partition: PartitionIndex(*partition) });
-        w.sleep(4_500 * MILLI).await;
+        w.sleep(HOLD_US).await;
         let end = ledger.borrow().end();
         let is_replaced =
             || self.seats.txns.seat.borrow().state(term.partition) != State::Serving(term.epoch);
