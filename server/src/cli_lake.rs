@@ -392,7 +392,7 @@ fn begun(value: Value) -> Answer {
     );
     let old = cell(&value, "old_location");
     text.push_str(&match value.get("location").and_then(Value::as_str) {
-        Some(new) => format!("the table begins again at {new}. Nothing at {old} is deleted\n"),
+        Some(new) => format!("the table begins again at {new}. Nothing at {old} is deleted\nengines that have the table open must load it anew\n"),
         None => format!(
             "nothing was changed. If the files at {old} cannot be mounted or restored, run this again with --yes\n"
         ),
