@@ -32,7 +32,8 @@ impl World {
         if old.closed.contains_key(&id.topic) && !new.topics.contains_key(&id.topic) {
             self.check_table(id, old, new);
             self.judge(ledger, |l| {
-                let end = told(old).unwrap_or(l.end());
+                // An unclean election gives committed records up.
+                let end = told(old).unwrap_or(i64::MAX).min(l.end());
                 ensure!(l.in_lake >= end, "is gone, and its table is at {} of {end}", l.in_lake);
                 Ok(())
             });
