@@ -127,7 +127,8 @@ class Transactions(Probe):
         elif self.insist(self.producer.commit_transaction):
             self.committed.append(n)
             return True
-        assert self.insist(self.producer.abort_transaction)
+        # librdkafka neither sends nor drops a batch that fails on its way during an abort, until it is asked to abort again.
+        assert self.insist(lambda: self.producer.abort_transaction(1))
         return False
 
     def check(self, bootstrap: str) -> None:
