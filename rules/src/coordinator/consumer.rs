@@ -4,7 +4,7 @@
 //! that is refused takes back everything that it would have stored; committed offsets stay with the group when it changes
 //! its protocol. Part of the coordinator's machine.
 
-use super::{After, Coordinator, Effect, Effects, Entry, Reply, Request};
+use super::{After, CommitItem, CommitRequest, Coordinator, Effect, Effects, Entry, Reply, Request};
 use crate::clock::Now;
 use crate::group::GroupState;
 use crate::group::classic::{Group, JoinAnswer, Persist};
@@ -55,6 +55,23 @@ impl<T> Modern<T> {
     /// It is about to be a classic group: nobody can say yet whose members its are.
     pub fn is_in_between(&self) -> bool {
         self.becomes.is_some()
+    }
+
+    /// Whether a commit may be written. One of an earlier epoch may, if its member has held all its partitions since.
+    pub fn check_commit(&self, topics: &Topics, r: &CommitRequest, is_txn: bool) -> Result<(), ErrorCode> {
+        if self.is_in_between() {
+            return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+        }
+        let is_held = |i: &CommitItem| {
+            let held = |(id, _)| self.group.has_held_since(&r.member_id, r.generation, (id, i.partition));
+            topics.by_name(&i.topic).is_some_and(held)
+        };
+        match self.group.check_commit(&r.member_id, r.generation, is_txn, r.knows_epochs) {
+            Err(ErrorCode::STALE_MEMBER_EPOCH) if !r.items.is_empty() && r.items.iter().all(is_held) => {
+                Ok(())
+            }
+            checked => checked,
+        }
     }
 
     /// Everybody who waits for something.

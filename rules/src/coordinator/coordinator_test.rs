@@ -705,6 +705,36 @@ fn a_group_of_the_consumer_protocol_with_members_is_not_deleted() {
     assert_eq!(delete(&mut c), [(2, ErrorCode::NON_EMPTY_GROUP)]);
 }
 
+/// A client's heartbeats and commits go their own ways, so a commit can arrive after its member has got the next epoch.
+#[test]
+fn a_commit_that_a_heartbeat_overtook_counts_for_partitions_that_the_member_has_kept() {
+    let mut c = machine();
+    let mut image = raft::Image::default();
+    for (n, name) in [(1, "t"), (2, "u")] {
+        let id = protocol::ids::TopicId(protocol::Uuid([n; 16]));
+        let partitions = vec![raft::Partition::new(&[protocol::ids::BrokerId(1)])];
+        let topic = raft::Topic { grows: false, id, name: name.into(), partitions, number: 0 };
+        image.names.insert(name.into(), id);
+        image.topics.insert(id, std::sync::Arc::new(topic));
+    }
+    c.follow(&std::sync::Arc::new(image));
+    for (member, epoch) in [("m", 0), ("n", 0), ("m", 2)] {
+        let out = heartbeat(&mut c, 1, member, epoch);
+        finish(&mut c, number(&out), STORED);
+    }
+    let late = |topics: &[&str]| CommitRequest {
+        generation: 2,
+        member_id: "m".into(),
+        knows_epochs: true,
+        items: topics.iter().map(|t| item(t, 0, 1)).collect(),
+        ..CommitRequest::default()
+    };
+    let mut commit = |request| ask(&mut c, 2, Request::Commit { group: "g".into(), request });
+    assert_eq!(codes(&commit(late(&["t", "u"]))), [(2, ErrorCode::STALE_MEMBER_EPOCH)]);
+    number(&commit(late(&["t"])));
+    number(&txn_commit(&mut c, 3, late(&["t"])));
+}
+
 /// Mistake: `Offsets` without `check_fetch`. A member that was put out would go on from offsets that its successor moves.
 #[test]
 fn offsets_are_told_to_members_of_the_running_epoch() {

@@ -468,8 +468,7 @@ impl<T> Coordinator<T> {
             return out.push(code(token, unknown));
         }
         let checked = match modern {
-            Some(m) if m.is_in_between() => Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
-            Some(m) => m.group.check_commit(&r.member_id, r.generation, false, r.knows_epochs),
+            Some(m) => m.check_commit(&self.topics, &r, false),
             None => {
                 let g = self.group_mut(group, now);
                 g.check_commit(now, &r.member_id, r.instance_id.as_deref(), r.generation)

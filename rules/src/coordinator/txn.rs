@@ -63,8 +63,7 @@ impl<T> Coordinator<T> {
             return out.push(code(token, ErrorCode::ILLEGAL_GENERATION));
         }
         let checked = match (modern, self.groups.get_mut(group)) {
-            (Some(m), _) if m.is_in_between() => Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
-            (Some(m), _) => m.group.check_commit(&r.member_id, r.generation, true, true),
+            (Some(m), _) => m.check_commit(&self.topics, &r, true),
             (None, Some(g)) if has_member => {
                 g.check_txn_commit(now, &r.member_id, r.instance_id.as_deref(), r.generation)
             }

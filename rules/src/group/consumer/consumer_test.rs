@@ -126,6 +126,25 @@ fn join(member: &str, names: &[&str]) -> HeartbeatRequest {
     }
 }
 
+/// Mistakes: `held_since` that moves with every epoch, or that outlives another member's turn.
+#[test]
+fn a_member_has_held_what_it_kept_and_not_what_it_got_back() {
+    let mut r = Rig::new(2);
+    let first = r.join("a", &["t"]).unwrap().member_epoch;
+    r.join("b", &["t"]).unwrap();
+    r.rest();
+    let (kept, given) = ((id(1), r.has("a")[0]), (id(1), r.has("b")[0]));
+    assert!(r.g.has_held_since("a", first, kept));
+    assert!(!r.g.has_held_since("a", first, given) && !r.g.has_held_since("b", first, given));
+    r.ask(HeartbeatRequest { member_id: "b".into(), member_epoch: LEAVES, ..HeartbeatRequest::default() })
+        .unwrap();
+    r.clients.remove("b");
+    r.rest();
+    assert_eq!(r.has("a"), [0, 1]);
+    assert!(r.g.has_held_since("a", first, kept) && !r.g.has_held_since("a", first, given));
+    assert!(!r.g.has_held_since("a", r.clients["a"].0 + 1, kept), "an epoch that it never had");
+}
+
 #[test]
 fn an_assignment_that_went_to_an_abandoned_connection_is_sent_again() {
     let mut r = Rig::new(4);

@@ -227,6 +227,9 @@ pub struct ConsumerGroup {
     static_ids: BTreeMap<String, String>,
     /// Who holds a partition, or has yet to let go of it.
     owners: BTreeMap<(Uuid, i32), Arc<str>>,
+    /// The epoch from which on its owner has held a partition. It is not stored, so after a start or a change that was taken back
+    /// it may be later than the truth, which only refuses a late commit.
+    held_since: BTreeMap<(Uuid, i32), i32>,
     timers: BTreeMap<String, Timers>,
     /// Of members that left since the last change was stored, and the time of the last event: if they have not left after
     /// all, they are watched again.
@@ -283,7 +286,7 @@ impl ConsumerGroup {
 
     /// About what the members hold in memory.
     pub fn bytes(&self) -> usize {
-        self.held + 64 * self.owners.len()
+        self.held + 96 * self.owners.len()
     }
 
     /// What a member holds already, or the one whose instance it is.
@@ -333,20 +336,40 @@ impl ConsumerGroup {
                 Change::Member(id, old.map(Box::new))
             }
             Change::Current(id, new) => {
-                let old = self.current.remove(&id);
-                for p in old.iter().flat_map(|c| c.assigned.all().chain(c.revoking.all())) {
-                    if self.owners.get(&p).is_some_and(|owner| **owner == id) {
-                        self.owners.remove(&p);
-                    }
-                }
-                if let Some(c) = new {
-                    let owner: Arc<str> = id.as_str().into();
-                    self.owners.extend(c.assigned.all().chain(c.revoking.all()).map(|p| (p, owner.clone())));
-                    self.current.insert(id.clone(), c);
-                }
+                let old = self.swap_current(&id, new);
                 Change::Current(id, old)
             }
         }
+    }
+
+    fn swap_current(&mut self, id: &str, new: Option<Current>) -> Option<Current> {
+        let old = self.current.remove(id);
+        let keeps = |p| new.as_ref().is_some_and(|c| c.assigned.has(p) || c.revoking.has(p));
+        for p in old.iter().flat_map(|c| c.assigned.all().chain(c.revoking.all())) {
+            if !keeps(p) && self.owners.get(&p).is_some_and(|owner| **owner == *id) {
+                self.owners.remove(&p);
+                self.held_since.remove(&p);
+            }
+        }
+        if let Some(c) = new {
+            let owner: Arc<str> = id.into();
+            for p in c.assigned.all().chain(c.revoking.all()) {
+                if self.owners.insert(p, owner.clone()).is_none_or(|before| before != owner) {
+                    self.held_since.insert(p, c.epoch);
+                }
+            }
+            self.current.insert(id.to_string(), c);
+        }
+        old
+    }
+
+    /// Whether a member that has gone on from `epoch` has held `partition` ever since. Nobody else can have read it meanwhile, so
+    /// a commit that the member's own heartbeat overtook is as good as one of its newest epoch (KIP-1251).
+    pub fn has_held_since(&self, member: &str, epoch: i32, partition: (Uuid, i32)) -> bool {
+        epoch > 0
+            && self.current.get(member).is_some_and(|c| epoch < c.epoch)
+            && self.owners.get(&partition).is_some_and(|owner| **owner == *member)
+            && self.held_since.get(&partition).is_some_and(|since| *since <= epoch)
     }
 
     /// What is to be stored now; of several changes of one thing the last.
