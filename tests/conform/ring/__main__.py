@@ -127,6 +127,10 @@ class Result:
         self.name, self.state, self.seconds, self.note, self.detail = name, state, seconds, note, detail
 
 
+def last_line(result: Result) -> str:
+    return str(result.detail).strip().rpartition("\n")[2][:500]
+
+
 def kill_case(pid):
     """Kills a case with all that it started. Its brokers have sessions of their own, so they are found by their parent."""
     os.killpg(pid, signal.SIGSTOP)
@@ -233,7 +237,7 @@ def main():
 
     def show(r):
         r = gapped(r, gaps)
-        why = r.detail.strip().rpartition("\n")[2][:500] if r.state == "FAILED" else r.note
+        why = last_line(r) if r.state == "FAILED" else r.note
         print(f"{r.state:8} {r.seconds:6.1f} s  {r.name}  {why}", flush=True)
         with (logs / "times").open("a") as times:
             times.write(f"{r.seconds:.1f}\t{r.name}\n")
@@ -302,6 +306,9 @@ def report(results, missing, seconds):
     failed = [r for r in results if r.state == "FAILED"]
     for r in failed:
         print(f"\nFAILED {r.name}\n{r.detail}", file=sys.stderr)
+    # Once more and in few lines, because a CI service shows only the end of the output.
+    for r in failed:
+        print(f"failed: {r.name}: {last_line(r)}", flush=True)
     count = {s: sum(r.state == s for r in results) for s in ("passed", "FAILED", "skipped", "gap")}
     print(f"\nring: {count['gap']} known gaps, {seconds:.0f} s")
     print(f"{count['passed']} passed, {count['FAILED']} failed, {count['skipped']} skipped", flush=True)
