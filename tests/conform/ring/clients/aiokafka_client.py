@@ -189,15 +189,23 @@ class Copier(Loop):
         self.wait(self.producer.begin_transaction())
 
     def send(self, rows):
-        for m in rows:
-            self.wait(self.producer.send(self.to, value=m.value, key=m.key, partition=m.partition))
+        self.sent = [self.wait(self.producer.send(self.to, value=m.value, key=m.key, partition=m.partition)) for m in rows]
+
+    async def _acknowledged(self) -> None:
+        """The library itself commits although a batch was refused."""
+        for result in await asyncio.gather(*self.sent, return_exceptions=True):
+            if isinstance(result, BaseException):
+                raise result
 
     def commit(self):
+        self.wait(self._acknowledged())
         self.wait(self.producer.send_offsets_to_transaction(self.at, self.group))
         self.wait(self.producer.commit_transaction())
 
     def is_fatal(self, e):
-        return isinstance(e, aiokafka.errors.ProducerFenced)
+        # It never asks for another epoch, so the gap that a refused batch leaves in its sequences stays.
+        errors = aiokafka.errors
+        return isinstance(e, errors.ProducerFenced | errors.UnknownProducerId | errors.OutOfOrderSequenceNumber)
 
     def abort(self):
         self.wait(self.producer.abort_transaction())

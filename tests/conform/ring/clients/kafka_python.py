@@ -15,6 +15,7 @@ from ..records import Record
 from . import keywords
 
 ERROR = kafka.errors.KafkaError
+SECONDS = 60
 # What every client of this process adds to its configs. The driver fills it from `secured`.
 LOGIN: dict[str, Any] = {}
 secured = keywords
@@ -166,10 +167,12 @@ class Copier:
         self.producer.begin_transaction()
 
     def send(self, rows):
-        for m in rows:
-            self.producer.send(self.to, value=m.value, key=m.key, partition=m.partition)
+        self.sent = [self.producer.send(self.to, value=m.value, key=m.key, partition=m.partition) for m in rows]
 
     def commit(self):
+        # The library itself can commit although a batch was refused.
+        for sent in self.sent:
+            sent.get(SECONDS)
         c = self.consumer
         at = {p: OffsetAndMetadata(c.position(p), "", -1) for p in c.assignment()}
         self.producer.send_offsets_to_transaction(at, c.group_metadata())
