@@ -132,6 +132,13 @@ class Hosts(Cluster):
         for host in self.hosts.values():
             host.rules("flush ruleset")
 
+    def take_down(self) -> None:
+        """Ends the brokers and their network, so that other hosts can have the same addresses."""
+        self.kill()
+        ip("".join(f"link delete to{n}\n" for n in IDS) + "link delete switch\n")
+        for host in self.hosts.values():
+            host.holder.communicate()
+
     def start_all(self) -> None:
         """At once, because none serves before a majority runs."""
         with ThreadPoolExecutor(len(IDS)) as pool:

@@ -5,12 +5,15 @@ went back, the judge of histories finds nothing, and the tables equal their logs
 """
 
 import contextlib
+import os
 import signal
+import statistics
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from . import hosts, records
 from .broker import wait_for
@@ -30,6 +33,7 @@ SETTINGS = [
 ]
 # Longer than the cluster takes to notice any fault.
 SECONDS_AT_LEAST = 6
+TOPICS = ["default", "impatient", "transactions", "java"]
 
 Fault = Callable[[Hosts], contextlib.AbstractContextManager[None]]
 FAULTS: dict[str, Fault] = {}
@@ -201,7 +205,9 @@ def get_on(probes: list[Probe]) -> None:
     wait_for(lambda: f"acknowledgements for {late()}", lambda: not late(), 150)
 
 
-def suffer(context: Context, c: Hosts, name: str, probes: list[Probe]) -> None:
+def suffer(c: Hosts, name: str, probes: list[Probe]) -> dict[str, float]:
+    """The longest pause of each client, in seconds."""
+
     def is_even() -> bool:
         return all(broker["leaders"] >= PARTITIONS for broker in c.status(c.brokers[0])["brokers"])
 
@@ -213,21 +219,25 @@ def suffer(context: Context, c: Hosts, name: str, probes: list[Probe]) -> None:
         get_on(probes)
     c.wait_whole()
     get_on(probes)
-    context.note(f"{name}: " + ", ".join(f"{p.name} {p.longest_pause(began):.1f} s" for p in probes))
+    return {p.name: p.longest_pause(began) for p in probes}
 
 
-def run(context: Context, names: list[str]) -> None:
-    hosts.enter()
-    topics = ["default", "impatient", "transactions", "java"]
+def listed(pauses: dict[str, float]) -> str:
+    return ", ".join(f"{name} {seconds:.1f} s" for name, seconds in pauses.items())
+
+
+@contextlib.contextmanager
+def under_load(context: Context, binary: str, work: Path) -> Iterator[tuple[Hosts, list[Probe]]]:
+    """Three hosts and their clients, whose records and history are checked at the end."""
     with contextlib.ExitStack() as stack:
-        c = Hosts(context.binary, context.work, SETTINGS)
-        stack.callback(c.kill)
+        c = Hosts(binary, work, SETTINGS)
+        stack.callback(c.take_down)
         own = Context({**context.values, "bootstrap": c.bootstrap})
-        create(own, *topics, replicas=len(IDS))
+        create(own, *TOPICS, replicas=len(IDS))
         default = {"bootstrap.servers": c.bootstrap}
         producer = stack.enter_context(Driver(own, "java-4", "produce", topic="java"))
         consumer = stack.enter_context(Driver(own, "java-4", "consume", topic="java", count=1 << 30))
-        history = History(topics)
+        history = History(TOPICS)
         probes = [
             Records("default", history, default),
             Records("impatient", history, {**default, **IMPATIENT, "request.timeout.ms": 2000}),
@@ -239,20 +249,28 @@ def run(context: Context, names: list[str]) -> None:
         ]
         for probe in probes:
             probe.start()
-        for name in names:
-            suffer(context, c, name, probes)
+        yield c, probes
         for probe in probes:
             probe.stop()
             probe.check(c.bootstrap)
-        history.judge(context.binary, context.work / "history.txt")
+        history.judge(context.binary, work / "history.txt")
+        assert not any("panicked" in line for broker in c.brokers for line in broker.complaints())
+
+
+def run(context: Context, names: list[str]) -> None:
+    hosts.enter()
+    with under_load(context, context.binary, context.work) as (c, probes):
+        for name in names:
+            context.note(f"{name}: {listed(suffer(c, name, probes))}")
+        for probe in probes:
+            probe.stop()
         first = c.brokers[0]
         wait_for("complete tables", lambda: not any(t["lag_offsets"] for t in first.lake_command("status")["tables"]))
-        for topic in topics:
+        for topic in TOPICS:
             first.lake_command("verify", topic)
         # Two of them do not own the table.
         for broker in c.brokers:
             broker.lake_command("rebuild", "java")
-        assert not any("panicked" in line for broker in c.brokers for line in broker.complaints())
 
 
 IN_THE_GATE = ["the controller's peer port is blocked", "large packets of a broker are lost"]
@@ -265,6 +283,21 @@ def a_few(context: Context) -> None:
 
 for _name in FAULTS:
     case(f"hosts: {_name}", needs=["java", hosts.NEEDS], full=True, limit=400)(lambda context, n=_name: run(context, [n]))
+
+
+@case("hosts: twelve kills of the controller, beside an older release", needs=["java", hosts.NEEDS], full=True, limit=400)
+def kills(context: Context) -> None:
+    """One kill says little, because elections wait a random time. OLDER_LIPNO names the program that takes turns with ours."""
+    hosts.enter()
+    binaries = {"this": context.binary} | ({"older": older} if (older := os.environ.get("OLDER_LIPNO")) else {})
+    pauses: dict[str, list[dict[str, float]]] = {which: [] for which in binaries}
+    for turn in range(3):
+        for which, binary in binaries.items():
+            with under_load(context, binary, context.work / f"{which}-{turn}") as (c, probes):
+                pauses[which] += [suffer(c, "kill -9 of the controller", probes) for _ in range(4)]
+    for which, each in pauses.items():
+        print(which, *map(listed, each), sep="\n")
+        context.note(f"medians of {which}: {listed({name: statistics.median(p[name] for p in each) for name in each[0]})}")
 
 
 @case("hosts: the lake's commands and its catalog work on every host", needs=[hosts.NEEDS])
