@@ -34,7 +34,10 @@ const PARKED_MAX: usize = 10_000;
 /// A load that waits for its replica looks again after a quarter of the time that it has taken, within these bounds.
 const LOOK_MS_MIN: i64 = 2;
 const LOOK_MS_MAX: i64 = 250;
-/// A partition that could not be read is tried again within these bounds, if its replica still leads. Healing takes about a second.
+/// For so long a partition that cannot be read counts as loading, because another replica may heal it, which takes about a second.
+const HEAL_MS: i64 = 3_000;
+const HEAL_LOOK_MS: i64 = 500;
+/// After that it is tried again within these bounds, if its replica still leads.
 const LOST_MS_MIN: i64 = 1_000;
 const LOST_MS: i64 = 30_000;
 
@@ -302,6 +305,10 @@ impl<M: Machine<T>, T> Seat<M, T> {
             Err(Unread::NotYet) => {
                 l.phase = Phase::Early;
                 self.looks.insert(term.partition, l.next_look(a));
+            }
+            Err(Unread::Failed) if l.is_shared && a.now.mono_ms - l.began_ms < HEAL_MS => {
+                l.phase = Phase::Early;
+                self.looks.insert(term.partition, a.now.mono_ms + HEAL_LOOK_MS);
             }
             Err(Unread::Failed) => {
                 l.phase = Phase::Lost;

@@ -329,6 +329,7 @@ fn nobody_waits_without_end_for_a_load() {
 fn a_partition_that_was_not_read_is_never_taken_for_empty() {
     let mut r = committed(1);
     r.elect(ME);
+    r.wait(HEAL_MS);
     r.send(fetch());
     for (why, state, ms) in
         [(Unread::NotYet, State::Loading, LOOK_MS_MAX), (Unread::Failed, State::Lost, LOST_MS)]
@@ -342,6 +343,21 @@ fn a_partition_that_was_not_read_is_never_taken_for_empty() {
     r.load();
     assert_eq!(shown(r.ask(fetch())), Ok(Some(1)));
     assert_eq!(r.seat.next_deadline(), None, "an idle seat sleeps");
+}
+
+/// librdkafka hands COORDINATOR_NOT_AVAILABLE to the application that asks for its committed offsets.
+#[test]
+fn requests_wait_while_another_replica_may_heal_the_partition() {
+    let mut r = committed(1);
+    r.elect(ME);
+    r.send(fetch());
+    let term = r.reads.remove(0);
+    r.on(Event::Read(term, Err(Unread::Failed)));
+    r.wait(HEAL_LOOK_MS);
+    assert!(r.replies.is_empty(), "{:?}", r.replies);
+    r.load();
+    r.store();
+    assert_eq!(shown(r.answer()), Ok(Some(1)));
 }
 
 #[test]
