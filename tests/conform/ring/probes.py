@@ -14,6 +14,7 @@ from typing import Any
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
 
 from . import programs
+from .clients.confluent import committed
 from .drivers import CLIENTS
 from .history import History, Seen
 from .matrix import PARTITIONS, in_order
@@ -207,6 +208,6 @@ class Offsets(Probe):
         return True
 
     def check(self, bootstrap: str) -> None:
-        begun, (found,) = time.monotonic(), self.consumer.committed([TopicPartition(self.topic, 0)], 60)
+        begun, (found,) = time.monotonic(), committed(self.consumer, [TopicPartition(self.topic, 0)])
         self.history.add(begun, "debug", "ok", [f"g0/{self.history.key(self.topic, 0)}@{found.offset}"])
         assert self.last <= found.offset < self.steps, f"{self.name} has {found.offset} after {self.last} was acknowledged"

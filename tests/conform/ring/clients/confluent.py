@@ -1,11 +1,12 @@
 """confluent-kafka (librdkafka), the newest and 2.0.2."""
 
 import threading
+import time
 from collections.abc import Callable
 from typing import Any
 
 import confluent_kafka
-from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AclBinding, AclBindingFilter, AdminClient, ConfigResource, NewPartitions, NewTopic
 
 from .. import case, records
@@ -196,6 +197,18 @@ def _retried(call, *arguments):
                 raise
 
 
+def committed(consumer: Consumer, partitions: list[TopicPartition]) -> list[TopicPartition]:
+    """A coordinator can move at any time. librdkafka then looks for the new one, but leaves it to its caller to ask again."""
+    until = time.monotonic() + SECONDS
+    while True:
+        try:
+            return consumer.committed(partitions, SECONDS)
+        except KafkaException as e:
+            if e.args[0].code() != KafkaError.NOT_COORDINATOR or time.monotonic() > until:
+                raise
+            time.sleep(0.1)
+
+
 class Copier:
     """Reads, writes and commits offsets in one transaction, as librdkafka's own example does."""
 
@@ -240,7 +253,7 @@ class Copier:
 
     def abort(self):
         _retried(self.producer.abort_transaction, SECONDS)
-        for p in self.consumer.committed(self.consumer.assignment(), SECONDS):
+        for p in committed(self.consumer, self.consumer.assignment()):
             self.consumer.seek(TopicPartition(p.topic, p.partition, p.offset if p.offset >= 0 else OFFSET_BEGINNING))
 
     def close(self):
