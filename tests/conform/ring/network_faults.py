@@ -5,7 +5,9 @@ went back, the judge of histories finds nothing, and the tables equal their logs
 """
 
 import contextlib
+import gc
 import os
+import random
 import signal
 import statistics
 import subprocess
@@ -22,7 +24,7 @@ from .drivers import Driver
 from .history import History, Seen
 from .hosts import IDS, PEER_PORT, Hosts
 from .matrix import PARTITIONS, create, in_order, numbered, say
-from .probes import IMPATIENT, Member, Offsets, Probe, Records, Transactions
+from .probes import IMPATIENT, Member, Offsets, Probe, Records, Timed, Transactions
 
 SETTINGS = [
     "lake.commit.interval.ms=1000",
@@ -205,25 +207,28 @@ def get_on(probes: list[Probe]) -> None:
     wait_for(lambda: f"acknowledgements for {late()}", lambda: not late(), 150)
 
 
-def suffer(c: Hosts, name: str, probes: list[Probe]) -> dict[str, float]:
-    """The longest pause of each client, in seconds."""
+def suffer(c: Hosts, name: str, probes: list[Probe], counts_recovery: bool = True) -> dict[str, float]:
+    """The longest pause of each client in seconds: while the fault lasts, and by default until the cluster is whole again."""
 
     def is_even() -> bool:
         return all(broker["leaders"] >= PARTITIONS for broker in c.status(c.brokers[0])["brokers"])
 
     wait_for("every broker leads", is_even)
     get_on(probes)
+    # librdkafka looks for new leaders once a second, so its pause depends on where in that second the fault begins.
+    time.sleep(random.random())
     began = time.monotonic()
     with FAULTS[name](c):
         time.sleep(SECONDS_AT_LEAST)
         get_on(probes)
+        during = {p.name: p.longest_pause(began) for p in probes}
     c.wait_whole()
     get_on(probes)
-    return {p.name: p.longest_pause(began) for p in probes}
+    return {p.name: p.longest_pause(began) for p in probes} if counts_recovery else during
 
 
 def listed(pauses: dict[str, float]) -> str:
-    return ", ".join(f"{name} {seconds:.1f} s" for name, seconds in pauses.items())
+    return ", ".join(f"{name} {seconds:.2f} s" for name, seconds in pauses.items())
 
 
 @contextlib.contextmanager
@@ -252,6 +257,10 @@ def under_load(context: Context, binary: str, work: Path) -> Iterator[tuple[Host
         yield c, probes
         for probe in probes:
             probe.stop()
+        # An older release is only timed, because it can lose a record of a committed transaction.
+        if binary != context.binary:
+            return
+        for probe in probes:
             probe.check(c.bootstrap)
         history.judge(context.binary, work / "history.txt")
         assert not any("panicked" in line for broker in c.brokers for line in broker.complaints())
@@ -285,6 +294,23 @@ for _name in FAULTS:
     case(f"hosts: {_name}", needs=["java", hosts.NEEDS], full=True, limit=400)(lambda context, n=_name: run(context, [n]))
 
 
+def four_kills(context: Context, binary: str, work: Path) -> list[dict[str, float]]:
+    with under_load(context, binary, work) as (c, probes):
+        create(Context({**context.values, "bootstrap": c.bootstrap}), "timed", replicas=len(IDS))
+        # One producer's pause is mostly its own timer, which ticks once a second from its start.
+        timed: list[Probe] = []
+        for n in range(10):
+            timed.append(Timed(f"timed-{n}", "timed", {"bootstrap.servers": c.bootstrap}))
+            timed[-1].start()
+            time.sleep(0.1)
+        kills = [suffer(c, "kill -9 of the controller", probes + timed, counts_recovery=False) for _ in range(4)]
+        for probe in timed:
+            probe.stop()
+        for pauses in kills:
+            pauses["mean of ten"] = statistics.mean([pauses.pop(probe.name) for probe in timed])
+        return kills
+
+
 @case("hosts: twelve kills of the controller, beside an older release", needs=["java", hosts.NEEDS], full=True, limit=400)
 def kills(context: Context) -> None:
     """One kill says little, because elections wait a random time. OLDER_LIPNO names the program that takes turns with ours."""
@@ -293,8 +319,9 @@ def kills(context: Context) -> None:
     pauses: dict[str, list[dict[str, float]]] = {which: [] for which in binaries}
     for turn in range(3):
         for which, binary in binaries.items():
-            with under_load(context, binary, context.work / f"{which}-{turn}") as (c, probes):
-                pauses[which] += [suffer(c, "kill -9 of the controller", probes) for _ in range(4)]
+            pauses[which] += four_kills(context, binary, context.work / f"{which}-{turn}")
+            # Ends the clients, which would find the next cluster at the same addresses and create their topics there.
+            gc.collect()
     for which, each in pauses.items():
         print(which, *map(listed, each), sep="\n")
         context.note(f"medians of {which}: {listed({name: statistics.median(p[name] for p in each) for name in each[0]})}")

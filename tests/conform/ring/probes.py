@@ -106,6 +106,21 @@ class Records(Probe):
         in_order(self.numbers(bootstrap), dict.fromkeys(range(PARTITIONS), self.steps))
 
 
+class Timed(Probe):
+    """An idempotent producer of which only the pauses count."""
+
+    def __init__(self, name: str, topic: str, configs: dict[str, Any]) -> None:
+        super().__init__(name, History([]))
+        self.topic, self.producer = topic, Producer({**configs, "enable.idempotence": True})
+
+    def step(self, n: int) -> bool:
+        errors: list[object] = []
+        for partition in range(PARTITIONS):
+            self.producer.produce(self.topic, b"", partition=partition, on_delivery=lambda error, _: errors.append(error))
+        self.producer.flush()
+        return errors == [None] * PARTITIONS
+
+
 class Transactions(Probe):
     """It aborts every fifth transaction while its records may still be on their way."""
 
