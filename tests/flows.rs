@@ -1,4 +1,4 @@
-//! docs/FLOWS.md against the code: one produce and one fetch are sent, the marks that they pass are the page's steps.
+//! docs/internals/flows.md against the code: one produce and one fetch are sent, the marks that they pass are the page's steps.
 
 use bytes::Bytes;
 use lipno_tests::broker::config;
@@ -15,7 +15,8 @@ use std::collections::BTreeSet;
 
 /// Steps that the page lists: lines that start with `**produce.N**`.
 fn steps_of_page() -> BTreeSet<String> {
-    let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/FLOWS.md")).unwrap();
+    let text =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/internals/flows.md")).unwrap();
     text.lines()
         .filter_map(|l| l.strip_prefix("**")?.split_once("**"))
         .map(|(step, _)| step.to_string())
@@ -81,6 +82,6 @@ fn the_page_is_what_happens() {
     let f: FetchResponse = c.call(1, 12, &fetch(1));
     assert!(f.responses[0].partitions[0].records.as_ref().is_some_and(|r| r.is_empty()));
     let seen: BTreeSet<String> = lipno_broker::flow::seen().into_iter().map(String::from).collect();
-    assert_eq!(seen, steps_of_page(), "docs/FLOWS.md and the flow! marks differ");
+    assert_eq!(seen, steps_of_page(), "docs/internals/flows.md and the flow! marks differ");
     rt.block_on(broker.stop());
 }

@@ -318,7 +318,7 @@ fn has_test(path: &str, text: &str, name: &str) -> bool {
         return text.split("case(").skip(1).any(|rest| rest.trim_start().starts_with(&format!("\"{name}")));
     }
     // `cargo xtask crash` is a program: it runs its functions and faults by itself.
-    let is_run = path.starts_with("../tests/crash/")
+    let is_run = path.starts_with("../../tests/crash/")
         && [format!("pub fn {name}("), format!(", \"{name}\")")].iter().any(|named| text.contains(named));
     let mut tests = text.split("#[test]").skip(1).chain(text.split("#[tokio::test").skip(1));
     is_run || tests.any(|rest| rest.split("fn ").nth(1).is_some_and(|f| f.starts_with(&format!("{name}("))))
@@ -326,8 +326,8 @@ fn has_test(path: &str, text: &str, name: &str) -> bool {
 
 #[test]
 fn every_fault_names_tests_that_exist() {
-    let docs = root().join("docs");
-    let page = std::fs::read_to_string(docs.join("TESTING.md")).unwrap();
+    let docs = root().join("docs/internals");
+    let page = std::fs::read_to_string(docs.join("faults.md")).unwrap();
     let section = page.split("\n## ").find(|s| s.starts_with("Faults and their tests")).unwrap();
     let rows: Vec<&str> = section.lines().filter(|l| l.starts_with("| ")).skip(1).collect();
     assert_eq!(rows.len(), 50);
@@ -341,10 +341,40 @@ fn every_fault_names_tests_that_exist() {
             let text = std::fs::read_to_string(docs.join(path)).unwrap_or_default();
             assert!(
                 has_test(path, &text, name),
-                "row {number} of docs/TESTING.md: {path} has no test `{name}`"
+                "row {number} of docs/internals/faults.md: {path} has no test `{name}`"
             );
         }
     }
+}
+
+/// The anchors of a page's headings, as GitHub makes them.
+fn anchors(page: &str) -> BTreeSet<String> {
+    let headings = page.lines().filter(|l| l.starts_with('#')).map(|l| l.trim_start_matches('#').trim());
+    let kept = |c: &char| c.is_alphanumeric() || " -_".contains(*c);
+    headings.map(|h| h.to_lowercase().chars().filter(kept).collect::<String>().replace(' ', "-")).collect()
+}
+
+#[test]
+fn links_and_runbooks_lead_somewhere() {
+    let mut pages = Vec::new();
+    walk(&root(), "md", &mut pages);
+    let mut links = Vec::new();
+    for page in pages {
+        let text = std::fs::read_to_string(&page).unwrap();
+        let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        links.extend(targets.filter(|t| !t.contains("://")).map(|t| (page.clone(), t.to_string())));
+    }
+    let alerts = std::fs::read_to_string(root().join("examples/monitoring/alerts.yml")).unwrap();
+    let runbooks = alerts.lines().filter_map(|l| l.trim().strip_prefix("runbook: "));
+    links.extend(runbooks.map(|t| (root().join("README.md"), t.to_string())));
+    assert!(links.len() > 300, "the pages moved: {} links", links.len());
+    links.retain(|(page, link)| {
+        let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
+        let file = if path.is_empty() { page.clone() } else { page.with_file_name(path) };
+        let has_anchor = || std::fs::read_to_string(&file).is_ok_and(|t| anchors(&t).contains(anchor));
+        !(file.exists() && (anchor.is_empty() || has_anchor()))
+    });
+    assert!(links.is_empty(), "broken links: {links:#?}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Marks on the way of a request, held against docs/FLOWS.md by a test. Free in release builds.
+//! Marks on the way of a request, held against docs/internals/flows.md by a test. Free in release builds.
 
 /// `flow!("produce.5")`: the code here is step 5 of the page's produce request.
 #[macro_export]

@@ -2,7 +2,7 @@
 //!
 //! The crate `rules` decides, this one does: `net` moves bytes, `dispatch` finds the `handler`, `groups` and
 //! `transactions` wrap their machines as the crate `replica` does for partitions.
-//! The server's `run` starts and stops it all. docs/ARCHITECTURE.md has the picture.
+//! The server's `run` starts and stops it all. docs/internals/architecture.md has the picture.
 
 pub mod broker;
 pub mod cleaner;

@@ -8,137 +8,137 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer: it is down, was refused by its cluster, or waits for it"
-          runbook: docs/OPERATIONS.md#a-broker-is-missing
+          runbook: docs/operate/troubleshoot.md#a-broker-is-missing
       - alert: LipnoBrokerMissing
         expr: min by (job) (lipno_brokers_missing) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "The cluster goes on without {{ $value }} of its brokers"
-          runbook: docs/OPERATIONS.md#a-broker-is-missing
+          runbook: docs/operate/troubleshoot.md#a-broker-is-missing
       - alert: LipnoVoterMissing
         expr: max by (job) (lipno_voters) > max by (job) (lipno_voters_heard)
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "A voter of the metadata is away, and no other broker has taken its vote"
-          runbook: docs/OPERATIONS.md#a-voter-never-returns
+          runbook: docs/operate/troubleshoot.md#a-voter-never-returns
       - alert: LipnoQuorumLost
         expr: max by (job) (lipno_metadata_quorum) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "No broker has a controller: no leaders are elected and no topics change"
-          runbook: docs/OPERATIONS.md#the-quorum-is-lost
+          runbook: docs/operate/troubleshoot.md#the-quorum-is-lost
       - alert: LipnoBrokerCutOff
         expr: lipno_metadata_quorum == 0 and on (job) max by (job) (lipno_metadata_quorum) == 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} runs, but does not reach the majority"
-          runbook: docs/OPERATIONS.md#a-broker-is-on-the-minority-side
+          runbook: docs/operate/troubleshoot.md#a-broker-is-on-the-minority-side
       - alert: LipnoTwoClusters
         expr: count by (job) (count by (job, cluster_id) (lipno_broker_info)) > 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The brokers belong to {{ $value }} different clusters"
-          runbook: docs/OPERATIONS.md#a-disk-was-wiped-or-cloned
+          runbook: docs/operate/troubleshoot.md#a-disk-was-wiped-or-cloned
       - alert: LipnoPartitionsOffline
         expr: max by (job) (lipno_partitions_offline and on (instance) lipno_metadata_quorum == 1) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Partitions without a leader: {{ $value }}"
-          runbook: docs/OPERATIONS.md#other-messages
+          runbook: docs/operate/troubleshoot.md#other-messages
       - alert: LipnoPartitionsUnderMinIsr
         expr: max by (job) (lipno_partitions_under_min_isr and on (instance) lipno_metadata_quorum == 1) > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Partitions that refuse acks=all: {{ $value }}"
-          runbook: docs/OPERATIONS.md#other-messages
+          runbook: docs/operate/troubleshoot.md#other-messages
       - alert: LipnoPartitionsUnderReplicated
         expr: min by (job) (lipno_partitions_under_replicated) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "Partitions with a replica that is not in sync: {{ $value }}"
-          runbook: docs/OPERATIONS.md#other-messages
+          runbook: docs/operate/troubleshoot.md#other-messages
       - alert: LipnoReplicasOffline
         expr: lipno_replicas_offline > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Logs on {{ $labels.instance }} have failed"
-          runbook: docs/OPERATIONS.md#other-messages
+          runbook: docs/operate/troubleshoot.md#other-messages
       - alert: LipnoUncleanElection
         expr: increase(lipno_unclean_leader_elections_total[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} leads by an unclean election, so acknowledged records may be lost"
-          runbook: docs/OPERATIONS.md#other-messages
+          runbook: docs/operate/troubleshoot.md#other-messages
       - alert: LipnoDiskFillsUp
         expr: lipno_log_dir_free_bytes / lipno_log_dir_size_bytes < 0.2
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Less than a fifth of {{ $labels.dir }} on {{ $labels.instance }} is free"
-          runbook: docs/OPERATIONS.md#a-disk-is-full
+          runbook: docs/operate/troubleshoot.md#a-disk-is-full
       - alert: LipnoDiskFull
         expr: lipno_log_dir_full == 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.dir }} on {{ $labels.instance }} is full"
-          runbook: docs/OPERATIONS.md#a-disk-is-full
+          runbook: docs/operate/troubleshoot.md#a-disk-is-full
       - alert: LipnoDiskSlow
         expr: max_over_time(lipno_log_dir_slow[10m]) == 1
         labels: {severity: warning}
         annotations:
           summary: "Syncs of {{ $labels.dir }} on {{ $labels.instance }} took seconds"
-          runbook: docs/OPERATIONS.md#a-disk-is-slow
+          runbook: docs/operate/troubleshoot.md#a-disk-is-slow
       - alert: LipnoClockOff
         expr: abs(lipno_clock_seconds - timestamp(lipno_clock_seconds)) > 60
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "The clocks of {{ $labels.instance }} and of Prometheus differ by more than a minute"
-          runbook: docs/OPERATIONS.md#a-clock-jumps
+          runbook: docs/operate/troubleshoot.md#a-clock-jumps
       - alert: LipnoWritesStandStill
         expr: lipno_troubles{kind="writes"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Partitions that {{ $labels.instance }} leads acknowledge nothing"
-          runbook: docs/OPERATIONS.md#writes-stand-still
+          runbook: docs/operate/troubleshoot.md#writes-stand-still
       - alert: LipnoLinkFails
         expr: lipno_troubles{kind="link"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot exchange records with another live broker"
-          runbook: docs/OPERATIONS.md#two-brokers-cannot-reach-each-other
+          runbook: docs/operate/troubleshoot.md#two-brokers-cannot-reach-each-other
       - alert: LipnoCoordinatorFails
         expr: lipno_troubles{kind="coordinator"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Groups or transactions cannot be loaded on {{ $labels.instance }}"
-          runbook: docs/OPERATIONS.md#other-messages
+          runbook: docs/operate/troubleshoot.md#other-messages
       - alert: LipnoTableStandsStill
         expr: lipno_troubles{kind=~"table|store|files"} > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Tables get no rows from {{ $labels.instance }}, or lack files"
-          runbook: docs/OPERATIONS.md#the-lake
+          runbook: docs/operate/troubleshoot.md#the-lake
       - alert: LipnoLogDamaged
         expr: lipno_troubles{kind=~"damage|lost"} > 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "Logs on {{ $labels.instance }} are damaged and not healed"
-          runbook: docs/OPERATIONS.md#a-log-is-damaged
+          runbook: docs/operate/troubleshoot.md#a-log-is-damaged
       - alert: LipnoDiskDamagesLogs
         # increase() does not see what was counted before a series' first sample.
         expr: >-
@@ -147,44 +147,44 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has found damage in its logs: check its disks"
-          runbook: docs/OPERATIONS.md#a-log-is-damaged
+          runbook: docs/operate/troubleshoot.md#a-log-is-damaged
       - alert: LipnoTransactionHangs
         expr: lipno_troubles{kind="hanging"} > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "Transactions on {{ $labels.instance }} hold up consumers and tables, and nobody ends them"
-          runbook: docs/OPERATIONS.md#a-transaction-hangs
+          runbook: docs/operate/troubleshoot.md#a-transaction-hangs
       - alert: LipnoBrokerSlow
         expr: max_over_time(lipno_troubles{kind="pace"}[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is much slower than the other brokers, and has stepped aside"
-          runbook: docs/OPERATIONS.md#a-broker-is-much-slower-than-the-others
+          runbook: docs/operate/troubleshoot.md#a-broker-is-much-slower-than-the-others
       - alert: LipnoLakeFails
         expr: increase(lipno_lake_errors_total[10m]) > 0
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} keeps failing to write tables"
-          runbook: docs/OPERATIONS.md#the-lake
+          runbook: docs/operate/troubleshoot.md#the-lake
       - alert: LipnoTableDiffers
         expr: lipno_lake_sampled_faults > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} found rows that differ from the log: run lipno lake verify"
-          runbook: docs/OPERATIONS.md#the-lake
+          runbook: docs/operate/troubleshoot.md#the-lake
       - alert: LipnoConnectionsRefused
         expr: increase(lipno_connections_refused_total[5m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is at a limit on connections"
-          runbook: docs/OPERATIONS.md#watch
+          runbook: docs/operate/monitor.md
       - alert: LipnoCertificateExpires
         expr: lipno_tls_expiry_seconds < 7 * 86400
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within a week"
-          runbook: docs/OPERATIONS.md#watch
+          runbook: docs/operate/monitor.md

@@ -13,7 +13,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, severity: warning}
             exp_annotations:
               summary: "a does not answer: it is down, was refused by its cluster, or waits for it"
-              runbook: docs/OPERATIONS.md#a-broker-is-missing
+              runbook: docs/operate/troubleshoot.md#a-broker-is-missing
   - interval: 1m
     input_series:
       - {series: 'lipno_brokers_missing{job="lipno", instance="a"}', values: 0x19 1x40}
@@ -26,7 +26,7 @@ tests:
           - exp_labels: {job: lipno, severity: warning}
             exp_annotations:
               summary: "The cluster goes on without 1 of its brokers"
-              runbook: docs/OPERATIONS.md#a-broker-is-missing
+              runbook: docs/operate/troubleshoot.md#a-broker-is-missing
   - interval: 1m
     input_series:
       - {series: 'lipno_voters{job="lipno", instance="a"}', values: 3x19 3x40}
@@ -41,7 +41,7 @@ tests:
           - exp_labels: {job: lipno, severity: warning}
             exp_annotations:
               summary: "A voter of the metadata is away, and no other broker has taken its vote"
-              runbook: docs/OPERATIONS.md#a-voter-never-returns
+              runbook: docs/operate/troubleshoot.md#a-voter-never-returns
   - interval: 1m
     input_series:
       - {series: 'lipno_metadata_quorum{job="lipno", instance="a"}', values: 1x19 0x40}
@@ -54,7 +54,7 @@ tests:
           - exp_labels: {job: lipno, severity: critical}
             exp_annotations:
               summary: "No broker has a controller: no leaders are elected and no topics change"
-              runbook: docs/OPERATIONS.md#the-quorum-is-lost
+              runbook: docs/operate/troubleshoot.md#the-quorum-is-lost
   - interval: 1m
     input_series:
       - {series: 'lipno_metadata_quorum{job="lipno", instance="a"}', values: 0x19 0x40}
@@ -67,7 +67,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, severity: warning}
             exp_annotations:
               summary: "a runs, but does not reach the majority"
-              runbook: docs/OPERATIONS.md#a-broker-is-on-the-minority-side
+              runbook: docs/operate/troubleshoot.md#a-broker-is-on-the-minority-side
   - interval: 1m
     input_series:
       - {series: 'lipno_broker_info{job="lipno", instance="a", cluster_id="x"}', values: 1x19 1x40}
@@ -81,7 +81,7 @@ tests:
           - exp_labels: {job: lipno, severity: critical}
             exp_annotations:
               summary: "The brokers belong to 2 different clusters"
-              runbook: docs/OPERATIONS.md#a-disk-was-wiped-or-cloned
+              runbook: docs/operate/troubleshoot.md#a-disk-was-wiped-or-cloned
   - interval: 1m
     input_series:
       - {series: 'lipno_partitions_offline{job="lipno", instance="a"}', values: 0x19 1x40}
@@ -96,7 +96,7 @@ tests:
           - exp_labels: {job: lipno, severity: critical}
             exp_annotations:
               summary: "Partitions without a leader: 1"
-              runbook: docs/OPERATIONS.md#other-messages
+              runbook: docs/operate/troubleshoot.md#other-messages
   - interval: 1m
     input_series:
       - {series: 'lipno_partitions_under_min_isr{job="lipno", instance="a"}', values: 0x19 1x40}
@@ -111,7 +111,7 @@ tests:
           - exp_labels: {job: lipno, severity: critical}
             exp_annotations:
               summary: "Partitions that refuse acks=all: 1"
-              runbook: docs/OPERATIONS.md#other-messages
+              runbook: docs/operate/troubleshoot.md#other-messages
   - interval: 1m
     input_series:
       - {series: 'lipno_partitions_under_replicated{job="lipno", instance="a"}', values: 0x19 1x40}
@@ -124,7 +124,7 @@ tests:
           - exp_labels: {job: lipno, severity: warning}
             exp_annotations:
               summary: "Partitions with a replica that is not in sync: 1"
-              runbook: docs/OPERATIONS.md#other-messages
+              runbook: docs/operate/troubleshoot.md#other-messages
   - interval: 1m
     input_series:
       - {series: 'lipno_replicas_offline{job="lipno", instance="a"}', values: 0x19 1x40}
@@ -136,7 +136,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, severity: critical}
             exp_annotations:
               summary: "Logs on a have failed"
-              runbook: docs/OPERATIONS.md#other-messages
+              runbook: docs/operate/troubleshoot.md#other-messages
   - interval: 1m
     input_series:
       - {series: 'lipno_unclean_leader_elections_total{job="lipno", instance="a"}', values: 0x19 1x40}
@@ -148,7 +148,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, severity: critical}
             exp_annotations:
               summary: "a leads by an unclean election, so acknowledged records may be lost"
-              runbook: docs/OPERATIONS.md#other-messages
+              runbook: docs/operate/troubleshoot.md#other-messages
   - interval: 1m
     input_series:
       - {series: 'lipno_log_dir_free_bytes{job="lipno", instance="a", dir="/d"}', values: 21x19 19x40}
@@ -161,7 +161,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, dir: /d, severity: warning}
             exp_annotations:
               summary: "Less than a fifth of /d on a is free"
-              runbook: docs/OPERATIONS.md#a-disk-is-full
+              runbook: docs/operate/troubleshoot.md#a-disk-is-full
   - interval: 1m
     input_series:
       - {series: 'lipno_log_dir_full{job="lipno", instance="a", dir="/d"}', values: 0x19 1x40}
@@ -173,7 +173,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, dir: /d, severity: critical}
             exp_annotations:
               summary: "/d on a is full"
-              runbook: docs/OPERATIONS.md#a-disk-is-full
+              runbook: docs/operate/troubleshoot.md#a-disk-is-full
   - interval: 1m
     input_series:
       - {series: 'lipno_log_dir_slow{job="lipno", instance="a", dir="/d"}', values: 0x19 1x40}
@@ -185,7 +185,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, dir: /d, severity: warning}
             exp_annotations:
               summary: "Syncs of /d on a took seconds"
-              runbook: docs/OPERATIONS.md#a-disk-is-slow
+              runbook: docs/operate/troubleshoot.md#a-disk-is-slow
   - interval: 1m
     input_series:
       - {series: 'lipno_clock_seconds{job="lipno", instance="a"}', values: 5+60x19 0+60x40}
@@ -197,7 +197,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, severity: warning}
             exp_annotations:
               summary: "The clocks of a and of Prometheus differ by more than a minute"
-              runbook: docs/OPERATIONS.md#a-clock-jumps
+              runbook: docs/operate/troubleshoot.md#a-clock-jumps
   - interval: 1m
     input_series:
       - {series: 'lipno_lake_errors_total{job="lipno", instance="a"}', values: 0 0 1x17 2+1x40}
@@ -209,7 +209,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, severity: warning}
             exp_annotations:
               summary: "a keeps failing to write tables"
-              runbook: docs/OPERATIONS.md#the-lake
+              runbook: docs/operate/troubleshoot.md#the-lake
   - interval: 1m
     input_series:
       - {series: 'lipno_lake_sampled_faults{job="lipno", instance="a"}', values: 0x19 1x40}
@@ -221,7 +221,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, severity: critical}
             exp_annotations:
               summary: "a found rows that differ from the log: run lipno lake verify"
-              runbook: docs/OPERATIONS.md#the-lake
+              runbook: docs/operate/troubleshoot.md#the-lake
   - interval: 1m
     input_series:
       - {series: 'lipno_connections_refused_total{job="lipno", instance="a"}', values: 0x19 1+1x40}
@@ -233,7 +233,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, severity: warning}
             exp_annotations:
               summary: "a is at a limit on connections"
-              runbook: docs/OPERATIONS.md#watch
+              runbook: docs/operate/monitor.md
   - interval: 1m
     input_series:
       - {series: 'lipno_tls_expiry_seconds{job="lipno", instance="a", listener="SSL"}', values: 700000x19 600000x40}
@@ -245,7 +245,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, listener: SSL, severity: warning}
             exp_annotations:
               summary: "The certificate of SSL on a expires within a week"
-              runbook: docs/OPERATIONS.md#watch
+              runbook: docs/operate/monitor.md
   - interval: 1m
     input_series:
       - {series: 'lipno_troubles{job="lipno", instance="a", kind="writes"}', values: 0x19 1x40}
@@ -257,7 +257,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, kind: writes, severity: critical}
             exp_annotations:
               summary: "Partitions that a leads acknowledge nothing"
-              runbook: docs/OPERATIONS.md#writes-stand-still
+              runbook: docs/operate/troubleshoot.md#writes-stand-still
   - interval: 1m
     input_series:
       - {series: 'lipno_troubles{job="lipno", instance="a", kind="link"}', values: 0x19 1x40}
@@ -269,7 +269,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, kind: link, severity: warning}
             exp_annotations:
               summary: "a cannot exchange records with another live broker"
-              runbook: docs/OPERATIONS.md#two-brokers-cannot-reach-each-other
+              runbook: docs/operate/troubleshoot.md#two-brokers-cannot-reach-each-other
   - interval: 1m
     input_series:
       - {series: 'lipno_troubles{job="lipno", instance="a", kind="coordinator"}', values: 0x19 1x40}
@@ -281,7 +281,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, kind: coordinator, severity: critical}
             exp_annotations:
               summary: "Groups or transactions cannot be loaded on a"
-              runbook: docs/OPERATIONS.md#other-messages
+              runbook: docs/operate/troubleshoot.md#other-messages
   - interval: 1m
     input_series:
       - {series: 'lipno_troubles{job="lipno", instance="a", kind="table"}', values: 0x19 1x40}
@@ -293,7 +293,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, kind: table, severity: warning}
             exp_annotations:
               summary: "Tables get no rows from a, or lack files"
-              runbook: docs/OPERATIONS.md#the-lake
+              runbook: docs/operate/troubleshoot.md#the-lake
   - interval: 1m
     input_series:
       - {series: 'lipno_troubles{job="lipno", instance="a", kind="damage"}', values: 0x19 1x40}
@@ -305,7 +305,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, kind: damage, severity: critical}
             exp_annotations:
               summary: "Logs on a are damaged and not healed"
-              runbook: docs/OPERATIONS.md#a-log-is-damaged
+              runbook: docs/operate/troubleshoot.md#a-log-is-damaged
   - interval: 1m
     input_series:
       - {series: 'lipno_log_damage_total{job="lipno", instance="a", remedy="mended"}', values: 0x19 1x40}
@@ -317,7 +317,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, severity: warning}
             exp_annotations:
               summary: "a has found damage in its logs: check its disks"
-              runbook: docs/OPERATIONS.md#a-log-is-damaged
+              runbook: docs/operate/troubleshoot.md#a-log-is-damaged
   - interval: 1h
     input_series:
       - {series: 'lipno_log_damage_total{job="lipno", instance="a", remedy="mended"}', values: 1x60}
@@ -328,7 +328,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, severity: warning}
             exp_annotations:
               summary: "a has found damage in its logs: check its disks"
-              runbook: docs/OPERATIONS.md#a-log-is-damaged
+              runbook: docs/operate/troubleshoot.md#a-log-is-damaged
       - {alertname: LipnoDiskDamagesLogs, eval_time: 26h}
   - interval: 1m
     input_series:
@@ -341,7 +341,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, kind: hanging, severity: critical}
             exp_annotations:
               summary: "Transactions on a hold up consumers and tables, and nobody ends them"
-              runbook: docs/OPERATIONS.md#a-transaction-hangs
+              runbook: docs/operate/troubleshoot.md#a-transaction-hangs
   - interval: 1m
     input_series:
       - {series: 'lipno_troubles{job="lipno", instance="a", kind="pace"}', values: 0x19 1x40}
@@ -353,4 +353,4 @@ tests:
           - exp_labels: {job: lipno, instance: a, kind: pace, severity: warning}
             exp_annotations:
               summary: "a is much slower than the other brokers, and has stepped aside"
-              runbook: docs/OPERATIONS.md#a-broker-is-much-slower-than-the-others
+              runbook: docs/operate/troubleshoot.md#a-broker-is-much-slower-than-the-others

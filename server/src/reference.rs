@@ -93,12 +93,12 @@ fn configs() -> String {
     let mut out = String::from(
         "# Configs
 
-How to set them: [OPERATIONS](../OPERATIONS.md#configure). `kafka-configs --describe --all` shows those of a running broker.
+How to set them: [Configure](../operate/configure.md). `kafka-configs --describe --all` shows those of a running broker.
 
 ## Broker
 Besides these, every [topic config](#topics) can be set for the broker, as the default of its topics.
 Those and the ones marked *dynamic* can be changed while the broker runs, with `kafka-configs --entity-type brokers`.
-`ssl.*`, `sasl.*` and `connections.max.reauth.ms` can be set for [one listener](../SECURITY.md#listeners), too.
+`ssl.*`, `sasl.*` and `connections.max.reauth.ms` can be set for [one listener](../operate/security.md#listeners), too.
 
 ",
     );
@@ -143,7 +143,7 @@ fn metrics() -> String {
     let mut out = String::from(
         "# Metrics
 
-`http://<http.listeners>/metrics` serves them as Prometheus text. Which ones to alert on: [OPERATIONS](../OPERATIONS.md#watch).
+`http://<http.listeners>/metrics` serves them as Prometheus text. Which ones to alert on: [Monitor](../operate/monitor.md).
 The series of a topic, partition or group end when it is deleted.
 
 | metric | kind | labels | meaning |
@@ -228,7 +228,7 @@ fn routes() -> String {
     let mut out = String::from(
         "# HTTP port
 
-`http.listeners` (default 127.0.0.1:8181) serves these paths. What each needs counts once [logins or ACLs](../SECURITY.md#http) are on.
+`http.listeners` (default 127.0.0.1:8181) serves these paths. What each needs counts once [logins or ACLs](../operate/security.md#http) are on.
 
 | request | needs | parameters | answer |
 |---|---|---|---|
@@ -242,9 +242,9 @@ fn routes() -> String {
 `/lake/v1` answers in JSON. An error is `{\"error\": \"<reason>\"}` with status 400 (wrong parameters), 404 (no such topic), 409
 (refused) or 503 (the lake's store does not answer). `lipno lake` uses these paths.
 
-On all paths, 403 with such a reason refuses what [web pages](../OPERATIONS.md#the-http-port) send. Outside of the catalog, a path
+On all paths, 403 with such a reason refuses what [web pages](../operate/configure.md#the-http-port) send. Outside of the catalog, a path
 that is not listed here answers 404, and another method than the listed one 405, both without a body. 503 with `Retry-After` says that
-the sender has [its share of the port](../SECURITY.md#http); 431 and 400 also refuse [requests that are too large](../LIMITS.md#sizes).
+the sender has [its share of the port](../operate/security.md#http); 431 and 400 also refuse [requests that are too large](limits.md#sizes).
 
 ## Iceberg REST catalog
 `/v1` is the reading half of [Iceberg's REST catalog](https://iceberg.apache.org/rest-catalog-spec/). Every request that would change

@@ -2,7 +2,7 @@
 //!
 //! Depends on `protocol` only. `disk` is the seam to the file system (the tests' faulty disk sits there too);
 //! `log` is a partition's log, `clean` compacts it; `dir` a folder of logs with its lock, checkpoint and flusher; `machine` holds the
-//! decisions (when to roll, what to delete or compact) as pure functions. Formats are drawn in docs/FORMATS.md.
+//! decisions (when to roll, what to delete or compact) as pure functions. Formats are drawn in docs/internals/formats.md.
 
 pub mod allocator;
 pub mod checkpoint;

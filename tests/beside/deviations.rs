@@ -1,4 +1,4 @@
-//! Differences that are meant, each with the words of docs/DEVIATIONS.md that give its reason.
+//! Differences that are meant, each with the words of docs/reference/deviations.md that give its reason.
 
 use crate::both::Exchange;
 
@@ -8,7 +8,7 @@ pub struct Deviation {
     pub label: &'static str,
     /// What the difference contains.
     pub shows: &'static str,
-    /// The row of docs/DEVIATIONS.md starts with this.
+    /// The row of docs/reference/deviations.md starts with this.
     pub row: &'static str,
 }
 
@@ -91,7 +91,10 @@ pub fn find(listed: &[Deviation], x: &Exchange, difference: &str) -> Option<usiz
 
 /// Deviations without a row in the document.
 pub fn undocumented(listed: &[Deviation]) -> usize {
-    let text = include_str!("../../docs/DEVIATIONS.md");
+    let text = concat!(
+        include_str!("../../docs/reference/deviations.md"),
+        include_str!("../../docs/reference/deviations-security.md")
+    );
     let missing: Vec<_> = listed.iter().filter(|d| !text.contains(&format!("| {}", d.row))).collect();
     missing.iter().for_each(|d| println!("UNDOCUMENTED  {} {}: no row '{}'", d.api, d.label, d.row));
     missing.len()

@@ -2,7 +2,7 @@
 //!
 //! `beside KAFKA LIPNO` takes the addresses of two fresh brokers and prints a table of what was compared. Ids, times, hosts and
 //! texts are masked: whether there is one is compared, not which. A difference must be listed in `deviations` with the words
-//! of docs/DEVIATIONS.md that give the reason; a listed one that does not show fails the run, as does an unlisted one.
+//! of docs/reference/deviations.md that give the reason; a listed one that does not show fails the run, as does an unlisted one.
 //! With three addresses on each side, separated by commas, it compares what only a cluster shows.
 //! `beside KAFKA LIPNO secured CA` compares users and ACLs. Each side then has two addresses: a plain listener for a super
 //! user, and SASL_SSL with a certificate of the CA in that PEM file. Started by the ring (tests/conform).

@@ -1,4 +1,4 @@
-//! The limits of docs/LIMITS.md that take memory: each at the limit and one above it, with 1 GiB.
+//! The limits of docs/reference/limits.md that take memory: each at the limit and one above it, with 1 GiB.
 
 use crate::rig::{MIB, Rig, Sender, first_batch};
 use lipno_broker::limits::{

@@ -33,7 +33,7 @@ const BOTH_REFUSE: &[(&str, &str)] = &[
     ("minimum or maximum", "with-maximum"),
 ];
 
-/// Each of these has a row in docs/DEVIATIONS.md.
+/// Each of these has a row in docs/reference/deviations-security.md.
 const ONLY_JAVA_ACCEPTS: &[(&str, &str)] = &[
     ("signed in a way that is not supported", "sha1 sha224"),
     ("clientAuth", "for-servers"),

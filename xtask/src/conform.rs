@@ -4,7 +4,7 @@
 //! environments, jars through Maven, our Java classes, the drivers in Go and for Node) and runs the ring, which prints a
 //! table. A missing toolchain is skipped by name on a person's machine and fails under CI. kcat is a Debian package: it is
 //! named when missing, never installed. `--full` gives each case three times its time and the main job more kills;
-//! `--clients-table` runs the client libraries alone and writes docs/CLIENTS.md. `--resume FILE` leaves out the cases that
+//! `--clients-table` runs the client libraries alone and writes docs/use/clients.md. `--resume FILE` leaves out the cases that
 //! passed in an earlier run with this file.
 
 use crate::process::{self, cache, check, has, is_ci, root};
@@ -194,7 +194,7 @@ fn passed_on(args: &[String]) -> Result<Vec<String>, String> {
         match word.as_str() {
             "--full" => out.push(word.clone()),
             "--clients-table" => {
-                let table = root().join("docs/CLIENTS.md");
+                let table = root().join("docs/use/clients.md");
                 out.extend([word.clone(), table.to_string_lossy().into_owned()]);
             }
             "--only" | "--resume" => {

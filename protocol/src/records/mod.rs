@@ -1,7 +1,7 @@
 //! Record batches, magic 2: a view over bytes in the form that is both on disk and on the wire.
 //!
 //! `batch` reads headers, `record` walks records, `validate` is what a produce must pass, `codec` (de)compresses
-//! under a bound, `control` reads markers, `builder` makes batches, `rewrite` makes them of others. Layout: docs/FORMATS.md.
+//! under a bound, `control` reads markers, `builder` makes batches, `rewrite` makes them of others. Layout: docs/internals/formats.md.
 
 pub mod batch;
 pub mod builder;

@@ -53,7 +53,8 @@ impl Plan {
         let is_local = is_loopback(&self.host);
         let bound = |port| authority(if is_local { &self.host } else { "0.0.0.0" }, port);
         let file = |key, name| line(key, self.dir.join(name).display());
-        let mut out = String::from("# Written by `lipno secure`. docs/SECURITY.md explains these configs.\n");
+        let mut out =
+            String::from("# Written by `lipno secure`. docs/operate/security.md explains these configs.\n");
         out += &line("data.dir", self.data_dir.display());
         out += "\n# Kafka's clients, and HTTP for tables and metrics: both need TLS and a password.\n";
         out += &line("listeners", format!("CLIENTS://{}", bound(self.port)));

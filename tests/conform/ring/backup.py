@@ -1,4 +1,4 @@
-"""docs/BACKUP.md: the page's commands, as they stand there, bring a broker back whole."""
+"""docs/operate/backup.md: the page's commands, as they stand there, bring a broker back whole."""
 
 import os
 import re
@@ -12,7 +12,7 @@ from .broker import Broker
 from .case import case
 from .lake_engines import create, send, wait_for_lake
 
-PAGE = Path(__file__).resolve().parents[3] / "docs/BACKUP.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/operate/backup.md"
 TOPIC, GROUP = "orders", "backup"
 
 

@@ -1,6 +1,6 @@
 """The same requests to Apache Kafka and to Lipno, wrong ones included: `tests/beside` compares the answers field by field.
 
-Both brokers are fresh. A difference that docs/DEVIATIONS.md does not give a reason for fails, and so does a reason without its
+Both brokers are fresh. A difference that docs/reference/deviations.md does not give a reason for fails, and so does a reason without its
 difference.
 """
 

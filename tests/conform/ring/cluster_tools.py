@@ -172,7 +172,7 @@ def exchange_votes(o: Operator) -> None:
     meta, fourth = (o.cluster.brokers[old - 1].data / "raft/meta.properties").read_text(), o.cluster.brokers[3]
     dashed = re.findall(r"directory.id=(.*)", meta)[0]
     directory = base64.urlsafe_b64encode(uuid.UUID(dashed).bytes).decode().rstrip("=")
-    # As in docs/CLUSTER.md.
+    # As in docs/operate/cluster.md.
     folder = o.context.work / "voter"
     folder.mkdir()
     (folder / "meta.properties").write_text(meta.replace(dashed, "A" * 22))

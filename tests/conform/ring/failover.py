@@ -1,4 +1,4 @@
-"""Every client library on three brokers while each is killed in turn: the last columns of docs/CLIENTS.md.
+"""Every client library on three brokers while each is killed in turn: the last columns of docs/use/clients.md.
 
 A driver ends at an error that its library cannot retry, and that fails the case. Each must make progress while the broker is
 away, so leaders and coordinators have to move.

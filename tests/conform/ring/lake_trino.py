@@ -19,7 +19,7 @@ class Trino(SqlProcess):
     NAME = "Trino"
 
     def __init__(self, context, http, **more):
-        # What docs/LAKE.md tells a user to put into the catalog's properties.
+        # What docs/use/tables.md tells a user to put into the catalog's properties.
         properties = {
             "iceberg.catalog.type": "rest",
             "iceberg.rest-catalog.uri": f"http://{http}",

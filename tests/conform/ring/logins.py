@@ -1,4 +1,4 @@
-"""Every client library with TLS, each kind of login and ACLs: the second table of docs/CLIENTS.md.
+"""Every client library with TLS, each kind of login and ACLs: the second table of docs/use/clients.md.
 
 Each case has brokers of its own (secured.py), and alice has no right but those that Kafka's documentation names for her work.
 """

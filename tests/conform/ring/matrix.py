@@ -1,4 +1,4 @@
-"""Every client library through the same scenarios: `client: NAME: SCENARIO`, the cells of docs/CLIENTS.md.
+"""Every client library through the same scenarios: `client: NAME: SCENARIO`, the cells of docs/use/clients.md.
 
 The drivers (drivers.py) do what a scenario asks of them; what came of it is judged here, by the newest librdkafka. What
 kills a broker has one of its own.

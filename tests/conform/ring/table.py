@@ -1,4 +1,4 @@
-"""docs/CLIENTS.md: which client library passed which scenario, written from the results of a run."""
+"""docs/use/clients.md: which client library passed which scenario, written from the results of a run."""
 
 from .drivers import CLIENTS
 
@@ -38,7 +38,7 @@ now, with its reason below; one that starts to work fails the run.
 """
 SECURED_HEAD = """
 The same libraries over TLS, with ACLs ([logins.py](../tests/conform/ring/logins.py); their settings are in
-[SECURITY.md](SECURITY.md)). In the first four columns an idempotent producer and a consumer go on while the broker's
+[Security](../operate/security.md)). In the first four columns an idempotent producer and a consumer go on while the broker's
 certificate changes and SASL sessions end every 5 s, and the topic has each record once.
 
 """

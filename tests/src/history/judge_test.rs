@@ -334,11 +334,11 @@ fn no_anomaly_is_without_a_plant() {
 
 #[test]
 fn every_anomaly_is_in_the_docs() {
-    let docs = include_str!("../../../docs/TESTING.md");
+    let docs = include_str!("../../../docs/internals/histories.md");
     let rows = docs.lines().filter_map(|l| l.strip_prefix("| ")?.split(" | ").next());
     let named: BTreeSet<&str> = rows.flat_map(|names| names.split(", ")).collect();
     let missing: Vec<&str> = Name::ALL.iter().map(|n| n.text()).filter(|n| !named.contains(n)).collect();
-    assert!(missing.is_empty(), "not in docs/TESTING.md: {missing:?}");
+    assert!(missing.is_empty(), "not in docs/internals/histories.md: {missing:?}");
 }
 
 /// Whether a history in this mode has the anomaly, and how it is judged.

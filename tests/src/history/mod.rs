@@ -2,7 +2,7 @@
 //!
 //! Invariants: nothing here reads files, clocks or random numbers, and the same history gives the same findings in the
 //! same order. A value is sent once, so it names its record. An operation of unknown outcome (`Info`) is the last
-//! of its process. The workload (`tests/crash/history`) writes histories; docs/TESTING.md lists what `judge` finds.
+//! of its process. The workload (`tests/crash/history`) writes histories; docs/internals/histories.md lists what `judge` finds.
 
 mod anomaly;
 mod cycles;

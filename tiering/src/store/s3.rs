@@ -78,7 +78,7 @@ impl std::fmt::Debug for S3Config {
 pub(super) fn explained(e: &Error) -> String {
     let text = e.to_string();
     let help = if text.contains("<Code>ExpiredToken") {
-        "the broker's temporary key has expired: give it a new one (docs/LAKE.md, \"Keys\")"
+        "the broker's temporary key has expired: give it a new one (docs/operate/lake-storage.md, \"Keys\")"
     } else if text.contains("<Code>RequestTimeTooSkewed") {
         "the broker's clock is wrong"
     } else {
@@ -255,7 +255,7 @@ fn tell_of_keys(keys: &Keys, env: &Environment, profile: &Profile) {
             tracing::warn!(
                 "the keys for the lake's store are temporary (AWS_SESSION_TOKEN). They expire ({end}), and the broker \
                  cannot renew them: from then on rows wait in the log until you restart the broker with new keys. \
-                 Keys of a role or of a profile's file are renewed: docs/LAKE.md, \"Keys\""
+                 Keys of a role or of a profile's file are renewed: docs/operate/lake-storage.md, \"Keys\""
             );
         }
         Keys::Profile(name) => {
@@ -265,7 +265,7 @@ fn tell_of_keys(keys: &Keys, env: &Environment, profile: &Profile) {
             if let (Some(name), Some(foreign)) = (env.get("AWS_PROFILE"), profile.foreign) {
                 tracing::warn!(
                     "AWS_PROFILE={name} has no keys in the files of ~/.aws, but {foreign}, which the broker cannot use. \
-                     It uses the role of this machine instead. docs/LAKE.md, \"Keys\", has a way to use the profile"
+                     It uses the role of this machine instead. docs/operate/lake-storage.md, \"Keys\", has a way to use the profile"
                 );
             }
         }
