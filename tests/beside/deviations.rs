@@ -18,20 +18,20 @@ const fn of(api: &'static str, label: &'static str, shows: &'static str, row: &'
 
 /// Of brokers without users and ACLs.
 pub const OPEN: &[Deviation] = &[
-    of("Produce", "", "logappendtimems", "LogAppendTimeMs in the answer to a repeated batch"),
+    of("Produce", "", "logappendtimems", "LogAppendTimeMs in the response to a duplicate batch"),
     of("Produce", "hangs", "baseoffset", "a partition that was added to a transaction but got no batch"),
     of(
         "TxnOffsetCommit",
         "an unknown group's member",
         "errorcode",
-        "a transactional commit that is wrong in two ways",
+        "TxnOffsetCommit with a group error and a partition outside the transaction",
     ),
     of("EndTxn", "commit as if again", "errorcode", "a commit of a transaction that was aborted"),
     of(
         "EndTxn",
         "the end of who was fenced",
         "errorcode",
-        "an end whose epoch is one behind an old client's",
+        "EndTxn (version 5 and later) with an epoch one below",
     ),
     of("WriteTxnMarkers", "an older epoch", "errorcode", "a marker with an older epoch"),
     of("CreateTopics", "", "configs", "configs of a topic"),
