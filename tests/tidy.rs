@@ -256,6 +256,7 @@ fn a_handler_that_does_not_ask_is_found() {
 #[test]
 fn arrows_point_down() {
     let allowed: &[(&str, &[&str])] = &[
+        ("wrong", &[]),
         ("protocol", &[]),
         ("storage", &["protocol"]),
         ("raft", &["protocol", "storage"]),

@@ -5,7 +5,7 @@
 
 use protocol::ids::{BrokerId, TopicPartition, Uuid};
 use raft::{Broker, CLUSTER_LEVEL, Command, Image, LEVEL, MOVES_LEVEL, Outcome, Refusal};
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// The registration, in the place of the one that `image` shows. If that image was old it is refused: make it anew then. A `level`
 /// of 0 stands for the newest.

@@ -1,6 +1,6 @@
 //! Time as a value. The broker reads it from the real clocks; the simulator makes it up.
 
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// Monotonic and wall-clock milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

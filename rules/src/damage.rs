@@ -4,7 +4,7 @@
 //! only when every other replica has answered. Driven by the server's `heal`.
 
 use protocol::ids::{BrokerId, TopicPartition};
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {

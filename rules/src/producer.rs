@@ -15,7 +15,7 @@ use protocol::records::batch::wrap_sequence;
 use protocol::records::{BatchHeader, Marker};
 use std::collections::BTreeMap;
 use storage::AbortedTxn;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// Batches remembered for each producer, as Kafka does.
 const REMEMBERED: usize = 5;

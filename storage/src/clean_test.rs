@@ -221,11 +221,11 @@ fn tombstones_have_their_time() {
     r.now_ms += 600;
     clean(&mut r).unwrap();
     assert!(!has(&r) && rows(&r)[0].1 == 2, "its time is over");
-    crate::wrong::set(Some(Rule::TombstoneDroppedEarly), None);
+    wrong::set(Some(Rule::TombstoneDroppedEarly), None);
     put(&mut r, &[(2, None)]);
     fill(&mut r, 50);
     clean(&mut r).unwrap();
-    crate::wrong::set(None, None);
+    wrong::set(None, None);
     assert!(!rows(&r).iter().any(|row| row.1 == 2), "nothing but this rule keeps it");
 }
 
@@ -268,9 +268,9 @@ fn aborted_records_go_and_markers_after_them() {
     let mut r = with_transactions();
     let all = rows(&r);
     assert!(!all.iter().any(|row| row.1 < 20), "readers of committed records never saw them");
-    crate::wrong::set(Some(Rule::AbortedRowsInLake), None);
+    wrong::set(Some(Rule::AbortedRowsInLake), None);
     let shown = rows(&r);
-    crate::wrong::set(None, None);
+    wrong::set(None, None);
     assert!(shown.iter().any(|row| row.1 < 20), "nothing but this rule hides them");
     let done = clean(&mut r).unwrap();
     assert_eq!(rows(&r), expected(&all, done.to));
@@ -281,9 +281,9 @@ fn aborted_records_go_and_markers_after_them() {
     assert_eq!(markers(&r), 1, "of the one whose records are the newest");
     // Without the knowledge of what was aborted its records would be shown.
     let mut r = with_transactions();
-    crate::wrong::set(Some(Rule::AbortedRangeDropped), None);
+    wrong::set(Some(Rule::AbortedRangeDropped), None);
     clean(&mut r).unwrap();
-    crate::wrong::set(None, None);
+    wrong::set(None, None);
     assert!(rows(&r).iter().any(|row| row.1 < 20), "the records of an aborted transaction came back");
 }
 
@@ -294,9 +294,9 @@ fn a_producers_last_batch_stays_if_only_empty() {
         append(&mut r, BatchBuilder::new(Codec::None).producer(7, 0, 0), &[(1, Some(1)), (1, Some(2))]);
         let last = append(&mut r, BatchBuilder::new(Codec::None).producer(7, 0, 2), &[(1, Some(3))]);
         fill(&mut r, 1);
-        crate::wrong::set(rule, None);
+        wrong::set(rule, None);
         clean_with(&mut r, C, &[(7, last)], 1 << 20).unwrap();
-        crate::wrong::set(None, None);
+        wrong::set(None, None);
         let found = r.reader().batch_at(last, r.log.end()).unwrap().unwrap().header;
         (found.producer_id, found.last_sequence(), found.records_count)
     };

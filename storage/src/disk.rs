@@ -12,7 +12,6 @@ mod steps;
 
 pub use steps::Steps;
 
-use crate::wrong::{self, Rule};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use rustix::fs as sys;
@@ -24,6 +23,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::{Arc, Weak};
+use wrong::Rule;
 
 /// The most bytes that the page cache holds as one unit (a folio), where pages have 4 KiB.
 const CACHE_UNIT: u64 = 2 << 20;

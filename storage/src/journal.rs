@@ -12,12 +12,12 @@ pub use format::Group;
 
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::error::LogError;
-use crate::wrong::{self, Rule};
 use format::{END, GROUPS_AT};
 use protocol::ids::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wrong::Rule;
 
 const PREFIX: &str = "journal-";
 /// A log that has so much to make durable is synced by itself.

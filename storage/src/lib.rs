@@ -27,7 +27,6 @@ mod rig;
 pub mod segment;
 pub mod truncate;
 pub mod upkeep;
-pub mod wrong;
 
 pub use disk::{Disk, DiskFile, RealDisk, Slice};
 pub use error::LogError;

@@ -16,7 +16,6 @@ use crate::journal::{Group, RUN_MAX};
 use crate::machine::{retention, roll};
 use crate::read::Reader;
 use crate::segment::{AbortedTxn, Segment};
-use crate::wrong::{self, Rule};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use protocol::ids::TopicPartition;
@@ -25,6 +24,7 @@ use smallvec::SmallVec;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wrong::Rule;
 
 /// The configs of a topic that its logs need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -24,11 +24,11 @@ use crate::segment::{
 };
 use crate::truncate::{Replay, remove_deleted};
 use crate::upkeep::read_producers;
-use crate::wrong::{self, Rule};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
+use wrong::Rule;
 
 /// What opening a log found out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

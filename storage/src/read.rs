@@ -7,11 +7,11 @@ use crate::disk::{Disk, Slice, read_exact_at};
 use crate::error::LogError;
 use crate::log::{SegmentList, Segments};
 use crate::segment::{AbortedTxn, Located, Segment};
-use crate::wrong::{self, Rule};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use protocol::records::BatchHeader;
 use std::sync::Arc;
+use wrong::Rule;
 
 /// A handle for readers; cheap to clone.
 pub struct Reader<D: Disk> {

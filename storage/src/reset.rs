@@ -10,9 +10,9 @@ use crate::disk::Disk;
 use crate::error::LogError;
 use crate::log::Log;
 use crate::segment::parse_name;
-use crate::wrong::{self, Rule};
 use std::path::Path;
 use std::sync::Arc;
+use wrong::Rule;
 
 /// A reset in the making.
 pub struct Reset<D: Disk> {

@@ -10,7 +10,7 @@ use lipno_tests::wait::until;
 use protocol::message::k00_produce::ProduceRequest;
 use protocol::message::k01_fetch::FetchRequest;
 use std::time::Duration;
-use storage::wrong::Rule;
+use wrong::Rule;
 
 /// How long a broker that is expected to hang gets for an answer.
 const HANGS: Duration = Duration::from_secs(2);

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::Duration;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// Real time after which a run that has not ended stands still: a lock that nobody lets go.
 const STUCK: Duration = Duration::from_secs(100);

@@ -12,8 +12,8 @@ use storage::checkpoint::LogCheckpoint;
 use storage::journal::Runs;
 use storage::machine::clean::{CleanConfig, CleanInput};
 use storage::read::Reader;
-use storage::wrong::{self, Rule};
 use storage::{Disk, FileCache, Log, LogError, open_log};
+use wrong::Rule;
 
 const C: CleanConfig =
     CleanConfig { min_dirty_permille: 0, min_lag_ms: 0, max_lag_ms: i64::MAX, delete_retention_ms: 1 << 40 };

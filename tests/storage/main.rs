@@ -21,8 +21,8 @@ use proptest::test_runner::{Config, RngSeed, TestRunner};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use storage::RealDisk;
-use storage::wrong::Rule;
 use world::World;
+use wrong::Rule;
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name).ok().and_then(|v| v.parse().ok()).unwrap_or(default)
@@ -99,9 +99,9 @@ fn wrong_rules_are_found() {
         Rule::JournalPastTruncation,
     ];
     for rule in RULES {
-        storage::wrong::set(Some(rule), None);
+        wrong::set(Some(rule), None);
         let found = search(1, 3000, 0, ops::any_op(), 60, on_faulty_disk);
-        storage::wrong::set(None, None);
+        wrong::set(None, None);
         assert!(found.is_err(), "{rule:?} was not found");
     }
 }

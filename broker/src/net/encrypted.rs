@@ -9,9 +9,9 @@ use std::cell::RefCell;
 use std::io::{self, BufRead, IoSlice, Write};
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll, Waker, ready};
-use storage::wrong::{self, Rule};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use wrong::Rule;
 
 /// Bytes that are read, or encrypted and sent, at once. Seven full records stay in the processor's cache, and fit two of the kernel's
 /// largest segments.

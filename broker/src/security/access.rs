@@ -17,7 +17,7 @@ use rules::access::Rules;
 use rules::group::consumer::Sight;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// What the sender of one request may do. An `Err` is the code to answer with.
 #[derive(Clone, Copy)]

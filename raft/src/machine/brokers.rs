@@ -11,7 +11,7 @@ use crate::command::{Outcome, Refusal};
 use crate::image::{Broker, BrokerState, Duty, Image, LakeTable, MOVES_LEVEL, NO_LEADER};
 use protocol::ids::{BrokerId, TopicPartition};
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// What a recovery skips, because entries that its folder never had may have used it.
 const EPOCHS_SKIPPED: i32 = 1_000;

@@ -6,7 +6,7 @@
 use crate::command::{Command, Outcome, Refusal};
 use crate::image::{Image, Partition};
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// The cluster's brokers that have proved once that they reach the shared lake.
 pub fn members(image: &Image) -> impl Iterator<Item = BrokerId> {

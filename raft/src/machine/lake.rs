@@ -7,7 +7,7 @@ use crate::command::{LakeMove, NewLakeColumn, Outcome, Refusal};
 use crate::image::{DeadLetters, Image, LakeColumn, LakeTable};
 use protocol::ids::TopicId;
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// `name`, or with the first 8 digits of the topic's id if that is taken, or with more of them (somebody may have
 /// named a topic like that).

@@ -18,7 +18,7 @@ mod writers;
 use crate::command::{Command, Outcome, RebuildStep, Refusal};
 use crate::image::{Image, Policy, Resource};
 use protocol::ids::TopicId;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 pub use brokers::recover;
 pub use moves::{holds_lake, may_move};

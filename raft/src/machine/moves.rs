@@ -14,7 +14,7 @@ use crate::image::{Duty, Image, MOVES_LEVEL, Move, Partition, Policy, Topic, USU
 use protocol::ids::{BrokerId, TopicId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// Removed disks that are remembered. An older one is turned away by Raft's membership alone.
 const REMOVED_MAX: usize = 256;

@@ -9,7 +9,7 @@ use crate::command::{IsrChange, Outcome, Refusal};
 use crate::image::{Image, NO_LEADER, Partition, Policy};
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// Stores a partition's next state, in a higher partition epoch.
 fn put(image: &mut Image, id: TopicPartition, new: Partition) {

@@ -5,7 +5,7 @@ use crate::command::{Outcome, Refusal};
 use crate::image::{Image, MOVES_LEVEL, NO_LEADER, Partition, Resource, Topic};
 use protocol::ids::{BrokerId, TopicId};
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// Deleted topics that are remembered: brokers remove the logs at once, or at their next start.
 const DELETED_MAX: usize = 1_000;

@@ -9,7 +9,7 @@ use crate::image::{Image, LakeTable, MOVES_LEVEL};
 use crate::shared_lake::{LakeSharing, SharedLake, WriterTerm};
 use protocol::ids::{BrokerId, TopicId};
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 pub(super) fn share(
     image: &mut Image,

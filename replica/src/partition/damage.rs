@@ -6,8 +6,8 @@ use super::{Partition, Wake};
 use bytes::Bytes;
 use storage::damage::{Damage, Epochs, MENDED_MAX, Scanned, Via};
 use storage::read::Chunk;
-use storage::wrong::{self, Rule};
 use storage::{Disk, LogError};
+use wrong::Rule;
 
 impl<D: Disk, W: Wake> Partition<D, W> {
     fn has_others(&self) -> bool {

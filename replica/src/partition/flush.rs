@@ -13,7 +13,7 @@ use storage::checkpoint::LogCheckpoint;
 use storage::disk::Disk;
 use storage::flush::{FlushTarget, Marks};
 use storage::journal::Group;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
     fn id(&self) -> TopicPartition {

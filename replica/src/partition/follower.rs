@@ -19,8 +19,8 @@ use storage::disk::Steps;
 use storage::disk::direct::Buffer;
 use storage::journal::RUN_MAX;
 use storage::replica::Batches;
-use storage::wrong::{self, Rule};
 use storage::{Disk, LogError};
+use wrong::Rule;
 
 /// For so long after the lake had records to convert, a follower expects it to read the next ones.
 const CONVERTED_MS: i64 = 60_000;

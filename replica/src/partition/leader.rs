@@ -22,8 +22,8 @@ use rules::partition::{Agreement, Ends, Fetched, FollowerState, Refuse, Role, Vi
 use rules::producer::Aborted;
 use smallvec::SmallVec;
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
 use storage::{Disk, LogError, Slice};
+use wrong::Rule;
 
 /// A leader at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -53,8 +53,8 @@ use storage::error::LogError;
 use storage::flush::{FlushTarget, Marks};
 use storage::log::unlink;
 use storage::read::Reader;
-use storage::wrong::{self, Rule};
 use storage::{Appended, Log};
+use wrong::Rule;
 
 /// Who waits for a partition: producers for an ack, fetchers for something to read.
 pub trait Wake: Send + Sync + 'static {

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use storage::checkpoint::LogCheckpoint;
 use storage::dir::LogDir;
 use storage::disk::Disk;
-use storage::wrong::{self, Rule};
 use storage::{Log, LogConfig, LogError, Replay};
+use wrong::Rule;
 
 /// Where a log is, before it is opened.
 pub struct Placement<D: Disk> {

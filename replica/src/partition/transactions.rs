@@ -10,10 +10,11 @@ use rules::partition::{Ack, Refuse, Until};
 use rules::producer::{MarkerOf, Origin, ProducerView};
 use rules::verification::Verify;
 use smallvec::SmallVec;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use storage::disk::Disk;
 use storage::error::LogError;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 static PRODUCERS_ADDED: AtomicUsize = AtomicUsize::new(0);
 

@@ -14,8 +14,8 @@ use raft::{Image, Topic};
 use rules::boot::{self, Found};
 use rules::clock::Now;
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
 use storage::{Disk, LogError};
+use wrong::Rule;
 
 /// Fewer logs with data than this are not worth a thread.
 const OPENED_ALONE: usize = 16;

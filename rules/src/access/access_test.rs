@@ -9,7 +9,7 @@ use proptest::test_runner::TestRunner;
 use protocol::ids::BrokerId;
 use raft::{Acl, AclSettings, AclWish, Image, Kind, Op, Security};
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 const HERE: IpAddr = IpAddr::V4(core::net::Ipv4Addr::LOCALHOST);
 const NAMES: [&str; 12] = ["*", "*a", "a", "ab", "abc", "abd", "abcd", "ac", "b", "bä", "bö", "c"];

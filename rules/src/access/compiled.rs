@@ -8,7 +8,7 @@ use raft::map::Map;
 use raft::{Acl, AclSettings, Kind, Op, Security};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 const EVERYBODY: &str = "User:*";
 /// Every name, or every host.

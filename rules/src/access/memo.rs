@@ -9,7 +9,7 @@ use raft::Op;
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 const SLOTS: usize = 32;
 /// Above this, all that lost their slots are forgotten.

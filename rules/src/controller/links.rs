@@ -8,7 +8,7 @@ use super::REPEAT_MS;
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use raft::{Command, Image, IsrChange, Partition};
 use std::collections::{BTreeMap, BTreeSet};
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// A link is broken once it was reported for so long. A broker that was frozen reports all of its links for a moment.
 const BROKEN_MS: i64 = 1_500;

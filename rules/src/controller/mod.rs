@@ -17,7 +17,7 @@ use protocol::ids::{BrokerId, Uuid};
 use raft::{Broker, BrokerState, Command, Image, Pace};
 use slow::Slow;
 use std::collections::BTreeMap;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// After such a gap between two ticks it was this process that did not listen.
 const GAP_MS: i64 = 1_000;

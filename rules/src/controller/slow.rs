@@ -6,7 +6,7 @@
 use protocol::ids::BrokerId;
 use raft::Pace;
 use std::collections::{BTreeMap, VecDeque};
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// A median up to this is never slow.
 const SLOW_MS: u32 = 100;

@@ -32,8 +32,8 @@ pub use calls::{
 use consumer::Modern;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use storage::wrong::{self, Rule};
 pub use txn::{EndedTxn, Loaded};
+use wrong::Rule;
 
 /// What to do when an append is below the high watermark.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use crate::group::CommittedOffset;
 use crate::group::in_flight::Key;
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// A producer's marker in a partition of the offsets topic, below the high watermark.
 #[derive(Clone, Copy, Debug)]

@@ -11,7 +11,7 @@ use crate::clock::Now;
 use bytes::Bytes;
 use protocol::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupState {

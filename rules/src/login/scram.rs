@@ -9,8 +9,8 @@ use base64::engine::general_purpose::STANDARD;
 use raft::machine::users::{Credential, Hash, Key, Users};
 use ring::{digest, hmac, pbkdf2};
 use std::num::NonZeroU32;
-use storage::wrong::{self, Rule};
 use subtle::ConstantTimeEq;
+use wrong::Rule;
 
 /// Also what Kafka's tools choose, and so what unknown users are told.
 pub const ITERATIONS_MIN: u32 = 4096;

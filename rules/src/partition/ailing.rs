@@ -7,7 +7,7 @@
 use super::{PartitionMachine, REPEAT_MS, Role};
 use protocol::ids::BrokerId;
 use std::cmp::Reverse;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// What a follower on an ailing disk does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use protocol::ids::BrokerId;
 use protocol::records::{BatchHeader, Marker};
 use std::ops::Range;
 use storage::AbortedTxn;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// What a follower keeps of a log in the page cache although nobody reads it: enough for the consumers at the log's end, when it
 /// becomes the leader.

@@ -6,7 +6,7 @@
 
 use super::{Ends, Peer, View};
 use protocol::ids::BrokerId;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// A command that the image has not answered is sent again after this time.
 pub const REPEAT_MS: i64 = 1_000;

@@ -25,7 +25,7 @@ use super::verification::{Verifications, Verify};
 use protocol::ErrorCode;
 use protocol::records::BatchHeader;
 use std::collections::{BTreeMap, VecDeque};
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// What the broker does with a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

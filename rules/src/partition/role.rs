@@ -7,7 +7,7 @@ use super::isr::{Fetched, Isr};
 use super::{Ack, Ends, PartitionMachine, Refuse};
 use protocol::ids::BrokerId;
 use raft::Image;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {

@@ -20,7 +20,7 @@ use protocol::ids::{BrokerId, TopicId};
 use raft::Image;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// How long a coordinator answers after it last heard the controller or a follower: less than the 3 s after which a silent
 /// broker is fenced.

@@ -12,7 +12,7 @@ use crate::transaction::state::Part;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::records::Marker;
 use raft::Image;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";

@@ -10,7 +10,7 @@ use protocol::ids::{BrokerId, TopicPartition};
 use protocol::records::Marker;
 use raft::Image;
 use std::collections::BTreeMap;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// One open transaction in one partition, under one leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,7 +7,7 @@
 
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// States with their numbers in `__transaction_state` and their names in the admin APIs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -18,7 +18,6 @@ use crate::log::{Log, Segments};
 use crate::machine::clean::{CleanConfig, CleanInput, Emptied, Keeper, MarkerFate, Plan, SegmentFacts, plan};
 use crate::read::Reader;
 use crate::segment::{Segment, SegmentState, index_path, log_path, txn_index_path};
-use crate::wrong::{self, Rule};
 use bytes::Bytes;
 use keys::Keys;
 use protocol::records::codec::DECOMPRESSED_MAX;
@@ -27,6 +26,7 @@ use protocol::records::{BatchHeader, Codec, HEADER_LEN, RecordIter};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
+use wrong::Rule;
 
 /// Bytes read and written at a time.
 const CHUNK: u32 = 4 << 20;

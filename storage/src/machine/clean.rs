@@ -5,9 +5,9 @@
 //! a marker stays while anything of its transaction does, and for as long as a tombstone after that; the last batch of a
 //! producer that may go on stays, if only as an empty one. Asked by `clean`, which does the reading and writing.
 
-use crate::wrong::{self, Rule};
 use protocol::records::BatchHeader;
 use std::collections::{BTreeMap, BTreeSet};
+use wrong::Rule;
 
 /// The configs of a topic that compaction needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,8 +10,8 @@ use crate::error::LogError;
 use crate::journal::Run;
 use crate::segment::recover::{Ending, ScanFrom};
 use crate::truncate::Replay;
-use crate::wrong::{self, Rule};
 use protocol::records::BatchHeader;
+use wrong::Rule;
 
 /// The batches from `offset` on; `None` if no batch starts there.
 fn from_offset(mut batches: &[u8], offset: i64) -> Option<&[u8]> {

@@ -1,6 +1,6 @@
 //! Brokers that are wrong on purpose: histories must find each of them, or they prove nothing.
 //!
-//! Each rule is switched wrong in the whole process by `storage::wrong`, or its syncs by `storage::disk`; only debug
+//! Each rule is switched wrong in the whole process by `wrong`, or its syncs by `storage::disk`; only debug
 //! builds can. Called by `crash --wrong`.
 
 use super::{Run, fault};

@@ -31,8 +31,8 @@ use crate::seeds::{Ran, Report, Simulation, caught};
 use lipno_sim::timeline::SECOND;
 use options::Options;
 use std::rc::Rc;
-use storage::wrong::Rule;
 use world::World;
+use wrong::Rule;
 
 const CLUSTER: Simulation =
     Simulation { name: "cluster", run: simulate, concerns, in_gaps: None, wrong_rules: &Rule::CLUSTER };

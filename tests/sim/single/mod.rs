@@ -21,9 +21,9 @@ use consumers::Consumer;
 use members::Member;
 use options::{ALL, DATA, Options, SECOND};
 use std::rc::Rc;
-use storage::wrong::Rule;
 use transactors::Transactor;
 use world::{Answer, Event, World};
+use wrong::Rule;
 
 const SINGLE: Simulation = Simulation {
     name: "single",

@@ -43,8 +43,8 @@ use rustls::{CommonState, ServerConfig};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::wrong::{self, Rule};
 use store::{Content, Source, Store};
+use wrong::Rule;
 use x509::Certificate;
 
 /// ring's cryptography with AES-128 first, which costs the least CPU.

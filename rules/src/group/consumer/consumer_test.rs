@@ -7,7 +7,7 @@ use protocol::ErrorCode;
 use protocol::ids::TopicId;
 use raft::Image;
 use std::sync::Arc;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 // By path, because the test kit depends on this crate.
 #[allow(dead_code, unfulfilled_lint_expectations, reason = "it is private here, and only a part is used")]
@@ -460,9 +460,10 @@ fn topics_that_change_are_assigned_anew() {
 }
 
 fn blob(names: &[&str], owned: &[i32]) -> Bytes {
+    use protocol::Message;
     use protocol::message::data::ConsumerProtocolSubscription;
     use protocol::message::data::consumer_protocol_subscription::TopicPartition;
-    use protocol::{Message, primitive::Writer};
+    use protocol::primitive::Writer;
     let owned = vec![TopicPartition { topic: "t".into(), partitions: owned.to_vec() }];
     let s = ConsumerProtocolSubscription {
         topics: names.iter().map(|n| (*n).into()).collect(),

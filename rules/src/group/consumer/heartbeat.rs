@@ -7,7 +7,7 @@ use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Current, Facts, Par
 use crate::clock::Now;
 use crate::pattern::Pattern;
 use protocol::ErrorCode;
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 /// Member epochs with a meaning of their own.
 pub const LEAVES: i32 = -1;

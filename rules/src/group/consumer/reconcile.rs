@@ -4,7 +4,7 @@
 //! Invariant: a partition is added only when nobody holds it. Part of `ConsumerGroup`.
 
 use super::{Change, ConsumerGroup, Current, MemberState, Parts};
-use storage::wrong::{self, Rule};
+use wrong::Rule;
 
 impl ConsumerGroup {
     /// One step of the member towards the target; `owned` is what it says to have, if it says so. Returns whether what it
