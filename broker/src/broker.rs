@@ -17,10 +17,11 @@ use crate::security::passwords::Passwords;
 use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicEntry, Topics};
 use crate::transactions::Txns;
 use crate::workers::Workers;
+use metadata::{Command, Image, Listener, Outcome};
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str, Uuid};
-use raft::{Command, Image, Listener, Metadata, MetadataError, Outcome};
+use raft::{Metadata, MetadataError};
 use rules::clock::{Confirmed, Now};
 use rules::fetch_session::FetchSessions;
 use std::sync::Arc;
@@ -156,9 +157,9 @@ impl Broker {
     /// Addresses of the live brokers and of this one, for clients of the listener with this index. One that has handed its
     /// partitions over no longer names itself.
     pub fn endpoints<'a>(&'a self, image: &'a Image, listener: usize) -> impl Iterator<Item = Endpoint> + 'a {
-        let is_last = !image.brokers.values().any(raft::Broker::is_live);
+        let is_last = !image.brokers.values().any(metadata::Broker::is_live);
         let shown = image.brokers.iter().filter(move |(id, b)| {
-            b.is_live() || (**id == self.me && (is_last || b.state != raft::BrokerState::Retired))
+            b.is_live() || (**id == self.me && (is_last || b.state != metadata::BrokerState::Retired))
         });
         shown.filter_map(move |(id, _)| self.endpoint(image, *id, listener))
     }

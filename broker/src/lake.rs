@@ -7,9 +7,9 @@ use crate::broker::Broker;
 use crate::config::topic::LakeMode;
 use crate::replicas::Replica;
 use crate::topics::TopicEntry;
+use metadata::lake::owners;
+use metadata::{Image, Partition};
 use protocol::ids::{BrokerId, TopicId};
-use raft::machine::home;
-use raft::{Image, Partition};
 use rules::partition::Role;
 
 /// Partitions that a message lists.
@@ -49,7 +49,7 @@ pub fn unread(image: &Image, topic: TopicId) -> Option<String> {
         }
     };
     if image.shared_lake.is_some() {
-        let stuck = named(&|p| home::converter(image, p).is_none())?;
+        let stuck = named(&|p| owners::converter(image, p).is_none())?;
         return Some(format!("no live broker that writes the lake has an in-sync replica of {stuck}"));
     }
     let home = image.lake_home?;
@@ -72,8 +72,13 @@ mod tests {
     #[test]
     fn partitions_that_the_home_cannot_read_are_named() {
         let told = |partitions: Vec<Partition>| {
-            let topic =
-                raft::Topic { id: TopicId::default(), name: "t".into(), partitions, number: 1, grows: false };
+            let topic = metadata::Topic {
+                id: TopicId::default(),
+                name: "t".into(),
+                partitions,
+                number: 1,
+                grows: false,
+            };
             let topics = [(topic.id, Arc::new(topic))].into_iter().collect();
             unread(&Image { topics, lake_home: Some(BrokerId(1)), ..Image::default() }, TopicId::default())
         };

@@ -5,10 +5,10 @@
 
 use crate::broker::Broker;
 use crate::handler::topic_admin::{self, Failed};
+use metadata::machine::may_move;
+use metadata::{Command, Duty, Image, Partition, Reassignment, Topic};
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicPartition};
-use raft::machine::may_move;
-use raft::{Command, Duty, Image, Partition, Reassignment, Topic};
 use rules::moves::{self, Obstacle};
 
 /// How often a reassignment is proposed. It is ignored whenever its partition's ISR or leader changes at the same moment.

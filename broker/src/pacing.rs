@@ -4,8 +4,8 @@
 //! `rules::controller`. Network threads and the housekeeping call it.
 
 use crate::broker::Broker;
+use metadata::Pace;
 use parking_lot::Mutex;
-use raft::Pace;
 use rules::controller::Recent;
 use std::sync::Arc;
 use std::time::Duration;

@@ -7,10 +7,10 @@ use crate::config::TopicConfig;
 use crate::metrics::TopicCounters;
 use crate::replicas::Replica;
 use arc_swap::{ArcSwap, ArcSwapOption};
+use metadata::Image;
 use parking_lot::RwLock;
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicId};
-use raft::Image;
 use rules::partition::Role;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -49,16 +49,16 @@ pub struct TopicEntry {
     /// No other topic has had this number in this process. Connections remember their rights by it.
     pub serial: u64,
     pub name: Arc<str>,
-    /// See `raft::Topic::is_closed`. `Access` shows no such topic.
+    /// See `metadata::Topic::is_closed`. `Access` shows no such topic.
     pub is_closed: bool,
     pub config: Arc<ArcSwap<TopicConfig>>,
     pub counters: Arc<TopicCounters>,
     /// Replicas, leader and ISR of each partition.
-    pub state: Arc<raft::Topic>,
+    pub state: Arc<metadata::Topic>,
     places: Vec<Place>,
 }
 
-fn places(state: &raft::Topic, locals: Vec<Arc<Replica>>) -> Vec<Place> {
+fn places(state: &metadata::Topic, locals: Vec<Arc<Replica>>) -> Vec<Place> {
     let mut places: Vec<Place> = state.partitions.iter().map(|p| Place::At(p.led_by())).collect();
     for replica in locals {
         if let Some(place) = places.get_mut(replica.id.partition.0 as usize) {
@@ -70,7 +70,7 @@ fn places(state: &raft::Topic, locals: Vec<Arc<Replica>>) -> Vec<Place> {
 
 impl TopicEntry {
     /// The first entry of a topic. `locals` are its replicas on this broker.
-    pub fn new(state: &Arc<raft::Topic>, config: TopicConfig, locals: Vec<Arc<Replica>>) -> TopicEntry {
+    pub fn new(state: &Arc<metadata::Topic>, config: TopicConfig, locals: Vec<Arc<Replica>>) -> TopicEntry {
         static MADE: AtomicU64 = AtomicU64::new(0);
         TopicEntry {
             id: state.id,
@@ -85,7 +85,7 @@ impl TopicEntry {
     }
 
     /// The entry of the same topic in a later image.
-    pub fn renewed(&self, state: &Arc<raft::Topic>, locals: Vec<Arc<Replica>>) -> TopicEntry {
+    pub fn renewed(&self, state: &Arc<metadata::Topic>, locals: Vec<Arc<Replica>>) -> TopicEntry {
         TopicEntry {
             id: self.id,
             serial: self.serial,
@@ -186,7 +186,7 @@ impl Topics {
     }
 
     /// Gives a topic that was just closed its new name, in one step, because the lake must not find it gone in between.
-    pub fn close(&self, state: &Arc<raft::Topic>) {
+    pub fn close(&self, state: &Arc<metadata::Topic>) {
         let mut tables = self.tables.write();
         let Some(old) = tables.by_id.get(&state.id).filter(|t| !t.is_closed).cloned() else { return };
         let renewed = old.renewed(state, old.locals().cloned().collect());

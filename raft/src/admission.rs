@@ -1,6 +1,5 @@
 //! Changes Raft's membership as `members` decides: on the leader, one change at a time.
 
-use crate::command::{Command, Outcome};
 use crate::members::{self, Applicant, Change, Health, Member};
 use crate::node::Node;
 use crate::peers::message::{Answer, Request};
@@ -8,6 +7,7 @@ use crate::peers::wire::pause;
 use crate::peers::{ALIVE_MS, ANSWER_MS};
 use crate::types::{Membership, NodeId, StoredMembership, Vote, end_of};
 use crate::{propose, votes};
+use metadata::command::{Command, Outcome};
 use openraft::ChangeMembers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -3,9 +3,9 @@
 //! Invariants: the listener gets images in their order, and skips those that were replaced while it was busy; Raft never
 //! waits for it.
 
-use crate::image::Image;
 use crate::state_store::Applied;
 use arc_swap::ArcSwap;
+use metadata::image::Image;
 use std::io;
 use std::sync::Arc;
 use tokio::sync::watch;

@@ -1,52 +1,42 @@
-//! Who owns what: cluster metadata as a replicated state machine. The only crate that names openraft.
+//! Replicates the cluster's metadata, whose rules are in the crate `metadata`. This is the only crate that names openraft.
 //!
-//! `command` is every change that can be proposed, `image` the immutable state that brokers read, `machine` the
-//! rules (`apply`: state and command in, outcome out), `metadata` the handle that the broker holds. `log_store`,
-//! `state_store` and `network` are openraft's adapters, `peers` is the port on which brokers talk to each other.
-//! `campaign` decides when to stand for election and `members` who is a member and who votes; `election` and
-//! `admission` do what they decide. `succession` hands the lead over at a stop. `report` is what heartbeats carry.
+//! - `handle` is what the broker holds.
+//! - `log_store`, `state_store` and `network` are openraft's adapters.
+//! - `peers` is the port on which brokers talk to each other, and `report` is what their heartbeats carry.
+//! - `campaign` decides when to stand for election, and `members` who is a member and who votes. `election` and `admission`
+//!   carry their decisions out.
+//! - `succession` hands the lead over at a stop.
 
 mod admission;
 mod campaign;
-pub mod command;
 mod election;
 mod folder;
-pub mod image;
+mod handle;
 mod images;
 mod log_store;
-pub mod machine;
-pub mod map;
 mod meet;
 mod members;
-mod metadata;
 mod network;
 mod node;
 mod peers;
 mod propose;
 mod recover;
 mod report;
-mod security;
-mod shared_lake;
 mod start;
 mod state_store;
 mod succession;
-mod sums;
 mod types;
 mod votes;
 
-pub use command::*;
 pub use folder::sync_names;
-pub use image::*;
+pub use handle::{Liveness, MemberView, Metadata, MetadataError, QuorumView};
 pub use meet::{Met, Newcomer, has_joined, meet, raft_node};
-pub use metadata::{Liveness, MemberView, Metadata, MetadataError, QuorumView};
 pub use peers::hello::Demand;
 pub use peers::tls::{Encryption, Keys};
 pub use peers::wire::Socket;
 pub use peers::{DataConnection, PeerPort, Peers};
 pub use recover::{Recovered, recover};
-pub use report::{Finding, Pace, Report};
-pub use security::{Acl, AclSettings, AclWish, CLUSTER_NAME, Kind, Op, Security, SecurityChange};
-pub use shared_lake::{LakeSharing, SharedLake, WriterTerm};
+pub use report::{Finding, Report};
 pub use start::{Cluster, Start, Times};
 pub use votes::NoExchange;
 

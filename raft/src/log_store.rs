@@ -12,9 +12,9 @@
 //! are purged only when a synced snapshot has them.
 
 use crate::folder::sync_names;
-use crate::security::NOTICE;
 use crate::state_store::Snapshots;
 use crate::types::{Entry, LogId, NodeId, StorageError, TypeConfig, Vote};
+use metadata::security::NOTICE;
 use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{EntryPayload, OptionalSend, RaftLogReader, StorageIOError};
 use parking_lot::Mutex;
@@ -25,8 +25,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use storage::disk::{Disk, DiskFile, is_scarcity, read_exact_at, read_file, replace_file, write_all_at};
 
 pub const FILE: &str = "log";
@@ -376,7 +375,7 @@ fn replay(state: &mut State, content: &[u8], path: &Path) -> io::Result<u64> {
         return Err(io::Error::other(format!(
             "{} is damaged at byte {whole}, and records behind that were committed. {}",
             path.display(),
-            crate::metadata::LOST_ADVICE
+            crate::handle::LOST_ADVICE
         )));
     }
     Ok(whole as u64)

@@ -1,9 +1,9 @@
 //! A damaged log: a torn tail is cut, committed entries are never dropped in silence.
 
 use super::*;
-use crate::command::Command;
 use crate::disk::{SimDisk, Verdict};
 use crate::{Metadata, MetadataError, Start, rng};
+use metadata::command::Command;
 use openraft::storage::RaftLogStorageExt;
 use std::collections::BTreeSet;
 use storage::RealDisk;
@@ -121,7 +121,7 @@ async fn the_first_rule_puts_a_notice_for_older_releases_first() {
     assert!(!plain.starts_with(&notice().unwrap()));
     for _ in 0..2 {
         let m = start(dir.path(), false).await.unwrap();
-        let change = crate::SecurityChange::Acls { add: Vec::new(), remove: Vec::new() };
+        let change = metadata::SecurityChange::Acls { add: Vec::new(), remove: Vec::new() };
         m.propose(Command::Many(vec![Command::Secure(change)])).await.unwrap();
         assert_eq!(m.image().next_producer_id, 30);
         m.stop().await;
@@ -141,7 +141,7 @@ fn entry(index: u64, command: Command) -> Entry {
 }
 
 fn rule(index: u64) -> Entry {
-    entry(index, Command::Secure(crate::SecurityChange::Acls { add: Vec::new(), remove: Vec::new() }))
+    entry(index, Command::Secure(metadata::SecurityChange::Acls { add: Vec::new(), remove: Vec::new() }))
 }
 
 fn open_on(disk: &SimDisk) -> LogStore {

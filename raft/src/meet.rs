@@ -4,7 +4,7 @@
 //! wiped broker never founds a second cluster; a disk keeps its id from before it first asks, so it is admitted once.
 
 use crate::folder::{Folder, OnDisk};
-use crate::metadata::MetadataError;
+use crate::handle::MetadataError;
 use crate::node::Node;
 use crate::peers::callers::Callers;
 use crate::peers::hello::{self, Denial, Hello, Purpose};

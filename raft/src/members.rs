@@ -71,7 +71,7 @@ pub struct Applicant {
 /// Turns away an empty disk that could never register, because it would stay a member that nobody hears.
 pub fn check_level(a: &Applicant, needed: u32) -> Result<(), Denial> {
     match a.level {
-        knows if !a.is_empty || knows.max(crate::SECURITY_LEVEL) >= needed => Ok(()),
+        knows if !a.is_empty || knows.max(metadata::SECURITY_LEVEL) >= needed => Ok(()),
         // The only fitting answer that such a release can read.
         0 => Err(Denial::Version),
         _ => Err(Denial::Level(needed)),

@@ -5,13 +5,13 @@
 //! order.
 
 use crate::admission;
-use crate::command::{Command, Outcome};
-use crate::metadata::MetadataError;
+use crate::handle::MetadataError;
 use crate::node::Node;
 use crate::peers::ANSWER_MS;
 use crate::peers::message::{Answer, Request};
 use crate::peers::wire::pause;
 use crate::types::{Boxed, NodeId};
+use metadata::command::{Command, Outcome};
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 

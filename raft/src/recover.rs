@@ -2,13 +2,13 @@
 //!
 //! Invariant: the snapshot is the one step that counts, so after a crash the folder is recovered or has its old members.
 
-use crate::image::Image;
-use crate::machine;
+use crate::handle::MetadataError;
 use crate::members::{self, Member};
-use crate::metadata::MetadataError;
 use crate::start::Stores;
 use crate::state_store::Stored;
 use crate::types::{Boxed, LogId, Membership, StoredMembership, Vote, end_of};
+use metadata::image::Image;
+use metadata::machine;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{CommittedLeaderId, RaftLogReader};
 use protocol::ids::BrokerId;

@@ -6,6 +6,7 @@ use crate::members;
 use crate::node::Node;
 use crate::peers::ALIVE_MS;
 use crate::types::NodeId;
+use metadata::Pace;
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
@@ -31,18 +32,6 @@ impl Finding {
         let example = all.next()?.chars().take(EXAMPLE_MAX).collect();
         Some(Finding { kind: kind.into(), count: 1 + all.count(), example })
     }
-}
-
-/// How fast a broker has been in the last seconds: medians in milliseconds, `None` without a sample.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Pace {
-    /// Of the syncs of its slowest log dir.
-    pub sync_ms: Option<u32>,
-    /// Of the waits for a turn on its network threads.
-    pub turn_ms: Option<u32>,
-    /// It has stepped aside because a controller found it slow.
-    pub is_aside: bool,
 }
 
 /// A broker at one moment.

@@ -5,7 +5,8 @@
 use crate::disk::{Op, Verdict};
 use crate::rng::Rng;
 use crate::world_test::{DIR, World, copy_of, empty_disk, meta_of};
-use crate::{Cluster, Command, Met, Metadata, MetadataError, Newcomer, PeerPort, Start, raft_node};
+use crate::{Cluster, Met, Metadata, MetadataError, Newcomer, PeerPort, Start, raft_node};
+use metadata::Command;
 use protocol::ids::{BrokerId, Uuid};
 use std::ops::Range;
 use std::path::Path;
@@ -391,7 +392,7 @@ async fn over_tcp(n: u8, join: Vec<String>) -> (Metadata, String) {
         directory_id: id,
         incarnation: id,
         broker: None,
-        level: crate::LEVEL,
+        level: metadata::LEVEL,
         cluster_id: None,
         waits_for: Arc::default(),
     };

@@ -6,11 +6,11 @@
 use crate::admission;
 use crate::campaign::LEASE_MS;
 use crate::folder::{Folder, OnDisk};
+use crate::handle::{Metadata, MetadataError};
 use crate::images::{Images, Listener};
 use crate::log_store::LogStore;
 use crate::meet::{Joined, Reminder};
 use crate::members::{Applicant, Member};
-use crate::metadata::{Metadata, MetadataError};
 use crate::network::Network;
 use crate::node::{self, Node};
 use crate::peers::hello::{self, Denial, Hello, Purpose};
@@ -84,7 +84,7 @@ impl Stores {
         let state = StateStore::open(Arc::new(OnDisk(disk, dir.to_path_buf()))).map_err(unopened)?;
         if log.purged() > state.last_applied() {
             let file = crate::state_store::FILE;
-            let why = format!("{file} is missing or older than the log. {}", crate::metadata::LOST_ADVICE);
+            let why = format!("{file} is missing or older than the log. {}", crate::handle::LOST_ADVICE);
             return Err(unopened(io::Error::other(why)));
         }
         log.purge_behind(state.snapshots.clone());

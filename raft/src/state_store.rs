@@ -3,12 +3,12 @@
 //! Invariants: a new image is published before the command's proposer hears of it; a snapshot is a synced file that
 //! replaces an older one atomically, never a newer one; after the start, snapshots are written and read off the Raft thread.
 
-use crate::command::Outcome;
 use crate::folder::Folder;
-use crate::image::{CLOSING_LEVEL, Image, MOVES_LEVEL, SECURITY_LEVEL};
-use crate::machine;
-use crate::security::NOTICE;
 use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembership, TypeConfig, end_of};
+use metadata::command::Outcome;
+use metadata::image::{CLOSING_LEVEL, Image, MOVES_LEVEL, SECURITY_LEVEL};
+use metadata::machine;
+use metadata::security::NOTICE;
 use openraft::storage::{RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
 use serde::de::{DeserializeOwned, IgnoredAny};

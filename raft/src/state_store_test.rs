@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::folder::OnDisk;
-use crate::image::{
+use metadata::image::{
     Broker, BrokerState, DeadLetters, LakeColumn, LakeRebuild, LakeRole, LakeTable, Listener as Address,
     Partition, Policy, Resource, Topic,
 };
-use crate::machine::users::{self, AlterUsers, Credential, Hash, Key, UserChange};
-use crate::security::{Acl, AclSettings, Kind, Op, Security};
+use metadata::machine::users::{self, AlterUsers, Credential, Hash, Key, UserChange};
+use metadata::security::{Acl, AclSettings, Kind, Op, Security};
 use openraft::{CommittedLeaderId, Membership};
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,12 +68,12 @@ fn table() -> LakeTable {
     }
 }
 
-fn shared_lake() -> crate::SharedLake {
-    crate::SharedLake {
+fn shared_lake() -> metadata::SharedLake {
+    metadata::SharedLake {
         uri: "s3://b/p".into(),
         namespace: "ns".into(),
         since_ms: 9,
-        members: [(BrokerId(1), Some(crate::WriterTerm { epoch: 2, number: 3 }))].into(),
+        members: [(BrokerId(1), Some(metadata::WriterTerm { epoch: 2, number: 3 }))].into(),
         troubles: [(BrokerId(2), "away".into())].into(),
     }
 }
@@ -112,7 +112,7 @@ fn full() -> Image {
         level: 1,
         state: BrokerState::Starting,
         has_lost_dirs: true,
-        duty: crate::Duty::Leaving,
+        duty: metadata::Duty::Leaving,
         raises: Some(true),
     };
     let partition = Partition {
@@ -124,7 +124,11 @@ fn full() -> Image {
         leader: BrokerId(1),
         leader_epoch: LeaderEpoch(8),
         partition_epoch: 9,
-        moving: Some(Box::new(crate::Move { from: vec![BrokerId(1)], to: vec![BrokerId(2)], elects: true })),
+        moving: Some(Box::new(metadata::Move {
+            from: vec![BrokerId(1)],
+            to: vec![BrokerId(2)],
+            elects: true,
+        })),
         removed_in: Some(LeaderEpoch(2)),
     };
     let topic =

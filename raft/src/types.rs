@@ -1,7 +1,7 @@
 //! openraft's type parameters for Lipno.
 
-use crate::command::{Command, Outcome};
 use crate::members::Member;
+use metadata::command::{Command, Outcome};
 use std::io::Cursor;
 use std::pin::Pin;
 

@@ -8,6 +8,7 @@ use crate::folder::{Folder, OnDisk};
 use crate::peers::wire::{Acceptor, Dialer, Socket, Stream, Wire, pause};
 use crate::types::Boxed;
 use crate::*;
+use metadata::{Command, Image, Resource};
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
@@ -165,7 +166,7 @@ async fn boot(
             directory_id,
             incarnation,
             broker,
-            level: crate::LEVEL,
+            level: metadata::LEVEL,
             cluster_id: None,
             waits_for: Arc::default(),
         };

@@ -2,8 +2,8 @@
 
 use crate::cache_test::large;
 use crate::rig_test::{Cluster, ID};
+use metadata::Command;
 use protocol::ids::BrokerId;
-use raft::Command;
 use rules::partition::{Ack, Refuse};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

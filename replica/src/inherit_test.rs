@@ -2,11 +2,11 @@
 
 use crate::rig_test::{Cluster, ID, batch};
 use bytes::Bytes;
+use metadata::Command;
 use protocol::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::message::k01_fetch::request::FetchPartition;
 use protocol::records::{BatchBuilder, Codec};
-use raft::Command;
 use rules::partition::{Ack, Agreement, Refuse};
 use rules::producer::SequenceError;
 use storage::LogConfig;

@@ -3,9 +3,9 @@
 use crate::cache_test::{large, one_record};
 use crate::pacing::Rates;
 use crate::rig_test::{Cluster, ID};
+use metadata::{Command, LakeTable, Reassignment};
 use protocol::ErrorCode;
 use protocol::ids::BrokerId;
-use raft::{Command, LakeTable, Reassignment};
 use rules::partition::Ack;
 use std::sync::Arc;
 
@@ -293,7 +293,7 @@ fn a_newcomer_that_lost_its_folder_does_not_rest_on_the_checkpoint_of_that() {
     // It has had a log and a checkpoint, and the image knows of no removal.
     c.checkpoint(3);
     c.kill(3);
-    let mut topic = raft::Topic::clone(&c.image.topics[&ID.topic]);
+    let mut topic = metadata::Topic::clone(&c.image.topics[&ID.topic]);
     topic.partitions[0].isr.retain(|id| id.0 != 3);
     topic.partitions[0].adding.push(BrokerId(3));
     c.image.topics.insert(ID.topic, Arc::new(topic));

@@ -3,10 +3,10 @@
 use crate::fetcher::Next;
 use crate::partition::Produced;
 use crate::rig_test::{Answer, Cluster, ID, batch};
+use metadata::{Command, LakeTable};
 use protocol::ids::BrokerId;
 use protocol::message::k01_fetch::FetchRequest;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, Marker};
-use raft::{Command, LakeTable};
 use rules::partition::{Ack, Refuse};
 use rules::producer::{MarkerOf, Origin, SequenceError};
 use rules::verification::Verify;

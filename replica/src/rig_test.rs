@@ -6,13 +6,12 @@ use crate::partition::{Partition, Produced, Wake};
 use crate::replicas::{Replicas, Settings};
 use crate::session::Session;
 use bytes::Bytes;
+use metadata::{Broker, Command, Image};
 use parking_lot::Mutex;
-use protocol::Records;
-use protocol::Uuid;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use protocol::message::k01_fetch::FetchResponse;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
-use raft::{Broker, Command, Image};
+use protocol::{Records, Uuid};
 use rules::boot;
 use rules::clock::Now;
 use rules::moves::pace::Throttled;
@@ -63,7 +62,7 @@ pub struct Cluster {
     temp: tempfile::TempDir,
 }
 
-pub fn config(_: &raft::Topic) -> PartitionConfig {
+pub fn config(_: &metadata::Topic) -> PartitionConfig {
     PartitionConfig {
         log: LogConfig { segment_bytes: 1_000, ..LogConfig::default() },
         retention_ms: -1,
@@ -112,7 +111,7 @@ impl Cluster {
     }
 
     pub fn apply(&mut self, command: Command) {
-        raft::machine::apply(&mut self.image, &command);
+        metadata::machine::apply(&mut self.image, &command);
         let image = Arc::new(self.image.clone());
         self.nodes.values().for_each(|r| r.follow(self.now, &image, &config));
     }

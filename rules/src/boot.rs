@@ -3,8 +3,8 @@
 //! Invariants: the image that shows this incarnation has all that was committed before the start; a replica that may have lost
 //! records is named before the broker gets any role. Called by the broker's start and by the simulator.
 
+use metadata::{Broker, CLUSTER_LEVEL, Command, Image, LEVEL, MOVES_LEVEL, Outcome, Refusal};
 use protocol::ids::{BrokerId, TopicPartition, Uuid};
-use raft::{Broker, CLUSTER_LEVEL, Command, Image, LEVEL, MOVES_LEVEL, Outcome, Refusal};
 use wrong::Rule;
 
 /// The registration, in the place of the one that `image` shows. If that image was old it is refused: make it anew then. A `level`
@@ -70,7 +70,7 @@ pub fn ready(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raft::machine::apply;
+    use metadata::machine::apply;
 
     const ME: BrokerId = BrokerId(1);
 

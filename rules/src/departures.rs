@@ -4,8 +4,8 @@
 //! `send_offsets_to_transaction` then waits for ever (confluentinc/librdkafka#5511). While the broker is listed, each
 //! connection that fails makes the library ask for the coordinator again.
 
+use metadata::Image;
 use protocol::ids::BrokerId;
-use raft::Image;
 use std::collections::BTreeMap;
 
 /// Apache Kafka lists a killed broker about as long, until its session has ended.
@@ -31,10 +31,10 @@ impl Departures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raft::BrokerState::{self, Fenced, Live, Starting};
+    use metadata::BrokerState::{self, Fenced, Live, Starting};
 
     fn image(second: BrokerState) -> Image {
-        let brokers = [Live, second].map(|state| raft::Broker { state, ..Default::default() });
+        let brokers = [Live, second].map(|state| metadata::Broker { state, ..Default::default() });
         Image { brokers: (1..).map(BrokerId).zip(brokers).collect(), ..Image::default() }
     }
 

@@ -4,8 +4,8 @@
 //! of each partition on the lake's home, unless that would be the only one and is not live. The cost does not grow with the
 //! topics that exist. Called by whoever creates topics or partitions.
 
+use metadata::{Duty, Image};
 use protocol::ids::BrokerId;
-use raft::{Duty, Image};
 
 /// Why partitions cannot be placed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,7 +33,7 @@ struct Candidate<'a> {
 pub fn usual_factor(image: &Image, voters: usize) -> usize {
     let serving = image.serving().count();
     let has_shrunk = !image.removed.is_empty() || serving < image.registered().count();
-    serving.max(if has_shrunk { 0 } else { voters }).clamp(1, raft::USUAL_REPLICAS)
+    serving.max(if has_shrunk { 0 } else { voters }).clamp(1, metadata::USUAL_REPLICAS)
 }
 
 /// Replicas of each new partition, the preferred leader first. Brokers that are not live get some only where racks or the
@@ -45,8 +45,8 @@ pub fn place(
     has_table: bool,
 ) -> Result<Vec<Vec<BrokerId>>, Unplaced> {
     let mut all = Vec::new();
-    let home =
-        raft::machine::home::pinned(image).filter(|home| has_table && (factor > 1 || image.is_live(*home)));
+    let home = metadata::lake::owners::pinned(image)
+        .filter(|home| has_table && (factor > 1 || image.is_live(*home)));
     for (id, b) in image.registered().filter(|(id, b)| b.duty == Duty::Serving || Some(*id) == home) {
         let (replicas, leaders) = image.sums.load(id);
         all.push(Candidate {
@@ -97,8 +97,8 @@ fn place_one(all: &mut [Candidate<'_>], factor: usize, home: Option<BrokerId>) -
 #[cfg(test)]
 mod tests {
     use super::*;
+    use metadata::{Broker, BrokerState, Command};
     use protocol::ids::{TopicId, Uuid};
-    use raft::{Broker, BrokerState, Command};
     use std::collections::BTreeSet;
 
     fn cluster(racks: &[Option<&str>]) -> Image {
@@ -130,7 +130,7 @@ mod tests {
         let mut image = cluster(&[None; 3]);
         for n in 1..=6 {
             let (id, assignment) = (TopicId(Uuid([n; 16])), place(&image, 1, 2, false).unwrap());
-            raft::machine::apply(
+            metadata::machine::apply(
                 &mut image,
                 &Command::CreateTopic { name: n.to_string(), id, assignment, configs: vec![] },
             );

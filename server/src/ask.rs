@@ -13,8 +13,8 @@ use crate::{hanging, heal};
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::future::join_all;
 use lipno_broker::lake::farewell;
+use metadata::lake::owners;
 use protocol::ids::{BrokerId, TopicId, TopicPartition};
-use raft::machine::home;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -101,12 +101,12 @@ pub async fn one<T: DeserializeOwned>(
 /// The answers of the other live writers; none if the lake is not shared.
 pub async fn writers<T: DeserializeOwned>(
     broker: &Broker,
-    image: &raft::Image,
+    image: &metadata::Image,
     question: &Question,
     wait: Duration,
 ) -> Vec<Result<T, String>> {
     let others: Vec<BrokerId> =
-        home::writers(image).filter(|id| image.shared_lake.is_some() && *id != broker.me).collect();
+        owners::writers(image).filter(|id| image.shared_lake.is_some() && *id != broker.me).collect();
     join_all(others.into_iter().map(|id| one(broker, id, question, wait))).await
 }
 

@@ -5,8 +5,9 @@
 
 use crate::clock::Clock;
 use crate::config::ClusterConfig;
+use metadata::{Command, Outcome};
 use protocol::ids::BrokerId;
-use raft::{Command, Liveness, Metadata, Outcome};
+use raft::{Liveness, Metadata};
 use rules::controller::{Contact, Controller, Settings};
 use std::time::Duration;
 use tokio::task::JoinSet;

@@ -129,7 +129,7 @@ async fn ask<T: DeserializeOwned>(broker: &Broker, to: BrokerId, question: Quest
     if to == broker.me {
         return serde_json::from_value(answer(broker, question).await?.0).map_err(|e| e.to_string());
     }
-    if broker.metadata.image().level < raft::MOVES_LEVEL {
+    if broker.metadata.image().level < metadata::MOVES_LEVEL {
         return Err(format!("broker {} may be too old to be asked", to.0));
     }
     ask::one(broker, to, &ask::Question::Hanging(question), 3 * SOON).await
@@ -139,7 +139,7 @@ async fn ask<T: DeserializeOwned>(broker: &Broker, to: BrokerId, question: Quest
 async fn ask_all(broker: &Broker, due: Vec<(i64, Part)>) -> Option<Vec<Option<(BrokerId, Producer)>>> {
     let image = broker.metadata.image();
     let partitions = image.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|t| &t.partitions);
-    let coordinators: BTreeSet<BrokerId> = partitions.filter_map(raft::Partition::led_by).collect();
+    let coordinators: BTreeSet<BrokerId> = partitions.filter_map(metadata::Partition::led_by).collect();
     let question = Question::About(due.clone());
     let answers = join_all(coordinators.iter().map(|id| ask::<Told>(broker, *id, question.clone()))).await;
     let (mut served, mut producers) = (Vec::new(), vec![None; due.len()]);

@@ -242,15 +242,15 @@ pub fn host_name() -> std::io::Result<String> {
 
 /// What clients are told of each socket, in their order. Without an advertised address, all interfaces are this machine's
 /// name, as with Kafka.
-pub fn advertised(config: &BrokerConfig, bound: &Bound) -> Result<Vec<raft::Listener>, StartError> {
+pub fn advertised(config: &BrokerConfig, bound: &Bound) -> Result<Vec<metadata::Listener>, StartError> {
     let one = |(l, socket): &(ListenerAddress, TcpListener)| {
         if let Some(a) = advertised_for(&config.listeners, &config.advertised_listeners, l) {
             let host = if a.host.is_empty() { host_name().map_err(other)? } else { a.host.clone() };
-            return Ok(raft::Listener { name: l.name.clone(), host, port: a.port });
+            return Ok(metadata::Listener { name: l.name.clone(), host, port: a.port });
         }
         let port = socket.local_addr().map_err(other)?.port();
         let host = if l.host.is_empty() { host_name().map_err(other)? } else { l.host.clone() };
-        Ok(raft::Listener { name: l.name.clone(), host, port })
+        Ok(metadata::Listener { name: l.name.clone(), host, port })
     };
     bound.iter().map(one).collect()
 }

@@ -14,9 +14,9 @@ use crate::lake::watch::Watch;
 use crate::lake::{self, Lake, ready_table, wants};
 use crate::replicas::Replica;
 use crate::topics::TopicEntry;
+use metadata::Image;
+use metadata::lake::owners;
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
-use raft::Image;
-use raft::machine::home;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -244,7 +244,7 @@ impl Link {
         missing.sort_by_cached_key(|(t, _)| (is_other(t), number(t), t.name.clone()));
         let mut names = BTreeSet::new();
         missing.retain(|(t, is_known)| *is_known || names.insert(table_name(&t.name)));
-        missing.retain(|(t, _)| home::owner(image, t.id) == Some(self.broker.me));
+        missing.retain(|(t, _)| owners::owner(image, t.id) == Some(self.broker.me));
         self.missing = missing.into_iter().map(|(t, _)| t).collect();
     }
 
@@ -265,7 +265,7 @@ impl Link {
             let Some(t) = self.missing.pop_front() else { return };
             // Made meanwhile, switched off, or another broker's.
             let is_made = image.lake.get(&t.id).is_some_and(|l| !l.metadata.is_empty());
-            if !wants(&t) || is_made || home::owner(&image, t.id) != Some(self.broker.me) {
+            if !wants(&t) || is_made || owners::owner(&image, t.id) != Some(self.broker.me) {
                 continue;
             }
             if matches!(self.tables.get(&t.id), Some(TableState::Ready)) {
@@ -555,7 +555,7 @@ impl Link {
                     self.line_up(cut);
                     continue;
                 };
-                let append_floor_ms = home::last_append_ms(&image, id).or(part.append_floor_ms);
+                let append_floor_ms = owners::last_append_ms(&image, id).or(part.append_floor_ms);
                 let replica = part.replica.clone();
                 let location = table.location.clone();
                 if job.add(Order { replica, start, to, append_floor_ms, location }).is_err() {

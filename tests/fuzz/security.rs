@@ -8,7 +8,7 @@ use lipno_broker::security::names::{Mapping, printed};
 use lipno_sim::rng::Rng;
 use lipno_tests::secure::{SCRAM_256, Scram};
 use lipno_tests::wire::files::unhex;
-use raft::machine::users::{AlterUsers, Hash, Key, UserChange, Users, alter};
+use metadata::machine::users::{AlterUsers, Hash, Key, UserChange, Users, alter};
 use rules::login::{Login, Mechanism, Offer, Step, scram};
 use std::sync::LazyLock;
 

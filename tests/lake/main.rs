@@ -9,11 +9,11 @@ mod upkeep;
 use home::*;
 use lipno_broker::config::topic::LakeMode;
 use lipno_tests::client::Client;
+use metadata::{Command, Resource};
 use protocol::message::k08_offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::message::k08_offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use protocol::message::k10_find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use protocol::records::Codec;
-use raft::{Command, Resource};
 use std::path::PathBuf;
 
 #[test]

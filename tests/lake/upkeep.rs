@@ -4,8 +4,8 @@ use crate::home::*;
 use lipno::run::Running;
 use lipno_broker::broker::Broker;
 use lipno_tests::client::Client;
+use metadata::{Command, Outcome};
 use protocol::records::{BatchBuilder, Codec, NewRecord};
-use raft::{Command, Outcome};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -464,7 +464,7 @@ fn replaced_files_of_dead_letters_are_swept() {
 
 #[test]
 fn the_table_of_a_deleted_topic_keeps_its_columns_as_they_are() {
-    use raft::{LakeRole, NewLakeColumn};
+    use metadata::{LakeRole, NewLakeColumn};
     let home = Home::new();
     let broker = home.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);

@@ -1,7 +1,8 @@
 //! Cluster metadata on a disk that is full or loses its power: what was reserved takes commands, a snapshot waits for room.
 
 use lipno_sim::disk::{Op, SimDisk, Verdict};
-use raft::{Command, Metadata, Outcome, Resource, Start};
+use metadata::{Command, Outcome, Resource};
+use raft::{Metadata, Start};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -186,7 +186,9 @@ impl ClusterConfig {
             offsets_replication_factor: r.optional_number("offsets.topic.replication.factor")?,
             transactions_replication_factor: r.optional_number("transaction.state.log.replication.factor")?,
             raises_replication: r.flag("raise.replication")?,
-            level: r.optional_number("level.max")?.map_or(raft::LEVEL, |most: u32| most.min(raft::LEVEL)),
+            level: r
+                .optional_number("level.max")?
+                .map_or(metadata::LEVEL, |most: u32| most.min(metadata::LEVEL)),
             transactions_min_isr: r.optional_number("transaction.state.log.min.isr")?,
         })
     }

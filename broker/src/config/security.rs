@@ -13,7 +13,7 @@ use super::source::Values;
 use super::{BrokerConfig, ConfigError, ListenerAddress, Secret, providers};
 use crate::security::login::{Mechanism, SaslConfig};
 use crate::security::tls::{self, ClientAuth, TlsConfig};
-use raft::{AclSettings, AclWish};
+use metadata::{AclSettings, AclWish};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 

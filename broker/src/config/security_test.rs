@@ -4,7 +4,7 @@ use super::security::AUTHORIZER;
 use super::{BrokerConfig, properties};
 use crate::security::login::Mechanism;
 use crate::security::tls::ClientAuth;
-use raft::AclWish;
+use metadata::AclWish;
 
 const THREE: &str = "listeners=IN_SIDE://h:1,OUT://h:2,SSL://h:3
     listener.security.protocol.map=IN_SIDE:SASL_PLAINTEXT,OUT:SASL_SSL

@@ -11,9 +11,9 @@ use crate::config::broker::topic_config_of;
 use crate::config::dynamic::{Layer, check_name};
 use crate::config::{Kind, topic};
 use crate::limits;
+use metadata::{Command, Resource};
 use protocol::ErrorCode;
 use protocol::message::k44_incremental_alter_configs::request::{AlterConfigsResource, AlterableConfig};
-use raft::{Command, Resource};
 
 fn refused(why: impl ToString) -> Failed {
     (ErrorCode::INVALID_REQUEST, why.to_string())

@@ -26,7 +26,7 @@ pub fn group(access: Access<'_>, name: &str, is_asked: bool) -> i32 {
 
 /// The set is empty for a client that lacks the right `needed` on the cluster.
 pub fn cluster(access: Access<'_>, needed: Op, is_asked: bool) -> i32 {
-    let may = |op| access.may(op, Kind::Cluster, raft::CLUSTER_NAME);
+    let may = |op| access.may(op, Kind::Cluster, metadata::CLUSTER_NAME);
     bits(is_asked, CLUSTER, |op| may(needed) && may(op))
 }
 

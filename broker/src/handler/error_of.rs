@@ -1,7 +1,8 @@
 //! Kafka's error codes for the errors of the rooms below. Those for what a partition refuses are in `rules::error_of`.
 
+use metadata::Refusal;
 use protocol::ErrorCode;
-use raft::{MetadataError, Refusal};
+use raft::MetadataError;
 use storage::LogError;
 
 pub fn of_log(e: &LogError) -> ErrorCode {

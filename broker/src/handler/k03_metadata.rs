@@ -12,13 +12,13 @@ use crate::limits;
 use crate::room::{Items, Report};
 use crate::security::{Access, Kind, Op, audit};
 use crate::topics::{METADATA_TOPIC, TopicEntry, is_internal};
+use metadata::{Image, Partition};
 use protocol::ids::TopicId;
 use protocol::message::k03_metadata::response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use protocol::message::k03_metadata::{MetadataRequest, MetadataResponse};
 use protocol::{ErrorCode, Str, Uuid};
-use raft::{Image, Partition};
 use std::collections::HashSet;
 use std::sync::Arc;
 

@@ -8,13 +8,13 @@ use crate::groups::{self, CommitItem, CommitRequest, Request};
 use crate::limits;
 use crate::room::Report;
 use crate::security::Op;
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::ids::TopicId;
 use protocol::message::k08_offset_commit::response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use protocol::message::k08_offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
-use raft::Image;
 use rules::coordinator::records::is_too_long;
 use rules::seat::route::{exists, exists_by_id};
 use std::sync::Arc;

@@ -12,12 +12,12 @@ use crate::limits;
 use crate::room::{Items, Report};
 use crate::security::{Access, Kind, Op};
 use crate::topics::{METADATA_TOPIC, is_internal};
+use metadata::{Command, Image};
 use protocol::ids::{BrokerId, TopicId};
 use protocol::message::k19_create_topics::request::CreatableTopic;
 use protocol::message::k19_create_topics::response::{CreatableTopicConfigs, CreatableTopicResult};
 use protocol::message::k19_create_topics::{CreateTopicsRequest, CreateTopicsResponse};
 use protocol::{ErrorCode, Str};
-use raft::{Command, Image};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -10,13 +10,13 @@ use crate::dispatch::Head;
 use crate::security::Op;
 use crate::topics::is_internal;
 use crate::transactions::{self, Added};
+use metadata::Image;
 use protocol::message::k24_add_partitions_to_txn::request::AddPartitionsToTxnTopic;
 use protocol::message::k24_add_partitions_to_txn::response::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnResult, AddPartitionsToTxnTopicResult,
 };
 use protocol::message::k24_add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::{ErrorCode, Str};
-use raft::Image;
 use rules::seat::route::exists;
 use std::sync::Arc;
 

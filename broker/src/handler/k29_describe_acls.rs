@@ -7,10 +7,10 @@ use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::room::{Items, Report};
 use crate::security::Op;
+use metadata::Acl;
 use protocol::message::k29_describe_acls::response::{AclDescription, DescribeAclsResource};
 use protocol::message::k29_describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use protocol::{ErrorCode, Str};
-use raft::Acl;
 use rules::access::{Filter, pattern_code, permission_code};
 use std::sync::Arc;
 

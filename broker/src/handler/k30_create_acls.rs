@@ -7,11 +7,11 @@ use super::topic_admin::Failed;
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::security::{Op, acls};
+use metadata::Acl;
 use protocol::message::k30_create_acls::request::AclCreation;
 use protocol::message::k30_create_acls::response::AclCreationResult;
 use protocol::message::k30_create_acls::{CreateAclsRequest, CreateAclsResponse};
 use protocol::{ErrorCode, Str};
-use raft::Acl;
 use rules::access::Binding;
 use std::sync::Arc;
 

@@ -11,13 +11,13 @@ use crate::dispatch::Head;
 use crate::room::{self, Items, Report};
 use crate::security::{Access, Op};
 use crate::topics::TopicEntry;
+use metadata::{Image, Policy, Resource};
 use protocol::message::k32_describe_configs::request::DescribeConfigsResource;
 use protocol::message::k32_describe_configs::response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use protocol::message::k32_describe_configs::{DescribeConfigsRequest, DescribeConfigsResponse};
 use protocol::{ErrorCode, Str};
-use raft::{Image, Policy, Resource};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -6,12 +6,12 @@ use crate::dispatch::Head;
 use crate::limits;
 use crate::security::{Kind, Op};
 use crate::topics::{TopicEntry, is_internal};
+use metadata::Command;
 use protocol::ids::BrokerId;
 use protocol::message::k37_create_partitions::request::CreatePartitionsTopic;
 use protocol::message::k37_create_partitions::response::CreatePartitionsTopicResult;
 use protocol::message::k37_create_partitions::{CreatePartitionsRequest, CreatePartitionsResponse};
 use protocol::{ErrorCode, Str};
-use raft::Command;
 use std::sync::Arc;
 
 async fn grow(

@@ -8,12 +8,12 @@ use crate::dispatch::Head;
 use crate::room::Report;
 use crate::security::{Kind, Op};
 use crate::topics::TopicEntry;
+use metadata::machine::{NoElection, candidate};
+use metadata::{Command, Image};
 use protocol::ids::{LeaderEpoch, PartitionIndex, TopicPartition};
 use protocol::message::k43_elect_leaders::response::{PartitionResult, ReplicaElectionResult};
 use protocol::message::k43_elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
 use protocol::{ErrorCode, Str};
-use raft::machine::{NoElection, candidate};
-use raft::{Command, Image};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -92,7 +92,13 @@ async fn elect(
         let command = Command::ElectLeaders { unclean, partitions: some.to_vec() };
         let result = topic_admin::propose(broker, command).await;
         let detail = format!("{} {} elections", some.len(), if unclean { "unclean" } else { "preferred" });
-        access.changed(Op::Alter, Kind::Cluster, raft::CLUSTER_NAME, &detail, topic_admin::code_of(&result));
+        access.changed(
+            Op::Alter,
+            Kind::Cluster,
+            metadata::CLUSTER_NAME,
+            &detail,
+            topic_admin::code_of(&result),
+        );
         result?;
     }
     let after = broker.metadata.image();

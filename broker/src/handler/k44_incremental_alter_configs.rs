@@ -14,6 +14,7 @@ use crate::dispatch::Head;
 use crate::limits;
 use crate::security::{self, Access, Op};
 use crate::topics::is_internal;
+use metadata::{Command, Resource};
 use protocol::ids::TopicId;
 use protocol::message::k44_incremental_alter_configs::request::AlterConfigsResource;
 use protocol::message::k44_incremental_alter_configs::response::AlterConfigsResourceResponse;
@@ -21,7 +22,6 @@ use protocol::message::k44_incremental_alter_configs::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use protocol::{ErrorCode, Str};
-use raft::{Command, Resource};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -143,8 +143,8 @@ fn record(access: Access<'_>, r: &AlterConfigsResource, code: ErrorCode) {
     let (kind, name, detail) = match (r.resource_type, r.resource_name.as_str()) {
         (TOPIC, name) => (security::Kind::Topic, name, names),
         (GROUP, name) => (security::Kind::Group, name, names),
-        (_, "") => (security::Kind::Cluster, raft::CLUSTER_NAME, names),
-        (_, id) => (security::Kind::Cluster, raft::CLUSTER_NAME, format!("broker {id}: {names}")),
+        (_, "") => (security::Kind::Cluster, metadata::CLUSTER_NAME, names),
+        (_, id) => (security::Kind::Cluster, metadata::CLUSTER_NAME, format!("broker {id}: {names}")),
     };
     access.changed(Op::AlterConfigs, kind, name, &detail, code);
 }

@@ -8,6 +8,7 @@ use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::moves;
 use crate::security::{Access, Kind, Op};
+use metadata::{Duty, Image, Reassignment};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use protocol::message::k45_alter_partition_reassignments::request::ReassignablePartition;
 use protocol::message::k45_alter_partition_reassignments::response::{
@@ -17,12 +18,11 @@ use protocol::message::k45_alter_partition_reassignments::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
 };
 use protocol::{ErrorCode, Str};
-use raft::{Duty, Image, Reassignment};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Different brokers of the cluster. They need not be live: the move waits for them.
-fn target(image: &Image, now: &raft::Partition, named: &[i32]) -> Result<Vec<BrokerId>, Failed> {
+fn target(image: &Image, now: &metadata::Partition, named: &[i32]) -> Result<Vec<BrokerId>, Failed> {
     let bad = |why: String| (ErrorCode::INVALID_REPLICA_ASSIGNMENT, why);
     let to = topic_admin::different_brokers(image, named)?;
     let is_drained = |id: &&BrokerId| image.brokers.get(id).is_some_and(|b| b.duty != Duty::Serving);
@@ -58,7 +58,8 @@ fn plan(
     if to == now.target() {
         return Ok(None);
     }
-    raft::machine::may_move(image).map_err(|why| (ErrorCode::INVALID_REPLICA_ASSIGNMENT, why.to_string()))?;
+    metadata::machine::may_move(image)
+        .map_err(|why| (ErrorCode::INVALID_REPLICA_ASSIGNMENT, why.to_string()))?;
     Ok(Some(Reassignment { partition, partition_epoch: now.partition_epoch, to, elects: false }))
 }
 
@@ -79,7 +80,13 @@ async fn reassign(
     if !due.is_empty() {
         let detail = format!("{} reassignments", due.len());
         let result = moves::reassign(broker, due.into_values().collect(), true).await;
-        access.changed(Op::Alter, Kind::Cluster, raft::CLUSTER_NAME, &detail, topic_admin::code_of(&result));
+        access.changed(
+            Op::Alter,
+            Kind::Cluster,
+            metadata::CLUSTER_NAME,
+            &detail,
+            topic_admin::code_of(&result),
+        );
         missed.extend(result?);
     }
     let outcome = |planned: Option<Reassignment>| match planned.filter(|m| missed.contains(&m.partition)) {

@@ -16,7 +16,7 @@ use protocol::message::k46_list_partition_reassignments::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-fn ongoing(p: &raft::Partition, partition_index: i32) -> Option<OngoingPartitionReassignment> {
+fn ongoing(p: &metadata::Partition, partition_index: i32) -> Option<OngoingPartitionReassignment> {
     let m = p.moving.as_ref()?;
     let without =
         |these: &[BrokerId]| p.replicas.iter().filter(|b| !these.contains(b)).map(|b| b.0).collect();

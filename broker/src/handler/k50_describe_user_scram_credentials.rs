@@ -6,6 +6,7 @@ use crate::dispatch::Head;
 use crate::limits;
 use crate::room::Report;
 use crate::security::Op;
+use metadata::machine::users::{Hash, User};
 use protocol::message::k50_describe_user_scram_credentials::response::{
     CredentialInfo, DescribeUserScramCredentialsResult as Described,
 };
@@ -13,7 +14,6 @@ use protocol::message::k50_describe_user_scram_credentials::{
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
 use protocol::{ErrorCode, Str};
-use raft::machine::users::{Hash, User};
 use std::collections::HashMap;
 use std::sync::Arc;
 

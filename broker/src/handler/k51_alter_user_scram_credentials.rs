@@ -6,6 +6,8 @@ use super::topic_admin::catch_up;
 use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::security::{Op, users};
+use metadata::Kind;
+use metadata::machine::users::{Hash, UserChange, Users};
 use protocol::message::k51_alter_user_scram_credentials::request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
 };
@@ -14,8 +16,6 @@ use protocol::message::k51_alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
 use protocol::{ErrorCode, Str};
-use raft::Kind;
-use raft::machine::users::{Hash, UserChange, Users};
 use rules::login::scram::{self, ITERATIONS_MAX, ITERATIONS_MIN};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -21,9 +21,9 @@ const WAIT: Duration = Duration::from_secs(20);
 async fn unregister(broker: &Broker, head: &Head, id: BrokerId) -> Result<(), Failed> {
     let access = head.access(broker);
     access.cluster(Op::Alter).map_err(topic_admin::refused)?;
-    let begun = moves::set_duty(broker, id, raft::Duty::Leaving).await;
+    let begun = moves::set_duty(broker, id, metadata::Duty::Leaving).await;
     let detail = format!("decommission broker {}", id.0);
-    access.changed(Op::Alter, Kind::Cluster, raft::CLUSTER_NAME, &detail, topic_admin::code_of(&begun));
+    access.changed(Op::Alter, Kind::Cluster, metadata::CLUSTER_NAME, &detail, topic_admin::code_of(&begun));
     begun?;
     let removed = tokio::time::timeout(WAIT, until(broker, |image| !image.brokers.contains_key(&id))).await;
     removed.map_err(|_| {

@@ -6,10 +6,10 @@ use crate::broker::Broker;
 use crate::dispatch::Head;
 use crate::room::{Items, Report};
 use crate::security::Op;
+use metadata::Resource;
 use protocol::message::k74_list_config_resources::response::ConfigResource;
 use protocol::message::k74_list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};
 use protocol::{ErrorCode, Str};
-use raft::Resource;
 use std::sync::Arc;
 
 const TOPIC: i8 = 2;

@@ -8,6 +8,7 @@ use crate::dispatch::Head;
 use crate::room::Report;
 use crate::security::{Access, Op};
 use crate::topics::{TopicEntry, is_internal};
+use metadata::Partition;
 use protocol::message::k75_describe_topic_partitions::response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
@@ -15,7 +16,6 @@ use protocol::message::k75_describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
 };
 use protocol::{ErrorCode, Str};
-use raft::Partition;
 use std::sync::Arc;
 
 /// Kafka's `max.request.partition.size.limit`.

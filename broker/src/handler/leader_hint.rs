@@ -3,8 +3,8 @@
 
 use crate::broker::{Broker, Endpoint};
 use crate::net::connection::Peer;
+use metadata::Image;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
-use raft::Image;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;

@@ -45,7 +45,7 @@ impl Rack {
         }
         let image = (is_current && broker.config.cluster.selects_by_rack).then(|| broker.metadata.image())?;
         // Followers of the last release serve nobody.
-        let all = image.registered().filter(|_| image.level >= raft::MOVES_LEVEL);
+        let all = image.registered().filter(|_| image.level >= metadata::MOVES_LEVEL);
         let near = all.filter(|(_, b)| b.rack.as_deref() == Some(name)).map(|(id, _)| id);
         let near: SmallVec<_> = near.filter(|id| broker.endpoint(&image, *id, listener).is_some()).collect();
         (!near.is_empty()).then_some(Rack::Other(near))

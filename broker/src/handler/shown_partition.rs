@@ -3,9 +3,9 @@
 //! Members of the ISR on brokers that are not live are shown as Kafka's eligible leader replicas, the others as its ISR.
 
 use crate::topics::TopicEntry;
+use metadata::{Image, Partition};
 use protocol::ErrorCode;
 use protocol::ids::BrokerId;
-use raft::{Image, Partition};
 
 /// Broker ids as they go on the wire.
 pub struct Shown {
@@ -66,7 +66,7 @@ impl Sight<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raft::{Broker, BrokerState};
+    use metadata::{Broker, BrokerState};
 
     #[test]
     fn fenced_members_are_eligible_and_only_the_leaders_trouble_is_an_error() {

@@ -5,9 +5,9 @@ use super::leader_hint::NEWS_WAIT;
 use crate::broker::Broker;
 use crate::config::topic::{self, LakeMode};
 use crate::limits;
+use metadata::{Command, Image, Outcome, Resource};
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str};
-use raft::{Command, Image, Outcome, Resource};
 use rules::placement;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -193,7 +193,7 @@ pub async fn propose(broker: &Broker, command: Command) -> Result<Outcome, Faile
 
 /// What a command would come to, tried on `image`, which then holds it for those that follow.
 pub fn rehearse(image: &mut Image, command: &Command) -> Result<(), Failed> {
-    match raft::machine::apply(image, command) {
+    match metadata::machine::apply(image, command) {
         Outcome::Refused(r) => Err((of_refusal(&r), r.to_string())),
         _ => Ok(()),
     }
@@ -221,8 +221,8 @@ mod tests {
 
     #[test]
     fn named_replicas_are_different_known_and_one_is_live() {
-        let fenced = raft::Broker { state: raft::BrokerState::Fenced, ..raft::Broker::default() };
-        let brokers = [(BrokerId(1), raft::Broker::default()), (BrokerId(2), fenced)].into();
+        let fenced = metadata::Broker { state: metadata::BrokerState::Fenced, ..metadata::Broker::default() };
+        let brokers = [(BrokerId(1), metadata::Broker::default()), (BrokerId(2), fenced)].into();
         let image = Image { brokers, ..Image::default() };
         assert_eq!(named_replicas(&image, &[2, 1], 2), Ok(vec![BrokerId(2), BrokerId(1)]));
         for (named, factor) in [(&[][..], 0), (&[2], 1), (&[1, 1], 2), (&[1, 3], 2), (&[1], 2)] {

@@ -39,7 +39,7 @@ async fn exchange(broker: &Broker, named: &Named<'_>, is_to_vote: bool) -> Resul
         let why = format!("broker {} has no directory with this id; {} stands for any", id.0, "A".repeat(22));
         return Err((ErrorCode::VOTER_NOT_FOUND, why));
     }
-    if image.level < raft::MOVES_LEVEL && !broker.metadata.is_alone() {
+    if image.level < metadata::MOVES_LEVEL && !broker.metadata.is_alone() {
         let why = "voters are exchanged only once every broker has this release and none sets level.max";
         return Err((ErrorCode::INVALID_REQUEST, why.into()));
     }
@@ -56,6 +56,6 @@ pub async fn change(
 ) -> Result<(), Failed> {
     let done = exchange(broker, &named, is_to_vote).await;
     let detail = format!("{} voter {}", if is_to_vote { "add" } else { "remove" }, named.id.0);
-    access.changed(Op::Alter, Kind::Cluster, raft::CLUSTER_NAME, &detail, topic_admin::code_of(&done));
+    access.changed(Op::Alter, Kind::Cluster, metadata::CLUSTER_NAME, &detail, topic_admin::code_of(&done));
     done
 }

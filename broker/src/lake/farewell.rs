@@ -7,9 +7,9 @@ use super::{acknowledged, other_home, unread, wants};
 use crate::broker::Broker;
 use crate::topics::TopicEntry;
 use futures::future::BoxFuture;
+use metadata::lake::owners;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
-use raft::machine::home;
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -65,7 +65,7 @@ fn behind(broker: &Broker, topic: &TopicEntry) -> i64 {
         };
         (end - from).max(0)
     };
-    let is_mine = |id| image.shared_lake.is_none() || home::converts(&image, broker.me, id).is_some();
+    let is_mine = |id| image.shared_lake.is_none() || owners::converts(&image, broker.me, id).is_some();
     topic.locals().filter(|p| is_mine(p.id)).map(of).sum()
 }
 

@@ -73,7 +73,7 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
             }
         };
         // Leaders of the last release know only the older version.
-        if form.version == VERSION && broker.metadata.image().level >= raft::MOVES_LEVEL {
+        if form.version == VERSION && broker.metadata.image().level >= metadata::MOVES_LEVEL {
             form = Form::new(1, PROMPT_VERSION)?;
         }
         correlation = correlation.wrapping_add(1);

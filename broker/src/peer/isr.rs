@@ -8,7 +8,7 @@ use crate::handler::old_metadata;
 use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use raft::Command;
+use metadata::Command;
 use replica::replicas::TICK_MS;
 use std::collections::BTreeSet;
 use std::time::Duration;

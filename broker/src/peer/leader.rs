@@ -9,10 +9,10 @@ use crate::limits;
 use crate::net::out::Slices;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use metadata::Image;
 use protocol::ids::{BrokerId, Uuid};
 use protocol::message::k01_fetch::FetchRequest;
 use protocol::message::k01_fetch::request::ReplicaState;
-use raft::Image;
 use replica::fetcher::{PROMPT_VERSION, VERSION};
 use replica::partition::wake::Mailbox;
 use replica::session::{Served, Session};
@@ -85,7 +85,7 @@ mod tests {
         let mut image = Image::default();
         image
             .brokers
-            .insert(BrokerId(2), raft::Broker { incarnation: present, epoch: 7, ..Default::default() });
+            .insert(BrokerId(2), metadata::Broker { incarnation: present, epoch: 7, ..Default::default() });
         let proven = |incarnation, replica_id, replica_epoch| {
             is_proven(&image, BrokerId(2), incarnation, &ReplicaState { replica_id, replica_epoch })
         };

@@ -2,8 +2,8 @@
 
 use crate::config::dynamic::Dynamic;
 use crate::config::listeners::is_loopback;
+use metadata::{Broker, Image};
 use protocol::ids::BrokerId;
-use raft::{Broker, Image};
 use replica::pacing::Rates;
 use rules::moves::copying_beside;
 
@@ -18,9 +18,9 @@ pub(super) fn of(me: BrokerId, live: &Dynamic, image: &Image) -> Rates {
 mod tests {
     use super::*;
     use crate::config::BrokerConfig;
+    use metadata::machine::apply;
+    use metadata::{Command, Listener, MOVES_LEVEL, Outcome, Reassignment};
     use protocol::ids::{PartitionIndex, TopicId, TopicPartition, Uuid};
-    use raft::machine::apply;
-    use raft::{Command, Listener, MOVES_LEVEL, Outcome, Reassignment};
 
     /// Brokers 2 and 3 advertise these hosts, and each copies a partition from broker 1.
     fn moving_to(hosts: [&[&str]; 2]) -> Image {

@@ -5,8 +5,8 @@ use crate::broker::Broker;
 use crate::handler::error_of::of_refusal;
 use crate::handler::topic_admin::{self, Failed};
 use crate::limits::logged;
+use metadata::{Acl, Command, SecurityChange};
 use protocol::ErrorCode;
-use raft::{Acl, Command, SecurityChange};
 use rules::access;
 
 /// ACLs that one request adds or removes, as in Kafka.
@@ -14,7 +14,7 @@ const CHANGES_MAX: usize = 10_000;
 
 /// Commits a change, which is in force on this broker when this returns. After REQUEST_TIMED_OUT it may still take effect.
 pub async fn propose(broker: &Broker, change: SecurityChange) -> Result<(), Failed> {
-    raft::machine::may_secure(&broker.metadata.image()).map_err(|r| (of_refusal(&r), r.to_string()))?;
+    metadata::machine::may_secure(&broker.metadata.image()).map_err(|r| (of_refusal(&r), r.to_string()))?;
     topic_admin::propose(broker, Command::Secure(change)).await.map(drop)
 }
 

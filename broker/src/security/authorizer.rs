@@ -5,9 +5,9 @@
 
 use crate::net::pace::Pace;
 use arc_swap::{ArcSwap, Guard};
+use metadata::{Image, Op, Security};
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
-use raft::{Image, Op, Security};
 use rules::access::{Memo, Rules};
 use std::collections::HashSet;
 use std::hash::BuildHasher;

@@ -14,4 +14,4 @@ pub mod users;
 pub use access::Access;
 pub use acls::propose;
 pub use authorizer::{Authorizer, Who};
-pub use raft::{Kind, Op};
+pub use metadata::{Kind, Op};

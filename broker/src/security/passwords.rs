@@ -7,8 +7,8 @@ use crate::broker::Broker;
 use crate::clock::Clock;
 use crate::config::secret::Secret;
 use crate::net::admission::owner;
+use metadata::machine::users::{Hash, Users};
 use parking_lot::Mutex;
-use raft::machine::users::{Hash, Users};
 use ring::hmac;
 use rules::login::guesses::{Guesses, Slot};
 use rules::login::scram;
@@ -189,7 +189,7 @@ fn count(guesses: &Mutex<Guesses>, slots: [Slot; 2], now_ms: i64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raft::machine::users::{AlterUsers, Key, UserChange, alter};
+    use metadata::machine::users::{AlterUsers, Key, UserChange, alter};
 
     const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
     const GOOD: Checked = Checked::Good { stamp: 1 };

@@ -8,12 +8,12 @@ use crate::broker::Broker;
 use crate::coordinator_log::until;
 use crate::limits;
 use crate::replicas::Replica;
+use metadata::Image;
 use protocol::message::k24_add_partitions_to_txn::request::{
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
 use protocol::message::k24_add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::{ErrorCode, Str};
-use raft::Image;
 use rules::seat::route::{TRANSACTIONS_TOPIC, coordinator_of};
 use rules::transaction::verify::{Generation, is_unanswered};
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! What goes over a control connection, as JSON: `(number, Request)` one way, `(number, Answer)` back in any order.
 
 use super::hello::Denial;
-use crate::command::{Command, Outcome};
 use crate::members::Applicant;
 use crate::report::Report;
 use crate::types::{LogId, NodeId, TypeConfig, Vote};
 use crate::votes::NoExchange;
+use metadata::command::{Command, Outcome};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};

@@ -160,7 +160,7 @@ pub fn open_new<D: Disk>(
 
 /// A generation above those of all logs that a broker has had of a partition and removed. Each cut needs an election, and each
 /// election and move raises the partition epoch, so this needs no note on disk.
-pub fn former_generation(p: &raft::Partition) -> Option<u32> {
+pub fn former_generation(p: &metadata::Partition) -> Option<u32> {
     const PER_EPOCH: u32 = 256;
     const EPOCHS: u32 = (1 << 31) / PER_EPOCH;
     p.removed_in.map(|_| p.partition_epoch.unsigned_abs() % EPOCHS * PER_EPOCH)

@@ -8,9 +8,9 @@ use crate::config::PartitionConfig;
 use crate::partition::open::{self, Folders, Placement};
 use crate::partition::{Partition, Wake};
 use arc_swap::ArcSwap;
+use metadata::{Image, Topic};
 use parking_lot::Mutex;
 use protocol::ids::{PartitionIndex, TopicPartition};
-use raft::{Image, Topic};
 use rules::boot::{self, Found};
 use rules::clock::Now;
 use std::sync::Arc;
@@ -200,7 +200,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             let folder = dir.folder(&tp);
             let is_deleted = image.deleted.contains(&tp.topic) || wrong::is(Rule::StrayRemovedByOldImage);
             // A partition's replicas change only by moves, and the image is newer than all that this broker did.
-            let is_moved = image.level >= raft::MOVES_LEVEL && image.partition(tp).is_some();
+            let is_moved = image.level >= metadata::MOVES_LEVEL && image.partition(tp).is_some();
             if !is_deleted && !is_moved && folders.contains_key(&tp) {
                 tracing::warn!(
                     "{} holds records of a partition that the metadata does not place on this broker. It is kept and not \

@@ -2,12 +2,12 @@
 
 use super::*;
 use core::net::IpAddr;
+use metadata::{Acl, AclSettings, AclWish, Image, Kind, Op, Security};
 use proptest::prelude::Strategy;
 use proptest::sample::select;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 use protocol::ids::BrokerId;
-use raft::{Acl, AclSettings, AclWish, Image, Kind, Op, Security};
 use std::sync::Arc;
 use wrong::Rule;
 
@@ -216,7 +216,8 @@ fn filters_match_by_their_pattern_type() {
 
 #[test]
 fn a_start_proposes_only_news_and_warns_of_what_is_open() {
-    let (me, broker) = (BrokerId(1), raft::Broker { level: raft::LEVEL, ..raft::Broker::default() });
+    let (me, broker) =
+        (BrokerId(1), metadata::Broker { level: metadata::LEVEL, ..metadata::Broker::default() });
     let mut image = Image { brokers: [(me, broker)].into(), ..Image::default() };
     for quiet in [AclWish::Unsaid, AclWish::Off] {
         assert_eq!(wish(&image, me, 0, &quiet), Ok(None));
@@ -224,7 +225,7 @@ fn a_start_proposes_only_news_and_warns_of_what_is_open() {
         assert!(remarks(&image.security, &quiet, true)[0].contains("may do everything"));
     }
     let command = wish(&image, me, 0, &on(false)).unwrap().unwrap();
-    raft::machine::apply(&mut image, &command);
+    metadata::machine::apply(&mut image, &command);
     assert_eq!(wish(&image, me, 0, &on(false)), Ok(None));
     assert!(remarks(&image.security, &on(false), true).is_empty());
     assert!(remarks(&image.security, &AclWish::Off, true)[0].contains("other brokers (1)"));

@@ -1,7 +1,7 @@
 //! ACLs and filters as Kafka's protocol names them: which are valid, and what a filter matches.
 
 use super::compiled::WILDCARD;
-use raft::{Acl, CLUSTER_NAME, Kind, Op};
+use metadata::{Acl, CLUSTER_NAME, Kind, Op};
 
 /// In a filter, for each of the four numbers.
 const ANY: i8 = 1;

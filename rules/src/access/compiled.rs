@@ -4,8 +4,8 @@
 //! nothing; the rules of the next epoch share all that did not change.
 
 use core::net::IpAddr;
-use raft::map::Map;
-use raft::{Acl, AclSettings, Kind, Op, Security};
+use metadata::map::Map;
+use metadata::{Acl, AclSettings, Kind, Op, Security};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wrong::Rule;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: this only gives words for a warning, because Kafka stores such ACLs, and a group or a user may have any name.
 
-use raft::{Acl, Kind, Op};
+use metadata::{Acl, Kind, Op};
 
 /// The attributes that a certificate's name has by a keyword. All others are numbers there.
 const KEYWORDS: [&str; 9] = ["CN", "C", "L", "ST", "STREET", "O", "OU", "UID", "DC"];

@@ -5,7 +5,7 @@
 //! ```
 //! Invariant: a slot holds the whole question, so it needs no lock and no clearing. Larger numbers are not remembered.
 
-use raft::Op;
+use metadata::Op;
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -3,8 +3,8 @@
 //! Invariant: a broker without such configs proposes nothing in a cluster that never had them. Called by the start, after the
 //! registration and before any client is served.
 
+use metadata::{AclWish, Command, Image, Refusal, Security, SecurityChange};
 use protocol::ids::BrokerId;
-use raft::{AclWish, Command, Image, Refusal, Security, SecurityChange};
 
 const SWITCH_ON: &str =
     "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users";
@@ -16,7 +16,7 @@ pub fn wish(image: &Image, id: BrokerId, epoch: i64, wish: &AclWish) -> Result<O
     if (heard.is_on, &heard.wishes) == (image.security.is_on, &image.security.wishes) {
         return Ok(None);
     }
-    raft::machine::may_secure(image)?;
+    metadata::machine::may_secure(image)?;
     Ok(Some(Command::Secure(SecurityChange::Wish { id, epoch, wish: wish.clone() })))
 }
 

@@ -5,8 +5,8 @@
 
 use super::TOPIC;
 use crate::placement::{self, Unplaced};
+use metadata::{Command, Image, Resource};
 use protocol::ids::TopicId;
-use raft::{Command, Image, Resource};
 
 const NINETY_DAYS_MS: &str = "7776000000";
 /// Of each partition. One sender needs weeks to write this much within its shares.
@@ -34,8 +34,8 @@ pub fn missing(image: &Image, voters: usize, id: TopicId) -> Result<Option<Comma
     let factor = placement::usual_factor(image, voters);
     let topic = image.topic(TOPIC);
     // It is growing, or has grown, or an operator has chosen its replicas.
-    let is_settled = |t: &raft::Topic| {
-        image.level >= raft::MOVES_LEVEL && (!t.grows || crate::moves::is_growth_wanted(image))
+    let is_settled = |t: &metadata::Topic| {
+        image.level >= metadata::MOVES_LEVEL && (!t.grows || crate::moves::is_growth_wanted(image))
     };
     if topic.is_some_and(|t| is_settled(t) || t.partitions.last().is_some_and(|p| p.target().len() >= factor))
     {
@@ -73,9 +73,9 @@ pub fn takeover(image: &Image) -> Option<Command> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use metadata::machine::apply;
+    use metadata::{Broker, BrokerState, Outcome};
     use protocol::ids::{BrokerId, Uuid};
-    use raft::machine::apply;
-    use raft::{Broker, BrokerState, Outcome};
 
     #[test]
     fn a_clients_topic_gets_the_logs_configs_and_keeps_a_longer_retention() {
@@ -110,11 +110,15 @@ mod tests {
         }
         let copies = image.topic(TOPIC).unwrap().partitions.iter().map(|p| p.replicas.len());
         assert_eq!(Vec::from_iter(copies), [1, 2, 3]);
-        image.level = raft::MOVES_LEVEL;
+        image.level = metadata::MOVES_LEVEL;
         let partition =
             protocol::ids::TopicPartition { topic: id, partition: protocol::ids::PartitionIndex(2) };
-        let moves =
-            vec![raft::Reassignment { partition, partition_epoch: 0, to: vec![BrokerId(1)], elects: false }];
+        let moves = vec![metadata::Reassignment {
+            partition,
+            partition_epoch: 0,
+            to: vec![BrokerId(1)],
+            elects: false,
+        }];
         apply(&mut image, &Command::MoveReplicas { moves, is_given: true });
         assert!(missing(&image, 0, id).unwrap().is_none(), "a cluster that is to shrink gets no more");
     }

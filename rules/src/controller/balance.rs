@@ -3,9 +3,9 @@
 //! Invariant: a leadership moves only if its partition did not change between two looks, so a broker that comes and goes gets
 //! none. Called by the controller.
 
+use metadata::machine::candidate;
+use metadata::{Command, Image};
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
-use raft::machine::candidate;
-use raft::{Command, Image};
 use std::collections::BTreeSet;
 
 /// Leaderships that move in one entry.

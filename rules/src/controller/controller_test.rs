@@ -1,8 +1,8 @@
 //! The controller on broker 1 judges broker 2.
 
 use super::*;
+use metadata::machine::apply;
 use protocol::ids::TopicId;
-use raft::machine::apply;
 use std::ops::Range;
 
 const OTHER: BrokerId = BrokerId(2);

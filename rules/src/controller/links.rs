@@ -5,8 +5,8 @@
 //! that is dying costs no other its lead; the choice lasts as long as the fault. Called by the controller.
 
 use super::REPEAT_MS;
+use metadata::{Command, Image, IsrChange, Partition};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
-use raft::{Command, Image, IsrChange, Partition};
 use std::collections::{BTreeMap, BTreeSet};
 use wrong::Rule;
 
@@ -135,16 +135,16 @@ impl Links {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use metadata::machine::apply;
     use protocol::ids::{TopicId, Uuid};
-    use raft::machine::apply;
     use std::ops::Range;
 
     struct World(Links, Image);
 
     /// Three brokers, of which 1 is the controller, and a partition for each assignment.
     fn world(assignment: &[&[i32]]) -> World {
-        let brokers = [1, 2, 3].map(|id| (BrokerId(id), raft::Broker::default())).into();
-        let mut image = Image { brokers, level: raft::LEVEL, ..Image::default() };
+        let brokers = [1, 2, 3].map(|id| (BrokerId(id), metadata::Broker::default())).into();
+        let mut image = Image { brokers, level: metadata::LEVEL, ..Image::default() };
         let assignment = assignment.iter().map(|ids| ids.iter().copied().map(BrokerId).collect()).collect();
         let (id, configs) = (TopicId(Uuid([1; 16])), Vec::new());
         apply(&mut image, &Command::CreateTopic { name: "t".into(), id, assignment, configs });

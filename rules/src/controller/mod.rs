@@ -3,7 +3,7 @@
 //!
 //! Invariants: silence counts only while this controller watched, so a lease from its predecessor ends before a broker is fenced
 //! for it; a broker is unfenced only when this very start of it is heard; every command names the epoch that was judged.
-//! Elections themselves are in `raft::machine`. Ticked on the Raft leader, which must not forward these commands.
+//! Elections themselves are in `metadata::machine`. Ticked on the Raft leader, which must not forward these commands.
 
 mod balance;
 mod links;
@@ -13,8 +13,8 @@ pub use slow::Recent;
 
 use balance::Balance;
 use links::Links;
+use metadata::{Broker, BrokerState, Command, Image, Pace};
 use protocol::ids::{BrokerId, Uuid};
-use raft::{Broker, BrokerState, Command, Image, Pace};
 use slow::Slow;
 use std::collections::BTreeMap;
 use wrong::Rule;

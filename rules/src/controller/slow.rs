@@ -3,8 +3,8 @@
 //! Invariants: at most one broker is aside; it is measured against the others, so when all are slow none is; one that is slow again
 //! stays aside twice as long. Times are monotonic. Called by the controller; `partition::ailing` has the consequences.
 
+use metadata::Pace;
 use protocol::ids::BrokerId;
-use raft::Pace;
 use std::collections::{BTreeMap, VecDeque};
 use wrong::Rule;
 

@@ -11,8 +11,8 @@ use crate::group::classic::{Group, JoinAnswer, Persist};
 use crate::group::consumer::{
     Change, ConsumerConfig, ConsumerGroup, ConsumerGroupView, HeartbeatRequest, Topics, can_upgrade,
 };
+use metadata::Image;
 use protocol::ErrorCode;
-use raft::Image;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 

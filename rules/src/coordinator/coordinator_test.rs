@@ -709,11 +709,11 @@ fn a_group_of_the_consumer_protocol_with_members_is_not_deleted() {
 #[test]
 fn a_commit_that_a_heartbeat_overtook_counts_for_partitions_that_the_member_has_kept() {
     let mut c = machine();
-    let mut image = raft::Image::default();
+    let mut image = metadata::Image::default();
     for (n, name) in [(1, "t"), (2, "u")] {
         let id = protocol::ids::TopicId(protocol::Uuid([n; 16]));
-        let partitions = vec![raft::Partition::new(&[protocol::ids::BrokerId(1)])];
-        let topic = raft::Topic { grows: false, id, name: name.into(), partitions, number: 0 };
+        let partitions = vec![metadata::Partition::new(&[protocol::ids::BrokerId(1)])];
+        let topic = metadata::Topic { grows: false, id, name: name.into(), partitions, number: 0 };
         image.names.insert(name.into(), id);
         image.topics.insert(id, std::sync::Arc::new(topic));
     }

@@ -4,8 +4,8 @@ use super::{Coordinator, Effect, Effects, Entry, Loaded, Reply, Request, partiti
 use crate::clock::Now;
 use crate::seat::route::{OFFSETS_TOPIC, is_deleted};
 use crate::seat::{Around, Asker, Batch, Input, Machine, Output, Scope};
+use metadata::Image;
 use protocol::ids::BrokerId;
-use raft::Image;
 
 impl<T> Coordinator<T> {
     /// Offsets of topics that were deleted while their tombstones could not be written.

@@ -3,7 +3,7 @@
 use super::*;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use raft::machine::users::{AlterUsers, Key, UserChange, alter};
+use metadata::machine::users::{AlterUsers, Key, UserChange, alter};
 
 const FIRST: &str = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
 const NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";

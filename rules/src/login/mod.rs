@@ -10,7 +10,7 @@ pub mod guesses;
 mod plain;
 pub mod scram;
 
-use raft::machine::users::{Hash, Users};
+use metadata::machine::users::{Hash, Users};
 use scram::Challenge;
 use std::sync::Arc;
 

@@ -6,7 +6,7 @@
 use super::{Cause, Failure, NAME_BYTES_MAX};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use raft::machine::users::{Credential, Hash, Key, Users};
+use metadata::machine::users::{Credential, Hash, Key, Users};
 use ring::{digest, hmac, pbkdf2};
 use std::num::NonZeroU32;
 use subtle::ConstantTimeEq;

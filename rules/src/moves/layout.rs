@@ -4,9 +4,10 @@
 //! the lake's home; a partition that moves counts with its target. Used by `moves`.
 
 use super::HasTable;
+use metadata::lake::owners;
+use metadata::machine::candidate;
+use metadata::{Duty, Image, Partition, Reassignment, Topic, USUAL_REPLICAS};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
-use raft::machine::{candidate, home};
-use raft::{Duty, Image, Partition, Reassignment, Topic, USUAL_REPLICAS};
 use std::collections::BTreeMap;
 
 /// Replicas or preferred leaders of each broker.
@@ -101,7 +102,7 @@ impl<'a> Layout<'a> {
     pub fn of(image: &'a Image, has_table: HasTable<'_>) -> Layout<'a> {
         let plan = |topic: &'a Topic| Planned {
             topic,
-            pinned: home::pinned(image).filter(|_| has_table(topic)),
+            pinned: owners::pinned(image).filter(|_| has_table(topic)),
             partitions: topic.partitions.iter().map(|p| p.target().to_vec()).collect(),
         };
         let topics: Vec<Planned<'a>> =

@@ -1,16 +1,19 @@
 //! Which replicas move where: topics that grow, brokers that are drained, and a cluster that is rebalanced.
 //!
 //! Invariants: everything follows from the image, so a new controller goes on where the last one stopped; every command names the
-//! partition epochs that it was planned for, so a late or repeated one changes nothing. How a move runs is in `raft::machine`,
+//! partition epochs that it was planned for, so a late or repeated one changes nothing. How a move runs is in `metadata::machine`,
 //! how fast in `pace`. Called by the controller's broker, by the operator's commands and by the simulator.
 
 mod layout;
 pub mod pace;
 
 use layout::Layout;
+use metadata::lake::owners;
+use metadata::machine::{holds_lake, may_move};
+use metadata::{
+    Broker, Command, Duty, Image, Policy, Reassignment, Refusal, Resource, Topic, USUAL_REPLICAS,
+};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
-use raft::machine::{holds_lake, home, may_move};
-use raft::{Broker, Command, Duty, Image, Policy, Reassignment, Refusal, Resource, Topic, USUAL_REPLICAS};
 use std::collections::BTreeSet;
 
 /// Partitions in one command.
@@ -53,7 +56,7 @@ pub fn may_drain(image: &Image, id: BrokerId, has_table: HasTable<'_>) -> Result
         if replicas > brokers {
             return Err(Obstacle::TooFew { topic: t.name.clone(), replicas, brokers });
         }
-        needs_lake |= home::pinned(image) == Some(id) && has_table(t);
+        needs_lake |= owners::pinned(image) == Some(id) && has_table(t);
     }
     if needs_lake { Err(Obstacle::Lake(id.0)) } else { Ok(()) }
 }
@@ -73,7 +76,7 @@ fn may_grow(image: &Image) -> bool {
 
 /// Whether `due` can have anything. It costs nothing for each partition.
 pub fn has_work(image: &Image) -> bool {
-    let is_busy = |(id, b): (&BrokerId, &raft::Broker)| match b.duty {
+    let is_busy = |(id, b): (&BrokerId, &metadata::Broker)| match b.duty {
         Duty::Serving => false,
         Duty::Draining => image.sums.load(*id).0 > 0,
         Duty::Leaving => true,

@@ -1,9 +1,9 @@
 //! Plans for clusters whose followers catch up at once.
 
 use super::*;
+use metadata::machine::apply;
+use metadata::{BrokerState, IsrChange, MOVES_LEVEL, Outcome};
 use protocol::ids::{TopicId, Uuid};
-use raft::machine::apply;
-use raft::{BrokerState, IsrChange, MOVES_LEVEL, Outcome};
 
 const NO_TABLES: HasTable<'static> = &|_| false;
 const TABLES: HasTable<'static> = &|_| true;
@@ -195,7 +195,7 @@ fn brokers_of_one_machine_share_the_pace_unless_copies_are_lacking() {
     let mut stuck = image.clone();
     let id = stuck.topic("c").unwrap().id;
     let mut topic = Topic::clone(&stuck.topics[&id]);
-    topic.partitions[0].leader = raft::NO_LEADER;
+    topic.partitions[0].leader = metadata::NO_LEADER;
     stuck.topics.insert(id, topic.into());
     assert_eq!(beside(&stuck), [0, 1, 0], "without a leader there is nothing to copy");
     let mut half = image.clone();

@@ -5,8 +5,8 @@
 
 use super::isr::{Fetched, Isr};
 use super::{Ack, Ends, PartitionMachine, Refuse};
+use metadata::Image;
 use protocol::ids::BrokerId;
-use raft::Image;
 use wrong::Rule;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl View {
     /// `has_roles`: the image shows this start of broker `me`, unfenced.
     pub fn of(
         image: &Image,
-        p: &raft::Partition,
+        p: &metadata::Partition,
         me: BrokerId,
         has_roles: bool,
         min_isr: usize,

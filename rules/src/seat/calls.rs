@@ -7,10 +7,10 @@ use crate::coordinator::Outcome;
 use crate::transaction::Marking;
 use crate::transaction::state::Part;
 use bytes::Bytes;
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::records::BatchHeader;
-use raft::Image;
 use std::sync::Arc;
 
 /// What this broker is to a partition of a coordinator's topic.

@@ -15,9 +15,9 @@ use crate::transaction::{Marking, Transactions};
 pub use calls::{
     Around, Asker, Batch, Effect, Event, Input, Machine, Output, Scope, Seats, Standing, State, Term, Unread,
 };
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicId};
-use raft::Image;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use wrong::Rule;
@@ -230,7 +230,7 @@ impl<M: Machine<T>, T> Seat<M, T> {
         let (topic, me) = (a.image.topic(M::TOPIC), self.me);
         let shape = topic.map(|t| (t.id, t.partitions.len()));
         let all = (0..).zip(topic.into_iter().flat_map(|t| &t.partitions));
-        let mine: BTreeMap<i32, &raft::Partition> = all.filter(|(_, p)| p.leader == me).collect();
+        let mine: BTreeMap<i32, &metadata::Partition> = all.filter(|(_, p)| p.leader == me).collect();
         let stays = |t: &Term| {
             shape == self.topic && mine.get(&t.partition).is_some_and(|p| p.leader_epoch.0 == t.epoch)
         };

@@ -9,9 +9,9 @@ use crate::producer::{MarkerOf, Sent};
 use crate::transaction::Marking;
 pub use crate::transaction::markers::is_done;
 use crate::transaction::state::Part;
+use metadata::Image;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::records::Marker;
-use raft::Image;
 use wrong::Rule;
 
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -27,7 +27,7 @@ pub enum Route {
     To(BrokerId),
 }
 
-fn find<'a>(image: &'a Image, topic: &str, partition: i32) -> Option<&'a raft::Partition> {
+fn find<'a>(image: &'a Image, topic: &str, partition: i32) -> Option<&'a metadata::Partition> {
     image.topic(topic)?.partition(partition)
 }
 

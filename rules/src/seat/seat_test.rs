@@ -82,7 +82,7 @@ struct Rig<M: Stored> {
 
 impl<M: Stored> Rig<M> {
     fn new(machine: M) -> Rig<M> {
-        let brokers = [ME, OTHER].map(|id| (id, raft::Broker::default())).into();
+        let brokers = [ME, OTHER].map(|id| (id, metadata::Broker::default())).into();
         let mut r = Rig {
             seat: Seat::new(ME, machine),
             image: Arc::new(Image { brokers, ..Image::default() }),
@@ -94,17 +94,17 @@ impl<M: Stored> Rig<M> {
             marks: Vec::new(),
             replies: Vec::new(),
         };
-        r.put("t", 9, raft::Partition::new(&[OTHER]));
+        r.put("t", 9, metadata::Partition::new(&[OTHER]));
         r.elect(ME);
         r.load();
         r
     }
 
-    fn put(&mut self, name: &str, id: u8, partition: raft::Partition) {
+    fn put(&mut self, name: &str, id: u8, partition: metadata::Partition) {
         let (image, id) = (Arc::make_mut(&mut self.image), TopicId(Uuid([id; 16])));
         image.topics.insert(
             id,
-            Arc::new(raft::Topic {
+            Arc::new(metadata::Topic {
                 id,
                 name: name.into(),
                 partitions: vec![partition],
@@ -126,7 +126,11 @@ impl<M: Stored> Rig<M> {
     fn elect(&mut self, leader: BrokerId) {
         self.standing.epoch += 1;
         let leader_epoch = LeaderEpoch(self.standing.epoch);
-        self.put(M::TOPIC, 1, raft::Partition { leader, leader_epoch, ..raft::Partition::new(&[ME, OTHER]) });
+        self.put(
+            M::TOPIC,
+            1,
+            metadata::Partition { leader, leader_epoch, ..metadata::Partition::new(&[ME, OTHER]) },
+        );
         self.on(Event::Image);
     }
 
@@ -397,7 +401,11 @@ fn a_coordinator_that_was_frozen_shows_nothing_unless_it_has_the_only_replica() 
     assert_eq!(shown(r.ask(fetch())), Ok(Some(1)));
     r.now_ms = LEASE_MS;
     assert_eq!(shown(r.ask(fetch())), Err(E::NOT_COORDINATOR));
-    r.put(OFFSETS_TOPIC, 1, raft::Partition { leader_epoch: LeaderEpoch(1), ..raft::Partition::new(&[ME]) });
+    r.put(
+        OFFSETS_TOPIC,
+        1,
+        metadata::Partition { leader_epoch: LeaderEpoch(1), ..metadata::Partition::new(&[ME]) },
+    );
     r.send(fetch());
     assert_eq!(shown(r.answer()), Ok(Some(1)), "and it needs no proof");
 }
@@ -429,7 +437,7 @@ fn offsets_of_a_topic_that_lives_elsewhere_are_taken_and_kept() {
 fn offsets_go_with_their_topic() {
     let mut r = committed(1);
     r.delete("t");
-    r.put("t", 10, raft::Partition::new(&[OTHER]));
+    r.put("t", 10, metadata::Partition::new(&[OTHER]));
     r.on(Event::Image);
     r.store();
     assert_eq!(shown(r.ask(fetch())), Ok(None), "its successor came in the same image");
@@ -617,11 +625,11 @@ fn a_successor_sends_no_marker_before_a_record_of_its_own_is_replicated() {
 fn a_marker_goes_to_the_leader_unless_its_topic_was_deleted() {
     let (mut r, part) = (of_txns(), ("t".to_string(), 0));
     rests_on(Rule::RemoteMarkerSkipped, || route::route(&r.image, ME, &part) == Route::To(OTHER));
-    r.put("t", 9, raft::Partition { leader: raft::NO_LEADER, ..raft::Partition::new(&[OTHER]) });
+    r.put("t", 9, metadata::Partition { leader: metadata::NO_LEADER, ..metadata::Partition::new(&[OTHER]) });
     assert_eq!(route::route(&r.image, ME, &part), Route::Nowhere);
     r.delete("t");
     assert_eq!(route::route(&r.image, ME, &part), Route::Deleted);
-    r.elect(raft::NO_LEADER);
+    r.elect(metadata::NO_LEADER);
     assert_eq!(route::coordinator_of(&r.image, TRANSACTIONS_TOPIC, "x"), None);
 }
 

@@ -6,9 +6,9 @@
 use super::state::TxnState;
 use crate::producer::{MarkerOf, ProducerView};
 use crate::seat::route::TRANSACTIONS_TOPIC;
+use metadata::Image;
 use protocol::ids::{BrokerId, TopicPartition};
 use protocol::records::Marker;
-use raft::Image;
 use std::collections::BTreeMap;
 use wrong::Rule;
 
@@ -135,8 +135,8 @@ impl Hanging {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use metadata::Command;
     use protocol::ids::{LeaderEpoch, PartitionIndex, TopicId, Uuid};
-    use raft::Command;
 
     const OPEN: Open = Open {
         partition: TopicPartition { topic: TopicId(Uuid([1; 16])), partition: PartitionIndex(0) },
@@ -194,10 +194,13 @@ mod tests {
     #[test]
     fn a_coordinator_counts_only_in_the_epoch_of_the_image() {
         let (one, mut image) = (BrokerId(1), Image::default());
-        image.brokers.insert(one, raft::Broker::default());
+        image.brokers.insert(one, metadata::Broker::default());
         assert!(is_covered(&image, &[]));
         let (name, id, assignment) = (TRANSACTIONS_TOPIC.into(), TopicId::default(), vec![vec![one]; 2]);
-        raft::machine::apply(&mut image, &Command::CreateTopic { name, id, assignment, configs: Vec::new() });
+        metadata::machine::apply(
+            &mut image,
+            &Command::CreateTopic { name, id, assignment, configs: Vec::new() },
+        );
         let LeaderEpoch(epoch) = image.topic(TRANSACTIONS_TOPIC).unwrap().partitions[0].leader_epoch;
         assert!(is_covered(&image, &[(one, 0, epoch), (one, 1, epoch)]));
         assert!(

@@ -6,7 +6,7 @@
 use super::{Request, printable, socket};
 use crate::cli::{self, SameConfigs};
 use clap::{Args, Subcommand, ValueEnum};
-use raft::{Acl, CLUSTER_NAME, Kind, Op};
+use metadata::{Acl, CLUSTER_NAME, Kind, Op};
 use std::collections::BTreeSet;
 
 /// Add, list and remove ACLs, on the machine of a running broker

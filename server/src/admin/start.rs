@@ -97,7 +97,7 @@ pub fn close_folder(config: &BrokerConfig, dir: &Path) {
 }
 
 /// Closes metadata and logs if the broker is meant to keep anybody out.
-fn close_folders(config: &BrokerConfig, cluster: &raft::Security) {
+fn close_folders(config: &BrokerConfig, cluster: &metadata::Security) {
     let is_secured = config.security.is_secured() || cluster.is_on;
     if is_secured || !cluster.users.is_empty() || config.security.first_users.bootstrap_file.is_some() {
         close_folder(config, &config.metadata_log_dir);
@@ -107,7 +107,7 @@ fn close_folders(config: &BrokerConfig, cluster: &raft::Security) {
 
 /// Closes the folders when the cluster gets its first user or turns ACLs on, which a client or another broker may do at any time.
 /// The result is to be called with each image. It acts only on a change, so that a failure is not logged without end.
-pub fn keep_closed(config: &BrokerConfig) -> impl Fn(&raft::Security) + Send + Sync + use<> {
+pub fn keep_closed(config: &BrokerConfig) -> impl Fn(&metadata::Security) + Send + Sync + use<> {
     let (config, seen) = (config.clone(), parking_lot::Mutex::new(None));
     move |cluster| {
         let now = (cluster.is_on, cluster.users.is_empty());

@@ -11,9 +11,10 @@ use crate::config::{BrokerConfig, Secret};
 use crate::identity::{self, Found, Identity, random_uuid};
 use crate::run::{StartError, other};
 use crate::{controller, limits};
+use metadata::{BrokerState, Command, Image, Outcome};
 use protocol::Uuid;
 use protocol::ids::BrokerId;
-use raft::{BrokerState, Cluster, Command, Image, Metadata, MetadataError, Outcome, PeerPort, Start, Times};
+use raft::{Cluster, Metadata, MetadataError, PeerPort, Start, Times};
 use rules::boot;
 use rules::controller::Controller;
 use std::sync::{Arc, OnceLock};
@@ -180,21 +181,21 @@ impl Member {
     pub async fn register(
         &self,
         config: &BrokerConfig,
-        listeners: Vec<raft::Listener>,
+        listeners: Vec<metadata::Listener>,
         http: String,
     ) -> Result<i64, StartError> {
         let (me, identity) = (BrokerId(config.node_id), &self.identity);
-        let registration = raft::Broker {
+        let registration = metadata::Broker {
             incarnation: self.incarnation,
             listeners,
             rack: config.rack.clone(),
             log_dirs: identity.log_dirs.clone(),
             raft_node: identity.raft_node,
             http,
-            defaults: raft::Policy::of(&config.set),
+            defaults: metadata::Policy::of(&config.set),
             level: config.cluster.level,
             raises: Some(config.cluster.raises_replication),
-            ..raft::Broker::default()
+            ..metadata::Broker::default()
         };
         // Changes nothing in a formatted cluster, but after it the image is new enough to refuse other log dirs by it.
         if self.metadata.image().brokers.get(&me).is_none_or(|b| b.log_dirs != identity.log_dirs) {
@@ -263,7 +264,7 @@ impl Member {
 }
 
 async fn retire(broker: &Broker) -> Result<(), MetadataError> {
-    let is_open = |b: &raft::Broker| b.epoch == broker.epoch && b.state != BrokerState::Retired;
+    let is_open = |b: &metadata::Broker| b.epoch == broker.epoch && b.state != BrokerState::Retired;
     while broker.metadata.image().brokers.get(&broker.me).is_some_and(is_open) {
         match broker.metadata.propose(Command::RetireBroker { id: broker.me, epoch: broker.epoch }).await {
             Ok(_) => break,

@@ -5,7 +5,7 @@
 
 use crate::broker::Broker;
 use lipno_broker::moves;
-use raft::Command;
+use metadata::Command;
 use std::sync::Arc;
 use std::time::Duration;
 

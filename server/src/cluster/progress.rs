@@ -4,8 +4,8 @@
 
 use crate::broker::Broker;
 use lipno_broker::moves::obstacle;
+use metadata::{Duty, Image, Partition, Reassignment};
 use protocol::ids::BrokerId;
-use raft::{Duty, Image, Partition, Reassignment};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +54,7 @@ pub fn duty_name(duty: Duty) -> &'static str {
 }
 
 fn shares(image: &Image, load: impl Fn(BrokerId) -> (usize, usize)) -> Vec<Share> {
-    let share = |(id, b): (&BrokerId, &raft::Broker)| {
+    let share = |(id, b): (&BrokerId, &metadata::Broker)| {
         let (replicas, leaders) = load(*id);
         Share { id: id.0, duty: duty_name(b.duty).into(), replicas, leaders }
     };
@@ -187,7 +187,7 @@ pub fn waiting(broker: &Broker, image: &Image) -> Vec<String> {
         }));
     }
     let is_draining =
-        |(id, b): (&BrokerId, &raft::Broker)| b.duty != Duty::Serving && image.sums.load(*id).0 > 0;
+        |(id, b): (&BrokerId, &metadata::Broker)| b.duty != Duty::Serving && image.sums.load(*id).0 > 0;
     if out.is_empty() && image.sums.moving == 0 && image.brokers.iter().any(is_draining) {
         let away = image.serving().filter(|(_, b)| !b.is_live());
         out.extend(away.map(|(id, _)| format!("the drain may need broker {}, which is not live", id.0)));

@@ -6,8 +6,8 @@
 use super::notes;
 use crate::config::{BrokerConfig, Secret};
 use crate::identity;
+use metadata::Image;
 use protocol::ids::BrokerId;
-use raft::Image;
 use serde::Serialize;
 use std::sync::Arc;
 use storage::RealDisk;
@@ -63,7 +63,7 @@ pub async fn run(config: &BrokerConfig, is_confirmed: bool) -> Result<Report, St
     })
 }
 
-fn names(image: &Image, is_meant: impl Fn(&raft::Partition) -> bool) -> Vec<String> {
+fn names(image: &Image, is_meant: impl Fn(&metadata::Partition) -> bool) -> Vec<String> {
     let mut out = Vec::new();
     for topic in image.names.values().filter_map(|id| image.topics.get(id)) {
         let meant = topic.partitions.iter().enumerate().filter(|(_, p)| is_meant(p));

@@ -6,8 +6,9 @@
 use super::{progress, troubles};
 use crate::broker::Broker;
 use crate::config::listeners::authority;
+use metadata::{BrokerState, Image};
 use protocol::ids::BrokerId;
-use raft::{BrokerState, Image, QuorumView};
+use raft::QuorumView;
 use serde::{Deserialize, Serialize};
 use storage::dir::Trouble;
 
@@ -84,7 +85,7 @@ pub struct Troubled {
 
 /// The brokers, without their counts of partitions.
 fn members(image: &Image, quorum: &QuorumView) -> Vec<Member> {
-    let one = |(id, b): (BrokerId, &raft::Broker)| {
+    let one = |(id, b): (BrokerId, &metadata::Broker)| {
         let view = quorum.members.iter().find(|m| m.raft_node == b.raft_node);
         let state = match b.state {
             BrokerState::Live if view.is_some_and(|m| !m.is_alive) => "silent",
@@ -160,7 +161,7 @@ fn named(names: impl Iterator<Item = String>, count: usize) -> String {
 /// Topics that are on their way to three replicas. No broker should be stopped meanwhile, so the cluster is not healthy yet.
 fn growth(image: &Image) -> Option<String> {
     let is_wanted = rules::moves::is_growth_wanted(image);
-    let gains = |p: &raft::Partition| p.target().len() > p.origin().len();
+    let gains = |p: &metadata::Partition| p.target().len() > p.origin().len();
     let growing =
         || image.topics.values().filter(|t| (t.grows && is_wanted) || t.partitions.iter().any(gains));
     let count = if is_wanted || image.sums.moving > 0 { growing().count() } else { 0 };
@@ -171,8 +172,8 @@ fn growth(image: &Image) -> Option<String> {
 
 /// Topics with a table that were assigned past the only broker that can write it.
 fn beyond_the_lake(broker: &Broker, image: &Image) -> Option<String> {
-    let home = raft::machine::home::pinned(image)?;
-    let is_beyond = |t: &raft::Topic| t.partitions.iter().any(|p| !p.replicas.contains(&home));
+    let home = metadata::lake::owners::pinned(image)?;
+    let is_beyond = |t: &metadata::Topic| t.partitions.iter().any(|p| !p.replicas.contains(&home));
     let found = image.topics.values().filter(|t| is_beyond(t) && lipno_broker::moves::has_table(broker, t));
     let names: Vec<String> = found.map(|t| t.name.clone()).collect();
     (!names.is_empty()).then(|| {
@@ -314,7 +315,7 @@ impl Status {
                 "the metadata has one copy that counts: three brokers are needed to outlast a failure".into(),
             );
         }
-        if let Err(why) = raft::machine::may_move(image) {
+        if let Err(why) = metadata::machine::may_move(image) {
             self.notes.push(format!("replicas cannot move yet: {why}"));
         }
         let single = || image.topics.values().filter(|t| t.partitions.iter().any(|p| p.replicas.len() == 1));
@@ -328,8 +329,9 @@ impl Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use metadata::Command;
     use protocol::ids::TopicId;
-    use raft::{Command, MemberView};
+    use raft::MemberView;
 
     /// Three brokers, of which those above `alive` are fenced, with a topic on all and one on the last.
     fn status(alive: i32) -> Status {
@@ -338,11 +340,11 @@ mod tests {
         let all = [1, 2, 3].map(BrokerId);
         for id in all {
             let (raft_node, incarnation) = (id.0 as u64, protocol::Uuid([id.0 as u8; 16]));
-            let broker = raft::Broker { raft_node, incarnation, ..raft::Broker::default() };
+            let broker = metadata::Broker { raft_node, incarnation, ..metadata::Broker::default() };
             let register = rules::boot::register(&image, id, &broker);
-            raft::machine::apply(&mut image, &register);
+            metadata::machine::apply(&mut image, &register);
             let ready = rules::boot::ready(&image, id, image.brokers[&id].epoch, []);
-            raft::machine::apply(&mut image, &ready);
+            metadata::machine::apply(&mut image, &ready);
             quorum.members.push(MemberView {
                 raft_node,
                 broker: id,
@@ -357,11 +359,11 @@ mod tests {
         for (n, name, assignment) in [(1, "all", vec![all.to_vec(); 200]), (2, "last", vec![vec![all[2]]])] {
             let id = TopicId(protocol::Uuid([n; 16]));
             let create = Command::CreateTopic { name: name.into(), id, assignment, configs: Vec::new() };
-            raft::machine::apply(&mut image, &create);
+            metadata::machine::apply(&mut image, &create);
         }
         for id in all.into_iter().filter(|id| id.0 > alive) {
             let fence = Command::FenceBroker { id, epoch: image.brokers[&id].epoch };
-            raft::machine::apply(&mut image, &fence);
+            metadata::machine::apply(&mut image, &fence);
         }
         Status::of(all[0], &image, &quorum)
     }

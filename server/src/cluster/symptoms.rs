@@ -11,9 +11,10 @@ use crate::lake::view::{committed, has_new};
 use crate::lake::{self, Lake};
 use crate::replicas::Replica;
 use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use metadata::Image;
+use metadata::lake::owners;
 use protocol::ids::TopicPartition;
-use raft::machine::home;
-use raft::{Finding, Image};
+use raft::Finding;
 use rules::stalls::Stalls;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -98,10 +99,10 @@ impl Symptoms {
         image: &Image,
         replicas: &[Arc<Replica>],
     ) -> [Option<Finding>; 4] {
-        let writes = home::writes(image, broker.me);
+        let writes = owners::writes(image, broker.me);
         let behind = replicas.iter().filter(|_| writes).filter_map(|p| {
             let at = committed(image, p.id);
-            home::converts(image, broker.me, p.id).filter(|_| has_new(p, at))?;
+            owners::converts(image, broker.me, p.id).filter(|_| has_new(p, at))?;
             let topic = broker.topics.by_id(p.id.topic).filter(|t| lake::wants(t))?;
             Some((p.id, at.unwrap_or(-1), topic))
         });
@@ -130,7 +131,7 @@ impl Symptoms {
 fn is_missed(broker: &Broker, image: &Image, replicas: &[Arc<Replica>]) -> bool {
     let is_left = |p: &Arc<Replica>| {
         let state = image.partition(p.id).filter(|state| state.led_by() == Some(broker.me));
-        state.is_some_and(|state| home::converter(image, state).is_none())
+        state.is_some_and(|state| owners::converter(image, state).is_none())
             && broker.topics.by_id(p.id.topic).is_some_and(|t| lake::wants(&t))
     };
     image.shared_lake.as_ref().is_some_and(|shared| shared.troubles.contains_key(&broker.me))

@@ -4,8 +4,9 @@
 //! this broker's own report. Read by `status`, `watch` and the metrics.
 
 use crate::config::listeners::authority;
+use metadata::Image;
 use protocol::ids::BrokerId;
-use raft::{Finding, Image, Liveness, Report};
+use raft::{Finding, Liveness, Report};
 use std::collections::BTreeSet;
 
 /// An older report is that of a broker which is missing.
@@ -180,8 +181,8 @@ mod tests {
     /// What is said of three live brokers whose reports `change` has written.
     fn said(change: impl Fn(i32, &mut Liveness, &mut Report)) -> Vec<String> {
         let broker = |id| {
-            let listeners = vec![raft::Listener { name: "P".into(), host: format!("h{id}"), port: 9 }];
-            (BrokerId(id), raft::Broker { listeners, ..raft::Broker::default() })
+            let listeners = vec![metadata::Listener { name: "P".into(), host: format!("h{id}"), port: 9 }];
+            (BrokerId(id), metadata::Broker { listeners, ..metadata::Broker::default() })
         };
         let image = Image { brokers: (1..=3).map(broker).collect(), ..Image::default() };
         let heard = [1, 2, 3].map(|id| {

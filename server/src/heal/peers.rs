@@ -38,7 +38,7 @@ async fn ask<T: DeserializeOwned>(
     wait: Duration,
 ) -> Option<(T, Bytes)> {
     let image = broker.metadata.image();
-    if image.level < raft::MOVES_LEVEL || !image.is_live(to) {
+    if image.level < metadata::MOVES_LEVEL || !image.is_live(to) {
         return None;
     }
     let answer = ask::with_bytes(broker, to, &ask::Question::Damage(p.id, question), wait).await;

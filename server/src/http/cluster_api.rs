@@ -16,9 +16,9 @@ use axum::routing::{delete, get, post};
 use axum::{Extension, Json, Router};
 use lipno_broker::moves;
 use lipno_broker::security::{Kind, Op};
+use metadata::{Command, Duty};
 use protocol::ErrorCode;
 use protocol::ids::BrokerId;
-use raft::{Command, Duty};
 use serde::Serialize;
 use serde_json::json;
 use std::sync::Arc;
@@ -93,7 +93,7 @@ fn answer(result: Result<impl Serialize, (ErrorCode, String)>) -> Response {
 
 fn audit<T>(caller: &Caller, path: &'static str, detail: &str, result: &Result<T, (ErrorCode, String)>) {
     let code = result.as_ref().err().map_or(ErrorCode::NONE, |(code, _)| *code);
-    caller.access(path).changed(Op::Alter, Kind::Cluster, raft::CLUSTER_NAME, detail, code);
+    caller.access(path).changed(Op::Alter, Kind::Cluster, metadata::CLUSTER_NAME, detail, code);
 }
 
 async fn plan(State(broker): Api) -> Response {

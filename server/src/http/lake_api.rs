@@ -8,8 +8,8 @@ use super::routes::{self, Doc, Route, route};
 use super::share::{Limit, Sender, Share, Shares, Turns};
 use crate::broker::Broker;
 use crate::lake::snapshots::{self, NoAnswer, SnapshotEnd};
-use crate::lake::verify::Progress;
-use crate::lake::{Lake, again, rebuild, status, verify};
+use crate::lake::verify::{self, Progress};
+use crate::lake::{Lake, again, rebuild, status};
 use crate::limits::{self, logged};
 use crate::topics::TopicEntry;
 use axum::body::{Body, Bytes};
@@ -223,8 +223,9 @@ fn needed<T>(name: &str, value: Option<T>) -> Result<T, Failure> {
 
 async fn all(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Result<Response, Failure> {
     let _turn = api.lists.wait(&caller.sender()).await;
-    let is_shown =
-        move |image: &raft::Image, id| status::is_listed(&caller.broker, image, id) && caller.sees(image, id);
+    let is_shown = move |image: &metadata::Image, id| {
+        status::is_listed(&caller.broker, image, id) && caller.sees(image, id)
+    };
     let all = status::status(&api.broker, &api.lake, is_shown).await.map_err(unavailable)?;
     Ok(answer(StatusCode::OK, &all))
 }

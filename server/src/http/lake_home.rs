@@ -12,9 +12,9 @@ use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use metadata::Image;
+use metadata::lake::owners;
 use protocol::ids::{BrokerId, TopicId};
-use raft::Image;
-use raft::machine::home;
 use serde_json::json;
 use std::sync::Arc;
 use tiering::store::bucket_of;
@@ -27,10 +27,10 @@ struct OutOfReach(BrokerId);
 /// it is not asked.
 fn address(image: &Image, me: BrokerId, home: BrokerId) -> Result<Option<&str>, String> {
     let (id, own) = (home.0, image.brokers.get(&me));
-    let has_tls = |b: &raft::Broker| b.http.starts_with("https://");
+    let has_tls = |b: &metadata::Broker| b.http.starts_with("https://");
     let is_local =
         |host: &str| host.starts_with("127.") || host.starts_with("localhost") || host.contains("::1");
-    let is_hidden = |b: &raft::Broker| {
+    let is_hidden = |b: &metadata::Broker| {
         let is_elsewhere = own.is_some_and(|own| {
             b.listeners.iter().all(|l| !is_local(&l.host) && own.listeners.iter().all(|o| o.host != l.host))
         });
@@ -63,8 +63,8 @@ fn elsewhere(image: &Image, me: BrokerId) -> Option<BrokerId> {
         return None;
     }
     // Without a writer, a member knows best what is wrong.
-    let any = || (!shared.members.contains_key(&me)).then(|| home::members(image).next()).flatten();
-    home::writers(image).next().or_else(any).filter(|other| *other != me)
+    let any = || (!shared.members.contains_key(&me)).then(|| owners::members(image).next()).flatten();
+    owners::writers(image).next().or_else(any).filter(|other| *other != me)
 }
 
 fn as_json(why: String) -> Response {
@@ -80,7 +80,7 @@ fn redirect(to: BrokerId, at: &str, target: &str, body: impl Fn(String) -> Respo
 pub fn to_owner(broker: &Broker, topic: TopicId, path: &str) -> Option<Response> {
     let image = broker.metadata.image();
     let unavailable = |why: String| Some((StatusCode::SERVICE_UNAVAILABLE, as_json(why)).into_response());
-    match home::owner(&image, topic) {
+    match owners::owner(&image, topic) {
         Some(owner) if owner == broker.me => None,
         Some(owner) => match address(&image, broker.me, owner) {
             Ok(Some(at)) => Some(redirect(owner, &client::url(at), path, as_json)),
@@ -135,13 +135,16 @@ async fn here_or_there(broker: &Broker, request: Request, next: Next) -> Respons
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raft::BrokerState::{Fenced, Live};
+    use metadata::BrokerState::{Fenced, Live};
 
     #[test]
     fn nobody_is_sent_to_a_dead_home_in_a_circle_or_out_of_tls() {
         let all = [("a:1", Live), ("b:1", Live), ("c:1", Fenced), ("a:1", Live), ("https://e:1", Live)];
-        let all =
-            all.map(|(http, state)| raft::Broker { http: http.into(), state, ..raft::Broker::default() });
+        let all = all.map(|(http, state)| metadata::Broker {
+            http: http.into(),
+            state,
+            ..metadata::Broker::default()
+        });
         let image = Image { brokers: (1..).map(BrokerId).zip(all).collect(), ..Image::default() };
         let to = |home| address(&image, BrokerId(1), BrokerId(home));
         assert_eq!(to(5), Ok(Some("https://e:1")));

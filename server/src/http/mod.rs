@@ -173,7 +173,7 @@ async fn render(State(h): State<Http>, Extension(caller): Extension<Caller>) -> 
 }
 
 /// Whether the broker is in the ISR of each partition that it can copy. A move that is under way does not count.
-fn is_in_sync(image: &raft::Image, me: protocol::ids::BrokerId) -> bool {
+fn is_in_sync(image: &metadata::Image, me: protocol::ids::BrokerId) -> bool {
     let mut all = image.topics.values().flat_map(|t| &t.partitions);
     all.all(|p| {
         p.isr.contains(&me) || !p.replicas.contains(&me) || p.adding.contains(&me) || p.led_by().is_none()

@@ -5,9 +5,8 @@
 
 use super::door::LISTENER;
 use super::rights::Caller;
-use crate::ask;
 use crate::broker::Broker;
-use crate::limits;
+use crate::{ask, limits};
 use axum::Router;
 use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::extract::Request;
@@ -78,7 +77,7 @@ fn texts(headers: &HeaderMap, but: &HeaderName) -> Vec<(String, String)> {
 pub async fn send(broker: Arc<Broker>, to: BrokerId, request: &Parts) -> Result<Response, String> {
     let Hops(hops) = request.extensions.get().copied().unwrap_or_default();
     let caller = request.extensions.get::<Caller>().ok_or("nobody is known to ask")?;
-    if hops >= HOPS_MAX || broker.metadata.image().level < raft::MOVES_LEVEL {
+    if hops >= HOPS_MAX || broker.metadata.image().level < metadata::MOVES_LEVEL {
         return Err("the request cannot be passed on now".into());
     }
     let asked = Asked {

@@ -11,7 +11,7 @@ use axum::routing::get;
 use axum::{Json, Router};
 use lipno_broker::security::audit::Audit;
 use lipno_broker::security::tls::Tls;
-use raft::AclWish;
+use metadata::AclWish;
 use serde_json::json;
 use std::io;
 use std::net::TcpListener;

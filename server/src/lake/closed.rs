@@ -1,7 +1,7 @@
 //! Brings deleted topics to their end: aborts their open transactions, and tells where their logs end.
 //!
 //! Invariants: an end is told only by a leader that takes no more records; nothing runs while no topic is closed. The tier link converts
-//! such topics like any other, and `raft::machine::closing` removes them. Spawned by `run`.
+//! such topics like any other, and `metadata::machine::closing` removes them. Spawned by `run`.
 
 use crate::broker::Broker;
 use crate::hanging::{self, ASKED_MAX};
@@ -9,8 +9,8 @@ use crate::topics::TopicEntry;
 use crate::transactions::markers;
 use futures::future::join_all;
 use lipno_broker::lake::space;
+use metadata::{ClosedEnd, Command, Image};
 use protocol::ids::TopicId;
-use raft::{ClosedEnd, Command, Image};
 use rules::stalls::Stalls;
 use rules::transaction::hanging::Verdict;
 use std::sync::Arc;

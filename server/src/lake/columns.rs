@@ -6,9 +6,9 @@
 use super::read;
 use crate::broker::Broker;
 use crate::lake::Lake;
+use metadata::{Command, LakeRole, LakeTable, NewLakeColumn, Outcome, Refusal};
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
-use raft::{Command, LakeRole, LakeTable, NewLakeColumn, Outcome, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::iceberg::manifest::DataFile;
@@ -55,7 +55,7 @@ impl Tallies {
 /// The typed columns that the record of a table has, retired ones included.
 pub fn of_table(t: &LakeTable) -> Columns {
     let mut paths = BTreeSet::new();
-    let one = |c: &raft::LakeColumn| {
+    let one = |c: &metadata::LakeColumn| {
         let is_first = paths.insert(c.path.clone());
         Some(Column {
             id: c.id,

@@ -8,9 +8,9 @@
 use crate::broker::Broker;
 use crate::lake::pauses::{self, Pause};
 use crate::lake::{Lake, again, columns, home, read, widen};
+use metadata::lake::owners::{Fate, fate};
+use metadata::{Command, DeadLetters, Image, LakeMove, LakeTable, Outcome, Refusal};
 use protocol::ids::{LeaderEpoch, TopicId};
-use raft::machine::home::{Fate, fate};
-use raft::{Command, DeadLetters, Image, LakeMove, LakeTable, Outcome, Refusal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::convert::Attempts;
@@ -18,11 +18,10 @@ use tiering::iceberg::commit::{Addition, Base, Object, Prepared, append, to_merg
 use tiering::iceberg::manifest::{self, DataFile, Entry, Status};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::import::committed_files;
-use tiering::layout;
 use tiering::machine::commit::{Answer, CommitMachine, Piece, Record};
-use tiering::steps;
 use tiering::store::Store;
 use tiering::typed::{ALL, Column, Columns};
+use tiering::{layout, steps};
 use tokio::sync::{RwLock, Semaphore};
 
 /// Commits that a broker loses in a row before it asks the others to wait.

@@ -53,7 +53,7 @@ pub async fn discard(
     reports: mpsc::Sender<Report>,
 ) {
     let image = broker.metadata.image();
-    let is_alone = raft::machine::home::may_remove_files(&image, broker.me);
+    let is_alone = metadata::lake::owners::may_remove_files(&image, broker.me);
     // What is left of a lost table stays as it is.
     let is_current = |file: &str| image.lake.get(&id.topic).is_none_or(|t| file.starts_with(&t.location));
     let mut gone = true;

@@ -6,8 +6,8 @@
 
 use super::{Lake, read};
 use crate::broker::Broker;
+use metadata::{DeadLetters, LakeTable};
 use protocol::ids::TopicId;
-use raft::{DeadLetters, LakeTable};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::store::Store;

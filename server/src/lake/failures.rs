@@ -3,9 +3,9 @@
 //! Invariants: a table's failure is told until work on the table succeeds, which shows in its version; what is kept of
 //! tables that are no more is bounded. Held by the lake.
 
+use metadata::Image;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
-use raft::Image;
 use std::collections::BTreeMap;
 
 struct Failure {
@@ -63,8 +63,8 @@ impl Failures {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use metadata::LakeTable;
     use protocol::ids::Uuid;
-    use raft::LakeTable;
     use std::sync::Arc;
 
     fn image(tables: &[(TopicId, u64)]) -> Image {

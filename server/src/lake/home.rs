@@ -1,15 +1,16 @@
 //! The lake in a cluster: what this broker may do to it, and how its commands reach the metadata.
 //!
 //! Invariant: whoever proposes a command that names files holds them until no copy of the command can be applied any more. The
-//! rules are in `raft::machine::home`. Called by the rest of the lake.
+//! rules are in `metadata::lake::owners`. Called by the rest of the lake.
 
 pub use lipno_broker::lake::unread;
 
 use super::Lake;
 use crate::broker::Broker;
+use metadata::lake::owners;
+use metadata::{Command, LakeSharing, Outcome, Refusal};
 use protocol::ids::TopicId;
-use raft::machine::home;
-use raft::{Command, LakeSharing, MetadataError, Outcome, Refusal};
+use raft::MetadataError;
 use std::time::Duration;
 use tokio::sync::RwLockReadGuard;
 
@@ -20,29 +21,29 @@ const STALE_MS: u64 = 10_000;
 
 /// The term for work that begins now. Without one it is 0, which `apply` refuses then.
 pub fn term(broker: &Broker) -> u64 {
-    home::term(&broker.metadata.image(), broker.me).unwrap_or(0)
+    owners::term(&broker.metadata.image(), broker.me).unwrap_or(0)
 }
 
 /// Whether this broker is the one that merges, widens, expires, rebuilds and sweeps a table.
 pub fn owns(broker: &Broker, topic: TopicId) -> bool {
-    home::owner(&broker.metadata.image(), topic) == Some(broker.me)
+    owners::owner(&broker.metadata.image(), topic) == Some(broker.me)
 }
 
 /// Whether this broker owns a table, and work that it began in `term` can still count.
 pub fn is_in_charge(broker: &Broker, topic: TopicId, term: u64) -> bool {
-    owns(broker, topic) && home::term(&broker.metadata.image(), broker.me) == Some(term)
+    owns(broker, topic) && owners::term(&broker.metadata.image(), broker.me) == Some(term)
 }
 
 /// Returns when this broker has a term: at once on the home, never on the other brokers of a lake that is not shared. False: the
 /// metadata has stopped.
 pub async fn until_writer(broker: &Broker) -> bool {
-    broker.metadata.images().wait_for(|image| home::term(image, broker.me).is_some()).await.is_ok()
+    broker.metadata.images().wait_for(|image| owners::term(image, broker.me).is_some()).await.is_ok()
 }
 
 /// `Some` on the home of a lake that is not shared. It does not share the lake until this is dropped.
 pub async fn alone<'a>(broker: &Broker, lake: &'a Lake) -> Option<RwLockReadGuard<'a, ()>> {
     let guard = lake.alone.read().await;
-    home::may_remove_files(&broker.metadata.image(), broker.me).then_some(guard)
+    owners::may_remove_files(&broker.metadata.image(), broker.me).then_some(guard)
 }
 
 /// Whether this broker may look for unused files of a table.
@@ -71,7 +72,7 @@ pub async fn propose(
     command: Command,
 ) -> Result<Answered, MetadataError> {
     let (id, epoch) = (broker.me, broker.epoch);
-    let answered = until_answered(broker, lake, home::signed(id, epoch, term, command)).await?;
+    let answered = until_answered(broker, lake, owners::signed(id, epoch, term, command)).await?;
     let is_deposed = matches!(answered.outcome, Outcome::Refused(Refusal::NotLakeOwner(_)));
     // An earlier copy could arrive when this broker owns the table again. A new term makes it void.
     if let Some(shared) =

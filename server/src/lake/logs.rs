@@ -11,9 +11,9 @@ use crate::handler::k02_list_offsets;
 use crate::replicas::{Replica, sound_chunk_at};
 use crate::topics::TopicEntry;
 use bytes::Bytes;
+use metadata::Image;
 use parking_lot::Mutex;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
-use raft::Image;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -176,7 +176,7 @@ fn in_sync<'a>(
 /// The leader of a partition, which this broker has no in-sync replica of.
 fn leader(image: &Image, topic: &TopicEntry, partition: i32) -> Result<BrokerId, String> {
     let p = image.topics.get(&topic.id).and_then(|t| t.partition(partition));
-    p.and_then(raft::Partition::led_by).ok_or_else(|| format!("partition {partition} has no leader"))
+    p.and_then(metadata::Partition::led_by).ok_or_else(|| format!("partition {partition} has no leader"))
 }
 
 /// The logs of a topic that are here and in sync, by ascending partition.

@@ -6,9 +6,9 @@
 
 use super::{Lake, home, read, wants};
 use crate::broker::Broker;
+use metadata::LakeTable;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
-use raft::LakeTable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

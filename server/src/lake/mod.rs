@@ -37,8 +37,8 @@ use crate::broker::Broker;
 use crate::config::BrokerConfig;
 use crate::config::source::Values;
 use lipno_broker::lake::space;
+use metadata::{Command, Image, LakeTable, Outcome};
 use protocol::ids::TopicId;
-use raft::{Command, Image, LakeTable, Outcome};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -329,7 +329,7 @@ async fn ask_bucket(broker: &Broker, lake: &Lake) -> Result<(), String> {
 /// Cleans the tables of a lake in a folder, and notices if it was moved.
 async fn look_into_folder(broker: &Broker, lake: &Lake) {
     let image = broker.metadata.image();
-    if !raft::machine::home::may_remove_files(&image, broker.me) {
+    if !metadata::lake::owners::may_remove_files(&image, broker.me) {
         return;
     }
     for (topic, table) in image.lake.iter() {

@@ -6,8 +6,8 @@ use super::commit::Origin;
 use super::view::committed;
 use crate::replicas::Replica;
 use crate::topics::TopicEntry;
+use metadata::Image;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId};
-use raft::Image;
 use std::sync::Arc;
 use std::time::Instant;
 use tiering::iceberg::manifest::DataFile;
@@ -69,7 +69,7 @@ impl Part {
             let Some(replica) = topic.local(self.replica.id.partition.0) else { return false };
             self.replica = replica.clone();
         }
-        let epoch = raft::machine::home::converts(image, me, self.replica.id);
+        let epoch = metadata::lake::owners::converts(image, me, self.replica.id);
         // The replica takes an image over a moment later, and may be cutting its log until then.
         let epoch = epoch.filter(|e| self.replica.confirmed_epoch() == Some(e.0));
         let committed = committed(image, self.replica.id);

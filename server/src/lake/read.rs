@@ -4,7 +4,7 @@
 //! whoever shows tables and by proofs.
 
 use futures::{StreamExt, TryStreamExt, stream};
-use raft::{DeadLetters, LakeTable};
+use metadata::{DeadLetters, LakeTable};
 use std::collections::BTreeMap;
 use tiering::iceberg::expire::Cut;
 use tiering::iceberg::manifest::{self, DataFile, Entry, ManifestFile, Status};

@@ -7,8 +7,8 @@ use super::{Lake, columns, read, sharing};
 use crate::broker::Broker;
 use crate::config::topic::LakeMode;
 use crate::topics::TopicEntry;
+use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
-use raft::{Image, LakeTable};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -106,7 +106,7 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
         s.columns_incomplete = incomplete(&columns);
         s.gaps = t.gaps.values().map(Vec::len).sum();
     }
-    s.owner = raft::machine::home::owner(image, id).map(|id| id.0);
+    s.owner = metadata::lake::owners::owner(image, id).map(|id| id.0);
     s.error = lag.why;
     // By the image that has the rows: the topic may be gone in a newer one.
     s.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
@@ -218,7 +218,7 @@ pub async fn status(
         let mut s = of_topic(broker, &image, id, lag);
         if let Some(t) = image.lake.get(&id).filter(|t| !t.metadata.is_empty()) {
             add_size(lake, t, &mut s, &mut is_away).await;
-            if s.size_unknown && !is_away && raft::machine::home::writes(&image, broker.me) {
+            if s.size_unknown && !is_away && metadata::lake::owners::writes(&image, broker.me) {
                 lake.lost.suspect(id);
             }
         }
@@ -228,7 +228,7 @@ pub async fn status(
     tables.sort_by(|a, b| (&a.topic, &a.table).cmp(&(&b.topic, &b.table)));
     let store_error = lake.trouble().or_else(|| is_away.then(|| AWAY.to_string()));
     let store_error = store_error.or_else(|| sharing::troubles(&image));
-    let writers = raft::machine::home::writers(&image).map(|id| id.0).collect();
+    let writers = metadata::lake::owners::writers(&image).map(|id| id.0).collect();
     Ok(Overview { tables, writers, store_error })
 }
 

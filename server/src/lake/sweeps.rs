@@ -7,9 +7,9 @@
 use super::{Lake, home, rebuild};
 use crate::ask::{self, Holding, Question, SOON};
 use crate::broker::Broker;
+use metadata::lake::owners::{keepers, signed};
+use metadata::{Command, LakeTable, Outcome};
 use protocol::ids::TopicId;
-use raft::machine::home::{keepers, signed};
-use raft::{Command, LakeTable, Outcome};
 use std::collections::BTreeSet;
 use tiering::pool::StopFlag;
 use tiering::seen::Seen;

@@ -8,8 +8,8 @@
 use crate::broker::Broker;
 use crate::lake::tidy::{Tidied, tidy};
 use crate::lake::{Lake, copies, home, sweeps, verify, widen};
+use metadata::LakeTable;
 use protocol::ids::TopicId;
-use raft::LakeTable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,7 +113,7 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
 }
 
 /// Forgets what is remembered of tables that are no more.
-fn forget_gone(lake: &Lake, image: &raft::Image) {
+fn forget_gone(lake: &Lake, image: &metadata::Image) {
     let places =
         |t: &LakeTable| [Some(t.location.clone()), t.dead_letters.as_ref().map(|d| d.location.clone())];
     let there: BTreeSet<String> = image.lake.values().flat_map(|t| places(t)).flatten().collect();
@@ -151,7 +151,7 @@ async fn look_closely(broker: &Arc<Broker>, lake: &Arc<Lake>) -> bool {
     let with_rows: Vec<_> =
         topics.iter().filter(|t| image.lake.get(&t.id).is_some_and(|l| !l.offsets.is_empty())).collect();
     let topic = a.checked_rem(with_rows.len() as u64).and_then(|at| with_rows.get(at as usize));
-    let is_writer = raft::machine::home::writes(&image, broker.me);
+    let is_writer = metadata::lake::owners::writes(&image, broker.me);
     let Some(topic) = topic.filter(|_| rows > 0 && is_writer).map(|t| Arc::clone(t)) else { return true };
     let (stop, id, name) = (lake.pool.stop_flag(), topic.id, topic.name.clone());
     let job = {

@@ -8,7 +8,7 @@ use super::logs::{self, Log, Reach};
 use super::{Lake, columns, lags, read};
 use crate::broker::Broker;
 use crate::topics::TopicEntry;
-use raft::{Command, DeadLetters, LakeTable};
+use metadata::{Command, DeadLetters, LakeTable};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -7,8 +7,8 @@
 use super::wants;
 use crate::replicas::Replica;
 use crate::topics::{TopicEntry, Topics};
+use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
-use raft::{Image, LakeTable};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -10,8 +10,8 @@ use super::tidy::{Change, Tidying, named};
 use super::{Lake, columns, home, read};
 use crate::ask::{self, Question, SOON};
 use crate::broker::Broker;
+use metadata::LakeTable;
 use protocol::ids::TopicId;
-use raft::LakeTable;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ pub async fn before_rows(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId)
         return Ok(true);
     }
     loop {
-        let filled = match raft::machine::home::owner(&broker.metadata.image(), topic) {
+        let filled = match metadata::lake::owners::owner(&broker.metadata.image(), topic) {
             Some(owner) if owner == broker.me => {
                 // A thread gets no higher priority than the one that starts it, and that of commits is low.
                 let (b, l) = (broker.clone(), lake.clone());

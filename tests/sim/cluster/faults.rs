@@ -8,7 +8,7 @@ use super::process::Process;
 use super::world::{World, machine_of, uuid};
 use lipno_sim::disk::{Fault as DiskFault, Op};
 use lipno_sim::timeline::{MILLI, SECOND};
-use raft::Command;
+use metadata::Command;
 use std::cell::Cell;
 use std::rc::Rc;
 use storage::Disk;

@@ -3,8 +3,8 @@
 use super::ledger::Ledger;
 use super::options::{MIN_ISR, ORDERS};
 use super::world::{World, ensure, machine_of};
+use metadata::{Command, Image, Partition};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
-use raft::{Command, Image, Partition};
 use std::cell::RefCell;
 use std::rc::Rc;
 

@@ -8,9 +8,9 @@ use super::ledger::rows_by;
 use super::process::{Process, Replica};
 use super::world::{World, ensure, machine_of};
 use lipno_sim::timeline::SECOND;
+use metadata::lake::owners::{self, Fate};
+use metadata::{ClosedEnd, Command, Image, LakeMove, LakeSharing, MOVES_LEVEL, Outcome};
 use protocol::ids::{TopicId, TopicPartition, Uuid};
-use raft::machine::home::{self, Fate};
-use raft::{ClosedEnd, Command, Image, LakeMove, LakeSharing, MOVES_LEVEL, Outcome};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -94,7 +94,7 @@ impl Process {
     /// The home shares the lake as soon as it may, while it has no commit open. Brokers without a term join.
     async fn share(&self, epoch: i64) {
         let image = self.image();
-        let change = match (&image.shared_lake, home::term(&image, self.id)) {
+        let change = match (&image.shared_lake, owners::term(&image, self.id)) {
             _ if self.w.options.seed.is_multiple_of(2) || image.level < MOVES_LEVEL => return,
             (None, Some(_)) => LakeSharing::Begin { namespace: "lipno".into(), now_ms: 0 },
             (Some(_), None) => LakeSharing::Join,
@@ -108,10 +108,10 @@ impl Process {
     /// Removes the files that no table names. This process has no commit open meanwhile.
     async fn sweep(&self, epoch: i64) {
         let image = self.image();
-        if home::may_remove_files(&image, self.id) {
+        if owners::may_remove_files(&image, self.id) {
             return self.remove_files(|_, f| !f.is_named(&image));
         }
-        for topic in image.lake.keys().filter(|topic| home::owner(&image, **topic) == Some(self.id)) {
+        for topic in image.lake.keys().filter(|topic| owners::owner(&image, **topic) == Some(self.id)) {
             let listed = self.w.store.names(|f| f.partition.topic == *topic && !f.is_named(&image));
             if listed.is_empty() {
                 continue;
@@ -126,12 +126,12 @@ impl Process {
 
     /// What the other brokers may still commit; `None` if that cannot be told.
     async fn held_anywhere(&self, topic: TopicId, epoch: i64) -> Option<BTreeSet<String>> {
-        let term = home::term(&self.image(), self.id)?;
+        let term = owners::term(&self.image(), self.id)?;
         let outcome =
-            self.propose(home::signed(self.id, epoch, term, Command::SweepLakeTable { topic })).await;
+            self.propose(owners::signed(self.id, epoch, term, Command::SweepLakeTable { topic })).await;
         outcome.filter(|o| *o == Outcome::Done)?;
         let mut held = BTreeSet::new();
-        for id in home::keepers(&self.image(), self.id) {
+        for id in owners::keepers(&self.image(), self.id) {
             let ask = async |p: Rc<Process>| {
                 Ok((p.w.store.names(|f| f.held_by == Some(p.incarnation)), p.image().version))
             };
@@ -161,9 +161,9 @@ impl Process {
     /// Stores what the table lacks, and proposes it until its fate is known.
     async fn convert(&self, replica: &Replica, epoch: i64) {
         let (w, image, id) = (&self.w, self.image(), replica.id);
-        let (leader_epoch, e) = (home::converts(&image, self.id, id), replica.ends());
+        let (leader_epoch, e) = (owners::converts(&image, self.id, id), replica.ends());
         let (start, to) = (offset(&image, id).max(e.log_start), e.last_stable.min(e.durable_end));
-        let Some(term) = home::term(&image, self.id) else { return };
+        let Some(term) = owners::term(&image, self.id) else { return };
         if leader_epoch.is_none() || to <= start || replica.why_offline().is_some() {
             return;
         }
@@ -197,8 +197,8 @@ impl Process {
             settled: Vec::new(),
         };
         loop {
-            let outcome = self.propose(home::signed(self.id, epoch, term, command.clone())).await;
-            match home::fate(&self.image(), id.topic, table.version, &name, outcome.as_ref()) {
+            let outcome = self.propose(owners::signed(self.id, epoch, term, command.clone())).await;
+            match owners::fate(&self.image(), id.topic, table.version, &name, outcome.as_ref()) {
                 Fate::Lost => break self.remove_files(|n, _| n == name),
                 Fate::Open if outcome.is_none() => {}
                 // If later versions hide what became of it, a sweep finds out.

@@ -52,7 +52,7 @@ pub struct Ledger {
     pub name: String,
     pub topic: Topic,
     /// In the newest image.
-    pub state: raft::Partition,
+    pub state: metadata::Partition,
     pub is_deleted: bool,
     /// Committed records were lost, as the topic's configs allow.
     pub has_lost: bool,

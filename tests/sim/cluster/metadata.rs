@@ -1,6 +1,6 @@
 //! The metadata log without Raft: one list of entries, and a controller wherever a broker reaches a majority.
 //!
-//! `raft::machine::apply` and the controller are production's. Commands come late, twice or never, and answers are lost.
+//! `metadata::machine::apply` and the controller are production's. Commands come late, twice or never, and answers are lost.
 //! Heartbeats are no messages: a broker is heard whenever it runs and the way is free.
 
 use super::faults::SLOW_SYNC_US;
@@ -8,9 +8,9 @@ use super::process::Process;
 use super::tasks::Pipe;
 use super::world::{BROKERS_MAX, World, ensure, machine_of};
 use lipno_sim::timeline::{MILLI, SECOND};
+use metadata::machine::apply;
+use metadata::{Command, Image, Outcome, Pace};
 use protocol::ids::Uuid;
-use raft::machine::apply;
-use raft::{Command, Image, Outcome, Pace};
 use rules::controller::{Contact, Controller, Settings};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;

@@ -6,9 +6,9 @@
 use super::faults::Fault;
 use super::world::{World, machine_of};
 use lipno_sim::timeline::{MILLI, SECOND};
+use metadata::lake::owners;
+use metadata::{Command, Duty, Reassignment, Topic};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
-use raft::machine::home;
-use raft::{Command, Duty, Reassignment, Topic};
 use rules::moves;
 use std::rc::Rc;
 
@@ -69,7 +69,7 @@ impl World {
         let Some((t, p)) = image.topics.get(&id.topic).zip(image.partition(id)) else { return Vec::new() };
         let is_free = !self.options.loses_disks() && self.chance(400);
         let count = if is_free { self.within(1, 3) as usize } else { p.target().len() };
-        let (mut brokers, pinned) = (Vec::from_iter(image.brokers.keys().copied()), home::pinned(&image));
+        let (mut brokers, pinned) = (Vec::from_iter(image.brokers.keys().copied()), owners::pinned(&image));
         self.rng.borrow_mut().shuffle(&mut brokers);
         brokers.sort_by_key(|b| Some(*b) != pinned || !self.has_table(t));
         brokers.truncate(count);

@@ -194,7 +194,7 @@ impl Options {
         *self.topics.iter().find(|t| name.split(' ').next() == Some(t.name)).expect("a topic of this run")
     }
 
-    pub fn config_of(&self, topic: &raft::Topic) -> PartitionConfig {
+    pub fn config_of(&self, topic: &metadata::Topic) -> PartitionConfig {
         let (t, segment_bytes) = (self.topic(&topic.name), self.segment_bytes);
         let throttled = Throttled::parse(if t.has_transactions { "*" } else { "" });
         let clean = CleanConfig {

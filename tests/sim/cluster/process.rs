@@ -11,8 +11,8 @@ use super::tasks::{NEVER, TaskId, Waiters};
 use super::world::{BROKERS_MAX, Machine, World, machine_of, uuid, world};
 use lipno_sim::disk::SimDisk;
 use lipno_sim::timeline::{MILLI, SECOND};
+use metadata::{Broker, BrokerState, Image};
 use protocol::ids::{BrokerId, Uuid};
-use raft::{Broker, BrokerState, Image};
 use replica::replicas::Replicas;
 use rules::boot;
 use rules::clock::{Confirmed, Now};
@@ -273,7 +273,8 @@ impl Process {
             if w.mishap(w.options.unsure / 2) {
                 w.sleep(w.within(0, SECOND)).await;
             }
-            let is_added = |t: &Arc<raft::Topic>| t.partitions.iter().any(|p| p.adding.contains(&self.id));
+            let is_added =
+                |t: &Arc<metadata::Topic>| t.partitions.iter().any(|p| p.adding.contains(&self.id));
             if image.made != self.image().made || image.topics.values().any(is_added) {
                 self.between_turns().await;
             }

@@ -12,10 +12,10 @@ use super::txns::{self, Txns};
 use super::world::{Answer, Dir, Event, Fetch, From, Replica, Request, World, world};
 use arc_swap::ArcSwap;
 use lipno_sim::disk::SimDisk;
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition, Uuid};
 use protocol::records::BatchHeader;
-use raft::Image;
 use replica::config::PartitionConfig;
 use replica::load;
 use replica::partition::{Partition, Produced, open};
@@ -147,8 +147,8 @@ pub fn id_of(part: usize) -> TopicPartition {
 
 /// The metadata with the data's topic.
 fn image() -> Arc<Image> {
-    let partition = raft::Partition::new(&[BrokerId(1)]);
-    let topic = raft::Topic {
+    let partition = metadata::Partition::new(&[BrokerId(1)]);
+    let topic = metadata::Topic {
         id: id_of(0).topic,
         name: "t".into(),
         partitions: vec![partition; DATA],

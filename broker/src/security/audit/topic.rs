@@ -10,6 +10,7 @@ use crate::coordinator_log::until;
 use crate::handler::error_of::of_log;
 use crate::limits;
 use bytes::Bytes;
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicId};
 use protocol::message::k00_produce::request::{PartitionProduceData, TopicProduceData};
@@ -19,7 +20,6 @@ use protocol::primitive::Records;
 use protocol::records::batch::wrap_sequence;
 use protocol::records::validate::{Depth, validate};
 use protocol::records::{BatchBuilder, Codec, Limits, NewRecord};
-use raft::Image;
 use rules::audit::{TOPIC, place};
 use rules::error_of::of_refuse;
 use rules::partition::Ack;
@@ -156,7 +156,7 @@ async fn send(broker: &Broker, index: i32, batch: Bytes) -> Result<ErrorCode, St
     let image = broker.metadata.image();
     let to = leader(&image, index).ok_or("its partition has no leader")?;
     // It would close the connection, which transactions need, too.
-    if image.brokers.get(&to).is_some_and(|b| b.level < raft::SECURITY_LEVEL) {
+    if image.brokers.get(&to).is_some_and(|b| b.level < metadata::SECURITY_LEVEL) {
         return Err(format!("its leader, broker {}, runs an older release", to.0));
     }
     let partition_data = vec![PartitionProduceData { index, records: Some(Records::Bytes(batch)) }];

@@ -3,9 +3,9 @@
 
 use super::heartbeat::{LEAVES, LEAVES_FOR_NOW};
 use super::*;
+use metadata::Image;
 use protocol::ErrorCode;
 use protocol::ids::TopicId;
-use raft::Image;
 use std::sync::Arc;
 use wrong::Rule;
 
@@ -23,8 +23,8 @@ fn id(n: u8) -> Uuid {
 fn topics(all: &[(&str, u8, usize)], version: u64) -> Topics {
     let mut image = Image { version, ..Image::default() };
     for (name, n, partitions) in all {
-        let partition = raft::Partition::new(&[protocol::ids::BrokerId(1)]);
-        let topic = raft::Topic {
+        let partition = metadata::Partition::new(&[protocol::ids::BrokerId(1)]);
+        let topic = metadata::Topic {
             grows: false,
             id: TopicId(id(*n)),
             name: name.to_string(),
@@ -790,7 +790,7 @@ fn a_pattern_stands_for_what_all_its_members_may_describe() {
             let read = Binding { kind: 2, name, pattern: 3, principal, host: "*", op: 3, permission: 3 };
             (read.acl().unwrap(), ())
         });
-        let security = raft::Security { acls: acls.collect(), is_on: true, ..Default::default() };
+        let security = metadata::Security { acls: acls.collect(), is_on: true, ..Default::default() };
         Arc::new(rules.after(&Arc::new(security)))
     };
     let asks = |rules: &Arc<Rules>, who: &str| HeartbeatRequest {

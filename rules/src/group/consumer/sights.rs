@@ -6,7 +6,7 @@
 use super::ConsumerGroup;
 use crate::access::Rules;
 use core::net::IpAddr;
-use raft::{Kind, Op};
+use metadata::{Kind, Op};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

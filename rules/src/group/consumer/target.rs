@@ -7,9 +7,9 @@ use super::assign::{Wanted, assign};
 use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Resolved};
 use crate::clock::Now;
 use crate::pattern::Pattern;
+use metadata::{Image, Resource};
 use protocol::Uuid;
 use protocol::ids::TopicId;
-use raft::{Image, Resource};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

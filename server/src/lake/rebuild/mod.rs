@@ -20,8 +20,8 @@ use crate::broker::Broker;
 use crate::lake::columns::TableColumns;
 use crate::lake::verify::Progress;
 use crate::topics::TopicEntry;
+use metadata::{Command, LakeRebuild, LakeTable, Outcome, RebuildStep};
 use next::{Exchange, Known, Next, Unfit};
-use raft::{Command, LakeRebuild, LakeTable, Outcome, RebuildStep};
 use serde::Serialize;
 use shadow::{Held, as_table};
 use std::collections::{BTreeMap, BTreeSet};
@@ -299,7 +299,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         self.record_in(&self.broker.metadata.image())
     }
 
-    fn record_in(&self, image: &raft::Image) -> Result<Arc<LakeTable>, Stop> {
+    fn record_in(&self, image: &metadata::Image) -> Result<Arc<LakeTable>, Stop> {
         let table = image.lake.get(&self.topic.id).filter(|t| !t.dropped);
         Ok(table.ok_or_else(|| format!("the table of topic {} was deleted", self.topic.name))?.clone())
     }
@@ -307,7 +307,8 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     async fn view(&self) -> Result<View, Stop> {
         let image = self.broker.metadata.image();
         let table = self.record_in(&image)?;
-        let last = |log: &Log| Some((log.partition(), raft::machine::home::last_append_ms(&image, log.id)?));
+        let last =
+            |log: &Log| Some((log.partition(), metadata::lake::owners::last_append_ms(&image, log.id)?));
         let last_append_ms = self.logs.iter().filter_map(last).collect();
         let files = named(&self.store, &table).await?;
         let starts = read::metadata(&self.store, &table).await?.starts();

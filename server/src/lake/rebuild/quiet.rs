@@ -8,7 +8,7 @@ use super::{Job, LOST, Stop, View};
 use crate::lake::conversions::may_share;
 use crate::lake::logs::Log;
 use crate::lake::verify::Progress;
-use raft::RebuildStep;
+use metadata::RebuildStep;
 use tiering::convert::{Attempts, Range};
 use tiering::jobs::convert_many;
 use tiering::shared::{Many, RANGES_MIN};

@@ -7,7 +7,7 @@
 use super::{Job, Stop, accepted};
 use crate::lake::verify::Progress;
 use crate::lake::{columns, commit, read};
-use raft::{Command, LakeRebuild, LakeTable, RebuildStep};
+use metadata::{Command, LakeRebuild, LakeTable, RebuildStep};
 use std::sync::Arc;
 use tiering::iceberg::commit::{Addition, to_merge};
 use tiering::iceberg::expire::Retention;

@@ -1,9 +1,9 @@
 //! Three brokers and one partition: starts, deaths, lost disks and late copies of commands.
 
-use super::home::{Fate, converts, fate, may_remove_files};
 use super::*;
 use crate::command::{IsrChange, LakeMove};
 use crate::image::{Broker, LEVEL, Partition};
+use crate::lake::owners::{Fate, converts, fate, may_remove_files};
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
 
 pub const TOPIC: TopicId = TopicId(Uuid([1; 16]));

@@ -3,17 +3,13 @@
 //! Invariant: a refused command leaves the image as it was. Called by the state machine store for each committed
 //! entry, on every broker alike.
 
-mod brokers;
+pub(crate) mod brokers;
 pub mod closing;
-pub mod home;
-mod lake;
 mod moves;
 mod partitions;
-mod rebuild;
 mod security;
 mod topics;
 pub mod users;
-mod writers;
 
 use crate::command::{Command, Outcome, RebuildStep, Refusal};
 use crate::image::{Image, Policy, Resource};
@@ -36,13 +32,16 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
     match command {
         Command::Many(all) => Ok(Outcome::Many(all.iter().map(|c| apply(image, c)).collect())),
         Command::FromLakeHome { id, epoch, command } => {
-            writers::check(image, *id, *epoch, 0, command).and_then(|()| change(image, command))
+            crate::lake::writers::check(image, *id, *epoch, 0, command).and_then(|()| change(image, command))
         }
         Command::FromLakeWriter { id, epoch, term, command } => {
-            writers::check(image, *id, *epoch, *term, command).and_then(|()| change(image, command))
+            crate::lake::writers::check(image, *id, *epoch, *term, command)
+                .and_then(|()| change(image, command))
         }
-        Command::ShareLake { id, epoch, uri, change } => writers::share(image, *id, *epoch, uri, change),
-        Command::SweepLakeTable { topic } => writers::sweep(image, *topic),
+        Command::ShareLake { id, epoch, uri, change } => {
+            crate::lake::writers::share(image, *id, *epoch, uri, change)
+        }
+        Command::SweepLakeTable { topic } => crate::lake::writers::sweep(image, *topic),
         Command::FormatCluster { cluster_id } => Ok(format_cluster(image, cluster_id)),
         Command::RegisterBroker { id, broker } => brokers::register_at_level_0(image, *id, broker),
         Command::StartBroker { id, broker, replaces } => brokers::start(image, *id, broker, *replaces),
@@ -61,7 +60,7 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::SetDuty { id, duty } => moves::set_duty(image, *id, *duty),
         Command::RemoveMember { id, disk } => moves::remove_member(image, *id, *disk),
         Command::RemoveBroker { id, epoch } => moves::remove_broker(image, *id, *epoch),
-        Command::TrustLakeTable { topic } => lake::trust(image, *topic),
+        Command::TrustLakeTable { topic } => crate::lake::tables::trust(image, *topic),
         Command::CreateTopic { name, id, assignment, configs } => {
             topics::create(image, name, *id, assignment, configs)
         }
@@ -69,24 +68,26 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::CloseTopic { id, at_ms } => closing::close(image, *id, *at_ms),
         Command::EndClosedTopic { id, ends } => closing::tell_ends(image, *id, ends),
         Command::GiveUpTopic { id } => closing::give_up(image, *id),
-        Command::ForgetLakeTable { topic } => lake::forget(image, *topic),
+        Command::ForgetLakeTable { topic } => crate::lake::tables::forget(image, *topic),
         Command::CreatePartitions { id, added, have } => topics::add_partitions(image, *id, added, *have),
         Command::AlterConfigs { resource, topic, changes } => alter_configs(image, resource, *topic, changes),
         Command::AllocateProducerIds { count } => Ok(allocate_ids(image, (*count).max(0))),
-        Command::CreateLakeTable { topic, table, location } => lake::create(image, *topic, table, location),
+        Command::CreateLakeTable { topic, table, location } => {
+            crate::lake::tables::create(image, *topic, table, location)
+        }
         Command::CommitLake { topic, partition, from, to } => {
-            lake::commit(image, *topic, *partition, *from, *to)
+            crate::lake::tables::commit(image, *topic, *partition, *from, *to)
         }
         Command::CommitLakeTable { .. } | Command::CommitLakeRebuild { .. } => commit(image, command),
         Command::BeginLakeTableAgain { topic, generation, location } => {
-            lake::begin_again(image, *topic, *generation, location)
+            crate::lake::tables::begin_again(image, *topic, *generation, location)
         }
         Command::StartLakeRebuild { topic, location, format } => {
-            rebuild::start(image, *topic, location, format)
+            crate::lake::rebuild::start(image, *topic, location, format)
         }
-        Command::EndLakeRebuild { topic, location } => rebuild::end(image, *topic, location),
+        Command::EndLakeRebuild { topic, location } => crate::lake::rebuild::end(image, *topic, location),
         Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed } => {
-            lake::add_columns(image, *topic, *have, columns, (passed, *knows_passed), left_out)
+            crate::lake::tables::add_columns(image, *topic, *have, columns, (passed, *knows_passed), left_out)
         }
     }
 }
@@ -105,11 +106,19 @@ fn commit(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
             settled,
         } => {
             let ends = (rebuild.as_deref(), *passed_to, settled.as_slice());
-            lake::commit_table(image, *topic, *base, metadata, moves, dead_letters.as_ref(), ends)
+            crate::lake::tables::commit_table(
+                image,
+                *topic,
+                *base,
+                metadata,
+                moves,
+                dead_letters.as_ref(),
+                ends,
+            )
         }
         Command::CommitLakeRebuild { topic, location, base, metadata, partition, to, from_log, more } => {
             let first = RebuildStep { partition: *partition, to: *to, from_log: *from_log };
-            rebuild::commit(image, *topic, (location, *base), metadata, first, more)
+            crate::lake::rebuild::commit(image, *topic, (location, *base), metadata, first, more)
         }
         other => change(image, other),
     }

@@ -4,10 +4,10 @@
 //! is a live member of its ISR.
 //! A new image shares with the one before what did not change. Read by every handler.
 
+use crate::SharedLake;
 use crate::machine::closing::Closed;
 use crate::map::Map;
 use crate::security::Security;
-use crate::shared_lake::SharedLake;
 use crate::sums::Sums;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};

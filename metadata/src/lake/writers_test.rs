@@ -1,9 +1,9 @@
 //! Three brokers and a shared lake: who converts and owns, and whose commits count.
 
-use super::super::apply;
 use super::*;
 use crate::command::LakeMove;
 use crate::image::Broker;
+use crate::machine::apply;
 use protocol::ids::{PartitionIndex, TopicPartition, Uuid};
 
 const TOPIC: TopicId = TopicId(Uuid([1; 16]));
@@ -75,7 +75,12 @@ impl Cluster {
     }
 
     fn signed(&self, id: i32, command: Command) -> Command {
-        home::signed(BrokerId(id), self.epoch(id), home::term(&self.0, BrokerId(id)).unwrap_or(0), command)
+        owners::signed(
+            BrokerId(id),
+            self.epoch(id),
+            owners::term(&self.0, BrokerId(id)).unwrap_or(0),
+            command,
+        )
     }
 
     /// Ten more rows of a partition, or a merge.
@@ -102,8 +107,8 @@ impl Cluster {
     /// The converters, the owner and the pinned broker; 0 is nobody.
     fn roles(&self) -> (Vec<i32>, i32, i32) {
         let (image, n) = (&self.0, |id: Option<BrokerId>| id.map_or(0, |id| id.0));
-        let converters = image.topics[&TOPIC].partitions.iter().map(|p| n(home::converter(image, p)));
-        (converters.collect(), n(home::owner(image, TOPIC)), n(home::pinned(image)))
+        let converters = image.topics[&TOPIC].partitions.iter().map(|p| n(owners::converter(image, p)));
+        (converters.collect(), n(owners::owner(image, TOPIC)), n(owners::pinned(image)))
     }
 }
 
@@ -118,7 +123,7 @@ fn only_the_home_shares_the_lake_and_only_at_its_level() {
     let begun_alone = c.commit(1, Some(1), None);
     c.must(c.says(1, begin()));
     assert_eq!(c.roles(), (vec![1, 1, 0], 1, 1), "nobody else reaches it yet");
-    assert!(!home::may_remove_files(&c.0, BrokerId(1)));
+    assert!(!owners::may_remove_files(&c.0, BrokerId(1)));
     assert_eq!(c.refusal(&c.commit(2, Some(1), None)), Refusal::NotLakeWriter(2));
     (2..=3).for_each(|id| c.must(c.says(id, LakeSharing::Join)));
     c.must(c.says(1, begin()));
@@ -143,7 +148,7 @@ fn the_owner_moves_and_the_old_one_is_refused() {
     c.fence(2);
     assert_eq!(c.roles(), (vec![0, 0, 3], 3, 0));
     c.must(Command::DeleteTopic { id: TOPIC, drop_table: false });
-    assert_eq!(home::owner(&c.0, TOPIC), Some(BrokerId(3)), "a table without a topic has one, too");
+    assert_eq!(owners::owner(&c.0, TOPIC), Some(BrokerId(3)), "a table without a topic has one, too");
 }
 
 #[test]
@@ -153,7 +158,7 @@ fn a_sweep_voids_for_good_what_a_silent_broker_holds() {
     c.fence(3);
     c.must(c.signed(1, Command::SweepLakeTable { topic: TOPIC }));
     c.must(Command::UnfenceBroker { id: BrokerId(3), epoch: c.epoch(3) });
-    assert_eq!(home::writers(&c.0).count(), 2);
+    assert_eq!(owners::writers(&c.0).count(), 2);
     assert_eq!(c.refusal(&of_silent), Refusal::NotLakeWriter(3));
     c.must(c.says(3, LakeSharing::Join));
     assert_eq!(c.refusal(&of_silent), Refusal::NotLakeWriter(3));
@@ -170,21 +175,21 @@ fn every_start_joins_anew_and_the_last_to_leave_is_the_home() {
         Command::ShareLake { id: BrokerId(3), epoch: c.epoch(3), uri: "x".into(), change: LakeSharing::Join };
     assert_eq!(c.refusal(&other), Refusal::NotLakeWriter(3));
     c.must(c.says(3, LakeSharing::Trouble { why: "away".into() }));
-    assert_eq!(home::members(&c.0).count(), 3);
+    assert_eq!(owners::members(&c.0).count(), 3);
     for id in [1, 3, 2] {
         assert!(c.0.shared_lake.is_some());
         c.restart(id);
         c.must(c.says(id, LakeSharing::Leave { why: "another lake.url".into() }));
     }
     assert_eq!(c.roles(), (vec![2, 2, 0], 2, 2));
-    assert!(home::may_remove_files(&c.0, BrokerId(2)));
+    assert!(owners::may_remove_files(&c.0, BrokerId(2)));
 }
 
 #[test]
 fn the_next_converter_knows_the_last_append_time() {
     let mut c = shared();
     let last = |c: &Cluster| {
-        home::last_append_ms(&c.0, TopicPartition { topic: TOPIC, partition: PartitionIndex(0) })
+        owners::last_append_ms(&c.0, TopicPartition { topic: TOPIC, partition: PartitionIndex(0) })
     };
     assert_eq!(last(&c), None);
     c.must(c.commit(1, Some(0), None));
@@ -205,7 +210,7 @@ fn the_home_can_be_decommissioned_once_another_broker_has_joined() {
     c.must(remove);
     c.restart(1);
     assert_eq!(
-        Vec::from_iter(home::members(&c.0)),
+        Vec::from_iter(owners::members(&c.0)),
         [BrokerId(3)],
         "a new broker with its id has proved nothing"
     );

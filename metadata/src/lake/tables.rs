@@ -24,14 +24,14 @@ fn apart(name: &str, joint: &str, topic: TopicId, taken: impl Fn(&str) -> bool) 
 }
 
 /// The one way in which a table's record changes.
-pub(super) fn put(image: &mut Image, topic: TopicId, table: LakeTable) {
+pub(crate) fn put(image: &mut Image, topic: TopicId, table: LakeTable) {
     image.sums.add_table(&table);
     if let Some(old) = image.lake.insert(topic, Arc::new(table)) {
         image.sums.remove_table(&old);
     }
 }
 
-pub(super) fn create(
+pub(crate) fn create(
     image: &mut Image,
     topic: TopicId,
     table: &str,
@@ -54,7 +54,7 @@ pub(super) fn create(
 }
 
 /// The topic is gone: its name is free for another table, and its own table stays under another one, or goes.
-pub(super) fn topic_deleted(image: &mut Image, topic: TopicId, topic_name: &str, drop_table: bool) {
+pub(crate) fn topic_deleted(image: &mut Image, topic: TopicId, topic_name: &str, drop_table: bool) {
     let Some(old) = image.lake.get(&topic) else { return };
     let name = apart(&old.table, "__", topic, |name| image.sums.has_table(name));
     let mut table = LakeTable { table: name, dropped: drop_table, rebuild: None, ..(**old).clone() };
@@ -69,7 +69,7 @@ pub(super) fn topic_deleted(image: &mut Image, topic: TopicId, topic_name: &str,
 }
 
 /// The files of a dropped table are gone.
-pub(super) fn forget(image: &mut Image, topic: TopicId) -> Result<Outcome, Refusal> {
+pub(crate) fn forget(image: &mut Image, topic: TopicId) -> Result<Outcome, Refusal> {
     match image.lake.get(&topic) {
         Some(t) if t.dropped => {
             image.sums.remove_table(t);
@@ -82,7 +82,7 @@ pub(super) fn forget(image: &mut Image, topic: TopicId) -> Result<Outcome, Refus
 }
 
 /// The name and the columns stay, so that queries go on working. The version goes on, so that no commit to the lost table counts.
-pub(super) fn begin_again(
+pub(crate) fn begin_again(
     image: &mut Image,
     topic: TopicId,
     generation: u32,
@@ -94,7 +94,7 @@ pub(super) fn begin_again(
     if old.generation != generation {
         return Ok(Outcome::Done);
     }
-    super::brokers::raise_level(image, crate::CLOSING_LEVEL)?;
+    crate::machine::brokers::raise_level(image, crate::CLOSING_LEVEL)?;
     let table = LakeTable {
         table: old.table.clone(),
         topic: old.topic.clone(),
@@ -109,14 +109,14 @@ pub(super) fn begin_again(
     Ok(Outcome::Done)
 }
 
-pub(super) fn trust(image: &mut Image, topic: TopicId) -> Result<Outcome, Refusal> {
+pub(crate) fn trust(image: &mut Image, topic: TopicId) -> Result<Outcome, Refusal> {
     let old = image.lake.get(&topic).ok_or(Refusal::UnknownTopic)?;
     let table = LakeTable { is_in_doubt: false, ..(**old).clone() };
     put(image, topic, table);
     Ok(Outcome::Done)
 }
 
-pub(super) fn commit(
+pub(crate) fn commit(
     image: &mut Image,
     topic: TopicId,
     partition: i32,
@@ -139,7 +139,7 @@ const COLUMN_ID_FIRST: i32 = 100;
 /// Gaps of one partition that are told apart; further ones widen the last.
 const GAPS_MAX: usize = 1_000;
 
-pub(super) fn commit_table(
+pub(crate) fn commit_table(
     image: &mut Image,
     topic: TopicId,
     base: u64,
@@ -193,12 +193,12 @@ pub(super) fn commit_table(
         table.dead_letters = Some(DeadLetters { table: name, ..d.clone() });
     }
     put(image, topic, table);
-    super::closing::release_if_complete(image, topic);
+    crate::machine::closing::release_if_complete(image, topic);
     Ok(Outcome::Done)
 }
 
 /// Each is a partition with the offsets [start, end).
-pub(super) fn add_gaps(image: &mut Image, topic: TopicId, gaps: &[(i32, i64, i64)]) {
+pub(crate) fn add_gaps(image: &mut Image, topic: TopicId, gaps: &[(i32, i64, i64)]) {
     let Some(mut table) = image.lake.get(&topic).filter(|_| !gaps.is_empty()).map(|t| (**t).clone()) else {
         return;
     };
@@ -217,7 +217,7 @@ fn add_gap(gaps: &mut Vec<(i64, i64)>, start: i64, end: i64) {
 
 /// `passed`: bits of paths that got no column, and whether new columns need those of all others to be among them. `left_out`:
 /// columns that new files lack although rows have values for them.
-pub(super) fn add_columns(
+pub(crate) fn add_columns(
     image: &mut Image,
     topic: TopicId,
     have: usize,
@@ -265,5 +265,5 @@ fn settle(columns: &mut [LakeColumn], settled: &[i32]) {
 }
 
 #[cfg(test)]
-#[path = "lake_test.rs"]
+#[path = "tables_test.rs"]
 mod tests;

@@ -3,9 +3,10 @@
 //! Such a topic stays in the image under another name, so that its replicas, elections and conversions go on as for any other.
 //! Invariants: it goes in the entry that completes its table; if it is given up before, the table has the rest as gaps. Called by `apply`.
 
-use super::{brokers, lake, topics};
+use super::{brokers, topics};
 use crate::command::{ClosedEnd, Outcome, Refusal};
 use crate::image::{CLOSING_LEVEL, Image, Resource, Topic};
+use crate::lake::tables;
 use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -36,7 +37,7 @@ pub(super) fn close(image: &mut Image, id: TopicId, at_ms: i64) -> Result<Outcom
     // Nobody could change it back if a broker's default switched the table off.
     configs.insert("lake.mode".into(), "copy".into());
     topics::take_out(image, &old);
-    lake::topic_deleted(image, id, &old.name, false);
+    tables::topic_deleted(image, id, &old.name, false);
     let topic = Topic { name: format!("{} (deleted {id})", old.name), grows: false, ..(*old).clone() };
     image.sums.add(&topic);
     image.names.insert(topic.name.clone(), id);
@@ -70,7 +71,7 @@ fn lacking(image: &Image, id: TopicId) -> impl Iterator<Item = (i32, i64, i64, b
 }
 
 /// After anything that may have completed a table.
-pub(super) fn release_if_complete(image: &mut Image, id: TopicId) {
+pub(crate) fn release_if_complete(image: &mut Image, id: TopicId) {
     let may_go = |(_, _, to, is_in_log): (i32, i64, i64, bool)| {
         !is_in_log || (to < i64::MAX && wrong::is(Rule::ClosedLogGoesEarly))
     };
@@ -87,7 +88,7 @@ pub(super) fn give_up(image: &mut Image, id: TopicId) -> Result<Outcome, Refusal
 
 fn release(image: &mut Image, id: TopicId) {
     let gaps: Vec<_> = lacking(image, id).map(|(partition, from, to, _)| (partition, from, to)).collect();
-    lake::add_gaps(image, id, &gaps);
+    tables::add_gaps(image, id, &gaps);
     image.closed.remove(&id);
     if let Some(topic) = image.topics.get(&id).cloned() {
         topics::take_out(image, &topic);
@@ -96,10 +97,10 @@ fn release(image: &mut Image, id: TopicId) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::apply;
     use super::*;
     use crate::command::{Command, LakeMove};
     use crate::image::{Broker, LEVEL};
+    use crate::machine::apply;
     use protocol::ids::{BrokerId, LeaderEpoch, Uuid};
 
     const T: TopicId = TopicId(Uuid([1; 16]));

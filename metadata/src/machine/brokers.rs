@@ -6,9 +6,10 @@
 //! Invariants: every start has a new broker epoch and ends the broker's leader epochs; a command of another broker epoch is
 //! refused; a start becomes live only through `ready`, which says what it has lost. Called by `apply`.
 
-use super::{lake, moves, partitions};
+use super::{moves, partitions};
 use crate::command::{Outcome, Refusal};
 use crate::image::{Broker, BrokerState, Duty, Image, LakeTable, MOVES_LEVEL, NO_LEADER};
+use crate::lake::tables;
 use protocol::ids::{BrokerId, TopicPartition};
 use std::sync::Arc;
 use wrong::Rule;
@@ -18,7 +19,7 @@ const EPOCHS_SKIPPED: i32 = 1_000;
 const PRODUCER_IDS_SKIPPED: i64 = 1_000_000;
 
 /// The state of a broker, if this is its present start.
-pub(super) fn state(image: &Image, id: BrokerId, epoch: i64) -> Result<BrokerState, Refusal> {
+pub(crate) fn state(image: &Image, id: BrokerId, epoch: i64) -> Result<BrokerState, Refusal> {
     let broker = image.brokers.get(&id).ok_or(Refusal::UnknownBroker(id.0))?;
     let is_present = broker.epoch == epoch && broker.state != BrokerState::Vacant;
     is_present.then_some(broker.state).ok_or(Refusal::StaleBrokerEpoch(id.0))
@@ -128,7 +129,7 @@ pub(super) fn all_know(image: &Image, level: u32) -> Result<(), Refusal> {
     image.registered().try_for_each(|(id, b)| knows(id, b.level, level))
 }
 
-pub(super) fn raise_level(image: &mut Image, level: u32) -> Result<Outcome, Refusal> {
+pub(crate) fn raise_level(image: &mut Image, level: u32) -> Result<Outcome, Refusal> {
     all_know(image, level)?;
     if (image.level + 1..=level).contains(&MOVES_LEVEL) {
         moves::find_growing(image);
@@ -163,7 +164,7 @@ pub fn recover(image: &mut Image, survivor: BrokerId) {
         },
     );
     for (topic, table) in image.lake.clone().iter().filter(|(_, t)| !t.dropped) {
-        lake::put(image, *topic, LakeTable { is_in_doubt: true, ..(**table).clone() });
+        tables::put(image, *topic, LakeTable { is_in_doubt: true, ..(**table).clone() });
     }
     Arc::make_mut(&mut image.security).wishes.retain(|id, _| *id == survivor);
     (image.lake_home, image.shared_lake) = (Some(survivor), None);

@@ -1,10 +1,10 @@
 //! Rebuilds of the lake's tables: how far the files are that will take the place of a table's own.
 //!
 //! Invariants: a table has at most one; its state moves by compare-and-set; an offset never goes back; the table itself
-//! is untouched until one commit of its own takes the files in and ends the rebuild (`lake::commit_table`), or it is
+//! is untouched until one commit of its own takes the files in and ends the rebuild (`tables::commit_table`), or it is
 //! given up. Called by `apply`.
 
-use super::lake;
+use super::tables;
 use crate::command::{Outcome, RebuildStep, Refusal};
 use crate::image::{Image, LakeRebuild, LakeTable};
 use protocol::ids::TopicId;
@@ -17,11 +17,11 @@ fn change(
     let there = image.lake.get(&topic).filter(|t| !t.dropped).ok_or(Refusal::UnknownTopic)?;
     let mut table = (**there).clone();
     how(&mut table)?;
-    lake::put(image, topic, table);
+    tables::put(image, topic, table);
     Ok(Outcome::Done)
 }
 
-pub(super) fn start(
+pub(crate) fn start(
     image: &mut Image,
     topic: TopicId,
     location: &str,
@@ -37,7 +37,7 @@ pub(super) fn start(
 }
 
 /// Takes the steps all or none. `is_on`: location and version of the rebuild as its owner knows it.
-pub(super) fn commit(
+pub(crate) fn commit(
     image: &mut Image,
     topic: TopicId,
     is_on: (&str, u64),
@@ -67,7 +67,7 @@ pub(super) fn commit(
     })
 }
 
-pub(super) fn end(image: &mut Image, topic: TopicId, location: &str) -> Result<Outcome, Refusal> {
+pub(crate) fn end(image: &mut Image, topic: TopicId, location: &str) -> Result<Outcome, Refusal> {
     change(image, topic, |t| {
         t.rebuild.take_if(|r| r.location == location);
         Ok(())
@@ -76,9 +76,9 @@ pub(super) fn end(image: &mut Image, topic: TopicId, location: &str) -> Result<O
 
 #[cfg(test)]
 mod tests {
-    use super::super::apply;
     use super::*;
     use crate::command::Command;
+    use crate::machine::apply;
     use protocol::ids::Uuid;
 
     const TOPIC: TopicId = TopicId(Uuid([1; 16]));
@@ -117,7 +117,7 @@ mod tests {
     fn a_rebuild_moves_by_itself_and_ends_with_one_commit_of_the_table() {
         let mut i = Image::default();
         assert!(matches!(apply(&mut i, &start("a", "r1")), Outcome::Refused(Refusal::UnknownTopic)));
-        lake::put(&mut i, TOPIC, LakeTable { table: "t".into(), version: 7, ..LakeTable::default() });
+        tables::put(&mut i, TOPIC, LakeTable { table: "t".into(), version: 7, ..LakeTable::default() });
         assert!(matches!(apply(&mut i, &swap(7, "r1")), Outcome::Refused(Refusal::LakeRebuildGone)));
         apply(&mut i, &start("a", "r1"));
         assert_eq!(apply(&mut i, &step("r1", 0, 10, None)), Outcome::Done);
@@ -151,7 +151,7 @@ mod tests {
     #[test]
     fn steps_of_many_partitions_are_taken_all_or_none() {
         let mut i = Image::default();
-        lake::put(&mut i, TOPIC, LakeTable { table: "t".into(), ..LakeTable::default() });
+        tables::put(&mut i, TOPIC, LakeTable { table: "t".into(), ..LakeTable::default() });
         apply(&mut i, &start("a", "r1"));
         let many = |base, to| {
             let mut c = step("r1", base, to, None);

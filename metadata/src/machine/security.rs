@@ -50,8 +50,8 @@ fn alter_acls(security: &mut Security, add: &[Acl], remove: &[Acl]) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    use super::super::{apply, recover};
     use super::*;
+    use crate::machine::{apply, recover};
     use crate::{AclSettings, AclWish, Broker, Command, Kind, Op};
     use protocol::ids::BrokerId;
 

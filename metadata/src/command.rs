@@ -3,9 +3,9 @@
 //! Invariant: a command carries all that is random or read from a clock (ids, times), so that applying it gives
 //! the same state everywhere. Stored in the Raft log as JSON: fields may be added with a default, never renamed.
 
+use crate::LakeSharing;
 use crate::image::{Broker, DeadLetters, Duty, LakeRole, Resource};
 use crate::security::SecurityChange;
-use crate::shared_lake::LakeSharing;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
 
@@ -169,7 +169,7 @@ pub enum Command {
 
 impl Command {
     /// Whether it is or holds a `Secure`.
-    pub(crate) fn secures(&self) -> bool {
+    pub fn secures(&self) -> bool {
         match self {
             Command::Many(all) => all.iter().any(Command::secures),
             other => matches!(other, Command::Secure(_)),
@@ -177,7 +177,7 @@ impl Command {
     }
 
     /// How much of an entry it takes: about the number of its parts.
-    pub(crate) fn weight(&self) -> usize {
+    pub fn weight(&self) -> usize {
         match self {
             Command::CreateTopic { assignment, configs, .. } => 1 + assignment.len() + configs.len(),
             Command::CreatePartitions { added, .. } => 1 + added.len(),

@@ -7,10 +7,11 @@
 //! those that stay are enough for min ISR and one of them can lead; a replica that comes back finds another leader epoch than it
 //! left, because the leader would otherwise believe what it last heard of the removed log. Called by `apply`.
 
+use super::brokers;
 use super::partitions::{self, set_leader};
-use super::{brokers, home, writers};
 use crate::command::{Outcome, Reassignment, Refusal};
 use crate::image::{Duty, Image, MOVES_LEVEL, Move, Partition, Policy, Topic, USUAL_REPLICAS};
+use crate::lake::{owners, writers};
 use protocol::ids::{BrokerId, TopicId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -189,7 +190,7 @@ pub(super) fn remove_member(image: &mut Image, id: BrokerId, disk: u64) -> Resul
 
 /// Whether the broker has tables in a folder that no other can read.
 pub fn holds_lake(image: &Image, id: BrokerId) -> bool {
-    home::pinned(image) == Some(id) && image.lake.values().any(|table| !table.dropped)
+    owners::pinned(image) == Some(id) && image.lake.values().any(|table| !table.dropped)
 }
 
 pub(super) fn remove_broker(image: &mut Image, id: BrokerId, epoch: i64) -> Result<Outcome, Refusal> {

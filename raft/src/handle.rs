@@ -3,9 +3,6 @@
 //! Invariants: `propose` returns after the command is committed and the broker has followed an image that has it; an error
 //! may leave the outcome unknown and says so; a stop first answers what was proposed. Owned by the broker; any thread may call.
 
-use crate::command::{Command, Outcome};
-use crate::image::Image;
-use crate::members;
 use crate::node::Node;
 use crate::peers::message::Answer;
 use crate::peers::wire::{self, Tcp, pause};
@@ -13,9 +10,11 @@ use crate::peers::{ANSWER_MS, Peers};
 use crate::propose::{self, Asked, Proposal};
 use crate::report::{self, Report};
 use crate::start::{self, Cluster, Start};
-use crate::succession;
 use crate::types::{Boxed, NodeId, end_of};
 use crate::votes::NoExchange;
+use crate::{members, succession};
+use metadata::command::{Command, Outcome};
+use metadata::image::Image;
 use protocol::ids::{BrokerId, Uuid};
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -360,8 +359,8 @@ impl Metadata {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::image::Broker;
     use crate::images::Listener;
+    use metadata::image::Broker;
     use std::future::Future;
     use std::task::{Context, Waker};
     use storage::RealDisk;

@@ -15,7 +15,7 @@ pub const CLUSTER_NAME: &str = "kafka-cluster";
 
 /// Stands first in a log or snapshot with users or ACLs, as a JSON string. Older releases expect an object there, and quote
 /// the string in their refusal. It is part of the format, so its words never change.
-pub(crate) const NOTICE: &str = "this folder has users or ACLs (metadata level 2), which this release would ignore: use a newer release of Lipno";
+pub const NOTICE: &str = "this folder has users or ACLs (metadata level 2), which this release would ignore: use a newer release of Lipno";
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Security {

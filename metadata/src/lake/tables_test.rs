@@ -1,9 +1,9 @@
 //! Changes of the lake's tables, each accepted or refused by what the machine holds.
 
-use super::super::apply;
 use super::*;
 use crate::command::Command;
 use crate::image::{Broker, LakeRole};
+use crate::machine::apply;
 use protocol::ids::{BrokerId, Uuid};
 
 #[test]

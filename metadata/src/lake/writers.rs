@@ -3,15 +3,16 @@
 //! Invariants: a command counts only in the term in which its files were stored; whatever is not new rows counts only from the
 //! table's owner; after `SweepLakeTable` every broker with a term is live, so it can be asked what it holds. Called by `apply`.
 
-use super::{brokers, home, lake};
+use super::{owners, tables};
 use crate::command::{Command, Outcome, Refusal};
 use crate::image::{Image, LakeTable, MOVES_LEVEL};
-use crate::shared_lake::{LakeSharing, SharedLake, WriterTerm};
+use crate::machine::brokers;
+use crate::{LakeSharing, SharedLake, WriterTerm};
 use protocol::ids::{BrokerId, TopicId};
 use std::sync::Arc;
 use wrong::Rule;
 
-pub(super) fn share(
+pub(crate) fn share(
     image: &mut Image,
     id: BrokerId,
     epoch: i64,
@@ -37,7 +38,7 @@ pub(super) fn share(
     };
     if matches!(change, LakeSharing::Leave { .. }) {
         shared.members.remove(&id);
-        if home::members(image).next().is_none() {
+        if owners::members(image).next().is_none() {
             (image.shared_lake, image.lake_home) = (None, Some(id));
         }
     }
@@ -60,7 +61,7 @@ fn begin(
     }
     // They are of an earlier sharing, and the home has written later rows since.
     for (topic, table) in image.lake.clone().iter().filter(|(_, t)| !t.append_ms.is_empty()) {
-        lake::put(image, *topic, LakeTable { append_ms: Default::default(), ..(**table).clone() });
+        tables::put(image, *topic, LakeTable { append_ms: Default::default(), ..(**table).clone() });
     }
     image.shared_lake = Some(Arc::new(SharedLake {
         uri: uri.to_string(),
@@ -73,11 +74,11 @@ fn begin(
 }
 
 /// A broker was decommissioned. If it was the last member, the lake is its home's alone again.
-pub(super) fn forget(image: &mut Image, id: BrokerId) {
+pub(crate) fn forget(image: &mut Image, id: BrokerId) {
     let Some(shared) = image.shared_lake.as_mut().map(Arc::make_mut) else { return };
     shared.members.remove(&id);
     shared.troubles.remove(&id);
-    if home::members(image).next().is_none() {
+    if owners::members(image).next().is_none() {
         image.shared_lake = None;
     }
 }
@@ -94,7 +95,7 @@ fn owned(command: &Command) -> Option<TopicId> {
 }
 
 /// Whether a command that names files counts, which this start of a broker began to store in `term`.
-pub(super) fn check(
+pub(crate) fn check(
     image: &Image,
     id: BrokerId,
     epoch: i64,
@@ -105,17 +106,17 @@ pub(super) fn check(
     if image.shared_lake.is_none() {
         return (image.lake_home == Some(id) && term == 0).then_some(()).ok_or(Refusal::NotLakeHome(id.0));
     }
-    if home::term(image, id) != Some(term) && !wrong::is(Rule::EndedTermCounts) {
+    if owners::term(image, id) != Some(term) && !wrong::is(Rule::EndedTermCounts) {
         return Err(Refusal::NotLakeWriter(id.0));
     }
     match owned(command) {
-        Some(topic) if home::owner(image, topic) != Some(id) => Err(Refusal::NotLakeOwner(id.0)),
+        Some(topic) if owners::owner(image, topic) != Some(id) => Err(Refusal::NotLakeOwner(id.0)),
         _ => Ok(()),
     }
 }
 
 /// Ends the terms of the brokers that are not live, because nobody can ask them which files they are about to commit.
-pub(super) fn sweep(image: &mut Image, topic: TopicId) -> Result<Outcome, Refusal> {
+pub(crate) fn sweep(image: &mut Image, topic: TopicId) -> Result<Outcome, Refusal> {
     if !image.lake.contains_key(&topic) {
         return Err(Refusal::UnknownTopic);
     }

@@ -72,7 +72,7 @@ pub(super) fn take_out(image: &mut Image, topic: &Topic) {
 pub(super) fn delete(image: &mut Image, id: TopicId, drop_table: bool) -> Result<Outcome, Refusal> {
     let topic = open(image, id)?.clone();
     take_out(image, &topic);
-    super::lake::topic_deleted(image, id, &topic.name, drop_table);
+    crate::lake::tables::topic_deleted(image, id, &topic.name, drop_table);
     Ok(Outcome::Done)
 }
 
@@ -103,10 +103,10 @@ pub(super) fn add_partitions(
 
 #[cfg(test)]
 mod tests {
-    use super::super::apply;
     use super::*;
     use crate::command::Command;
     use crate::image::Broker;
+    use crate::machine::apply;
     use protocol::ids::Uuid;
 
     fn image() -> Image {

@@ -1,0 +1,7 @@
+//! The lake's part of the metadata: its tables, their rebuilds, and which broker may write what.
+
+pub mod owners;
+pub(crate) mod rebuild;
+pub(crate) mod shared;
+pub(crate) mod tables;
+pub(crate) mod writers;

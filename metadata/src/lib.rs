@@ -1,0 +1,21 @@
+//! The cluster's metadata as plain values and pure rules: no network, no disk, no clock. The crate `raft` replicates it.
+//!
+//! - `image` is the immutable state that brokers read.
+//! - `command` lists every change that can be proposed.
+//! - `machine::apply` takes an image and a command, and returns the outcome.
+//! - `lake` has the rules for tables. They are here because they must run in `apply`.
+
+pub mod command;
+pub mod image;
+pub mod lake;
+pub mod machine;
+pub mod map;
+mod pace;
+pub mod security;
+mod sums;
+
+pub use command::*;
+pub use image::*;
+pub use lake::shared::{LakeSharing, SharedLake, WriterTerm};
+pub use pace::Pace;
+pub use security::{Acl, AclSettings, AclWish, CLUSTER_NAME, Kind, Op, Security, SecurityChange};
