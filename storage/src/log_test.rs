@@ -64,9 +64,9 @@ fn append_times_never_go_down_even_across_segments() {
         r.now_ms -= 100;
         r.append(2, i);
     }
+    assert!(r.log_files().len() > 2, "the log has rolled: {:?}", r.log_files());
     let times: Vec<i64> = r.batches(0).iter().map(|b| b.1).collect();
-    assert!(times.windows(2).all(|w| w[0] <= w[1]), "{times:?}");
-    assert!(times.iter().all(|t| *t == times[0]));
+    assert_eq!(times, [times[0]; 12]);
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn only_what_follows_the_checkpoint_is_read() {
 
 #[test]
 fn a_torn_tail_is_cut_at_every_byte() {
-    for cut in [1, 15, 17, 60, 61, 100, 270, 279] {
+    for cut in 1..batch(2, 0).len() as u64 {
         let mut r = rig(5);
         let c = r.checkpoint();
         let done = r.append(2, 0);

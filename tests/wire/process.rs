@@ -6,12 +6,12 @@ use lipno_tests::client::{Client, PATIENCE, encode, framed};
 use lipno_tests::wait::until;
 use protocol::message::k00_produce::ProduceResponse;
 use protocol::message::k02_list_offsets::ListOffsetsResponse;
+use protocol::message::k15_describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse};
 use protocol::message::k18_api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, Command, Output, Stdio};
-use std::time::Duration;
 
 /// Built beside the tests: `cargo build --workspace` comes first in the gate.
 fn program() -> PathBuf {
@@ -286,10 +286,14 @@ fn a_second_signal_does_not_wait() {
     c.send_request(11, 5, &crate::requests::join("g", "", Some("a")));
     assert!(c.read_frame().is_some());
     other.send_request(11, 5, &crate::requests::join("g", "", Some("b")));
-    std::thread::sleep(Duration::from_millis(100));
+    let describe = DescribeGroupsRequest { groups: vec!["g".into()], ..Default::default() };
+    until("both members are in the group", || {
+        let described: DescribeGroupsResponse = c.call(15, 5, &describe);
+        described.groups[0].members.len() == 2
+    });
     b.signal("-TERM");
     let mut b = b;
-    std::thread::sleep(Duration::from_millis(300));
+    until("the stop has closed the port", || std::net::TcpStream::connect(b.address).is_err());
     assert!(b.child.try_wait().unwrap().is_none(), "it waits for the request in flight");
     b.signal("-INT");
     let (code, text) = b.end();

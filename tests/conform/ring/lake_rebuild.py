@@ -9,6 +9,7 @@ from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 
 from . import engines, s3
+from .broker import wait_for
 from .case import case
 from .lake_engines import create, own_broker, send, wait_for_lake
 from .lake_faults import TOPIC, Load, world
@@ -94,7 +95,8 @@ def killed(context):
         rng = random.Random(5)
         kills = 12 if context.full else 4
         try:
-            time.sleep(3)
+            wait_for("enough records for a rebuild to take a while", lambda: len(load.acked) >= 6_000)
+            wait_for("the table's first rows", lambda: any(t["rows"] for t in broker.lake_command("status")["tables"]))
             for n in range(kills):
                 alter(broker.bootstrap, TOPIC, lake_format=["typed", "raw+typed", "raw"][n % 3])
                 command = [broker.binary, "lake", "rebuild", TOPIC, "--json", "--http", broker.http]

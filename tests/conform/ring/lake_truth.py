@@ -9,7 +9,6 @@ import json
 import re
 import sys
 import tempfile
-import time
 import urllib.request
 from collections.abc import Iterator
 from itertools import chain
@@ -184,8 +183,10 @@ def metric(broker, name):
 def sampled(context):
     with one_broker(context, "lake.upkeep.interval.ms=200") as broker:
         held = Held(broker, list(unparsed()))
-        # Every look at the tables proves one file.
-        time.sleep(5)
+        # Each round of maintenance compares one file with the log.
+        rows = sum(table["rows"] for table in broker.lake_command("status")["tables"])
+        assert rows
+        wait_for("as many sampled rows as the tables have", lambda: (metric(broker, "lipno_lake_sampled_rows_total") or 0) >= rows)
         assert metric(broker, "lipno_lake_sampled_faults") == 0
         held.check()
 

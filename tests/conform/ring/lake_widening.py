@@ -10,6 +10,7 @@ import threading
 import time
 
 from . import engines, s3
+from .broker import wait_for
 from .case import case
 from .lake_faults import PARTITIONS, TOPIC, Load, check, die_at, world
 from .lake_random import steps_of
@@ -79,7 +80,9 @@ def widened(context, on):
                     time.sleep(r.uniform(0, 2))
                     die_at(broker, step, r.randrange(1, 4))
                     died += 1
-            time.sleep(5)
+            # The kills may all have come before the first fraction: one more column begins and becomes wider.
+            end = len(load.acked) + SPAN
+            wait_for("a whole span of records after the last kill", lambda: len(load.acked) >= end)
         finally:
             acked = load.stop() if broker.process.poll() is None else []
         rows = check(broker, acked)

@@ -3,6 +3,7 @@
 
 use super::heartbeat::{LEAVES, LEAVES_FOR_NOW};
 use super::*;
+use crate::group::classic::{JoinAnswer, JoinRequest};
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::ids::TopicId;
@@ -475,67 +476,101 @@ fn blob(names: &[&str], owned: &[i32]) -> Bytes {
     out.freeze()
 }
 
-#[test]
-fn a_member_of_the_classic_protocol_takes_part() {
-    use crate::group::classic::JoinRequest;
-    let mut r = Rig::new(4);
-    r.join("new", &["t"]).unwrap();
-    let classic = |member: &str, owned: &[i32]| JoinRequest {
+/// A JoinGroup that gets the member id "old".
+fn classic(member: &str) -> JoinRequest {
+    JoinRequest {
         member_id: member.into(),
         fresh_id: "old".into(),
         session_timeout_ms: 9_000,
         rebalance_timeout_ms: 9_000,
         protocol_type: "consumer".into(),
-        protocols: vec![("cooperative-sticky".into(), blob(&["t"], owned))],
+        protocols: vec![("cooperative-sticky".into(), blob(&["t"], &[]))],
         require_known_member: true,
         ..JoinRequest::default()
-    };
-    let topics = r.topics.clone();
-    let a = r.g.join(r.now, &topics, &r.config, &classic("", &[]));
+    }
+}
+
+impl Rig {
+    /// "new" has all four partitions, and "old" has just joined by the classic protocol, in generation 3.
+    fn of_both_protocols() -> Rig {
+        let mut r = Rig::new(4);
+        r.join("new", &["t"]).unwrap();
+        r.classic_join(&classic(""));
+        let a = r.classic_join(&classic("old"));
+        assert_eq!((a.error, a.generation, a.leader.as_str()), (ErrorCode::NONE, 3, ""));
+        r
+    }
+
+    fn classic_join(&mut self, request: &JoinRequest) -> JoinAnswer {
+        self.g.join(self.now, &self.topics, &self.config, request)
+    }
+
+    /// The error, and the number of partitions that "old" gets.
+    fn classic_sync(&mut self, generation: i32) -> (ErrorCode, usize) {
+        let who = ("old", None, generation);
+        let a = self.g.sync(self.now, &self.topics, &self.config, who, (Some("consumer"), None));
+        (a.error, embedded::assigned(&a.assignment, &self.topics).unwrap().len())
+    }
+}
+
+#[test]
+fn a_classic_member_needs_an_id_and_the_protocol_type_of_consumers() {
+    let mut r = Rig::new(4);
+    r.join("new", &["t"]).unwrap();
+    let a = r.classic_join(&classic(""));
     assert_eq!((a.error, a.member_id.as_str(), r.g.len()), (ErrorCode::MEMBER_ID_REQUIRED, "old", 1));
-    let other = JoinRequest { protocol_type: "connect".into(), ..classic("old", &[]) };
-    assert_eq!(r.g.join(r.now, &topics, &r.config, &other).error, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
-    let a = r.g.join(r.now, &topics, &r.config, &classic("old", &[]));
-    assert_eq!((a.error, a.generation, a.leader.as_str()), (ErrorCode::NONE, 3, ""));
-    let who = |generation| ("old", None, generation);
-    let sync = |r: &mut Rig, generation| {
-        let a = r.g.sync(r.now, &topics, &r.config, who(generation), (Some("consumer"), None));
-        (a.error, embedded::assigned(&a.assignment, &topics).unwrap().len())
-    };
-    assert_eq!(sync(&mut r, 2).0, ErrorCode::ILLEGAL_GENERATION);
-    assert_eq!(sync(&mut r, 3), (ErrorCode::NONE, 0), "the others have not let go yet");
-    assert_eq!(r.g.classic_heartbeat(r.now, &r.config, who(3)), ErrorCode::NONE);
+    let other = JoinRequest { protocol_type: "connect".into(), ..classic("old") };
+    assert_eq!(r.classic_join(&other).error, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+}
+
+#[test]
+fn a_classic_member_gets_its_partitions_once_the_others_have_released_them() {
+    let mut r = Rig::of_both_protocols();
+    let heartbeat = |r: &mut Rig| r.g.classic_heartbeat(r.now, &r.config, ("old", None, 3));
+    assert_eq!(r.classic_sync(2).0, ErrorCode::ILLEGAL_GENERATION);
+    assert_eq!(r.classic_sync(3), (ErrorCode::NONE, 0));
+    assert_eq!(heartbeat(&mut r), ErrorCode::NONE);
     r.rest_new();
-    assert_eq!(
-        r.g.classic_heartbeat(r.now, &r.config, who(3)),
-        ErrorCode::REBALANCE_IN_PROGRESS,
-        "they have"
-    );
-    assert_eq!(r.g.join(r.now, &topics, &r.config, &classic("old", &[])).generation, 3);
-    assert_eq!(sync(&mut r, 3), (ErrorCode::NONE, 2));
-    assert!(r.g.check_commit("old", 3, false, false).is_ok());
-    assert_eq!(r.g.check_commit("old", 2, false, false), Err(ErrorCode::ILLEGAL_GENERATION));
-    assert_eq!(r.g.check_commit("new", 3, false, false), Err(ErrorCode::UNSUPPORTED_VERSION));
-    assert_eq!(r.g.check_commit("new", 2, false, true), Err(ErrorCode::STALE_MEMBER_EPOCH));
-    // The last member of the new protocol leaves: the group can be a classic one again.
+    assert_eq!(heartbeat(&mut r), ErrorCode::REBALANCE_IN_PROGRESS);
+    assert_eq!(r.classic_join(&classic("old")).generation, 3);
+    assert_eq!(r.classic_sync(3), (ErrorCode::NONE, 2));
+}
+
+#[test]
+fn a_commit_is_refused_with_the_code_of_its_members_protocol() {
+    let mut r = Rig::of_both_protocols();
+    r.rest_new();
+    let is_txn = false;
+    let commit = |member, epoch, version| r.g.check_commit(member, epoch, is_txn, version >= 9);
+    let (old_version, new_version) = (8, 9);
+    assert_eq!(commit("old", 3, old_version), Ok(()));
+    assert_eq!(commit("old", 2, old_version), Err(ErrorCode::ILLEGAL_GENERATION));
+    assert_eq!(commit("new", 3, old_version), Err(ErrorCode::UNSUPPORTED_VERSION));
+    assert_eq!(commit("new", 2, new_version), Err(ErrorCode::STALE_MEMBER_EPOCH));
+}
+
+#[test]
+fn a_group_becomes_classic_when_the_last_member_of_the_new_protocol_leaves() {
+    let mut r = Rig::of_both_protocols();
     assert!(!r.g.must_downgrade(&r.config));
     r.ask(HeartbeatRequest { member_id: "new".into(), member_epoch: LEAVES, ..HeartbeatRequest::default() })
         .unwrap();
     assert!(r.g.must_downgrade(&r.config));
-    let classic = r.g.downgraded(r.now, &topics);
+    let classic = r.g.downgraded(r.now, &r.topics);
     assert_eq!(
         (classic.generation, classic.members.len(), classic.protocol.as_deref()),
         (3, 1, Some("cooperative-sticky"))
     );
-    assert_eq!(
-        r.g.classic_leave(&[("old".into(), None), ("x".into(), None)]),
-        [ErrorCode::NONE, ErrorCode::UNKNOWN_MEMBER_ID]
-    );
+}
+
+#[test]
+fn a_classic_leave_answers_for_each_member() {
+    let codes = Rig::of_both_protocols().g.classic_leave(&[("old".into(), None), ("x".into(), None)]);
+    assert_eq!(codes, [ErrorCode::NONE, ErrorCode::UNKNOWN_MEMBER_ID]);
 }
 
 /// A member of the classic protocol in a group of the new one: its generation.
 fn with_classic_member(r: &mut Rig) -> i32 {
-    use crate::group::classic::JoinRequest;
     r.join("new", &["t"]).unwrap();
     let old = JoinRequest {
         fresh_id: "old".into(),
