@@ -2,12 +2,14 @@
 //!
 //! ```text
 //!  target/check-full/passed        commit 1f0c..., then a line for each part: seconds, a tab, its name
+//!  target/check-full/seed          the first seed of the run
 //!  target/check-full/<part>        the progress that a long part keeps itself (--resume)
 //! ```
 //! Invariant: a part counts once it passed whole. Another commit starts anew, and with changes that are not committed
 //! nothing is kept, because nobody could say what was tested. Called by `check`.
 
 use crate::process::{output, root};
+use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
 
 #[derive(Debug, Default)]
@@ -53,6 +55,20 @@ impl Kept {
     pub fn add(&mut self, part: &str, seconds: u64) -> Result<(), String> {
         self.passed.push((part.to_string(), seconds));
         self.save()
+    }
+
+    /// The first seed of this run: that of the run which it continues, or a new one.
+    pub fn seed(&self) -> Result<u64, String> {
+        let new = RandomState::new().hash_one(()) % 1_000_000_000;
+        let Some(file) = self.folder.as_ref().map(|f| f.join("seed")) else { return Ok(new) };
+        let seed = std::fs::read_to_string(&file).ok().and_then(|text| text.parse().ok()).unwrap_or(new);
+        std::fs::write(&file, seed.to_string()).map(|()| seed).map_err(|e| format!("{}: {e}", file.display()))
+    }
+
+    /// After a run that passed whole, so that the next one begins anew with other seeds.
+    pub fn forget(&self) -> Result<(), String> {
+        let Some(folder) = &self.folder else { return Ok(()) };
+        std::fs::remove_dir_all(folder).map_err(|e| format!("{}: {e}", folder.display()))
     }
 
     /// `--resume FILE` for a part that keeps its own progress.
@@ -107,7 +123,10 @@ mod tests {
         assert_eq!(kept.seconds("format"), Some(3));
         assert_eq!(kept.seconds("build"), None);
         assert_eq!(Kept::nothing().resume("crashes"), Vec::<String>::new());
-        std::fs::remove_dir_all(folder).unwrap();
+        assert_eq!(kept.seed(), kept.seed());
+        assert_ne!(Kept::nothing().seed(), Kept::nothing().seed());
+        kept.forget().unwrap();
+        assert!(!folder.exists());
     }
 
     fn tempfile() -> PathBuf {

@@ -1,6 +1,7 @@
 //! `cargo xtask <task>`: the only task runner. One file per task; each says what it runs and what it needs.
 
 mod bench;
+mod changed;
 mod check;
 mod compare;
 mod conform;
@@ -16,7 +17,11 @@ mod times;
 use std::process::ExitCode;
 
 const USAGE: &str = "usage: cargo xtask <task>
-  check [--full]      everything CI runs; changes nothing. --full: also what takes hours; stopped, it goes on
+  check               everything that CI runs; changes nothing
+  check --quick       format, house rules, and the unit tests of the crates that changed
+  check --only STEP   the steps whose names contain STEP
+  check --full [--seed S]
+                      also what takes hours, with new seeds; after a stop it goes on where it was
   fix                 formats, regenerates
   lint                linters of Python, shell, Go and JavaScript
   gen [--check]       writes the generated messages and docs/reference, or compares them
