@@ -27,7 +27,7 @@ use std::sync::Arc;
 use storage::dir::{DirError, LogDir};
 use storage::read::Chunk;
 use storage::{LogError, RealDisk};
-use tiering::convert::CHUNK_BYTES;
+use tiering::write::convert::CHUNK_BYTES;
 
 pub type Dir = LogDir<RealDisk>;
 pub type Replica = Partition<RealDisk, Waiters>;

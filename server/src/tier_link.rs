@@ -20,11 +20,11 @@ use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use tiering::convert::Converted;
 use tiering::layout::table_name;
 use tiering::machine::commit::{self, Piece};
 use tiering::machine::upload::{Action, Event, Proposal, Uploaded, View};
 use tiering::steps;
+use tiering::write::convert::Converted;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 

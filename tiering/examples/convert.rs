@@ -8,10 +8,10 @@ use protocol::ids::{PartitionIndex, TopicId, TopicPartition, Uuid};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use std::sync::Arc;
 use storage::read::Chunk;
-use tiering::convert::{Attempts, Range, convert};
+use tiering::columns::{Format, OwnColumns, Shaper};
 use tiering::pool::StopFlag;
 use tiering::store::Store;
-use tiering::typed::{Format, OwnColumns, Shaper};
+use tiering::write::convert::{Attempts, Range, convert};
 
 const CARRIERS: [&str; 8] = ["UA", "B6", "EV", "DL", "AA", "MQ", "US", "WN"];
 const AIRPORTS: [&str; 10] = ["EWR", "JFK", "LGA", "IAH", "MIA", "BQN", "ATL", "ORD", "FLL", "IAD"];

@@ -5,12 +5,12 @@ use protocol::ids::{TopicId, Uuid};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use std::collections::BTreeMap;
 use std::path::Path;
+use tiering::columns::Columns;
 use tiering::iceberg::expire::Retention;
 use tiering::iceberg::manifest::{self, Entry, ManifestFile, Status};
 use tiering::iceberg::metadata::{Append, TableMetadata};
 use tiering::iceberg::{schema, stats};
-use tiering::parquet::FileBuilder;
-use tiering::typed::Columns;
+use tiering::write::parquet::FileBuilder;
 
 const DAY_MS: i64 = 86_400_000;
 const ROWS: i64 = 100;

@@ -56,9 +56,9 @@ async fn describe(store: &Store, path: String, name: FileName) -> Result<DataFil
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::columns::Columns;
     use crate::layout::Day;
-    use crate::parquet::FileBuilder;
-    use crate::typed::Columns;
+    use crate::write::parquet::FileBuilder;
     use protocol::ids::{TopicId, Uuid};
     use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
     use std::sync::Arc;

@@ -3,16 +3,16 @@
 //! Generic and async functions are compiled in the crate that calls them, and the server's is hardly optimised. Invariant: no
 //! job here is generic, async or inlined, so all that it does is compiled in this crate. Called by the server's lake.
 
-use crate::compact::{CompactError, Named};
-use crate::convert::{Attempts, ConvertError, Converted, Range};
-use crate::fill::{FillError, Wanted};
+use crate::columns::{AnyColumns, Columns, Observed, Shaper};
 use crate::iceberg::manifest::DataFile;
 use crate::pool::StopFlag;
-use crate::retype::RetypeError;
-use crate::shared::Many;
+use crate::rewrite::compact::{CompactError, Named};
+use crate::rewrite::fill::{FillError, Wanted};
+use crate::rewrite::retype::RetypeError;
 use crate::store::Store;
-use crate::typed::{AnyColumns, Columns, Observed, Shaper};
 use crate::verify::{Partition, Report, Source, VerifyError};
+use crate::write::convert::{Attempts, ConvertError, Converted, Range};
+use crate::write::shared::Many;
 use futures::future::{BoxFuture, LocalBoxFuture};
 use protocol::ids::TopicId;
 use std::collections::BTreeSet;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use storage::LogError;
 use storage::read::Chunk;
 
-/// See [`crate::convert::convert()`].
+/// See [`crate::write::convert::convert()`].
 #[inline(never)]
 pub fn convert<'a>(
     range: &'a Range,
@@ -30,10 +30,10 @@ pub fn convert<'a>(
     attempts: &'a Attempts,
     stop: &'a StopFlag,
 ) -> LocalBoxFuture<'a, Result<Converted, ConvertError>> {
-    Box::pin(crate::convert::convert(range, shaper, read, store, attempts, stop))
+    Box::pin(crate::write::convert::convert(range, shaper, read, store, attempts, stop))
 }
 
-/// See [`crate::shared::convert_many()`].
+/// See [`crate::write::shared::convert_many()`].
 #[inline(never)]
 pub fn convert_many<'a>(
     ranges: &'a [Range],
@@ -44,10 +44,10 @@ pub fn convert_many<'a>(
     stop: &'a StopFlag,
     now_ms: i64,
 ) -> LocalBoxFuture<'a, Result<Many, ConvertError>> {
-    Box::pin(crate::shared::convert_many(ranges, shaper, read, store, attempts, stop, now_ms))
+    Box::pin(crate::write::shared::convert_many(ranges, shaper, read, store, attempts, stop, now_ms))
 }
 
-/// See [`crate::retype::retype()`].
+/// See [`crate::rewrite::retype::retype()`].
 #[inline(never)]
 pub fn retype<'a>(
     range: &'a Range,
@@ -58,10 +58,10 @@ pub fn retype<'a>(
     attempts: &'a Attempts,
     stop: &'a StopFlag,
 ) -> LocalBoxFuture<'a, Result<Option<Converted>, RetypeError>> {
-    Box::pin(crate::retype::retype(range, path, columns, shaper, store, attempts, stop))
+    Box::pin(crate::rewrite::retype::retype(range, path, columns, shaper, store, attempts, stop))
 }
 
-/// See [`crate::compact::merge()`].
+/// See [`crate::rewrite::compact::merge()`].
 #[inline(never)]
 pub fn merge<'a>(
     store: &'a Arc<Store>,
@@ -73,10 +73,10 @@ pub fn merge<'a>(
     attempts: &'a Attempts,
     stop: &'a StopFlag,
 ) -> LocalBoxFuture<'a, Result<DataFile, CompactError>> {
-    Box::pin(crate::compact::merge(store, topic, location, inputs, columns, random, attempts, stop))
+    Box::pin(crate::rewrite::compact::merge(store, topic, location, inputs, columns, random, attempts, stop))
 }
 
-/// See [`crate::shared::merge()`].
+/// See [`crate::write::shared::merge()`].
 #[inline(never)]
 pub fn merge_shared<'a>(
     store: &'a Arc<Store>,
@@ -88,10 +88,10 @@ pub fn merge_shared<'a>(
     attempts: &'a Attempts,
     stop: &'a StopFlag,
 ) -> LocalBoxFuture<'a, Result<(DataFile, BTreeSet<String>), CompactError>> {
-    Box::pin(crate::shared::merge(store, topic, location, inputs, columns, random, attempts, stop))
+    Box::pin(crate::write::shared::merge(store, topic, location, inputs, columns, random, attempts, stop))
 }
 
-/// See [`crate::shared::extract()`].
+/// See [`crate::write::shared::extract()`].
 #[inline(never)]
 pub fn extract<'a>(
     store: &'a Arc<Store>,
@@ -102,10 +102,10 @@ pub fn extract<'a>(
     random: u32,
     attempts: &'a Attempts,
 ) -> LocalBoxFuture<'a, Result<DataFile, CompactError>> {
-    Box::pin(crate::shared::extract(store, topic, location, of, columns, random, attempts))
+    Box::pin(crate::write::shared::extract(store, topic, location, of, columns, random, attempts))
 }
 
-/// See [`crate::fill::fill()`].
+/// See [`crate::rewrite::fill::fill()`].
 #[inline(never)]
 pub fn fill<'a>(
     file: &'a DataFile,
@@ -115,7 +115,7 @@ pub fn fill<'a>(
     attempts: &'a Attempts,
     stop: &'a StopFlag,
 ) -> BoxFuture<'a, Result<(DataFile, Observed), FillError>> {
-    Box::pin(crate::fill::fill(file, path, wanted, store, attempts, stop))
+    Box::pin(crate::rewrite::fill::fill(file, path, wanted, store, attempts, stop))
 }
 
 /// See [`crate::verify::verify()`].

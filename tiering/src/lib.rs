@@ -1,33 +1,26 @@
-//! Old data and the lake: ranges of a partition's log become Parquet files of the topic's table.
+//! What is done to a table's files. This crate knows no broker and no cluster: the crate `lake` decides when, and commits.
 //!
-//! `layout` builds and reads object names, `machine` decides when a range is cut and when a file counts, `schema`
-//! holds the frozen columns, `rows` turns batches into Arrow arrays, `parquet` writes them, `convert` carries one
-//! range through all of it, `store` is the object store with "unknown" as a result, `pool` the few threads at
-//! nice 19 on which that happens. Metadata changes are only proposed: the server carries them to Raft.
-//! It starts all work on rows through `jobs`.
+//! - `write` turns ranges of a log into Parquet files, with the typed columns of `columns` beside the fixed ones of `schema`.
+//! - `rewrite` merges files and changes their columns, and `orphans` removes those that no snapshot needs.
+//! - `read` loads manifests, and `verify` compares a table with its log.
+//! - `iceberg` is the table format, `layout` has the names of objects, and `store` is the object store.
+//! - `machine` decides when a range is cut and when a file counts.
+//! - `pool` has the threads that do the work, and `jobs` is how other crates start it.
 
-mod cast;
 pub mod claim;
-pub mod compact;
-pub mod convert;
-#[cfg(test)]
-mod convert_test;
-pub mod fill;
+pub mod columns;
 pub mod iceberg;
 pub mod import;
 pub mod jobs;
 pub mod layout;
 pub mod machine;
 pub mod made;
-pub mod parquet;
+pub mod orphans;
 pub mod pool;
-pub mod retype;
-pub mod rows;
+pub mod read;
+pub mod rewrite;
 pub mod schema;
-pub mod seen;
-pub mod shared;
 pub mod steps;
 pub mod store;
-pub mod sweep;
-pub mod typed;
 pub mod verify;
+pub mod write;

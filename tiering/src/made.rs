@@ -4,7 +4,7 @@
 //! version 1 says is told apart, since values went into the first column that they fitted then. Written by the conversion,
 //! kept by merges, read by proofs and by whoever adds columns to a file.
 
-use crate::typed::{Column, Columns, CsvFormat, Decoder, HeaderError, ValueFormat};
+use crate::columns::{Column, Columns, CsvFormat, Decoder, HeaderError, ValueFormat};
 use parquet::basic::ConvertedType;
 use parquet::file::metadata::ParquetMetaData;
 use std::collections::BTreeSet;

@@ -3,7 +3,7 @@
 //! Typed columns, from 100 on, are a table's own and stand before the blobs. Ids below 100 are ours; required are 1, 2, 4 and 6. Small columns come first and blobs last, so that a reader
 //! of a few columns touches neighbouring bytes. Called by `rows` and `parquet`.
 
-use crate::typed::Columns;
+use crate::columns::Columns;
 use arrow_schema::{DataType, Field, Fields, Schema, TimeUnit};
 use std::collections::HashMap;
 use std::sync::{Arc, LazyLock};

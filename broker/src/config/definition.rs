@@ -5,7 +5,7 @@
 
 use super::{ConfigError, Kind};
 use crate::limits;
-use tiering::typed::{self, Columns, CsvFormat};
+use tiering::columns::{self, Columns, CsvFormat};
 
 /// One config of a table.
 #[derive(Clone)]
@@ -140,10 +140,10 @@ impl Definition {
                 unless(are_known, "must be made of compact and delete")
             }
             Allowed::Columns | Allowed::CsvHeader | Allowed::CsvDelimiter if value.is_empty() => None,
-            Allowed::Columns => typed::parse_explicit(value).err().map(|e| e.to_string()),
+            Allowed::Columns => columns::parse_explicit(value).err().map(|e| e.to_string()),
             Allowed::CsvHeader => {
                 let format = CsvFormat { header: value.to_string(), ..CsvFormat::default() };
-                typed::Decoder::csv(&Columns::default(), false, &format).err().map(|e| e.to_string())
+                columns::Decoder::csv(&Columns::default(), false, &format).err().map(|e| e.to_string())
             }
             Allowed::CsvDelimiter => unless(
                 delimiter(value).is_some(),

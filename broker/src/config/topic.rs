@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::LogConfig;
 use storage::machine::clean::CleanConfig;
+use tiering::columns::{self, BadRecords, CsvFormat, Format, ValueFormat};
 use tiering::iceberg::expire::Retention;
-use tiering::typed::{self, BadRecords, CsvFormat, Format, ValueFormat};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LakeMode {
@@ -179,7 +179,7 @@ fn lake_format<'a>(text: impl Fn(&str) -> &'a str) -> Format {
             _ => BadRecords::Raw,
         },
         dates: text("lake.infer.dates").eq_ignore_ascii_case("true"),
-        pinned: typed::parse_explicit(text("lake.columns")).ok(),
-        columns_max: text("lake.columns.max").parse().unwrap_or(typed::COLUMNS_USUAL),
+        pinned: columns::parse_explicit(text("lake.columns")).ok(),
+        columns_max: text("lake.columns.max").parse().unwrap_or(columns::COLUMNS_USUAL),
     }
 }

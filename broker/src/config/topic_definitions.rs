@@ -6,7 +6,7 @@
 
 use super::definition::{Allowed, Definition};
 use super::{ConfigError, Kind};
-use tiering::typed::COLUMNS_MAX;
+use tiering::columns::COLUMNS_MAX;
 
 const MAX: i64 = i64::MAX;
 

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::dir::Trouble;
-use tiering::typed::BadRecords;
+use tiering::columns::BadRecords;
 
 const TICK: Duration = Duration::from_secs(1);
 /// Each so many replicas put the next look off by a tick.

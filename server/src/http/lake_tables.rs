@@ -9,7 +9,6 @@ use super::rights::{Caller, Need, Refusal};
 use crate::broker::Broker;
 use crate::config::lake::{ClientConfig, LakeConfig};
 use crate::lake::Lake;
-use crate::lake::read::METADATA_BYTES_MAX;
 use axum::extract::Request;
 use axum::routing::any;
 use axum::{Extension, Router};
@@ -19,6 +18,7 @@ use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tiering::read::METADATA_BYTES_MAX;
 use tiering::store::{Environment, ForClients, StoreError, bucket_of};
 
 struct LakeTables {

@@ -16,7 +16,7 @@ use lipno_broker::lake::space;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use storage::dir::Trouble;
-use tiering::typed::Columns;
+use tiering::columns::Columns;
 
 type Pick = fn(&TopicEntry) -> &AtomicU64;
 

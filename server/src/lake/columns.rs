@@ -3,19 +3,20 @@
 //! Invariant: columns are added by compare-and-set on how many there are, so that two conversions of one table never add
 //! the same one twice. Called by the conversion, on a thread of the pool, and by whoever needs a table's schema.
 
-use super::read;
 use crate::broker::Broker;
 use crate::lake::Lake;
+use crate::lake::record;
 use metadata::{Command, LakeRole, LakeTable, NewLakeColumn, Outcome, Refusal};
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::iceberg::manifest::DataFile;
-use tiering::store::Store;
-use tiering::typed::{
+use tiering::columns::{
     Column, ColumnSource, Columns, Kind, NewColumn, Observed, Passed, Role, Tally, widened,
 };
+use tiering::iceberg::manifest::DataFile;
+use tiering::read;
+use tiering::store::Store;
 
 /// Whole numbers up to here are exact as doubles.
 const EXACT_MAX: i64 = 1 << 53;
@@ -102,7 +103,7 @@ pub async fn files(broker: &Broker, store: &Store, topic: TopicId) -> Result<Vec
     let Some(table) = image.lake.get(&topic).filter(|t| !t.metadata.is_empty()) else {
         return Ok(Vec::new());
     };
-    let metadata = read::metadata(store, table).await?;
+    let metadata = record::metadata(store, table).await?;
     let Some(current) = metadata.current() else { return Ok(Vec::new()) };
     read::live_files(store, current).await
 }

@@ -7,21 +7,22 @@
 
 use crate::broker::Broker;
 use crate::lake::pauses::{self, Pause};
-use crate::lake::{Lake, again, columns, home, read, widen};
+use crate::lake::record;
+use crate::lake::{Lake, again, columns, home, widen};
 use metadata::lake::owners::{Fate, fate};
 use metadata::{Command, DeadLetters, Image, LakeMove, LakeTable, Outcome, Refusal};
 use protocol::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::convert::Attempts;
+use tiering::columns::{ALL, Column, Columns};
 use tiering::iceberg::commit::{Addition, Base, Object, Prepared, append, to_merge};
 use tiering::iceberg::manifest::{self, DataFile, Entry, Status};
 use tiering::iceberg::metadata::TableMetadata;
 use tiering::import::committed_files;
 use tiering::machine::commit::{Answer, CommitMachine, Piece, Record};
 use tiering::store::Store;
-use tiering::typed::{ALL, Column, Columns};
-use tiering::{layout, steps};
+use tiering::write::convert::Attempts;
+use tiering::{layout, read, steps};
 use tokio::sync::{RwLock, Semaphore};
 
 /// Commits that a broker loses in a row before it asks the others to wait.
@@ -200,7 +201,7 @@ pub(super) async fn load(
         let table = TableMetadata::new(&uuid, &location, now_ms, name, &topic.to_string());
         return Ok(Base { table, at: None, manifests: Vec::new() });
     }
-    let table = read::metadata(store, t).await?;
+    let table = record::metadata(store, t).await?;
     let manifests = match table.current() {
         Some(s) => read::manifests(store, s).await?,
         None => Vec::new(),
@@ -426,7 +427,7 @@ async fn write_dead(
         metadata: String::new(),
     };
     let mut dead = table.dead_letters.clone().unwrap_or_else(new);
-    let base = load(store, broker, topic, &dead.table, &read::as_table(&dead)).await?;
+    let base = load(store, broker, topic, &dead.table, &record::as_table(&dead)).await?;
     let mut merged = read::entries(store, to_merge(&base.manifests)).await?;
     find_removed(store, &base, &removed, &mut merged).await?;
     let id = broker.fresh_uuid().0;

@@ -14,12 +14,12 @@ use protocol::ids::{TopicId, TopicPartition};
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use tiering::convert::{Attempts, ConvertError, Converted, Range};
+use tiering::columns::{AnyColumns, BadRecords, Shaper};
 use tiering::jobs::{convert, convert_many};
 use tiering::machine::upload;
 use tiering::pool::{Slot, StopFlag};
-use tiering::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN};
-use tiering::typed::{AnyColumns, BadRecords, Shaper};
+use tiering::write::convert::{Attempts, ConvertError, Converted, Range};
+use tiering::write::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN};
 use tokio::sync::mpsc;
 
 /// What came back from outside the tier link's task.

@@ -4,14 +4,14 @@
 //! however the copies of two commits overlap, and one that another broker's commit has overtaken is written again.
 //! Called after each commit, by the tier link and the upkeep.
 
-use super::{Lake, read};
+use super::Lake;
 use crate::broker::Broker;
 use metadata::{DeadLetters, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::store::Store;
-use tiering::{layout, steps};
+use tiering::{layout, read, steps};
 use tokio::sync::Mutex;
 
 /// Copies kept for readers that still hold an older hint.

@@ -6,7 +6,7 @@
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::convert::Attempts;
+use tiering::write::convert::Attempts;
 
 /// Stands for a table's own objects, where a partition's number would be.
 pub(crate) const TABLE: PartitionIndex = PartitionIndex(-1);

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::read::Chunk;
 use storage::{AbortedTxn, LogError};
-use tiering::shared::RANGE_BYTES_MAX;
+use tiering::write::shared::RANGE_BYTES_MAX;
 use tokio::runtime::Handle;
 
 /// The wait for a read of another broker's disk.

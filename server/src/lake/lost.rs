@@ -4,8 +4,9 @@
 //! from the beginning of the look to its end; only tables that still get rows count, so `lake.mode=off` ends a finding. Spawned by
 //! `run`; whoever fails to read a table calls `suspect`.
 
-use super::{Lake, home, read, wants};
+use super::{Lake, home, wants};
 use crate::broker::Broker;
+use crate::lake::record;
 use metadata::LakeTable;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
@@ -13,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::iceberg::manifest::DataFile;
+use tiering::read;
 use tiering::store::Store;
 
 /// The shortest pause between two looks. It is `SLOWNESS` times as long as a look took, because a listing can be large.
@@ -32,11 +34,11 @@ pub struct Loss {
 
 /// What a table or its dead letters lack. An error says that the store did not answer.
 pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, String> {
-    let dead = table.dead_letters.as_ref().map(read::as_table);
+    let dead = table.dead_letters.as_ref().map(record::as_table);
     let (mut first, mut intact_rows) = (None, 0);
     for t in [table].into_iter().chain(&dead).filter(|t| !t.metadata.is_empty()) {
         let files = async {
-            match read::metadata(store, t).await?.current() {
+            match record::metadata(store, t).await?.current() {
                 Some(snapshot) => read::live_files(store, snapshot).await,
                 None => Ok(Vec::new()),
             }

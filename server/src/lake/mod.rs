@@ -18,8 +18,8 @@ pub(crate) mod logs;
 pub(crate) mod lost;
 pub(crate) mod part;
 pub(crate) mod pauses;
-pub(crate) mod read;
 pub(crate) mod rebuild;
+pub(crate) mod record;
 pub(crate) mod sharing;
 pub(crate) mod snapshots;
 pub(crate) mod status;
@@ -45,10 +45,10 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tiering::claim::claim;
 use tiering::layout::{self, FileName};
+use tiering::orphans::seen::Seen;
 use tiering::pool::{Pool, Tasks};
-use tiering::seen::Seen;
-use tiering::shared;
 use tiering::store::{Bucket, S3Config, Store, StoreError, bucket_of, folder_of};
+use tiering::write::shared;
 use tokio::sync::{Notify, RwLock};
 
 /// Where the lake is.
@@ -347,7 +347,7 @@ async fn find_moved(lake: &Lake, image: &Image) -> Result<(), String> {
     for table in image.lake.values().filter(|t| !t.metadata.is_empty() && !t.dropped) {
         let store = lake.store()?;
         if store.is_folder() && seen.insert(layout::namespace(&table.location)) {
-            read::metadata(&store, table).await.map_err(|e| format!("table {}: {e}", table.table))?;
+            record::metadata(&store, table).await.map_err(|e| format!("table {}: {e}", table.table))?;
         }
     }
     Ok(())

@@ -2,14 +2,16 @@
 //!
 //! Invariant: offsets are those that the snapshot's own summary or manifest list names. Called by the HTTP listener.
 
-use super::{Lake, logs, read};
+use super::{Lake, logs};
 use crate::broker::Broker;
 use crate::groups::{self, CommitItem, CommitRequest};
+use crate::lake::record;
 use crate::topics::TopicEntry;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::iceberg::metadata::{OFFSETS, STARTS, Snapshot, TableMetadata, parse_offsets};
+use tiering::read;
 use tiering::store::Store;
 
 /// Why there is no answer, and whether another question would have one.
@@ -51,7 +53,7 @@ pub async fn history(broker: &Broker, lake: &Lake, topic: &TopicEntry) -> Result
     let table =
         table.ok_or_else(|| NoAnswer::NotFound(format!("topic {} has no snapshot yet", topic.name)))?;
     let store = lake.store().map_err(NoAnswer::Unavailable)?;
-    let metadata = read::metadata(&store, table).await.map_err(NoAnswer::Unavailable)?;
+    let metadata = record::metadata(&store, table).await.map_err(NoAnswer::Unavailable)?;
     Ok(History { metadata, store: Some(store) })
 }
 

@@ -3,9 +3,10 @@
 //! Invariant: what is told is of one moment of the record; a lag is never negative. Called by the HTTP listener.
 
 use super::lags::{self, Lag};
-use super::{Lake, columns, read, sharing};
+use super::{Lake, columns, sharing};
 use crate::broker::Broker;
 use crate::config::topic::LakeMode;
+use crate::lake::record;
 use crate::topics::TopicEntry;
 use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
@@ -13,8 +14,8 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tiering::columns::{COLUMNS_MAX, Column, Columns, Format, Kind, Role, ValueFormat};
 use tiering::iceberg::metadata::TableMetadata;
-use tiering::typed::{COLUMNS_MAX, Column, Columns, Format, Kind, Role, ValueFormat};
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Status {
@@ -182,7 +183,7 @@ async fn soon<T>(answer: impl Future<Output = Result<T, String>>, is_away: &mut 
 
 /// What a table's metadata says of its size.
 async fn add_size(lake: &Lake, t: &LakeTable, s: &mut Status, is_away: &mut bool) {
-    let read = async |t: &LakeTable| read::metadata(&*lake.store()?, t).await;
+    let read = async |t: &LakeTable| record::metadata(&*lake.store()?, t).await;
     s.metadata = Some(format!("{}/{}", lake.uri(), t.metadata));
     match soon(read(t), is_away).await {
         Ok(m) => add_metadata(s, &m),
@@ -192,7 +193,7 @@ async fn add_size(lake: &Lake, t: &LakeTable, s: &mut Status, is_away: &mut bool
         }
     }
     if let Some(d) = &t.dead_letters {
-        match soon(read(&read::as_table(d)), is_away).await {
+        match soon(read(&record::as_table(d)), is_away).await {
             Ok(m) => s.dead_letters = total(&m, "total-records"),
             Err(e) => s.add_error(e),
         }

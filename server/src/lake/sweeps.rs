@@ -11,10 +11,10 @@ use metadata::lake::owners::{keepers, signed};
 use metadata::{Command, LakeTable, Outcome};
 use protocol::ids::TopicId;
 use std::collections::BTreeSet;
+use tiering::orphans::seen::Seen;
+use tiering::orphans::sweep::{Ages, SweepError, Swept, remove, sweep, unused};
 use tiering::pool::StopFlag;
-use tiering::seen::Seen;
 use tiering::store::Store;
-use tiering::sweep::{Ages, SweepError, Swept, remove, sweep, unused};
 
 /// Metadata files of former versions stay for this long, or for `lake.orphan.age.ms` if that is less.
 const FORMER_MS: i64 = 3_600_000;

@@ -6,24 +6,26 @@
 
 use super::commit::{self, Stored, Write};
 use super::conversions::may_share;
-use super::{Lake, columns, copies, home, pauses, read};
+use super::{Lake, columns, copies, home, pauses};
 use crate::broker::Broker;
+use crate::lake::record;
 use crate::topics::TopicEntry;
 use metadata::LakeTable;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::compact::{CompactError, Named, plan, plan_dead};
-use tiering::convert::Attempts;
+use tiering::columns::Columns;
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
 use tiering::jobs::{merge, merge_shared};
 use tiering::layout::{Day, FileName};
 use tiering::machine::commit::Answer;
 use tiering::pool::StopFlag;
-use tiering::shared::{self, Span};
+use tiering::read;
+use tiering::rewrite::compact::{CompactError, Named, plan, plan_dead};
 use tiering::store::Store;
-use tiering::typed::Columns;
+use tiering::write::convert::Attempts;
+use tiering::write::shared::{self, Span};
 
 /// Times that a version is built again because an append was faster. From the second on appends wait.
 const TRIES: usize = 5;
@@ -149,7 +151,7 @@ pub(super) async fn begin_history(broker: &Arc<Broker>, lake: &Lake, topic: Topi
 
 /// The data files of a table with what their names say. One with another name is never touched.
 pub(super) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<Named>, String> {
-    let metadata = read::metadata(store, table).await?;
+    let metadata = record::metadata(store, table).await?;
     let Some(current) = metadata.current() else { return Ok(Vec::new()) };
     let files = read::live_files(store, current).await?;
     Ok(files.into_iter().filter_map(|f| named_one(store, f)).collect())
@@ -335,7 +337,7 @@ impl Tidying<'_> {
 
     async fn files(&self, table: &LakeTable) -> Result<Files, String> {
         let dead = match &table.dead_letters {
-            Some(d) => named(&self.store, &read::as_table(d)).await?,
+            Some(d) => named(&self.store, &record::as_table(d)).await?,
             None => Vec::new(),
         };
         Ok(Files { table: named(&self.store, table).await?, dead })

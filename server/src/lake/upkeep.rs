@@ -13,8 +13,8 @@ use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tiering::orphans::sweep::Swept;
 use tiering::pool::StopFlag;
-use tiering::sweep::Swept;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 

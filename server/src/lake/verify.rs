@@ -5,8 +5,9 @@
 //! upkeep.
 
 use super::logs::{self, Log, Reach};
-use super::{Lake, columns, lags, read};
+use super::{Lake, columns, lags};
 use crate::broker::Broker;
+use crate::lake::record;
 use crate::topics::TopicEntry;
 use metadata::{Command, DeadLetters, LakeTable};
 use serde::Serialize;
@@ -17,6 +18,7 @@ use storage::read::Chunk;
 use tiering::iceberg::manifest::DataFile;
 use tiering::jobs::verify;
 use tiering::layout::FileName;
+use tiering::read;
 use tiering::store::Store;
 use tiering::verify::{Partition, Report, SharedFiles, Source};
 
@@ -57,7 +59,7 @@ async fn view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<View
     let table = image.lake.get(&topic.id).ok_or_else(|| format!("topic {} has no table", topic.name))?;
     let (mut starts, mut files) = (BTreeMap::new(), Vec::new());
     if !table.metadata.is_empty() {
-        let metadata = read::metadata(store, table).await?;
+        let metadata = record::metadata(store, table).await?;
         starts = metadata.starts();
         if let Some(s) = metadata.current() {
             files = read::live_files(store, s).await?;
@@ -261,7 +263,7 @@ fn by_partition(store: &Store, files: Vec<DataFile>) -> Result<ByPartition, Stri
 }
 
 async fn dead_files(store: &Store, d: &DeadLetters) -> Result<ByPartition, String> {
-    let metadata = read::metadata(store, &read::as_table(d)).await?;
+    let metadata = record::metadata(store, &record::as_table(d)).await?;
     match metadata.current() {
         Some(s) => by_partition(store, read::live_files(store, s).await?),
         None => Ok(ByPartition::new()),

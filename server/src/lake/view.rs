@@ -9,9 +9,9 @@ use metadata::{Image, LakeTable};
 use protocol::ids::TopicPartition;
 use protocol::records::BatchHeader;
 use storage::read::Chunk;
+use tiering::columns::{BadRecords, Columns, Format, ShapeError, ValueFormat};
 use tiering::machine::upload::{UploadMachine, View};
-use tiering::rows::RowBuilder;
-use tiering::typed::{BadRecords, Columns, Format, ShapeError, ValueFormat};
+use tiering::write::rows::RowBuilder;
 
 /// Records between what the lake has and the high watermark; `None` if the partition is not in the lake.
 pub fn lag(image: &Image, t: &TopicEntry, p: &Replica) -> Option<i64> {

@@ -7,22 +7,23 @@
 //! thread of its own. Called before rows are committed and by the upkeep.
 
 use super::tidy::{Change, Tidying, named};
-use super::{Lake, columns, home, read};
+use super::{Lake, columns, home};
 use crate::ask::{self, Question, SOON};
 use crate::broker::Broker;
+use crate::lake::record;
 use metadata::LakeTable;
 use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tiering::compact::Named;
-use tiering::fill::{FillError, Wanted};
+use tiering::columns::{Column, ColumnSource, Columns, Format, Observed, overdue};
 use tiering::iceberg::manifest::DataFile;
 use tiering::jobs::fill;
 use tiering::layout::FileName;
 use tiering::pool::{Pool, StopFlag};
+use tiering::rewrite::compact::Named;
+use tiering::rewrite::fill::{FillError, Wanted};
 use tiering::store::Store;
-use tiering::typed::{Column, ColumnSource, Columns, Format, Observed, overdue};
 use tokio::sync::oneshot;
 
 /// Bytes of files up to which new rows wait for the older ones.
@@ -74,7 +75,7 @@ pub async fn before_rows(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId)
     let record = || broker.metadata.image().lake.get(&topic).cloned();
     let is_due = |t: &Arc<LakeTable>| is_due(broker, topic, t);
     let Some(table) = record().filter(is_due) else { return Ok(false) };
-    let metadata = read::metadata(&*lake.store()?, &table).await?;
+    let metadata = record::metadata(&*lake.store()?, &table).await?;
     if metadata.bytes() > WAIT_BYTES {
         return Ok(true);
     }
@@ -265,7 +266,7 @@ pub async fn complete(
     topic: TopicId,
     table: &LakeTable,
     files: Vec<DataFile>,
-    attempts: &tiering::convert::Attempts,
+    attempts: &tiering::write::convert::Attempts,
 ) -> Result<Vec<DataFile>, String> {
     if broker.topics.by_id(topic).is_none() {
         return Ok(files);

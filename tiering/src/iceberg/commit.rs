@@ -8,8 +8,8 @@ use super::expire::{Cut, Retention};
 use super::manifest::{self, DataFile, Entry, ManifestFile, Status};
 use super::metadata::{Append, OFFSETS, Removed, STARTS, TableMetadata, offsets_text};
 use super::root::Root;
+use crate::columns::Columns;
 use crate::layout;
-use crate::typed::Columns;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 

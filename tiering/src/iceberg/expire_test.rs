@@ -2,7 +2,7 @@
 
 use super::super::metadata::{Append, ROOT};
 use super::*;
-use crate::typed::{Column, Columns, Kind};
+use crate::columns::{Column, Columns, Kind};
 
 const SECOND_MS: i64 = 1_000;
 const MINUTE_MS: i64 = 60 * SECOND_MS;

@@ -7,7 +7,7 @@
 
 use super::expire::{Begin, Cut, Retention};
 use super::schema;
-use crate::typed::Columns;
+use crate::columns::Columns;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -360,7 +360,7 @@ const METADATA_LOG_MAX: usize = 20;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::typed::{Column, Kind};
+    use crate::columns::{Column, Kind};
 
     fn table() -> TableMetadata {
         TableMetadata::new("0a1b2c3d-0000-4000-8000-000000000001", "file:///lake/lipno/t", 1_000, "t", "id")

@@ -3,8 +3,8 @@
 //! Invariants: derived from the frozen columns of `crate::schema`, so that ids, names and nullability cannot differ
 //! from the data files'; one partition field, `day(kafka_append_time)`; sorted by (partition, offset).
 
+use crate::columns::Columns;
 use crate::schema;
-use crate::typed::Columns;
 use arrow_schema::{DataType, Field, Fields};
 use serde_json::{Value, json};
 use std::sync::Arc;

@@ -165,10 +165,10 @@ pub fn data_file(path: String, day: i32, bytes: i64, footer: &ParquetMetaData) -
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::columns::Columns;
     use crate::iceberg::schema::id_by_name;
-    use crate::parquet::FileBuilder;
     use crate::schema;
-    use crate::typed::Columns;
+    use crate::write::parquet::FileBuilder;
     use protocol::ids::{TopicId, Uuid};
     use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 
@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn zeros_of_both_signs_are_inside() {
-        use crate::typed::{Column, Kind};
+        use crate::columns::{Column, Kind};
         use arrow_array::{ArrayRef, Float64Array, StringArray};
         use std::sync::Arc;
         let column = |id, name: &str, kind| Column {
@@ -233,11 +233,11 @@ mod tests {
         let mut b = BatchBuilder::new(Codec::None);
         (0..3).for_each(|_| b.push(NewRecord::default()));
         let batch = b.finish().unwrap();
-        let mut rows = crate::rows::RowBuilder::new(3, 0);
+        let mut rows = crate::write::rows::RowBuilder::new(3, 0);
         rows.push(&BatchHeader::read(&batch).unwrap(), &batch, 5_000);
         let d: ArrayRef = Arc::new(Float64Array::from(vec![Some(0.0), None, Some(-0.0)]));
         let s: ArrayRef = Arc::new(StringArray::from(vec![Some("z\u{fc}rich"), Some(""), None]));
-        let typed = crate::rows::Typed { columns: vec![d, s], ..Default::default() };
+        let typed = crate::write::rows::Typed { columns: vec![d, s], ..Default::default() };
         file.write(rows.take().unwrap(), Some(typed), &[]).unwrap();
         let f = data_file("file:///x.parquet".into(), 0, 1, &file.finish(3).unwrap().footer);
         assert_eq!(f.lower[&100], (-0.0f64).to_le_bytes());

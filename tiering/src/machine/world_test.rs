@@ -11,8 +11,8 @@ use crate::iceberg::expire::Retention;
 use crate::iceberg::manifest::{self, DataFile, Entry, Status};
 use crate::iceberg::metadata::{TableMetadata, parse_offsets};
 use crate::layout::{Day, FileName};
+use crate::orphans::sweep::{Ages, may_go};
 use crate::store::Found;
-use crate::sweep::{Ages, may_go};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 

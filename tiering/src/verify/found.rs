@@ -4,12 +4,12 @@
 //! small ones a few at once, at most `AHEAD_BYTES` of them; what is no file of ours is an error in words. Called by
 //! `verify`.
 
+use crate::columns::{Columns, Decoder};
 use crate::iceberg::schema::id_of;
 use crate::made::Made;
-use crate::parquet::{DROPPED, batch_rows};
 use crate::schema;
 use crate::store::{Store, StoreError};
-use crate::typed::{Columns, Decoder};
+use crate::write::parquet::{DROPPED, batch_rows};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{Array, ArrayRef, BinaryArray, RecordBatch, StringArray};

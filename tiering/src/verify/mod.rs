@@ -9,11 +9,11 @@ mod found;
 mod shared;
 mod wanted;
 
+use crate::columns::{BadRecords, Columns, Decoder, Format, Kind};
 use crate::iceberg::manifest::DataFile;
 use crate::layout::{Day, FileName};
-use crate::rows::{KEY_WAS_NULL, VALUE_WAS_NULL};
 use crate::store::{Store, StoreError};
-use crate::typed::{BadRecords, Columns, Decoder, Format, Kind};
+use crate::write::rows::{KEY_WAS_NULL, VALUE_WAS_NULL};
 use arrow_array::{Array, ArrayRef, BinaryArray};
 use found::{Batch, DataFileRows, Unreadable, at_once};
 use serde::Serialize;

@@ -5,11 +5,11 @@
 
 use super::VerifyError;
 use super::found::{DataFileRows, Facts, open};
+use crate::columns::Columns;
 use crate::iceberg::manifest::DataFile;
 use crate::layout::{Day, FileName};
-use crate::shared::{Span, of_footer, rows_of};
 use crate::store::{Store, StoreError};
-use crate::typed::Columns;
+use crate::write::shared::{Span, of_footer, rows_of};
 use arrow_array::RecordBatch;
 use arrow_select::concat::concat_batches;
 use std::collections::BTreeMap;

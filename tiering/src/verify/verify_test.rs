@@ -1,17 +1,18 @@
 //! Tables that are right are found right, and each kind of planted fault is found and named.
 
 use super::*;
-use crate::convert::{Attempts, Converted, Range, convert};
+use crate::columns::{OwnColumns, Shaper};
 use crate::iceberg::stats;
-use crate::parquet::FileBuilder;
 use crate::pool::StopFlag;
-use crate::retype::retype;
-use crate::typed::{OwnColumns, Shaper};
+use crate::rewrite::retype::retype;
+use crate::write::convert::{Attempts, Converted, Range, convert};
+use crate::write::parquet::FileBuilder;
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition, Uuid};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 use storage::read::Chunk;
 
 const ID: TopicPartition = TopicPartition { topic: TopicId(Uuid([7; 16])), partition: PartitionIndex(2) };
@@ -127,7 +128,7 @@ impl World {
         let (start, to) = (name.base, name.end);
         let range = Range { location: "ns/t".into(), id: ID, start, to, append_floor_ms: 0, random };
         let shaper = Shaper::new(Arc::new(self.format.clone()), &self.columns);
-        let columns = crate::typed::ColumnSource::columns(&&self.columns).0;
+        let columns = crate::columns::ColumnSource::columns(&&self.columns).0;
         let (attempts, stop) = (Attempts::default(), StopFlag::default());
         self.rt.block_on(retype(&range, &path, &columns, shaper, &self.store, &attempts, &stop)).unwrap()
     }
@@ -143,7 +144,7 @@ impl World {
         (start, end): (i64, i64),
         is_part: bool,
     ) -> Report {
-        let columns = crate::typed::ColumnSource::columns(&&self.columns).0;
+        let columns = crate::columns::ColumnSource::columns(&&self.columns).0;
         let format = &self.format;
         let (dead, shared) = (&*self.dead.borrow(), &SharedFiles::default());
         let of = Partition {

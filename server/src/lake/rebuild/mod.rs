@@ -15,9 +15,10 @@ mod types;
 use super::commit::{self, Write};
 use super::logs::{self, Log};
 use super::tidy::{begin_history, named};
-use super::{Lake, columns, home, pauses, read};
+use super::{Lake, columns, home, pauses};
 use crate::broker::Broker;
 use crate::lake::columns::TableColumns;
+use crate::lake::record;
 use crate::lake::verify::Progress;
 use crate::topics::TopicEntry;
 use metadata::{Command, LakeRebuild, LakeTable, Outcome, RebuildStep};
@@ -26,17 +27,17 @@ use serde::Serialize;
 use shadow::{Held, as_table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::compact::{CompactError, Named};
-use tiering::convert::{Attempts, Converted, Range};
+use tiering::columns::{AnyColumns, Format, Shaper};
 use tiering::iceberg::commit::Base;
 use tiering::iceberg::manifest::DataFile;
 use tiering::jobs::{convert, extract, retype};
 use tiering::layout::FileName;
 use tiering::pool::StopFlag;
-use tiering::retype::RetypeError;
-use tiering::shared::{self, SharedError};
+use tiering::rewrite::compact::{CompactError, Named};
+use tiering::rewrite::retype::RetypeError;
 use tiering::store::Store;
-use tiering::typed::{AnyColumns, Format, Shaper};
+use tiering::write::convert::{Attempts, Converted, Range};
+use tiering::write::shared::{self, SharedError};
 pub use types::rebuild;
 
 /// Times that the table changed just when it was to be replaced, or that a file was merged just when it was to be read.
@@ -311,9 +312,9 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             |log: &Log| Some((log.partition(), metadata::lake::owners::last_append_ms(&image, log.id)?));
         let last_append_ms = self.logs.iter().filter_map(last).collect();
         let files = named(&self.store, &table).await?;
-        let starts = read::metadata(&self.store, &table).await?.starts();
+        let starts = record::metadata(&self.store, &table).await?.starts();
         let dead = match &table.dead_letters {
-            Some(d) => named(&self.store, &read::as_table(d)).await?,
+            Some(d) => named(&self.store, &record::as_table(d)).await?,
             None => Vec::new(),
         };
         let youngest_ms = times::of_files(&files);

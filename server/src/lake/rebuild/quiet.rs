@@ -9,9 +9,9 @@ use crate::lake::conversions::may_share;
 use crate::lake::logs::Log;
 use crate::lake::verify::Progress;
 use metadata::RebuildStep;
-use tiering::convert::{Attempts, Range};
 use tiering::jobs::convert_many;
-use tiering::shared::{Many, RANGES_MIN};
+use tiering::write::convert::{Attempts, Range};
+use tiering::write::shared::{Many, RANGES_MIN};
 
 /// Ranges that are offered for one file.
 const RANGES_MAX: usize = 1_024;

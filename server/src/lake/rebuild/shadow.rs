@@ -6,12 +6,13 @@
 
 use super::{Job, Stop, accepted};
 use crate::lake::verify::Progress;
-use crate::lake::{columns, commit, read};
+use crate::lake::{columns, commit};
 use metadata::{Command, LakeRebuild, LakeTable, RebuildStep};
 use std::sync::Arc;
 use tiering::iceberg::commit::{Addition, to_merge};
 use tiering::iceberg::expire::Retention;
 use tiering::iceberg::manifest::DataFile;
+use tiering::read;
 
 /// Ranges, or bytes of files, that are made last as soon as there are so many.
 const STEPS: usize = 1_024;

@@ -10,10 +10,10 @@ use crate::lake::verify::Progress;
 use std::collections::BTreeMap;
 use storage::LogError;
 use storage::read::Chunk;
-use tiering::compact::Named;
-use tiering::convert::Range;
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
+use tiering::rewrite::compact::Named;
+use tiering::write::convert::Range;
 
 /// Append time of a file's youngest row.
 pub(super) fn youngest_ms(file: &DataFile) -> Option<i64> {

@@ -11,13 +11,13 @@ use crate::lake::{Lake, widen};
 use crate::topics::TopicEntry;
 use bytes::Bytes;
 use std::sync::Arc;
-use tiering::compact::INPUT_BYTES_MAX;
+use tiering::columns::anew::{self, Paths};
+use tiering::columns::{ColumnSource, Format, Observed};
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
 use tiering::pool::StopFlag;
+use tiering::rewrite::compact::INPUT_BYTES_MAX;
 use tiering::store::Store;
-use tiering::typed::anew::{self, Paths};
-use tiering::typed::{ColumnSource, Format, Observed};
 
 /// Files, from the oldest on, that are asked for the settings of their time.
 const FILES_ASKED: usize = 8;

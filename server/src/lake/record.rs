@@ -1,0 +1,25 @@
+//! From a table's record in the cluster's metadata to its Iceberg metadata in the store.
+
+use metadata::{DeadLetters, LakeTable};
+use tiering::iceberg::metadata::TableMetadata;
+use tiering::read::fetch;
+use tiering::store::Store;
+
+/// Dead letters as a table of their own.
+pub fn as_table(d: &DeadLetters) -> LakeTable {
+    LakeTable { location: d.location.clone(), metadata: d.metadata.clone(), ..LakeTable::default() }
+}
+
+/// The metadata that the record names.
+pub async fn metadata(store: &Store, t: &LakeTable) -> Result<TableMetadata, String> {
+    let at = store.uri(&t.metadata);
+    let bytes = fetch(store, &at).await?;
+    let table: TableMetadata = serde_json::from_slice(&bytes).map_err(|e| format!("{at}: {e}"))?;
+    if table.location != store.uri(&t.location) {
+        return Err(format!(
+            "{at} says that its table is at {}: the lake was moved. Put it back there, or set lake.url to that place",
+            table.location
+        ));
+    }
+    Ok(table)
+}

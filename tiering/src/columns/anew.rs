@@ -1,0 +1,93 @@
+//! Types found anew, for columns that got theirs under another setting.
+//!
+//! Invariants: a column gets another type only if that holds every value of the table; named types stay. Called by the
+//! rebuild.
+
+use super::decode::json::CsvFormat;
+use super::format::{Format, ValueFormat};
+use super::infer::{NUMBERS, Options, after, first_kinds};
+use super::list::{Column, Columns, EVERY_KEY, Kind, NewColumn, Role};
+use super::names::Names;
+use super::observed::{Observed, Sort};
+use super::tree::ROOT;
+use crate::made::Made;
+use crate::rewrite::compact::BATCH_ROWS;
+use crate::schema;
+use arrow_array::cast::AsArray;
+use bytes::Bytes;
+use parquet::arrow::ProjectionMask;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use parquet::errors::ParquetError;
+use std::collections::BTreeSet;
+
+pub type Paths = BTreeSet<Vec<String>>;
+
+/// Columns whose type the broker may choose.
+fn free(format: &Format, all: &Columns) -> Vec<Column> {
+    let has_heir = |c: &Column| all.living().any(|h| h.takes_name && h.after == Some(c.id));
+    let is_key = |c: &Column| c.path.last().is_some_and(|k| k != EVERY_KEY);
+    let is_free = |c: &&Column| c.role == Role::Plain && !c.is_asked && is_key(c) && !has_heir(c);
+    format.marked(all).living().filter(is_free).cloned().collect()
+}
+
+fn is_unwanted_date(format: &Format, c: &Column) -> bool {
+    !format.dates && matches!(c.kind, Kind::Date | Kind::Timestamptz)
+}
+
+/// Paths whose columns a data file filled by other settings than those of `format`.
+pub fn doubted(format: &Format, all: &Columns, file: Bytes) -> Result<Paths, ParquetError> {
+    let made = Made::of(ParquetRecordBatchReaderBuilder::try_new(file)?.metadata());
+    let is_other = match (&made.format, &format.value) {
+        (Some(ValueFormat::Csv(then)), ValueFormat::Csv(now)) => {
+            // Format version 1 did not say whether its delimiter was set.
+            let delimiter = if made.is_old { now.delimiter } else { then.delimiter };
+            *now != CsvFormat { delimiter, ..then.clone() }
+        }
+        (Some(ValueFormat::Csv(_)), _) | (Some(_), ValueFormat::Csv(_)) => true,
+        _ => false,
+    };
+    let then = made.columns(free(format, all).into_iter());
+    let is_doubted = |c: &&Column| is_other || c.is_asked || is_unwanted_date(format, c);
+    Ok(then.living().filter(is_doubted).map(|c| c.path.clone()).collect())
+}
+
+/// The sorts of values that a data file has at these paths.
+pub fn sorts(format: &Format, paths: &Paths, file: Bytes) -> Result<Observed, ParquetError> {
+    let mut out = Observed::default();
+    let Some(mut decoder) = format.decoder(&Columns::default()) else { return Ok(out) };
+    for path in paths {
+        path.iter().fold(ROOT, |at, key| decoder.tree.child(at, key));
+    }
+    let mut decoder = decoder.closed();
+    let builder = ParquetRecordBatchReaderBuilder::try_new(file)?;
+    let mask = ProjectionMask::roots(builder.parquet_schema(), [builder.schema().index_of(schema::VALUE)?]);
+    let rows = crate::write::parquet::batch_rows(builder.metadata(), BATCH_ROWS);
+    for batch in builder.with_projection(mask).with_batch_size(rows).build()? {
+        let batch = batch?;
+        let values = batch.column_by_name(schema::VALUE).and_then(|a| a.as_binary_opt::<i32>());
+        decoder.decode(values.ok_or_else(|| ParquetError::General("it has no values".into()))?, |_| true);
+        out.add(decoder.finish()?.unfit);
+    }
+    out.seen.retain(|s| paths.contains(&s.path));
+    Ok(out)
+}
+
+/// Columns that take the names of those whose values, all of which were `seen`, ask for another type.
+pub fn retyped(format: &Format, all: &Columns, seen: &Observed) -> Vec<NewColumn> {
+    let mut names = Names::new(all.list().iter().map(|c| c.name.as_str()));
+    let options = Options { dates: format.dates, columns_max: format.columns_max };
+    let one = |c: &Column| {
+        let counts = &seen.seen.iter().find(|s| s.path == c.path)?.counts;
+        let (kind, has_text) = first_kinds(counts, options);
+        // Only text holds these.
+        let kind = if has_text || counts.sum(&[Sort::Object, Sort::Word]) > 0 { Kind::String } else { kind };
+        let is_wrong = match c.kind {
+            // Somebody may sum the numbers that it has.
+            Kind::Long | Kind::Double => counts.sum(&NUMBERS) == 0,
+            Kind::String => true,
+            Kind::Boolean | Kind::Date | Kind::Timestamptz => is_unwanted_date(format, c),
+        };
+        (is_wrong && kind != c.kind).then(|| after(c, kind, &mut names))
+    };
+    free(format, all).iter().filter_map(one).collect()
+}

@@ -1,0 +1,342 @@
+//! Values that are one CSV record each, as RFC 4180 has it and as spreadsheets save it, with the names from a header line.
+//!
+//! Invariants: double quotes; one record with or without a line end; the fields have the header's names in their order, and
+//! the last ones may be missing: the header may have grown since. What is between the fields the header tells, or
+//! `lake.csv.delimiter`. A field is null if empty, else text that columns of numbers, dates and booleans read as such; quotes
+//! and blanks make no difference to them. A number may have either decimal mark and groups of three digits, unless it
+//! could as well be something else. A header line is a row without values. Called by `json`.
+
+use super::json::Decoder;
+use super::scan::{self, Number};
+use crate::columns::slots::Value;
+use crate::columns::tree::{ROOT, Tree};
+use crate::columns::{cast, time};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+
+const HEADER_BYTES_MAX: usize = 64 << 10;
+/// What people put between fields; the first that a header has outside of quotes is it.
+const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
+
+/// How records are written.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct CsvFormat {
+    /// The names of the fields, as a record.
+    pub header: String,
+    /// `None`: the header tells.
+    pub delimiter: Option<char>,
+    /// `None`: both marks, as long as they cannot be mistaken.
+    pub decimal: Option<char>,
+}
+
+impl CsvFormat {
+    /// The names of the fields, without blanks around them; none if the header cannot be used.
+    pub(crate) fn names(&self) -> Vec<String> {
+        let csv = Csv::new(self, &mut Tree::new(&[]));
+        csv.map(|csv| csv.places.into_keys().collect()).unwrap_or_default()
+    }
+}
+
+impl From<&str> for CsvFormat {
+    fn from(header: &str) -> Self {
+        CsvFormat { header: header.to_string(), ..CsvFormat::default() }
+    }
+}
+
+/// Why a header line cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HeaderError {
+    #[error("the header is empty")]
+    Empty,
+    #[error("the header has {0} bytes, more than {HEADER_BYTES_MAX}")]
+    TooLong(usize),
+    #[error("the header has the name '{0}' twice")]
+    Twice(String),
+    #[error("the header is not a CSV record: {0}")]
+    Broken(&'static str),
+}
+
+pub struct Csv {
+    /// Of each field: its node, and its name as a JSON string with the colon.
+    fields: Vec<(u32, Vec<u8>)>,
+    /// Where among them each name is.
+    places: BTreeMap<String, usize>,
+    members: Vec<u8>,
+    header: String,
+    delimiter: char,
+    decimal: Option<char>,
+}
+
+fn is_time(text: &str) -> bool {
+    time::date(text.as_bytes()).is_some() || time::timestamp(text.as_bytes()).is_some()
+}
+
+/// What is between the fields of a header.
+fn delimiter(header: &str) -> char {
+    let has = |d: char| {
+        let mut is_quoted = false;
+        header.chars().any(|c| {
+            is_quoted ^= c == '"';
+            !is_quoted && c == d
+        })
+    };
+    DELIMITERS.into_iter().find(|d| has(*d)).unwrap_or(',')
+}
+
+fn line(text: &str) -> &str {
+    let text = text.strip_suffix('\n').unwrap_or(text);
+    text.strip_suffix('\r').unwrap_or(text)
+}
+
+impl Csv {
+    pub fn new(format: &CsvFormat, tree: &mut Tree) -> Result<Csv, HeaderError> {
+        let header = format.header.strip_prefix('\u{feff}').unwrap_or(&format.header);
+        if header.len() > HEADER_BYTES_MAX {
+            return Err(HeaderError::TooLong(header.len()));
+        }
+        if header.trim().is_empty() {
+            return Err(HeaderError::Empty);
+        }
+        // Names may be listed with another mark than the records have.
+        let own = delimiter(header);
+        let of_names = format.delimiter.filter(|d| header.contains(*d)).unwrap_or(own);
+        let delimiter = format.delimiter.unwrap_or(own);
+        let mut places = BTreeMap::new();
+        let mut fields = Vec::new();
+        for name in Fields::new(header, of_names) {
+            let whole = name.map_err(HeaderError::Broken)?;
+            // Blanks around a name are no part of it, unless the table has had such a column for long.
+            let name = if tree.known(ROOT, &whole).is_some() { &*whole } else { whole.trim() };
+            let mut member = Vec::new();
+            scan::quote(name.as_bytes(), &mut member);
+            member.push(b':');
+            if places.insert(name.to_string(), fields.len()).is_some() {
+                return Err(HeaderError::Twice(name.to_string()));
+            }
+            fields.push((tree.child(ROOT, name), member));
+        }
+        let header = line(header).to_string();
+        Ok(Csv { fields, places, members: Vec::new(), header, delimiter, decimal: format.decimal })
+    }
+
+    /// Whether a record is a header, and has the names in their order. It may be an older one with fewer of them.
+    fn is_in_order(&self, record: &str) -> Option<bool> {
+        let (mut is_in_order, mut seen) = (true, BTreeSet::new());
+        for (at, field) in Fields::new(record, self.delimiter).enumerate() {
+            // Most records are known to be none by now.
+            let place = *self.places.get(field.ok()?.trim())?;
+            if !seen.insert(place) {
+                return None;
+            }
+            is_in_order &= place == at;
+        }
+        // One word alone may be anything.
+        (seen.len() > 1 || self.fields.len() == 1).then_some(is_in_order)
+    }
+
+    /// What a field stands for, if it is not empty.
+    fn value<'a>(&self, field: &'a str) -> Option<Value<'a>> {
+        let trimmed = field.trim_ascii();
+        Some(match trimmed.as_bytes().first() {
+            None if field.is_empty() => return None,
+            Some(b't' | b'T') if trimmed.eq_ignore_ascii_case("true") => Value::Bool(true, field),
+            Some(b'f' | b'F') if trimmed.eq_ignore_ascii_case("false") => Value::Bool(false, field),
+            Some(b'-' | b'+' | b'.' | b',' | b'0'..=b'9') => self.number(field, trimmed),
+            _ => Value::Plain(field),
+        })
+    }
+
+    /// What a field stands for that begins like a number.
+    fn number<'a>(&self, field: &'a str, trimmed: &str) -> Value<'a> {
+        let of = |n| match n {
+            Number::Int(v) => Value::Int(v, field.as_bytes()),
+            Number::Float(v) => Value::Float(v, field.as_bytes()),
+            Number::Huge => Value::Huge(field),
+        };
+        match cast::strict(trimmed) {
+            Some(n @ Number::Int(_)) => return of(n),
+            Some(n) if self.has_points() || !trimmed.contains('.') => return of(n),
+            _ => {}
+        }
+        let unsigned = trimmed.strip_prefix(['-', '+']).unwrap_or(trimmed);
+        let end = unsigned.find(|c: char| !c.is_ascii_digit() && !cast::is_mark(c));
+        let is_digits = end.is_none_or(|at| unsigned.get(at..).is_some_and(|e| e.starts_with(['e', 'E'])));
+        if is_digits && unsigned.contains(cast::is_mark) {
+            let decimal = self.decimal(unsigned);
+            let sure = decimal.filter(|d| self.is_number(unsigned, *d));
+            let n = sure.and_then(|d| cast::marked(trimmed, d, cast::strict));
+            return n.map_or(Value::Marked(field, decimal), of);
+        }
+        match () {
+            () if end.is_none() && trimmed.len() > 1 => Value::Code(field),
+            () if trimmed.len() < field.len() && is_time(trimmed) => Value::Padded(field),
+            () => Value::Plain(field),
+        }
+    }
+
+    /// Whether a point is always the decimal mark. Where fields end with semicolons people write 12,5, elsewhere 12.5.
+    fn has_points(&self) -> bool {
+        self.decimal.map_or(self.delimiter != ';', |d| d == '.')
+    }
+
+    /// The decimal mark of a number without its sign. None if it has one mark, which could as well make it a thousand.
+    fn decimal(&self, number: &str) -> Option<char> {
+        if self.decimal.is_some() {
+            return self.decimal;
+        }
+        let Some((whole, after)) = number.rfind(['.', ',']).and_then(|at| number.split_at_checked(at)) else {
+            return Some('.');
+        };
+        let (mark, other) = if after.starts_with('.') { ('.', ',') } else { (',', '.') };
+        match () {
+            // What is there twice is between groups.
+            () if whole.contains(mark) => Some(other),
+            () if whole.contains(cast::is_mark) => Some(mark),
+            // No group is before it, or none after.
+            () if after.len() != 4 || whole.is_empty() || whole.len() > 3 || whole.starts_with('0') => {
+                Some(mark)
+            }
+            // Where fields end with semicolons 12,375 is a fraction, elsewhere 12.375.
+            () if (mark == '.') == self.has_points() => Some(mark),
+            () => None,
+        }
+    }
+
+    /// Whether digits in groups can only be a number. If not, it is one for whoever asks for numbers: `602 123 456` may be a
+    /// telephone's, `100,200,300` a list and `192.168.100.101` an address.
+    fn is_number(&self, unsigned: &str, decimal: char) -> bool {
+        let is_byte = |part: &str| part.parse::<u8>().is_ok();
+        match unsigned.chars().find(|c| cast::is_mark(*c) && *c != decimal) {
+            None | Some('\'' | '\u{2019}') => true,
+            Some(_) if unsigned.contains(decimal) => true,
+            Some('.' | ',') if self.decimal.is_none() => false,
+            Some('.') => unsigned.split('.').count() != 4 || !unsigned.split('.').all(is_byte),
+            Some(',') => true,
+            Some(_) => false,
+        }
+    }
+}
+
+/// The fields of one record.
+struct Fields<'a> {
+    /// What is left, after the delimiter; none after the last field.
+    rest: Option<&'a str>,
+    delimiter: char,
+}
+
+impl<'a> Fields<'a> {
+    fn new(record: &'a str, delimiter: char) -> Fields<'a> {
+        Fields { rest: Some(line(record)), delimiter }
+    }
+
+    fn bare(&mut self, text: &'a str) -> Result<Cow<'a, str>, &'static str> {
+        let (field, rest) = match text.split_once(self.delimiter) {
+            Some((field, rest)) => (field, Some(rest)),
+            None => (text, None),
+        };
+        self.rest = rest;
+        match field.bytes().find(|b| matches!(b, b'"' | b'\n' | b'\r')) {
+            None => Ok(Cow::Borrowed(field)),
+            Some(b'"') => Err("a quote inside a field that does not begin with one"),
+            Some(_) => Err("it has more than one line"),
+        }
+    }
+
+    /// A field whose opening quote was just before.
+    fn quoted(&mut self, mut text: &'a str) -> Result<Cow<'a, str>, &'static str> {
+        let mut field = Cow::Borrowed("");
+        loop {
+            let (part, rest) = text.split_once('"').ok_or("a quoted field has no closing quote")?;
+            if field.is_empty() {
+                field = Cow::Borrowed(part);
+            } else {
+                field.to_mut().push_str(part);
+            }
+            match rest.chars().next() {
+                Some('"') => {
+                    field.to_mut().push('"');
+                    text = rest.get(1..).unwrap_or_default();
+                    continue;
+                }
+                Some(c) if c == self.delimiter => self.rest = rest.get(c.len_utf8()..),
+                None => self.rest = None,
+                Some(_) => return Err("text after a closing quote"),
+            }
+            return Ok(field);
+        }
+    }
+}
+
+impl<'a> Iterator for Fields<'a> {
+    type Item = Result<Cow<'a, str>, &'static str>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let text = self.rest.take()?;
+        Some(match text.strip_prefix('"') {
+            Some(inside) => self.quoted(inside),
+            None => self.bare(text),
+        })
+    }
+}
+
+/// Whether a column of numbers would show another text than the field's.
+fn loses_form(v: &Value<'_>) -> bool {
+    match v {
+        Value::Int(v, text) => v.to_string().as_bytes() != *text,
+        Value::Float(v, text) => v.to_string().as_bytes() != *text,
+        _ => false,
+    }
+}
+
+impl Decoder {
+    pub(super) fn record(&mut self, text: &str) -> Result<(), String> {
+        let Some(mut csv) = self.csv.take() else { return Ok(()) };
+        csv.members.clear();
+        let result = match csv.is_in_order(text) {
+            _ if line(text) == csv.header => Ok(()),
+            Some(true) => Ok(()),
+            Some(false) => Err("it is a header with the fields in another order".into()),
+            None => self.fields(text, &mut csv),
+        };
+        let fits = result.is_err() || self.keep_members(&csv.members);
+        self.csv = Some(csv);
+        if fits { result } else { Err("the batch is full".into()) }
+    }
+
+    fn fields(&mut self, text: &str, csv: &mut Csv) -> Result<(), String> {
+        let mut n = 0;
+        for field in Fields::new(text, csv.delimiter) {
+            let field = field?;
+            n += 1;
+            let Some((node, member)) = csv.fields.get(n - 1) else { continue };
+            let Some(v) = csv.value(&field) else { continue };
+            if self.place(*node, v, false) && (self.rest.is_none() || !loses_form(&v)) || self.rest.is_none()
+            {
+                continue;
+            }
+            if !csv.members.is_empty() {
+                csv.members.push(b',');
+            }
+            csv.members.extend_from_slice(member);
+            match v {
+                Value::Int(..) | Value::Float(..) if !loses_form(&v) => {
+                    csv.members.extend_from_slice(field.as_bytes());
+                }
+                _ => scan::quote(field.as_bytes(), &mut csv.members),
+            }
+        }
+        match csv.fields.len() {
+            all if n == all => {}
+            all if n > all => return Err(format!("it has {n} fields, not {all}")),
+            all if n == 1 => {
+                let between = csv.delimiter;
+                return Err(format!(
+                    "it has one field, not {all}: the separator may be another one than {between:?}"
+                ));
+            }
+            // Before the reasons of single columns, of which only the first few are told.
+            all => self.reasons.insert(0, format!("value has {n} fields, not {all}")),
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,333 @@
+//! What a topic's rows look like: `lake.format`, `lake.value.format`, `lake.columns`, `lake.bad.records`.
+//!
+//! Invariant: plain data, checked when it was made. Made of a topic's configs, used by the conversion and by whoever
+//! proves tables equal to logs.
+
+use super::decode::json::{CsvFormat, Decoder};
+use super::explicit::Pinned;
+use super::list::{COLUMNS_USUAL, Column, Columns, EVERY_KEY, Kind, NewColumn, Role};
+use super::names::{Names, sanitise};
+
+/// `lake.value.format`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum ValueFormat {
+    /// JSON objects, if most values are.
+    #[default]
+    Auto,
+    Json,
+    /// Without a header nothing can be named, and values stay as they are.
+    Csv(CsvFormat),
+}
+
+/// `lake.bad.records`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BadRecords {
+    /// The row is there, with the value, without typed columns, with an error.
+    #[default]
+    Raw,
+    /// The row is in the table's dead letters instead.
+    Dlq,
+    /// There is no row; how many are missing is counted.
+    Drop,
+    /// Nothing more of the partition is converted until somebody has decided.
+    Suspend,
+}
+
+/// How a topic's values become columns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Format {
+    /// `kafka_value` holds every value, not only those that did not decode.
+    pub raw: bool,
+    pub typed: bool,
+    pub value: ValueFormat,
+    pub bad: BadRecords,
+    /// Strings that are dates or times become columns of these.
+    pub dates: bool,
+    /// `lake.columns`.
+    pub pinned: Option<Pinned>,
+    /// `lake.columns.max`: columns that a table gets by itself.
+    pub columns_max: usize,
+}
+
+impl Default for Format {
+    fn default() -> Self {
+        Format {
+            raw: true,
+            typed: true,
+            value: ValueFormat::Auto,
+            bad: BadRecords::Raw,
+            dates: true,
+            pinned: None,
+            columns_max: COLUMNS_USUAL,
+        }
+    }
+}
+
+impl Format {
+    /// Rows as they were before there were typed columns.
+    pub fn raw() -> Format {
+        Format { typed: false, ..Format::default() }
+    }
+
+    pub fn decoder(&self, columns: &Columns) -> Option<Decoder> {
+        let rest = columns.rest().is_some();
+        let decoder = match &self.value {
+            _ if !self.typed => return None,
+            ValueFormat::Csv(format) => Decoder::csv(columns, rest, format).ok()?,
+            ValueFormat::Auto | ValueFormat::Json => Decoder::json(columns, rest),
+        };
+        // Nobody asks what found no column, unless it is kept.
+        Some(if self.infers() || rest { decoder } else { decoder.closed() })
+    }
+
+    /// Whether values are read at all: a header of CSV may be missing, or wrong.
+    fn reads(&self) -> bool {
+        self.decoder(&Columns::default()).is_some()
+    }
+
+    /// Whether every key of new rows is seen.
+    pub fn sees_all(&self) -> bool {
+        self.infers() && self.reads()
+    }
+
+    /// Whether columns are found out.
+    pub fn infers(&self) -> bool {
+        self.pinned.as_ref().is_none_or(|p| p.others)
+    }
+
+    /// The columns that the user named, by the keys that they have in the table: `price` may be the name that it shows for
+    /// the key `Price`.
+    fn pinned(&self, all: &Columns) -> Vec<NewColumn> {
+        let of = |p: &NewColumn| {
+            let p =
+                &NewColumn { name: self.object_name(p, all).unwrap_or_else(|| p.name.clone()), ..p.clone() };
+            let is_shown = |c: &&Column| {
+                c.role == Role::Plain && c.name == p.name && sanitise(&c.path) == sanitise(&p.path)
+            };
+            let shown = all.living().find(is_shown);
+            // Once such a column has the type that was asked for, or will have it, a record with the very key changes nothing.
+            let is_made = |s: &Column| {
+                let is_it = |c: &Column| c.path == s.path && c.kind == p.kind;
+                all.living().any(|c| is_it(c) && (c.id == s.id || (c.takes_name && c.after == Some(s.id))))
+            };
+            let has_key = all.living().any(|c| c.path == p.path);
+            let shown = shown.filter(|s| !has_key || is_made(s));
+            NewColumn { path: shown.map_or(&p.path, |c| &c.path).clone(), ..p.clone() }
+        };
+        let header = match &self.value {
+            ValueFormat::Csv(csv) if self.pinned.is_some() => csv.names(),
+            _ => Vec::new(),
+        };
+        self.pinned.iter().flat_map(|p| &p.columns).map(|p| as_in_header(of(p), &header)).collect()
+    }
+
+    /// `m` for `m.*`, unless that name is another column's, or the table has the column as `m__`.
+    fn object_name(&self, p: &NewColumn, all: &Columns) -> Option<String> {
+        let (_, keys) = p.path.split_last().filter(|(last, keys)| *last == EVERY_KEY && !keys.is_empty())?;
+        let name = sanitise(keys);
+        let is_named =
+            self.pinned.iter().flat_map(|p| &p.columns).any(|c| c.name.eq_ignore_ascii_case(&name));
+        let is_in_the_way = |c: &Column| match c.name.eq_ignore_ascii_case(&name) {
+            true => c.is_retired || sanitise(&c.path) != p.name,
+            false => c.name == p.name,
+        };
+        (p.role == Role::Plain && !is_named && !all.list().iter().any(is_in_the_way)).then_some(name)
+    }
+
+    /// A table's columns, those marked whose types the user named.
+    pub fn marked(&self, all: &Columns) -> Columns {
+        let pinned = self.pinned(all);
+        let is_asked = |c: &Column| names(&pinned, c);
+        Columns::new(all.list().iter().map(|c| Column { is_asked: is_asked(c), ..c.clone() }).collect())
+    }
+
+    /// Of a table's columns those that this format fills.
+    pub fn active(&self, all: &Columns) -> Columns {
+        let pinned = self.pinned(all);
+        let is_wanted = |c: &&Column| match c.path.is_empty() {
+            true => !self.raw,
+            false => self.infers() || is_kept(&pinned, c),
+        };
+        Columns::new(self.marked(all).living().filter(is_wanted).cloned().collect())
+    }
+
+    /// Ids of columns that new files do not have because of this format, although their values may have such keys.
+    pub fn leaves_out(&self, all: &Columns) -> Vec<i32> {
+        let (pinned, reads) = (self.pinned(all), self.reads());
+        let is_filled = |c: &Column| reads && (self.infers() || is_kept(&pinned, c));
+        all.living().filter(|c| !c.path.is_empty() && !is_filled(c)).map(|c| c.id).collect()
+    }
+
+    /// Pinned columns that the table does not have.
+    pub fn missing(&self, all: &Columns) -> Vec<NewColumn> {
+        // Files may still have the columns that retired.
+        let mut names = Names::new(all.list().iter().map(|c| c.name.as_str()));
+        let open: Vec<i32> = all.living().filter(|c| c.is_open).map(|c| c.id).collect();
+        let then = all.settled(&open);
+        self.pinned(all).iter().filter_map(|p| missing(p, &then, &mut names)).collect()
+    }
+}
+
+/// A named column with the header's spelling of its field. JSON has no such list: its very key may still come.
+fn as_in_header(p: NewColumn, header: &[String]) -> NewColumn {
+    if header.iter().any(|field| matches!(&p.path[..], [key] if key.trim() == field)) {
+        return p;
+    }
+    let name = sanitise(&p.path);
+    match header.iter().find(|field| sanitise(std::slice::from_ref(*field)) == name) {
+        Some(field) => NewColumn { path: vec![field.clone()], ..p },
+        None => p,
+    }
+}
+
+/// A column that is about to get another's name: further ones may wait for that.
+fn is_heir(c: &Column) -> bool {
+    c.is_open && c.takes_name
+}
+
+/// Whether a column is filled although none are found out. Text beside a named column is said to have all values.
+fn is_kept(pinned: &[NewColumn], c: &Column) -> bool {
+    names(pinned, c) || is_heir(c) || (c.role == Role::Text && pinned.iter().any(|p| p.path == c.path))
+}
+
+fn names(pinned: &[NewColumn], c: &Column) -> bool {
+    pinned.iter().any(|p| p.path == c.path && p.kind == c.kind)
+}
+
+/// A named column as the table needs it, unless it is there. One that has its name, but another type or key, gives it to the
+/// new one once that has the values of all rows. `all`: the columns as they will be when no file lacks any.
+fn missing(p: &NewColumn, all: &Columns, names: &mut Names) -> Option<NewColumn> {
+    let Some(o) = all.living().find(|c| c.name.eq_ignore_ascii_case(&p.name)) else {
+        let last = all.living().filter(|c| c.path == p.path).last().map(|c| c.id);
+        return names.take(&p.name).then(|| NewColumn { after: last, ..p.clone() });
+    };
+    // Text beside a column has values that nobody converted, so the column is made anew even if its type stays. That it is
+    // late and younger than the text tells the new one from any that was found out.
+    let converts = o.role == Role::Plain && p.kind != Kind::String;
+    let text = all.living().find(|t| converts && t.role == Role::Text && t.path == p.path);
+    if o.path == p.path && o.kind == p.kind && text.is_none_or(|t| o.is_late && o.id > t.id) {
+        return None;
+    }
+    let heir = NewColumn { after: Some(o.id), takes_name: true, ..p.clone() };
+    Some(match o.path == p.path {
+        true => NewColumn { name: names.conflict(&p.name, 2), role: o.role, is_late: text.is_some(), ..heir },
+        // The name of the other key's column until they swap, and that one's from then on. No file has its values yet.
+        false => NewColumn { name: names.primary(&o.path), is_late: true, ..heir },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::columns::parse_explicit;
+
+    fn table(columns: &[(&str, &str, Kind)]) -> Columns {
+        let one = |(id, (name, path, kind)): (i32, &(&str, &str, Kind))| Column {
+            id,
+            name: name.to_string(),
+            path: vec![path.to_string()],
+            kind: *kind,
+            ..Column::default()
+        };
+        Columns::new((100..).zip(columns).map(one).collect())
+    }
+
+    /// What a table gets for `lake.columns`: names with types, those that take another's name with `>`.
+    fn added(text: &str, all: &Columns) -> Vec<String> {
+        let format = Format { pinned: Some(parse_explicit(text).unwrap()), ..Format::default() };
+        let new = format.missing(all);
+        let more = all.with(&new, 200);
+        assert!(format.missing(&more).is_empty(), "they are asked for once");
+        let of =
+            |c: &NewColumn| format!("{}{}:{}", if c.takes_name { ">" } else { "" }, c.name, c.kind.name());
+        new.iter().map(of).collect()
+    }
+
+    #[test]
+    fn a_named_column_gets_its_name() {
+        let have = table(&[
+            ("price", "price", Kind::Long),
+            ("price__2", "price", Kind::Double),
+            ("x", "y", Kind::Long),
+        ]);
+        assert_eq!(added("price double, *", &have), [">price__3:double"]);
+        assert_eq!(added("price long", &have), [""; 0]);
+        assert_eq!(added("price double as cost", &have), ["cost:double"]);
+        assert_eq!(added("x long", &have), [">y:long"], "the name is that of another key");
+        assert_eq!(added("new string", &have), ["new:string"]);
+    }
+
+    #[test]
+    fn names_are_asked_for_as_they_will_be() {
+        let have = table(&[("amount", "amount", Kind::Long), ("total", "total", Kind::Long)]);
+        let text = "total double as amount, amount long as amount_2, *";
+        assert_eq!(added(text, &have), [">amount_2:double"], "the other one will have its name by that");
+        // A key that becomes wider just then.
+        let price =
+            |name: &str| NewColumn { name: name.into(), path: vec!["amount".into()], ..NewColumn::default() };
+        let wider =
+            NewColumn { kind: Kind::Double, after: Some(100), takes_name: true, ..price("amount__2") };
+        let have = have.with(&[wider], 150);
+        let format =
+            Format { pinned: Some(parse_explicit("total long as amount").unwrap()), ..Format::default() };
+        let new = format.missing(&have);
+        assert_eq!(new.iter().map(|c| c.after).collect::<Vec<_>>(), [Some(150)]);
+        let all = have.with(&new, 151);
+        let then = all.settled(&all.in_turn(&[150, 151]));
+        let named = then.living().find(|c| c.name == "amount").unwrap();
+        assert_eq!((named.id, then.living().count()), (151, 3));
+    }
+
+    #[test]
+    fn a_column_is_named_as_the_table_shows_it() {
+        let mut have = table(&[("price", "Price", Kind::Long), ("user_id", "", Kind::Long)]).list().to_vec();
+        have.iter_mut().skip(1).for_each(|c| c.path = vec!["user".into(), "id".into()]);
+        let have = Columns::new(have);
+        assert_eq!(added("price double, *", &have), [">price__2:double"]);
+        assert_eq!(added("user_id string", &have), [">user_id__2:string"]);
+        assert_eq!(added("user_id long", &have), [""; 0]);
+        // The key itself is there, too.
+        let have = have.with(
+            &[NewColumn { name: "price_2".into(), path: vec!["price".into()], ..Default::default() }],
+            110,
+        );
+        assert_eq!(added("price string, *", &have), [">price_3:string"]);
+        // It comes when the column has been made already.
+        let have = table(&[("price", "Price", Kind::Double), ("price_2", "price", Kind::Long)]);
+        assert_eq!(added("price double, *", &have), [""; 0]);
+    }
+
+    #[test]
+    fn what_is_left_out_is_known() {
+        let have = table(&[("a", "a", Kind::Long), ("b", "b", Kind::Long)]);
+        let of = |text: &str| Format { pinned: Some(parse_explicit(text).unwrap()), ..Format::default() };
+        assert_eq!(of("a long").leaves_out(&have), [101]);
+        assert_eq!(of("a long, *").leaves_out(&have), [0; 0]);
+        assert_eq!(Format::raw().leaves_out(&have), [100, 101]);
+        assert_eq!(Format::default().leaves_out(&have), [0; 0]);
+        let csv =
+            |header: &str| ValueFormat::Csv(CsvFormat { header: header.into(), ..CsvFormat::default() });
+        let without = Format { value: csv("a,a"), ..Format::default() };
+        assert_eq!((without.leaves_out(&have), without.sees_all()), (vec![100, 101], false));
+        assert!(Format { value: csv("a,b"), ..Format::default() }.sees_all() && !of("a long").sees_all());
+        // One that is to give its name on is filled although nobody names it.
+        let path = vec!["b".to_string()];
+        let heir =
+            NewColumn { name: "b__2".into(), path, after: Some(101), takes_name: true, ..Default::default() };
+        let have = have.with(&[heir], 102);
+        assert_eq!(of("a long").leaves_out(&have), [101]);
+        assert_eq!(of("a long").active(&have).list().iter().map(|c| c.id).collect::<Vec<_>>(), [100, 102]);
+    }
+
+    #[test]
+    fn others_are_filled_if_they_are_wanted() {
+        let have = table(&[("price", "price", Kind::Double), ("name", "name", Kind::String)]);
+        let filled = |text: &str| {
+            let format = Format { pinned: Some(parse_explicit(text).unwrap()), ..Format::default() };
+            let of = |c: &Column| (c.name.clone(), c.is_asked);
+            format.active(&have).list().iter().map(of).collect::<Vec<_>>()
+        };
+        assert_eq!(filled("price double"), [("price".to_string(), true)]);
+        assert_eq!(filled("price double, *"), [("price".to_string(), true), ("name".to_string(), false)]);
+    }
+}

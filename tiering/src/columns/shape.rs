@@ -1,0 +1,324 @@
+//! Gives rows their typed columns: decodes, finds out which columns are missing, has them added, decodes again.
+//!
+//! Invariants: a column exists in the table's record before a file has it; a file's columns are those of its first
+//! rows. With `lake.value.format=auto` a table has no typed columns until most values of a batch are JSON objects, and
+//! until then nothing is wrong with values that are none. Called by the conversion for every batch of rows.
+
+use super::decode::json::{Decoded, Decoder};
+use super::format::{BadRecords, Format, ValueFormat};
+use super::infer::{Evidence, Inferred, Options, had_objects, infer, overdue, rest_column};
+use super::list::{Column, Columns, Kind, NewColumn};
+use super::observed::{Observed, Sort};
+use super::passed::Passed;
+use super::sample;
+use super::tally::Tally;
+use crate::write::rows::{Rows, Typed};
+use arrow_schema::ArrowError;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Times that a batch is decoded again because somebody else added columns, too.
+const TRIES: usize = 32;
+
+/// Where a table's columns are kept.
+pub trait ColumnSource {
+    /// All typed columns of the table, and the paths that got none.
+    fn columns(&self) -> (Columns, Passed);
+    /// What the table's values had without a column, over all batches.
+    fn tally(&self) -> Arc<Mutex<Tally>>;
+    /// Whether rows were committed to the table.
+    fn has_rows(&self) -> bool;
+    /// Whether a double holds all whole numbers that a column has by now.
+    fn is_exact(&self, id: i32) -> impl Future<Output = Result<bool, String>>;
+    /// Adds columns, and paths that get none, if there still are `have`; returns all there are then, by whomever.
+    /// `left_out`: ids of columns that files lack from now on, although their rows may have values for them.
+    fn add(
+        &self,
+        have: usize,
+        new: Vec<NewColumn>,
+        passed: &Passed,
+        left_out: Vec<i32>,
+    ) -> impl Future<Output = Result<(Columns, Passed), String>>;
+    /// So many keys that should have columns have none, since there is no room.
+    fn crowded(&self, keys: usize);
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum ShapeError {
+    #[error("typed columns: {0}")]
+    Arrow(#[from] ArrowError),
+    #[error("adding columns to the table: {0}")]
+    Columns(String),
+    /// A file without them would lack values for ever.
+    #[error("other writers changed the table's columns during each attempt to add some")]
+    Busy,
+    #[error(
+        "offset {0}: {1}. New rows wait (lake.bad.records=suspend): change the format or this config, or delete the record"
+    )]
+    Suspended(i64, String),
+}
+
+pub struct Shaper<S> {
+    format: Arc<Format>,
+    source: S,
+    all: Columns,
+    passed: Passed,
+    /// Those that this format fills.
+    active: Columns,
+    decoder: Option<Decoder>,
+    /// Columns of `long` by their ids: whether a double would hold them.
+    exact: BTreeMap<i32, bool>,
+    /// The table has what one of format version 1 lacks.
+    is_repaired: bool,
+}
+
+impl<S: ColumnSource> Shaper<S> {
+    pub fn new(format: Arc<Format>, source: S) -> Shaper<S> {
+        let (all, passed) = source.columns();
+        let active = format.active(&all);
+        let decoder = format.decoder(&active);
+        // Without a decoder no column would be filled.
+        let active = if decoder.is_some() { active } else { Columns::default() };
+        Shaper { format, source, all, passed, active, decoder, exact: BTreeMap::new(), is_repaired: false }
+    }
+
+    /// The columns of a file for rows that are shaped next.
+    pub fn columns(&self) -> &Columns {
+        &self.active
+    }
+
+    pub fn format(&self) -> &Format {
+        &self.format
+    }
+
+    /// Decodes the rows' values. Afterwards `columns` may be others.
+    pub async fn shape(&mut self, rows: &Rows) -> Result<Option<Typed>, ShapeError> {
+        self.leave_out().await?;
+        let Some(mut decoder) = self.decoder.take() else { return Ok(None) };
+        let mut tries = 0;
+        let decoded = loop {
+            let decoded = sample::decode(&mut decoder, rows, self.format.infers())?;
+            let is_no_format_yet = self.is_no_format_yet(&decoded);
+            let wanted = if is_no_format_yet {
+                let passed = decoded.unfit.seen.iter().map(|s| s.path.clone()).collect();
+                Inferred { passed, ..Inferred::default() }
+            } else {
+                if tries == 0 && !decoded.unfit.seen.is_empty() {
+                    self.source.tally().lock().add(&decoded.unfit, decoded.objects);
+                }
+                self.wanted(&decoded).await?
+            };
+            let (has_new, had) = (!wanted.new.is_empty(), self.all.len());
+            self.add(wanted, &decoded.unfit).await?;
+            // Columns that somebody else added meanwhile may be for these values, too.
+            if !has_new && self.all.len() == had {
+                if is_no_format_yet {
+                    self.decoder = Some(decoder);
+                    return Ok(None);
+                }
+                break decoded;
+            }
+            tries += 1;
+            if tries > TRIES {
+                return Err(ShapeError::Busy);
+            }
+            self.active = self.format.active(&self.all);
+            match self.format.decoder(&self.active) {
+                Some(d) => decoder = d,
+                None => {
+                    self.active = Columns::default();
+                    return Ok(None);
+                }
+            }
+        };
+        self.decoder = Some(decoder);
+        self.typed(rows, decoded).map(Some)
+    }
+
+    /// Has it on record what the format does not look at: should it be wanted later, these rows have values for it.
+    async fn leave_out(&mut self) -> Result<(), ShapeError> {
+        let sees_all = self.format.sees_all();
+        // Rows from before the topic was said to be CSV have fields that nobody saw.
+        let is_csv = matches!(self.format.value, ValueFormat::Csv(_));
+        let has_unread = is_csv && self.all.is_empty() && self.source.has_rows();
+        for _ in 0..TRIES {
+            let mut left = self.format.leaves_out(&self.all);
+            left.retain(|id| self.all.by_id(*id).is_some_and(|c| !(c.is_late && c.is_open)));
+            let mut passed = self.passed.clone();
+            if !sees_all || has_unread {
+                passed.add_all();
+            }
+            if left.is_empty() && self.passed.covers(&passed) {
+                return Ok(());
+            }
+            let added = self.source.add(self.all.len(), Vec::new(), &passed, left).await;
+            (self.all, self.passed) = added.map_err(ShapeError::Columns)?;
+        }
+        Err(ShapeError::Busy)
+    }
+
+    /// With `auto`: values that are mostly no objects are no trouble as long as no column is there.
+    fn is_no_format_yet(&self, d: &Decoded) -> bool {
+        // `value_rest` counts, too: a file of rows that are not shaped must have no typed column at all.
+        let has_columns = !self.active.list().is_empty();
+        let is_open = self.format.value == ValueFormat::Auto && self.format.pinned.is_none() && !has_columns;
+        is_open && d.objects <= d.problems.len() as u64
+    }
+
+    async fn wanted(&mut self, d: &Decoded) -> Result<Inferred, ShapeError> {
+        // What was named comes first, and by itself: its names are the user's, and nothing is inferred of its paths.
+        let mut out = Inferred { new: self.named(), ..Inferred::default() };
+        if out.new.is_empty() && !std::mem::replace(&mut self.is_repaired, true) {
+            out.new = self.repairs().await?;
+        }
+        if !out.new.is_empty() {
+            return Ok(out);
+        }
+        if self.format.infers() && !d.unfit.seen.is_empty() {
+            self.ask_for_exact(|c| {
+                d.unfit.seen.iter().any(|s| s.counts.get(Sort::Number) > 0 && s.path == c.path)
+            })
+            .await?;
+            let tally = self.source.tally();
+            let tally = tally.lock();
+            let (have, passed) = (&self.all, &self.passed);
+            let e = Evidence { have, unfit: &d.unfit, objects: d.objects, tally: &tally, passed };
+            let options = Options { dates: self.format.dates, columns_max: self.format.columns_max };
+            out = infer(&e, options, |id| self.exact.get(&id).copied().unwrap_or(false));
+        }
+        if !self.format.raw && self.all.rest().is_none() {
+            out.new.push(rest_column());
+        }
+        Ok(out)
+    }
+
+    /// Named columns that the table does not have.
+    fn named(&self) -> Vec<NewColumn> {
+        let mut new = self.format.missing(&self.all);
+        if !self.all.is_empty() || self.source.has_rows() {
+            for c in new.iter_mut().filter(|c| c.after.is_none()) {
+                c.is_late |= self.passed.has(&c.path) || had_objects(&c.path, &self.all, &self.passed);
+            }
+        }
+        new
+    }
+
+    /// Columns that a table of format version 1 needs.
+    async fn repairs(&mut self) -> Result<Vec<NewColumn>, ShapeError> {
+        if !self.format.infers() || overdue(&self.all, |_| true).is_empty() {
+            return Ok(Vec::new());
+        }
+        self.ask_for_exact(|_| true).await?;
+        Ok(overdue(&self.all, |id| self.exact.get(&id).copied().unwrap_or(false)))
+    }
+
+    /// Looks up whether doubles would hold what columns of whole numbers have.
+    async fn ask_for_exact(&mut self, is_wanted: impl Fn(&Column) -> bool) -> Result<(), ShapeError> {
+        let is_one = |c: &&Column| c.kind == Kind::Long && is_wanted(c) && !self.exact.contains_key(&c.id);
+        let asked: Vec<i32> = self.all.living().filter(is_one).map(|c| c.id).collect();
+        for id in asked {
+            let is_exact = self.source.is_exact(id).await.map_err(ShapeError::Columns)?;
+            self.exact.insert(id, is_exact);
+        }
+        Ok(())
+    }
+
+    /// Makes it last before a file has it: new columns, and paths that got none.
+    async fn add(&mut self, found: Inferred, unfit: &Observed) -> Result<(), ShapeError> {
+        let mut passed = self.passed.clone();
+        if unfit.untracked > 0 && self.format.infers() {
+            passed.add_all();
+        }
+        for path in &found.passed {
+            passed.add(path);
+            // Should an object above become one column: it has values, too.
+            for n in 1..path.len() {
+                let above = path.iter().take(n).cloned().chain([super::EVERY_KEY.to_string()]);
+                passed.add(&above.collect::<Vec<_>>());
+            }
+        }
+        let mut new = found.new;
+        let mut tries = 0;
+        // Others may add columns meanwhile. What is new to them is found out anew by the caller, the paths are told again.
+        while !new.is_empty() || !self.passed.covers(&passed) {
+            let added = self.source.add(self.all.len(), std::mem::take(&mut new), &passed, Vec::new()).await;
+            (self.all, self.passed) = added.map_err(ShapeError::Columns)?;
+            tries += 1;
+            if tries == TRIES {
+                return Err(ShapeError::Busy);
+            }
+        }
+        // Behind the columns that there was room for.
+        if found.crowded > 0 {
+            self.source.crowded(found.crowded);
+        }
+        Ok(())
+    }
+
+    fn typed(&self, rows: &Rows, d: Decoded) -> Result<Typed, ShapeError> {
+        if let (BadRecords::Suspend, Some((row, why))) = (self.format.bad, d.problems.first()) {
+            return Err(ShapeError::Suspended(rows.offset(*row).unwrap_or_default(), why.clone()));
+        }
+        let mut columns = d.columns;
+        if let (Some(at), Some(rest)) = (self.active.rest(), d.rest)
+            && let Some(column) = columns.get_mut(at)
+        {
+            *column = rest;
+        }
+        let Decoded { problems, notes, schema_ids, .. } = d;
+        Ok(Typed { columns, problems, notes, schema_ids, keeps_values: self.format.raw })
+    }
+}
+
+/// A table that nobody else has: for tests and measurements.
+#[derive(Default)]
+pub struct OwnColumns {
+    columns: Mutex<(Columns, Passed)>,
+    tally: Arc<Mutex<Tally>>,
+}
+
+impl OwnColumns {
+    /// What becomes of the columns once no file lacks them.
+    pub fn settle(&self) {
+        let mut columns = self.columns.lock();
+        let open: Vec<i32> = columns.0.list().iter().filter(|c| c.is_open).map(|c| c.id).collect();
+        columns.0 = columns.0.settled(&open);
+    }
+}
+
+impl ColumnSource for &OwnColumns {
+    fn columns(&self) -> (Columns, Passed) {
+        self.columns.lock().clone()
+    }
+
+    fn tally(&self) -> Arc<Mutex<Tally>> {
+        self.tally.clone()
+    }
+
+    fn has_rows(&self) -> bool {
+        false
+    }
+
+    async fn is_exact(&self, _id: i32) -> Result<bool, String> {
+        Ok(true)
+    }
+
+    async fn add(
+        &self,
+        have: usize,
+        new: Vec<NewColumn>,
+        passed: &Passed,
+        left_out: Vec<i32>,
+    ) -> Result<(Columns, Passed), String> {
+        let mut columns = self.columns.lock();
+        if columns.0.len() == have && (new.is_empty() || passed.covers(&columns.1)) {
+            let all = columns.0.left_out(&left_out).with(&new, 100 + have as i32);
+            let passed = columns.1.with(passed);
+            *columns = (all, passed);
+        }
+        Ok(columns.clone())
+    }
+
+    fn crowded(&self, _keys: usize) {}
+}

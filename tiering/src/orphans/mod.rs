@@ -1,0 +1,4 @@
+//! Orphan files: `sweep` removes the objects that no snapshot refers to, and `seen` remembers what the snapshots refer to.
+
+pub mod seen;
+pub mod sweep;

@@ -1,0 +1,118 @@
+//! Removes what no version of a table that anybody may still read refers to: leftovers of attempts that lost or were
+//! cut off, manifests and lists of expired snapshots, data files that were replaced, metadata files of old versions.
+//!
+//! Invariants: objects are listed, and who holds some is asked, before the table's current version is read, so that what
+//! a commit names meanwhile is seen; nothing young is removed, whoever may be about to commit it; nothing that the
+//! current version or one of its snapshots refers to is; nothing whose name is not of the form that this crate writes;
+//! if any part of the table cannot be read, nothing at all. Called by the broker's upkeep on a thread of the pool.
+
+use crate::iceberg::metadata::TableMetadata;
+use crate::layout::{self, FileName};
+use crate::orphans::seen::Seen;
+use crate::pool::StopFlag;
+use crate::store::{Found, Store, StoreError};
+use std::collections::BTreeSet;
+
+/// No manifest, list or metadata file is larger.
+const OBJECT_BYTES_MAX: u64 = 64 << 20;
+
+#[derive(Debug, thiserror::Error)]
+pub enum SweepError {
+    #[error("{0}")]
+    Store(#[from] StoreError),
+    #[error("{0}: {1}")]
+    Unreadable(String, String),
+    #[error("the broker is stopping")]
+    Stopped,
+}
+
+/// Ages from which objects may go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ages {
+    /// `lake.orphan.age.ms`: what nothing refers to.
+    pub orphan_ms: i64,
+    /// Metadata files of versions that were current once.
+    pub former_ms: i64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Swept {
+    pub objects: u64,
+    pub bytes: u64,
+}
+
+/// True if an object that nothing refers to may be removed at `now_ms`. Pure.
+pub fn may_go(found: &Found, now_ms: i64, ages: &Ages, current: u64) -> bool {
+    let age_ms = now_ms.saturating_sub(found.modified_ms);
+    if let Some(version) = layout::parse_metadata_file(&found.path) {
+        // A version above the current one may be about to be proposed.
+        return age_ms >= if version < current { ages.former_ms } else { ages.orphan_ms };
+    }
+    age_ms >= ages.orphan_ms && (FileName::parse(&found.path).is_some() || layout::is_manifest(&found.path))
+}
+
+pub(crate) async fn read(store: &Store, uri: &str) -> Result<bytes::Bytes, SweepError> {
+    let missing = |why: &str| SweepError::Unreadable(uri.to_string(), why.to_string());
+    let path = store.path_of(uri).ok_or_else(|| missing("is not below the lake"))?;
+    store.get(&path, OBJECT_BYTES_MAX).await?.ok_or_else(|| missing("is missing"))
+}
+
+/// Sweeps one table that nobody else writes. `current` gives the version and the path of its metadata file, as the record has
+/// them when asked; `held` are paths that somebody in this process is about to commit; `seen` is what former sweeps read of it.
+pub async fn sweep(
+    store: &Store,
+    location: &str,
+    current: impl Fn() -> Option<(u64, String)>,
+    held: impl Fn() -> BTreeSet<String>,
+    now_ms: i64,
+    ages: &Ages,
+    (seen, stop): (&mut Seen, &StopFlag),
+) -> Result<Swept, SweepError> {
+    let found = store.list_all(location).await?;
+    // Before the version is read: what is let go later was committed before, so that a version read now names it.
+    let held = held();
+    let unused = unused(store, found, &held, current(), (now_ms, ages), (seen, stop)).await?;
+    remove(store, unused, stop).await
+}
+
+/// Those of a table's objects that are old enough, not held, and not needed by its version `current`. The caller must have listed
+/// them first, asked who holds some next, and read the version last.
+pub async fn unused(
+    store: &Store,
+    mut candidates: Vec<Found>,
+    held: &BTreeSet<String>,
+    current: Option<(u64, String)>,
+    (now_ms, ages): (i64, &Ages),
+    (seen, stop): (&mut Seen, &StopFlag),
+) -> Result<Vec<Found>, SweepError> {
+    let Some((version, metadata)) = current else { return Ok(Vec::new()) };
+    candidates.retain(|f| may_go(f, now_ms, ages, version));
+    if candidates.is_empty() {
+        return Ok(candidates);
+    }
+    let uri = store.uri(&metadata);
+    let table: TableMetadata = serde_json::from_slice(&read(store, &uri).await?)
+        .map_err(|e| SweepError::Unreadable(uri.clone(), e.to_string()))?;
+    let live = seen.live(store, &table, stop).await?;
+    candidates.retain(|f| f.path != metadata && !live.has(&store.uri(&f.path)) && !held.contains(&f.path));
+    Ok(candidates)
+}
+
+/// Removes objects for good.
+pub async fn remove(store: &Store, unused: Vec<Found>, stop: &StopFlag) -> Result<Swept, SweepError> {
+    let mut swept = Swept::default();
+    for f in unused {
+        if stop.is_set() {
+            return Err(SweepError::Stopped);
+        }
+        tracing::debug!("lake: nothing refers to {}, removing it", f.path);
+        store.delete(&f.path).await?;
+        swept.objects += 1;
+        swept.bytes += f.bytes;
+    }
+    Ok(swept)
+}
+
+#[cfg(test)]
+#[path = "sweep_test.rs"]
+mod tests;

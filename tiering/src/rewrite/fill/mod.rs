@@ -1,0 +1,305 @@
+//! Gives a data file the columns that it lacks: the same rows in the same order, with more about them.
+//!
+//! Invariants: what the file has is copied as it is, page by page, so that only the new columns cost anything; their values
+//! are decoded as the conversion would, from the values that the file keeps, or, where it keeps none, from what its other
+//! columns say of them; nothing is committed. A column that retired is left out. Called by the broker when a column of a table
+//! gets a wider type, on a thread of the pool.
+
+mod splice;
+mod written;
+
+use crate::columns::{Column, Columns, Decoded, Decoder, Kind, NO_RECORD, Observed, Role, ValueFormat};
+use crate::iceberg::manifest::DataFile;
+use crate::iceberg::schema::{id_by_name, id_of};
+use crate::iceberg::stats;
+use crate::made::Made;
+use crate::pool::StopFlag;
+use crate::rewrite::compact::{BATCH_ROWS, INPUT_BYTES_MAX};
+use crate::schema;
+use crate::store::{PutError, Store, StoreError};
+use crate::write::cast::as_type;
+use crate::write::convert::Attempts;
+use crate::write::parquet::{self as ours, Finished};
+use crate::write::rows::{UNDECODABLE, merged, texts};
+use arrow_array::cast::AsArray;
+use arrow_array::{Array, ArrayRef, BinaryArray, BooleanArray, RecordBatch, StringArray};
+use arrow_schema::{ArrowError, DataType};
+use arrow_select::zip::zip;
+use bytes::Bytes;
+use parquet::arrow::ProjectionMask;
+use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
+use parquet::errors::ParquetError;
+use parquet::file::metadata::ParquetMetaData;
+use parquet::file::reader::ChunkReader;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use written::Written;
+
+#[derive(Debug, thiserror::Error)]
+pub enum FillError {
+    #[error("{0}")]
+    Store(#[from] StoreError),
+    #[error("{0} is gone")]
+    Gone(String),
+    #[error("{0}: {1}")]
+    Parquet(String, ParquetError),
+    #[error("{0}: {1}")]
+    Arrow(String, ArrowError),
+    #[error("storing {0}: {1}")]
+    Put(String, PutError),
+    #[error("the broker is stopping")]
+    Stopped,
+}
+
+/// What a table's files are to have.
+pub struct Wanted<'a> {
+    /// All columns of the table, retired ones included.
+    pub table: &'a Columns,
+    /// Those that the file lacks, as the topic's format fills them.
+    pub lacking: Vec<Column>,
+    /// How values are read, should the file not say so.
+    pub format: &'a ValueFormat,
+}
+
+/// Stores `file` again at `path`, with the columns that it lacks; also tells which of its values these do not hold. The result
+/// is in no snapshot.
+pub async fn fill(
+    file: &DataFile,
+    path: &str,
+    wanted: &Wanted<'_>,
+    store: &Arc<Store>,
+    attempts: &Attempts,
+    stop: &StopFlag,
+) -> Result<(DataFile, Observed), FillError> {
+    let from = store.path_of(&file.path).ok_or_else(|| StoreError::NotOurs(file.path.clone()))?;
+    let job = Filling { path: &from, wanted, stop };
+    let (Finished { parts, footer, .. }, unfit) = match store.local_path(&from) {
+        Some(local) => {
+            let open = || std::fs::File::open(&local);
+            let source = open().map_err(|source| match source.kind() {
+                std::io::ErrorKind::NotFound => FillError::Gone(from.clone()),
+                _ => StoreError::Io { path: from.clone(), source }.into(),
+            })?;
+            job.run(&source, &|| open().map_err(|e| ParquetError::External(Box::new(e))))?
+        }
+        None => {
+            let bytes = store.get(&from, INPUT_BYTES_MAX).await?;
+            let bytes = bytes.ok_or_else(|| FillError::Gone(from.clone()))?;
+            job.run(&bytes, &|| Ok(bytes.clone()))?
+        }
+    };
+    let bytes: usize = parts.iter().map(Bytes::len).sum();
+    attempts.lock().push(path.to_string());
+    store.put(path, parts).await.map_err(|e| FillError::Put(path.to_string(), e))?;
+    Ok((stats::data_file(store.uri(path), file.day, bytes as i64, &footer), unfit))
+}
+
+struct Filling<'a> {
+    path: &'a str,
+    wanted: &'a Wanted<'a>,
+    stop: &'a StopFlag,
+}
+
+impl Filling<'_> {
+    fn run<T: ChunkReader + 'static>(
+        &self,
+        source: &T,
+        open: &dyn Fn() -> Result<T, ParquetError>,
+    ) -> Result<(Finished, Observed), FillError> {
+        let broken = |e: ParquetError| FillError::Parquet(self.path.to_string(), e);
+        let file = splice::metadata(source).map_err(broken)?;
+        let mut made = Made::of(&file);
+        // Nobody has said yet which values do not parse.
+        let is_unread = made.format.is_none();
+        made.add(&self.wanted.lacking, self.wanted.format);
+        if splice::ids(&file).any(|id| self.wanted.table.by_id(id).is_some_and(|c| c.path.is_empty())) {
+            // Without the values nobody can tell 2026 from "2026", so both must come to the same.
+            let is_time = |c: &&Column| c.is_asked && matches!(c.kind, Kind::Timestamptz | Kind::Date);
+            made.earlier.extend(self.wanted.lacking.iter().filter(is_time).map(|c| c.id));
+        }
+        let columns = Columns::new(self.wanted.lacking.clone());
+        let has_news = is_unread || has_news(&columns, &file, self.wanted.table);
+        let mut out = splice::Added::new(&columns, has_news).map_err(broken)?;
+        let all = if has_news { told(&made, &columns, &file, self.wanted.table) } else { columns.clone() };
+        let mut values = Values::new(&made, (&all, &columns), &file, self.wanted, has_news);
+        for group in 0..file.num_row_groups() {
+            let builder =
+                ParquetRecordBatchReaderBuilder::try_new(open().map_err(broken)?).map_err(broken)?;
+            let leaves = builder.parquet_schema();
+            let roots = (0..leaves.root_schema().get_fields().len()).filter(|at| {
+                leaves
+                    .root_schema()
+                    .get_fields()
+                    .get(*at)
+                    .is_some_and(|f| values.needs(f.get_basic_info().id()))
+            });
+            let mask = ProjectionMask::roots(leaves, roots.collect::<Vec<_>>());
+            let rows = ours::batch_rows(builder.metadata(), BATCH_ROWS);
+            let reader = builder.with_projection(mask).with_row_groups(vec![group]).with_batch_size(rows);
+            for batch in reader.build().map_err(broken)? {
+                if self.stop.is_set() {
+                    return Err(FillError::Stopped);
+                }
+                let failed = |e| FillError::Arrow(self.path.to_string(), e);
+                let filled = batch.and_then(|b| values.of(&b)).map_err(failed)?;
+                out.write(filled).map_err(broken)?;
+            }
+            out.end_group().map_err(broken)?;
+        }
+        made.derived.extend(values.derived());
+        let retired = |id: i32| self.wanted.table.by_id(id).is_some_and(|c| c.is_retired);
+        let new = splice::join(source, &file, out, retired, &made).map_err(broken)?;
+        // What a second column of a key does not hold says nothing of its plain one, which the file has already.
+        let mut unfit = values.unfit;
+        let is_plain = |c: &Column, path: &[String]| c.role == Role::Plain && c.path == path;
+        unfit.seen.retain(|s| columns.list().iter().any(|c| is_plain(c, &s.path)));
+        Ok((new, unfit))
+    }
+}
+
+/// Whether `kafka_error` is written anew: a value that cannot be converted to a type that was asked for has its reason there, and
+/// the reasons of a column that retired go with it.
+fn has_news(added: &Columns, file: &ParquetMetaData, table: &Columns) -> bool {
+    let is_retired = |id: i32| table.by_id(id).is_some_and(|c| c.is_retired);
+    added.list().iter().any(|c| c.is_asked)
+        || (splice::ids(file).any(is_retired) && splice::has_values(file, schema::ERROR))
+}
+
+/// All typed columns that the file will have, whose reasons `kafka_error` tells.
+fn told(made: &Made, added: &Columns, file: &ParquetMetaData, table: &Columns) -> Columns {
+    let has: BTreeSet<i32> = splice::ids(file).collect();
+    let stays = |c: &&Column| has.contains(&c.id) && !c.is_retired && !c.path.is_empty();
+    let is_new = |c: &&Column| added.by_id(c.id).is_some();
+    let stay = table.list().iter().filter(stays).filter(|c| !is_new(c));
+    made.columns(stay.chain(added.list()).cloned())
+}
+
+/// Where the new columns' values come from.
+struct Values<'a> {
+    decoder: Option<Decoder>,
+    /// What values are decoded into, the new columns among them.
+    all: &'a Columns,
+    columns: &'a Columns,
+    /// In a file without values: the column of what no column took, and what the others say.
+    others: Option<(i32, Written)>,
+    /// `kafka_error` is written anew.
+    has_news: bool,
+    /// Values that the new columns do not hold.
+    unfit: Observed,
+}
+
+impl<'a> Values<'a> {
+    fn new(
+        made: &Made,
+        (all, columns): (&'a Columns, &'a Columns),
+        file: &ParquetMetaData,
+        wanted: &Wanted<'_>,
+        has_news: bool,
+    ) -> Values<'a> {
+        let (has, table): (BTreeSet<i32>, _) = (splice::ids(file).collect(), wanted.table);
+        let rest =
+            table.rest().and_then(|at| table.list().get(at)).map(|c| c.id).filter(|id| has.contains(id));
+        let others = rest.map(|id| (id, Written::new(all, table, &has, made.is_old)));
+        let decoder = match others {
+            // Both are JSON, whatever the values were.
+            Some(_) => Some(Decoder::json(all, false).with_earlier(&made.earlier)),
+            None => made.decoder(all).and_then(Result::ok),
+        };
+        let decoder = decoder.map(Decoder::closed);
+        Values { decoder, all, columns, others, has_news, unfit: Observed::default() }
+    }
+
+    /// Whether the file's column with this id is read.
+    fn needs(&self, id: i32) -> bool {
+        match &self.others {
+            Some((rest, written)) => id == *rest || written.needs(id) || id == id_by_name(schema::ERROR),
+            None => [schema::VALUE, schema::ERROR].iter().any(|name| id_by_name(name) == id),
+        }
+    }
+
+    /// The new columns that were made of others.
+    fn derived(&self) -> Vec<i32> {
+        let all = self.columns.list().iter().map(|c| c.id);
+        if self.others.is_some() { all.collect() } else { Vec::new() }
+    }
+
+    /// The new columns' values, and why some column has not what was written.
+    fn decode(
+        &mut self,
+        values: Option<BinaryArray>,
+        is_record: impl Fn(usize) -> bool,
+        rows: usize,
+    ) -> Result<(Vec<ArrayRef>, Vec<(usize, String)>), ArrowError> {
+        let (Some(d), Some(values)) = (&mut self.decoder, values) else {
+            let nulls = |c: &Column| arrow_array::new_null_array(&c.kind.data_type(), rows);
+            return Ok((self.columns.list().iter().map(nulls).collect(), Vec::new()));
+        };
+        d.decode(&values, is_record);
+        let Decoded { columns, notes, problems, unfit, .. } = d.finish()?;
+        self.unfit.add(unfit);
+        let is_new = |id: i32| self.columns.by_id(id).is_some();
+        let new = self.all.list().iter().zip(columns).filter(|(c, _)| is_new(c.id)).map(|(_, array)| array);
+        // In a file without values, what does not parse has its reason already.
+        Ok((new.collect(), if self.others.is_none() { merged(problems, notes) } else { notes }))
+    }
+
+    fn of(&mut self, batch: &RecordBatch) -> Result<Vec<ArrayRef>, ArrowError> {
+        let by_id = |id: i32| {
+            let at = batch.schema_ref().fields().iter().position(|f| id_of(f) == id)?;
+            batch.columns().get(at).cloned()
+        };
+        let errors: Option<StringArray> =
+            batch.column_by_name(schema::ERROR).and_then(|a| a.as_string_opt::<i32>().cloned());
+        let is_record = |row: usize| {
+            let error = errors.as_ref().filter(|e| e.is_valid(row)).map(|e| e.value(row));
+            !error.is_some_and(|e| e.starts_with(UNDECODABLE))
+        };
+        let rows = batch.num_rows();
+        let (mut out, notes) = match &self.others {
+            None => self.decode(batch.column_by_name(schema::VALUE).and_then(binary), is_record, rows)?,
+            Some((rest, written)) => {
+                let (rest, written) = (by_id(*rest), written.rows(rows, by_id)?);
+                let rest = rest.map(|a| as_type(&a, &DataType::Binary)).transpose()?;
+                let (mut columns, kept) = self.decode(rest.as_ref().and_then(binary), is_record, rows)?;
+                let (others, notes) = self.decode(Some(written), is_record, rows)?;
+                for (array, other) in columns.iter_mut().zip(&others) {
+                    *array = coalesce(array, other)?;
+                }
+                (columns, merged(kept, notes))
+            }
+        };
+        if self.has_news {
+            let had = |row| errors.as_ref().filter(|e| e.is_valid(row)).map(|e| (row, e.value(row)));
+            // The others are told anew.
+            let stays = |e: &str| match self.others {
+                _ if e.starts_with(UNDECODABLE) => Some(e.to_string()),
+                Some(_) => of_whole_value(e),
+                None => None,
+            };
+            let had = (0..rows).filter_map(had).filter_map(|(row, e)| Some((row, stays(e)?))).collect();
+            out.push(texts(rows, merged(had, notes)));
+        }
+        Ok(out)
+    }
+}
+
+/// What `error` says of a value as a whole, among its reasons of single columns: only the value itself could tell it again.
+fn of_whole_value(error: &str) -> Option<String> {
+    if error.starts_with(NO_RECORD) {
+        return Some(error.to_string());
+    }
+    let parts: Vec<&str> = error.split("; ").filter(|part| part.starts_with("value ")).collect();
+    (!parts.is_empty()).then(|| parts.join("; "))
+}
+
+fn binary(values: &ArrayRef) -> Option<BinaryArray> {
+    values.as_binary_opt::<i32>().cloned()
+}
+
+/// The first array's values, and the second's where it has none.
+fn coalesce(first: &ArrayRef, second: &ArrayRef) -> Result<ArrayRef, ArrowError> {
+    match first.nulls().filter(|nulls| nulls.null_count() > 0) {
+        None => Ok(first.clone()),
+        Some(nulls) => zip(&BooleanArray::new(nulls.inner().clone(), None), first, second),
+    }
+}

@@ -1,0 +1,13 @@
+//! New data files: a range of a partition's log becomes Parquet.
+//!
+//! `rows` turns record batches into Arrow arrays, `parquet` writes them, and `convert` carries one range through both and into the
+//! store. `shared` does the same for small ranges of many partitions.
+
+pub(crate) mod cast;
+pub mod convert;
+pub mod parquet;
+pub mod rows;
+pub mod shared;
+
+#[cfg(test)]
+mod convert_test;
