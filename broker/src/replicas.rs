@@ -211,3 +211,8 @@ impl Replicas {
         }
     }
 }
+
+/// "topic-partition"
+pub fn named(p: &Replica) -> String {
+    format!("{}-{}", p.topic, p.id.partition.0)
+}

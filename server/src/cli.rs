@@ -5,14 +5,14 @@ use crate::admin::user::UserArgs;
 use crate::cli_cluster::ClusterArgs;
 use crate::cli_health::HealthArgs;
 use crate::cli_lake::LakeArgs;
-use crate::config::broker::known_keys;
-use crate::config::java_options::JavaOptions;
-use crate::config::source::{self, Values};
-use crate::config::{BrokerConfig, ConfigError, image, is_secret, layers, providers};
 use crate::identity::has_data;
 use crate::reference::Page;
 use crate::secure::SecureArgs;
 use clap::{Parser, Subcommand};
+use lipno_broker::config::broker::known_keys;
+use lipno_broker::config::java_options::JavaOptions;
+use lipno_broker::config::source::{self, Values};
+use lipno_broker::config::{BrokerConfig, ConfigError, image, is_secret, layers, providers};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 

@@ -9,8 +9,8 @@ use crate::cli_moves::{self, Goal};
 use crate::cluster::recover::{self, Report};
 use crate::cluster::status::Status;
 use crate::http::client::Remote;
-use crate::limits;
 use clap::{Args, Subcommand};
+use lipno_broker::limits;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -130,7 +130,7 @@ async fn status(remote: Remote, args: &cli::Args) -> Result<Answer, String> {
 }
 
 async fn give_up(topic: &str, remote: Remote, args: &cli::Args) -> Result<Answer, String> {
-    crate::handler::topic_admin::check_name(topic).map_err(|(_, why)| why)?;
+    lipno_broker::handler::topic_admin::check_name(topic).map_err(|(_, why)| why)?;
     let (client, path) = (remote.client_for_change(args).await?, format!("/cluster/v1/deleted/{topic}"));
     let value: Value = cli_moves::ask(&client, Method::DELETE, &path, 4 * ANSWER).await?;
     let removed = match value.get("given_up").and_then(Value::as_array).map_or(1, Vec::len) {

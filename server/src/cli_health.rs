@@ -5,9 +5,10 @@
 use crate::cli::{Args, SameConfigs};
 use crate::cluster::notes::Addresses;
 use crate::cluster::status::Status;
-use crate::config::{BrokerConfig, ListenerAddress};
 use crate::http::client::{Client, whole};
-use crate::{identity, limits};
+use crate::identity;
+use lipno_broker::config::{BrokerConfig, ListenerAddress};
+use lipno_broker::limits;
 use reqwest::StatusCode;
 use std::path::Path;
 use std::time::Duration;

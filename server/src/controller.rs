@@ -3,8 +3,8 @@
 //! Invariants: it runs on Raft's thread, also while the broker still opens its logs; a command is proposed in the term in which it
 //! was decided, or not at all; only the leader of several brokers sets a timer. Spawned by `cluster::member`.
 
-use crate::clock::Clock;
-use crate::config::ClusterConfig;
+use lipno_broker::clock::Clock;
+use lipno_broker::config::ClusterConfig;
 use metadata::{Command, Outcome};
 use protocol::ids::BrokerId;
 use raft::{Liveness, Metadata};

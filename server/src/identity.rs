@@ -3,8 +3,8 @@
 //! Invariant: a folder of another cluster or node, or of another program, is refused before anything in it changes. Used by `run`,
 //! and by `cli` to tell a broker's data from an empty folder.
 
-use crate::config::BrokerConfig;
 use crate::run::StartError;
+use lipno_broker::config::BrokerConfig;
 use protocol::Uuid;
 use protocol::ids::TopicPartition;
 use std::path::Path;

@@ -2,8 +2,8 @@
 //! examples.
 
 use crate::cli::Args;
-use crate::config::listeners::advertised_for;
-use crate::config::{BrokerConfig, ConfigError};
+use lipno_broker::config::listeners::advertised_for;
+use lipno_broker::config::{BrokerConfig, ConfigError};
 use std::ffi::OsString;
 use std::path::Path;
 
@@ -110,8 +110,8 @@ fn spellings_that_kafka_takes() {
                 group.max.size=2147483647\nlisteners=PLAINTEXT://localhost:9092";
     let c = config(Some(("server.properties", text)), &[]).unwrap();
     assert!(!c.auto_create_topics);
-    assert_eq!(c.net.idle_ms, crate::limits::INTERVAL_MS_MAX);
-    assert_eq!(c.net.connections_max, crate::config::NetConfig::default().connections_max);
+    assert_eq!(c.net.idle_ms, lipno_broker::limits::INTERVAL_MS_MAX);
+    assert_eq!(c.net.connections_max, lipno_broker::config::NetConfig::default().connections_max);
 }
 
 #[test]

@@ -5,7 +5,6 @@
 //! The binary runs `program`; tests use this library.
 
 pub mod admin;
-mod ask;
 pub mod cli;
 pub mod cli_cluster;
 pub mod cli_health;
@@ -13,15 +12,14 @@ pub mod cli_lake;
 mod cli_moves;
 pub mod cluster;
 mod controller;
-mod hanging;
 mod heal;
 pub mod http;
 mod identity;
 #[cfg(test)]
 mod kafka_test;
-pub mod lake;
 mod listen;
 pub mod program;
+mod questions;
 pub mod reference;
 #[cfg(test)]
 mod released_test;
@@ -29,9 +27,3 @@ pub mod run;
 pub mod secure;
 pub mod service;
 pub mod signals;
-pub mod tier_link;
-
-use lipno_broker::{
-    broker, cleaner, clock, config, coordinator_log, groups, handler, housekeeping, limits, metrics, net,
-    peer, replicas, topics, transactions,
-};

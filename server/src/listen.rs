@@ -5,9 +5,9 @@
 
 use crate::cluster::entry::neighbour;
 use crate::cluster::notes::{Addresses, Port};
-use crate::config::listeners::{advertised_for, authority, is_loopback, is_unspecified};
-use crate::config::{BrokerConfig, ListenerAddress, NetConfig};
 use crate::run::{StartError, other};
+use lipno_broker::config::listeners::{advertised_for, authority, is_loopback, is_unspecified};
+use lipno_broker::config::{BrokerConfig, ListenerAddress, NetConfig};
 use rustix::net::sockopt;
 use std::collections::BTreeSet;
 use std::io::{Error, ErrorKind};
@@ -258,7 +258,7 @@ pub fn advertised(config: &BrokerConfig, bound: &Bound) -> Result<Vec<metadata::
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::source::Values;
+    use lipno_broker::config::source::Values;
 
     #[test]
     fn a_name_that_stands_for_a_loopback_address_is_told() {

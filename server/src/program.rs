@@ -2,8 +2,9 @@
 
 use crate::cli::{Args, Command};
 use crate::signals::Signals;
-use crate::{limits, run, service};
+use crate::{run, service};
 use clap::Parser;
+use lipno_broker::limits;
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 use tiering::steps;
@@ -16,6 +17,9 @@ const QUIET: &str = "openraft=off";
 /// A name in `RUST_LOG`, and a target outside of it that it stands for, too. Later rows count more.
 const LOG_ALIASES: &[(&str, &str)] = &[
     ("lipno", "replica"),
+    ("lipno", "lake"),
+    ("lipno::lake", "lake"),
+    ("lipno::tier_link", "lake::write::task"),
     ("lipno::coordinator", "replica::load"),
     ("lipno::coordinator", "lipno::groups"),
     ("lipno::coordinator", "lipno::transactions"),
@@ -119,7 +123,7 @@ fn serve(args: &Args) -> Result<(), String> {
     runtime.block_on(run_until_told(config))
 }
 
-async fn run_until_told(config: crate::config::BrokerConfig) -> Result<(), String> {
+async fn run_until_told(config: lipno_broker::config::BrokerConfig) -> Result<(), String> {
     let mut signals = Signals::new(config.security.has_tls()).map_err(|e| e.to_string())?;
     let data = config.data_dir.display().to_string();
     let running = tokio::select! {
@@ -162,7 +166,7 @@ mod tests {
         );
         assert_eq!(
             log_filter("lipno=debug,replica=warn"),
-            "openraft=off,replica=debug,lipno=debug,replica=warn"
+            "openraft=off,replica=debug,lake=debug,lipno=debug,replica=warn"
         );
     }
 
@@ -174,7 +178,7 @@ mod tests {
             [
                 enabled!(target: "lipno_broker::net::connection", Level::DEBUG),
                 enabled!(target: "lipno_broker::lake::farewell", Level::DEBUG),
-                enabled!(target: "lipno::lake::commit", Level::DEBUG),
+                enabled!(target: "lake::write::commit", Level::DEBUG),
                 enabled!(target: "lipno_broker::groups::forward", Level::DEBUG),
                 enabled!(target: "lipno_broker::transactions", Level::DEBUG),
             ]
@@ -183,7 +187,7 @@ mod tests {
 
     #[test]
     fn rust_log_knows_both_crates_by_one_name() {
-        assert!(std::any::type_name::<crate::net::admission::Net>().starts_with("lipno_broker::net"));
+        assert!(std::any::type_name::<lipno_broker::net::admission::Net>().starts_with("lipno_broker::net"));
         assert_eq!(debugged("lipno=debug"), [true; 5]);
         assert_eq!(debugged("lipno::net=debug,info"), [true, false, false, false, false]);
         assert_eq!(debugged("lipno::lake"), [false, true, true, false, false]);

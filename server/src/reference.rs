@@ -4,14 +4,14 @@
 //! gen` writes all of them.
 
 use crate::cli::Args;
-use crate::config::broker::BROKER_DEFINITIONS;
-use crate::config::definition::Definition;
-use crate::config::dynamic::{KEPT, THROTTLES, is_dynamic};
-use crate::config::group::GROUP_DEFINITIONS;
-use crate::config::topic::DEFINITIONS;
 use crate::http;
-use crate::metrics::table::{self, Metric};
 use clap::{CommandFactory, ValueEnum};
+use lipno_broker::config::broker::BROKER_DEFINITIONS;
+use lipno_broker::config::definition::Definition;
+use lipno_broker::config::dynamic::{KEPT, THROTTLES, is_dynamic};
+use lipno_broker::config::group::GROUP_DEFINITIONS;
+use lipno_broker::config::topic::DEFINITIONS;
+use lipno_broker::metrics::table::{self, Metric};
 use protocol::api;
 use protocol::message::APIS;
 use std::fmt::Write as _;

@@ -1,10 +1,10 @@
 //! Every config and flag of a released version goes on working.
 
 use crate::cli::Args;
-use crate::config::BrokerConfig;
-use crate::config::broker::known_keys;
-use crate::config::source::Values;
 use clap::{CommandFactory, Parser};
+use lipno_broker::config::BrokerConfig;
+use lipno_broker::config::broker::known_keys;
+use lipno_broker::config::source::Values;
 use std::ffi::OsString;
 
 fn released() -> Vec<(&'static str, &'static str)> {

@@ -5,24 +5,26 @@
 
 use crate::admin::socket::Socket;
 use crate::admin::start::{Files, keep_closed};
-use crate::broker::Broker;
-use crate::cleaner::Cleaner;
-use crate::clock::Clock;
 use crate::cluster;
 use crate::cluster::entry::{Entry, WaitsFor};
 use crate::cluster::member::{self, Member};
-use crate::config::BrokerConfig;
-use crate::config::dynamic::Live;
-use crate::coordinator_log::Coordinators;
-use crate::groups::Groups;
 use crate::http::{self, HttpThread, Starting};
+use crate::identity;
 use crate::listen::{self, Bound};
-use crate::net::admission::Net;
-use crate::net::listener::{self, NetworkThread};
-use crate::replicas::{Dir, Replicas, open_dir, run_dir};
-use crate::transactions::Txns;
-use crate::{housekeeping, identity, limits, metrics, peer, tier_link};
+use lipno_broker::broker::Broker;
+use lipno_broker::cleaner::Cleaner;
+use lipno_broker::clock::Clock;
+use lipno_broker::config::BrokerConfig;
+use lipno_broker::config::dynamic::Live;
+use lipno_broker::coordinator_log::Coordinators;
+use lipno_broker::groups::Groups;
+use lipno_broker::net::admission::Net;
+use lipno_broker::net::listener::{self, NetworkThread};
+use lipno_broker::replicas::{Dir, Replicas, open_dir, run_dir};
 use lipno_broker::security::{audit, tls};
+use lipno_broker::transactions::Txns;
+use lipno_broker::transactions::hanging;
+use lipno_broker::{housekeeping, limits, metrics, peer};
 use metadata::Command;
 use protocol::ids::BrokerId;
 use std::net::SocketAddr;
@@ -53,7 +55,7 @@ pub struct Running {
     pub addresses: Vec<SocketAddr>,
     pub http: SocketAddr,
     pub net: Arc<Net>,
-    lake: Arc<crate::lake::Lake>,
+    lake: Arc<lake::Lake>,
     /// The network threads live as long as these.
     threads: Vec<NetworkThread>,
     dirs: Vec<(Arc<Dir>, std::thread::JoinHandle<()>)>,
@@ -144,8 +146,9 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         Broker::new(config, live.clone(), clock, metadata, incarnation, epoch, replicas, groups, txns);
     let broker = Arc::new(broker);
     broker.compare_clocks();
-    let lake = crate::lake::prepare(&broker).await.map_err(other)?;
-    crate::ask::listen(&broker, &lake);
+    let lake = lake::prepare(&broker).await.map_err(other)?;
+    let relayed = http::relay::Relayed::default();
+    crate::questions::listen(&broker, &lake, relayed.clone());
     let dirs = broker.replicas.dirs().iter().cloned().map(dir_thread).collect::<Result<Vec<_>, _>>()?;
     let threads = network_threads(&broker)?;
     let mut tasks = vec![peer::start(&broker, &threads), tokio::spawn(cluster::watch::run(broker.clone()))];
@@ -159,7 +162,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let net = Net::new(live, broker.metrics.connections.clone());
     let (addresses, accepting) = serve(&broker, &net, bound, &files, &threads)?;
     let http_thread = starting
-        .serve(http::service(broker.clone(), lake.clone(), recorder, &member.secret))
+        .serve(http::service(broker.clone(), lake.clone(), recorder, &member.secret, &relayed))
         .map_err(other)?;
     Ok(Running {
         admin: Socket::open(&broker),
@@ -182,20 +185,17 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
 }
 
 /// What runs by itself on a broker that is ready.
-fn background_tasks(broker: &Arc<Broker>, lake: &Arc<crate::lake::Lake>) -> Vec<tokio::task::JoinHandle<()>> {
-    let hanging = crate::hanging::Found::default();
-    vec![
+fn background_tasks(broker: &Arc<Broker>, lake: &Arc<lake::Lake>) -> Vec<tokio::task::JoinHandle<()>> {
+    let found = hanging::Found::default();
+    let mut tasks = vec![
         housekeeping::start(broker.clone()),
-        tokio::spawn(cluster::symptoms::run(broker.clone(), lake.clone(), hanging.clone())),
-        tokio::spawn(crate::hanging::run(broker.clone(), hanging)),
+        tokio::spawn(cluster::symptoms::run(broker.clone(), lake.clone(), found.clone())),
+        tokio::spawn(hanging::run(broker.clone(), found)),
         tokio::spawn(crate::heal::run(broker.clone())),
         tokio::spawn(cluster::mover::run(broker.clone())),
-        tokio::spawn(tier_link::run(broker.clone(), lake.clone())),
-        tokio::spawn(crate::lake::closed::run(broker.clone())),
-        tokio::spawn(crate::lake::lost::run(broker.clone(), lake.clone())),
-        tokio::spawn(crate::lake::sharing::run(broker.clone(), lake.clone())),
-        tokio::spawn(crate::lake::upkeep::run(broker.clone(), lake.clone())),
-    ]
+    ];
+    tasks.extend(lake::start(broker, lake));
+    tasks
 }
 
 fn dir_thread(dir: Arc<Dir>) -> Result<(Arc<Dir>, std::thread::JoinHandle<()>), StartError> {

@@ -5,6 +5,7 @@
 //! clients or ends with their drain. The connections run on the network threads. Started by `run`.
 
 mod answers;
+pub mod ask;
 mod calls;
 mod follower;
 mod isr;

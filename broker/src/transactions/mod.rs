@@ -3,6 +3,7 @@
 //! What it decides is in `rules::transaction`, its loop is `coordinator_log`, and `groups` is its twin. `markers` writes the ends of
 //! transactions into their partitions, `verify` asks a coordinator before a transaction begins in one.
 
+pub mod hanging;
 pub mod markers;
 pub mod verify;
 

@@ -8,8 +8,8 @@ pub mod socket;
 pub(crate) mod start;
 pub mod user;
 
-use crate::broker::Broker;
-use crate::config::Secret;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::Secret;
 use lipno_broker::security::audit::{Event, Kind, Outcome};
 use lipno_broker::security::{Who, acls, users};
 use metadata::Acl;

@@ -5,9 +5,9 @@
 //! file guards that one, so both ends check the other's user, and it serves only while ACLs are off.
 
 use super::{Reply, Request};
-use crate::broker::Broker;
 use crate::cli::Args;
-use crate::config::BrokerConfig;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::BrokerConfig;
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd;

@@ -2,12 +2,12 @@
 //!
 //! Invariant: a file that cannot be used stops a first start before anything is written. Used by `run`.
 
-use crate::broker::Broker;
-use crate::config::first_users::Chosen;
-use crate::config::providers::read_text;
-use crate::config::security::{HTTP, PEER};
-use crate::config::{BrokerConfig, Secret};
-use crate::net::listener::Door;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::first_users::Chosen;
+use lipno_broker::config::providers::read_text;
+use lipno_broker::config::security::{HTTP, PEER};
+use lipno_broker::config::{BrokerConfig, Secret};
+use lipno_broker::net::listener::Door;
 use lipno_broker::security::audit::Outcome;
 use lipno_broker::security::tls::{ClientAuth, Tls, TlsConfig};
 use lipno_broker::security::users;

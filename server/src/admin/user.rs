@@ -4,8 +4,8 @@
 
 use super::{Request, socket};
 use crate::cli::{self, SameConfigs};
-use crate::config::providers::{read_text, text_of};
 use clap::{Args, Subcommand};
+use lipno_broker::config::providers::{read_text, text_of};
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 

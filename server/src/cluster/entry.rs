@@ -5,10 +5,10 @@
 
 use super::keys::{Certificates, Throwaway};
 use super::notes::{self, Addresses};
-use crate::config::cluster::Join;
-use crate::config::{BrokerConfig, Secret};
 use crate::identity::{self, Found, random_uuid};
 use crate::run::{StartError, other};
+use lipno_broker::config::cluster::Join;
+use lipno_broker::config::{BrokerConfig, Secret};
 use lipno_broker::security::tls::Tls;
 use parking_lot::Mutex;
 use protocol::Uuid;

@@ -5,12 +5,13 @@
 
 use super::entry::{Entry, WaitsFor};
 use super::notes;
-use crate::broker::Broker;
-use crate::clock::Clock;
-use crate::config::{BrokerConfig, Secret};
+use crate::controller;
 use crate::identity::{self, Found, Identity, random_uuid};
 use crate::run::{StartError, other};
-use crate::{controller, limits};
+use lipno_broker::broker::Broker;
+use lipno_broker::clock::Clock;
+use lipno_broker::config::{BrokerConfig, Secret};
+use lipno_broker::limits;
 use metadata::{BrokerState, Command, Image, Outcome};
 use protocol::Uuid;
 use protocol::ids::BrokerId;

@@ -3,7 +3,7 @@
 //! Invariants: every command is a compare-and-set, so a controller that was replaced does no harm; a cluster with nothing to move
 //! sets no timer. Spawned by `run`.
 
-use crate::broker::Broker;
+use lipno_broker::broker::Broker;
 use lipno_broker::moves;
 use metadata::Command;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 //! Invariants: both are replaced whole, because other processes read them at any time; the secret is for the owner alone;
 //! `addresses` is a hint, and what is damaged in it counts as not there. Written at a start, read by `--join` and the commands.
 
-use crate::config::secret::{self, Secret};
+use lipno_broker::config::secret::{self, Secret};
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;

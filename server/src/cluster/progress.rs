@@ -2,7 +2,7 @@
 //!
 //! Field names are those of the JSON.
 
-use crate::broker::Broker;
+use lipno_broker::broker::Broker;
 use lipno_broker::moves::obstacle;
 use metadata::{Duty, Image, Partition, Reassignment};
 use protocol::ids::BrokerId;

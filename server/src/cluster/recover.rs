@@ -4,8 +4,8 @@
 //! that a broker of the old cluster never speaks to the new one. Called by `cli_cluster`.
 
 use super::notes;
-use crate::config::{BrokerConfig, Secret};
 use crate::identity;
+use lipno_broker::config::{BrokerConfig, Secret};
 use metadata::Image;
 use protocol::ids::BrokerId;
 use serde::Serialize;

@@ -4,8 +4,8 @@
 //! status` all say the same; `Status::at` adds what the brokers report. Field names are those of the JSON.
 
 use super::{progress, troubles};
-use crate::broker::Broker;
-use crate::config::listeners::authority;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::listeners::authority;
 use metadata::{BrokerState, Image};
 use protocol::ids::BrokerId;
 use raft::QuorumView;
@@ -212,7 +212,7 @@ impl Status {
         status
             .notes
             .extend(beyond_the_lake(broker, &image).into_iter().chain(lake_on_one_disk(broker, &image)));
-        status.notes.extend(crate::lake::sharing::troubles(&image));
+        status.notes.extend(lake::cluster::sharing::troubles(&image));
         status.notes.extend((!image.closed.is_empty()).then(|| {
             let names = named(image.closed.values().map(|closed| closed.name.clone()), image.closed.len());
             format!("deleted topics keep their logs until their tables have their last records: {names}")

@@ -6,11 +6,11 @@
 use super::troubles::{
     COORDINATOR, DAMAGE, FILES, FULL, HANGING, LOST, OFFLINE, PACE, SLOW, STORE, SUSPENDED, TABLE, WRITES,
 };
-use crate::broker::Broker;
-use crate::lake::view::{committed, has_new};
-use crate::lake::{self, Lake};
-use crate::replicas::Replica;
-use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use lake::Lake;
+use lake::status::view::{committed, has_new};
+use lipno_broker::broker::Broker;
+use lipno_broker::replicas::{Replica, named};
+use lipno_broker::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::Image;
 use metadata::lake::owners;
 use protocol::ids::TopicPartition;
@@ -36,15 +36,10 @@ struct Symptoms {
     writes: Stalls<TopicPartition>,
     /// Offsets of tables that lack records.
     tables: Stalls<TopicPartition>,
-    hanging: crate::hanging::Found,
+    hanging: lipno_broker::transactions::hanging::Found,
 }
 
-/// "topic-partition"
-pub fn named(p: &Replica) -> String {
-    format!("{}-{}", p.topic, p.id.partition.0)
-}
-
-pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, hanging: crate::hanging::Found) {
+pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, hanging: lipno_broker::transactions::hanging::Found) {
     let mut symptoms = Symptoms { hanging, ..Symptoms::default() };
     loop {
         let replicas = broker.replicas.locals();

@@ -3,7 +3,7 @@
 //! Invariant: it follows from an image and the reports alone, so every broker that hears the others says the same. `symptoms` makes
 //! this broker's own report. Read by `status`, `watch` and the metrics.
 
-use crate::config::listeners::authority;
+use lipno_broker::config::listeners::authority;
 use metadata::Image;
 use protocol::ids::BrokerId;
 use raft::{Finding, Liveness, Report};

@@ -4,8 +4,8 @@
 
 use super::status::{Status, missing};
 use super::troubles;
-use crate::broker::Broker;
-use crate::metrics::ClusterMetrics;
+use lipno_broker::broker::Broker;
+use lipno_broker::metrics::ClusterMetrics;
 use metadata::Image;
 use protocol::ids::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};

@@ -6,14 +6,13 @@
 pub mod peers;
 mod scan;
 
-use crate::broker::Broker;
-use crate::cluster::symptoms::named;
-use crate::metrics::table::LOG_DAMAGE;
-use crate::replicas::Replica;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
+use lipno_broker::broker::Broker;
+use lipno_broker::metrics::table::LOG_DAMAGE;
+use lipno_broker::replicas::{Replica, named};
 use protocol::ids::{BrokerId, TopicPartition};
 use rules::damage::{Heard, Search, Step};
 use std::collections::BTreeMap;

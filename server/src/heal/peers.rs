@@ -3,10 +3,10 @@
 //! Invariant: an error, also that of a release which does not know the question, counts as no answer and never as "no".
 
 use super::scan;
-use crate::ask::{self, SOON, plain};
-use crate::broker::Broker;
-use crate::replicas::Replica;
 use bytes::Bytes;
+use lipno_broker::broker::Broker;
+use lipno_broker::peer::ask::{self, SOON, plain};
+use lipno_broker::replicas::Replica;
 use protocol::ids::{BrokerId, TopicPartition};
 use rules::damage::Heard;
 use rules::partition::Role;
@@ -41,7 +41,7 @@ async fn ask<T: DeserializeOwned>(
     if image.level < metadata::MOVES_LEVEL || !image.is_live(to) {
         return None;
     }
-    let answer = ask::with_bytes(broker, to, &ask::Question::Damage(p.id, question), wait).await;
+    let answer = ask::with_bytes(broker, to, &crate::questions::Question::Damage(p.id, question), wait).await;
     answer.inspect_err(|why| tracing::debug!("{}: no help with its damage: {why}", p.id)).ok()
 }
 

@@ -2,9 +2,8 @@
 //!
 //! Invariant: each step of about 1 MiB runs on a blocking thread, and is followed by a pause that keeps the pace.
 
-use crate::broker::Broker;
-use crate::cluster::symptoms::named;
-use crate::replicas::{Dir, Replica};
+use lipno_broker::broker::Broker;
+use lipno_broker::replicas::{Dir, Replica, named};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;

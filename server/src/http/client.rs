@@ -4,10 +4,10 @@
 //! cluster's secret is never sent, only a pass for the one request that was asked for.
 
 use super::tokens;
-use crate::clock::Clock;
 use crate::cluster::{entry, notes};
-use crate::config::{BrokerConfig, Secret};
 use crate::{cli, cli_health};
+use lipno_broker::clock::Clock;
+use lipno_broker::config::{BrokerConfig, Secret};
 use lipno_broker::security::tls::{self, Password, TlsConfig, Trust};
 use reqwest::header::LOCATION;
 use reqwest::redirect::Policy;
@@ -25,7 +25,7 @@ const CONNECT: Duration = Duration::from_secs(5);
 /// Between two lines of an answer; a proof sends one every half second.
 const SILENCE: Duration = Duration::from_secs(60);
 /// Of an answer that is no stream.
-pub const ANSWER_BYTES_MAX: usize = crate::limits::HTTP_ANSWER_BYTES_MAX;
+pub const ANSWER_BYTES_MAX: usize = lipno_broker::limits::HTTP_ANSWER_BYTES_MAX;
 const FILE_BYTES_MAX: u64 = 4 << 20;
 const REDIRECTS_MAX: usize = 10;
 const IS_IT_THERE: &str = "; is the broker running, and is this its http.listeners?";

@@ -4,16 +4,16 @@
 
 use super::rights::{Caller, Need};
 use super::routes::{self, Doc, Route, route};
-use crate::broker::Broker;
 use crate::cluster::progress::{Plan, Progress, duty_name};
 use crate::cluster::status::Status;
-use crate::handler::topic_admin;
-use crate::limits::logged;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Extension, Json, Router};
+use lipno_broker::broker::Broker;
+use lipno_broker::handler::topic_admin;
+use lipno_broker::limits::logged;
 use lipno_broker::moves;
 use lipno_broker::security::{Kind, Op};
 use metadata::{Command, Duty};

@@ -6,9 +6,6 @@
 //! here, and then its requests are not foreign to the browser. Pure but for reading headers; mounted before every route.
 
 use super::connection::Arrival;
-use crate::config::listeners::advertised_for;
-use crate::config::{BrokerConfig, ListenerAddress};
-use crate::limits::logged;
 use crate::listen::host_name;
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -16,6 +13,9 @@ use axum::http::header::{CONTENT_TYPE, HOST, ORIGIN};
 use axum::http::{HeaderMap, HeaderName, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use lipno_broker::config::listeners::advertised_for;
+use lipno_broker::config::{BrokerConfig, ListenerAddress};
+use lipno_broker::limits::logged;
 use serde_json::json;
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! The port of a running broker has what the tables of routes and metrics say.
 
-use crate::config::BrokerConfig;
-use crate::config::source::Values;
-use crate::limits;
-use crate::metrics::table::{self, ALL, Metric};
-use crate::metrics::{Metrics, fetched_cold};
 use crate::run::{self, Running};
+use lipno_broker::config::BrokerConfig;
+use lipno_broker::config::source::Values;
+use lipno_broker::limits;
+use lipno_broker::metrics::table::{self, ALL, Metric};
+use lipno_broker::metrics::{Metrics, fetched_cold};
 use reqwest::{Client, Method};
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -6,12 +6,6 @@
 use super::rights::{self, Caller, Need, Refusal};
 use super::routes::{self, Doc, Route, route};
 use super::share::{Limit, Sender, Share, Shares, Turns};
-use crate::broker::Broker;
-use crate::lake::snapshots::{self, NoAnswer, SnapshotEnd};
-use crate::lake::verify::{self, Progress};
-use crate::lake::{Lake, again, rebuild, status};
-use crate::limits::{self, logged};
-use crate::topics::TopicEntry;
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -19,7 +13,14 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
 use axum::{Extension, Router};
+use lake::maintain::begin_again;
+use lake::snapshots::{self, NoAnswer, SnapshotEnd};
+use lake::verify::{self, Progress};
+use lake::{Lake, rebuild, status};
+use lipno_broker::broker::Broker;
+use lipno_broker::limits::{self, logged};
 use lipno_broker::security::{Kind, Op};
+use lipno_broker::topics::TopicEntry;
 use protocol::ErrorCode;
 use serde::Serialize;
 use serde_json::json;
@@ -360,7 +361,7 @@ async fn plan_again(
     Path(topic): Path<String>,
 ) -> Result<Response, Failure> {
     let _turn = api.lists.wait(&caller.sender()).await;
-    Ok(answer(StatusCode::OK, &again::plan_for(&api.broker, &api.lake, &topic).await?.1))
+    Ok(answer(StatusCode::OK, &begin_again::plan_for(&api.broker, &api.lake, &topic).await?.1))
 }
 
 async fn begin_again(
@@ -369,11 +370,11 @@ async fn begin_again(
     Path(topic): Path<String>,
 ) -> Result<Response, Failure> {
     let turn = api.lists.wait(&caller.sender()).await;
-    let (entry, plan) = again::plan_for(&api.broker, &api.lake, &topic).await?;
+    let (entry, plan) = begin_again::plan_for(&api.broker, &api.lake, &topic).await?;
     drop(turn);
     api.broker.audit.room().await;
     let change = async move {
-        let done = again::begin(&api.broker, &api.lake, &entry, plan).await;
+        let done = begin_again::begin(&api.broker, &api.lake, &entry, plan).await;
         caller.access(AGAIN).changed(Op::Alter, Kind::Topic, &topic, "begin the table again", outcome(&done));
         done
     };

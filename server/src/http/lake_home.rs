@@ -5,13 +5,13 @@
 
 use super::rights::Caller;
 use super::{catalog, client, door, relay};
-use crate::broker::Broker;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::http::{Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use lipno_broker::broker::Broker;
 use metadata::Image;
 use metadata::lake::owners;
 use protocol::ids::{BrokerId, TopicId};

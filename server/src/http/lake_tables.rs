@@ -6,13 +6,13 @@
 use super::catalog::{self, Listed, Tables};
 use super::door;
 use super::rights::{Caller, Need, Refusal};
-use crate::broker::Broker;
-use crate::config::lake::{ClientConfig, LakeConfig};
-use crate::lake::Lake;
 use axum::extract::Request;
 use axum::routing::any;
 use axum::{Extension, Router};
 use bytes::Bytes;
+use lake::Lake;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::lake::{ClientConfig, LakeConfig};
 use lipno_broker::security::Op;
 use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;

@@ -33,11 +33,7 @@ pub use routes::Doc;
 pub use starting::Starting;
 pub use thread::HttpThread;
 
-use crate::broker::Broker;
 use crate::cluster::status;
-use crate::config::Secret;
-use crate::lake::Lake;
-use crate::limits;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
@@ -45,6 +41,10 @@ use axum::http::header::CONTENT_TYPE;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use lake::Lake;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::Secret;
+use lipno_broker::limits;
 use lipno_broker::security::Op;
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
@@ -106,7 +106,13 @@ fn is_probe(path: &str) -> bool {
 }
 
 /// All routes of a broker that serves. `secret` is the cluster's.
-pub fn service(broker: Arc<Broker>, lake: Arc<Lake>, metrics: PrometheusHandle, secret: &Secret) -> Service {
+pub fn service(
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    metrics: PrometheusHandle,
+    secret: &Secret,
+    for_peers: &relay::Relayed,
+) -> Service {
     let names = guard::Names::of(&broker.config);
     let (door, audit) = (door::Door { broker: broker.clone(), secret: secret.clone() }, broker.audit.clone());
     let tables = lake_tables::router(&broker, lake.clone());
@@ -127,7 +133,7 @@ pub fn service(broker: Arc<Broker>, lake: Arc<Lake>, metrics: PrometheusHandle, 
         .layer(axum::middleware::from_fn_with_state(broker, lake_home::point))
         .layer(axum::middleware::from_fn_with_state(Arc::new(work::Work::new()), work::share));
     let relayed = relay::Served::new(behind_door.clone());
-    *lake.relayed.lock() = Arc::downgrade(&relayed);
+    *for_peers.lock() = Arc::downgrade(&relayed);
     let router = behind_door
         .layer(Extension(relayed))
         .layer(axum::middleware::from_fn_with_state(Arc::new(door), door::admit))

@@ -7,12 +7,12 @@ use super::connection::{Arrival, FORM_BYTES_MAX};
 use super::door::{self, Door};
 use super::rights::{CHALLENGE, Refusal};
 use super::tokens::Token;
-use crate::config::Secret;
 use axum::Json;
 use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use lipno_broker::config::Secret;
 use lipno_broker::security::audit::Outcome;
 use serde_json::json;
 

@@ -5,8 +5,7 @@
 
 use super::door::LISTENER;
 use super::rights::Caller;
-use crate::broker::Broker;
-use crate::{ask, limits};
+use crate::questions;
 use axum::Router;
 use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::extract::Request;
@@ -18,6 +17,9 @@ use bytes::Bytes;
 use futures::StreamExt;
 use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
+use lipno_broker::broker::Broker;
+use lipno_broker::limits;
+use lipno_broker::peer::ask;
 use lipno_broker::security::Who;
 use parking_lot::Mutex;
 use protocol::ids::BrokerId;
@@ -89,8 +91,8 @@ pub async fn send(broker: Arc<Broker>, to: BrokerId, request: &Parts) -> Result<
         has_logged_in: caller.has_logged_in,
         hops: hops + 1,
     };
-    let head: Head = ask::one(&broker, to, &ask::Question::Http(Question::Open(asked)), WAIT).await?;
-    let next = ask::Question::Http(Question::Next(head.body.unwrap_or(0)));
+    let head: Head = ask::one(&broker, to, &questions::Question::Http(Question::Open(asked)), WAIT).await?;
+    let next = questions::Question::Http(Question::Next(head.body.unwrap_or(0)));
     let pieces = futures::stream::try_unfold(head.body.is_some(), move |has_more| {
         let (broker, next) = (broker.clone(), next.clone());
         async move {
@@ -203,3 +205,6 @@ pub async fn answer(
         Question::Next(number) => served.next(number).await,
     }
 }
+
+/// Who answers the requests that other brokers pass on: nobody until the HTTP port serves.
+pub type Relayed = Arc<parking_lot::Mutex<std::sync::Weak<Served>>>;

@@ -3,16 +3,16 @@
 //!
 //! Invariant: the lines of one metric stand together. Called by the HTTP listener.
 
-use crate::broker::Broker;
 use crate::cluster::status::Status;
 use crate::cluster::troubles;
-use crate::lake::Lake;
-use crate::lake::columns::of_table;
-use crate::lake::status::crowded;
-use crate::metrics::table::{self, Metric};
-use crate::replicas::Dir;
-use crate::topics::TopicEntry;
+use lake::Lake;
+use lake::columns::of_table;
+use lake::status::crowded;
+use lipno_broker::broker::Broker;
 use lipno_broker::lake::space;
+use lipno_broker::metrics::table::{self, Metric};
+use lipno_broker::replicas::Dir;
+use lipno_broker::topics::TopicEntry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use storage::dir::Trouble;
@@ -119,7 +119,7 @@ pub fn partitions(out: &mut String, broker: &Broker, all: &[Arc<TopicEntry>]) {
     let image = broker.metadata.image();
     for t in all {
         for p in t.locals() {
-            let Some(n) = crate::lake::view::lag(&image, t, p) else { continue };
+            let Some(n) = lake::status::view::lag(&image, t, p) else { continue };
             table::LAKE_LAG.line(out, &[&t.name, &p.id.partition.0.to_string()], n);
         }
     }

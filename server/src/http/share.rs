@@ -3,7 +3,7 @@
 //! Invariants: nobody gets more than is left for the others, so the first sender gets half and the next a quarter; those without
 //! a login leave a quarter to those with one; a sender that holds nothing takes no memory. Used by `work` and `lake_api`.
 
-use crate::metrics::table::HTTP_REFUSED;
+use lipno_broker::metrics::table::HTTP_REFUSED;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::IpAddr;

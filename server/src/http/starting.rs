@@ -4,11 +4,11 @@
 
 use super::{HttpThread, Service, door, guard};
 use crate::cluster::entry::WaitsFor;
-use crate::config::BrokerConfig;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
+use lipno_broker::config::BrokerConfig;
 use lipno_broker::security::audit::Audit;
 use lipno_broker::security::tls::Tls;
 use metadata::AclWish;

@@ -2,8 +2,8 @@
 //!
 //! Invariant: the authority's name follows from its key, so that issuing needs no parser of certificates.
 
-use crate::clock::Clock;
-use crate::config::providers::read_text;
+use lipno_broker::clock::Clock;
+use lipno_broker::config::providers::read_text;
 use lipno_broker::security::{names, tls};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};

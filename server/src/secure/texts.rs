@@ -4,8 +4,8 @@
 
 use super::authority::CERTIFICATE;
 use super::{ADMIN, KEYSTORE, SECRET, USERS};
-use crate::config::listeners::{authority, is_loopback};
-use crate::config::security::AUTHORIZER;
+use lipno_broker::config::listeners::{authority, is_loopback};
+use lipno_broker::config::security::AUTHORIZER;
 use std::path::{Path, PathBuf};
 
 /// Where one broker's files, data and ports are.

@@ -15,7 +15,6 @@ mod snapshots;
 mod catalog_test;
 
 use super::rights::Refusal;
-use crate::limits::{self, HTTP_BODY_BYTES_MAX};
 use answers::Parameters;
 pub use answers::{elsewhere, without_key};
 use axum::body::Body;
@@ -23,6 +22,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use errors::Failure;
+use lipno_broker::limits::{self, HTTP_BODY_BYTES_MAX};
 use routes::Action;
 pub use routes::{CONFIG, TOKENS, documented, every_route, is_constant};
 use std::collections::BTreeMap;

@@ -1,0 +1,64 @@
+//! Asks another broker something that is no Kafka request. The crates above define the questions and answer them.
+//!
+//! ```text
+//! question: JSON [image version, question]        answer: length u32, JSON [image version, Ok or Err], bytes of a log
+//! ```
+//! Invariants:
+//! - Each side goes on only with an image as new as the other's.
+//! - Any question may be lost, and none is repeated here.
+//! - None is sent below `MOVES_LEVEL`.
+
+use crate::broker::Broker;
+use bytes::Bytes;
+use protocol::ids::BrokerId;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::time::Duration;
+
+/// The wait for an answer that takes no work to speak of, and for an image that the other broker has.
+pub const SOON: Duration = Duration::from_secs(5);
+
+/// Waits until this broker has an image of at least this version.
+pub async fn reach(broker: &Broker, version: u64) -> Result<(), String> {
+    let mut images = broker.metadata.images();
+    let is_there = async { images.wait_for(|image| image.version >= version).await.is_ok() };
+    let is_there = tokio::time::timeout(SOON, is_there).await.unwrap_or(false);
+    is_there.then_some(()).ok_or_else(|| format!("the metadata of broker {} is behind", broker.me.0))
+}
+
+/// The answer of another broker, and the bytes that came with it. An error names that broker.
+pub async fn with_bytes<T: DeserializeOwned>(
+    broker: &Broker,
+    to: BrokerId,
+    question: &impl Serialize,
+    wait: Duration,
+) -> Result<(T, Bytes), String> {
+    let asked =
+        serde_json::to_vec(&(broker.metadata.image().version, question)).map_err(|e| e.to_string())?;
+    let answer = broker.calls.ask(to, &asked, wait).await.map_err(|e| e.to_string())?;
+    let parts = answer
+        .split_first_chunk()
+        .and_then(|(len, rest)| rest.split_at_checked(u32::from_be_bytes(*len) as usize));
+    let (json, bytes) = parts.ok_or_else(|| format!("broker {} is starting or stopping", to.0))?;
+    let (version, said): (u64, Result<T, String>) = serde_json::from_slice(json)
+        .map_err(|e| format!("the answer of broker {} cannot be read: {e}", to.0))?;
+    let said = said.map_err(|why| format!("broker {}: {why}", to.0))?;
+    reach(broker, version).await?;
+    Ok((said, answer.slice_ref(bytes)))
+}
+
+/// The answer of another broker.
+pub async fn one<T: DeserializeOwned>(
+    broker: &Broker,
+    to: BrokerId,
+    question: &impl Serialize,
+    wait: Duration,
+) -> Result<T, String> {
+    with_bytes(broker, to, question, wait).await.map(|(said, _)| said)
+}
+
+/// An answer without bytes.
+pub fn plain(said: impl Serialize) -> Result<(Value, Bytes), String> {
+    Ok((serde_json::to_value(said).map_err(|e| e.to_string())?, Bytes::new()))
+}

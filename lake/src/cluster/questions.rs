@@ -1,0 +1,103 @@
+//! What the brokers that write a lake ask each other, and their answers.
+
+use crate::Lake;
+use crate::cluster::{logs, sharing};
+use crate::maintain::widen;
+use crate::status::lags;
+use bytes::Bytes;
+use futures::future::join_all;
+use lipno_broker::broker::Broker;
+use lipno_broker::lake::farewell;
+use lipno_broker::peer::ask::{one, plain};
+use metadata::lake::owners;
+use protocol::ids::{BrokerId, TopicId};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Each names the type of its answer.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Question {
+    /// `sharing::Configured`.
+    Configured,
+    /// `bool`: whether the lake has this object.
+    Sees { path: String },
+    /// `Holding`.
+    Held { topic: TopicId },
+    /// `lags::Lag` of each.
+    Lags(Vec<lags::Asked>),
+    /// What `logs::Question` says.
+    Log(TopicId, logs::Question),
+    /// `widen::Filled`, from the table's owner.
+    Fill { topic: TopicId },
+    /// Nothing. Commits of rows wait for a moment, or no longer.
+    Pause { topic: TopicId, id: u64, is_over: bool },
+    /// `i64`: the records that are still not in the table.
+    LastRows { topic: TopicId, patience_ms: u64 },
+}
+
+/// What a broker is about to commit to a table.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Holding {
+    pub paths: BTreeSet<String>,
+    /// It may store more.
+    pub is_busy: bool,
+}
+
+/// The answers of the other live writers; none if the lake is not shared.
+pub async fn writers<T: DeserializeOwned>(
+    broker: &Broker,
+    image: &metadata::Image,
+    question: &Question,
+    wait: Duration,
+) -> Vec<Result<T, String>> {
+    let others: Vec<BrokerId> =
+        owners::writers(image).filter(|id| image.shared_lake.is_some() && *id != broker.me).collect();
+    join_all(others.into_iter().map(|id| one(broker, id, question, wait))).await
+}
+
+/// Has the other writers commit what they have of a topic. Gives why rows may be missing.
+pub async fn last_rows(broker: &Broker, topic: TopicId, patience: Duration) -> Vec<String> {
+    let question = Question::LastRows { topic, patience_ms: patience.as_millis() as u64 };
+    // The deletion has only as long again as its patience.
+    let left = writers::<i64>(broker, &broker.metadata.image(), &question, patience + patience / 4).await;
+    let trouble = |left: Result<i64, String>| match left {
+        Ok(records) => {
+            (records > 0).then(|| format!("another broker did not write {records} of them in time"))
+        }
+        Err(why) => Some(why),
+    };
+    left.into_iter().filter_map(trouble).collect()
+}
+
+/// Answers another broker: JSON, and the bytes of a log that go with it.
+pub async fn answer(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    question: Question,
+) -> Result<(Value, Bytes), String> {
+    match question {
+        Question::Configured => plain(sharing::Configured::of(broker, lake)),
+        Question::Sees { path } => plain(sharing::sees(broker, lake, &path).await?),
+        Question::Held { topic } => {
+            let holding = Holding { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };
+            // A stop lets go of commits whose outcome is unknown.
+            if lake.pool.stop_flag().is_set() { Err("it is stopping".into()) } else { plain(holding) }
+        }
+        Question::Lags(asked) => plain(lags::here(broker, lake, asked).await?),
+        Question::Log(topic, question) => logs::answer(broker, topic, question).await,
+        Question::Fill { topic } => plain(widen::for_another(broker, lake, topic).await),
+        Question::Pause { topic, id, is_over } => {
+            lake.pauses.set(topic, id, is_over, broker.clock.now().mono_ms);
+            plain(())
+        }
+        Question::LastRows { topic, patience_ms } => {
+            let Some(entry) = broker.topics.by_id(topic) else { return plain(0) };
+            let patience = Duration::from_millis(patience_ms.min(lipno_broker::limits::LAST_ROWS_MS_MAX));
+            plain(farewell::own_rows(broker, &entry, patience).await)
+        }
+    }
+}

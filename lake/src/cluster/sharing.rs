@@ -1,0 +1,247 @@
+//! Makes this broker a writer of a lake that several brokers reach: the home shares it, and each start of a broker proves that it
+//! reaches the same one.
+//!
+//! Invariants: a broker stores no file of a table before its proof; one that cannot write the lake says why, in its log and in the
+//! image; a lone broker and one below `MOVES_LEVEL` do nothing here. Spawned by `run`.
+
+use super::role;
+use crate::Lake;
+use crate::cluster::questions::Question;
+use futures::future::join_all;
+use lipno_broker::broker::Broker;
+use lipno_broker::peer::ask::{self, SOON};
+use metadata::lake::owners::{members, term};
+use metadata::{Command, Image, LakeSharing, MOVES_LEVEL, Outcome, SharedLake};
+use protocol::ids::BrokerId;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::store::Store;
+
+/// The first and the longest wait before the next attempt.
+const AGAIN_MIN: Duration = Duration::from_millis(100);
+const AGAIN_MAX: Duration = Duration::from_secs(10);
+/// Characters of a reason that go into the image.
+const WHY_CHARS_MAX: usize = 600;
+/// What the name of a proof begins with, in its namespace.
+const PROOF: &str = "_lipno-proof-";
+
+/// What a broker's configs say of the lake.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Configured {
+    uri: String,
+    /// It is in S3, or `lake.shared=true`.
+    is_shared: bool,
+}
+
+impl Configured {
+    pub fn of(broker: &Broker, lake: &Lake) -> Configured {
+        let is_shared = broker.config.lake.is_shared || lake.is_in_s3();
+        // An open folder has the name that tables use, without links. Why one does not open is told where it is needed.
+        let opened = is_shared.then(|| lake.store().ok()).flatten();
+        Configured { uri: opened.map_or_else(|| lake.uri(), |store| store.uri("")), is_shared }
+    }
+
+    /// Why a broker with these configs is no writer of the shared lake at `uri`.
+    fn unlike(&self, uri: &str) -> Option<String> {
+        match (self.uri == uri, self.is_shared) {
+            (true, true) => None,
+            (true, false) => {
+                Some(format!("the cluster shares {uri}, but lake.shared is not true on this broker"))
+            }
+            (false, _) => Some(format!(
+                "its lake is {}, but the cluster's is {uri}. Give all brokers the same lake.url",
+                self.uri
+            )),
+        }
+    }
+}
+
+/// Why a broker is no writer yet.
+enum Hindrance {
+    /// It will probably go by: no one needs to be told.
+    Passing(String),
+    Trouble(String),
+}
+
+struct Joiner<'a> {
+    broker: &'a Broker,
+    lake: &'a Lake,
+    /// This start has proved that it reaches the lake.
+    is_proved: bool,
+    /// The home of a lake that is not shared was asked for its configs.
+    has_compared: bool,
+}
+
+/// Runs until the broker stops.
+pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
+    let mut images = broker.metadata.images();
+    let mut joiner = Joiner { broker: &broker, lake: &lake, is_proved: false, has_compared: false };
+    let (mut again, mut told) = (AGAIN_MIN, String::new());
+    while !lake.pool.stop_flag().is_set() {
+        let image = images.borrow_and_update().clone();
+        match joiner.step(&image).await {
+            Ok(()) if images.changed().await.is_err() => return,
+            Ok(()) => {
+                again = AGAIN_MIN;
+                continue;
+            }
+            Err(Hindrance::Passing(why)) => tracing::debug!("lake: this broker is no writer yet: {why}"),
+            Err(Hindrance::Trouble(why)) if why != told => {
+                broker.metrics.lake.failed(&format!("the lake is not shared with this broker: {why}"));
+                told = why;
+            }
+            Err(Hindrance::Trouble(_)) => {}
+        }
+        tokio::time::sleep(again).await;
+        again = (2 * again).min(AGAIN_MAX);
+    }
+}
+
+impl Joiner<'_> {
+    async fn step(&mut self, image: &Image) -> Result<(), Hindrance> {
+        let me = self.broker.me;
+        if image.level < MOVES_LEVEL || !image.gives_roles(me, self.broker.incarnation) {
+            return Ok(());
+        }
+        match (&image.shared_lake, image.lake_home) {
+            (Some(_), _) if term(image, me).is_some() => Ok(()),
+            (Some(shared), _) => self.join(image, shared).await,
+            (None, Some(home)) if home != me => self.compare(image, home).await,
+            (None, _) if image.registered().nth(1).is_some() => self.share(image).await,
+            (None, _) => Ok(()),
+        }
+    }
+
+    async fn say(&self, uri: &str, change: LakeSharing) -> Result<(), Hindrance> {
+        let command =
+            Command::ShareLake { id: self.broker.me, epoch: self.broker.epoch, uri: uri.into(), change };
+        match role::until_answered(self.broker, self.lake, command).await.map(|a| a.outcome) {
+            Ok(Outcome::Refused(why)) => Err(Hindrance::Passing(why.to_string())),
+            Ok(_) => Ok(()),
+            Err(e) => Err(Hindrance::Passing(e.to_string())),
+        }
+    }
+
+    /// As the home, shares the lake if its configs say so.
+    async fn share(&mut self, image: &Image) -> Result<(), Hindrance> {
+        let (lake, namespace) = (self.lake, self.lake.namespace.clone());
+        if !(self.broker.config.lake.is_shared || lake.is_in_s3()) {
+            return Ok(());
+        }
+        // The home itself tells what is wrong with its store.
+        let uri = lake.store_of(image, &namespace).await.map_err(Hindrance::Passing)?.uri("");
+        let _nobody_removes = lake.alone.write().await;
+        self.say(&uri, LakeSharing::Begin { namespace, now_ms: self.broker.clock.now().wall_ms }).await?;
+        self.is_proved = true;
+        tracing::info!("lake: {uri} is shared with the other brokers from now on");
+        Ok(())
+    }
+
+    /// Says once if this broker's `lake.url` or `lake.shared` has no effect, because the home has others.
+    async fn compare(&mut self, image: &Image, home: BrokerId) -> Result<(), Hindrance> {
+        let config = &self.broker.config.lake;
+        if self.has_compared || !image.is_live(home) || (config.url.is_none() && !config.is_shared) {
+            return Ok(());
+        }
+        let theirs: Configured =
+            ask::one(self.broker, home, &Question::Configured, SOON).await.map_err(Hindrance::Passing)?;
+        self.has_compared = true;
+        let own = Configured::of(self.broker, self.lake);
+        // If the home is about to share the lake, `join` tells.
+        if own != theirs && !theirs.is_shared {
+            tracing::warn!(
+                "lake: lake.url and lake.shared of this broker ({}) have no effect, because broker {} has the lake in {} and \
+                 does not share it. Give all brokers the same values",
+                own.uri,
+                home.0,
+                theirs.uri
+            );
+        }
+        Ok(())
+    }
+
+    async fn join(&mut self, image: &Image, shared: &SharedLake) -> Result<(), Hindrance> {
+        let me = self.broker.me;
+        let short = |why: &str| why.chars().take(WHY_CHARS_MAX).collect::<String>();
+        let is_news = |why: &str| shared.troubles.get(&me) != Some(&short(why));
+        if let Some(why) = Configured::of(self.broker, self.lake).unlike(&shared.uri) {
+            if is_news(&why) || shared.members.contains_key(&me) || members(image).next().is_none() {
+                self.say(&shared.uri, LakeSharing::Leave { why: short(&why) }).await?;
+            }
+            return Err(Hindrance::Trouble(why));
+        }
+        let proved = if self.is_proved { Ok(()) } else { self.prove(image, shared).await };
+        if let Err(Hindrance::Trouble(why)) = &proved
+            && is_news(why)
+        {
+            self.say(&shared.uri, LakeSharing::Trouble { why: short(why) }).await?;
+        }
+        proved?;
+        self.is_proved = true;
+        self.say(&shared.uri, LakeSharing::Join).await?;
+        tracing::info!("lake: this broker writes {} together with the others", shared.uri);
+        Ok(())
+    }
+
+    /// The lake has the cluster's claim, and another member finds a file that this broker has just stored. Only a member whose
+    /// fellows are all down does without that.
+    async fn prove(&self, image: &Image, shared: &SharedLake) -> Result<(), Hindrance> {
+        let store = self.lake.store().map_err(Hindrance::Trouble)?;
+        let is_claimed = tiering::claim::is_claimed(&store, &shared.namespace).await;
+        if !is_claimed.map_err(|e| Hindrance::Trouble(format!("lake.url: {e}")))? {
+            return Err(not_the_same(&store, "it lacks the files that they wrote"));
+        }
+        self.lake.store_of(image, &shared.namespace).await.map_err(Hindrance::Trouble)?;
+        let me = self.broker.me;
+        let others: Vec<BrokerId> = members(image).filter(|id| *id != me && image.is_live(*id)).collect();
+        if others.is_empty() {
+            let nobody = || Hindrance::Passing("no broker that writes the lake is live".into());
+            return shared.members.contains_key(&me).then_some(()).ok_or_else(nobody);
+        }
+        let path = format!("{}/{PROOF}{}", shared.namespace, uuid::Uuid::new_v4());
+        let failed = |e: String| Hindrance::Trouble(format!("lake.url: {}", e.replace(&path, "a test file")));
+        store.put(&path, vec!["1".into()]).await.map_err(|e| failed(e.to_string()))?;
+        let question = Question::Sees { path: path.clone() };
+        let seen =
+            join_all(others.iter().map(|id| ask::one::<bool>(self.broker, *id, &question, 2 * SOON))).await;
+        store.delete(&path).await.map_err(|e| failed(e.to_string()))?;
+        match (seen.contains(&Ok(true)), seen.contains(&Ok(false))) {
+            (true, _) => Ok(()),
+            (false, true) => Err(not_the_same(&store, "they do not find a file that it has just written")),
+            (false, false) => Err(Hindrance::Passing(format!("no other writer answers: {seen:?}"))),
+        }
+    }
+}
+
+fn not_the_same(store: &Store, because: &str) -> Hindrance {
+    let (what, advice) = match store.is_folder() {
+        true => ("folder", "Mount the same file system at this path on all brokers"),
+        false => ("bucket", "Give all brokers the same lake.s3.endpoint"),
+    };
+    let uri = store.uri("");
+    Hindrance::Trouble(format!(
+        "its {uri} is not the same {what} as that of the other brokers: {because}. {advice}"
+    ))
+}
+
+/// Whether this broker finds the proof that another one has just stored.
+pub async fn sees(broker: &Broker, lake: &Lake, path: &str) -> Result<bool, String> {
+    let image = broker.metadata.image();
+    let shared = image.shared_lake.as_ref().ok_or("the lake is not shared")?;
+    Configured::of(broker, lake).unlike(&shared.uri).map_or(Ok(()), Err)?;
+    if !path.starts_with(&format!("{}/{PROOF}", shared.namespace)) {
+        return Err(format!("{path} is not the name of a proof"));
+    }
+    Ok(lake.store()?.get(path, 1).await.map_err(|e| e.to_string())?.is_some())
+}
+
+/// Which brokers cannot write the shared lake, and why.
+pub fn troubles(image: &Image) -> Option<String> {
+    let shared = image.shared_lake.as_ref()?;
+    let one = |(id, _): (BrokerId, _)| {
+        Some(format!("broker {} writes no tables: {}", id.0, shared.troubles.get(&id)?))
+    };
+    let all: Vec<String> = image.registered().filter_map(one).collect();
+    (!all.is_empty()).then(|| all.join("; "))
+}

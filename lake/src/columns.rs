@@ -1,0 +1,235 @@
+//! A table's typed columns in the Raft record, as the conversion sees them.
+//!
+//! Invariant: columns are added by compare-and-set on how many there are, so that two conversions of one table never add
+//! the same one twice. Called by the conversion, on a thread of the pool, and by whoever needs a table's schema.
+
+use crate::{Lake, record};
+use lipno_broker::broker::Broker;
+use metadata::{Command, LakeRole, LakeTable, NewLakeColumn, Outcome, Refusal};
+use parking_lot::Mutex;
+use protocol::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tiering::columns::{
+    Column, ColumnSource, Columns, Kind, NewColumn, Observed, Passed, Role, Tally, widened,
+};
+use tiering::iceberg::manifest::DataFile;
+use tiering::read;
+use tiering::store::Store;
+
+/// Whole numbers up to here are exact as doubles.
+const EXACT_MAX: i64 = 1 << 53;
+/// Times that somebody else added columns just when some were to be added.
+const TRIES: usize = 32;
+
+/// What values of one table had without a column, since the start.
+#[derive(Clone, Default)]
+struct Seen {
+    tally: Arc<Mutex<Tally>>,
+    /// Keys that should have had a column and found no room, the most of one batch, and how many columns there were then.
+    crowded: (usize, usize),
+}
+
+/// The same of all tables.
+#[derive(Default)]
+pub struct Tallies(Mutex<BTreeMap<TopicId, Seen>>);
+
+impl Tallies {
+    fn of(&self, topic: TopicId) -> Arc<Mutex<Tally>> {
+        self.0.lock().entry(topic).or_default().tally.clone()
+    }
+
+    /// Keys that had no column in some batch, since there was no room.
+    pub fn crowded(&self, topic: TopicId, columns: usize) -> usize {
+        let (keys, then) = self.0.lock().get(&topic).map_or((0, 0), |seen| seen.crowded);
+        // Columns that came since were for them.
+        keys.saturating_sub(columns.saturating_sub(then))
+    }
+
+    /// Forgets tables that are no more.
+    pub fn retain(&self, is_there: impl Fn(&TopicId) -> bool) {
+        self.0.lock().retain(|topic, _| is_there(topic));
+    }
+}
+
+/// The typed columns that the record of a table has, retired ones included.
+pub fn of_table(t: &LakeTable) -> Columns {
+    let mut paths = BTreeSet::new();
+    let one = |c: &metadata::LakeColumn| {
+        let is_first = paths.insert(c.path.clone());
+        Some(Column {
+            id: c.id,
+            name: c.name.clone(),
+            path: c.path.clone(),
+            kind: Kind::from_name(&c.kind)?,
+            role: match c.role {
+                Some(LakeRole::Plain) => Role::Plain,
+                Some(LakeRole::Text) => Role::Text,
+                None if is_first => Role::Plain,
+                Some(LakeRole::Extra) | None => Role::Extra,
+            },
+            after: c.after,
+            takes_name: c.takes_name,
+            is_late: c.late,
+            is_open: c.open,
+            is_retired: c.retired,
+            is_asked: false,
+        })
+    };
+    Columns::new(t.columns.iter().filter_map(one).collect())
+}
+
+fn new_column(c: NewColumn) -> NewLakeColumn {
+    let role = match c.role {
+        Role::Plain => LakeRole::Plain,
+        Role::Text => LakeRole::Text,
+        Role::Extra => LakeRole::Extra,
+    };
+    NewLakeColumn {
+        name: c.name,
+        path: c.path,
+        kind: c.kind.name().to_string(),
+        role: Some(role),
+        after: c.after,
+        takes_name: c.takes_name,
+        late: c.is_late,
+    }
+}
+
+/// The files that a table has now.
+pub async fn files(broker: &Broker, store: &Store, topic: TopicId) -> Result<Vec<DataFile>, String> {
+    let image = broker.metadata.image();
+    let Some(table) = image.lake.get(&topic).filter(|t| !t.metadata.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let metadata = record::metadata(store, table).await?;
+    let Some(current) = metadata.current() else { return Ok(Vec::new()) };
+    read::live_files(store, current).await
+}
+
+/// Whether a double holds all whole numbers that a table has in a column.
+async fn is_exact(broker: &Broker, store: &Store, topic: TopicId, id: i32) -> Result<bool, String> {
+    let files = files(broker, store, topic).await?;
+    let bound = |b: Option<&Vec<u8>>| b.and_then(|b| b.first_chunk()).map(|b| i64::from_le_bytes(*b));
+    Ok(files.iter().filter(|f| f.value_counts.contains_key(&id)).all(|f| {
+        let has_rows = f.value_counts.get(&id) != f.null_counts.get(&id);
+        let within = |v: Option<i64>| v.is_some_and(|v| (-EXACT_MAX..=EXACT_MAX).contains(&v));
+        !has_rows || (within(bound(f.lower.get(&id))) && within(bound(f.upper.get(&id))))
+    }))
+}
+
+/// Proposes columns, paths that got none, and columns that are left out, if the table still has as many columns as the
+/// proposer saw.
+async fn add(
+    broker: &Broker,
+    topic: TopicId,
+    have: usize,
+    new: Vec<NewColumn>,
+    passed: &Passed,
+    left_out: Vec<i32>,
+) -> Result<(), String> {
+    let names: Vec<String> = new.iter().map(|c| c.name.clone()).collect();
+    let columns = new.into_iter().map(new_column).collect();
+    let passed = passed.words().to_vec();
+    let add = Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed: true };
+    match broker.metadata.propose(add).await {
+        // Somebody else was faster: theirs are looked at.
+        Ok(Outcome::Refused(Refusal::LakeColumns { .. } | Refusal::LakePassed)) => Ok(()),
+        Ok(Outcome::Refused(e)) => Err(e.to_string()),
+        Ok(_) => {
+            if !names.is_empty() {
+                let table = crate::name_of(&broker.metadata.image(), topic);
+                tracing::info!("lake: table of {table} gets the columns {}", names.join(", "));
+            }
+            Ok(())
+        }
+        Err(e) => Err(e.to_string()),
+    }
+}
+
+/// Older values did not fit the columns that newer ones asked for: adds wider ones. False: there is nothing to add.
+pub async fn widen(broker: &Broker, store: &Store, topic: TopicId, unfit: &Observed) -> Result<bool, String> {
+    if unfit.seen.is_empty() {
+        return Ok(false);
+    }
+    for _ in 0..TRIES {
+        let image = broker.metadata.image();
+        let Some(table) = image.lake.get(&topic) else { return Ok(false) };
+        let all = of_table(table);
+        let is_met = |c: &&Column| c.kind == Kind::Long && unfit.seen.iter().any(|s| s.path == c.path);
+        let mut exact = BTreeSet::new();
+        for c in all.living().filter(is_met) {
+            if is_exact(broker, store, topic, c.id).await? {
+                exact.insert(c.id);
+            }
+        }
+        let new = widened(&all, unfit, |id| exact.contains(&id));
+        if new.is_empty() {
+            return Ok(false);
+        }
+        add(broker, topic, all.len(), new, &Passed::of(&table.passed), Vec::new()).await?;
+        if broker.metadata.image().lake.get(&topic).is_some_and(|t| t.columns.len() > all.len()) {
+            return Ok(true);
+        }
+    }
+    Err("other writers changed the table's columns during each attempt to add some".into())
+}
+
+/// The columns of one topic's table.
+pub struct TableColumns {
+    pub broker: Arc<Broker>,
+    pub lake: Arc<Lake>,
+    pub topic: TopicId,
+}
+
+impl ColumnSource for TableColumns {
+    fn columns(&self) -> (Columns, Passed) {
+        let image = self.broker.metadata.image();
+        image.lake.get(&self.topic).map(|t| (of_table(t), Passed::of(&t.passed))).unwrap_or_default()
+    }
+
+    fn tally(&self) -> Arc<Mutex<Tally>> {
+        self.lake.tallies.of(self.topic)
+    }
+
+    fn has_rows(&self) -> bool {
+        self.broker
+            .metadata
+            .image()
+            .lake
+            .get(&self.topic)
+            .is_some_and(|t| t.offsets.values().any(|to| *to > 0))
+    }
+
+    async fn is_exact(&self, id: i32) -> Result<bool, String> {
+        is_exact(&self.broker, &*self.lake.store()?, self.topic, id).await
+    }
+
+    async fn add(
+        &self,
+        have: usize,
+        new: Vec<NewColumn>,
+        passed: &Passed,
+        left_out: Vec<i32>,
+    ) -> Result<(Columns, Passed), String> {
+        add(&self.broker, self.topic, have, new, passed, left_out).await?;
+        Ok(self.columns())
+    }
+
+    fn crowded(&self, keys: usize) {
+        let columns = self.columns().0.len();
+        let mut all = self.lake.tallies.0.lock();
+        let seen = all.entry(self.topic).or_default();
+        let is_news = seen.crowded.0 == 0;
+        if keys >= seen.crowded.0 {
+            seen.crowded = (keys, columns);
+        }
+        if is_news {
+            let name = self.broker.topics.by_id(self.topic).map(|t| t.name.to_string()).unwrap_or_default();
+            tracing::warn!(
+                "lake: topic {name}: {keys} fields of one batch have no column, because the table has as many columns as \
+                 lake.columns.max allows. Raise lake.columns.max, or name the columns that you need in lake.columns"
+            );
+        }
+    }
+}

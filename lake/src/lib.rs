@@ -1,0 +1,450 @@
+//! A broker's lake: the tasks that keep its topics' tables current, and the state that they share.
+//!
+//! - `write` takes records from the logs to the tables, and `publish` makes the new versions known.
+//! - `maintain` merges, widens and removes files, and `rebuild` writes a table again.
+//! - `cluster` says which broker does what.
+//! - `status`, `snapshots` and `verify` answer questions about tables.
+//!
+//! Invariants:
+//! - Nothing is written into a namespace before it is known to be this cluster's.
+//! - In a folder that is not shared, nothing is written into a table while it has files at or past its committed offsets.
+//! - This crate need not be optimised, because it starts all work on rows through `tiering::jobs`.
+
+pub mod cluster;
+pub mod columns;
+pub mod maintain;
+pub mod publish;
+pub mod rebuild;
+pub(crate) mod record;
+pub mod snapshots;
+pub mod status;
+pub mod verify;
+pub mod write;
+
+pub use lipno_broker::lake::wants;
+
+use lipno_broker::broker::Broker;
+use lipno_broker::config::BrokerConfig;
+use lipno_broker::config::source::Values;
+use lipno_broker::lake::space;
+use metadata::{Command, Image, LakeTable, Outcome};
+use protocol::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tiering::claim::claim;
+use tiering::layout::{self, FileName};
+use tiering::orphans::seen::Seen;
+use tiering::pool::{Pool, Tasks};
+use tiering::store::{Bucket, S3Config, Store, StoreError, bucket_of, folder_of};
+use tiering::write::shared;
+use tokio::sync::{Notify, RwLock};
+
+/// Where the lake is.
+enum Place {
+    Folder(PathBuf),
+    S3(Bucket, S3Config),
+}
+
+impl Place {
+    fn of(c: &BrokerConfig) -> Result<Place, String> {
+        let Some(url) = &c.lake.url else { return Ok(Place::Folder(c.data_dir.join("lake"))) };
+        match bucket_of(url) {
+            Some(bucket) => Ok(Place::S3(bucket.map_err(|e| e.to_string())?, c.lake.s3.clone())),
+            None => Ok(Place::Folder(folder_of(url).map_err(|e| e.to_string())?)),
+        }
+    }
+
+    fn open(&self) -> Result<Store, StoreError> {
+        match self {
+            Place::Folder(folder) => Store::open(folder),
+            Place::S3(bucket, config) => Store::open_s3(bucket, config),
+        }
+    }
+}
+
+const FULL: &str = "no more rows are written, because the disk of the lake's folder is nearly full";
+
+/// How long a start waits for a store that may be away.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The lake of this broker.
+pub struct Lake {
+    place: Place,
+    pub namespace: String,
+    /// The folder gets nothing while less of its disk is free.
+    pause_percent: u64,
+    store: OnceLock<Arc<Store>>,
+    /// Set once the store has proved that it refuses to replace an object.
+    probed: OnceLock<()>,
+    /// Namespaces that were found to be this cluster's.
+    claimed: parking_lot::Mutex<BTreeSet<String>>,
+    pub(crate) held: maintain::held::Held,
+    pub(crate) copies: publish::version_hint::Copies,
+    /// What sweeps have read, by a table's location.
+    pub(crate) seen: parking_lot::Mutex<BTreeMap<String, Seen>>,
+    /// By table: held for writing by upkeep that lost its race against appends; those wait then.
+    turns: parking_lot::Mutex<BTreeMap<TopicId, Arc<RwLock<()>>>>,
+    /// The same between brokers.
+    pub(crate) pauses: cluster::pauses::Pauses,
+    /// Read by whoever removes files because no other broker writes the lake; written while the home shares it.
+    pub(crate) alone: RwLock<()>,
+    /// The main thread's, which answers and asks other brokers.
+    pub runtime: tokio::runtime::Handle,
+    pub(crate) pool: Pool,
+    /// For what commits do between two answers of the store.
+    pub(crate) tasks: Tasks,
+    /// For proofs that somebody asked for: one at a time, beside the conversions.
+    pub audits: Arc<Pool>,
+    /// For rebuilds: one at a time.
+    pub rebuilds: Arc<Pool>,
+    /// For files that get columns which they lack: one table at a time, new rows wait for it.
+    pub(crate) fills: Pool,
+    /// The same for tables that nothing waits for.
+    pub(crate) widens: Pool,
+    pub(crate) tallies: columns::Tallies,
+    pub failures: status::failures::Failures,
+    pub lost: status::lost::Lost,
+    pub(crate) stopping: Notify,
+    /// Held by the tier link as long as anything of it is under way.
+    pub(crate) running: tokio::sync::Mutex<()>,
+}
+
+impl Lake {
+    pub(crate) fn is_in_s3(&self) -> bool {
+        matches!(self.place, Place::S3(..))
+    }
+
+    /// The lake's folder is nearly full.
+    pub(crate) fn must_pause(&self) -> bool {
+        match &self.place {
+            Place::Folder(folder) => space::must_pause(folder, self.pause_percent),
+            Place::S3(..) => false,
+        }
+    }
+
+    /// The URI of the root, also of a folder that is not there yet.
+    pub fn uri(&self) -> String {
+        match (self.store.get(), &self.place) {
+            (Some(store), _) => store.uri(""),
+            (None, Place::Folder(folder)) => format!("file://{}", folder.display()),
+            (None, Place::S3(bucket, _)) => bucket.uri(),
+        }
+    }
+
+    /// The store; opened, and its folder made, when it is first needed.
+    pub fn store(&self) -> Result<Arc<Store>, String> {
+        if let Some(s) = self.store.get() {
+            return Ok(s.clone());
+        }
+        let opened = self.place.open().map_err(|e| format!("lake.url: {e}"))?;
+        Ok(self.store.get_or_init(|| Arc::new(opened)).clone())
+    }
+
+    /// The store, once the namespace in it is known to be this cluster's.
+    pub(crate) async fn store_of(&self, image: &Image, namespace: &str) -> Result<Arc<Store>, String> {
+        if self.claimed.lock().contains(namespace) {
+            return self.store();
+        }
+        let store = self.failures.asked_store(self.claim(image, namespace).await)?;
+        self.claimed.lock().insert(namespace.to_string());
+        Ok(store)
+    }
+
+    async fn claim(&self, image: &Image, namespace: &str) -> Result<Arc<Store>, String> {
+        let store = self.store()?;
+        self.probe(&store, namespace).await.map_err(|e| format!("lake.url: {e}"))?;
+        let is_here = |t: &&Arc<LakeTable>| layout::namespace(&t.location) == namespace;
+        let has_rows = image.lake.values().filter(is_here).any(|t| !t.offsets.is_empty());
+        let claimed = claim(&store, namespace, &image.cluster_id, has_rows).await;
+        claimed.map(|()| store).map_err(|e| format!("lake.url: {e}"))
+    }
+
+    /// Something of a topic's table failed and will be tried again: counted, logged by the topic's name, and kept for
+    /// whoever asks how the table is.
+    pub(crate) fn failed(&self, broker: &Broker, topic: TopicId, why: &str) {
+        let image = broker.metadata.image();
+        self.failures.keep(&image, topic, why);
+        broker.metrics.lake.failed(&format!("table of {}: {why}", name_of(&image, topic)));
+    }
+
+    /// What of the store's failures concerns all tables.
+    pub fn trouble(&self) -> Option<String> {
+        let full = || self.must_pause().then(|| FULL.to_string());
+        self.failures.of_store().or_else(full)
+    }
+
+    /// Whether the store keeps the promise that the lake is built on; asked once.
+    async fn probe(&self, store: &Store, namespace: &str) -> Result<(), StoreError> {
+        if self.probed.get().is_none() {
+            store.probe(namespace, &uuid::Uuid::new_v4().to_string()).await?;
+            self.probed.get_or_init(|| ());
+        }
+        Ok(())
+    }
+
+    /// Whose turn it is to commit to a table: an append reads it before it begins, and so waits for upkeep that holds it.
+    pub(crate) fn turn(&self, topic: TopicId) -> Arc<RwLock<()>> {
+        let mut turns = self.turns.lock();
+        turns.retain(|id, turn| *id == topic || Arc::strong_count(turn) > 1);
+        turns.entry(topic).or_default().clone()
+    }
+
+    /// Ends all work; returns when none is under way any more. Files that it left are removed at the next start.
+    pub async fn stop(&self) {
+        self.stopping.notify_one();
+        self.pool.stop().await;
+        self.audits.stop().await;
+        self.rebuilds.stop().await;
+        self.fills.stop().await;
+        self.widens.stop().await;
+        drop(self.running.lock().await);
+    }
+}
+
+/// Offsets that a partition's table does not have because the log lost them first, those included that the next commit will
+/// put on record.
+pub(crate) fn gaps(table: &LakeTable, partition: i32, log_start: i64) -> Vec<(i64, i64)> {
+    let mut gaps = table.gaps.get(&partition).cloned().unwrap_or_default();
+    let committed = table.offsets.get(&partition).copied().unwrap_or(0);
+    if committed < log_start {
+        gaps.push((committed, log_start));
+    }
+    gaps
+}
+
+/// A topic, or the table that it left, by the name that people know.
+fn name_of(image: &Image, topic: TopicId) -> String {
+    let table = || image.lake.get(&topic).map(|t| format!("deleted topic {}", t.table));
+    let name = image.topics.get(&topic).map(|t| format!("topic {}", t.name));
+    name.or_else(table).unwrap_or_else(|| format!("topic {topic}"))
+}
+
+/// `lake.s3.*` that somebody set although the lake is in a folder: the broker starts, but not as they meant.
+fn without_bucket(set: &Values, folder: &Path) -> Option<String> {
+    let is_idle = |(k, v): &(&String, &String)| k.starts_with("lake.s3.") && !v.trim().is_empty();
+    let idle: Vec<&str> = set.iter().filter(is_idle).map(|(k, _)| k.as_str()).collect();
+    (!idle.is_empty()).then(|| {
+        format!(
+            "ignored: {}, because lake.url does not name a bucket (s3://bucket/prefix). The lake is in the folder {}",
+            idle.join(", "),
+            folder.display()
+        )
+    })
+}
+
+/// A folder whose path some engines take for a URL with an end of its own. Tables name their files by it, and those that read
+/// paths as they are would not find them written in another way.
+fn odd_path(folder: &Path) -> Option<String> {
+    let folder = folder.display().to_string();
+    folder.contains(['#', '?']).then(|| {
+        format!(
+            "the lake is in {folder}: PyIceberg and others cannot open tables there, because # and ? end the path of a \
+             URL. Set lake.url to another folder"
+        )
+    })
+}
+
+/// Checks the lake's configs, and removes files that the Raft record does not count. Before anything is served, and after
+/// the registration, which makes late commits of the last start void.
+pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
+    let c = &broker.config;
+    let place = Place::of(c)?;
+    if !layout::is_plain(&c.lake.namespace) {
+        return Err(format!(
+            "lake.namespace '{}': only lower-case letters, digits and _ are allowed",
+            c.lake.namespace
+        ));
+    }
+    let cores = std::thread::available_parallelism().map_or(1, |n| n.get());
+    let pool = Pool::new((cores / 4).clamp(1, 4) as u32);
+    let lake = Arc::new(Lake {
+        place,
+        probed: OnceLock::new(),
+        namespace: c.lake.namespace.clone(),
+        pause_percent: c.lake.pause_free_percent,
+        store: OnceLock::new(),
+        claimed: parking_lot::Mutex::default(),
+        held: maintain::held::Held::default(),
+        copies: publish::version_hint::Copies::default(),
+        seen: parking_lot::Mutex::default(),
+        turns: parking_lot::Mutex::default(),
+        pauses: cluster::pauses::Pauses::default(),
+        alone: RwLock::new(()),
+        runtime: tokio::runtime::Handle::current(),
+        tasks: Tasks::default(),
+        audits: Arc::new(pool.beside()),
+        rebuilds: Arc::new(pool.beside()),
+        fills: Pool::awaited(),
+        widens: pool.beside(),
+        pool,
+        tallies: columns::Tallies::default(),
+        failures: status::failures::Failures::default(),
+        lost: status::lost::Lost::default(),
+        stopping: Notify::new(),
+        running: tokio::sync::Mutex::new(()),
+    });
+    match &lake.place {
+        Place::S3(..) => ask_bucket(broker, &lake).await?,
+        Place::Folder(folder) => {
+            let remarks = [without_bucket(&c.set, folder), odd_path(folder)];
+            remarks.iter().flatten().for_each(|remark| tracing::warn!("{remark}"));
+            look_into_folder(broker, &lake).await;
+        }
+    }
+    Ok(lake)
+}
+
+/// Starts the lake's loops on the current runtime. `Lake::stop` ends their work, and then the caller aborts them.
+pub fn start(broker: &Arc<Broker>, lake: &Arc<Lake>) -> [tokio::task::JoinHandle<()>; 5] {
+    [
+        tokio::spawn(write::task::run(broker.clone(), lake.clone())),
+        tokio::spawn(write::deleted_topics::run(broker.clone())),
+        tokio::spawn(status::lost::run(broker.clone(), lake.clone())),
+        tokio::spawn(cluster::sharing::run(broker.clone(), lake.clone())),
+        tokio::spawn(maintain::task::run(broker.clone(), lake.clone())),
+    ]
+}
+
+/// Whether the bucket keeps the promise that the lake is built on. An error stops the start.
+async fn ask_bucket(broker: &Broker, lake: &Lake) -> Result<(), String> {
+    let store = lake.store()?;
+    let asked = match tokio::time::timeout(PROBE_TIMEOUT, lake.probe(&store, &lake.namespace)).await {
+        Ok(Err(e @ (StoreError::NoConditionalPut(_) | StoreError::Url(..)))) => {
+            return Err(format!("lake.url: {e}"));
+        }
+        Ok(asked) => asked.map_err(|e| format!("lake.url: {e}")),
+        Err(_) => Err("lake.url: the store does not answer".to_string()),
+    };
+    // A store that is away does not keep the broker from serving; it is asked again before the first write.
+    if let Err(why) = lake.failures.asked_store(asked) {
+        broker.metrics.lake.failed(&why);
+    }
+    Ok(())
+}
+
+/// Cleans the tables of a lake in a folder, and notices if it was moved.
+async fn look_into_folder(broker: &Broker, lake: &Lake) {
+    let image = broker.metadata.image();
+    if !metadata::lake::owners::may_remove_files(&image, broker.me) {
+        return;
+    }
+    for (topic, table) in image.lake.iter() {
+        // A table that cannot be cleaned now is cleaned before the first write into it.
+        if let Err(e) = clean(broker, lake, &image, table).await {
+            lake.failed(broker, *topic, &format!("looking for files that were never committed failed: {e}"));
+        }
+    }
+    find_moved(lake, &image).await.unwrap_or_else(|e| broker.metrics.lake.failed(&e));
+}
+
+/// Says if the folder was moved: its tables name their files by where they were. One table of each namespace tells.
+async fn find_moved(lake: &Lake, image: &Image) -> Result<(), String> {
+    let mut seen = BTreeSet::new();
+    for table in image.lake.values().filter(|t| !t.metadata.is_empty() && !t.dropped) {
+        let store = lake.store()?;
+        if store.is_folder() && seen.insert(layout::namespace(&table.location)) {
+            record::metadata(&store, table).await.map_err(|e| format!("table {}: {e}", table.table))?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes a table's files that are not below their partition's committed offset, and what cut-off puts left. Only in a
+/// folder, where globs may look: in S3 a list of all files would hold the first commit up, and the sweep has them later.
+/// So it is in a shared folder, where they may be another broker's.
+async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -> Result<(), String> {
+    let store = lake.store_of(image, layout::namespace(&table.location)).await?;
+    if !store.is_folder() || table.is_in_doubt {
+        return Ok(());
+    }
+    let Some(_alone) = cluster::role::alone(broker, lake).await else { return Ok(()) };
+    let text = |e: tiering::store::StoreError| e.to_string();
+    for day in store.list(&layout::data_prefix(&table.location)).await.map_err(text)?.folders {
+        for folder in store.list(&day).await.map_err(text)?.folders {
+            store.sweep_staging(&folder).await.map_err(text)?;
+            for object in store.list(&folder).await.map_err(text)?.objects {
+                let Some(name) = FileName::parse(&object) else { continue };
+                let is_above =
+                    |partition: i32, end: i64| table.offsets.get(&partition).is_none_or(|c| end > *c);
+                let never_committed = match name.is_shared() {
+                    // One that does not tell is left to the sweep.
+                    true => shared::spans(&store, &object)
+                        .await
+                        .is_ok_and(|spans| spans.iter().any(|s| is_above(s.partition, s.end))),
+                    false => is_above(name.partition, name.end),
+                };
+                if never_committed {
+                    tracing::info!("lake: removing {object}, which was never committed");
+                    store.delete(&object).await.map_err(text)?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Makes a topic's table if there is none, else cleans it: after this it may be written. An error names the topic.
+pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), String> {
+    let Err(why) = make_or_clean(broker, lake, topic).await else {
+        lake.failures.forget(topic);
+        let image = broker.metadata.image();
+        image.lake.get(&topic).filter(|_| image.shared_lake.is_some()).inspect(|t| lake.copies.forget(t));
+        return Ok(());
+    };
+    let image = broker.metadata.image();
+    lake.failures.keep(&image, topic, &why);
+    Err(format!("{}: {why}", name_of(&image, topic)))
+}
+
+async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), String> {
+    let image = broker.metadata.image();
+    if image.shared_lake.is_some() {
+        // Another broker may have removed a dropped table from the same place.
+        lake.store()?.forget_folders();
+    }
+    if let Some(table) = image.lake.get(&topic) {
+        return clean(broker, lake, &image, table).await;
+    }
+    let Some(state) = image.topics.get(&topic) else { return Err("the topic was deleted".into()) };
+    let closed = image.closed.get(&topic);
+    let table = layout::table_name(closed.map_or(&state.name, |c| &c.name));
+    let mut location = layout::location(&lake.namespace, &table);
+    // Something lies there already, and no table of ours is known to: never merged with it.
+    let store = lake.store_of(&image, &lake.namespace).await?;
+    let found = store.list(&location).await.map_err(|e| e.to_string())?;
+    if closed.is_some() || !found.folders.is_empty() || !found.objects.is_empty() {
+        location = layout::location_apart(&location, &topic.to_string());
+    }
+    match broker.metadata.propose(Command::CreateLakeTable { topic, table, location }).await {
+        Ok(Outcome::Refused(e)) => Err(e.to_string()),
+        Ok(_) => Ok(()),
+        Err(e) => Err(e.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn folders_that_urls_end_at_are_named() {
+        let is_odd = |path: &str| odd_path(Path::new(path)).is_some_and(|why| why.contains(path));
+        assert!(is_odd("/data/C#/lake") && is_odd("/data/why?/lake"));
+        assert!(!is_odd("/data/a b%20ü'+&[x]/lake"));
+    }
+
+    #[test]
+    fn settings_of_a_bucket_that_nobody_names_are_told() {
+        let set = |keys: &[(&str, &str)]| keys.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect();
+        let told = |values: Values| without_bucket(&values, Path::new("/data/lake"));
+        assert_eq!(told(set(&[("lake.s3.region", ""), ("node.id", "1")])), None);
+        let why = told(set(&[("lake.s3.region", "eu"), ("lake.s3.endpoint", "http://a"), ("node.id", "1")]))
+            .unwrap();
+        assert!(
+            why.starts_with("ignored: lake.s3.endpoint, lake.s3.region,") && why.contains("/data/lake"),
+            "{why}"
+        );
+    }
+}

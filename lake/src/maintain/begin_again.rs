@@ -1,0 +1,141 @@
+//! Begins a lost table again from its topic's log, when somebody asks for it.
+//!
+//! Invariants: a table that is whole is left alone; the new one is at a location where nothing lies; no file of the lost one is
+//! removed, then or later; rows that were converted for the lost one never count for the new one. Called by the HTTP API.
+
+use crate::Lake;
+use crate::cluster::logs;
+use crate::snapshots::NoAnswer;
+use crate::status::lost;
+use lipno_broker::broker::Broker;
+use lipno_broker::limits::logged;
+use lipno_broker::topics::TopicEntry;
+use metadata::{Command, Image, Outcome};
+use protocol::ids::TopicId;
+use serde::Serialize;
+use std::sync::Arc;
+use tiering::claim::claim;
+use tiering::layout;
+
+/// Why a version with rows for the lost table is not stored. It is no failure, because the rows are converted again.
+pub const BEGUN: &str = "the table has begun again";
+
+/// Whether the topic's table has begun again since `generation`.
+pub fn is_past(image: &Image, topic: TopicId, generation: Option<u32>) -> bool {
+    image.lake.get(&topic).zip(generation).is_some_and(|(t, generation)| t.generation != generation)
+}
+
+/// What the log of a partition no longer has.
+#[derive(Debug, Serialize)]
+pub struct Missing {
+    pub partition: i32,
+    /// The offsets below this one are gone.
+    pub below: i64,
+    /// From `below` up to this offset, compaction has removed records.
+    pub compacted_below: i64,
+}
+
+/// What it means to begin a table again.
+#[derive(Debug, Serialize)]
+pub struct Plan {
+    pub table: String,
+    /// The first thing that was found to be wrong with the table.
+    pub lost: String,
+    /// Rows in its files that are still there; `None` if its metadata is lost. A rebuild keeps them, and a new table does not.
+    pub intact_rows: Option<i64>,
+    /// URI of the lost table.
+    pub old_location: String,
+    /// URI of the new one, once it has begun.
+    pub location: Option<String>,
+    /// Only the partitions that lack records.
+    pub missing: Vec<Missing>,
+    #[serde(skip)]
+    generation: u32,
+}
+
+/// The plan for the topic of this name, or else for a deleted one that had it and still keeps its log. Changes nothing.
+pub async fn plan_for(
+    broker: &Arc<Broker>,
+    lake: &Lake,
+    name: &str,
+) -> Result<(Arc<TopicEntry>, Plan), NoAnswer> {
+    let image = broker.metadata.image();
+    let deleted =
+        image.closed.iter().filter(|(_, c)| c.name == name).filter_map(|(id, _)| broker.topics.by_id(*id));
+    let topics: Vec<_> =
+        broker.topics.by_name(name).filter(|t| !t.is_closed).into_iter().chain(deleted).collect();
+    let mut refusal = None;
+    for topic in topics {
+        match plan(broker, lake, &topic).await {
+            Ok(plan) => return Ok((topic, plan)),
+            Err(e @ NoAnswer::Unavailable(_)) => return Err(e),
+            Err(e) => refusal = refusal.or(Some(e)),
+        }
+    }
+    Err(refusal.unwrap_or_else(|| NoAnswer::NotFound(format!("there is no topic {}", logged(name)))))
+}
+
+/// It is refused for a table that is whole.
+async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<Plan, NoAnswer> {
+    let none = || NoAnswer::NotFound(format!("topic {} has no table", topic.name));
+    let table = broker.metadata.image().lake.get(&topic.id).cloned().ok_or_else(none)?;
+    let store = lake.store().map_err(NoAnswer::Unavailable)?;
+    let Some(lost::Loss { why: lost, intact_rows }) =
+        lost::of(&store, &table).await.map_err(NoAnswer::Unavailable)?
+    else {
+        return Err(NoAnswer::Refused(format!(
+            "table {} is not lost: all of its files are there. If its rows are wrong, run `lipno lake rebuild {}`",
+            table.table, topic.name
+        )));
+    };
+    let of = |log: &logs::Log| {
+        let reach = log.reach();
+        let compacted_below = reach.whole_from.max(reach.log_start);
+        (compacted_below > 0).then_some(Missing {
+            partition: log.partition(),
+            below: reach.log_start,
+            compacted_below,
+        })
+    };
+    let missing =
+        logs::all(broker, lake, topic).await.map_err(NoAnswer::Unavailable)?.iter().filter_map(of).collect();
+    let (old_location, generation) = (store.uri(&table.location), table.generation);
+    Ok(Plan {
+        table: table.table.clone(),
+        lost,
+        intact_rows,
+        old_location,
+        location: None,
+        missing,
+        generation,
+    })
+}
+
+/// Carries a plan out. After `Unavailable` the table may have begun all the same.
+pub async fn begin(broker: &Broker, lake: &Lake, topic: &TopicEntry, plan: Plan) -> Result<Plan, NoAnswer> {
+    let store = lake.store().map_err(NoAnswer::Unavailable)?;
+    // The namespace's mark and folders may be lost, too.
+    store.forget_folders();
+    let claimed = claim(&store, &lake.namespace, &broker.metadata.image().cluster_id, false).await;
+    lake.failures
+        .asked_store(claimed.map_err(|e| format!("lake.url: {e}")))
+        .map_err(NoAnswer::Unavailable)?;
+    // With a random part, because files of earlier tables of this topic may come back.
+    let name = broker
+        .metadata
+        .image()
+        .closed
+        .get(&topic.id)
+        .map_or_else(|| topic.name.to_string(), |c| c.name.clone());
+    let usual = layout::location(&lake.namespace, &layout::table_name(&name));
+    let location = layout::location_apart(&usual, &crate::write::commit::uuid_text(broker));
+    let command = Command::BeginLakeTableAgain { topic: topic.id, generation: plan.generation, location };
+    let outcome = broker.metadata.propose(command).await.map_err(|e| NoAnswer::Unavailable(e.to_string()))?;
+    if let Outcome::Refused(why) = outcome {
+        return Err(NoAnswer::Refused(why.to_string()));
+    }
+    let location = broker.metadata.image().lake.get(&topic.id).map(|t| store.uri(&t.location));
+    let at = location.as_deref().unwrap_or_default();
+    tracing::warn!("lake: table {} begins again at {at}, because {}", plan.table, plan.lost);
+    Ok(Plan { location, ..plan })
+}

@@ -1,0 +1,536 @@
+//! Keeps a table's files few and young: merges small ones, takes out what is older than `lake.retention.ms`.
+//!
+//! Invariants: a new version names exactly the rows of the old one but for those that are too old; it is proposed by the
+//! same compare-and-set as every commit, so that an append in between makes it begin again; files that are replaced stay
+//! until no snapshot needs them, then the sweep has them. Called by the upkeep, on a thread of the pool.
+
+use crate::cluster::{pauses, role};
+use crate::publish::version_hint;
+use crate::write::commit::{self, Stored, Write};
+use crate::write::conversions::may_share;
+use crate::{Lake, columns, record};
+use lipno_broker::broker::Broker;
+use lipno_broker::topics::TopicEntry;
+use metadata::LakeTable;
+use protocol::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tiering::columns::Columns;
+use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::schema::id_by_name;
+use tiering::jobs::{merge, merge_shared};
+use tiering::layout::{Day, FileName};
+use tiering::machine::commit::Answer;
+use tiering::pool::StopFlag;
+use tiering::read;
+use tiering::rewrite::compact::{CompactError, Named, plan, plan_dead};
+use tiering::store::Store;
+use tiering::write::convert::Attempts;
+use tiering::write::shared::{self, Span};
+
+/// Times that a version is built again because an append was faster. From the second on appends wait.
+const TRIES: usize = 5;
+/// Changes of one table in one look: others have their turn before it goes on.
+const CHANGES_MAX: usize = 16;
+
+/// What was done to a table.
+#[derive(Clone, Debug, Default)]
+pub struct Tidied {
+    pub merged: u64,
+    pub expired: u64,
+    /// There is more to do.
+    pub is_unfinished: bool,
+    /// URIs of files that cannot be merged with their neighbours: the next look goes on behind them.
+    pub apart: BTreeSet<String>,
+}
+
+/// Bytes that are merged before they are committed: each commit is a snapshot, which the table's metadata keeps for a day.
+const COMMIT_BYTES: i64 = 128 << 20;
+
+/// A table's files that merges or the end of a retention take, and what comes for them.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Change {
+    pub(super) add: Vec<DataFile>,
+    pub(super) remove: BTreeSet<String>,
+    dead_add: Vec<DataFile>,
+    dead_remove: BTreeSet<String>,
+    starts: BTreeMap<i32, i64>,
+}
+
+impl Change {
+    fn is_empty(&self) -> bool {
+        *self == Change::default()
+    }
+
+    fn bytes(&self) -> i64 {
+        self.add.iter().chain(&self.dead_add).map(|f| f.bytes).sum()
+    }
+
+    /// Adds a later merge, which may take what an earlier one made: that never becomes part of the table.
+    fn and(&mut self, later: Change) {
+        let both = [
+            (&mut self.add, &mut self.remove, later.add, later.remove),
+            (&mut self.dead_add, &mut self.dead_remove, later.dead_add, later.dead_remove),
+        ];
+        for (add, remove, more, gone) in both {
+            remove.extend(gone.iter().filter(|uri| add.iter().all(|f| f.path != **uri)).cloned());
+            add.retain(|f| !gone.contains(&f.path));
+            add.extend(more);
+        }
+    }
+}
+
+/// All files of a version of the table, and of its dead letters.
+struct Files {
+    table: Vec<Named>,
+    dead: Vec<Named>,
+}
+
+impl Files {
+    /// All that a change takes is still there.
+    fn have(&self, change: &Change) -> bool {
+        let all = |files: &[Named], gone: &BTreeSet<String>| {
+            files.iter().filter(|(_, f)| gone.contains(&f.path)).count() == gone.len()
+        };
+        all(&self.table, &change.remove) && all(&self.dead, &change.dead_remove)
+    }
+
+    /// As they will be once a change is committed.
+    fn after(mut self, change: &Change, store: &Store) -> Files {
+        let both = [
+            (&mut self.table, &change.add, &change.remove),
+            (&mut self.dead, &change.dead_add, &change.dead_remove),
+        ];
+        for (files, add, remove) in both {
+            files.retain(|(_, f)| !remove.contains(&f.path));
+            files.extend(add.iter().filter_map(|f| named_one(store, f.clone())));
+        }
+        self
+    }
+}
+
+pub(super) struct Tidying<'a> {
+    pub(super) broker: &'a Arc<Broker>,
+    pub(super) lake: &'a Lake,
+    pub(super) store: Arc<Store>,
+    pub(super) topic: TopicId,
+    /// The term in which the work began.
+    pub(super) term: u64,
+    pub(super) attempts: Attempts,
+    pub(super) stop: &'a StopFlag,
+}
+
+/// Merges and expires until nothing is left to do. `apart` is that of the last look. `None`: the broker stops.
+pub async fn tidy(
+    broker: &Arc<Broker>,
+    lake: &Lake,
+    topic: TopicId,
+    apart: BTreeSet<String>,
+    stop: &StopFlag,
+) -> Result<Tidied, Option<String>> {
+    let (store, held) = (lake.store().map_err(Some)?, lake.held.job(topic));
+    Tidying { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop }
+        .run(apart)
+        .await
+}
+
+/// Commits nothing, so that the history begins with the files as they are now: readers of changes who start anew would get
+/// those from before a rebuild.
+pub(crate) async fn begin_history(broker: &Arc<Broker>, lake: &Lake, topic: TopicId, stop: &StopFlag) {
+    let Ok(store) = lake.store() else { return };
+    let held = lake.held.job(topic);
+    let t =
+        Tidying { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop };
+    if let Err(Some(why)) = t.commit(Change::default()).await {
+        let table = crate::name_of(&broker.metadata.image(), topic);
+        tracing::info!(
+            "lake: table of {table}: until its next commit, new readers of changes may get older rows without their new \
+             values: {why}"
+        );
+    }
+}
+
+/// The data files of a table with what their names say. One with another name is never touched.
+pub(crate) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<Named>, String> {
+    let metadata = record::metadata(store, table).await?;
+    let Some(current) = metadata.current() else { return Ok(Vec::new()) };
+    let files = read::live_files(store, current).await?;
+    Ok(files.into_iter().filter_map(|f| named_one(store, f)).collect())
+}
+
+fn named_one(store: &Store, f: DataFile) -> Option<Named> {
+    Some((FileName::parse(&store.path_of(&f.path)?)?, f))
+}
+
+/// Append time in microseconds of a file's oldest row, or of its youngest.
+fn append_us(bounds: &BTreeMap<i32, Vec<u8>>) -> Option<i64> {
+    let bytes = bounds.get(&id_by_name(tiering::schema::APPEND_TIME))?;
+    bytes.first_chunk().map(|b| i64::from_le_bytes(*b))
+}
+
+fn is_older(f: &DataFile, before_us: i64) -> bool {
+    append_us(&f.upper).is_some_and(|us| us < before_us)
+}
+
+/// Rows from this append time on stay, if those from `before_us` on do: a shared file goes as a whole, and while it stays so
+/// does everything that came after its first row, for a partition's rows go from the start only.
+fn kept_from(files: &[Named], before_us: i64) -> i64 {
+    let mut from = before_us;
+    loop {
+        let stays = files.iter().filter(|(n, f)| n.is_shared() && !is_older(f, from));
+        let oldest = stays.map(|(_, f)| append_us(&f.lower).unwrap_or(i64::MIN)).min();
+        match oldest.filter(|oldest| *oldest < from) {
+            Some(oldest) => from = oldest,
+            None => return from,
+        }
+    }
+}
+
+/// Files whose youngest row is older than the retention: the oldest ones of each partition, up to an offset that no file
+/// reaches across. `spans` has the ranges of shared files.
+fn too_old(files: &Files, before_us: i64, spans: &BTreeMap<String, Vec<Span>>) -> Change {
+    let before_us = kept_from(&files.table, before_us);
+    let is_old = |f: &DataFile| is_older(f, before_us);
+    let own = files.table.iter().filter(|(n, _)| !n.is_shared());
+    let all = own.map(|f| (f, false)).chain(files.dead.iter().map(|f| (f, true)));
+    let mut sorted: Vec<(&Named, bool)> = all.collect();
+    sorted.sort_by_key(|((n, _), _)| (n.partition, n.base));
+    let mut change = Change::default();
+    for partition in sorted.chunk_by(|((a, _), _), ((b, _), _)| a.partition == b.partition) {
+        let old = partition.iter().take_while(|((_, f), _)| is_old(f)).count();
+        let (mut goes, stays) = partition.split_at(old);
+        let mut start = stays.first().map_or(i64::MAX, |((n, _), _)| n.base);
+        // One that reaches further than what stays begins at stays, too.
+        while let Some(at) = goes.iter().position(|((n, _), _)| n.end > start) {
+            let (before, after) = goes.split_at(at);
+            start = after.first().map_or(start, |((n, _), _)| n.base);
+            goes = before;
+        }
+        for ((name, file), is_dead) in goes {
+            let remove = if *is_dead { &mut change.dead_remove } else { &mut change.remove };
+            remove.insert(file.path.clone());
+            let start = change.starts.entry(name.partition).or_default();
+            *start = (*start).max(name.end);
+        }
+    }
+    for (_, file) in files.table.iter().filter(|(n, f)| n.is_shared() && is_old(f)) {
+        for span in spans.get(&file.path).into_iter().flatten() {
+            change.remove.insert(file.path.clone());
+            let start = change.starts.entry(span.partition).or_default();
+            *start = (*start).max(span.end);
+        }
+    }
+    change
+}
+
+impl Tidying<'_> {
+    async fn run(&self, apart: BTreeSet<String>) -> Result<Tidied, Option<String>> {
+        let known = apart.len();
+        let (mut done, mut merges) = (Tidied { apart, ..Tidied::default() }, Change::default());
+        for _ in 0..CHANGES_MAX {
+            let image = self.broker.metadata.image();
+            let Some(table) = image.lake.get(&self.topic).filter(|t| !t.metadata.is_empty()) else {
+                return Ok(done);
+            };
+            self.check_charge()?;
+            let now_ms = self.broker.clock.now().wall_ms;
+            let files = self.files(table).await.map_err(Some)?;
+            if !files.have(&merges) {
+                // A rebuild has replaced what was merged.
+                merges = Change::default();
+            }
+            let expired = match self.retention_ms().filter(|_| merges.is_empty()) {
+                Some(ms) => self.expired(&files, now_ms.saturating_sub(ms).saturating_mul(1000)).await?,
+                None => Change::default(),
+            };
+            let gone = (expired.remove.len() + expired.dead_remove.len()) as u64;
+            if gone > 0 {
+                if !self.commit(expired).await? {
+                    return Ok(done);
+                }
+                done.expired += gone;
+                continue;
+            }
+            let files = files.after(&merges, &self.store);
+            let Some((inputs, is_dead)) = self.next(table, &files, Day::of_ms(now_ms), &done.apart) else {
+                return self.commit_merges(merges).await.map(|_| done);
+            };
+            match self.merge(table, &inputs, is_dead).await {
+                Ok(change) => {
+                    done.merged += (change.remove.len() + change.dead_remove.len()) as u64;
+                    merges.and(change);
+                    if merges.bytes() >= COMMIT_BYTES
+                        && !self.commit_merges(std::mem::take(&mut merges)).await?
+                    {
+                        return Ok(done);
+                    }
+                }
+                Err(CompactError::Stopped) => return Err(None),
+                Err(e) => match e.input().map(|path| self.store.uri(path)) {
+                    // It stays as it is; the others are merged around it.
+                    Some(uri) if inputs.iter().any(|(_, f)| f.path == uri) => {
+                        self.said_of_input(&table.table, &e);
+                        done.apart.insert(uri);
+                    }
+                    _ => return Err(Some(e.to_string())),
+                },
+            }
+        }
+        let has_moved = done.merged + done.expired > 0 || done.apart.len() > known;
+        done.is_unfinished = self.commit_merges(merges).await? && has_moved;
+        Ok(done)
+    }
+
+    /// Fails if no commit of this work can count any more.
+    pub(super) fn check_charge(&self) -> Result<(), Option<String>> {
+        let is_in_charge = role::is_in_charge(self.broker, self.topic, self.term);
+        is_in_charge.then_some(()).ok_or_else(|| Some("the table has got another owner".into()))
+    }
+
+    /// What the retention takes.
+    async fn expired(&self, files: &Files, before_us: i64) -> Result<Change, Option<String>> {
+        let mut spans = BTreeMap::new();
+        for (_, f) in files.table.iter().filter(|(n, f)| n.is_shared() && is_older(f, before_us)) {
+            let path = self.store.path_of(&f.path).unwrap_or_default();
+            let found = shared::spans(&self.store, &path).await.map_err(|e| Some(e.to_string()))?;
+            spans.insert(f.path.clone(), found);
+        }
+        Ok(too_old(files, before_us, &spans))
+    }
+
+    /// False: appends were faster, or files were rebuilt or given columns meanwhile, and the next look merges anew.
+    async fn commit_merges(&self, merges: Change) -> Result<bool, Option<String>> {
+        if merges.is_empty() {
+            return Ok(true);
+        }
+        let result = self.commit(merges.clone()).await;
+        if let Err(Some(why)) = &result {
+            let image = self.broker.metadata.image();
+            let Some(table) = image.lake.get(&self.topic) else { return Ok(false) };
+            if !self.files(table).await.map_err(Some)?.have(&merges) {
+                tracing::debug!("lake: table {}: merged files were replaced: {why}", table.table);
+                return Ok(false);
+            }
+        }
+        result
+    }
+
+    /// The files to merge next, and whether they are dead letters.
+    fn next(
+        &self,
+        table: &LakeTable,
+        files: &Files,
+        today: Day,
+        apart: &BTreeSet<String>,
+    ) -> Option<(Vec<Named>, bool)> {
+        // What is merged needs room for both, until the old ones may go.
+        if self.lake.must_pause() {
+            return None;
+        }
+        let shared = || shared::plan(&files.table, today, apart, may_share(self.broker, self.topic));
+        if let Some(inputs) = shared().or_else(|| plan(&files.table, today, apart)) {
+            return Some((inputs, false));
+        }
+        // A rebuild counts on where the files of dead letters end.
+        let may_merge = table.rebuild.is_none();
+        may_merge.then(|| plan_dead(&files.dead, &files.table, today, apart))?.map(|inputs| (inputs, true))
+    }
+
+    async fn files(&self, table: &LakeTable) -> Result<Files, String> {
+        let dead = match &table.dead_letters {
+            Some(d) => named(&self.store, &record::as_table(d)).await?,
+            None => Vec::new(),
+        };
+        Ok(Files { table: named(&self.store, table).await?, dead })
+    }
+
+    /// Stores one file for many.
+    async fn merge(
+        &self,
+        table: &LakeTable,
+        inputs: &[Named],
+        is_dead: bool,
+    ) -> Result<Change, CompactError> {
+        let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+        let (columns, location) = match table.dead_letters.as_ref().filter(|_| is_dead) {
+            Some(d) => (Columns::default(), d.location.as_str()),
+            None => (columns::of_table(table), table.location.as_str()),
+        };
+        let store = &self.store;
+        let (topic, attempts, stop) = (self.topic, &self.attempts, self.stop);
+        let first = inputs.first().map(|(n, _)| n.partition);
+        let is_one = inputs.iter().all(|(n, _)| Some(n.partition) == first && !n.is_shared());
+        let all = || inputs.iter().map(|(_, f)| f.path.clone()).collect();
+        let (merged, remove) = match is_one {
+            true => (merge(store, topic, location, inputs, &columns, random, attempts, stop).await?, all()),
+            false => merge_shared(store, topic, location, inputs, &columns, random, attempts, stop).await?,
+        };
+        let add = vec![merged];
+        Ok(match is_dead {
+            true => Change { dead_add: add, dead_remove: remove, ..Change::default() },
+            false => Change { add, remove, ..Change::default() },
+        })
+    }
+
+    /// None while a rebuild goes on: it would begin anew for each row that goes.
+    fn retention_ms(&self) -> Option<i64> {
+        let entry: Arc<TopicEntry> = self.broker.topics.by_id(self.topic)?;
+        Some(entry.config.load().lake_retention_ms)
+            .filter(|ms| *ms >= 0 && !self.lake.held.is_rebuilt(self.topic))
+    }
+
+    fn said_of_input(&self, table: &str, e: &CompactError) {
+        match e {
+            CompactError::Mixed(_) => tracing::debug!("lake: table {table}: {e}"),
+            e => self
+                .broker
+                .metrics
+                .lake
+                .failed(&format!("table {table}: a file cannot be merged and stays as it is: {e}")),
+        }
+    }
+
+    /// Makes the change the next version of the table. False: appends were faster each time, the next look tries again.
+    pub(super) async fn commit(&self, change: Change) -> Result<bool, Option<String>> {
+        let turn = self.lake.turn(self.topic);
+        let mut held = None;
+        for attempt in 0..TRIES {
+            if self.stop.is_set() {
+                return Err(None);
+            }
+            if attempt > 0 && held.is_none() {
+                held = Some((turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic).await));
+            }
+            let stored = commit::write(Write {
+                broker: self.broker.clone(),
+                store: self.store.clone(),
+                attempts: self.attempts.clone(),
+                topic: self.topic,
+                name: "".into(),
+                known: None,
+                pieces: Vec::new(),
+                files: change.add.clone(),
+                dead: change.dead_add.clone(),
+                removed: change.remove.clone(),
+                dead_removed: change.dead_remove.clone(),
+                starts: change.starts.clone(),
+                shows_open: false,
+                is_overwrite: false,
+            });
+            let Stored { base, metadata, bytes, dead_letters, settled, .. } = stored.await.map_err(Some)?;
+            let (at, of, by) =
+                (metadata.clone(), dead_letters.as_ref().map(|(d, _)| d.clone()), (self.topic, self.term));
+            let answer =
+                commit::propose(self.broker, self.lake, by, base, at, Vec::new(), of, None, settled).await;
+            let image = self.broker.metadata.image();
+            let record = image.lake.get(&self.topic);
+            match answer {
+                Answer::Conflict => continue,
+                Answer::Refused => return Err(Some("the commit was refused".into())),
+                Answer::Done => {}
+                // The record tells; if it has moved on already nobody can say, and the next look begins anew.
+                Answer::Unknown if record.is_none_or(|r| r.metadata != metadata) => {
+                    return Err(Some("it is unknown whether the commit succeeded".into()));
+                }
+                Answer::Unknown => {}
+            }
+            if let Some(record) = record.filter(|r| r.metadata == metadata) {
+                version_hint::publish(
+                    self.broker,
+                    self.lake,
+                    &self.store,
+                    (self.topic, record),
+                    bytes,
+                    dead_letters,
+                )
+                .await;
+            }
+            return Ok(true);
+        }
+        tracing::debug!("lake: {} was committed to all the time, {:?}", self.topic, self.lake.namespace);
+        Ok(false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_old_as_a_whole_goes_and_only_from_the_start() {
+        let append_time = id_by_name(tiering::schema::APPEND_TIME);
+        let file = |partition, base: i64, youngest: i64| {
+            let name = FileName { day: Day(0), partition, base, end: base + 10, leader_epoch: 0, random: 0 };
+            let upper = [(append_time, youngest.to_le_bytes().to_vec())].into();
+            (name, DataFile { path: name.path("ns/t"), upper, ..DataFile::default() })
+        };
+        let table =
+            vec![file(0, 0, 100), file(0, 10, 200), file(0, 20, 150), file(1, 0, 300), file(2, 5, 10)];
+        let files = Files { table, dead: Vec::new() };
+        let change = too_old(&files, 180, &BTreeMap::new());
+        assert_eq!(change.starts, [(0, 10), (2, 15)].into(), "not behind one that stays");
+        assert_eq!(change.remove.len(), 2);
+        assert_eq!(too_old(&files, 0, &BTreeMap::new()), Change::default());
+    }
+
+    #[test]
+    fn dead_letters_go_with_the_rows_around_them() {
+        let append_time = id_by_name(tiering::schema::APPEND_TIME);
+        let file = |base: i64, end: i64, youngest: i64| {
+            let name = FileName { day: Day(0), partition: 0, base, end, leader_epoch: 0, random: 0 };
+            let upper = [(append_time, youngest.to_le_bytes().to_vec())].into();
+            (name, DataFile { path: format!("{base}-{end}"), upper, ..DataFile::default() })
+        };
+        let gone = |table: &[Named], dead: &[Named]| {
+            let change =
+                too_old(&Files { table: table.to_vec(), dead: dead.to_vec() }, 100, &BTreeMap::new());
+            let start = change.starts.get(&0).copied();
+            (change.remove.len(), change.dead_remove.len(), start)
+        };
+        let table = [file(0, 40, 50), file(40, 80, 60), file(80, 100, 200)];
+        assert_eq!(gone(&table, &[file(3, 9, 50), file(50, 60, 60), file(85, 90, 200)]), (2, 2, Some(80)));
+        assert_eq!(
+            gone(&table, &[file(50, 60, 200)]),
+            (1, 0, Some(40)),
+            "a letter that stays keeps its range"
+        );
+        assert_eq!(gone(&table, &[file(30, 90, 60)]), (0, 0, None), "one reaches into what stays");
+        assert_eq!(gone(&[], &[file(3, 9, 50), file(50, 60, 60)]), (0, 2, Some(60)), "nothing but letters");
+    }
+
+    #[test]
+    fn merges_of_merges_are_one_change() {
+        let file = |name: &str| DataFile { path: name.into(), bytes: 1, ..DataFile::default() };
+        let merge = |to: &str, of: &[&str]| Change {
+            add: vec![file(to)],
+            remove: of.iter().map(|name| name.to_string()).collect(),
+            ..Change::default()
+        };
+        let mut all = merge("ab", &["a", "b"]);
+        all.and(merge("cd", &["c", "d"]));
+        all.and(merge("abcd", &["ab", "cd"]));
+        all.and(Change { dead_add: vec![file("xy")], dead_remove: ["x".into()].into(), ..Change::default() });
+        assert_eq!(all.add, [file("abcd")]);
+        assert_eq!(all.remove, ["a", "b", "c", "d"].map(String::from).into());
+        assert_eq!((all.bytes(), all.dead_add.len(), all.dead_remove.len()), (2, 1, 1));
+    }
+
+    /// `too_old` without `kept_from`: rows would go from the middle of a partition, and what the table says of its first offset
+    /// would be wrong for those that are left before.
+    #[test]
+    fn what_came_after_the_rows_of_a_shared_file_stays_as_long_as_that_does() {
+        let append_time = id_by_name(tiering::schema::APPEND_TIME);
+        let file = |partition, base: i64, oldest: i64, youngest: i64| {
+            let name = FileName { day: Day(0), partition, base, end: base + 10, leader_epoch: 0, random: 0 };
+            let bound = |us: i64| [(append_time, us.to_le_bytes().to_vec())].into();
+            let (lower, upper) = (bound(oldest), bound(youngest));
+            (name, DataFile { path: name.path("ns/t"), lower, upper, ..DataFile::default() })
+        };
+        // Offsets 10 to 20 of partition 0 are in a file with rows of another partition, which came later.
+        let shared = file(tiering::layout::SHARED, 1_000, 100, 300);
+        let table = vec![file(0, 0, 10, 90), shared, file(0, 20, 150, 160), file(0, 30, 170, 400)];
+        let change = too_old(&Files { table, dead: Vec::new() }, 200, &BTreeMap::new());
+        assert_eq!(change.starts, [(0, 10)].into());
+        assert_eq!(change.remove.len(), 1);
+    }
+}

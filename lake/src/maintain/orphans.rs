@@ -1,0 +1,201 @@
+//! Removes files that no table needs, and the files of dropped tables.
+//!
+//! Invariants: no file is removed that a broker may still commit. A home knows these by itself. In a shared lake the order
+//! proves it, without a clock: files are listed, brokers that cannot be asked lose their terms, the others say what they hold, and
+//! the table is read last. So the sweep of an owner that was replaced meanwhile does no harm. Called by the upkeep.
+
+use crate::cluster::questions::{Holding, Question};
+use crate::cluster::role;
+use crate::{Lake, rebuild};
+use lipno_broker::broker::Broker;
+use lipno_broker::peer::ask::{self, SOON};
+use metadata::lake::owners::{keepers, signed};
+use metadata::{Command, LakeTable, Outcome};
+use protocol::ids::TopicId;
+use std::collections::BTreeSet;
+use tiering::orphans::seen::Seen;
+use tiering::orphans::sweep::{Ages, SweepError, Swept, remove, sweep, unused};
+use tiering::pool::StopFlag;
+use tiering::store::Store;
+
+/// Metadata files of former versions stay for this long, or for `lake.orphan.age.ms` if that is less.
+const FORMER_MS: i64 = 3_600_000;
+/// What sweeps may remember of all tables together.
+const SEEN_BYTES: usize = 16 << 20;
+
+/// What former sweeps read of a table. If there is too much of all, everything is forgotten and read again.
+fn take_seen(lake: &Lake, location: &str) -> Seen {
+    let mut all = lake.seen.lock();
+    if all.values().map(Seen::bytes).sum::<usize>() > SEEN_BYTES {
+        all.clear();
+    }
+    all.remove(location).unwrap_or_default()
+}
+
+/// What any broker may still commit to a table of a shared lake, of the files that were stored before this call. Afterwards the
+/// image has all that they have let go of. `None`: this broker is not the owner any more, or another one did not answer.
+async fn held_anywhere(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<Holding> {
+    let ask = async || {
+        let command = signed(broker.me, broker.epoch, role::term(broker), Command::SweepLakeTable { topic });
+        if let Outcome::Refused(why) = broker.metadata.propose(command).await.map_err(|e| e.to_string())? {
+            return Err(why.to_string());
+        }
+        let mut all = Holding { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };
+        for id in keepers(&broker.metadata.image(), broker.me) {
+            let theirs: Holding = ask::one(broker, id, &Question::Held { topic }, SOON).await?;
+            all.paths.extend(theirs.paths);
+            all.is_busy |= theirs.is_busy;
+        }
+        Ok(all)
+    };
+    let table = || crate::name_of(&broker.metadata.image(), topic);
+    ask()
+        .await
+        .inspect_err(|why| tracing::info!("lake: unused files of {} stay for now: {why}", table()))
+        .ok()
+}
+
+struct Sweeper<'a> {
+    broker: &'a Broker,
+    lake: &'a Lake,
+    store: &'a Store,
+    topic: TopicId,
+    ages: Ages,
+    stop: &'a StopFlag,
+}
+
+fn failed(e: impl Into<SweepError>) -> Option<String> {
+    match e.into() {
+        SweepError::Stopped => None,
+        e => Some(e.to_string()),
+    }
+}
+
+impl Sweeper<'_> {
+    /// The version and the metadata file of the table, or of its dead letters. `None` if it has begun again somewhere else.
+    fn current(&self, location: &str, is_dead: bool) -> Option<(u64, String)> {
+        let image = self.broker.metadata.image();
+        let table = image.lake.get(&self.topic)?;
+        let (at, metadata) = match is_dead {
+            true => table.dead_letters.as_ref().map(|d| (&d.location, &d.metadata))?,
+            false => (&table.location, &table.metadata),
+        };
+        (at == location).then(|| (table.version, metadata.clone()))
+    }
+
+    /// `held`, and what a rebuild has put on record since it let go of it.
+    async fn with_rebuild(&self, mut held: BTreeSet<String>) -> Result<BTreeSet<String>, Option<String>> {
+        if let Some(table) = self.broker.metadata.image().lake.get(&self.topic) {
+            held.extend(rebuild::needed(self.store, table).await.map_err(Some)?);
+        }
+        Ok(held)
+    }
+
+    async fn one(&self, location: &str, is_dead: bool) -> Result<Option<Swept>, Option<String>> {
+        let mut seen = take_seen(self.lake, location);
+        let done = match role::alone(self.broker, self.lake).await {
+            Some(_alone) => self.alone(location, is_dead, &mut seen).await.map(Some),
+            None => self.among_others(location, is_dead, &mut seen).await,
+        };
+        self.lake.seen.lock().insert(location.to_string(), seen);
+        done
+    }
+
+    async fn alone(&self, location: &str, is_dead: bool, seen: &mut Seen) -> Result<Swept, Option<String>> {
+        // What a rebuild holds now it may have made its own by the time that the sweep asks.
+        let kept = self.with_rebuild(self.lake.held.all()).await?;
+        let held = || self.lake.held.all().union(&kept).cloned().collect();
+        let (current, now_ms) = (|| self.current(location, is_dead), self.broker.clock.now().wall_ms);
+        sweep(self.store, location, current, held, now_ms, &self.ages, (seen, self.stop))
+            .await
+            .map_err(failed)
+    }
+
+    async fn among_others(
+        &self,
+        location: &str,
+        is_dead: bool,
+        seen: &mut Seen,
+    ) -> Result<Option<Swept>, Option<String>> {
+        let (store, when) = (self.store, (self.broker.clock.now().wall_ms, &self.ages));
+        store
+            .sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms))
+            .await
+            .map_err(failed)?;
+        let found = store.list_all(location).await.map_err(failed)?;
+        // Most sweeps find nothing, and need ask nobody.
+        let (held, current) = (self.lake.held.of(self.topic), self.current(location, is_dead));
+        let found = unused(store, found, &held, current, when, (seen, self.stop)).await.map_err(failed)?;
+        if found.is_empty() {
+            return Ok(Some(Swept::default()));
+        }
+        let Some(holding) = held_anywhere(self.broker, self.lake, self.topic).await else { return Ok(None) };
+        let held = self.with_rebuild(holding.paths).await?;
+        let found =
+            unused(store, found, &held, self.current(location, is_dead), when, (seen, self.stop)).await;
+        remove(store, found.map_err(failed)?, self.stop).await.map(Some).map_err(failed)
+    }
+}
+
+/// Sweeps a table and its dead letters. `Ok(None)`: it has to be done again later. An error of `None`: the broker stops.
+pub async fn table(
+    broker: &Broker,
+    lake: &Lake,
+    topic: TopicId,
+    location: &str,
+    stop: &StopFlag,
+) -> Result<Option<Swept>, Option<String>> {
+    if !role::may_sweep(broker, topic) {
+        return Ok(None);
+    }
+    let (orphan_ms, store) = (broker.config.lake.orphan_age_ms, lake.store().map_err(Some)?);
+    let ages = Ages { orphan_ms, former_ms: orphan_ms.min(FORMER_MS) };
+    let sweeper = Sweeper { broker, lake, store: &store, topic, ages, stop };
+    let Some(swept) = sweeper.one(location, false).await? else { return Ok(None) };
+    let dead = broker.metadata.image().lake.get(&topic).and_then(|t| t.dead_letters.clone());
+    let Some(dead) = dead else { return Ok(Some(swept)) };
+    let more = sweeper.one(&dead.location, true).await?;
+    Ok(more.map(|more| Swept { objects: swept.objects + more.objects, bytes: swept.bytes + more.bytes }))
+}
+
+/// Removes only what was listed while the place was still the dropped table's: by the time that a slow broker removes files, the
+/// next owner may have freed the place for a new table. `None`: somebody may still store files there.
+async fn empty_shared(
+    broker: &Broker,
+    lake: &Lake,
+    topic: TopicId,
+    location: &str,
+) -> Result<Option<usize>, String> {
+    let (store, mut removed) = (lake.store()?, 0);
+    loop {
+        let found = store.list_all(location).await.map_err(|e| e.to_string())?;
+        if held_anywhere(broker, lake, topic).await.is_none_or(|h| h.is_busy) {
+            return Ok(None);
+        }
+        if found.is_empty() {
+            return store.remove_folders(location).await.map(|()| Some(removed)).map_err(|e| e.to_string());
+        }
+        removed += found.len();
+        remove(&store, found, &StopFlag::default()).await.map_err(|e| e.to_string())?;
+    }
+}
+
+/// Removes a dropped table's files, then its record. What is left is for the next look.
+pub async fn dropped(broker: &Broker, lake: &Lake, topic: TopicId, table: &LakeTable) -> Result<(), String> {
+    let (store, term) = (lake.store()?, role::term(broker));
+    let dead = table.dead_letters.as_ref().map(|d| &d.location);
+    for location in dead.into_iter().chain([&table.location]) {
+        let removed = match role::alone(broker, lake).await {
+            Some(_alone) => Some(store.remove_all(location).await.map_err(|e| e.to_string())?),
+            None => empty_shared(broker, lake, topic, location).await?,
+        };
+        let Some(removed) = removed else { return Ok(()) };
+        tracing::info!("lake: deleted {removed} files of the dropped table at {location}");
+    }
+    // A late copy would free the place for another table while the next attempt empties it.
+    match role::propose(broker, lake, term, Command::ForgetLakeTable { topic }).await.map(|a| a.outcome) {
+        Ok(Outcome::Refused(e)) => Err(e.to_string()),
+        Ok(_) => Ok(()),
+        Err(e) => Err(e.to_string()),
+    }
+}

@@ -1,0 +1,264 @@
+//! Looks after the tables that this broker owns and that have changed: what nothing refers to any more is removed, small files
+//! become large ones, old rows go.
+//!
+//! Invariants: runs on the lake's pool, one table at a time; a table whose version is the one that was looked after last
+//! and that left nothing behind is not looked at again; a failure of one table is counted and stops no other. Started and
+//! ended with the broker by `run`.
+
+use crate::cluster::role;
+use crate::maintain::merge::{Tidied, tidy};
+use crate::maintain::{orphans, widen};
+use crate::publish::version_hint;
+use crate::{Lake, verify};
+use lipno_broker::broker::Broker;
+use metadata::LakeTable;
+use protocol::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::orphans::sweep::Swept;
+use tiering::pool::StopFlag;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+/// Files that could not be merged are tried again after this long: somebody may have restored them.
+const APART_MS: i64 = 86_400_000;
+
+/// When a table is due again: at another version, or when what is young now will be old.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Looked {
+    version: u64,
+    again_ms: i64,
+}
+
+/// What came of a look at a table.
+struct Look {
+    swept: Swept,
+    tidied: Tidied,
+    /// Nothing failed or is left to do; otherwise the next pass looks again.
+    is_done: bool,
+}
+
+/// Runs until the broker stops; it only waits while this broker does not write the lake.
+pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
+    if role::until_writer(&broker).await {
+        look_after_all(broker, lake).await;
+    }
+}
+
+async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
+    let every = Duration::from_millis(broker.config.lake.upkeep_interval_ms);
+    let mut looked: BTreeMap<TopicId, Looked> = BTreeMap::new();
+    // A table of very many objects takes long to remove, others need not wait for it.
+    let mut removals: BTreeMap<TopicId, JoinHandle<()>> = BTreeMap::new();
+    // So does giving the older files of a large table a column that they lack.
+    let mut fillings: BTreeMap<TopicId, JoinHandle<()>> = BTreeMap::new();
+    // Files that cannot be merged, and since when some are known: they would use up the attempts of every look.
+    let mut apart: BTreeMap<TopicId, (i64, BTreeSet<String>)> = BTreeMap::new();
+    let mut is_unfinished = false;
+    loop {
+        if !std::mem::take(&mut is_unfinished) {
+            tokio::time::sleep(every).await;
+        }
+        let image = broker.metadata.image();
+        let (term, owns) = (role::term(&broker), |id: &TopicId| role::owns(&broker, *id));
+        looked.retain(|id, _| image.lake.contains_key(id) && owns(id));
+        let oldest_ms = broker.clock.now().mono_ms.saturating_sub(APART_MS);
+        apart.retain(|_, (since_ms, files)| *since_ms > oldest_ms && !files.is_empty());
+        forget_gone(&lake, &image);
+        removals.retain(|_, r| !r.is_finished());
+        fillings.retain(|_, r| !r.is_finished());
+        // What is under way ends first: nothing may be stored after the removal.
+        let is_due =
+            |id: &TopicId, t: &LakeTable| t.dropped && !lake.held.has(*id) && !removals.contains_key(id);
+        let due: Vec<_> = image.lake.iter().filter(|(id, t)| is_due(id, t) && owns(id)).collect();
+        for (id, table) in due {
+            removals.insert(*id, tokio::spawn(remove(broker.clone(), lake.clone(), *id, table.clone())));
+        }
+        for (id, table) in
+            image.lake.iter().filter(|(id, t)| !t.metadata.is_empty() && !t.dropped && owns(id))
+        {
+            let now_ms = broker.clock.now().mono_ms;
+            let expires = broker.topics.by_id(*id).is_some_and(|t| t.config.load().lake_retention_ms >= 0);
+            let is_due =
+                expires || looked.get(id).is_none_or(|l| l.version != table.version || now_ms >= l.again_ms);
+            // A setting may have left columns out, and wants them again.
+            if is_due || widen::is_due(&broker, *id, table) {
+                let fill = || tokio::spawn(complete(broker.clone(), lake.clone(), *id));
+                fillings.entry(*id).or_insert_with(fill);
+            }
+            if !is_due {
+                continue;
+            }
+            let (_, known) = apart.entry(*id).or_insert_with(|| (now_ms, BTreeSet::new()));
+            match look_after(&broker, &lake, *id, &table.location, known.clone()).await {
+                Ok(Look { swept, tidied, is_done }) => {
+                    broker.metrics.lake.tidied(tidied.merged, tidied.expired);
+                    count_swept(&broker, table, swept);
+                    is_unfinished |= tidied.is_unfinished;
+                    let orphan_ms = if is_done { broker.config.lake.orphan_age_ms } else { 0 };
+                    let again_ms = now_ms.saturating_add(orphan_ms);
+                    looked.insert(*id, Looked { version: table.version, again_ms });
+                    *known = tidied.apart;
+                }
+                Err(Some(why)) => {
+                    lake.lost.suspect(*id);
+                    failed(&broker, *id, term, &format!("maintenance of table {}: {why}", table.table))
+                }
+                // The broker stops.
+                Err(None) => return,
+            }
+        }
+        if !look_closely(&broker, &lake).await {
+            return;
+        }
+    }
+}
+
+/// Forgets what is remembered of tables that are no more.
+fn forget_gone(lake: &Lake, image: &metadata::Image) {
+    let places =
+        |t: &LakeTable| [Some(t.location.clone()), t.dead_letters.as_ref().map(|d| d.location.clone())];
+    let there: BTreeSet<String> = image.lake.values().flat_map(|t| places(t)).flatten().collect();
+    lake.copies.retain(|location| there.contains(location));
+    lake.seen.lock().retain(|location, _| there.contains(location));
+    lake.tallies.retain(|id| image.lake.contains_key(id));
+}
+
+/// Counts and logs a failure, unless the table has got another owner since the work began in `term`.
+fn failed(broker: &Broker, topic: TopicId, term: u64, why: &str) {
+    match role::is_in_charge(broker, topic, term) {
+        true => broker.metrics.lake.failed(why),
+        false => tracing::info!("lake: the table's next owner goes on: {why}"),
+    }
+}
+
+/// Counts and logs what a sweep removed.
+fn count_swept(broker: &Broker, table: &LakeTable, swept: Swept) {
+    if swept.objects > 0 {
+        tracing::info!(
+            "lake: table {}: removed {} files that nothing referenced",
+            table.table,
+            swept.objects
+        );
+    }
+    broker.metrics.lake.swept(swept.objects, swept.bytes);
+}
+
+/// Proves a few rows of one table that is chosen at random. False: the broker stops.
+async fn look_closely(broker: &Arc<Broker>, lake: &Arc<Lake>) -> bool {
+    let (rows, id) = (broker.config.lake.sample_rows, broker.fresh_uuid().0);
+    let [a, b] = [id.first_chunk(), id.last_chunk()].map(|c| u64::from_be_bytes(*c.unwrap_or(&[0; 8])));
+    let topics = broker.topics.all();
+    let image = broker.metadata.image();
+    let with_rows: Vec<_> =
+        topics.iter().filter(|t| image.lake.get(&t.id).is_some_and(|l| !l.offsets.is_empty())).collect();
+    let topic = a.checked_rem(with_rows.len() as u64).and_then(|at| with_rows.get(at as usize));
+    let is_writer = metadata::lake::owners::writes(&image, broker.me);
+    let Some(topic) = topic.filter(|_| rows > 0 && is_writer).map(|t| Arc::clone(t)) else { return true };
+    let (stop, id, name) = (lake.pool.stop_flag(), topic.id, topic.name.clone());
+    let job = {
+        let (broker, lake, stop) = (broker.clone(), lake.clone(), stop.clone());
+        async move || verify::sample(&broker, &lake, &topic, rows, b, || stop.is_set()).await.map_err(Some)
+    };
+    let found = on_the_pool(lake, job).await;
+    if !found.as_ref().is_ok_and(|r| r.as_ref().is_none_or(|r| r.lost_files == 0)) {
+        lake.lost.suspect(id);
+    }
+    match found {
+        Ok(None) => {}
+        Ok(Some(r)) => {
+            broker.metrics.lake.sampled(r.rows, r.missing + r.duplicated + r.different + r.lost_files);
+            if !r.is_ok() {
+                let (p, what) = (r.partition, r.examples.join("; "));
+                tracing::error!(
+                    "lake: the table of topic {name} differs from its log: partition {p}: {what}. Run lipno lake verify {name}"
+                );
+            }
+        }
+        Err(_) if stop.is_set() => return false,
+        Err(why) => {
+            broker
+                .metrics
+                .lake
+                .failed(&format!("comparing rows of topic {name} with its log: {}", why.unwrap_or_default()));
+        }
+    }
+    true
+}
+
+/// Runs a job in the slot of upkeep. An error of `None` says that the broker stops.
+async fn on_the_pool<T: Send + 'static>(
+    lake: &Lake,
+    job: impl AsyncFnOnce() -> Result<T, Option<String>> + Send + 'static,
+) -> Result<T, Option<String>> {
+    let slot = lake.pool.upkeep_slot().await.ok_or(None)?;
+    let (tell, told) = oneshot::channel();
+    let run = move || async move { drop(tell.send(job().await)) };
+    lake.pool.run(slot, run).map_err(|e| Some(format!("a thread could not be started: {e}")))?;
+    told.await.unwrap_or_else(|_| Err(Some("it was interrupted".into())))
+}
+
+/// Sees to it that no file of a table lacks a column that it should have.
+async fn complete(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId) {
+    let is_due =
+        || broker.metadata.image().lake.get(&topic).is_some_and(|t| widen::is_due(&broker, topic, t));
+    let term = role::term(&broker);
+    let repaired = widen::repair(&broker, &lake, topic).await.map_err(Some);
+    let done = match repaired {
+        Ok(()) if is_due() => widen::on_a_thread(&broker, &lake, &lake.widens, topic).await.map(|_| ()),
+        done => done,
+    };
+    if let Err(Some(why)) = done
+        && role::is_in_charge(&broker, topic, term)
+    {
+        lake.failed(&broker, topic, &format!("adding columns to its older files: {why}"));
+    }
+}
+
+/// Removes a dropped table, and says so if that fails: the next look tries again.
+async fn remove(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId, table: Arc<LakeTable>) {
+    let term = role::term(&broker);
+    if let Err(e) = orphans::dropped(&broker, &lake, topic, &table).await {
+        failed(&broker, topic, term, &format!("deleting table {}, which is tried again: {e}", table.table));
+    }
+}
+
+/// Sweeps one table on the pool. `None` says that the broker stops.
+async fn look_after(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    topic: TopicId,
+    location: &str,
+    apart: BTreeSet<String>,
+) -> Result<Look, Option<String>> {
+    let stop = lake.pool.stop_flag();
+    let (broker, of, location) = (broker.clone(), lake.clone(), location.to_string());
+    on_the_pool(lake, async move || sweep_and_tidy(&broker, &of, topic, &location, apart, &stop).await).await
+}
+
+/// Sweeps a table, then merges and expires. A sweep needs every object and snapshot, so it may fail where the rest does not:
+/// that is counted, and the look is not done.
+async fn sweep_and_tidy(
+    broker: &Arc<Broker>,
+    lake: &Lake,
+    topic: TopicId,
+    location: &str,
+    apart: BTreeSet<String>,
+    stop: &StopFlag,
+) -> Result<Look, Option<String>> {
+    let (store, term) = (lake.store().map_err(Some)?, role::term(broker));
+    let swept = match orphans::table(broker, lake, topic, location, stop).await {
+        Ok(swept) => swept,
+        Err(Some(why)) => {
+            lake.lost.suspect(topic);
+            failed(broker, topic, term, &format!("deleting unused files of the table at {location}: {why}"));
+            None
+        }
+        Err(None) => return Err(None),
+    };
+    let is_copied = version_hint::mend(broker, lake, &store, topic).await;
+    let tidied = tidy(broker, lake, topic, apart, stop).await?;
+    let is_done = swept.is_some() && is_copied && !tidied.is_unfinished;
+    Ok(Look { swept: swept.unwrap_or_default(), tidied, is_done })
+}

@@ -1,0 +1,298 @@
+//! Gives a table's older files the columns that they lack, so that a column's plain name has every row's value.
+//!
+//! Invariants: a file is replaced by one with the same rows and more columns, in commits of their own; the commit after
+//! which no file lacks a column gives it the name that it waits for (`commit::write`); a kill loses the files under way and
+//! nothing else. Rows that need a wider column wait until a table below `WAIT_BYTES` has it everywhere, so that no reader
+//! sees a sum without them; larger tables show them at once and say what is missing. Only the table's owner fills, on a
+//! thread of its own. Called before rows are committed and by the upkeep.
+
+use super::merge::{Change, Tidying, named};
+use crate::cluster::questions::Question;
+use crate::cluster::role;
+use crate::{Lake, columns, record};
+use lipno_broker::broker::Broker;
+use lipno_broker::peer::ask::{self, SOON};
+use metadata::LakeTable;
+use protocol::ids::TopicId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tiering::columns::{Column, ColumnSource, Columns, Format, Observed, overdue};
+use tiering::iceberg::manifest::DataFile;
+use tiering::jobs::fill;
+use tiering::layout::FileName;
+use tiering::pool::{Pool, StopFlag};
+use tiering::rewrite::compact::Named;
+use tiering::rewrite::fill::{FillError, Wanted};
+use tiering::store::Store;
+use tokio::sync::oneshot;
+
+/// Bytes of files up to which new rows wait for the older ones.
+pub const WAIT_BYTES: i64 = 4 << 30;
+/// Bytes of files that one commit replaces.
+const COMMIT_BYTES: i64 = 1 << 30;
+/// Why a version was not stored, if the table's older files need another column first: nothing failed, it is tried again.
+pub const WIDER: &str = "a column has just got a wider type";
+/// Times that files were merged just when they were to be filled.
+const TRIES: usize = 8;
+
+/// What a file lacks of a table's columns.
+pub fn lacking(all: &Columns, f: &DataFile) -> Vec<Column> {
+    all.lacking(|id| f.value_counts.contains_key(&id)).into_iter().cloned().collect()
+}
+
+/// How a topic's values become columns today.
+pub fn format_of(broker: &Broker, topic: TopicId) -> Arc<Format> {
+    broker.topics.by_id(topic).map(|t| t.config.load().lake_format.clone()).unwrap_or_default()
+}
+
+/// The same of those columns that the topic's format fills.
+fn to_fill(format: &Format, all: &Columns, f: &DataFile) -> Vec<Column> {
+    let mut lacks = lacking(all, f);
+    if !lacks.is_empty() {
+        let left_out = format.leaves_out(all);
+        lacks.retain(|c| !left_out.contains(&c.id));
+    }
+    lacks
+}
+
+/// Whether some files may lack a column that they should have. The table of a deleted topic stays as it is: how its values
+/// became columns is known no more.
+pub fn is_due(broker: &Broker, topic: TopicId, t: &LakeTable) -> bool {
+    if broker.topics.by_id(topic).is_none() {
+        return false;
+    }
+    if t.metadata.is_empty() || t.dropped || !t.columns.iter().any(|c| c.open && !c.retired) {
+        return false;
+    }
+    let all = columns::of_table(t);
+    let left_out = format_of(broker, topic).leaves_out(&all);
+    all.living().any(|c| c.is_open && !left_out.contains(&c.id))
+}
+
+/// Has the older files of a small table filled before rows are committed. True: some still lack a column, and the new
+/// rows are to be shown all the same.
+pub async fn before_rows(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<bool, String> {
+    let record = || broker.metadata.image().lake.get(&topic).cloned();
+    let is_due = |t: &Arc<LakeTable>| is_due(broker, topic, t);
+    let Some(table) = record().filter(is_due) else { return Ok(false) };
+    let metadata = record::metadata(&*lake.store()?, &table).await?;
+    if metadata.bytes() > WAIT_BYTES {
+        return Ok(true);
+    }
+    loop {
+        let filled = match metadata::lake::owners::owner(&broker.metadata.image(), topic) {
+            Some(owner) if owner == broker.me => {
+                // A thread gets no higher priority than the one that starts it, and that of commits is low.
+                let (b, l) = (broker.clone(), lake.clone());
+                let filled = lake.runtime.spawn(async move { fill_here(&b, &l, topic).await });
+                filled.await.unwrap_or(Filled::Elsewhere)
+            }
+            Some(owner) => ask::one(broker, owner, &Question::Fill { topic }, 3 * SOON)
+                .await
+                .unwrap_or(Filled::Elsewhere),
+            None => Filled::Elsewhere,
+        };
+        match filled {
+            Filled::Done => return Ok(record().is_some_and(|t| is_due(&t))),
+            Filled::Busy => {}
+            Filled::Elsewhere => return Err(WIDER.into()),
+            Filled::Failed(why) => return Err(why),
+        }
+    }
+}
+
+/// How far the owner of a table is with its older files.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Filled {
+    Done,
+    /// Ask again.
+    Busy,
+    /// The table has got another owner, or will.
+    Elsewhere,
+    Failed(String),
+}
+
+async fn fill_here(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Filled {
+    let term = role::term(broker);
+    match on_a_thread(broker, lake, &lake.fills, topic).await {
+        Ok(_) => Filled::Done,
+        Err(Some(why)) if role::is_in_charge(broker, topic, term) => Filled::Failed(why),
+        Err(_) => Filled::Elsewhere,
+    }
+}
+
+/// Fills a table's files because another broker's rows wait for that. It goes on after the answer `Busy`.
+pub async fn for_another(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Filled {
+    if !role::owns(broker, topic) {
+        return Filled::Elsewhere;
+    }
+    // A fill that has begun has a thread of its own, and one that still waits for its slot is given up.
+    tokio::time::timeout(SOON, fill_here(broker, lake, topic)).await.unwrap_or(Filled::Busy)
+}
+
+/// Fills a table's files on a thread of this pool; how many were replaced. An error of `None`: the broker stops.
+pub async fn on_a_thread(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    pool: &Pool,
+    topic: TopicId,
+) -> Result<usize, Option<String>> {
+    let slot = pool.upkeep_slot().await.ok_or(None)?;
+    let (tell, told) = oneshot::channel();
+    let (b, l, stop) = (broker.clone(), lake.clone(), pool.stop_flag());
+    let job = move || async move { drop(tell.send(widen(&b, &l, topic, &stop).await)) };
+    pool.run(slot, job).map_err(|e| Some(format!("a thread could not be started: {e}")))?;
+    told.await.unwrap_or_else(|_| Err(Some("it was interrupted".into())))
+}
+
+/// Asks for the columns that a table of format version 1 needs to be whole; each is asked for once.
+pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<(), String> {
+    let source = columns::TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
+    let (all, passed) = source.columns();
+    let mut exact = BTreeSet::new();
+    if overdue(&all, |_| false).is_empty() && overdue(&all, |_| true).is_empty() {
+        return Ok(());
+    }
+    for c in all.living() {
+        if source.is_exact(c.id).await? {
+            exact.insert(c.id);
+        }
+    }
+    let new = overdue(&all, |id| exact.contains(&id));
+    if !new.is_empty() {
+        source.add(all.len(), new, &passed, Vec::new()).await?;
+    }
+    Ok(())
+}
+
+async fn widen(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    topic: TopicId,
+    stop: &StopFlag,
+) -> Result<usize, Option<String>> {
+    let (store, held) = (lake.store().map_err(Some)?, lake.held.job(topic));
+    run(&Tidying { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop })
+        .await
+}
+
+async fn run(t: &Tidying<'_>) -> Result<usize, Option<String>> {
+    // Files that cannot be read: the others are filled without them.
+    let (mut apart, mut replaced, mut tries) = (BTreeSet::new(), 0, 0);
+    loop {
+        let image = t.broker.metadata.image();
+        let is_due = |table: &&Arc<LakeTable>| is_due(t.broker, t.topic, table);
+        let Some(table) = image.lake.get(&t.topic).filter(is_due) else {
+            // Readers of changes who start anew are to find the files that are complete now, also if no rows come.
+            if replaced > 0 {
+                t.commit(Change::default()).await?;
+            }
+            return Ok(replaced);
+        };
+        t.check_charge()?;
+        let format = format_of(t.broker, t.topic);
+        let all = format.marked(&columns::of_table(table));
+        let files = named(&t.store, table).await.map_err(Some)?;
+        let is_lacking = |f: &DataFile| !apart.contains(&f.path) && !to_fill(&format, &all, f).is_empty();
+        let due = files.into_iter().filter(|(_, f)| is_lacking(f));
+        let mut bytes = 0;
+        let some = due.take_while(|(_, f)| {
+            let is_first = bytes == 0;
+            bytes += f.bytes;
+            is_first || bytes <= COMMIT_BYTES
+        });
+        let some: Vec<Named> = some.collect();
+        let (mut change, mut unfit) = (Change::default(), Observed::default());
+        for file in &some {
+            match filled(t, &table.location, file, &all, &format).await {
+                Ok((new, more)) => {
+                    unfit.add(more);
+                    change.add.push(new);
+                    change.remove.insert(file.1.path.clone());
+                }
+                Err(FillError::Stopped) => return Err(None),
+                // Merged meanwhile, or really gone: the next look tells.
+                Err(FillError::Gone(_)) if tries < TRIES => tries += 1,
+                Err(e @ (FillError::Gone(_) | FillError::Parquet(..) | FillError::Arrow(..))) => {
+                    let why =
+                        format!("table {}: a file cannot get the columns that it lacks: {e}", table.table);
+                    t.broker.metrics.lake.failed(&why);
+                    t.lake.failures.keep(&image, t.topic, &why);
+                    apart.insert(file.1.path.clone());
+                }
+                Err(e) => return Err(Some(e.to_string())),
+            }
+        }
+        // No reader sees a column that lacks older values: it is filled again, together with a wider one.
+        if format.infers() && columns::widen(t.broker, &t.store, t.topic, &unfit).await.map_err(Some)? {
+            continue;
+        }
+        let n = change.add.len();
+        // A commit without files may be what the names wait for.
+        let is_last = some.is_empty();
+        if n > 0 || (is_last && apart.is_empty()) {
+            match t.commit(change).await {
+                Ok(true) => replaced += n,
+                Ok(false) if tries < TRIES => tries += 1,
+                Ok(false) => return Err(Some("the table changed during each attempt".into())),
+                // A merge may have taken what was to be replaced.
+                Err(Some(_)) if tries < TRIES => tries += 1,
+                Err(e) => return Err(e),
+            }
+        }
+        if is_last {
+            return Ok(replaced);
+        }
+    }
+}
+
+async fn filled(
+    t: &Tidying<'_>,
+    location: &str,
+    (name, file): &Named,
+    all: &Columns,
+    format: &Format,
+) -> Result<(DataFile, Observed), FillError> {
+    let random = u32::from_be_bytes(*t.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+    let path = FileName { random, ..*name }.path(location);
+    let wanted = Wanted { table: all, lacking: to_fill(format, all, file), format: &format.value };
+    fill(file, &path, &wanted, &t.store, &t.attempts, t.stop).await
+}
+
+/// Gives files that are about to be added the columns that came while they were written.
+pub async fn complete(
+    broker: &Broker,
+    store: &Arc<Store>,
+    topic: TopicId,
+    table: &LakeTable,
+    files: Vec<DataFile>,
+    attempts: &tiering::write::convert::Attempts,
+) -> Result<Vec<DataFile>, String> {
+    if broker.topics.by_id(topic).is_none() {
+        return Ok(files);
+    }
+    let format = format_of(broker, topic);
+    let all = format.marked(&columns::of_table(table));
+    let (mut out, mut unfit) = (Vec::with_capacity(files.len()), Observed::default());
+    for file in files {
+        let lacks = to_fill(&format, &all, &file);
+        let name = store.path_of(&file.path).and_then(|path| FileName::parse(&path));
+        match name.filter(|_| !lacks.is_empty()) {
+            Some(name) => {
+                let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+                let path = FileName { random, ..name }.path(&table.location);
+                let wanted = Wanted { table: &all, lacking: lacks, format: &format.value };
+                let done = fill(&file, &path, &wanted, store, attempts, &StopFlag::default()).await;
+                let (done, more) = done.map_err(|e| e.to_string())?;
+                unfit.add(more);
+                out.push(done);
+            }
+            None => out.push(file),
+        }
+    }
+    if format.infers() && columns::widen(broker, store, topic, &unfit).await? {
+        return Err(WIDER.into());
+    }
+    Ok(out)
+}

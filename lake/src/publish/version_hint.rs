@@ -1,0 +1,235 @@
+//! Copies of table versions for readers without a catalog: `v<N>.metadata.json` and `version-hint.text`.
+//!
+//! Invariants: best effort, nothing of ours reads them; the hint of a table never goes back while this broker runs,
+//! however the copies of two commits overlap, and one that another broker's commit has overtaken is written again.
+//! Called after each commit, by the tier link and the upkeep.
+
+use crate::Lake;
+use lipno_broker::broker::Broker;
+use metadata::{DeadLetters, LakeTable};
+use protocol::ids::TopicId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tiering::store::Store;
+use tiering::{layout, read, steps};
+use tokio::sync::Mutex;
+
+/// Copies kept for readers that still hold an older hint.
+const KEPT: u64 = 20;
+/// A version hint is a number.
+const HINT_BYTES_MAX: u64 = 64;
+/// Older ones are removed every so many versions.
+const REMOVED: u64 = 16;
+/// A table that is committed to during each of so many copies gets a new hint soon anyway.
+const MENDS_MAX: usize = 3;
+
+/// The version that was copied last, by the table's location.
+#[derive(Default)]
+pub struct Copies(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<u64>>>>);
+
+/// Whether a copy from before the start lacks bytes: copies are not synced, so a power cut may keep the hint alone.
+async fn is_torn(store: &Store, location: &str, version: u64) -> bool {
+    if !store.is_folder() {
+        return false;
+    }
+    let copy = read::fetch(store, &store.uri(&layout::metadata_copy(location, version))).await;
+    !copy.is_ok_and(|bytes| serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok())
+}
+
+/// Copies a version that has just become the table's, and that of its dead letters if it changed them. A failure is counted.
+pub async fn publish(
+    broker: &Broker,
+    lake: &Lake,
+    store: &Store,
+    (topic, record): (TopicId, &LakeTable),
+    bytes: bytes::Bytes,
+    dead: Option<(DeadLetters, bytes::Bytes)>,
+) {
+    let dead = dead.map(|(d, bytes)| (d.location, bytes));
+    for (location, bytes) in dead.into_iter().chain([(record.location.clone(), bytes)]) {
+        if let Err(e) = lake.copies.copy(store, &location, record.version, bytes).await {
+            let table = &record.table;
+            broker
+                .metrics
+                .lake
+                .failed(&format!("table {table}: copying its metadata for readers without a catalog: {e}"));
+        }
+    }
+    let image = broker.metadata.image();
+    if image.shared_lake.is_some() && image.lake.get(&topic).is_some_and(|t| t.version > record.version) {
+        mend(broker, lake, store, topic).await;
+    }
+}
+
+/// Makes up for copies that failed, that a kill cut short, or whose hint a slower broker has replaced: readers without a catalog
+/// would stay behind until the next commit. False if that fails, which is counted.
+pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -> bool {
+    let record =
+        || broker.metadata.image().lake.get(&topic).filter(|t| !t.metadata.is_empty() && !t.dropped).cloned();
+    let one = async |location: &str, metadata: &str, version: u64| {
+        let uri = store.uri(metadata);
+        let bytes = async || read::fetch(store, &uri).await;
+        let copied = lake.copies.catch_up(store, location, version, bytes).await;
+        if let Err(why) = &copied {
+            broker.metrics.lake.failed(&format!("copying the metadata of the table at {location}: {why}"));
+        }
+        copied.is_ok()
+    };
+    for _ in 0..MENDS_MAX {
+        let Some(table) = record() else { return true };
+        let mut is_copied = one(&table.location, &table.metadata, table.version).await;
+        if let Some(dead) = &table.dead_letters {
+            // Most commits leave dead letters as they are: with the table's version, every look would copy them again.
+            let version = layout::parse_metadata_file(&dead.metadata).unwrap_or(table.version);
+            is_copied &= one(&dead.location, &dead.metadata, version).await;
+        }
+        let is_overtaken = record().is_some_and(|now| now.version != table.version);
+        if !is_copied || !is_overtaken || broker.metadata.image().shared_lake.is_none() {
+            return is_copied;
+        }
+    }
+    false
+}
+
+impl Copies {
+    /// What was copied there may be of a table that another broker has removed since, and the next one begins at version 1.
+    pub fn forget(&self, table: &LakeTable) {
+        let mut all = self.0.lock();
+        all.remove(&table.location);
+        table.dead_letters.iter().for_each(|dead| drop(all.remove(&dead.location)));
+    }
+
+    /// Copies a version, unless a later one has been. If it fails, the next commit or `catch_up` does it again.
+    pub async fn copy(
+        &self,
+        store: &Store,
+        location: &str,
+        version: u64,
+        bytes: bytes::Bytes,
+    ) -> Result<(), String> {
+        let of_table = self.0.lock().entry(location.to_string()).or_default().clone();
+        let mut last = of_table.lock().await;
+        if version <= *last {
+            return Ok(());
+        }
+        let text = |e: tiering::store::StoreError| e.to_string();
+        store.put_over(&layout::metadata_copy(location, version), bytes).await.map_err(text)?;
+        steps::reached(steps::COPY);
+        store.put_over(&layout::version_hint(location), version.to_string().into()).await.map_err(text)?;
+        // Not every version is copied: a commit may leave the table of dead letters as it was.
+        let former = std::mem::replace(&mut *last, version);
+        let former = if former == 0 { version.saturating_sub(1) } else { former };
+        if former / REMOVED == version / REMOVED {
+            return Ok(());
+        }
+        // Many at once, which is one request.
+        let first = (former / REMOVED * REMOVED).saturating_sub(KEPT) + 1;
+        let old = version.saturating_sub(KEPT).min(former);
+        let copies: Vec<String> = (first..=old).map(|v| layout::metadata_copy(location, v)).collect();
+        if copies.is_empty() { Ok(()) } else { store.delete_all(copies).await.map_err(text) }
+    }
+
+    /// Copies a table's current version if the hint is behind: a copy may have failed, or been cut short by a kill.
+    pub async fn catch_up(
+        &self,
+        store: &Store,
+        location: &str,
+        version: u64,
+        bytes: impl AsyncFnOnce() -> Result<bytes::Bytes, String>,
+    ) -> Result<(), String> {
+        let of_table = self.0.lock().entry(location.to_string()).or_default().clone();
+        let mut last = of_table.lock().await;
+        let hint = store.get(&layout::version_hint(location), HINT_BYTES_MAX).await;
+        let hint = hint.map_err(|e| e.to_string())?;
+        let copied = hint.and_then(|h| std::str::from_utf8(&h).ok()?.trim().parse::<u64>().ok());
+        let copied = match copied {
+            Some(v) if v == version && *last == 0 && is_torn(store, location, v).await => None,
+            copied => copied,
+        };
+        // Without a hint, what is remembered is of a dropped table at the same place.
+        if copied.is_some_and(|v| v == version || (v > version && *last >= version)) {
+            *last = version.max(*last);
+            return Ok(());
+        }
+        // What an earlier life copied goes with the next ones.
+        *last = copied.filter(|v| *v < version).unwrap_or_default();
+        drop(last);
+        self.copy(store, location, version, bytes().await?).await
+    }
+
+    /// Forgets tables that are no more.
+    pub fn retain(&self, is_there: impl Fn(&str) -> bool) {
+        self.0.lock().retain(|location, _| is_there(location));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_hint_never_goes_back() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        let copies = Copies::default();
+        for version in [1, 3, 2] {
+            copies.copy(&store, "ns/t", version, "{}".into()).await.unwrap();
+        }
+        let hint = || std::fs::read_to_string(dir.path().join(layout::version_hint("ns/t"))).unwrap();
+        assert_eq!(hint(), "3");
+        copies.copy(&store, "ns/u", 2, "{}".into()).await.unwrap();
+        for version in 4..=100 {
+            copies.copy(&store, "ns/t", version, "{}".into()).await.unwrap();
+        }
+        let there = |v: u64| dir.path().join(layout::metadata_copy("ns/t", v)).exists();
+        let oldest = (1..=100).find(|v| there(*v)).unwrap();
+        assert!((65..=80).contains(&oldest) && (oldest..=100).all(there), "{oldest}");
+        // After a start: the copy of version 101 was cut short by a kill.
+        let again = Copies::default();
+        let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
+        again.catch_up(&store, "ns/t", 101, bytes).await.unwrap();
+        assert_eq!((hint().as_str(), there(101)), ("101", true));
+        let never = async || Err("it is copied already".to_string());
+        Copies::default().catch_up(&store, "ns/t", 101, never).await.unwrap();
+        copies.copy(&store, "ns/t", 102, "{}".into()).await.unwrap();
+        copies.retain(|location| location == "ns/u");
+        assert_eq!(hint(), "102");
+        copies.copy(&store, "ns/t", 2, "{}".into()).await.unwrap();
+        assert_eq!(hint(), "2", "a table made anew begins anew");
+    }
+
+    #[tokio::test]
+    async fn a_hint_that_is_behind_or_gone_is_mended_at_any_look() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, copies) = (Store::open(dir.path()).unwrap(), Copies::default());
+        let path = dir.path().join(layout::version_hint("ns/t"));
+        let hint = || std::fs::read_to_string(&path).unwrap();
+        let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
+        copies.copy(&store, "ns/t", 4, "{}".into()).await.unwrap();
+        // The copy of version 5 failed, and no commit follows.
+        copies.catch_up(&store, "ns/t", 5, bytes).await.unwrap();
+        assert_eq!(hint(), "5");
+        copies.catch_up(&store, "ns/t", 4, bytes).await.unwrap();
+        assert_eq!(hint(), "5", "a commit has overtaken the look");
+        std::fs::remove_file(&path).unwrap();
+        copies.catch_up(&store, "ns/t", 2, bytes).await.unwrap();
+        assert_eq!(hint(), "2", "the table was dropped and made anew between two looks");
+        let copy = dir.path().join(layout::metadata_copy("ns/t", 2));
+        std::fs::write(&copy, "").unwrap();
+        Copies::default().catch_up(&store, "ns/t", 2, bytes).await.unwrap();
+        assert_eq!(std::fs::read(&copy).unwrap(), b"{}", "a power cut had kept the hint alone");
+    }
+
+    #[tokio::test]
+    async fn copies_of_versions_that_come_now_and_then_go_as_well() {
+        let dir = tempfile::tempdir().unwrap();
+        let (store, copies) = (Store::open(dir.path()).unwrap(), Copies::default());
+        // Those of dead letters: only some commits of a table have any.
+        for version in (1..400).step_by(2) {
+            copies.copy(&store, "ns/t__dlq", version, "{}".into()).await.unwrap();
+        }
+        let there =
+            (1..400).filter(|v| dir.path().join(layout::metadata_copy("ns/t__dlq", *v)).exists()).count();
+        assert!((10..=(KEPT + REMOVED) as usize).contains(&there), "{there}");
+    }
+}

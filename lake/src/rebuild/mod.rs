@@ -1,0 +1,572 @@
+//! Rebuilds a table in the topic's present format: `lipno lake rebuild`.
+//!
+//! Invariants: the table is untouched until one commit takes the new files in and the old ones out; what is done is kept in
+//! Raft again and again, so that a rebuild that was stopped, by whatever, goes on where it was; rows come from the log as
+//! far as it goes back, those before from the files that have them; a file without the values stays as it is. Appends and
+//! merges go on meanwhile. Called by the HTTP listener, on a thread of low priority.
+
+mod next;
+mod place;
+mod quiet;
+mod shadow;
+mod times;
+mod types;
+
+use crate::cluster::logs::{self, Log};
+use crate::cluster::{pauses, role};
+use crate::columns::{self, TableColumns};
+use crate::maintain::merge::{begin_history, named};
+use crate::verify::Progress;
+use crate::write::commit::{self, Write};
+use crate::{Lake, record};
+use lipno_broker::broker::Broker;
+use lipno_broker::topics::TopicEntry;
+use metadata::{Command, LakeRebuild, LakeTable, Outcome, RebuildStep};
+use next::{Exchange, Known, Next, Unfit};
+use serde::Serialize;
+use shadow::{Held, as_table};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tiering::columns::{AnyColumns, Format, Shaper};
+use tiering::iceberg::commit::Base;
+use tiering::iceberg::manifest::DataFile;
+use tiering::jobs::{convert, extract, retype};
+use tiering::layout::FileName;
+use tiering::pool::StopFlag;
+use tiering::rewrite::compact::{CompactError, Named};
+use tiering::rewrite::retype::RetypeError;
+use tiering::store::Store;
+use tiering::write::convert::{Attempts, Converted, Range};
+use tiering::write::shared::{self, SharedError};
+pub use types::rebuild;
+
+/// Times that the table changed just when it was to be replaced, or that a file was merged just when it was to be read.
+const TRIES: usize = 20;
+
+/// Times that it begins anew by itself.
+const BEGINNINGS: usize = 5;
+
+/// What a rebuild came to.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Rebuilt {
+    pub topic: String,
+    pub table: String,
+    /// The table's version with the new files.
+    pub version: u64,
+    /// Rows that were written anew, by this run.
+    pub rows: u64,
+    /// New files, and old ones that they replace.
+    pub files: usize,
+    pub replaced: usize,
+    /// Old files that could not be read in another way: they have no values.
+    pub kept: usize,
+}
+
+/// Why a rebuild did not come to its end.
+enum Stop {
+    Failed(String),
+    /// A merge has replaced a file that was to be read.
+    Merged,
+    /// Something is no more as it was when the rebuild began: it must begin anew.
+    Anew(&'static str),
+}
+
+impl<T: Into<String>> From<T> for Stop {
+    fn from(why: T) -> Stop {
+        Stop::Failed(why.into())
+    }
+}
+
+const LOST: &str = "retention or compaction removed records that it still had to read";
+const CHANGED: &str = "the topic's format was changed";
+const EXPIRED: &str = "lake.retention.ms removed rows that it had already written";
+const MERGED: &str = "files that it had begun to read were merged";
+
+struct Job<'a, P> {
+    broker: &'a Arc<Broker>,
+    lake: &'a Arc<Lake>,
+    store: Arc<Store>,
+    topic: &'a Arc<TopicEntry>,
+    logs: Arc<[Log]>,
+    /// The term in which this attempt began.
+    term: u64,
+    format: Arc<Format>,
+    attempts: Attempts,
+    stop: &'a StopFlag,
+    shadow: LakeRebuild,
+    base: Option<Arc<Base>>,
+    held: Held,
+    /// Append times of each partition's rows so far.
+    floors: BTreeMap<i32, i64>,
+    rows: u64,
+    progress: P,
+}
+
+/// Writes a table's files anew, or goes on with that.
+async fn rewrite(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    topic: &Arc<TopicEntry>,
+    stop: &StopFlag,
+    is_stopped: impl Fn() -> bool,
+    mut progress: impl FnMut(Progress),
+) -> Result<Rebuilt, String> {
+    // Until the end: what is stored is protected by name first, and by the record later.
+    let held = lake.held.rebuild(topic.id);
+    let mut begun = 0;
+    loop {
+        begun += 1;
+        let once = match begin(broker, lake, topic, stop, held.names.clone(), &mut progress).await {
+            Ok(mut job) => job.run(&is_stopped).await,
+            Err(e) => Err(Stop::Failed(e)),
+        };
+        let why = match once {
+            Ok(done) => {
+                if done.files > 0 || done.replaced > 0 {
+                    begin_history(broker, lake, topic.id, stop).await;
+                }
+                break Ok(done);
+            }
+            Err(Stop::Failed(why)) => break Err(why),
+            Err(Stop::Merged) => {
+                lake.lost.suspect(topic.id);
+                let table = broker.metadata.image().lake.get(&topic.id).cloned().unwrap_or_default();
+                break Err(match crate::status::lost::of(&*lake.store()?, &table).await? {
+                    Some(loss) => {
+                        format!("{}, and the rebuild needs such a file. Restore it from a backup", loss.why)
+                    }
+                    None => "files were merged each time that it read them. Run it again to continue".into(),
+                });
+            }
+            Err(Stop::Anew(why)) => why,
+        };
+        if let Err(e) = cancel(broker, topic).await {
+            break Err(format!("{why}, and the rebuild could not be cancelled: {e}"));
+        }
+        if begun == BEGINNINGS {
+            break Err(format!(
+                "the rebuild started {BEGINNINGS} times without an end, the last time because {why}. Run it again later"
+            ));
+        }
+        tracing::info!("lake: the rebuild of topic {} starts again, because {why}", topic.name);
+    }
+}
+
+/// Gives up what was rebuilt so far. False: there was nothing.
+pub async fn cancel(broker: &Broker, topic: &TopicEntry) -> Result<bool, String> {
+    let image = broker.metadata.image();
+    let Some(r) = image.lake.get(&topic.id).and_then(|t| t.rebuild.as_ref()) else { return Ok(false) };
+    let end = Command::EndLakeRebuild { topic: topic.id, location: r.location.clone() };
+    accepted(broker.metadata.propose(end).await).map(|()| true)
+}
+
+fn accepted(answer: Result<Outcome, raft::MetadataError>) -> Result<(), String> {
+    match answer {
+        Ok(Outcome::Refused(e)) => Err(e.to_string()),
+        Ok(_) => Ok(()),
+        Err(e) => Err(e.to_string()),
+    }
+}
+
+async fn begin<'a, P: FnMut(Progress)>(
+    broker: &'a Arc<Broker>,
+    lake: &'a Arc<Lake>,
+    topic: &'a Arc<TopicEntry>,
+    stop: &'a StopFlag,
+    attempts: Attempts,
+    progress: P,
+) -> Result<Job<'a, P>, String> {
+    let image = broker.metadata.image();
+    let table = image.lake.get(&topic.id).filter(|t| !t.metadata.is_empty());
+    let table = table.ok_or_else(|| format!("topic {} has no table yet", topic.name))?;
+    let (term, logs) = (role::term(broker), logs::all(broker, lake, topic).await?.into());
+    let store = lake.store_of(&image, tiering::layout::namespace(&table.location)).await?;
+    let format = topic.config.load().lake_format.clone();
+    let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+    let start = Command::StartLakeRebuild {
+        topic: topic.id,
+        location: format!("{}/rebuild/{random:08x}", table.location),
+        format: format!("{format:?}"),
+    };
+    accepted(broker.metadata.propose(start).await)?;
+    let image = broker.metadata.image();
+    let shadow = image.lake.get(&topic.id).and_then(|t| t.rebuild.clone());
+    let shadow = shadow.ok_or("the rebuild was cancelled")?;
+    let (floors, base, held) = (BTreeMap::new(), None, Held::default());
+    Ok(Job {
+        broker,
+        lake,
+        store,
+        topic,
+        logs,
+        term,
+        format,
+        attempts,
+        stop,
+        shadow,
+        base,
+        held,
+        floors,
+        rows: 0,
+        progress,
+    })
+}
+
+/// A version of the table, and what is known of each partition.
+struct View {
+    table: Arc<LakeTable>,
+    partitions: BTreeMap<i32, Known>,
+    /// Files with rows of several partitions, and how many ranges each has.
+    shared: BTreeMap<String, usize>,
+    /// In a shared lake, the append time that the next rows of each partition will not be before.
+    last_append_ms: BTreeMap<i32, i64>,
+    /// The append time of each file's youngest row, by its URI.
+    youngest_ms: BTreeMap<String, i64>,
+}
+
+/// Files by their partition, in the order of their offsets.
+fn by_partition(files: Vec<Named>) -> BTreeMap<i32, Vec<Named>> {
+    let mut out: BTreeMap<i32, Vec<Named>> = BTreeMap::new();
+    for (name, file) in files {
+        out.entry(name.partition).or_default().push((name, file));
+    }
+    out.values_mut().for_each(|files| files.sort_by_key(|(n, _)| (n.base, n.end)));
+    out
+}
+
+impl<P: FnMut(Progress)> Job<'_, P> {
+    async fn run(&mut self, is_stopped: impl Fn() -> bool) -> Result<Rebuilt, Stop> {
+        for _ in 0..TRIES {
+            // What is done is made last, however it ended.
+            let all = self.all(&is_stopped).await;
+            let lasts = self.make_last().await;
+            all.and(lasts)?;
+            if let Some(done) = self.swap().await? {
+                return Ok(done);
+            }
+        }
+        Err("the table changed each time that its files were to be replaced. Run it again to continue".into())
+    }
+
+    /// Rebuilds all that the table has.
+    async fn all(&mut self, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
+        let mut seen = self.view().await?;
+        // Before hours of work: rows may have gone while the rebuild was stopped.
+        let ours = self.files().await?;
+        self.outlived(&seen, &ours).await?;
+        self.resume_times(&seen, ours).await?;
+        self.quiet(&seen, is_stopped).await?;
+        let mut tries = 0;
+        for (n, log) in self.logs.clone().iter().enumerate() {
+            loop {
+                self.may_go_on(is_stopped)?;
+                self.tell(n + 1);
+                match self.step(&seen, log).await {
+                    Ok(true) => {}
+                    Ok(false) => break,
+                    Err(Stop::Merged) if tries < TRIES => {
+                        tries += 1;
+                        seen = self.view().await?;
+                    }
+                    Err(e) => return Err(e),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn may_go_on(&self, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
+        if self.stop.is_set() || is_stopped() {
+            return Err("the rebuild was interrupted. Run it again to continue".into());
+        }
+        if !role::is_in_charge(self.broker, self.topic.id, self.term) {
+            return Err("the table has got another owner. Run it again to continue".into());
+        }
+        role::unread(&self.broker.metadata.image(), self.topic.id).map_or(Ok(()), Err)?;
+        // Else new rows and this would give each other's columns new names in turns.
+        match self.topic.config.load().lake_format == self.format {
+            true => Ok(()),
+            false => Err(Stop::Anew(CHANGED)),
+        }
+    }
+
+    /// Says at which partition it is, from 1.
+    fn tell(&mut self, partition: usize) {
+        let (partitions, rows) = (self.topic.count() as usize, self.rows);
+        (self.progress)(Progress { partition, partitions, rows });
+    }
+
+    fn record(&self) -> Result<Arc<LakeTable>, Stop> {
+        self.record_in(&self.broker.metadata.image())
+    }
+
+    fn record_in(&self, image: &metadata::Image) -> Result<Arc<LakeTable>, Stop> {
+        let table = image.lake.get(&self.topic.id).filter(|t| !t.dropped);
+        Ok(table.ok_or_else(|| format!("the table of topic {} was deleted", self.topic.name))?.clone())
+    }
+
+    async fn view(&self) -> Result<View, Stop> {
+        let image = self.broker.metadata.image();
+        let table = self.record_in(&image)?;
+        let last =
+            |log: &Log| Some((log.partition(), metadata::lake::owners::last_append_ms(&image, log.id)?));
+        let last_append_ms = self.logs.iter().filter_map(last).collect();
+        let files = named(&self.store, &table).await?;
+        let starts = record::metadata(&self.store, &table).await?.starts();
+        let dead = match &table.dead_letters {
+            Some(d) => named(&self.store, &record::as_table(d)).await?,
+            None => Vec::new(),
+        };
+        let youngest_ms = times::of_files(&files);
+        let (files, shared) = self.parted(files).await?;
+        let (mut files, mut dead) = (by_partition(files), by_partition(dead));
+        let mut partitions = BTreeMap::new();
+        for log in self.logs.iter() {
+            let p = log.partition();
+            let known = Known {
+                files: files.remove(&p).unwrap_or_default(),
+                dead: dead.remove(&p).unwrap_or_default(),
+                committed: table.offsets.get(&p).copied().unwrap_or(0),
+                log_start: log.whole_from(),
+                expired: starts.get(&p).copied().unwrap_or(0),
+            };
+            partitions.insert(p, known);
+        }
+        Ok(View { table, partitions, shared, last_append_ms, youngest_ms })
+    }
+
+    /// Files with their ranges: a shared one stands there once for each, and is counted.
+    async fn parted(&self, files: Vec<Named>) -> Result<(Vec<Named>, BTreeMap<String, usize>), Stop> {
+        let (mut out, mut shared) = (Vec::with_capacity(files.len()), BTreeMap::new());
+        for (name, file) in files {
+            if !name.is_shared() {
+                out.push((name, file));
+                continue;
+            }
+            let path = self.store.path_of(&file.path).unwrap_or_default();
+            let spans = match shared::spans(&self.store, &path).await {
+                Err(SharedError::Gone(_)) => return Err(Stop::Merged),
+                found => found.map_err(|e| e.to_string())?,
+            };
+            shared.insert(file.path.clone(), spans.len());
+            for s in spans {
+                let of = FileName { partition: s.partition, base: s.base, end: s.end, ..name };
+                // The rest is of all partitions.
+                out.push((of, DataFile { path: file.path.clone(), ..DataFile::default() }));
+            }
+        }
+        Ok((out, shared))
+    }
+
+    /// Rebuilds one range of a partition and makes it last; false if there is none left.
+    async fn step(&mut self, seen: &View, log: &Log) -> Result<bool, Stop> {
+        let p = log.partition();
+        let Some(known) = seen.partitions.get(&p) else { return Ok(false) };
+        let at = self.shadow.offsets.get(&p).copied();
+        match next::next(known, at, self.shadow.log_from.contains_key(&p)) {
+            Next::Done => return Ok(false),
+            Next::Lost => return Err(Stop::Anew(LOST)),
+            Next::Nothing { to } => {
+                self.keep(vec![RebuildStep { partition: p, to, from_log: None }], Vec::new()).await?
+            }
+            Next::Log { start, to } => {
+                let done = self.read_log(seen, log, start, to).await?;
+                self.floors.insert(p, done.append_floor_ms);
+                self.rows += done.rows;
+                let files = done.data.into_iter().chain(done.dead).collect();
+                self.keep(vec![RebuildStep { partition: p, to: done.end, from_log: Some(start) }], files)
+                    .await?;
+            }
+            Next::File { index, start, to } => {
+                let Some((name, file)) = known.files.get(index) else { return Ok(false) };
+                let files = match self.read_file(&seen.table, log, file, (start, to)).await? {
+                    Some(done) => {
+                        self.rows += done.rows;
+                        done.data.into_iter().chain(done.dead).collect()
+                    }
+                    None if start > name.base => return Err(Stop::Anew(MERGED)),
+                    None if seen.shared.contains_key(&file.path) => {
+                        vec![self.extract(&seen.table, &(*name, file.clone())).await?]
+                    }
+                    None => vec![file.clone()],
+                };
+                self.floors.extend(times::youngest_ms(file).map(|ms| (p, ms)));
+                self.keep(vec![RebuildStep { partition: p, to, from_log: None }], files).await?;
+            }
+        }
+        Ok(true)
+    }
+
+    fn range(&self, table: &LakeTable, log: &Log, start: i64, to: i64) -> Range {
+        let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+        let floor = self.floors.get(&log.partition()).copied().unwrap_or(0);
+        Range { location: table.location.clone(), id: log.id, start, to, append_floor_ms: floor, random }
+    }
+
+    fn shaper(&self) -> Shaper<AnyColumns> {
+        let source =
+            TableColumns { broker: self.broker.clone(), lake: self.lake.clone(), topic: self.topic.id };
+        Shaper::new(self.format.clone(), AnyColumns::new(source))
+    }
+
+    async fn read_log(&self, seen: &View, log: &Log, start: i64, to: i64) -> Result<Converted, Stop> {
+        let range = self.range_of_log(seen, log, (start, to), log.glance(start, to)?.append_ms_before);
+        let read = |from| seen.chunk_at(log, from, to);
+        let done = convert(&range, self.shaper(), &read, &self.store, &self.attempts, self.stop).await;
+        // Retention or compaction took records meanwhile, which the table still has.
+        if log.whole_from() > start {
+            return Err(Stop::Anew(LOST));
+        }
+        done.map_err(|e| e.to_string().into())
+    }
+
+    /// A partition's part of a shared file without values, as it is.
+    async fn extract(&self, table: &LakeTable, of: &Named) -> Result<DataFile, Stop> {
+        let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+        let (columns, topic) = (columns::of_table(table), self.topic.id);
+        let done = extract(&self.store, topic, &table.location, of, &columns, random, &self.attempts).await;
+        done.map_err(|e| match e {
+            CompactError::Gone(_) => Stop::Merged,
+            e => e.to_string().into(),
+        })
+    }
+
+    /// `None`: the file has no values, and stays as it is.
+    async fn read_file(
+        &self,
+        table: &LakeTable,
+        log: &Log,
+        file: &DataFile,
+        (start, to): (i64, i64),
+    ) -> Result<Option<Converted>, Stop> {
+        let path =
+            self.store.path_of(&file.path).ok_or_else(|| format!("{} is not in this lake", file.path))?;
+        let range = self.range(table, log, start, to);
+        let (columns, shaper) = (columns::of_table(table), self.shaper());
+        match retype(&range, &path, &columns, shaper, &self.store, &self.attempts, self.stop).await {
+            Ok(done) => Ok(done),
+            Err(RetypeError::Gone(_)) => Err(Stop::Merged),
+            Err(e) => Err(e.to_string().into()),
+        }
+    }
+
+    /// What goes out of the table, over all partitions. `None`: some of it is not rebuilt yet.
+    fn exchange(&self, seen: &View, ours: &BTreeSet<String>) -> Result<Option<Exchange>, Stop> {
+        let (mut all, mut replaced) = (Exchange::default(), BTreeMap::<&str, usize>::new());
+        for (p, known) in &seen.partitions {
+            let to = self.shadow.offsets.get(p).copied().unwrap_or(0);
+            let log_from = self.shadow.log_from.get(p).copied();
+            let e = match next::exchange(known, to, log_from, ours) {
+                Ok(e) => e,
+                Err(Unfit::Short) => return Ok(None),
+                Err(Unfit::Merged) => return Err(Stop::Anew(MERGED)),
+            };
+            for (_, f) in known.files.iter().filter(|(n, f)| n.end <= to && e.removed.contains(&f.path)) {
+                *replaced.entry(&f.path).or_default() += 1;
+            }
+            all.removed.extend(e.removed);
+            all.dead_removed.extend(e.dead_removed);
+            all.kept += e.kept;
+        }
+        // A shared file goes once the rebuild has all of its ranges.
+        let is_part = |(path, n): (&&str, &usize)| seen.shared.get(*path).is_some_and(|all| all != n);
+        Ok((!replaced.iter().any(is_part)).then_some(all))
+    }
+
+    /// The rebuild's own files.
+    async fn files(&self) -> Result<Vec<Named>, Stop> {
+        match self.shadow.metadata.is_empty() {
+            true => Ok(Vec::new()),
+            false => Ok(named(&self.store, &as_table(&self.shadow)).await?),
+        }
+    }
+
+    /// Files of the rebuild whose rows `lake.retention.ms` has taken from the table, all of them.
+    async fn outlived(&self, seen: &View, ours: &[Named]) -> Result<BTreeSet<String>, Stop> {
+        let (ranges, _) = self.parted(ours.to_vec()).await?;
+        let (mut gone, mut stay) = (BTreeSet::new(), BTreeSet::new());
+        for (n, f) in ranges {
+            let expired = seen.partitions.get(&n.partition).map_or(0, |k| k.expired);
+            if n.base < expired {
+                gone.insert(f.path.clone());
+            }
+            if n.end > expired {
+                stay.insert(f.path);
+            }
+        }
+        match gone.is_disjoint(&stay) {
+            true => Ok(gone),
+            false => Err(Stop::Anew(EXPIRED)),
+        }
+    }
+
+    /// Puts the new files in the old ones' place. `None`: the table has moved on, and there is more to rebuild.
+    async fn swap(&mut self) -> Result<Option<Rebuilt>, Stop> {
+        // Appends wait: else a table that is committed to all the time would never take the new files.
+        let turn = self.lake.turn(self.topic.id);
+        let _held = (turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic.id).await);
+        let seen = self.view().await?;
+        let ours = self.files().await?;
+        let paths: BTreeSet<String> = ours.iter().map(|(_, f)| f.path.clone()).collect();
+        let Some(Exchange { removed, dead_removed, kept }) = self.exchange(&seen, &paths)? else {
+            return Ok(None);
+        };
+        let there: BTreeSet<&str> =
+            seen.partitions.values().flat_map(|k| &k.files).map(|(_, f)| f.path.as_str()).collect();
+        let dead_at = tiering::layout::dead_letters(&seen.table.location, &self.topic.id.to_string());
+        let dead_at = self.store.uri(&tiering::layout::data_prefix(&dead_at));
+        let gone = self.outlived(&seen, &ours).await?;
+        let is_new = |f: &DataFile| !gone.contains(&f.path) && !there.contains(f.path.as_str());
+        let new = ours.into_iter().filter(|(_, f)| is_new(f));
+        let (dead, files): (Vec<_>, Vec<_>) = new.map(|(_, f)| f).partition(|f| f.path.starts_with(&dead_at));
+        let mut done = Rebuilt {
+            topic: self.topic.name.to_string(),
+            table: seen.table.table.clone(),
+            version: seen.table.version,
+            rows: self.rows,
+            files: files.len(),
+            replaced: removed.len(),
+            kept,
+        };
+        if files.is_empty() && removed.is_empty() && dead.is_empty() && dead_removed.is_empty() {
+            cancel(self.broker, self.topic).await?;
+            return Ok(Some(done));
+        }
+        let write = Write {
+            broker: self.broker.clone(),
+            store: self.store.clone(),
+            attempts: self.attempts.clone(),
+            topic: self.topic.id,
+            name: self.topic.name.clone(),
+            known: None,
+            pieces: Vec::new(),
+            files,
+            dead,
+            removed,
+            dead_removed,
+            starts: BTreeMap::new(),
+            shows_open: false,
+            is_overwrite: true,
+        };
+        let stored = match commit::write(write).await {
+            Ok(stored) => stored,
+            // A merge was faster.
+            Err(_) if self.record()?.version != seen.table.version => return Ok(None),
+            Err(e) => return Err(e.into()),
+        };
+        done.version = stored.base + 1;
+        Ok(self.take_place(stored, kept == 0).await?.then_some(done))
+    }
+}
+
+/// Paths of everything that a rebuild will need: no sweep of the table may take them.
+pub async fn needed(store: &Store, table: &LakeTable) -> Result<BTreeSet<String>, String> {
+    let Some(r) = &table.rebuild else { return Ok(BTreeSet::new()) };
+    let own = store.list_all(&r.location).await.map_err(|e| e.to_string())?;
+    let mut out: BTreeSet<String> = own.into_iter().map(|f| f.path).collect();
+    if !r.metadata.is_empty() {
+        let files = named(store, &as_table(r)).await?;
+        out.extend(files.into_iter().filter_map(|(_, f)| store.path_of(&f.path)));
+    }
+    Ok(out)
+}

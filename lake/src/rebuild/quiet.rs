@@ -1,0 +1,100 @@
+//! Rebuilds partitions that have little in the log: many of them share a file, as they do when their rows come.
+//!
+//! Invariant: whatever cannot go with the others is left to the rebuild of its own partition, which says why. Called by the
+//! rebuild, before it takes one partition after the other.
+
+use super::next::{Next, next};
+use super::{Job, LOST, Stop, View};
+use crate::cluster::logs::Log;
+use crate::verify::Progress;
+use crate::write::conversions::may_share;
+use metadata::RebuildStep;
+use tiering::jobs::convert_many;
+use tiering::write::convert::{Attempts, Range};
+use tiering::write::shared::{Many, RANGES_MIN};
+
+/// Ranges that are offered for one file.
+const RANGES_MAX: usize = 1_024;
+
+/// What is to be rebuilt of a partition, all of it from the log.
+struct Small<'a> {
+    log: &'a Log,
+    start: i64,
+    to: i64,
+    /// Append time of the record before the first range.
+    before_ms: i64,
+}
+
+impl<P: FnMut(Progress)> Job<'_, P> {
+    /// Rebuilds as many quiet partitions as can share files.
+    pub(super) async fn quiet(&mut self, seen: &View, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
+        if !may_share(self.broker, self.topic.id) {
+            return Ok(());
+        }
+        let logs = self.logs.clone();
+        let mut small: Vec<Small<'_>> = logs.iter().filter_map(|log| self.small(seen, log)).collect();
+        while small.len() >= RANGES_MIN {
+            self.may_go_on(is_stopped)?;
+            let rest = small.split_off(small.len().min(RANGES_MAX));
+            let (left, is_stuck) = self.share(seen, small).await?;
+            // Those that are left have rows of another day, or the file was full. Without a file they go their own way.
+            small = if is_stuck { rest } else { left.into_iter().chain(rest).collect() };
+        }
+        Ok(())
+    }
+
+    fn small<'a>(&self, seen: &View, log: &'a Log) -> Option<Small<'a>> {
+        let p = log.partition();
+        let at = self.shadow.offsets.get(&p).copied();
+        let known = seen.partitions.get(&p)?;
+        let Next::Log { start, to } = next(known, at, self.shadow.log_from.contains_key(&p)) else {
+            return None;
+        };
+        let glance = log.glance(start, to).ok()?;
+        glance.is_small.then_some(Small { log, start, to, before_ms: glance.append_ms_before })
+    }
+
+    /// Makes one file of as many ranges as fit; returns what is left of them, and true if nothing fits.
+    async fn share<'a>(
+        &mut self,
+        seen: &View,
+        small: Vec<Small<'a>>,
+    ) -> Result<(Vec<Small<'a>>, bool), Stop> {
+        let range = |s: &Small<'_>| self.range_of_log(seen, s.log, (s.start, s.to), s.before_ms);
+        let ranges: Vec<Range> = small.iter().map(range).collect();
+        let attempts: Vec<Attempts> = vec![self.attempts.clone(); small.len()];
+        let read = |n: usize, from| match small.get(n) {
+            Some(s) => seen.chunk_at(s.log, from, s.to),
+            None => Ok(None),
+        };
+        let now_ms = self.broker.clock.now().wall_ms;
+        let done =
+            convert_many(&ranges, self.shaper(), &read, &self.store, &attempts, self.stop, now_ms).await;
+        // What went wrong shows again when each has a file of its own.
+        let Ok(Many { parts }) = done else { return Ok((small, true)) };
+        let (mut left, mut steps, mut files) = (Vec::new(), Vec::new(), Vec::new());
+        for (s, part) in small.into_iter().zip(parts) {
+            let Some(part) = part else {
+                left.push(s);
+                continue;
+            };
+            // Retention or compaction took records meanwhile, which the table still has.
+            if s.log.whole_from() > s.start {
+                return Err(Stop::Anew(LOST));
+            }
+            let partition = s.log.partition();
+            self.floors.insert(partition, part.append_floor_ms);
+            self.rows += part.rows;
+            steps.push(RebuildStep { partition, to: part.end, from_log: Some(s.start) });
+            files.extend(part.data);
+            if part.end < s.to {
+                left.push(Small { start: part.end, ..s });
+            }
+        }
+        let last = steps.last().map(|s| s.partition);
+        let is_stuck = steps.is_empty();
+        self.keep(steps, files).await?;
+        self.tell(last.and_then(|p| usize::try_from(p).ok()).map_or(1, |p| p + 1));
+        Ok((left, is_stuck))
+    }
+}

@@ -1,0 +1,109 @@
+//! The files of a rebuild before the table has them: a table of its own, whose metadata is on record in Raft.
+//!
+//! Invariants: one commit makes last what many ranges came to, because most partitions of a large topic have little; a file
+//! and all ranges that it has go on record together, so that none is rebuilt twice; what is not on record is protected by
+//! its name, and is rebuilt again if the broker stops before. Called by the rebuild.
+
+use super::{Job, Stop, accepted};
+use crate::columns;
+use crate::verify::Progress;
+use crate::write::commit;
+use metadata::{Command, LakeRebuild, LakeTable, RebuildStep};
+use std::sync::Arc;
+use tiering::iceberg::commit::{Addition, to_merge};
+use tiering::iceberg::expire::Retention;
+use tiering::iceberg::manifest::DataFile;
+use tiering::read;
+
+/// Ranges, or bytes of files, that are made last as soon as there are so many.
+const STEPS: usize = 1_024;
+const BYTES: i64 = 64 << 20;
+
+/// Ranges that are rebuilt and not on record yet.
+#[derive(Default)]
+pub struct Held {
+    steps: Vec<RebuildStep>,
+    files: Vec<DataFile>,
+    bytes: i64,
+}
+
+/// A rebuild as a table of its own.
+pub fn as_table(r: &LakeRebuild) -> LakeTable {
+    LakeTable { location: r.location.clone(), metadata: r.metadata.clone(), ..LakeTable::default() }
+}
+
+impl<P: FnMut(Progress)> Job<'_, P> {
+    /// Holds ranges that are rebuilt and all files that have them, and makes them last together with others.
+    pub(super) async fn keep(&mut self, steps: Vec<RebuildStep>, files: Vec<DataFile>) -> Result<(), Stop> {
+        for step in &steps {
+            self.shadow.offsets.insert(step.partition, step.to);
+            if let Some(from) = step.from_log {
+                self.shadow.log_from.entry(step.partition).or_insert(from);
+            }
+        }
+        self.held.bytes += files.iter().map(|f| f.bytes).sum::<i64>();
+        self.held.steps.extend(steps);
+        self.held.files.extend(files);
+        match self.held.steps.len() >= STEPS || self.held.bytes >= BYTES {
+            true => self.make_last().await,
+            false => Ok(()),
+        }
+    }
+
+    /// Puts on record what is held: it need not be rebuilt again.
+    pub(super) async fn make_last(&mut self) -> Result<(), Stop> {
+        let Held { steps, files, .. } = std::mem::take(&mut self.held);
+        let mut steps = steps.into_iter();
+        let Some(RebuildStep { partition, to, from_log }) = steps.next() else { return Ok(()) };
+        let table = self.record()?;
+        let base = match self.base.take() {
+            Some(base) => base,
+            None => {
+                let (store, broker, topic) = (&self.store, self.broker, self.topic);
+                let t = as_table(&self.shadow);
+                Arc::new(commit::load(store, broker, topic.id, &topic.name, &t).await?)
+            }
+        };
+        let merged = read::entries(&self.store, to_merge(&base.manifests)).await?;
+        let id = self.broker.fresh_uuid().0;
+        let snapshot_id = i64::from_be_bytes(*id.first_chunk().unwrap_or(&[0; 8])) & i64::MAX;
+        let addition = Addition {
+            location: self.shadow.location.clone(),
+            location_uri: self.store.uri(&self.shadow.location),
+            version: self.shadow.version + 1,
+            uuid: commit::uuid_text(self.broker),
+            snapshot_id: snapshot_id.max(1),
+            now_ms: self.broker.clock.now().wall_ms,
+            files,
+            offsets: self.shadow.offsets.clone(),
+            columns: columns::of_table(&table),
+            // Nobody travels in it.
+            keep: Retention { all_ms: 0, min: 1, hourly_ms: 0, ..Retention::default() },
+            merged,
+            ..Addition::default()
+        };
+        let (metadata, next) = commit::store_all(&self.store, &self.attempts, base, addition).await?;
+        let step = Command::CommitLakeRebuild {
+            topic: self.topic.id,
+            location: self.shadow.location.clone(),
+            base: self.shadow.version,
+            metadata: metadata.path.clone(),
+            partition,
+            to,
+            from_log,
+            more: steps.collect(),
+        };
+        let answer = accepted(
+            crate::cluster::role::propose(self.broker, self.lake, self.term, step).await.map(|a| a.outcome),
+        );
+        let now = self.record()?.rebuild.clone().ok_or("the rebuild was cancelled")?;
+        if now.metadata != metadata.path {
+            return Err(answer
+                .err()
+                .unwrap_or_else(|| "another rebuild of this table is running".into())
+                .into());
+        }
+        (self.shadow, self.base) = (now, Some(Arc::new(next)));
+        Ok(())
+    }
+}

@@ -1,0 +1,84 @@
+//! The append times of rebuilt rows. Each replica has its own, and one that was copied later has those of the copy.
+//!
+//! Invariants: in a shared lake no row gets a later time than the youngest of its old file, so it stays in its day; within a
+//! partition times never go back: not where another broker resumes the rebuild, and not where the rows that its converter adds
+//! next follow the rebuilt ones. Called by the rebuild.
+
+use super::{Job, Stop, View};
+use crate::cluster::logs::Log;
+use crate::verify::Progress;
+use std::collections::BTreeMap;
+use storage::LogError;
+use storage::read::Chunk;
+use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::schema::id_by_name;
+use tiering::rewrite::compact::Named;
+use tiering::write::convert::Range;
+
+/// Append time of a file's youngest row.
+pub(super) fn youngest_ms(file: &DataFile) -> Option<i64> {
+    let bytes = file.upper.get(&id_by_name(tiering::schema::APPEND_TIME))?;
+    bytes.first_chunk().map(|b| i64::from_le_bytes(*b).div_euclid(1000))
+}
+
+/// The same of each file, by its URI.
+pub(super) fn of_files(files: &[Named]) -> BTreeMap<String, i64> {
+    files.iter().filter_map(|(_, f)| Some((f.path.clone(), youngest_ms(f)?))).collect()
+}
+
+impl View {
+    /// From an offset on: where each file of the partition ends, and the latest time that rows before this end may get. The last
+    /// one has no end.
+    fn limits(&self, partition: i32, from: i64) -> impl Iterator<Item = (i64, i64)> {
+        let last_ms = self.last_append_ms.get(&partition).copied();
+        let files = last_ms.and(self.partitions.get(&partition)).map_or(&[][..], |known| &known.files);
+        let last_ms = last_ms.unwrap_or(i64::MAX);
+        let ahead = files.get(files.partition_point(|(n, _)| n.end <= from)..).unwrap_or_default();
+        let limit = move |(n, f): &Named| {
+            (n.end, self.youngest_ms.get(&f.path).map_or(last_ms, |ms| last_ms.min(*ms)))
+        };
+        ahead.iter().map(limit).chain([(i64::MAX, last_ms)])
+    }
+
+    /// The next batches of the offsets [from, to), which this version has.
+    pub(super) fn chunk_at(&self, log: &Log, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
+        // After an unclean election the log may have nothing of a file's offsets.
+        for (end, last_ms) in self.limits(log.partition(), from) {
+            let chunk = log.chunk_at(from, end.min(to))?;
+            if chunk.is_some() || end >= to {
+                return Ok(chunk.map(|chunk| chunk.appended_by(last_ms)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl<P: FnMut(Progress)> Job<'_, P> {
+    /// A range of the log whose record before was appended at `before_ms`.
+    pub(super) fn range_of_log(
+        &self,
+        seen: &View,
+        log: &Log,
+        (start, to): (i64, i64),
+        before_ms: i64,
+    ) -> Range {
+        let range = self.range(&seen.table, log, start, to);
+        let last_ms = seen.limits(log.partition(), start).next().map_or(i64::MAX, |(_, ms)| ms);
+        let latest_ms = seen.last_append_ms.get(&log.partition()).copied().unwrap_or(i64::MAX);
+        let append_floor_ms = range.append_floor_ms.max(before_ms.min(last_ms)).min(latest_ms);
+        Range { append_floor_ms, ..range }
+    }
+
+    /// In a shared lake, goes on from the times in the files that an earlier attempt has made, perhaps of another replica.
+    pub(super) async fn resume_times(&mut self, seen: &View, ours: Vec<Named>) -> Result<(), Stop> {
+        if seen.last_append_ms.is_empty() || !self.floors.is_empty() {
+            return Ok(());
+        }
+        let youngest = of_files(&ours);
+        for (name, file) in self.parted(ours).await?.0 {
+            let floor = self.floors.entry(name.partition).or_default();
+            *floor = youngest.get(&file.path).map_or(*floor, |ms| (*floor).max(*ms));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,100 @@
+//! What failed last of each table, and of the store as a whole: `lipno lake status` tells it.
+//!
+//! Invariants: a table's failure is told until work on the table succeeds, which shows in its version; what is kept of
+//! tables that are no more is bounded. Held by the lake.
+
+use metadata::Image;
+use parking_lot::Mutex;
+use protocol::ids::TopicId;
+use std::collections::BTreeMap;
+
+struct Failure {
+    why: String,
+    /// The table's version then.
+    version: u64,
+}
+
+#[derive(Default)]
+pub struct Failures {
+    tables: Mutex<BTreeMap<TopicId, Failure>>,
+    store: Mutex<Option<String>>,
+}
+
+fn version(image: &Image, topic: TopicId) -> u64 {
+    image.lake.get(&topic).map_or(0, |t| t.version)
+}
+
+impl Failures {
+    pub fn keep(&self, image: &Image, topic: TopicId, why: &str) {
+        let mut tables = self.tables.lock();
+        tables.insert(topic, Failure { why: why.to_string(), version: version(image, topic) });
+        if tables.len() > image.topics.len() + image.lake.len() {
+            tables.retain(|id, _| image.topics.contains_key(id) || image.lake.contains_key(id));
+        }
+    }
+
+    /// Work on the table succeeded, whether it made a version or not.
+    pub fn forget(&self, topic: TopicId) {
+        self.tables.lock().remove(&topic);
+    }
+
+    /// The last failure of a topic's table, if nothing was committed to it since.
+    pub fn of(&self, image: &Image, topic: TopicId) -> Option<String> {
+        let tables = self.tables.lock();
+        tables.get(&topic).filter(|f| f.version == version(image, topic)).map(|f| f.why.clone())
+    }
+
+    /// The last failure of a topic's table, whatever was committed to it since.
+    pub fn last(&self, topic: TopicId) -> Option<String> {
+        self.tables.lock().get(&topic).map(|f| f.why.clone())
+    }
+
+    /// What came of asking the store for something that all tables need.
+    pub fn asked_store<T>(&self, answer: Result<T, String>) -> Result<T, String> {
+        *self.store.lock() = answer.as_ref().err().cloned();
+        answer
+    }
+
+    pub fn of_store(&self) -> Option<String> {
+        self.store.lock().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metadata::LakeTable;
+    use protocol::ids::Uuid;
+    use std::sync::Arc;
+
+    fn image(tables: &[(TopicId, u64)]) -> Image {
+        let mut image = Image::default();
+        for (id, version) in tables {
+            image.lake.insert(*id, Arc::new(LakeTable { version: *version, ..LakeTable::default() }));
+        }
+        image
+    }
+
+    #[test]
+    fn a_failure_is_told_until_a_commit() {
+        let (failures, [a, b]) = (Failures::default(), [1, 2].map(|n| TopicId(Uuid([n; 16]))));
+        failures.keep(&image(&[(a, 3)]), a, "no bucket");
+        assert_eq!(failures.of(&image(&[(a, 3)]), a).as_deref(), Some("no bucket"));
+        assert_eq!(failures.of(&image(&[(a, 4)]), a), None);
+        assert_eq!(failures.of(&image(&[(b, 3)]), b), None);
+        // Table `a` is no more: what is kept of it goes when there is more than there are tables.
+        failures.keep(&image(&[(b, 0)]), b, "no key");
+        assert_eq!(failures.tables.lock().keys().copied().collect::<Vec<_>>(), [b]);
+        failures.forget(b);
+        assert_eq!(failures.of(&image(&[(b, 0)]), b), None);
+    }
+
+    #[test]
+    fn a_store_that_answers_again_has_no_failure() {
+        let failures = Failures::default();
+        assert!(failures.asked_store(Err::<(), _>("away".to_string())).is_err());
+        assert_eq!(failures.of_store().as_deref(), Some("away"));
+        assert_eq!(failures.asked_store(Ok(1)), Ok(1));
+        assert_eq!(failures.of_store(), None);
+    }
+}

@@ -1,0 +1,142 @@
+//! Finds the tables that lack files, so that the status can say so.
+//!
+//! Invariants: all of a table's files are listed only after somebody has suspected it; a finding is of a version that was the table's
+//! from the beginning of the look to its end; only tables that still get rows count, so `lake.mode=off` ends a finding. Spawned by
+//! `run`; whoever fails to read a table calls `suspect`.
+
+use crate::cluster::role;
+use crate::{Lake, record, wants};
+use lipno_broker::broker::Broker;
+use metadata::LakeTable;
+use parking_lot::Mutex;
+use protocol::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::iceberg::manifest::DataFile;
+use tiering::read;
+use tiering::store::Store;
+
+/// The shortest pause between two looks. It is `SLOWNESS` times as long as a look took, because a listing can be large.
+const PAUSE: Duration = Duration::from_secs(2);
+const SLOWNESS: u32 = 50;
+/// So many tables in a folder are asked for their metadata file at each look, in turn.
+const GLANCES: usize = 8;
+
+/// What is wrong with a table.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Loss {
+    /// The first thing that was found.
+    pub why: String,
+    /// Rows in files that are still there; `None` if the metadata cannot be read.
+    pub intact_rows: Option<i64>,
+}
+
+/// What a table or its dead letters lack. An error says that the store did not answer.
+pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, String> {
+    let dead = table.dead_letters.as_ref().map(record::as_table);
+    let (mut first, mut intact_rows) = (None, 0);
+    for t in [table].into_iter().chain(&dead).filter(|t| !t.metadata.is_empty()) {
+        let files = async {
+            match record::metadata(store, t).await?.current() {
+                Some(snapshot) => read::live_files(store, snapshot).await,
+                None => Ok(Vec::new()),
+            }
+        };
+        let files = files.await;
+        let there = store.list_all(&t.location).await.map_err(|e| e.to_string())?;
+        let there: BTreeMap<String, u64> =
+            there.iter().map(|found| (store.uri(&found.path), found.bytes)).collect();
+        let lack = |f: &DataFile| match there.get(&f.path) {
+            None => Some(format!("{} is missing", f.path)),
+            Some(bytes) if *bytes < f.bytes.unsigned_abs() => {
+                Some(format!("{} has only {bytes} of {} bytes", f.path, f.bytes))
+            }
+            Some(_) => None,
+        };
+        let files = match files {
+            Ok(files) => files,
+            Err(why) => return Ok(Some(Loss { why, intact_rows: None })),
+        };
+        first = first.or_else(|| files.iter().find_map(lack));
+        intact_rows += files.iter().filter(|f| lack(f).is_none()).map(|f| f.rows).sum::<i64>();
+    }
+    Ok(first.map(|why| Loss { why, intact_rows: Some(intact_rows) }))
+}
+
+/// The tables that are suspected, each with what it lacks once that is known.
+#[derive(Default)]
+pub struct Lost(Mutex<BTreeMap<TopicId, Option<String>>>);
+
+impl Lost {
+    /// Something of this table could not be read.
+    pub fn suspect(&self, topic: TopicId) {
+        self.0.lock().entry(topic).or_default();
+    }
+
+    /// The topics whose tables are known to lack files.
+    pub fn topics(&self) -> BTreeSet<TopicId> {
+        self.0.lock().iter().filter(|(_, why)| why.is_some()).map(|(id, _)| *id).collect()
+    }
+
+    pub fn why(&self, topic: TopicId) -> Option<String> {
+        self.0.lock().get(&topic)?.clone()
+    }
+}
+
+fn table(broker: &Broker, topic: TopicId) -> Option<Arc<LakeTable>> {
+    broker.topics.by_id(topic).filter(|t| wants(t))?;
+    broker.metadata.image().lake.get(&topic).filter(|t| !t.metadata.is_empty()).cloned()
+}
+
+/// Suspects the next few tables after `last` if their metadata file is gone; returns the last of them.
+async fn glance(broker: &Broker, lake: &Lake, store: &Store, last: Option<TopicId>) -> Option<TopicId> {
+    let image = broker.metadata.image();
+    let next: Vec<TopicId> = image.lake.keys().copied().filter(|id| Some(*id) > last).take(GLANCES).collect();
+    drop(image);
+    for (id, table) in next.iter().filter_map(|id| Some((*id, table(broker, *id)?))) {
+        if role::owns(broker, id) && store.is_gone(&table.metadata).await.unwrap_or(true) {
+            lake.lost.suspect(id);
+        }
+    }
+    next.get(GLANCES - 1).copied()
+}
+
+async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
+    let Some(seen) = table(broker, topic) else { return drop(lake.lost.0.lock().remove(&topic)) };
+    // A store that does not answer is a trouble of its own, and the table stays as suspect as it was.
+    let Ok(loss) = of(store, &seen).await else { return };
+    match loss {
+        None => drop(lake.lost.0.lock().remove(&topic)),
+        Some(Loss { why, .. }) if table(broker, topic).is_some_and(|now| now.version == seen.version) => {
+            if lake.lost.0.lock().insert(topic, Some(why.clone())).flatten().is_none() {
+                tracing::warn!("lake: table {} lacks files: {why}", seen.table);
+            }
+        }
+        Some(_) => {}
+    }
+}
+
+/// Runs until the broker stops.
+pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
+    let (mut last, mut pause) = (None, PAUSE);
+    while role::until_writer(&broker).await {
+        tokio::time::sleep(pause).await;
+        let (b, l, began_ms) = (broker.clone(), lake.clone(), broker.clock.mono_ms());
+        let look = async move {
+            let store = l.store().ok()?;
+            let last = if store.is_folder() { glance(&b, &l, &store, last).await } else { None };
+            let suspects: Vec<TopicId> = l.lost.0.lock().keys().copied().collect();
+            for topic in suspects {
+                examine(&b, &l, &store, topic).await;
+            }
+            last
+        };
+        // A broker without tables opens no store and starts no thread.
+        if !broker.metadata.image().lake.is_empty() {
+            last = lake.tasks.handle().spawn(look).await.unwrap_or_default();
+        }
+        let took_ms = u64::try_from(broker.clock.mono_ms() - began_ms).unwrap_or(0);
+        pause = (SLOWNESS * Duration::from_millis(took_ms)).clamp(PAUSE, 150 * PAUSE);
+    }
+}

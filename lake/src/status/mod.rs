@@ -1,0 +1,260 @@
+//! How far each table is behind its topic, and how large it is: `lipno lake status`.
+//!
+//! Invariant: what is told is of one moment of the record; a lag is never negative. Called by the HTTP listener.
+
+pub(crate) mod failures;
+pub(crate) mod lags;
+pub(crate) mod lost;
+pub mod view;
+
+use crate::cluster::sharing;
+use crate::{Lake, columns, record};
+use lags::Lag;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::topic::LakeMode;
+use lipno_broker::topics::TopicEntry;
+use metadata::{Image, LakeTable};
+use protocol::ids::TopicId;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::columns::{COLUMNS_MAX, Column, Columns, Format, Kind, Role, ValueFormat};
+use tiering::iceberg::metadata::TableMetadata;
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Status {
+    /// None for a table whose topic is gone.
+    pub topic: Option<String>,
+    /// The deleted topic whose log stays until this table has its records.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits_for: Option<String>,
+    pub topic_id: String,
+    pub table: String,
+    pub location: String,
+    pub metadata: Option<String>,
+    pub mode: &'static str,
+    pub version: u64,
+    pub partitions: usize,
+    /// The broker that maintains the table.
+    pub owner: Option<i32>,
+    /// Records that could be in the table and are not, over all partitions.
+    pub lag_offsets: i64,
+    /// Age of the oldest of these.
+    pub lag_ms: i64,
+    pub lag_bytes: u64,
+    pub rows: i64,
+    pub files: i64,
+    pub bytes: i64,
+    pub columns: usize,
+    /// Columns that the table gets by itself.
+    pub columns_max: usize,
+    /// Columns that have not every value of their path, each with what is to be known of it.
+    pub columns_incomplete: BTreeMap<String, String>,
+    /// Keys that should have had a column since the start, the most of one batch, and found no room; 0 once there is room.
+    pub keys_without_column: usize,
+    /// A setting that has no effect, and why.
+    pub warning: Option<&'static str>,
+    pub snapshots: usize,
+    pub last_commit_ms: Option<i64>,
+    pub dead_letters: i64,
+    /// Ranges of offsets that the log had lost before they were converted.
+    pub gaps: usize,
+    /// What keeps new records out of the table, and why its metadata could not be read.
+    pub error: Option<String>,
+    /// The metadata could not be read: rows, files, bytes and snapshots are 0 because nobody knows them.
+    pub size_unknown: bool,
+}
+
+impl Status {
+    fn add_error(&mut self, why: String) {
+        self.error = Some(match self.error.take() {
+            Some(other) if other != why => format!("{other}; {why}"),
+            _ => why,
+        });
+    }
+}
+
+/// All tables that were asked for, and what concerns each of them.
+#[derive(Clone, Debug, Serialize)]
+pub struct Overview {
+    pub tables: Vec<Status>,
+    /// The live brokers that write the lake.
+    pub writers: Vec<i32>,
+    /// Why the store takes or gives nothing, or which brokers do not reach it.
+    pub store_error: Option<String>,
+}
+
+/// Whether a table may get more columns by itself.
+fn has_room(columns: &Columns, columns_max: usize) -> bool {
+    columns.living().filter(|c| !c.path.is_empty()).count() < columns_max.min(COLUMNS_MAX)
+}
+
+/// Keys that found no room for a column, if there still is none.
+pub fn crowded(lake: &Lake, t: &TopicEntry, columns: &Columns) -> usize {
+    match has_room(columns, t.config.load().lake_format.columns_max) {
+        true => 0,
+        false => lake.tallies.crowded(t.id, columns.len()),
+    }
+}
+
+const IN_DOUBT: &str =
+    "the cluster was recovered, so unused files stay until lipno lake verify has passed for this topic";
+
+fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
+    let mut s = Status { topic_id: id.to_string(), mode: "off", ..Status::default() };
+    let table = image.lake.get(&id);
+    let columns = table.map(|t| columns::of_table(t)).unwrap_or_default();
+    if let Some(t) = table {
+        s.table.clone_from(&t.table);
+        s.location.clone_from(&t.location);
+        (s.version, s.columns) = (t.version, columns.living().count());
+        s.columns_incomplete = incomplete(&columns);
+        s.gaps = t.gaps.values().map(Vec::len).sum();
+    }
+    s.owner = metadata::lake::owners::owner(image, id).map(|id| id.0);
+    s.error = lag.why;
+    // By the image that has the rows: the topic may be gone in a newer one.
+    s.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
+    let Some(entry) = broker.topics.by_id(id) else { return s };
+    (s.lag_offsets, s.lag_ms, s.lag_bytes) = (lag.offsets, lag.ms, lag.bytes);
+    s.keys_without_column = lag.keys_without_column;
+    if table.is_some() {
+        s.gaps += lag.new_gaps;
+    }
+    let format = entry.config.load().lake_format.clone();
+    s.columns_max = format.columns_max;
+    s.warning = table.filter(|t| t.is_in_doubt).map(|_| IN_DOUBT).or_else(|| warning(&format, &columns));
+    s.topic = Some(entry.name.to_string()).filter(|_| !entry.is_closed);
+    s.partitions = entry.count() as usize;
+    if entry.config.load().lake_mode == LakeMode::Copy {
+        s.mode = "copy";
+    }
+    s
+}
+
+/// Holds only for a table with rows, which its metadata tells.
+const BARE: &str = "no typed columns, because most values are not JSON objects. For CSV, set lake.value.format=csv and \
+                    lake.csv.header; with lake.value.format=json, kafka_error has the reason for each row";
+
+/// A setting that has no effect, or a table that stays without columns for want of one.
+fn warning(format: &Format, columns: &Columns) -> Option<&'static str> {
+    let is_bare = format.typed && !columns.living().any(|c| !c.path.is_empty());
+    match &format.value {
+        ValueFormat::Csv(csv) if csv.header.is_empty() => {
+            Some("lake.value.format=csv has no effect without lake.csv.header")
+        }
+        ValueFormat::Auto if is_bare => Some(BARE),
+        _ => None,
+    }
+}
+
+/// Columns whose plain name has not every value.
+pub fn incomplete(columns: &Columns) -> BTreeMap<String, String> {
+    let has_text = |c: &Column| columns.living().any(|t| t.role == Role::Text && t.path == c.path);
+    let is_one = |c: &&Column| c.is_open || (c.role == Role::Plain && c.kind != Kind::String && has_text(c));
+    let notes = columns.notes();
+    columns
+        .living()
+        .filter(is_one)
+        .filter_map(|c| Some((c.name.clone(), notes.get(&c.id)?.clone())))
+        .collect()
+}
+
+fn total(m: &TableMetadata, key: &str) -> i64 {
+    m.current().and_then(|s| s.summary.get(key)?.parse().ok()).unwrap_or(0)
+}
+
+fn add_metadata(s: &mut Status, m: &TableMetadata) {
+    s.rows = total(m, "total-records");
+    (s.files, s.bytes) = (total(m, "total-data-files"), total(m, "total-files-size"));
+    s.snapshots = m.snapshots.len();
+    s.last_commit_ms = m.current().map(|s| s.timestamp_ms);
+}
+
+/// How long a status waits for a table's metadata: the lag, which is known without the store, matters most when that is away.
+const METADATA_WAIT: Duration = Duration::from_secs(5);
+
+const AWAY: &str = "the lake's store does not answer";
+
+/// An answer of the store, if it comes soon. Of a store that let one wait too long nothing more is asked.
+async fn soon<T>(answer: impl Future<Output = Result<T, String>>, is_away: &mut bool) -> Result<T, String> {
+    if !*is_away && let Ok(answer) = tokio::time::timeout(METADATA_WAIT, answer).await {
+        return answer;
+    }
+    *is_away = true;
+    Err(AWAY.into())
+}
+
+/// What a table's metadata says of its size.
+async fn add_size(lake: &Lake, t: &LakeTable, s: &mut Status, is_away: &mut bool) {
+    let read = async |t: &LakeTable| record::metadata(&*lake.store()?, t).await;
+    s.metadata = Some(format!("{}/{}", lake.uri(), t.metadata));
+    match soon(read(t), is_away).await {
+        Ok(m) => add_metadata(s, &m),
+        Err(e) => {
+            s.size_unknown = true;
+            s.add_error(e);
+        }
+    }
+    if let Some(d) = &t.dead_letters {
+        match soon(read(&record::as_table(d)), is_away).await {
+            Ok(m) => s.dead_letters = total(&m, "total-records"),
+            Err(e) => s.add_error(e),
+        }
+    }
+}
+
+/// Whether a topic has a table or wants one.
+pub fn is_listed(broker: &Broker, image: &Image, id: TopicId) -> bool {
+    image.lake.contains_key(&id) || broker.topics.by_id(id).is_some_and(|t| crate::wants(&t))
+}
+
+/// The tables of the topics that are wanted, deleted ones too.
+pub async fn status(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    is_wanted: impl Fn(&Image, TopicId) -> bool + Send + 'static,
+) -> Result<Overview, String> {
+    let image = broker.metadata.image();
+    let topics = image.topics.keys().chain(image.lake.keys()).copied();
+    let ids = Vec::from_iter(topics.filter(|id| is_wanted(&image, *id)).collect::<BTreeSet<_>>());
+    let (mut tables, mut is_away) = (Vec::with_capacity(ids.len()), false);
+    for (id, lag) in lags::all(broker, lake, &image, &ids).await {
+        let mut s = of_topic(broker, &image, id, lag);
+        if let Some(t) = image.lake.get(&id).filter(|t| !t.metadata.is_empty()) {
+            add_size(lake, t, &mut s, &mut is_away).await;
+            if s.size_unknown && !is_away && metadata::lake::owners::writes(&image, broker.me) {
+                lake.lost.suspect(id);
+            }
+        }
+        s.warning = s.warning.filter(|text| *text != BARE || s.rows > 0);
+        tables.push(s);
+    }
+    tables.sort_by(|a, b| (&a.topic, &a.table).cmp(&(&b.topic, &b.table)));
+    let store_error = lake.trouble().or_else(|| is_away.then(|| AWAY.to_string()));
+    let store_error = store_error.or_else(|| sharing::troubles(&image));
+    let writers = metadata::lake::owners::writers(&image).map(|id| id.0).collect();
+    Ok(Overview { tables, writers, store_error })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_limit_that_was_raised_leaves_room() {
+        let column = |n: i32| Column { id: n, path: vec![n.to_string()], ..Column::default() };
+        let columns = Columns::new((1..=3).map(column).chain([Column::default()]).collect());
+        assert!(!has_room(&columns, 3) && has_room(&columns, 4), "what has no path of its own takes no room");
+    }
+
+    #[test]
+    fn errors_are_told_once() {
+        let mut s = Status::default();
+        for why in ["no key", "no key", "v1 is missing"] {
+            s.add_error(why.into());
+        }
+        assert_eq!(s.error.as_deref(), Some("no key; v1 is missing"));
+    }
+}

@@ -1,0 +1,550 @@
+//! Carries one table's commits out: reads its state, stores manifests, list and metadata, proposes the new version.
+//!
+//! Invariants: objects are stored in the order in which they refer to each other, the proposal comes last; an object
+//! that an attempt stored is never used by another one and never removed here, whatever the attempt's outcome; the
+//! state that was read or built is kept only as long as the Raft record names it. Called by the tier link, whose
+//! commit machines decide.
+
+use crate::cluster::pauses::{self, Pause};
+use crate::cluster::role;
+use crate::maintain::{begin_again, widen};
+use crate::{Lake, columns, record};
+use lipno_broker::broker::Broker;
+use metadata::lake::owners::{Fate, fate};
+use metadata::{Command, DeadLetters, Image, LakeMove, LakeTable, Outcome, Refusal};
+use protocol::ids::{LeaderEpoch, TopicId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tiering::columns::{ALL, Column, Columns};
+use tiering::iceberg::commit::{Addition, Base, Object, Prepared, append, to_merge};
+use tiering::iceberg::manifest::{self, DataFile, Entry, Status};
+use tiering::iceberg::metadata::TableMetadata;
+use tiering::import::committed_files;
+use tiering::machine::commit::{Answer, CommitMachine, Piece, Record};
+use tiering::store::Store;
+use tiering::write::convert::Attempts;
+use tiering::{layout, read, steps};
+use tokio::sync::{RwLock, Semaphore};
+
+/// Commits that a broker loses in a row before it asks the others to wait.
+const LOST_MAX: u32 = 3;
+
+/// What a commit says of a range besides its offsets.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Origin {
+    /// The leader epoch and the broker's term in which it was cut.
+    pub epoch: Option<LeaderEpoch>,
+    pub term: u64,
+    /// The table's generation then.
+    pub generation: u32,
+    /// Append time of its last row, if the lake is shared.
+    pub append_ms: Option<i64>,
+}
+
+/// What the Raft record says of a table, for its machine.
+pub fn record(image: &Image, topic: TopicId) -> Option<Record> {
+    let t = image.lake.get(&topic)?;
+    Some(Record { version: t.version, metadata: t.metadata.clone(), offsets: t.offsets.clone() })
+}
+
+/// A table's state as of a version.
+#[derive(Clone)]
+pub struct Known {
+    metadata: String,
+    base: Arc<Base>,
+}
+
+/// One table's commits: its machine, and what the machine's ranges and versions stand for.
+pub struct TableCommits {
+    pub machine: CommitMachine,
+    /// The topic's name.
+    pub name: Arc<str>,
+    /// When there was something to do last.
+    pub busy_ms: i64,
+    /// Some range was given to it.
+    pub had_rows: bool,
+    known: Option<Known>,
+    stored: Option<Stored>,
+    /// Data files of each partition's range, and of its dead letters.
+    files: BTreeMap<i32, (Vec<DataFile>, Vec<DataFile>)>,
+    origins: BTreeMap<i32, Origin>,
+    /// The term in which the oldest file of the version that is under way was stored.
+    pub term: u64,
+    /// Commits that were lost in a row.
+    lost: u32,
+}
+
+impl TableCommits {
+    pub fn new(name: Arc<str>) -> TableCommits {
+        TableCommits {
+            machine: CommitMachine::default(),
+            name,
+            busy_ms: 0,
+            had_rows: false,
+            known: None,
+            stored: None,
+            files: BTreeMap::new(),
+            origins: BTreeMap::new(),
+            term: 0,
+            lost: 0,
+        }
+    }
+
+    /// Takes the files of a range that is about to be added.
+    pub fn hold(&mut self, partition: i32, origin: Origin, files: Vec<DataFile>, dead: Vec<DataFile>) {
+        self.files.insert(partition, (files, dead));
+        self.origins.insert(partition, origin);
+        self.had_rows = true;
+    }
+
+    pub fn release(&mut self, partition: i32) {
+        self.files.remove(&partition);
+        self.origins.remove(&partition);
+        self.let_others_go_on();
+    }
+
+    /// Ends the pause that the last version asked other brokers for.
+    pub fn let_others_go_on(&mut self) {
+        self.stored.iter_mut().for_each(|s| s.pause = None);
+    }
+
+    /// Notes what came of a proposal.
+    pub fn answered(&mut self, answer: Answer) {
+        self.lost = if answer == Answer::Conflict { self.lost.saturating_add(1) } else { 0 };
+    }
+
+    /// Other brokers have been faster so often that they are to wait for the next version.
+    pub fn is_starved(&self) -> bool {
+        self.lost >= LOST_MAX
+    }
+
+    /// The oldest generation of the table that a held range was converted for.
+    pub fn generation(&self) -> Option<u32> {
+        self.origins.values().map(|o| o.generation).min()
+    }
+
+    /// Ranges that are held, as a commit names them.
+    pub fn moves(&self, pieces: &[Piece]) -> Vec<LakeMove> {
+        let one = |&Piece { partition, from, start, to, .. }: &Piece| {
+            let Origin { epoch, append_ms, .. } = self.origins.get(&partition).copied().unwrap_or_default();
+            LakeMove { partition, from, start, to, leader_epoch: epoch, append_ms }
+        };
+        pieces.iter().map(one).collect()
+    }
+
+    pub fn write(
+        &mut self,
+        broker: &Arc<Broker>,
+        store: Arc<Store>,
+        attempts: Attempts,
+        topic: TopicId,
+        pieces: Vec<Piece>,
+    ) -> Write {
+        let terms = pieces.iter().filter_map(|p| self.origins.get(&p.partition)).map(|o| o.term);
+        self.term = terms.min().unwrap_or_else(|| role::term(broker));
+        let held = || pieces.iter().filter_map(|p| self.files.get(&p.partition));
+        let files = held().flat_map(|(files, _)| files).cloned().collect();
+        let dead = held().flat_map(|(_, dead)| dead).cloned().collect();
+        let (name, known) = (self.name.clone(), self.known.clone());
+        Write {
+            broker: broker.clone(),
+            store,
+            attempts,
+            topic,
+            name,
+            known,
+            pieces,
+            files,
+            dead,
+            removed: BTreeSet::new(),
+            dead_removed: BTreeSet::new(),
+            starts: BTreeMap::new(),
+            shows_open: false,
+            is_overwrite: false,
+        }
+    }
+
+    /// What goes with the stored version to Raft: the dead letters' state, and columns that no file lacks any more.
+    pub fn beside(&self, metadata: &str) -> (Option<DeadLetters>, Vec<i32>) {
+        let stored = self.stored.as_ref().filter(|s| s.metadata == metadata);
+        let dead = stored.and_then(|s| s.dead_letters.as_ref()).map(|(d, _)| d.clone());
+        (dead, stored.map(|s| s.settled.clone()).unwrap_or_default())
+    }
+
+    pub fn stored(&mut self, stored: Stored) {
+        self.stored = Some(stored);
+    }
+
+    /// The record names the stored version: it is what the next one builds on. Returns its bytes, and those of the dead
+    /// letters, for the copies.
+    pub fn committed(
+        &mut self,
+        metadata: &str,
+    ) -> Option<(bytes::Bytes, Option<(DeadLetters, bytes::Bytes)>)> {
+        let stored = self.stored.take_if(|s| s.metadata == metadata)?;
+        self.known = Some(Known { metadata: stored.metadata, base: Arc::new(stored.next) });
+        Some((stored.bytes, stored.dead_letters))
+    }
+}
+
+/// Reads the state that the record names; a table without a commit begins empty.
+pub(crate) async fn load(
+    store: &Store,
+    broker: &Broker,
+    topic: TopicId,
+    name: &str,
+    t: &LakeTable,
+) -> Result<Base, String> {
+    let location = store.uri(&t.location);
+    if t.metadata.is_empty() {
+        let uuid = uuid_text(broker);
+        let now_ms = broker.clock.now().wall_ms;
+        let table = TableMetadata::new(&uuid, &location, now_ms, name, &topic.to_string());
+        return Ok(Base { table, at: None, manifests: Vec::new() });
+    }
+    let table = record::metadata(store, t).await?;
+    let manifests = match table.current() {
+        Some(s) => read::manifests(store, s).await?,
+        None => Vec::new(),
+    };
+    Ok(Base { table, at: Some(store.uri(&t.metadata)), manifests })
+}
+
+pub(crate) fn uuid_text(broker: &Broker) -> String {
+    uuid::Uuid::from_bytes(broker.fresh_uuid().0).to_string()
+}
+
+/// What a write needs.
+pub struct Write {
+    pub broker: Arc<Broker>,
+    pub store: Arc<Store>,
+    /// Gets every name before its object can exist.
+    pub attempts: Attempts,
+    pub topic: TopicId,
+    pub name: Arc<str>,
+    /// The state after the last commit, if it is at hand.
+    pub known: Option<Known>,
+    pub pieces: Vec<Piece>,
+    pub files: Vec<DataFile>,
+    /// Files for the table of dead letters.
+    pub dead: Vec<DataFile>,
+    /// URIs of data files to take out, all of which must still be there; and what partitions start with then.
+    pub removed: BTreeSet<String>,
+    /// The same of the table of dead letters.
+    pub dead_removed: BTreeSet<String>,
+    pub starts: BTreeMap<i32, i64>,
+    /// Columns that some files still lack are shown all the same.
+    pub shows_open: bool,
+    /// Files come for others that said something else: a rebuild, not a merge.
+    pub is_overwrite: bool,
+}
+
+/// A version that is stored and can be proposed.
+pub struct Stored {
+    pub base: u64,
+    pub metadata: String,
+    pub next: Base,
+    /// The metadata file's bytes, for its copy.
+    pub bytes: bytes::Bytes,
+    /// The new state of the dead letters, and the bytes of its metadata file.
+    pub dead_letters: Option<(DeadLetters, bytes::Bytes)>,
+    /// Columns that no file lacks any more.
+    pub settled: Vec<i32>,
+    /// Other brokers wait for this version.
+    pub pause: Option<Pause>,
+}
+
+/// Stores a version with new rows, once the older ones have the columns that these need. Their files are of `generation`.
+pub async fn write_rows(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    turn: &RwLock<()>,
+    writes: &Semaphore,
+    (is_starved, generation): (bool, Option<u32>),
+    mut w: Write,
+) -> Result<Stored, String> {
+    let topic = w.topic;
+    let check = || match begin_again::is_past(&broker.metadata.image(), topic, generation) {
+        true => Err(begin_again::BEGUN.to_string()),
+        false => Ok(()),
+    };
+    check()?;
+    w.shows_open = widen::before_rows(broker, lake, w.topic).await?;
+    if !is_starved {
+        lake.pauses.wait(broker, w.topic).await;
+    }
+    drop(turn.read().await);
+    let pause = if is_starved { pauses::ask_for(broker, lake, w.topic).await } else { None };
+    // The semaphore is never closed.
+    let _one = writes.acquire().await;
+    let stored = write(w).await;
+    // Once more, because the version is built on the record as it was in between.
+    check()?;
+    Ok(Stored { pause, ..stored? })
+}
+
+/// Builds and stores a version on top of the record as it is now.
+pub async fn write(w: Write) -> Result<Stored, String> {
+    let image = w.broker.metadata.image();
+    let table = image.lake.get(&w.topic).ok_or("the table was deleted")?;
+    let base = match w.known {
+        // Retention would take records whose rows went into a table that nobody can read.
+        Some(k) if k.metadata == table.metadata && !w.store.is_gone(&k.metadata).await.unwrap_or(true) => {
+            k.base
+        }
+        _ => Arc::new(load(&w.store, &w.broker, w.topic, &w.name, table).await?),
+    };
+    let mut files = w.files;
+    if table.metadata.is_empty() && !table.offsets.is_empty() {
+        let before = committed_files(&w.store, &table.location, &table.offsets).await;
+        files.extend(before.map_err(|e| format!("reading the table's older files: {e}"))?);
+    }
+    let files = widen::complete(&w.broker, &w.store, w.topic, table, files, &w.attempts).await?;
+    let mut merged = read::entries(&w.store, to_merge(&base.manifests)).await?;
+    find_removed(&w.store, &base, &w.removed, &mut merged).await?;
+    let all = columns::of_table(table);
+    let mut full = settled(&w.store, &base, &all, &w.removed, &files).await?;
+    // Rows that come next will lack these.
+    let left_out = widen::format_of(&w.broker, w.topic).leaves_out(&all);
+    full.retain(|id| !left_out.contains(id));
+    let settled = all.in_turn(&full);
+    let mut offsets = table.offsets.clone();
+    offsets.extend(w.pieces.iter().map(|p| (p.partition, p.to)));
+    let id = w.broker.fresh_uuid().0;
+    let snapshot_id = i64::from_be_bytes(*id.first_chunk().unwrap_or(&[0; 8])) & i64::MAX;
+    let keep = w.broker.topics.by_id(w.topic).map(|t| t.config.load().lake_snapshots);
+    let addition = Addition {
+        location: table.location.clone(),
+        location_uri: w.store.uri(&table.location),
+        version: table.version + 1,
+        uuid: uuid_text(&w.broker),
+        snapshot_id: snapshot_id.max(1),
+        now_ms: w.broker.clock.now().wall_ms,
+        files,
+        removed: w.removed,
+        starts: w.starts,
+        offsets,
+        columns: shown(&all.settled(&settled), &base.table, w.shows_open),
+        keep: keep.unwrap_or_default().of_one(image.lake.len()),
+        merged,
+        is_overwrite: w.is_overwrite,
+        completes: !base.manifests.is_empty() && (w.is_overwrite || !settled.is_empty()),
+        root: None,
+    };
+    let dead_letters = match w.dead.is_empty() && w.dead_removed.is_empty() {
+        true => None,
+        false => {
+            let change = (w.dead, w.dead_removed);
+            Some(write_dead(&w.broker, &w.store, &w.attempts, w.topic, table, change, &addition).await?)
+        }
+    };
+    let (metadata, next) = store_all(&w.store, &w.attempts, base, addition).await?;
+    let (base, bytes) = (table.version, metadata.bytes);
+    Ok(Stored { base, metadata: metadata.path, next, bytes, dead_letters, settled, pause: None })
+}
+
+/// The columns that a table shows: those that some files still lack only if it has shown them before, or has to.
+fn shown(all: &Columns, before: &TableMetadata, shows_open: bool) -> Columns {
+    let fields = before.current_schema().and_then(|s| s["fields"].as_array());
+    let had = |id: i32| fields.is_some_and(|f| f.iter().any(|f| f["id"] == id));
+    let one = |c: &&Column| !c.is_open || shows_open || had(c.id);
+    Columns::new(all.living().filter(one).cloned().collect())
+}
+
+/// The columns that no file lacks once `removed` are gone and `added` are there.
+async fn settled(
+    store: &Store,
+    base: &Base,
+    all: &Columns,
+    removed: &BTreeSet<String>,
+    added: &[DataFile],
+) -> Result<Vec<i32>, String> {
+    let mut open: Vec<i32> = all.living().filter(|c| c.is_open).map(|c| c.id).collect();
+    let mut keep = |f: &DataFile| {
+        let lacks = widen::lacking(all, f);
+        open.retain(|id| lacks.iter().all(|c| c.id != *id));
+        !open.is_empty()
+    };
+    if !added.iter().all(&mut keep) || base.manifests.is_empty() {
+        return Ok(open);
+    }
+    for m in &base.manifests {
+        let entries = read::entries(store, vec![m.path.clone()]).await?;
+        let live = entries.values().flatten().filter(|e| e.status != Status::Deleted);
+        if !live.filter(|e| !removed.contains(&e.file.path)).all(|e| keep(&e.file)) {
+            break;
+        }
+    }
+    Ok(open)
+}
+
+/// A table of many snapshots takes milliseconds, which clients need not wait for.
+async fn build(base: Arc<Base>, addition: Arc<Addition>) -> Result<Prepared, String> {
+    let built = tokio::task::spawn_blocking(move || append(&base, &addition)).await;
+    built.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
+}
+
+/// Builds a version and stores its objects, each after those that it names.
+pub(crate) async fn store_all(
+    store: &Arc<Store>,
+    attempts: &Attempts,
+    base: Arc<Base>,
+    addition: Addition,
+) -> Result<(Object, Base), String> {
+    let addition = Arc::new(addition);
+    let mut built = build(base.clone(), addition.clone()).await?;
+    if let Some(cut) = built.cut {
+        let root = Some(read::root(store, &base.table, cut).await);
+        built = build(base, Arc::new(Addition { root, ..Arc::unwrap_or_clone(addition) })).await?;
+    }
+    let Prepared { objects, metadata, next, .. } = built;
+    let mut paths = Vec::with_capacity(objects.len() + 1);
+    for o in objects.into_iter().chain([metadata.clone()]) {
+        attempts.lock().push(o.path.clone());
+        let written = store.write(&o.path, vec![o.bytes]).await;
+        written.map_err(|e| format!("storing {}: {e}", o.path))?;
+        steps::reached(step_of(&o.path));
+        paths.push(o.path);
+    }
+    // In a folder they reach the disk together, before anybody is told of them.
+    let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
+    store.settle(&paths).await.map_err(|e| format!("storing {}: {e}", metadata.path))?;
+    Ok((metadata, next))
+}
+
+/// The next version of the table of dead letters, beside the table's own `addition`.
+async fn write_dead(
+    broker: &Broker,
+    store: &Arc<Store>,
+    attempts: &Attempts,
+    topic: TopicId,
+    table: &LakeTable,
+    (files, removed): (Vec<DataFile>, BTreeSet<String>),
+    addition: &Addition,
+) -> Result<(DeadLetters, bytes::Bytes), String> {
+    let new = || DeadLetters {
+        table: format!("{}_dlq", table.table),
+        location: layout::dead_letters(&table.location, &topic.to_string()),
+        metadata: String::new(),
+    };
+    let mut dead = table.dead_letters.clone().unwrap_or_else(new);
+    let base = load(store, broker, topic, &dead.table, &record::as_table(&dead)).await?;
+    let mut merged = read::entries(store, to_merge(&base.manifests)).await?;
+    find_removed(store, &base, &removed, &mut merged).await?;
+    let id = broker.fresh_uuid().0;
+    let snapshot_id = i64::from_be_bytes(*id.first_chunk().unwrap_or(&[0; 8])) & i64::MAX;
+    let addition = Addition {
+        location: dead.location.clone(),
+        location_uri: store.uri(&dead.location),
+        uuid: uuid_text(broker),
+        snapshot_id: snapshot_id.max(1),
+        files,
+        removed,
+        starts: BTreeMap::new(),
+        columns: Columns::default(),
+        merged,
+        completes: addition.is_overwrite && !base.manifests.is_empty(),
+        ..addition.clone()
+    };
+    let (metadata, _) = store_all(store, attempts, Arc::new(base), addition).await?;
+    dead.metadata = metadata.path;
+    Ok((dead, metadata.bytes))
+}
+
+/// Reads the manifests that name the files to take out.
+async fn find_removed(
+    store: &Store,
+    base: &Base,
+    removed: &BTreeSet<String>,
+    merged: &mut BTreeMap<String, Vec<Entry>>,
+) -> Result<(), String> {
+    let is_removed = |e: &&Entry| e.status != Status::Deleted && removed.contains(&e.file.path);
+    let mut left = removed.len();
+    for m in base.manifests.iter().filter(|_| !removed.is_empty()) {
+        let entries = match merged.get(&m.path) {
+            Some(entries) => entries.clone(),
+            None => {
+                let bytes = read::fetch(store, &m.path).await?;
+                manifest::read(&bytes).map_err(|e| format!("{}: {e}", m.path))?
+            }
+        };
+        let found = entries.iter().filter(is_removed).count();
+        left = left.saturating_sub(found);
+        if found > 0 {
+            merged.insert(m.path.clone(), entries);
+        }
+    }
+    if left > 0 { Err(format!("{left} of the files to replace are no longer in the table")) } else { Ok(()) }
+}
+
+/// The step that is done when this object of a commit is stored.
+fn step_of(path: &str) -> &'static str {
+    match path.rsplit_once('/') {
+        Some((_, name)) if name.ends_with(".json") => steps::METADATA,
+        Some((_, name)) if name.starts_with("snap-") => steps::LIST,
+        _ => steps::MANIFEST,
+    }
+}
+
+/// A rebuild whose files a version takes in.
+pub struct Ended {
+    pub location: String,
+    /// It has read every key of every row.
+    pub saw_all: bool,
+}
+
+/// Takes a stored version to Raft. After `Unknown` it may count already, but it does not begin to count while this broker runs on.
+pub async fn propose(
+    broker: &Broker,
+    lake: &Lake,
+    (topic, term): (TopicId, u64),
+    base: u64,
+    metadata: String,
+    moves: Vec<LakeMove>,
+    dead_letters: Option<DeadLetters>,
+    rebuild: Option<Ended>,
+    settled: Vec<i32>,
+) -> Answer {
+    steps::reached(steps::PROPOSED);
+    let passed_to = rebuild.as_ref().and_then(|r| r.saw_all.then_some(ALL));
+    let rebuild = rebuild.map(|r| r.location);
+    let file = metadata.clone();
+    let commit =
+        Command::CommitLakeTable { topic, base, metadata, moves, dead_letters, rebuild, passed_to, settled };
+    let answer = role::propose(broker, lake, term, commit).await;
+    steps::reached(steps::APPLIED);
+    let name = || crate::name_of(&broker.metadata.image(), topic);
+    if let Ok(role::Answered { outcome, is_repeated: true }) = &answer {
+        match fate(&broker.metadata.image(), topic, base, &file, Some(outcome)) {
+            Fate::Committed => return Answer::Done,
+            Fate::Open => return Answer::Unknown,
+            Fate::Lost => {}
+        }
+    }
+    match answer.map(|a| a.outcome) {
+        Ok(Outcome::Refused(e @ (Refusal::LakeVersion { .. } | Refusal::LakeConflict { .. }))) => {
+            match broker.metadata.image().shared_lake {
+                // The brokers of a shared lake race all the time.
+                Some(_) => tracing::debug!("lake: table of {}: a commit is repeated, because {e}", name()),
+                None => tracing::info!("lake: table of {}: a commit is repeated, because {e}", name()),
+            }
+            Answer::Conflict
+        }
+        Ok(Outcome::Refused(e @ (Refusal::NotLakeWriter(_) | Refusal::NotLakeOwner(_)))) => {
+            tracing::info!("lake: table of {}: a commit is given up, because {e}", name());
+            Answer::Refused
+        }
+        Ok(Outcome::Refused(e)) => {
+            broker.metrics.lake.failed(&format!("table of {}: a commit was refused: {e}", name()));
+            Answer::Refused
+        }
+        Ok(_) => Answer::Done,
+        Err(e) => {
+            broker
+                .metrics
+                .lake
+                .failed(&format!("table of {}: it is unknown whether a commit succeeded: {e}", name()));
+            Answer::Unknown
+        }
+    }
+}

@@ -1,0 +1,301 @@
+//! Runs conversions: ranges of the log become files in the store, many small ones on one thread of the pool.
+//!
+//! Invariants: every range is reported once, also when its thread dies; what a range may have stored is known before it
+//! can be there; small ranges of one table share a file, and are reported together. Called by the tier link, which decides
+//! what is converted.
+
+use super::commit;
+use crate::Lake;
+use crate::columns::TableColumns;
+use crate::status::view::append_ms_before;
+use futures::{FutureExt, StreamExt};
+use lipno_broker::broker::Broker;
+use lipno_broker::replicas::{Replica, chunk_at};
+use protocol::ids::{TopicId, TopicPartition};
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use tiering::columns::{AnyColumns, BadRecords, Shaper};
+use tiering::jobs::{convert, convert_many};
+use tiering::machine::upload;
+use tiering::pool::{Slot, StopFlag};
+use tiering::write::convert::{Attempts, ConvertError, Converted, Range};
+use tiering::write::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN};
+use tokio::sync::mpsc;
+
+/// What came back from outside the tier link's task.
+pub enum Report {
+    Event(TopicPartition, upload::Event),
+    /// A conversion ended: how far append times are.
+    Converted(TopicPartition, Converted),
+    /// Ranges of one table were converted into one file, which the first of them has.
+    Shared(Vec<(TopicPartition, Converted)>),
+    Table(TopicId, Result<(), String>),
+    /// A version of a table was stored, or not.
+    Written(TopicId, Result<Box<commit::Stored>, String>),
+    /// What came of proposing one.
+    Commit(TopicId, tiering::machine::commit::Answer),
+}
+
+pub async fn send(to: &mpsc::Sender<Report>, report: Report) {
+    // Fails only when the broker stops; the next start cleans up.
+    if to.send(report).await.is_err() {
+        tracing::debug!("a report of the lake came after its end");
+    }
+}
+
+/// Removes the files of a range that was not committed, from a folder that is not shared. Elsewhere the sweep has them later: once
+/// another broker has committed later rows, the offsets no longer tell whether a commit with an unknown outcome named these files.
+pub async fn discard(
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    id: TopicPartition,
+    files: Vec<String>,
+    reports: mpsc::Sender<Report>,
+) {
+    let image = broker.metadata.image();
+    let is_alone = metadata::lake::owners::may_remove_files(&image, broker.me);
+    // What is left of a lost table stays as it is.
+    let is_current = |file: &str| image.lake.get(&id.topic).is_none_or(|t| file.starts_with(&t.location));
+    let mut gone = true;
+    for file in files.iter().filter(|file| is_alone && !lake.is_in_s3() && is_current(file)) {
+        let removed = async { lake.store()?.delete(file).await.map_err(|e| e.to_string()) };
+        if let Err(e) = removed.await {
+            broker.metrics.lake.failed(&format!("removing {file}, which was not committed: {e}"));
+            gone = false;
+        }
+    }
+    send(&reports, Report::Event(id, upload::Event::Discarded(gone))).await;
+}
+
+/// Bytes of log that ranges of one job have together, if they are several.
+const JOB_BYTES_MAX: u64 = 4 << 20;
+/// Ranges of one job.
+const JOB_RANGES_MAX: usize = 1_024;
+/// Ranges of one job that are converted at once: all but one wait for the store.
+const AT_ONCE: usize = 256;
+
+/// A range that is due.
+pub struct Order {
+    pub replica: Arc<Replica>,
+    pub start: i64,
+    pub to: i64,
+    /// Append time of the row before, if it is known.
+    pub append_floor_ms: Option<i64>,
+    /// The table's place.
+    pub location: String,
+}
+
+impl Order {
+    /// There is little enough for a file with others.
+    fn is_small(&self) -> bool {
+        let bytes = self.replica.reader().available(self.start, self.to, RANGE_BYTES_MAX);
+        bytes.is_ok_and(|bytes| bytes < RANGE_BYTES_MAX)
+    }
+
+    fn range(&self, report: &ConversionReport) -> Range {
+        let random = u32::from_be_bytes(*report.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+        // Rows follow on the one before them, also across a restart.
+        let append_floor_ms =
+            self.append_floor_ms.unwrap_or_else(|| append_ms_before(&self.replica, self.start));
+        let Order { start, to, .. } = *self;
+        Range { location: self.location.clone(), id: report.id, start, to, append_floor_ms, random }
+    }
+
+    /// Bytes of log, counted up to what a job may share.
+    fn bytes(&self) -> u64 {
+        // A log that cannot be read shows when it is converted.
+        self.replica.reader().available(self.start, self.to, JOB_BYTES_MAX).unwrap_or(JOB_BYTES_MAX)
+    }
+}
+
+/// The ranges of one job: one large or many small ones.
+#[derive(Default)]
+pub struct Job {
+    orders: Vec<Order>,
+    bytes: u64,
+}
+
+impl Job {
+    pub fn is_empty(&self) -> bool {
+        self.orders.is_empty()
+    }
+
+    /// Takes a range, or gives it back if it does not fit.
+    pub fn add(&mut self, order: Order) -> Result<(), Order> {
+        let bytes = order.bytes();
+        let is_full = self.bytes + bytes > JOB_BYTES_MAX || self.orders.len() >= JOB_RANGES_MAX;
+        if is_full && !self.is_empty() {
+            return Err(order);
+        }
+        self.bytes += bytes;
+        self.orders.push(order);
+        Ok(())
+    }
+
+    /// Converts the ranges on a thread of the pool.
+    pub fn run(self, slot: Slot, broker: &Arc<Broker>, lake: &Arc<Lake>, reports: &mpsc::Sender<Report>) {
+        let reported = |order: Order| {
+            let id = order.replica.id;
+            let (broker, attempts, reports) = (broker.clone(), lake.held.range(id), reports.clone());
+            (order, ConversionReport { id, broker, lake: lake.clone(), attempts, reports, is_sent: false })
+        };
+        let orders: Vec<_> = self.orders.into_iter().map(reported).collect();
+        let (of, stop) = (lake.clone(), lake.pool.stop_flag_of(&slot));
+        let job = move || async move {
+            let (lake, stop) = (&of, &stop);
+            let one = |(order, report): (Order, ConversionReport)| async move {
+                let result = run(&report, lake, order, stop).await;
+                report.send(result).await;
+            };
+            let alone = share(lake, orders, stop).await;
+            // A range that brings its conversion down fails alone: its report tells.
+            let apart = |order| AssertUnwindSafe(one(order)).catch_unwind().map(drop);
+            futures::stream::iter(alone).for_each_concurrent(AT_ONCE, apart).await;
+        };
+        // If no thread can be started the job is dropped, and with it its reports tell.
+        if let Err(e) = lake.pool.run(slot, job) {
+            broker.metrics.lake.failed(&format!("a thread to write tables could not be started: {e}"));
+        }
+    }
+}
+
+type Reported = (Order, ConversionReport);
+
+/// Converts small ranges of tables that have many together; returns the others.
+async fn share(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> Vec<Reported> {
+    let mut tables: BTreeMap<TopicId, Vec<Reported>> = BTreeMap::new();
+    let mut alone = Vec::new();
+    for (order, report) in orders {
+        match order.is_small() && may_share(&report.broker, report.id.topic) {
+            true => tables.entry(report.id.topic).or_default().push((order, report)),
+            false => alone.push((order, report)),
+        }
+    }
+    for mut small in tables.into_values() {
+        small.sort_by_key(|(_, report)| report.id);
+        while small.len() >= RANGES_MIN && !stop.is_set() {
+            let before = small.len();
+            small = share_one(lake, small, stop).await;
+            if small.len() == before {
+                break;
+            }
+        }
+        alone.extend(small);
+    }
+    alone
+}
+
+/// Whether a topic's partitions share files: records that are dropped or set aside are counted for a partition's file as a
+/// whole.
+pub fn may_share(broker: &Broker, topic: TopicId) -> bool {
+    let entry = broker.topics.by_id(topic);
+    entry.is_some_and(|t| t.config.load().lake_format.bad == BadRecords::Raw)
+}
+
+/// Converts as many of these ranges into one file as fit; returns the others.
+async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> Vec<Reported> {
+    let Some((_, first)) = orders.first() else { return orders };
+    let (broker, topic) = (first.broker.clone(), first.id.topic);
+    let Ok(store) = lake.store() else { return orders };
+    let ranges: Vec<Range> = orders.iter().map(|(order, report)| order.range(report)).collect();
+    let attempts: Vec<Attempts> = orders.iter().map(|(_, report)| report.attempts.clone()).collect();
+    let read = |n: usize, from| match orders.get(n) {
+        Some((order, _)) => chunk_at(&order.replica, from, order.to),
+        None => Ok(None),
+    };
+    let (shaper, now_ms) = (shaper(&broker, lake, topic), broker.clock.now().wall_ms);
+    let done = convert_many(&ranges, shaper, &read, &store, &attempts, stop, now_ms);
+    // One that brings the conversion down is found when each has its own, and so is what else went wrong.
+    let Ok(Ok(Many { parts })) = AssertUnwindSafe(done).catch_unwind().await else { return orders };
+    let (mut told, mut left, mut reports) = (Vec::new(), Vec::new(), Vec::new());
+    for ((order, report), part) in orders.into_iter().zip(parts) {
+        match part {
+            Some(part) => {
+                told.push((report.id, part));
+                reports.push(report);
+            }
+            None => left.push((order, report)),
+        }
+    }
+    // The file is the first one's.
+    told.sort_by_key(|(_, part)| part.files.is_empty());
+    if let Some(first) = reports.first() {
+        let to = first.reports.clone();
+        reports.iter_mut().for_each(|r| r.is_sent = true);
+        send(&to, Report::Shared(told)).await;
+    }
+    left
+}
+
+fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Shaper<AnyColumns> {
+    let format = broker.topics.by_id(topic).map(|t| t.config.load().lake_format.clone());
+    let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
+    Shaper::new(format.unwrap_or_default(), AnyColumns::new(source))
+}
+
+/// Converts one range. An error of `None` says that it was stopped.
+async fn run(
+    report: &ConversionReport,
+    lake: &Arc<Lake>,
+    order: Order,
+    stop: &StopFlag,
+) -> Result<Converted, Option<String>> {
+    if stop.is_set() {
+        return Err(None);
+    }
+    let store = lake.store().map_err(Some)?;
+    let shaper = shaper(&report.broker, lake, report.id.topic);
+    let (range, to) = (order.range(report), order.to);
+    let read = |from| chunk_at(&order.replica, from, to);
+    convert(&range, shaper, &read, &store, &report.attempts, stop).await.map_err(|e| match e {
+        ConvertError::Stopped => None,
+        e => Some(e.to_string()),
+    })
+}
+
+/// Tells how a conversion ended, also when its thread dies.
+struct ConversionReport {
+    id: TopicPartition,
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    attempts: Attempts,
+    reports: mpsc::Sender<Report>,
+    is_sent: bool,
+}
+
+impl ConversionReport {
+    fn tell(&self, why: &str) {
+        self.lake.failed(&self.broker, self.id.topic, &format!("partition {}: {why}", self.id.partition.0));
+    }
+
+    fn failed(&self) -> Report {
+        Report::Event(self.id, upload::Event::ConvertFailed { leftovers: self.attempts.lock().clone() })
+    }
+
+    /// An error of `None` says that it was stopped.
+    async fn send(mut self, result: Result<Converted, Option<String>>) {
+        self.is_sent = true;
+        let report = match result {
+            Ok(c) => Report::Converted(self.id, c),
+            Err(why) => {
+                if let Some(why) = why {
+                    self.tell(&why);
+                }
+                self.failed()
+            }
+        };
+        send(&self.reports, report).await;
+    }
+}
+
+impl Drop for ConversionReport {
+    fn drop(&mut self) {
+        if !self.is_sent {
+            self.tell("writing its new records was interrupted; it is tried again");
+            if self.reports.try_send(self.failed()).is_err() {
+                tracing::error!("{}: its lake conversion ended without a report", self.id);
+            }
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! From the log to the table. `task` is the loop: `watch` tells it which partitions have new records, `conversions` turns
+//! them into data files, and `commit` adds those to the table. `deleted_topics` finishes the tables of deleted topics.
+
+pub(crate) mod commit;
+pub(crate) mod conversions;
+pub(crate) mod deleted_topics;
+pub(crate) mod part;
+pub mod task;
+pub(crate) mod watch;

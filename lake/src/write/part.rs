@@ -1,0 +1,94 @@
+//! What the tier link keeps of a partition that has something new for its table.
+//!
+//! Invariant: a range is committed with a leader epoch that was read before the high watermark at which it was cut.
+
+use super::commit::Origin;
+use crate::status::view::committed;
+use lipno_broker::replicas::Replica;
+use lipno_broker::topics::TopicEntry;
+use metadata::Image;
+use protocol::ids::{BrokerId, LeaderEpoch, TopicId};
+use std::sync::Arc;
+use std::time::Instant;
+use tiering::iceberg::manifest::DataFile;
+use tiering::machine::upload::{UploadMachine, View};
+
+/// The first rows of a table wait no longer than this: somebody may be looking for them.
+const FIRST_MS: i64 = 5_000;
+
+pub struct Part {
+    pub machine: UploadMachine,
+    pub replica: Arc<Replica>,
+    /// The leader epoch in which the machine cuts its ranges; none while this broker is not to convert the partition.
+    pub epoch: Option<LeaderEpoch>,
+    /// The term in which the last range was cut.
+    pub term: u64,
+    /// The table's generation when the machine was made.
+    generation: u32,
+    /// Append time of the last row, once one was converted.
+    pub append_floor_ms: Option<i64>,
+    pub began: Instant,
+    /// Where the converted range starts, its files, and those of its dead letters.
+    pub converted: (i64, Vec<DataFile>, Vec<DataFile>),
+}
+
+impl Part {
+    pub fn new(replica: Arc<Replica>, committed: Option<i64>, began: Instant) -> Part {
+        let machine = UploadMachine::new(committed);
+        Part {
+            machine,
+            replica,
+            epoch: None,
+            term: 0,
+            generation: 0,
+            append_floor_ms: None,
+            began,
+            converted: (0, vec![], vec![]),
+        }
+    }
+
+    /// The name of the topic, or the one that it had before it was deleted.
+    pub fn known_as(&self, image: &Image) -> Arc<str> {
+        let closed = image.closed.get(&self.replica.id.topic);
+        closed.map_or_else(|| self.replica.topic.clone(), |closed| closed.name.as_str().into())
+    }
+
+    /// What the commit of the converted range says of it.
+    pub fn origin(&self, image: &Image) -> Origin {
+        let append_ms = self.append_floor_ms.filter(|_| image.shared_lake.is_some());
+        Origin { epoch: self.epoch, term: self.term, generation: self.generation, append_ms }
+    }
+
+    /// Between two ranges, takes over a new epoch, a new replica and what other brokers have committed, and forgets an end that was
+    /// chosen before. False: the replica has moved away, and there is nothing left to do.
+    pub fn follow(&mut self, image: &Image, me: BrokerId, topic: Option<&Arc<TopicEntry>>) -> bool {
+        if !self.machine.is_idle() {
+            return true;
+        }
+        if let Some(topic) = topic {
+            let Some(replica) = topic.local(self.replica.id.partition.0) else { return false };
+            self.replica = replica.clone();
+        }
+        let epoch = metadata::lake::owners::converts(image, me, self.replica.id);
+        // The replica takes an image over a moment later, and may be cutting its log until then.
+        let epoch = epoch.filter(|e| self.replica.confirmed_epoch() == Some(e.0));
+        let committed = committed(image, self.replica.id);
+        let generation = image.lake.get(&self.replica.id.topic).map_or(0, |t| t.generation);
+        let is_new_table = std::mem::replace(&mut self.generation, generation) != generation;
+        if is_new_table {
+            self.append_floor_ms = None;
+        }
+        if is_new_table || epoch != self.epoch || committed > self.machine.committed() {
+            (self.machine, self.epoch) = (UploadMachine::new(committed), epoch);
+        }
+        true
+    }
+}
+
+/// How long rows of a topic may wait for more of them.
+pub fn wait_ms(image: &Image, topic: TopicId, view: &View) -> i64 {
+    match image.lake.get(&topic).is_none_or(|l| l.offsets.is_empty()) {
+        true => view.interval_ms.min(FIRST_MS),
+        false => view.interval_ms,
+    }
+}

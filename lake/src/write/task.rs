@@ -1,0 +1,592 @@
+//! Carries the lake's decisions out: observes partitions, runs conversions, drives the commits of their tables.
+//!
+//! Invariants: a file is in the store before its offset is proposed, and counts through the Raft record alone; nothing
+//! here runs on, or is waited for by, the path of produce and fetch: partitions are looked at by a timer, ranges are
+//! converted by the pool. No failure of the lake stops the broker. `run::start` runs it, `Running::stop` stops it.
+
+use crate::cluster::role;
+use crate::maintain::held::TABLE;
+use crate::maintain::{begin_again, widen};
+use crate::publish::version_hint;
+use crate::status::view::{committed, has_new, view};
+use crate::write::commit::{TableCommits, propose, write_rows};
+use crate::write::conversions::{Job, Order, Report, discard, send};
+use crate::write::part::{Part, wait_ms};
+use crate::write::watch::Watch;
+use crate::{Lake, ready_table, wants};
+use lipno_broker::broker::Broker;
+use lipno_broker::replicas::Replica;
+use lipno_broker::topics::TopicEntry;
+use metadata::Image;
+use metadata::lake::owners;
+use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tiering::layout::table_name;
+use tiering::machine::commit::{self, Piece};
+use tiering::machine::upload::{Action, Event, Proposal, Uploaded, View};
+use tiering::steps;
+use tiering::write::convert::Converted;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+
+/// How often partitions are looked at: a tenth of the shortest `lake.commit.interval.ms`, within these.
+const POLL_MS_MIN: i64 = 50;
+const POLL_MS_MAX: i64 = 1_000;
+/// Wait before a table that could not be made or cleaned is tried again.
+const TABLE_RETRY_MS: i64 = 2_000;
+/// Tables that are made at once.
+const TABLES_AT_ONCE: usize = 256;
+/// If more tables than these are missing, those whose first rows are there already begin with them, not empty.
+const MISSING_FEW: usize = 16;
+/// Versions that are stored at once; they share what they cost the disk.
+const WRITES_AT_ONCE: usize = 256;
+/// A table's state is kept in memory for so long, and two commit intervals more, after its last commit.
+const KNOWN_MS: i64 = 5_000;
+/// Tables whose state is kept although nothing is committed to them.
+const KNOWN_MAX: usize = 1_000;
+/// Finished work that waits for the task.
+const REPORTS_MAX: usize = 4_096;
+
+/// A range [start, to) that is due.
+struct Cut {
+    id: TopicPartition,
+    start: i64,
+    to: i64,
+}
+
+enum TableState {
+    Asked,
+    Ready,
+    RetryAt(i64),
+}
+
+struct Link {
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    watch: Watch,
+    /// Partitions with something to do.
+    parts: BTreeMap<TopicPartition, Part>,
+    /// Since when a topic has records that its table lacks: all its partitions are cut at once, so that quiet ones share files.
+    since_ms: BTreeMap<TopicId, i64>,
+    /// Ranges that wait for a slot of the pool, and those that wait for their table first.
+    waiting: VecDeque<Cut>,
+    tableless: BTreeMap<TopicId, Vec<Cut>>,
+    /// Topics that need an empty table, as the last look found them.
+    missing: VecDeque<Arc<TopicEntry>>,
+    /// The lake's folder is full, and somebody was told.
+    is_paused: bool,
+    tables: BTreeMap<TopicId, TableState>,
+    /// How many of them are `Asked`.
+    asked: usize,
+    /// Tables that had a commit since the start.
+    commits: BTreeMap<TopicId, TableCommits>,
+    reports: mpsc::Sender<Report>,
+    writes: Arc<Semaphore>,
+    /// Ranges that share a file, while their machines are told of it.
+    shared: Option<Vec<Piece>>,
+    /// Proposals and removals that are under way; ended with the link.
+    effects: JoinSet<()>,
+}
+
+/// Runs until the lake stops; it only waits while this broker does not write the lake.
+pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
+    if !role::until_writer(&broker).await {
+        return;
+    }
+    let _running = lake.running.lock().await;
+    let (reports, mut arrived) = mpsc::channel(REPORTS_MAX);
+    let mut link = Link {
+        broker,
+        lake: lake.clone(),
+        watch: Watch::default(),
+        parts: BTreeMap::new(),
+        since_ms: BTreeMap::new(),
+        waiting: VecDeque::new(),
+        tableless: BTreeMap::new(),
+        missing: VecDeque::new(),
+        is_paused: false,
+        tables: BTreeMap::new(),
+        asked: 0,
+        commits: BTreeMap::new(),
+        reports,
+        writes: Arc::new(Semaphore::new(WRITES_AT_ONCE)),
+        shared: None,
+        effects: JoinSet::new(),
+    };
+    'running: loop {
+        let wait = Duration::from_millis(link.observe_all() as u64);
+        lake.pool.stop_starved(link.broker.clock.mono_ms());
+        link.start_conversions();
+        let timer = tokio::time::sleep(wait);
+        tokio::pin!(timer);
+        loop {
+            tokio::select! {
+                () = lake.stopping.notified() => break 'running,
+                () = &mut timer => break,
+                () = link.broker.hurry.wait() => break,
+                Some(_) = link.effects.join_next(), if !link.effects.is_empty() => {}
+                Some(report) = arrived.recv() => {
+                    link.take(report);
+                    link.make_tables();
+                    link.start_conversions();
+                }
+            }
+        }
+    }
+    link.effects.shutdown().await;
+}
+
+impl Link {
+    /// Looks at partitions that have something to do; returns when to look again, in milliseconds.
+    fn observe_all(&mut self) -> i64 {
+        let image = self.broker.metadata.image();
+        if self.watch.follow(&image, &self.broker.topics) {
+            self.tables.retain(|id, _| self.broker.topics.by_id(*id).is_some());
+        }
+        let shortest = self.watch.interval_ms().unwrap_or(i64::MAX).min(POLL_MS_MAX * 10);
+        for p in self.watch.news() {
+            self.begin(&image, p);
+        }
+        let (mut seen, now_ms) = (BTreeSet::new(), self.broker.clock.now().mono_ms);
+        let (mut waiting, mut due) = (BTreeSet::new(), BTreeSet::new());
+        let parts: Vec<TopicPartition> = self.parts.keys().copied().collect();
+        for id in parts {
+            let Some(part) = self.parts.get_mut(&id) else { continue };
+            if !part.follow(&image, self.broker.me, self.watch.topic(id.topic)) {
+                continue;
+            }
+            let Some(t) = self.watch.topic(id.topic) else {
+                // Partitions of topics that are gone, or switched off, finish what is on its way.
+                self.on(id, Event::Observe(View::default()));
+                continue;
+            };
+            let committed = committed(&image, id);
+            // One that has nothing to do is forgotten.
+            if part.epoch.is_none() && part.machine.is_idle() {
+                // Another broker converts it, but may die before it has.
+                seen.extend(has_new(&part.replica, committed).then_some(id));
+            } else if has_new(&part.replica, committed) || !part.machine.is_idle() {
+                part.replica.note_conversion(now_ms);
+                let mut view = view(t, &part.replica, part.epoch.is_some(), committed);
+                let since_ms = match part.machine.is_idle() {
+                    true => {
+                        waiting.insert(id.topic);
+                        *self.since_ms.entry(id.topic).or_insert(now_ms)
+                    }
+                    false => now_ms,
+                };
+                if t.is_closed
+                    || self.broker.hurry.has(id.topic)
+                    || now_ms - since_ms >= wait_ms(&image, id.topic, &view)
+                {
+                    view.interval_ms = 0;
+                    due.insert(id.topic);
+                }
+                seen.insert(id);
+                self.on(id, Event::Observe(view));
+            }
+        }
+        self.since_ms.retain(|topic, _| waiting.contains(topic) && !due.contains(topic));
+        self.find_missing(&image);
+        self.make_tables();
+        self.ask_again();
+        self.tick_commits(&image);
+        self.parts.retain(|id, part| {
+            let stays = seen.contains(id) || !part.machine.is_idle();
+            if !stays {
+                self.lake.held.release(*id);
+            }
+            stays
+        });
+        self.forget_quiet_tables(shortest);
+        (shortest / 10).clamp(POLL_MS_MIN, POLL_MS_MAX)
+    }
+
+    fn tick_commits(&mut self, image: &Image) {
+        let tables: Vec<TopicId> =
+            self.commits.iter().filter(|(_, t)| !t.machine.is_idle()).map(|(id, _)| *id).collect();
+        for topic in tables {
+            if begin_again::is_past(image, topic, self.commits.get(&topic).and_then(TableCommits::generation))
+            {
+                self.on_commit(topic, commit::Event::Replaced);
+            }
+            self.on_commit(topic, commit::Event::Tick);
+        }
+    }
+
+    /// The state of a table that is not committed to all the time is read again when it is.
+    fn forget_quiet_tables(&mut self, interval_ms: i64) {
+        let busy: BTreeSet<TopicId> = self.parts.keys().map(|id| id.topic).collect();
+        let now_ms = self.broker.clock.now().mono_ms;
+        let has_room = self.commits.len() <= KNOWN_MAX;
+        self.commits.retain(|topic, table| {
+            let is_busy = busy.contains(topic) || !table.machine.is_idle();
+            if is_busy {
+                table.busy_ms = now_ms;
+            } else {
+                self.lake.held.release(TopicPartition { topic: *topic, partition: TABLE });
+            }
+            // A table that was only made waits for its first rows.
+            is_busy || (has_room && table.had_rows && now_ms - table.busy_ms < KNOWN_MS + 2 * interval_ms)
+        });
+    }
+
+    /// Of topics without a version of their table, those that get an empty one.
+    fn find_missing(&mut self, image: &Image) {
+        let mut missing: Vec<(Arc<TopicEntry>, bool)> =
+            self.watch.missing().map(|t| (t.clone(), image.lake.contains_key(&t.id))).collect();
+        if missing.len() > MISSING_FEW {
+            missing.retain(|(t, _)| !self.has_rows(t.id));
+        }
+        // Of topics that would have the same table the one with that very name is first, then the one that was made first;
+        // the others wait for it.
+        let is_other = |t: &TopicEntry| table_name(&t.name) != *t.name;
+        let number = |t: &TopicEntry| image.topics.get(&t.id).map_or(u64::MAX, |t| t.number);
+        missing.sort_by_cached_key(|(t, _)| (is_other(t), number(t), t.name.clone()));
+        let mut names = BTreeSet::new();
+        missing.retain(|(t, is_known)| *is_known || names.insert(table_name(&t.name)));
+        missing.retain(|(t, _)| owners::owner(image, t.id) == Some(self.broker.me));
+        self.missing = missing.into_iter().map(|(t, _)| t).collect();
+    }
+
+    /// Rows of the topic are on their way, or will be soon.
+    fn has_rows(&self, topic: TopicId) -> bool {
+        let first = TopicPartition { topic, partition: PartitionIndex(0) };
+        self.parts.range(first..).next().is_some_and(|(id, _)| id.topic == topic)
+    }
+
+    /// Tables that nobody has written to yet get their first version, which is empty.
+    fn make_tables(&mut self) {
+        if self.missing.is_empty() || self.lake.must_pause() {
+            return;
+        }
+        let room = TABLES_AT_ONCE.saturating_sub(self.asked).min(self.writes.available_permits());
+        let image = self.broker.metadata.image();
+        for _ in 0..room {
+            let Some(t) = self.missing.pop_front() else { return };
+            // Made meanwhile, switched off, or another broker's.
+            let is_made = image.lake.get(&t.id).is_some_and(|l| !l.metadata.is_empty());
+            if !wants(&t) || is_made || owners::owner(&image, t.id) != Some(self.broker.me) {
+                continue;
+            }
+            if matches!(self.tables.get(&t.id), Some(TableState::Ready)) {
+                self.commits.entry(t.id).or_insert_with(|| TableCommits::new(t.name.clone()));
+                self.on_commit(t.id, commit::Event::Create);
+            } else {
+                self.ask_for_table(t.id);
+            }
+        }
+    }
+
+    /// Makes a machine for a partition that has something new and none yet.
+    fn begin(&mut self, image: &Image, replica: Arc<Replica>) {
+        let committed = committed(image, replica.id);
+        if has_new(&replica, committed) && !self.parts.contains_key(&replica.id) {
+            self.parts.insert(replica.id, Part::new(replica, committed, self.broker.clock.instant_now()));
+        }
+    }
+
+    fn on(&mut self, id: TopicPartition, event: Event) {
+        let now_ms = self.broker.clock.now().mono_ms;
+        let mut events = vec![event];
+        while let Some(event) = events.pop() {
+            let Some(part) = self.parts.get_mut(&id) else { return };
+            let mut actions = Vec::new();
+            part.machine.on(now_ms, event, &mut actions);
+            for action in actions {
+                events.extend(self.act(id, action));
+            }
+        }
+    }
+
+    /// Carries out one action; an event if its answer is at hand.
+    fn act(&mut self, id: TopicPartition, action: Action) -> Option<Event> {
+        let part = self.parts.get_mut(&id)?;
+        match action {
+            Action::Sync => part.replica.request_sync(),
+            Action::Convert { start, to } => {
+                steps::reached(steps::CUT);
+                (part.began, part.term) = (self.broker.clock.instant_now(), role::term(&self.broker));
+                self.line_up(Cut { id, start, to });
+            }
+            Action::Propose { from, to } => self.propose(id, from, to),
+            Action::ReadRecord => {
+                let image = self.broker.metadata.image();
+                let record = image.lake.get(&id.topic).and_then(|l| l.offsets.get(&id.partition.0).copied());
+                return Some(Event::Record(record));
+            }
+            Action::Discard(files) => {
+                self.effects.spawn(discard(
+                    self.broker.clone(),
+                    self.lake.clone(),
+                    id,
+                    files,
+                    self.reports.clone(),
+                ));
+            }
+            Action::Committed { rows, files } => {
+                self.lake.failures.forget(id.topic);
+                let took = self.broker.clock.instant_now() - part.began;
+                self.broker.metrics.lake.committed(
+                    &part.known_as(&self.broker.metadata.image()),
+                    rows,
+                    files as u64,
+                    took,
+                );
+            }
+        }
+        None
+    }
+
+    /// Hands a converted range to its table's commits.
+    fn propose(&mut self, id: TopicPartition, from: Option<i64>, to: i64) {
+        let Some(part) = self.parts.get_mut(&id) else { return };
+        let (start, files, dead) = part.converted.clone();
+        let (partition, name) = (id.partition.0, part.known_as(&self.broker.metadata.image()));
+        let table = self.commits.entry(id.topic).or_insert_with(|| TableCommits::new(name));
+        table.hold(partition, part.origin(&self.broker.metadata.image()), files, dead);
+        let piece = Piece { partition, from, start, to, with: partition };
+        match &mut self.shared {
+            Some(all) => all.push(piece),
+            None => self.on_commit(id.topic, commit::Event::Add(vec![piece])),
+        }
+    }
+
+    /// Hands ranges that share a file to their table's commits, all at once: the first one holds the file.
+    fn take_shared(&mut self, parts: Vec<(TopicPartition, Converted)>) {
+        let (Some(holder), n) = (parts.first().map(|(id, _)| *id), parts.len()) else { return };
+        self.shared = Some(Vec::with_capacity(n));
+        parts.into_iter().for_each(|(id, part)| self.take_converted(id, part));
+        let mut pieces = self.shared.take().unwrap_or_default();
+        pieces.iter_mut().for_each(|p| p.with = holder.partition.0);
+        if pieces.len() == n {
+            return self.on_commit(holder.topic, commit::Event::Add(pieces));
+        }
+        // The file has rows that nobody waits for any more.
+        for p in pieces {
+            let id = TopicPartition { topic: holder.topic, partition: PartitionIndex(p.partition) };
+            self.on(id, Event::Proposed(Proposal::Refused));
+        }
+    }
+
+    fn take_converted(&mut self, id: TopicPartition, c: Converted) {
+        if let Some(part) = self.parts.get_mut(&id) {
+            part.append_floor_ms = Some(c.append_floor_ms);
+            part.converted = (c.start, c.data, c.dead);
+        }
+        let range = Uploaded { start: c.start, end: c.end, files: c.files, rows: c.rows };
+        self.on(id, Event::Converted(range));
+    }
+
+    fn on_commit(&mut self, topic: TopicId, event: commit::Event) {
+        let now_ms = self.broker.clock.now().mono_ms;
+        let mut events = vec![event];
+        while let Some(event) = events.pop() {
+            let Some(table) = self.commits.get_mut(&topic) else { return };
+            let mut actions = Vec::new();
+            table.machine.on(now_ms, event, &mut actions);
+            // Before the next version is built: it builds on this one.
+            self.publish(topic);
+            for action in actions {
+                events.extend(self.act_commit(topic, action));
+            }
+        }
+    }
+
+    /// Carries out one action of a table's commits; an event if its answer is at hand.
+    fn act_commit(&mut self, topic: TopicId, action: commit::Action) -> Option<commit::Event> {
+        let table = self.commits.get_mut(&topic)?;
+        let (broker, reports) = (self.broker.clone(), self.reports.clone());
+        match action {
+            commit::Action::Write(pieces) => {
+                let attempts = self.lake.held.range(TopicPartition { topic, partition: TABLE });
+                let write =
+                    self.lake.store().map(|store| table.write(&broker, store, attempts, topic, pieces));
+                let (turn, lake, writes) = (self.lake.turn(topic), self.lake.clone(), self.writes.clone());
+                let how = (table.is_starved(), table.generation());
+                let store = async move {
+                    let stored = async { write_rows(&broker, &lake, &turn, &writes, how, write?).await };
+                    send(&reports, Report::Written(topic, stored.await.map(Box::new))).await;
+                };
+                self.effects.spawn_on(store, &self.lake.tasks.handle());
+            }
+            commit::Action::Propose { base, metadata, pieces } => {
+                let (dead, settled) = table.beside(&metadata);
+                let (lake, moves, of) = (self.lake.clone(), table.moves(&pieces), (topic, table.term));
+                self.effects.spawn(async move {
+                    let answer =
+                        propose(&broker, &lake, of, base, metadata, moves, dead, None, settled).await;
+                    send(&reports, Report::Commit(topic, answer)).await;
+                });
+            }
+            commit::Action::ReadRecord => {
+                return Some(commit::Event::Record(super::commit::record(&broker.metadata.image(), topic)));
+            }
+            commit::Action::Answer { piece, outcome } => {
+                table.release(piece.partition);
+                let id = TopicPartition { topic, partition: PartitionIndex(piece.partition) };
+                self.lake.held.release(id);
+                self.on(id, Event::Proposed(outcome));
+            }
+        }
+        None
+    }
+
+    /// Copies a version that has become the current one.
+    fn publish(&mut self, topic: TopicId) {
+        let image = self.broker.metadata.image();
+        let (Some(record), Some(table)) = (image.lake.get(&topic), self.commits.get_mut(&topic)) else {
+            return;
+        };
+        let (Some((bytes, dead)), Ok(store)) = (table.committed(&record.metadata), self.lake.store()) else {
+            return;
+        };
+        let (broker, lake, record) = (self.broker.clone(), self.lake.clone(), record.clone());
+        let copy =
+            async move { version_hint::publish(&broker, &lake, &store, (topic, &record), bytes, dead).await };
+        self.effects.spawn_on(copy, &self.lake.tasks.handle());
+    }
+
+    fn take(&mut self, report: Report) {
+        match report {
+            Report::Event(id, event) => self.on(id, event),
+            Report::Converted(id, c) => self.take_converted(id, c),
+            Report::Shared(parts) => self.take_shared(parts),
+            Report::Written(topic, Ok(stored)) => {
+                let (base, metadata) = (stored.base, stored.metadata.clone());
+                if let Some(table) = self.commits.get_mut(&topic) {
+                    table.stored(*stored);
+                }
+                self.on_commit(topic, commit::Event::Written { base, metadata });
+            }
+            Report::Written(topic, Err(e)) => {
+                if e != widen::WIDER && e != begin_again::BEGUN {
+                    self.lake.failed(&self.broker, topic, &e);
+                }
+                self.commits.get_mut(&topic).into_iter().for_each(TableCommits::let_others_go_on);
+                self.on_commit(topic, commit::Event::WriteFailed);
+            }
+            Report::Commit(topic, answer) => {
+                self.commits.get_mut(&topic).into_iter().for_each(|table| table.answered(answer));
+                self.on_commit(topic, commit::Event::Proposed(answer));
+            }
+            Report::Table(topic, result) => {
+                self.asked = self.asked.saturating_sub(1);
+                self.take_table(topic, result);
+            }
+        }
+    }
+
+    fn take_table(&mut self, topic: TopicId, result: Result<(), String>) {
+        match result {
+            Ok(()) => {
+                self.tables.insert(topic, TableState::Ready);
+                self.waiting.extend(self.tableless.remove(&topic).into_iter().flatten());
+                if !self.has_rows(topic) {
+                    self.missing.extend(self.broker.topics.by_id(topic));
+                }
+            }
+            // Deleted while its table was being made: nothing failed.
+            Err(_) if !self.broker.metadata.image().topics.contains_key(&topic) => {
+                self.tables.remove(&topic);
+            }
+            Err(e) => {
+                // It names the topic.
+                self.broker.metrics.lake.failed(&e);
+                let again = self.broker.clock.now().mono_ms + TABLE_RETRY_MS;
+                self.tables.insert(topic, TableState::RetryAt(again));
+            }
+        }
+    }
+
+    /// The range waits for the pool, or for its table first.
+    fn line_up(&mut self, cut: Cut) {
+        let topic = cut.id.topic;
+        let is_ready = matches!(self.tables.get(&topic), Some(TableState::Ready));
+        if is_ready && self.broker.metadata.image().lake.contains_key(&topic) {
+            return self.waiting.push_back(cut);
+        }
+        self.tableless.entry(topic).or_default().push(cut);
+        self.ask_for_table(topic);
+    }
+
+    /// Sees to ranges whose table could not be made, or will never be.
+    fn ask_again(&mut self) {
+        let topics: Vec<TopicId> = self.tableless.keys().copied().collect();
+        for topic in topics {
+            if self.broker.topics.by_id(topic).is_some() {
+                self.ask_for_table(topic);
+                continue;
+            }
+            self.tables.remove(&topic);
+            for cut in self.tableless.remove(&topic).into_iter().flatten() {
+                self.on(cut.id, Event::ConvertFailed { leftovers: vec![] });
+            }
+        }
+    }
+
+    /// The lake's folder is full. Says so once.
+    fn is_full(&mut self) -> bool {
+        let is_full = self.lake.must_pause();
+        if is_full && !self.is_paused {
+            let why = "no more rows are written, because the disk of its folder is nearly full";
+            self.broker.metrics.lake.failed(why);
+        }
+        self.is_paused = is_full;
+        is_full
+    }
+
+    /// Gives waiting ranges to the pool, in turn, as far as it has room.
+    fn start_conversions(&mut self) {
+        while !self.waiting.is_empty() {
+            let Some(slot) = self.lake.pool.slot() else { return };
+            if self.is_full() {
+                return;
+            }
+            let image = self.broker.metadata.image();
+            let mut job = Job::default();
+            while let Some(cut) = self.waiting.pop_front() {
+                let Cut { id, start, to } = cut;
+                let Some(part) = self.parts.get(&id) else { continue };
+                if self.broker.topics.by_id(id.topic).is_none() {
+                    self.on(id, Event::ConvertFailed { leftovers: vec![] });
+                    continue;
+                }
+                let Some(table) = image.lake.get(&id.topic) else {
+                    self.line_up(cut);
+                    continue;
+                };
+                let append_floor_ms = owners::last_append_ms(&image, id).or(part.append_floor_ms);
+                let replica = part.replica.clone();
+                let location = table.location.clone();
+                if job.add(Order { replica, start, to, append_floor_ms, location }).is_err() {
+                    self.waiting.push_front(Cut { id, start, to });
+                    break;
+                }
+            }
+            if !job.is_empty() {
+                job.run(slot, &self.broker, &self.lake, &self.reports);
+            }
+        }
+    }
+
+    /// Asks for the table of a topic, unless that is under way or has just failed.
+    fn ask_for_table(&mut self, topic: TopicId) {
+        let now_ms = self.broker.clock.now().mono_ms;
+        match self.tables.get(&topic) {
+            Some(TableState::Asked | TableState::Ready) => return,
+            Some(TableState::RetryAt(t)) if now_ms < *t => return,
+            _ => {}
+        }
+        self.tables.insert(topic, TableState::Asked);
+        self.asked += 1;
+        let (broker, lake, reports) = (self.broker.clone(), self.lake.clone(), self.reports.clone());
+        let ready = async move {
+            let result = ready_table(&broker, &lake, topic).await;
+            send(&reports, Report::Table(topic, result)).await;
+        };
+        self.effects.spawn_on(ready, &self.lake.tasks.handle());
+    }
+}

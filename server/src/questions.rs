@@ -1,0 +1,85 @@
+//! Hands each question of another broker to the part of the program that answers it. `listen` is called by the start.
+
+use crate::heal;
+use crate::http::relay::{self, Relayed};
+use bytes::{BufMut, Bytes, BytesMut};
+use lake::Lake;
+use lake::cluster::questions;
+use lipno_broker::broker::Broker;
+use lipno_broker::peer::ask::reach;
+use lipno_broker::transactions::hanging;
+use protocol::ids::TopicPartition;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::sync::Arc;
+
+/// The questions that are not the lake's. Their names must differ from those, because one message carries either.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Question {
+    /// What `heal::peers::Question` says.
+    Damage(TopicPartition, heal::peers::Question),
+    /// What `hanging::Question` says.
+    Hanging(hanging::Question),
+    /// What `relay::Question` says.
+    Http(relay::Question),
+}
+
+/// Answers other brokers from now on, and lets DeleteTopics reach them.
+pub fn listen(broker: &Arc<Broker>, lake: &Arc<Lake>, relayed: Relayed) {
+    let (of, weak) = (Arc::downgrade(broker), Arc::downgrade(lake));
+    broker.calls.answer_with(Box::new(move |question| {
+        let both = of.upgrade().zip(weak.upgrade());
+        let task = both
+            .map(|(broker, lake)| lake.runtime.clone().spawn(serve(broker, lake, relayed.clone(), question)));
+        Box::pin(async move {
+            let Some(task) = task else { return Bytes::new() };
+            task.await.unwrap_or_default()
+        })
+    }));
+    let of = Arc::downgrade(broker);
+    broker.hurry.ask_others_with(Box::new(move |topic, patience| {
+        let broker = of.upgrade();
+        Box::pin(async move {
+            let Some(broker) = broker else { return Vec::new() };
+            questions::last_rows(&broker, topic, patience).await
+        })
+    }));
+}
+
+async fn serve(broker: Arc<Broker>, lake: Arc<Lake>, relayed: Relayed, question: Bytes) -> Bytes {
+    let (said, bytes) = match answer(&broker, &lake, &relayed, &question).await {
+        Ok((said, bytes)) => (Ok(said), bytes),
+        Err(why) => (Err(why), Bytes::new()),
+    };
+    // After the answer: what is no longer held was committed in this image or before.
+    let version = broker.metadata.image().version;
+    let Ok(json) = serde_json::to_vec(&(version, said)) else { return Bytes::new() };
+    let mut all = BytesMut::with_capacity(4 + json.len() + bytes.len());
+    all.put_u32(json.len() as u32);
+    all.put_slice(&json);
+    all.put_slice(&bytes);
+    all.freeze()
+}
+
+async fn answer(
+    broker: &Arc<Broker>,
+    lake: &Arc<Lake>,
+    relayed: &Relayed,
+    question: &[u8],
+) -> Result<(Value, Bytes), String> {
+    if let Ok((version, question)) = serde_json::from_slice(question) {
+        reach(broker, version).await?;
+        return questions::answer(broker, lake, question).await;
+    }
+    let (version, question) =
+        serde_json::from_slice(question).map_err(|e| format!("it does not know this question: {e}"))?;
+    reach(broker, version).await?;
+    match question {
+        Question::Damage(id, question) => heal::peers::answer(broker, id, question).await,
+        Question::Hanging(question) => hanging::answer(broker, question).await,
+        Question::Http(question) => {
+            let served = relayed.lock().clone();
+            relay::answer(broker, served, question).await
+        }
+    }
+}
