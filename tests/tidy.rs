@@ -142,7 +142,9 @@ fn machines_only_think() {
     ];
     let mut seen = 0;
     for (name, text) in sources(false) {
-        if !(name.starts_with("rules/") || name.contains("/machine/")) || name.ends_with("_test.rs") {
+        if !(name.starts_with("rules/") || name.starts_with("metadata/") || name.contains("/machine/"))
+            || name.ends_with("_test.rs")
+        {
             continue;
         }
         seen += 1;
@@ -230,12 +232,20 @@ fn handlers_ask_for_access() {
     let mut broken = Vec::new();
     let mut seen = 0;
     for (name, text) in sources(false).into_iter().filter(|(name, _)| !is_test_file(name)) {
-        let Some(file) = name.strip_prefix("broker/src/handler/") else { continue };
-        let code = squeezed(&text);
+        let Some(file) = name.strip_prefix("broker/src/") else { continue };
+        // `Head::access` is the one place that makes an `Access` for handlers.
+        let is_served = ["handler/", "fetch/", "request/", "topic_admin"].iter().any(|p| file.starts_with(p));
+        if !is_served || file == "request/head.rs" {
+            continue;
+        }
+        let mut code = squeezed(&text);
         broken.extend(ways_around_access(&code).iter().map(|w| format!("{file} uses `{w}`")));
-        let key = file.strip_prefix('k').and_then(|f| f.split('_').next()?.parse().ok());
+        let key = file.strip_prefix("handler/k").and_then(|f| f.split('_').next()?.parse().ok());
         let Some(rights) = key.and_then(apis::needs) else { continue };
         seen += 1;
+        if key == Some(1) {
+            code += &squeezed(&std::fs::read_to_string(root().join("broker/src/fetch/plan.rs")).unwrap());
+        }
         for (op, kind) in rights {
             if !code.contains(".access(") || !asks_for(&code, *op) {
                 broken.push(format!("{file} does not ask for {op:?} on {kind:?}"));
@@ -259,13 +269,15 @@ fn arrows_point_down() {
         ("wrong", &[]),
         ("protocol", &[]),
         ("storage", &["protocol"]),
-        ("raft", &["protocol", "storage"]),
-        ("rules", &["protocol", "storage", "raft"]),
-        ("replica", &["protocol", "storage", "raft", "rules"]),
+        ("metadata", &["protocol"]),
+        ("raft", &["protocol", "storage", "metadata"]),
+        ("rules", &["protocol", "storage", "metadata"]),
+        ("replica", &["protocol", "storage", "metadata", "rules"]),
         ("tiering", &["protocol", "storage"]),
-        ("broker", &["protocol", "storage", "raft", "rules", "replica", "tiering"]),
-        ("server", &["protocol", "storage", "raft", "rules", "tiering", "broker"]),
-        ("tests/sim", &["protocol", "storage", "raft", "rules", "replica"]),
+        ("broker", &["protocol", "storage", "metadata", "raft", "rules", "replica", "tiering"]),
+        ("lake", &["protocol", "storage", "metadata", "raft", "rules", "tiering", "broker"]),
+        ("server", &["protocol", "storage", "metadata", "raft", "rules", "tiering", "broker", "lake"]),
+        ("tests/sim", &["protocol", "storage", "metadata", "rules", "replica"]),
     ];
     for (name, below) in allowed {
         let text = std::fs::read_to_string(root().join(name).join("Cargo.toml")).unwrap();
@@ -276,7 +288,27 @@ fn arrows_point_down() {
             let named = normal
                 .lines()
                 .any(|l| l.starts_with(&format!("{other}.")) || l.starts_with(&format!("{other} ")));
-            assert!(!named || below.contains(other), "{name} must not depend on {other}");
+            assert!(
+                !named || *other == "wrong" || below.contains(other),
+                "{name} must not depend on {other}"
+            );
+        }
+    }
+}
+
+/// Each layer of the broker may import only those after it.
+#[test]
+fn the_broker_reads_downwards() {
+    let layers = ["connection", "dispatch", "handler"];
+    for (name, text) in sources(false) {
+        let Some(file) = name.strip_prefix("broker/src/") else { continue };
+        // The peer port is a second way in, beside `connection`.
+        let own = layers
+            .iter()
+            .position(|layer| file.starts_with(layer))
+            .or(file.starts_with("peer/").then_some(0));
+        for above in &layers[..own.unwrap_or(layers.len())] {
+            assert!(!squeezed(&text).contains(&format!("crate::{above}")), "{name} imports `{above}`");
         }
     }
 }

@@ -5,8 +5,8 @@
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
 use crate::config::dynamic::Live;
+use crate::fetch::wanted::Key;
 use crate::groups::Groups;
-use crate::handler::wanted::Key;
 use crate::lake::farewell::Hurry;
 use crate::limits;
 use crate::metrics::Metrics;

@@ -1,16 +1,23 @@
-//! Lipno's broker: Kafka's APIs and the sockets. What no request needs is in `server`.
+//! Lipno's broker: Kafka's APIs and the sockets. The crate `rules` decides, and this one carries the decisions out.
 //!
-//! The crate `rules` decides, this one does: `net` moves bytes, `dispatch` finds the `handler`, `groups` and
-//! `transactions` wrap their machines as the crate `replica` does for partitions.
+//! It reads downwards:
+//! 1. `connection` accepts clients, reads frames and writes answers.
+//! 2. `dispatch` finds the `handler` of each request, which gets a `request::Head`.
+//! 3. The handlers use the services: `topics`, `replicas`, `fetch`, `groups`, `transactions`, `security` and `peer`.
+//! 4. `net` moves bytes.
+//!
 //! The server's `run` starts and stops it all. docs/internals/architecture.md has the picture.
 
 pub mod broker;
 pub mod cleaner;
 pub mod clock;
 pub mod config;
+pub mod connection;
 pub mod coordinator_log;
 mod disks;
 pub mod dispatch;
+pub mod error_of;
+pub mod fetch;
 pub mod flow;
 mod freed;
 pub mod groups;
@@ -19,16 +26,20 @@ pub mod housekeeping;
 pub mod lake;
 pub mod latency;
 pub mod limits;
+pub mod log_text;
 pub mod memory;
 pub mod metrics;
 pub mod moves;
 pub mod net;
+pub mod open_files;
 pub mod pacing;
 pub mod peer;
 mod producers;
 pub mod replicas;
+pub mod request;
 pub mod room;
 pub mod security;
+pub mod topic_admin;
 pub mod topics;
 pub mod transactions;
 mod workers;

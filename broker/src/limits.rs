@@ -3,6 +3,7 @@
 //! Called by whoever reads from the wire, the disk or a config. Relations are checked at compile time.
 //! The few that machines keep by themselves are in `rules::limits`.
 
+use crate::open_files::files_max;
 pub use protocol::primitive::{GROUP_ID_MAX, TOPIC_NAME_MAX, TRANSACTIONAL_ID_MAX};
 use rules::limits::GROUP_RECORD_BYTES_MAX;
 use rules::request_memory::ORDINARY_BYTES_MAX;
@@ -201,31 +202,6 @@ pub fn http_connections() -> usize {
     usize::try_from(files_max() / 16).unwrap_or(usize::MAX).clamp(64, HTTP_CONNECTIONS_MAX)
 }
 
-/// The process's limit on open files.
-pub fn files_max() -> u64 {
-    rustix::process::getrlimit(rustix::process::Resource::Nofile).current.unwrap_or(1 << 20)
-}
-
-/// Raises the soft limit on open files to the hard one, which is there for programs that ask.
-pub fn raise_files_max() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum
-        && let Err(e) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit })
-    {
-        tracing::warn!("the limit on open files stays at {:?}: {e}", limit.current);
-    }
-}
-
-/// Client text for a log line: escaped and cut.
-pub fn logged(text: &str) -> String {
-    let mut out: String = text.chars().take(LOGGED_TEXT_MAX).flat_map(char::escape_default).collect();
-    if text.chars().nth(LOGGED_TEXT_MAX).is_some() {
-        out.push_str("...");
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -234,12 +210,5 @@ mod tests {
     fn limits_follow_the_machine() {
         assert_eq!(connection_limits(20_000), ConnectionLimits { total: 10_000, per_ip: 5_000 });
         assert_eq!(connection_limits(10).total, 64);
-    }
-
-    #[test]
-    fn client_text_is_escaped_and_cut() {
-        assert_eq!(logged("a\nb\u{7}"), "a\\nb\\u{7}");
-        assert!(logged(&"x".repeat(300)).ends_with("..."));
-        assert!(logged(&"\u{1b}".repeat(100_000)).len() <= LOGGED_TEXT_MAX * 10 + 3);
     }
 }

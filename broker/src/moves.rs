@@ -4,7 +4,7 @@
 //! decisions are in `rules::moves`.
 
 use crate::broker::Broker;
-use crate::handler::topic_admin::{self, Failed};
+use crate::topic_admin::{self, Failed};
 use metadata::machine::may_move;
 use metadata::{Command, Duty, Image, Partition, Reassignment, Topic};
 use protocol::ErrorCode;

@@ -4,8 +4,8 @@
 //! with what is stored is built within the request's room, or the request is handled anew with more; no answer has more than
 //! `ANSWER_BYTES_MAX`, but for the records of a fetch and for refusals of its items. Called by `dispatch` and by handlers.
 
-use crate::dispatch::Head;
 use crate::limits::{self, ANSWER_BYTES_MAX, ITEM_BYTES};
+use crate::request::Head;
 use bytes::{Bytes, BytesMut};
 use protocol::primitive::{Answering, Encoded, LongNames, Reader, Writer};
 use protocol::{ErrorCode, Message};

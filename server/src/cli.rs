@@ -10,9 +10,9 @@ use crate::reference::Page;
 use crate::secure::SecureArgs;
 use clap::{Parser, Subcommand};
 use lipno_broker::config::broker::known_keys;
-use lipno_broker::config::java_options::JavaOptions;
-use lipno_broker::config::source::{self, Values};
-use lipno_broker::config::{BrokerConfig, ConfigError, image, is_secret, layers, providers};
+use lipno_broker::config::source::java_options::JavaOptions;
+use lipno_broker::config::source::{self, Values, container, layers, providers};
+use lipno_broker::config::{BrokerConfig, ConfigError, is_secret};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -112,7 +112,7 @@ impl Args {
             named("LIPNO_DEFAULTS").map(source::from_file).transpose()?.map_or_else(Values::new, |file| {
                 // Where it cannot be read nothing is known to be mounted.
                 let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-                image::defaults(file.into_values(), &mounts, has_data)
+                container::defaults(file.into_values(), &mounts, has_data)
             });
         let mut own = vec![source::from_environment(known_keys(), vars.iter())?];
         if let Some(dir) = &self.data_dir {

@@ -10,7 +10,7 @@ use crate::cluster::recover::{self, Report};
 use crate::cluster::status::Status;
 use crate::http::client::Remote;
 use clap::{Args, Subcommand};
-use lipno_broker::limits;
+use lipno_broker::open_files;
 use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -130,7 +130,7 @@ async fn status(remote: Remote, args: &cli::Args) -> Result<Answer, String> {
 }
 
 async fn give_up(topic: &str, remote: Remote, args: &cli::Args) -> Result<Answer, String> {
-    lipno_broker::handler::topic_admin::check_name(topic).map_err(|(_, why)| why)?;
+    lipno_broker::topic_admin::check_name(topic).map_err(|(_, why)| why)?;
     let (client, path) = (remote.client_for_change(args).await?, format!("/cluster/v1/deleted/{topic}"));
     let value: Value = cli_moves::ask(&client, Method::DELETE, &path, 4 * ANSWER).await?;
     let removed = match value.get("given_up").and_then(Value::as_array).map_or(1, Vec::len) {
@@ -169,7 +169,7 @@ fn status_text(s: &Status) -> String {
 
 async fn recover(is_confirmed: bool, args: &cli::Args) -> Result<Answer, String> {
     // As the broker does: bounds on connections follow from it.
-    limits::raise_files_max();
+    open_files::raise_files_max();
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
     let report = recover::run(&config, is_confirmed).await?;
     Ok(Answer { value: json!(report), text: report_text(&report), code: 0 })

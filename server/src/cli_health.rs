@@ -8,7 +8,7 @@ use crate::cluster::status::Status;
 use crate::http::client::{Client, whole};
 use crate::identity;
 use lipno_broker::config::{BrokerConfig, ListenerAddress};
-use lipno_broker::limits;
+use lipno_broker::open_files;
 use reqwest::StatusCode;
 use std::path::Path;
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl HealthArgs {
 /// The configs that a broker with the same flags, file and environment has.
 pub(crate) fn config(args: &Args) -> Result<BrokerConfig, String> {
     // As the broker does: bounds on connections follow from it.
-    limits::raise_files_max();
+    open_files::raise_files_max();
     args.config(std::env::vars_os()).map_err(|e| e.to_string())
 }
 

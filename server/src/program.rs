@@ -4,7 +4,7 @@ use crate::cli::{Args, Command};
 use crate::signals::Signals;
 use crate::{run, service};
 use clap::Parser;
-use lipno_broker::limits;
+use lipno_broker::open_files;
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 use tiering::steps;
@@ -20,6 +20,7 @@ const LOG_ALIASES: &[(&str, &str)] = &[
     ("lipno", "lake"),
     ("lipno::lake", "lake"),
     ("lipno::tier_link", "lake::write::task"),
+    ("lipno::net", "lipno::connection"),
     ("lipno::coordinator", "replica::load"),
     ("lipno::coordinator", "lipno::groups"),
     ("lipno::coordinator", "lipno::transactions"),
@@ -115,7 +116,7 @@ fn serve(args: &Args) -> Result<(), String> {
         steps::crash_at(&order)?;
     }
     // Before the config, whose bounds on connections follow from it.
-    limits::raise_files_max();
+    open_files::raise_files_max();
     lipno_broker::memory::fit_allocator();
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
     let runtime =
@@ -162,7 +163,7 @@ mod tests {
     fn a_name_in_rust_log_stands_for_its_aliases() {
         assert_eq!(
             log_filter("lipno::net=debug,info"),
-            "openraft=off,lipno::net=debug,lipno_broker::net=debug,info"
+            "openraft=off,lipno::connection=debug,lipno_broker::connection=debug,lipno::net=debug,lipno_broker::net=debug,info"
         );
         assert_eq!(
             log_filter("lipno=debug,replica=warn"),
@@ -176,7 +177,7 @@ mod tests {
         let filter = EnvFilter::try_new(log_filter(text)).unwrap();
         tracing::subscriber::with_default(tracing_subscriber::fmt().with_env_filter(filter).finish(), || {
             [
-                enabled!(target: "lipno_broker::net::connection", Level::DEBUG),
+                enabled!(target: "lipno_broker::connection", Level::DEBUG),
                 enabled!(target: "lipno_broker::lake::farewell", Level::DEBUG),
                 enabled!(target: "lake::write::commit", Level::DEBUG),
                 enabled!(target: "lipno_broker::groups::forward", Level::DEBUG),

@@ -7,7 +7,7 @@ use crate::cli::Args;
 use crate::http;
 use clap::{CommandFactory, ValueEnum};
 use lipno_broker::config::broker::BROKER_DEFINITIONS;
-use lipno_broker::config::definition::Definition;
+use lipno_broker::config::definitions::Definition;
 use lipno_broker::config::dynamic::{KEPT, THROTTLES, is_dynamic};
 use lipno_broker::config::group::GROUP_DEFINITIONS;
 use lipno_broker::config::topic::DEFINITIONS;

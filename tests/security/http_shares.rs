@@ -4,6 +4,7 @@ use crate::http::{TABLES, ask_plainly, basic, exchange, metric, user};
 use lipno_broker::limits::{
     self, HTTP_ANSWER_BYTES_MAX, HTTP_HEAD_BYTES_MAX, HTTP_JOBS_MAX, HTTP_PARAMETERS_MAX,
 };
+use lipno_broker::open_files;
 use lipno_tests::client::Client;
 use lipno_tests::harness::wait::now;
 use lipno_tests::secure::{Acl, On, Op, Secured};
@@ -14,7 +15,7 @@ pub const WITH_LAKE: [&str; 2] = ["lake.mode=copy", "lake.pause.free.percent=0"]
 
 /// The seats of a broker that this process starts. The process gets the same limit on files, which a flood needs.
 fn seats() -> usize {
-    limits::raise_files_max();
+    open_files::raise_files_max();
     limits::http_connections()
 }
 

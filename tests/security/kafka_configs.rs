@@ -12,7 +12,7 @@ use protocol::message::k44_incremental_alter_configs::{
 const BROKER: i8 = 4;
 
 fn names() -> Vec<&'static str> {
-    let lines = include_str!("../../broker/src/config/kafka_names.txt").lines();
+    let lines = include_str!("../../broker/src/config/source/kafka_names.txt").lines();
     let names: Vec<&str> = lines.filter(|line| !line.starts_with('#')).collect();
     assert!(names.len() > 350, "{}", names.len());
     names

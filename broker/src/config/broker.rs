@@ -4,16 +4,16 @@
 //! in `described`.
 
 use super::audit::AuditConfig;
-use super::bitnami::Bitnami;
-use super::definition::Allowed;
-pub use super::definition::Definition;
-pub use super::definitions::BROKER_DEFINITIONS;
+use super::definitions::Allowed;
+pub use super::definitions::Definition;
+pub use super::definitions::broker::BROKER_DEFINITIONS;
 use super::prefixed::{self, Prefixed};
 use super::security::{Reading, SecurityConfig};
-use super::source::Values;
+use super::source::bitnami::Bitnami;
+use super::source::{Values, kafka};
 use super::topic::{DEFINITIONS, TopicDefaults, words};
 use super::{
-    ClusterConfig, ConfigError, LakeConfig, ListenerAddress, NetConfig, TransactionConfig, kafka, listeners,
+    ClusterConfig, ConfigError, LakeConfig, ListenerAddress, NetConfig, TransactionConfig, listeners,
 };
 use rules::group::GroupConfig;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
 //! What the tables say of ranges and words is what the broker takes.
 
 use super::broker::{BROKER_DEFINITIONS, BrokerConfig};
-use super::definition::{Allowed, Definition};
+use super::definitions::{Allowed, Definition};
 use super::group::GROUP_DEFINITIONS;
 use super::source::Values;
 use super::topic::DEFINITIONS;

@@ -5,10 +5,10 @@
 //! whoever acts on such a config, each time anew.
 
 use super::broker::{BrokerConfig, Reader, known_keys, lay_over, topic_config_of, topic_defaults};
-use super::definition::{Allowed, Definition};
-use super::source::Values;
-use super::{ConfigError, Kind, NetConfig, TopicDefaults, kafka};
-use crate::limits::logged;
+use super::definitions::{Allowed, Definition};
+use super::source::{Values, kafka};
+use super::{ConfigError, Kind, NetConfig, TopicDefaults};
+use crate::log_text::logged;
 use arc_swap::{ArcSwap, Guard};
 use replica::pacing::Rates;
 use std::collections::BTreeMap;

@@ -4,8 +4,8 @@
 //! start can find a user who has it; no message has a password. Filled by `security`, asked by the start.
 
 use super::Secret;
-use super::java_options::JavaOptions;
-use crate::limits::logged;
+use super::source::java_options::JavaOptions;
+use crate::log_text::logged;
 use crate::security::login::jaas::{self, Entry, Jaas};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -1,8 +1,9 @@
 //! Whom the configs of Kafka and of its images let in.
 
 use super::first_users::Chosen;
-use super::java_options::JavaOptions;
-use super::{BrokerConfig, Secret, properties, source};
+use super::source::java_options::JavaOptions;
+use super::source::{self, properties};
+use super::{BrokerConfig, Secret};
 use crate::security::tls::ClientAuth;
 
 const LISTENERS: &str = "listeners=IN_SIDE://h:1,OUT://h:2

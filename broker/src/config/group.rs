@@ -4,7 +4,7 @@
 //! the config APIs.
 
 use super::broker::Reader;
-use super::definition::{Allowed, Definition};
+use super::definitions::{Allowed, Definition};
 use super::{ConfigError, Kind};
 use rules::group::consumer::{Assignor, ConsumerConfig, Migration};
 

@@ -1,18 +1,17 @@
 //! Configs: Kafka's names for Kafka's, our own for ours, from files, the environment and flags.
 //!
-//! Invariants: an unknown key is an error that names the nearest known one; a value that would change what clients see, but on
-//! which Lipno does not act, is refused, never stored and ignored (but `lake.s3.*` without a bucket, of which the lake warns);
-//! every topic config is also a broker config that is its default.
-//! `definition` is one config of a table. `source` and `properties` read values, `image` has those of a container's image, `layers` lays
-//! them over one another, `kafka` takes out what only Kafka has. `broker` has the process's configs, `listeners` and `net` those of
-//! connections, `cluster` those of a member, `topic` a topic's, `security` those of TLS, logins and rights.
-//! `first_users` decides whom a start creates, with the variables that `bitnami` and `java_options` read.
+//! `definitions` has the tables of all configs, and `source` reads their values. The other modules are the typed results: `broker` for
+//! the process, `listeners` and `net` for connections, `cluster`, `topic`, and `security` for TLS, logins and rights.
+//!
+//! Invariants:
+//! - An unknown key is an error that names the nearest known one.
+//! - A value that would change what clients see, but on which Lipno does not act, is refused. The exception is `lake.s3.*` without
+//!   a bucket, of which the lake warns.
+//! - Every topic config has a broker config as its default.
 
 pub mod audit;
-mod bitnami;
 pub mod broker;
 pub mod cluster;
-pub mod definition;
 #[cfg(test)]
 mod definition_test;
 pub mod definitions;
@@ -21,24 +20,16 @@ pub mod first_users;
 #[cfg(test)]
 mod first_users_test;
 pub mod group;
-pub mod image;
-pub mod java_options;
-mod kafka;
 pub mod lake;
-pub mod layers;
 pub mod listeners;
 pub mod net;
 mod prefixed;
-mod properties;
-pub mod providers;
 pub mod secret;
 pub mod security;
-mod security_definitions;
 #[cfg(test)]
 mod security_test;
 pub mod source;
 pub mod topic;
-mod topic_definitions;
 #[cfg(test)]
 mod topic_test;
 pub mod transaction;
@@ -52,7 +43,7 @@ pub use secret::Secret;
 pub use topic::{TopicConfig, TopicDefaults};
 pub use transaction::TransactionConfig;
 
-use crate::limits::logged;
+use crate::log_text::logged;
 
 /// Kafka's config types, as DescribeConfigs numbers them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

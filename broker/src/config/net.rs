@@ -6,6 +6,7 @@
 use super::ConfigError;
 use super::broker::Reader;
 use crate::limits;
+use crate::open_files;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NetConfig {
@@ -26,7 +27,7 @@ pub struct NetConfig {
 
 impl Default for NetConfig {
     fn default() -> Self {
-        let bounds = limits::connection_limits(limits::files_max());
+        let bounds = limits::connection_limits(open_files::files_max());
         NetConfig {
             request_bytes_max: limits::REQUEST_BYTES_MAX,
             request_memory_max: crate::memory::memory_bytes() / limits::REQUEST_MEMORY_SHARE,

@@ -81,11 +81,11 @@ impl Prefixed {
     pub fn mistakes(&self, of_kafka: &BTreeSet<String>) -> Vec<ConfigError> {
         let is_known = |key: &str| {
             let mut ends = std::iter::successors(Some(key), |k| Some(k.split_once('.')?.1));
-            ends.any(|end| definition(end).is_some() || super::kafka::names().any(|name| name == end))
+            ends.any(|end| definition(end).is_some() || super::source::kafka::names().any(|name| name == end))
         };
         let mistake = |(key, value): (&String, &String)| {
             if CLASSES.iter().any(|c| key.ends_with(c)) && !value.trim().starts_with("org.apache.kafka.") {
-                return Some(ConfigError::invalid(key, value, super::kafka::NO_RULES));
+                return Some(ConfigError::invalid(key, value, super::source::kafka::NO_RULES));
             }
             (!of_kafka.contains(key) && !is_known(key)).then(|| ConfigError::unknown(key, known_keys()))
         };

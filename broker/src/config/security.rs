@@ -3,14 +3,14 @@
 //! Invariants: a listener gets what its protocol names, or the start is refused; files with keys and users are read by the start,
 //! not here, because commands read these configs, too. Read by `broker`.
 
-use super::bitnami::Bitnami;
 use super::broker::{Reader, absolute};
-use super::definition::words;
+use super::definitions::words;
 use super::first_users::{FirstUsers, Inline, Place};
 use super::listeners::{self, Names, Protocol, is_loopback};
 use super::prefixed::Prefixed;
-use super::source::Values;
-use super::{BrokerConfig, ConfigError, ListenerAddress, Secret, providers};
+use super::source::bitnami::Bitnami;
+use super::source::{Values, providers};
+use super::{BrokerConfig, ConfigError, ListenerAddress, Secret};
 use crate::security::login::{Mechanism, SaslConfig};
 use crate::security::tls::{self, ClientAuth, TlsConfig};
 use metadata::{AclSettings, AclWish};

@@ -1,7 +1,8 @@
 //! What the configs of encryption, logins and rights mean.
 
+use super::BrokerConfig;
 use super::security::AUTHORIZER;
-use super::{BrokerConfig, properties};
+use super::source::properties;
 use crate::security::login::Mechanism;
 use crate::security::tls::ClientAuth;
 use metadata::AclWish;

@@ -2,8 +2,8 @@
 //!
 //! Names, allowed values and meanings are in `topic_definitions`. Made when the metadata changes, read on every request.
 
-pub use super::definition::{Definition, delimiter, words};
-pub use super::topic_definitions::{DEFINITIONS, check, definition};
+pub use super::definitions::topic::{DEFINITIONS, check, definition};
+pub use super::definitions::{Definition, delimiter, words};
 use protocol::records::{Codec, Depth};
 use replica::config::{PartitionConfig, Throttles};
 use rules::moves::pace::Throttled;

@@ -3,6 +3,7 @@
 use super::{CommitItem, CommitRequest, Request};
 use crate::broker::Broker;
 use crate::limits;
+use crate::log_text;
 use protocol::message::k08_offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::message::k08_offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use protocol::{ErrorCode, Str};
@@ -53,7 +54,7 @@ pub async fn commit_anywhere(broker: &Broker, group: String, request: CommitRequ
             tracing::warn!(
                 "broker {} did not answer a commit for group {}: {e}",
                 to.0,
-                limits::logged(&q.group_id)
+                log_text::logged(&q.group_id)
             );
             ErrorCode::COORDINATOR_NOT_AVAILABLE
         }

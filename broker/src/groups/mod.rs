@@ -6,11 +6,11 @@ mod forward;
 
 use crate::broker::Broker;
 use crate::coordinator_log::{self, Caller, Handle, Twin, mismatch};
-use crate::dispatch::Head;
 use crate::limits;
 use crate::metrics::Full;
 use crate::net::memory::Escort;
 use crate::replicas::Replica;
+use crate::request::Head;
 pub use forward::commit_anywhere;
 use protocol::ErrorCode;
 pub use rules::coordinator::{

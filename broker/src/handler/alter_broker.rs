@@ -5,12 +5,12 @@
 //! Differs: a name that nobody knows is refused, where Kafka keeps it.
 
 use super::k44_incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT, changed_list};
-use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::config::broker::topic_config_of;
 use crate::config::dynamic::{Layer, check_name};
 use crate::config::{Kind, topic};
-use crate::limits;
+use crate::log_text;
+use crate::topic_admin::{self, Failed};
 use metadata::{Command, Resource};
 use protocol::ErrorCode;
 use protocol::message::k44_incremental_alter_configs::request::{AlterConfigsResource, AlterableConfig};
@@ -37,7 +37,7 @@ fn value(broker: &Broker, layer: &Layer, c: &AlterableConfig) -> Result<Option<S
 pub async fn alter(broker: &Broker, r: &AlterConfigsResource, validate_only: bool) -> Result<(), Failed> {
     let (name, me) = (r.resource_name.to_string(), broker.me.0.to_string());
     if !name.is_empty() && name != me {
-        let name = limits::logged(&name);
+        let name = log_text::logged(&name);
         return Err(refused(format!("this is broker {me}, and the request is for broker {name}")));
     }
     let image = broker.metadata.image();
@@ -46,7 +46,7 @@ pub async fn alter(broker: &Broker, r: &AlterConfigsResource, validate_only: boo
     let mut changes: Vec<(String, Option<String>)> = Vec::new();
     for c in &r.configs {
         if changes.iter().any(|(k, _)| k.as_str() == c.name.as_str()) {
-            return Err(refused(format!("{} stands twice", limits::logged(&c.name))));
+            return Err(refused(format!("{} stands twice", log_text::logged(&c.name))));
         }
         let change = match c.config_operation {
             DELETE if !after.contains_key(c.name.as_str()) => continue,
@@ -56,7 +56,7 @@ pub async fn alter(broker: &Broker, r: &AlterConfigsResource, validate_only: boo
                 let Some(value) = value(broker, &after, c)? else { continue };
                 Some(value)
             }
-            _ => return Err(refused(format!("{}: there is no such operation", limits::logged(&c.name)))),
+            _ => return Err(refused(format!("{}: there is no such operation", log_text::logged(&c.name)))),
         };
         match &change {
             Some(v) => after.insert(c.name.to_string(), v.clone()),

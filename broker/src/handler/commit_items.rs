@@ -3,10 +3,10 @@
 //! Invariants: of a partition that stands twice, the last counts, as in Kafka; each offset's record has the group's name, so the
 //! records are bounded here, before the coordinator makes them.
 
-use super::repeats::{Seen, Topic};
-use crate::dispatch::Head;
 use crate::groups::CommitItem;
 use crate::limits;
+use crate::request::Head;
+use crate::request::repeats::{Seen, Topic};
 use crate::room::NoRoom;
 use protocol::{ErrorCode, Str, Uuid};
 use rules::group::offsets::record_bytes;

@@ -7,24 +7,23 @@
 //! A request with very many batches takes turns with others; one whose batches decompress to much is finished by a worker.
 //! A batch that waits when its broker stops leading gets NOT_LEADER_OR_FOLLOWER, as in Kafka, and may be stored or not.
 
-use super::early_batches::EarlyBatches;
-use super::error_of::of_log;
-use super::leader_hint::{Hints, awaits_news};
 use super::pending_produce::{Appending, PendingProduce, WAITING, fill, part_number, refuse};
 use super::stored_batch;
 use super::transactional::{self, Check};
 use crate::broker::Broker;
 use crate::config::TopicConfig;
-use crate::dispatch::{Head, Step};
-use crate::flow;
-use crate::limits;
+use crate::error_of::of_log;
+use crate::handler::Step;
 use crate::metrics::{self, Full};
-use crate::net::connection::Peer;
 use crate::net::out::{Out, Slices};
 use crate::replicas::Replica;
+use crate::request::early_batches::EarlyBatches;
+use crate::request::leader_hint::{Hints, awaits_news};
+use crate::request::{Head, Peer};
 use crate::security::{Access, Op};
 use crate::topics::{TopicEntry, is_internal};
 use crate::workers::Task;
+use crate::{flow, limits};
 use protocol::ids::TopicId;
 use protocol::message::k00_produce::request::{PartitionProduceData, TopicProduceData};
 use protocol::message::k00_produce::response::{

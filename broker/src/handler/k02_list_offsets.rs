@@ -5,11 +5,11 @@
 //! round holds the high watermark back, so that a client with acks=1 reads its own write; a leader that may have been
 //! replaced without knowing it answers "latest" with OFFSET_NOT_AVAILABLE, as a new leader does until it has caught up.
 
-use super::error_of::of_log;
-use super::repeats::Seen;
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::error_of::of_log;
 use crate::replicas::Replica;
+use crate::request::Head;
+use crate::request::repeats::Seen;
 use crate::security::Op;
 use crate::topics::TopicEntry;
 use protocol::message::k02_list_offsets::request::ListOffsetsPartition;

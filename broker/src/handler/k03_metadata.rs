@@ -4,14 +4,15 @@
 //! created if both the broker and the request allow it. Differs: the created topic is in the same answer; a broker that
 //! just left may still be listed (`rules::departures`).
 
+use super::authorized;
 use super::shown_partition::Sight;
-use super::{authorized, old_metadata, topic_admin};
 use crate::broker::Broker;
-use crate::dispatch::Head;
-use crate::limits;
+use crate::log_text;
+use crate::request::{Head, old_metadata};
 use crate::room::{Items, Report};
 use crate::security::{Access, Kind, Op, audit};
 use crate::topics::{METADATA_TOPIC, TopicEntry, is_internal};
+use crate::{limits, topic_admin};
 use metadata::{Image, Partition};
 use protocol::ids::TopicId;
 use protocol::message::k03_metadata::response::{
@@ -100,7 +101,7 @@ async fn named(
     access.topic(Op::Describe, name).map_err(|_| match made {
         Ok(_) | Err((ErrorCode::REQUEST_TIMED_OUT, _)) => ErrorCode::LEADER_NOT_AVAILABLE,
         Err((e, why)) => {
-            tracing::info!("topic {} could not be created: {why}", limits::logged(name));
+            tracing::info!("topic {} could not be created: {why}", log_text::logged(name));
             // The default counts brokers that the config names and that are still to come, so the client should ask again.
             let is_early = e == ErrorCode::INVALID_REPLICATION_FACTOR
                 && broker.config.default_replication_factor.is_none();

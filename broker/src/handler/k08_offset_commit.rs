@@ -3,9 +3,9 @@
 use super::commit_items::CommitItems;
 use crate::broker::Broker;
 use crate::coordinator_log::catch_up;
-use crate::dispatch::Head;
 use crate::groups::{self, CommitItem, CommitRequest, Request};
 use crate::limits;
+use crate::request::Head;
 use crate::room::Report;
 use crate::security::Op;
 use metadata::Image;

@@ -3,11 +3,11 @@
 //! Like Kafka: no commit is offset -1 without an error; null topics mean all. With "require stable" (KIP-447) an offset
 //! that an open transaction may still change is 88.
 
-use super::repeats::Seen;
 use crate::broker::Broker;
 use crate::coordinator_log::{catch_up, mismatch};
-use crate::dispatch::Head;
 use crate::groups::{self, Key, OffsetList, Reply, Request};
+use crate::request::Head;
+use crate::request::repeats::Seen;
 use crate::room::{Items, NoRoom, Report};
 use crate::security::{Access, Op};
 use protocol::ids::TopicId;

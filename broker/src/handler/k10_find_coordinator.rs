@@ -2,10 +2,9 @@
 //!
 //! Differs: share groups (key type 2) answer 42.
 
-use super::old_metadata;
 use crate::broker::Broker;
 use crate::coordinator_log;
-use crate::dispatch::Head;
+use crate::request::{Head, old_metadata};
 use crate::security::{Access, Op};
 use protocol::message::k10_find_coordinator::response::Coordinator;
 use protocol::message::k10_find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};

@@ -1,8 +1,8 @@
 //! Heartbeat (12), versions 0-4. Keeps a member's session and tells it of rebalances.
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::groups::{self, Request};
+use crate::request::Head;
 use crate::security::Op;
 use protocol::ErrorCode;
 use protocol::message::k12_heartbeat::{HeartbeatRequest, HeartbeatResponse};

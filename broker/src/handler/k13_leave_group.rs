@@ -2,8 +2,8 @@
 
 use crate::broker::Broker;
 use crate::coordinator_log::mismatch;
-use crate::dispatch::Head;
 use crate::groups::{self, Reply, Request};
+use crate::request::Head;
 use crate::security::Op;
 use protocol::ErrorCode;
 use protocol::message::k13_leave_group::response::MemberResponse;

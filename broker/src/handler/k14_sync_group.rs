@@ -2,9 +2,9 @@
 
 use crate::broker::Broker;
 use crate::coordinator_log::mismatch;
-use crate::dispatch::Head;
 use crate::groups::{self, Reply, Request, SyncRequest};
 use crate::limits;
+use crate::request::Head;
 use crate::security::Op;
 use protocol::message::k14_sync_group::{SyncGroupRequest, SyncGroupResponse};
 use protocol::{ErrorCode, Str};

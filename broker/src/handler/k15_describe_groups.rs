@@ -3,9 +3,9 @@
 use super::authorized;
 use crate::broker::Broker;
 use crate::coordinator_log::mismatch;
-use crate::dispatch::Head;
 use crate::groups::{self, GroupView, Reply, Request};
-use crate::limits;
+use crate::log_text;
+use crate::request::Head;
 use crate::room::{self, Items, Report};
 use crate::security::Op;
 use protocol::message::k15_describe_groups::response::{DescribedGroup, DescribedGroupMember};
@@ -48,7 +48,7 @@ pub async fn handle(
                 a.group_state = Str::from_static("Dead");
                 if head.version >= 6 {
                     a.error_code = ErrorCode::GROUP_ID_NOT_FOUND.0;
-                    a.error_message = Some(Str::from(format!("Group {} not found.", limits::logged(name))));
+                    a.error_message = Some(Str::from(format!("Group {} not found.", log_text::logged(name))));
                 }
             }
             Ok(Some(g)) => {

@@ -4,8 +4,8 @@
 
 use crate::broker::Broker;
 use crate::coordinator_log::mismatch;
-use crate::dispatch::Head;
 use crate::groups::{Reply, Request};
+use crate::request::Head;
 use crate::room::{Items, Report};
 use crate::security::Op;
 use protocol::Str;

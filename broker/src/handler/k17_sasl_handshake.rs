@@ -3,7 +3,7 @@
 //! The listener has no SASL, or the client has a session without an end. It is told at once, as by Kafka.
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use protocol::ErrorCode;
 use protocol::message::k17_sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use std::sync::Arc;

@@ -5,8 +5,8 @@
 //! `group.version` 1, the consumer protocol of KIP-848.
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::net::out::{Answer, Slices};
+use crate::request::Head;
 use bytes::Bytes;
 use protocol::api::{self, SERVED};
 use protocol::message::k18_api_versions::response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};

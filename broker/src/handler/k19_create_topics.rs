@@ -4,13 +4,14 @@
 //! created and a value without effect is refused with 40; a name that stands twice in a request is refused.
 
 use super::k32_describe_configs::default_sources;
-use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::config::topic;
-use crate::dispatch::Head;
 use crate::limits;
+use crate::log_text;
+use crate::request::Head;
 use crate::room::{Items, Report};
 use crate::security::{Access, Kind, Op};
+use crate::topic_admin::{self, Failed};
 use crate::topics::{METADATA_TOPIC, is_internal};
 use metadata::{Command, Image};
 use protocol::ids::{BrokerId, TopicId};
@@ -62,7 +63,7 @@ fn configs(t: &CreatableTopic) -> Result<BTreeMap<String, String>, Failed> {
     let mut configs: BTreeMap<String, String> = BTreeMap::new();
     for c in &t.configs {
         let bad = |why: String| (ErrorCode::INVALID_CONFIG, why);
-        let named = || limits::logged(&c.name);
+        let named = || log_text::logged(&c.name);
         let value = c.value.as_ref().ok_or_else(|| bad(format!("{}: a value is needed", named())))?;
         topic::check(&c.name, value).map_err(|e| bad(e.to_string()))?;
         if configs.insert(c.name.to_string(), value.trim().to_string()).is_some() {

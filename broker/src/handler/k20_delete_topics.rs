@@ -3,13 +3,13 @@
 //! While a broker is too old for that, the request waits for the last rows instead. Unless the lake is shared only its home can write
 //! those, so other brokers hand such topics to it.
 
-use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::lake::{self, farewell};
 use crate::limits;
 use crate::peer::CallError;
+use crate::request::Head;
 use crate::security::{Access, Kind, Op};
+use crate::topic_admin::{self, Failed};
 use crate::topics::{TopicEntry, is_internal};
 use futures::future::join_all;
 use metadata::Command;

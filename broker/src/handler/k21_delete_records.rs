@@ -3,10 +3,10 @@
 //! The answer waits until the new start is on disk here and on every in-sync follower, so that no election brings the
 //! records back. After REQUEST_TIMED_OUT or NOT_LEADER_OR_FOLLOWER they may be deleted or not.
 
-use super::error_of::of_log;
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::error_of::of_log;
 use crate::replicas::{Dir, Replica};
+use crate::request::Head;
 use crate::security::{Kind, Op};
 use crate::topics::{TopicEntry, is_internal};
 use protocol::ErrorCode;

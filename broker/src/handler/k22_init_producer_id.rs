@@ -5,10 +5,10 @@
 //! epoch is bumped.
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
-use crate::limits;
+use crate::log_text;
+use crate::request::Head;
 use crate::security::Op;
-use crate::transactions;
+use crate::{limits, transactions};
 use protocol::ErrorCode;
 use protocol::message::k22_init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use std::sync::Arc;
@@ -40,7 +40,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: InitProducerIdRequest) -
     };
     // The answer has no room for a text: the log has it.
     let refused = |e: ErrorCode, why: &str| {
-        tracing::info!("transactional id {} is refused: {why}", limits::logged(id));
+        tracing::info!("transactional id {} is refused: {why}", log_text::logged(id));
         failed(e)
     };
     if id.is_empty() {

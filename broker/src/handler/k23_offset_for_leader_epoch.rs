@@ -1,7 +1,7 @@
 //! OffsetForLeaderEpoch (23), versions 2-4. Where a leader epoch ends in this log (KIP-101, KIP-279, KIP-320).
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::security::Op;
 use crate::topics::TopicEntry;
 use protocol::ErrorCode;

@@ -3,10 +3,10 @@
 //! Versions 0-3 are clients' (before transaction.version 2); 4 and 5 are brokers', which may only verify. Like Kafka:
 //! one partition that does not exist refuses all, the others with 55.
 
-use super::repeats::distinct;
 use crate::broker::Broker;
 use crate::coordinator_log::catch_up;
-use crate::dispatch::Head;
+use crate::request::Head;
+use crate::request::repeats::distinct;
 use crate::security::Op;
 use crate::topics::is_internal;
 use crate::transactions::{self, Added};

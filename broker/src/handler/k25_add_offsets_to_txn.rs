@@ -2,8 +2,8 @@
 //! topic joins the transaction.
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::limits;
+use crate::request::Head;
 use crate::security::Op;
 use crate::topics::OFFSETS_TOPIC;
 use crate::transactions::{self, Added};

@@ -3,7 +3,7 @@
 //! From version 5 on (transaction.version 2) every end moves the producer's epoch, and the answer carries it (KIP-890).
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::security::Op;
 use crate::transactions::{self, MOVES_EPOCH};
 use protocol::ErrorCode;

@@ -2,9 +2,9 @@
 //!
 //! Coordinators on other brokers send it, and `kafka-transactions abort` ends hanging ones with it (KIP-664).
 
-use super::repeats::distinct;
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
+use crate::request::repeats::distinct;
 use crate::security::{Kind, Op};
 use crate::transactions::markers;
 use protocol::ErrorCode;

@@ -2,11 +2,11 @@
 //!
 //! Like Kafka: 54 while ACLs are off. Differs: a filter with unknown numbers gets 42, where Kafka closes the connection.
 
-use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::room::{Items, Report};
 use crate::security::Op;
+use crate::topic_admin::{self, Failed};
 use metadata::Acl;
 use protocol::message::k29_describe_acls::response::{AclDescription, DescribeAclsResource};
 use protocol::message::k29_describe_acls::{DescribeAclsRequest, DescribeAclsResponse};

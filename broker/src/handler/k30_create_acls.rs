@@ -3,10 +3,10 @@
 //! Like Kafka: one that exists already is no error. Differs: one with an unknown number or ANY gets 42 by itself.
 
 use super::k29_describe_acls::admit;
-use super::topic_admin::Failed;
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::security::{Op, acls};
+use crate::topic_admin::Failed;
 use metadata::Acl;
 use protocol::message::k30_create_acls::request::AclCreation;
 use protocol::message::k30_create_acls::response::AclCreationResult;

@@ -3,12 +3,12 @@
 //! Like Kafka: an ACL is listed under each filter that matches it. Differs: a filter with unknown numbers gets 42 for all.
 
 use super::k29_describe_acls::{admit, scan_bytes};
-use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::limits;
+use crate::request::Head;
 use crate::room::{self, Items, NoRoom, Report};
 use crate::security::{Op, acls};
+use crate::topic_admin::{self, Failed};
 use metadata::Acl;
 use protocol::message::k31_delete_acls::request::DeleteAclsFilter;
 use protocol::message::k31_delete_acls::response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};

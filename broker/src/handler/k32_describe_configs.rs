@@ -1,15 +1,15 @@
 //! DescribeConfigs (32), versions 1-4. Topics, brokers and groups; sources and types as Kafka numbers them.
 
-use super::topic_admin::{Failed, check_name, refused};
 use crate::broker::Broker;
 use crate::config::Kind;
 use crate::config::broker::BROKER_DEFINITIONS;
 use crate::config::dynamic::{Dynamic, Source, is_dynamic, only_dynamic};
 use crate::config::group::{GROUP_DEFINITIONS, GroupDefinition};
 use crate::config::topic::{DEFINITIONS, Definition};
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::room::{self, Items, Report};
 use crate::security::{Access, Op};
+use crate::topic_admin::{Failed, check_name, refused};
 use crate::topics::TopicEntry;
 use metadata::{Image, Policy, Resource};
 use protocol::message::k32_describe_configs::request::DescribeConfigsResource;

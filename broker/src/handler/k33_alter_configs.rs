@@ -6,7 +6,7 @@ use crate::broker::Broker;
 use crate::config::dynamic;
 use crate::config::group::GROUP_DEFINITIONS;
 use crate::config::topic::DEFINITIONS;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::security::Op;
 use protocol::Str;
 use protocol::message::k33_alter_configs::request::AlterConfigsResource;

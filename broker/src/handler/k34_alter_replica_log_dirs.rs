@@ -3,8 +3,8 @@
 //! Differs: a move to another log dir of this broker is refused, because partitions are not moved between log dirs in this version.
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::replicas::Dir;
+use crate::request::Head;
 use crate::security::{Access, Op};
 use crate::topics::TopicEntry;
 use protocol::ErrorCode;

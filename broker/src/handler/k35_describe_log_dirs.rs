@@ -1,11 +1,11 @@
 //! DescribeLogDirs (35), versions 1-5. The log dirs with their space, and the size of each partition's log in them.
 
-use super::topic_admin::listing_bytes;
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::replicas::{Dir, Replica};
+use crate::request::Head;
 use crate::room::Report;
 use crate::security::Op;
+use crate::topic_admin::listing_bytes;
 use crate::topics::TopicEntry;
 use protocol::message::k35_describe_log_dirs::response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,

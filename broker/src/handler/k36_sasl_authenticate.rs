@@ -1,7 +1,7 @@
 //! SaslAuthenticate (36), versions 0-2. Only one that is out of turn comes here, see SaslHandshake (17).
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use protocol::message::k36_sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use protocol::{ErrorCode, Str};
 use std::sync::Arc;

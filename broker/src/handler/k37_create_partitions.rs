@@ -1,10 +1,10 @@
 //! CreatePartitions (37), versions 0-3. Only ever more partitions.
 
-use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::limits;
+use crate::request::Head;
 use crate::security::{Kind, Op};
+use crate::topic_admin::{self, Failed};
 use crate::topics::{TopicEntry, is_internal};
 use metadata::Command;
 use protocol::ids::BrokerId;

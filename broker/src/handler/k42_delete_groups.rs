@@ -1,8 +1,8 @@
 //! DeleteGroups (42), versions 0-2. Only groups without members; their offsets go with them.
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::groups::{self, Request};
+use crate::request::Head;
 use crate::security::{Kind, Op};
 use protocol::message::k42_delete_groups::response::DeletableGroupResult;
 use protocol::message::k42_delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};

@@ -2,11 +2,11 @@
 //!
 //! Like Kafka 4: if all partitions are meant, those that need no election are left out of the answer.
 
-use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::room::Report;
 use crate::security::{Kind, Op};
+use crate::topic_admin::{self, Failed};
 use crate::topics::TopicEntry;
 use metadata::machine::{NoElection, candidate};
 use metadata::{Command, Image};

@@ -6,13 +6,14 @@
 
 use super::alter_broker;
 use super::k32_describe_configs::right;
-use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::config::broker::Reader;
 use crate::config::{Kind, group, topic};
-use crate::dispatch::Head;
 use crate::limits;
+use crate::log_text;
+use crate::request::Head;
 use crate::security::{self, Access, Op};
+use crate::topic_admin::{self, Failed};
 use crate::topics::is_internal;
 use metadata::{Command, Resource};
 use protocol::ids::TopicId;
@@ -75,9 +76,9 @@ async fn alter(
     }
     let mut changes = Vec::new();
     for c in &r.configs {
-        let bad = |why: &str| (ErrorCode::INVALID_CONFIG, format!("{}: {why}", limits::logged(&c.name)));
+        let bad = |why: &str| (ErrorCode::INVALID_CONFIG, format!("{}: {why}", log_text::logged(&c.name)));
         if changes.iter().any(|(k, _): &(String, Option<String>)| k.as_str() == c.name.as_str()) {
-            return Err((ErrorCode::INVALID_REQUEST, format!("{} stands twice", limits::logged(&c.name))));
+            return Err((ErrorCode::INVALID_REQUEST, format!("{} stands twice", log_text::logged(&c.name))));
         }
         let change = match c.config_operation {
             // What is not set need not be deleted, whatever its name is: tools that copy configs of an older Kafka do that.

@@ -3,11 +3,11 @@
 //! Differs: a broker that is drained gets no new replica; a cancellation that would leave too few replicas in sync is not refused,
 //! but ends as a move back once the former replicas have caught up.
 
-use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::moves;
+use crate::request::Head;
 use crate::security::{Access, Kind, Op};
+use crate::topic_admin::{self, Failed};
 use metadata::{Duty, Image, Reassignment};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
 use protocol::message::k45_alter_partition_reassignments::request::ReassignablePartition;

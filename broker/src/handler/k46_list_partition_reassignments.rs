@@ -1,10 +1,10 @@
 //! ListPartitionReassignments (46), version 0. The moves that have begun, also those of growth, drains and rebalancing.
 
-use super::topic_admin;
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::room::Report;
 use crate::security::Op;
+use crate::topic_admin;
 use protocol::Str;
 use protocol::ids::BrokerId;
 use protocol::message::k46_list_partition_reassignments::response::{

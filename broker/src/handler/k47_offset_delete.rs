@@ -1,10 +1,10 @@
 //! OffsetDelete (47), version 0. Forgets positions of a group in topics that none of its members reads.
 
-use super::repeats::Seen;
 use crate::broker::Broker;
 use crate::coordinator_log::mismatch;
-use crate::dispatch::Head;
 use crate::groups::{self, Key, Reply, Request};
+use crate::request::Head;
+use crate::request::repeats::Seen;
 use crate::security::{Kind, Op};
 use protocol::message::k47_offset_delete::response::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,

@@ -1,7 +1,7 @@
 //! DescribeClientQuotas (48), versions 0-1. There are no quotas in this version, so there is none to describe.
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::security::Op;
 use protocol::message::k48_describe_client_quotas::{
     DescribeClientQuotasRequest, DescribeClientQuotasResponse,

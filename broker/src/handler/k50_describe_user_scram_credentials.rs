@@ -1,11 +1,11 @@
 //! DescribeUserScramCredentials (50), version 0. The mechanisms and iterations of the users that are named, or of all.
 
-use super::topic_admin::catch_up;
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::limits;
+use crate::request::Head;
 use crate::room::Report;
 use crate::security::Op;
+use crate::topic_admin::catch_up;
 use metadata::machine::users::{Hash, User};
 use protocol::message::k50_describe_user_scram_credentials::response::{
     CredentialInfo, DescribeUserScramCredentialsResult as Described,

@@ -2,10 +2,10 @@
 //!
 //! Unlike Kafka with KRaft, and as KIP-554 says, one request may set both mechanisms of a user, or delete both.
 
-use super::topic_admin::catch_up;
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::security::{Op, users};
+use crate::topic_admin::catch_up;
 use metadata::Kind;
 use metadata::machine::users::{Hash, UserChange, Users};
 use protocol::message::k51_alter_user_scram_credentials::request::{

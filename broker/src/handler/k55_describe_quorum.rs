@@ -3,7 +3,7 @@
 //! Differs: offsets are indexes of the Raft log, and each broker answers with what it has heard itself.
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::security::Op;
 use crate::topics::METADATA_TOPIC;
 use protocol::message::k55_describe_quorum::response::{

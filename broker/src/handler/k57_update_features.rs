@@ -2,7 +2,7 @@
 
 use super::k18_api_versions::level_of;
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::security::Op;
 use protocol::message::k57_update_features::request::FeatureUpdateKey;
 use protocol::message::k57_update_features::response::UpdatableFeatureResult;

@@ -2,7 +2,7 @@
 
 use super::authorized;
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::security::Op;
 use protocol::message::k60_describe_cluster::response::DescribeClusterBroker;
 use protocol::message::k60_describe_cluster::{DescribeClusterRequest, DescribeClusterResponse};

@@ -1,10 +1,10 @@
 //! DescribeProducers (61), version 0. Producers that a partition remembers, with the start of their open transactions:
 //! `kafka-transactions find-hanging` reads it (KIP-664). Followers answer, too, as in Kafka.
 
-use super::repeats::Seen;
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::limits;
+use crate::request::Head;
+use crate::request::repeats::Seen;
 use crate::room::{self, NoRoom, Report};
 use crate::security::Op;
 use crate::topics::TopicEntry;
@@ -38,7 +38,7 @@ fn partition(
     let mut a = PartitionResponse { partition_index: index, ..Default::default() };
     match found.as_ref().map_err(|code| *code).and_then(|t| t.replica(index)) {
         Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
-            let (code, why) = match super::topic_admin::check_name(topic) {
+            let (code, why) = match crate::topic_admin::check_name(topic) {
                 Ok(()) => (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic has no such partition".into()),
                 Err(refused) => refused,
             };

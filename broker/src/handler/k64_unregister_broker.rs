@@ -3,12 +3,12 @@
 //! Differs: Kafka forgets the broker at once and leaves its partitions with a replica that does not exist. Here they move to
 //! others first. If that takes long the answer is REQUEST_TIMED_OUT, and the moves go on.
 
-use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
 use crate::coordinator_log::until;
-use crate::dispatch::Head;
 use crate::moves;
+use crate::request::Head;
 use crate::security::{Kind, Op};
+use crate::topic_admin::{self, Failed};
 use protocol::ids::BrokerId;
 use protocol::message::k64_unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use protocol::{ErrorCode, Str};

@@ -1,7 +1,7 @@
 //! DescribeTransactions (65), version 0. State and partitions of transactional ids (KIP-664).
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::room::{Items, Report};
 use crate::security::Op;
 use crate::transactions::{self, TxnView};

@@ -3,8 +3,8 @@
 //! Like Kafka: states that it does not know come back as such. The pattern must match the whole id.
 
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::limits;
+use crate::request::Head;
 use crate::room::{Items, Report};
 use crate::security::Op;
 use crate::transactions::{self, TxnFilter, TxnState};

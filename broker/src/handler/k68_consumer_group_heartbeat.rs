@@ -2,9 +2,9 @@
 
 use crate::broker::Broker;
 use crate::coordinator_log::mismatch;
-use crate::dispatch::Head;
 use crate::groups::{self, Reply, Request};
 use crate::limits;
+use crate::request::Head;
 use crate::security::Op;
 use protocol::message::k68_consumer_group_heartbeat::response::{Assignment, TopicPartitions};
 use protocol::message::k68_consumer_group_heartbeat::{

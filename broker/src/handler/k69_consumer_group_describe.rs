@@ -3,9 +3,9 @@
 use super::authorized;
 use crate::broker::Broker;
 use crate::coordinator_log::mismatch;
-use crate::dispatch::Head;
 use crate::groups::{self, Reply, Request};
-use crate::limits;
+use crate::log_text;
+use crate::request::Head;
 use crate::room::{Items, Report};
 use crate::security::{Access, Op};
 use protocol::ids::TopicId;
@@ -88,7 +88,7 @@ pub async fn handle(
         groups.push(&match head.checked(describe(&broker, &head, name).await)? {
             Ok(a) => DescribedGroup { group_id, authorized_operations, ..a },
             Err(e) => {
-                let text = || Str::from(format!("Group {} not found.", limits::logged(name)));
+                let text = || Str::from(format!("Group {} not found.", log_text::logged(name)));
                 let error_message = (e == ErrorCode::GROUP_ID_NOT_FOUND).then(text);
                 DescribedGroup { group_id, error_code: e.0, error_message, ..Default::default() }
             }

@@ -1,11 +1,11 @@
 //! ListConfigResources (74), versions 0-1. What has configs: topics, brokers, groups (KIP-1142). Version 0 asks for client metrics
 //! only, of which there are none in this version.
 
-use super::topic_admin::listing_bytes;
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::room::{Items, Report};
 use crate::security::Op;
+use crate::topic_admin::listing_bytes;
 use metadata::Resource;
 use protocol::message::k74_list_config_resources::response::ConfigResource;
 use protocol::message::k74_list_config_resources::{ListConfigResourcesRequest, ListConfigResourcesResponse};

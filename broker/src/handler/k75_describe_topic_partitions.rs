@@ -4,7 +4,7 @@
 
 use super::shown_partition::Sight;
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::room::Report;
 use crate::security::{Access, Op};
 use crate::topics::{TopicEntry, is_internal};
@@ -54,7 +54,7 @@ fn missing(access: Access<'_>, name: &str, error: ErrorCode) -> DescribeTopicPar
     };
     if error == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
         a.topic_authorized_operations = super::authorized::topic(access, name, true);
-        a.error_code = super::topic_admin::check_name(name).map_or_else(|(e, _)| e.0, |()| error.0);
+        a.error_code = crate::topic_admin::check_name(name).map_or_else(|(e, _)| e.0, |()| error.0);
     }
     a
 }
@@ -70,10 +70,10 @@ pub async fn handle(
         image: &image,
         me: broker.me,
         listed,
-        is_outvoted: super::old_metadata::is_outvoted(&broker),
+        is_outvoted: crate::request::old_metadata::is_outvoted(&broker),
     };
     let mut names: Vec<String> = if q.topics.is_empty() {
-        head.need(super::topic_admin::listing_bytes(&broker))?;
+        head.need(crate::topic_admin::listing_bytes(&broker))?;
         access.topics(Op::Describe).map(|t| t.name.to_string()).collect()
     } else {
         q.topics.iter().map(|t| t.name.to_string()).collect()

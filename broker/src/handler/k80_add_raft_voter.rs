@@ -3,11 +3,11 @@
 //! Differs: the number of voters stays odd, so it is refused while all are well. The cluster knows the learner's address, so the
 //! listeners are not read, and the answer always waits for the commit.
 
-use super::topic_admin::refused;
 use super::voters::{self, Named};
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::security::Op;
+use crate::topic_admin::refused;
 use protocol::Str;
 use protocol::ids::BrokerId;
 use protocol::message::k80_add_raft_voter::{AddRaftVoterRequest, AddRaftVoterResponse};

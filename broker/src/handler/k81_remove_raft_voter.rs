@@ -2,11 +2,11 @@
 //!
 //! Differs: the number of voters stays odd, so it is refused without a learner that is ready.
 
-use super::topic_admin::refused;
 use super::voters::{self, Named};
 use crate::broker::Broker;
-use crate::dispatch::Head;
+use crate::request::Head;
 use crate::security::Op;
+use crate::topic_admin::refused;
 use protocol::Str;
 use protocol::ids::BrokerId;
 use protocol::message::k81_remove_raft_voter::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};

@@ -3,8 +3,6 @@
 pub mod alter_broker;
 pub mod authorized;
 mod commit_items;
-pub mod early_batches;
-pub mod error_of;
 pub mod k00_produce;
 pub mod k01_fetch;
 pub mod k02_list_offsets;
@@ -61,14 +59,11 @@ pub mod k74_list_config_resources;
 pub mod k75_describe_topic_partitions;
 pub mod k80_add_raft_voter;
 pub mod k81_remove_raft_voter;
-mod leader_hint;
-pub mod old_metadata;
 pub mod pending_produce;
-mod rack;
-mod repeats;
 mod shown_partition;
+mod step;
 mod stored_batch;
-pub mod topic_admin;
 mod transactional;
 mod voters;
-pub mod wanted;
+
+pub use step::Step;

@@ -2,13 +2,13 @@
 //!
 //! Invariant: each part gets its first outcome and no other. Made by `k00_produce`, held by the connection.
 
-use super::early_batches::EarlyBatches;
 use super::k00_produce::{Done, name_leaders};
 use crate::broker::Broker;
-use crate::dispatch::{Head, Step};
+use crate::handler::Step;
 use crate::limits;
-use crate::net::connection::Peer;
 use crate::net::out::{Out, Slices};
+use crate::request::early_batches::EarlyBatches;
+use crate::request::{Head, Peer};
 use futures::future::BoxFuture;
 use protocol::message::k00_produce::ProduceResponse;
 use protocol::message::k00_produce::response::PartitionProduceResponse;

@@ -6,8 +6,7 @@
 
 use super::k00_produce::topic_of;
 use crate::broker::Broker;
-use crate::dispatch::Head;
-use crate::net::connection::Peer;
+use crate::request::{Head, Peer};
 use crate::security::Op;
 use crate::transactions::verify::{self, Asked};
 use protocol::ErrorCode;

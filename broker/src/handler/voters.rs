@@ -1,9 +1,9 @@
 //! What AddRaftVoter and RemoveRaftVoter share: finding the member that a request names, and the codes of refusals.
 
-use super::error_of::of_metadata;
-use super::topic_admin::{self, Failed};
 use crate::broker::Broker;
+use crate::error_of::of_metadata;
 use crate::security::{Access, Kind, Op};
+use crate::topic_admin::{self, Failed};
 use protocol::ids::BrokerId;
 use protocol::{ErrorCode, Uuid};
 use raft::NoExchange;

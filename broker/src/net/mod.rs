@@ -1,12 +1,8 @@
-//! Sockets: accepting, reading frames, writing answers. No Kafka rules here.
+//! Bytes and their bounds: sockets with or without TLS, buffers, and the memory of all connections. No Kafka rules here.
 
 pub mod admission;
 pub mod buffers;
-pub mod connection;
-pub mod deadline;
-mod encrypted;
-mod handshake;
-pub mod listener;
+pub(crate) mod encrypted;
 pub mod memory;
 pub mod out;
 pub mod pace;

@@ -4,7 +4,7 @@
 //! not hold the replicas' clocks up; a broker without replicated partitions sets no timer.
 
 use crate::broker::Broker;
-use crate::handler::old_metadata;
+use crate::request::old_metadata;
 use crate::topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;

@@ -17,7 +17,7 @@ pub use calls::{CallError, Calls};
 
 use crate::broker::Broker;
 use crate::config::security::PEER;
-use crate::net::listener::NetworkThread;
+use crate::connection::listener::NetworkThread;
 use crate::security::audit::{Event, Kind, Outcome};
 use protocol::ids::BrokerId;
 use raft::{DataConnection, Socket};

@@ -8,7 +8,7 @@
 use super::audit::{self, Event, Outcome, Weight};
 use super::{Authorizer, Kind, Op, Who};
 use crate::broker::Broker;
-use crate::limits::logged;
+use crate::log_text::logged;
 use crate::topics::TopicEntry;
 use metadata::CLUSTER_NAME;
 use protocol::ErrorCode;

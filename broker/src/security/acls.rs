@@ -2,9 +2,9 @@
 
 use super::{Access, Op, Who};
 use crate::broker::Broker;
-use crate::handler::error_of::of_refusal;
-use crate::handler::topic_admin::{self, Failed};
-use crate::limits::logged;
+use crate::error_of::of_refusal;
+use crate::log_text::logged;
+use crate::topic_admin::{self, Failed};
 use metadata::{Acl, Command, SecurityChange};
 use protocol::ErrorCode;
 use rules::access;

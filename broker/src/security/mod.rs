@@ -9,6 +9,7 @@ pub mod login;
 pub mod names;
 pub mod passwords;
 pub mod tls;
+pub mod tokens;
 pub mod users;
 
 pub use access::Access;

@@ -5,8 +5,8 @@
 use crate::broker::Broker;
 use crate::config::first_users::{Chosen, Doubtful};
 use crate::config::secret::Secret;
-use crate::handler::topic_admin::catch_up;
-use crate::limits::logged;
+use crate::log_text::logged;
+use crate::topic_admin::catch_up;
 use metadata::SecurityChange;
 use metadata::machine::users::{AlterUsers, Credential, Hash, Key, UserChange, Users};
 use protocol::ErrorCode;

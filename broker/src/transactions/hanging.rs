@@ -4,9 +4,9 @@
 //! coordinator answers only for partitions that it has served all the while, with current metadata. Spawned by `run`.
 
 use crate::broker::Broker;
-use crate::handler::old_metadata::is_old;
 use crate::peer::ask::{self, SOON, plain};
 use crate::replicas::{Replica, named};
+use crate::request::old_metadata::is_old;
 use crate::security::audit::{Event, Kind, Outcome};
 use crate::topics::TRANSACTIONS_TOPIC;
 use crate::transactions::{self, MOVES_EPOCH, Part, TxnFilter, TxnState, markers};

@@ -8,9 +8,10 @@ use super::{Part, by_topic, codes_of};
 use crate::broker::Broker;
 use crate::coordinator_log::append::{Begun, ready};
 use crate::coordinator_log::until;
+use crate::error_of::of_log;
 use crate::groups::{EndedTxn, Request};
-use crate::handler::error_of::of_log;
 use crate::limits;
+use crate::log_text;
 use metadata::Image;
 use protocol::ErrorCode;
 use protocol::ids::BrokerId;
@@ -92,7 +93,7 @@ fn send_since(
                 if let Err(e) = result
                     && is_told(marking.attempt)
                 {
-                    let id = limits::logged(&marking.id);
+                    let id = log_text::logged(&marking.id);
                     tracing::warn!("{}-{}: no marker for transactional id {id}: {e}", part.0, part.1);
                 }
                 tell(marking.clone(), part, route::is_done(result));

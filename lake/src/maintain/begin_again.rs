@@ -8,7 +8,7 @@ use crate::cluster::logs;
 use crate::snapshots::NoAnswer;
 use crate::status::lost;
 use lipno_broker::broker::Broker;
-use lipno_broker::limits::logged;
+use lipno_broker::log_text::logged;
 use lipno_broker::topics::TopicEntry;
 use metadata::{Command, Image, Outcome};
 use protocol::ids::TopicId;

@@ -4,10 +4,10 @@
 
 use lipno_broker::broker::Broker;
 use lipno_broker::config::first_users::Chosen;
-use lipno_broker::config::providers::read_text;
 use lipno_broker::config::security::{HTTP, PEER};
+use lipno_broker::config::source::providers::read_text;
 use lipno_broker::config::{BrokerConfig, Secret};
-use lipno_broker::net::listener::Door;
+use lipno_broker::connection::listener::Door;
 use lipno_broker::security::audit::Outcome;
 use lipno_broker::security::tls::{ClientAuth, Tls, TlsConfig};
 use lipno_broker::security::users;

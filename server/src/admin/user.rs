@@ -5,7 +5,7 @@
 use super::{Request, socket};
 use crate::cli::{self, SameConfigs};
 use clap::{Args, Subcommand};
-use lipno_broker::config::providers::{read_text, text_of};
+use lipno_broker::config::source::providers::{read_text, text_of};
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 

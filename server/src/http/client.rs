@@ -3,12 +3,12 @@
 //! Invariants: over TLS a password goes only to a certificate that is for the host, and no redirect leads out of TLS; the
 //! cluster's secret is never sent, only a pass for the one request that was asked for.
 
-use super::tokens;
 use crate::cluster::{entry, notes};
 use crate::{cli, cli_health};
 use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
 use lipno_broker::security::tls::{self, Password, TlsConfig, Trust};
+use lipno_broker::security::tokens;
 use reqwest::header::LOCATION;
 use reqwest::redirect::Policy;
 use reqwest::{Method, Response, StatusCode, Url};

@@ -6,7 +6,6 @@
 
 use super::connection::Arrival;
 use super::rights::{Caller, Refusal};
-use super::tokens::{self, Token};
 use super::{catalog, oauth};
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -23,6 +22,7 @@ use lipno_broker::security::Who;
 use lipno_broker::security::audit::{Event, Kind, Outcome};
 use lipno_broker::security::passwords::{self, Checked};
 use lipno_broker::security::tls::ClientAuth;
+use lipno_broker::security::tokens::{self, Token};
 use std::sync::Arc;
 
 /// The listener's name in the audit log.

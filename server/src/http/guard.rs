@@ -15,7 +15,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use lipno_broker::config::listeners::advertised_for;
 use lipno_broker::config::{BrokerConfig, ListenerAddress};
-use lipno_broker::limits::logged;
+use lipno_broker::log_text::logged;
 use serde_json::json;
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -23,7 +23,6 @@ mod series;
 mod share;
 mod starting;
 mod thread;
-mod tokens;
 mod work;
 
 pub use catalog::documented as catalog_routes;

@@ -6,7 +6,6 @@
 use super::connection::{Arrival, FORM_BYTES_MAX};
 use super::door::{self, Door};
 use super::rights::{CHALLENGE, Refusal};
-use super::tokens::Token;
 use axum::Json;
 use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, WWW_AUTHENTICATE};
@@ -14,6 +13,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use lipno_broker::config::Secret;
 use lipno_broker::security::audit::Outcome;
+use lipno_broker::security::tokens::Token;
 use serde_json::json;
 
 const EXCHANGE: &str = "urn:ietf:params:oauth:grant-type:token-exchange";

@@ -6,7 +6,6 @@
 use super::catalog;
 use super::routes::Doc;
 use super::share::{Limit, Sender};
-use super::tokens::Token;
 use axum::extract::{RawPathParams, Request, State};
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
@@ -15,6 +14,7 @@ use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use lipno_broker::broker::Broker;
 use lipno_broker::net::admission::owner;
+use lipno_broker::security::tokens::Token;
 use lipno_broker::security::{Access, Op, Who};
 use metadata::Image;
 use protocol::ErrorCode;

@@ -3,7 +3,7 @@
 //! Invariant: the authority's name follows from its key, so that issuing needs no parser of certificates.
 
 use lipno_broker::clock::Clock;
-use lipno_broker::config::providers::read_text;
+use lipno_broker::config::source::providers::read_text;
 use lipno_broker::security::{names, tls};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};

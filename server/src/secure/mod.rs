@@ -15,7 +15,7 @@ use clap::{ArgGroup, Args};
 use lipno_broker::config::Secret;
 use lipno_broker::config::broker::text_of;
 use lipno_broker::config::listeners::{is_loopback, is_unspecified};
-use lipno_broker::config::providers::read_text;
+use lipno_broker::config::source::providers::read_text;
 use lipno_broker::config::source::{self, Values};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown, lchown};
 use std::path::{Path, PathBuf};

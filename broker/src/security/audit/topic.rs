@@ -7,7 +7,7 @@ use super::{Event, Kind};
 use crate::broker::Broker;
 use crate::coordinator_log::append::{Begun, ready};
 use crate::coordinator_log::until;
-use crate::handler::error_of::of_log;
+use crate::error_of::of_log;
 use crate::limits;
 use bytes::Bytes;
 use metadata::Image;

@@ -6,7 +6,7 @@ use super::locked::Password;
 use super::store::{Source, Store};
 use super::{entries, pem, provider};
 use crate::config::{ConfigError, Secret};
-use crate::limits::logged;
+use crate::log_text::logged;
 use crate::security::names::Mapping;
 use rustls::pki_types::CertificateDer;
 use rustls::{CipherSuite, SupportedCipherSuite};

@@ -7,7 +7,7 @@ use super::der::{self, Der, FIELD, INTEGER, OCTETS, SEQUENCE};
 use super::locked::{self, Budget, Password};
 use super::pem::{self, Block, Kind};
 use super::x509::{Certificate, covers};
-use crate::limits::logged;
+use crate::log_text::logged;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::{ClientHello, ResolvesServerCert};

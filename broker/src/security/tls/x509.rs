@@ -3,7 +3,7 @@
 //! Invariant: nothing here judges a certificate or checks a signature; `trust` does.
 
 use super::der::{BITS, BOOLEAN, Der, FIELD, INTEGER, OCTETS, OID, SEQUENCE, SET};
-use crate::limits::logged;
+use crate::log_text::logged;
 use crate::security::names;
 use std::iter::from_fn;
 use std::net::IpAddr;

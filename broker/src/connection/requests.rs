@@ -4,11 +4,11 @@
 //! Part of `Connection`.
 
 use super::{Closed, Connection, Current, Slot};
-use crate::dispatch::{self, Step, Unanswered};
-use crate::flow;
-use crate::handler::k01_fetch::ParkedFetch;
-use crate::limits;
+use crate::fetch::parked::ParkedFetch;
+use crate::handler::Step;
 use crate::net::out::Answer;
+use crate::request::Unanswered;
+use crate::{dispatch, flow, limits};
 use bytes::Bytes;
 use std::task::{Context, Poll, ready};
 

@@ -4,8 +4,8 @@
 //! Lipno does only what the default says is accepted with that value alone, so that tools that spell defaults out work. Read by
 //! `topic`, which makes typed values of them, and by the handlers of the config APIs.
 
-use super::definition::{Allowed, Definition};
-use super::{ConfigError, Kind};
+use super::{Allowed, Definition};
+use crate::config::{ConfigError, Kind};
 use tiering::columns::COLUMNS_MAX;
 
 const MAX: i64 = i64::MAX;

@@ -2,8 +2,8 @@
 //!
 //! Invariant: where a broker's data is already, it goes on. Read by `cli`, laid below all other sources by `layers`.
 
-use super::broker::text_of;
-use super::source::Values;
+use super::Values;
+use crate::config::broker::text_of;
 use std::path::Path;
 
 /// The folder that takes the place of `log.dirs` if somebody mounted a volume there: people have such volumes for Apache Kafka's

@@ -4,11 +4,11 @@
 //! such in one message; pure tuning is named in one warning. Called by `broker` before values are parsed, and by
 //! `dynamic` for a running broker.
 
-use super::ConfigError;
-use super::broker::{definition, known_keys};
-use super::definition::Allowed;
-use super::source::Values;
-use super::topic::words;
+use super::Values;
+use crate::config::ConfigError;
+use crate::config::broker::{definition, known_keys};
+use crate::config::definitions::Allowed;
+use crate::config::topic::words;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What becomes of a config.
@@ -30,7 +30,7 @@ enum Fate {
 
 use Fate::{Cluster, Only, Refused, Security, Tuning, With};
 
-pub(super) const NO_RULES: &str = "classes cannot be loaded: Lipno has no JVM";
+pub(crate) const NO_RULES: &str = "classes cannot be loaded: Lipno has no JVM";
 const NO_TIER: &str = "there is no remote tier of segments: the lake has what was written";
 
 /// The configs of Kafka 4.3 that are not Lipno's, and of Kafka 3 that people still have. A name that ends with a dot stands
@@ -204,7 +204,7 @@ pub fn why_not_dynamic(key: &str) -> Option<String> {
 fn is_public(key: &str, text: &str, fate: Fate) -> bool {
     let is_plain = text.parse::<f64>().is_ok() || text.to_ascii_lowercase().parse::<bool>().is_ok();
     let is_key = key.ends_with("key") || key.ends_with("token");
-    !super::is_secret(key) && !is_key && (is_plain || !matches!(fate, Tuning | Security))
+    !crate::config::is_secret(key) && !is_key && (is_plain || !matches!(fate, Tuning | Security))
 }
 
 /// Old names of configs, and today's.
@@ -290,7 +290,7 @@ pub fn take(values: &mut Values, of_kafka: &BTreeSet<String>) -> Taken {
             Some(Only(_, why) | With(_, why) | Refused(why)) => out.refused.push(refuse(why)),
             // The lines of a private key look like this if the backslashes at their ends are missing.
             None if of_kafka.contains(&key) && key.len() >= 40 && !key.contains('.') => {
-                unknown.push(super::secret::HIDDEN.into())
+                unknown.push(crate::config::secret::HIDDEN.into())
             }
             None if of_kafka.contains(&key) => unknown.push(key),
             None => out.refused.push(ConfigError::unknown(&key, known_keys())),

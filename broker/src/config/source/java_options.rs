@@ -2,7 +2,7 @@
 //!
 //! Invariant: values may be passwords, so they are kept as secrets and no message has them. Used by `source` and `first_users`.
 
-use super::Secret;
+use crate::config::Secret;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 

@@ -1,7 +1,11 @@
 //! What one config is: its name, type, default, allowed values and meaning.
 //!
 //! Invariant: each fact stands here once. The readers take their ranges from it, DescribeConfigs its texts, and
-//! docs/reference/configs.md is written from it. The tables are in `definitions` (the broker's), `topic_definitions` and `group`.
+//! docs/reference/configs.md is written from it. The tables are in `broker`, `security`, `topic` and `config::group`.
+
+pub mod broker;
+pub(crate) mod security;
+pub(crate) mod topic;
 
 use super::{ConfigError, Kind};
 use crate::limits;

@@ -5,8 +5,8 @@
 
 use super::{Closed, Connection, Current};
 use crate::broker::Broker;
+use crate::connection::listener::{Arrival, Door};
 use crate::limits;
-use crate::net::listener::{Arrival, Door};
 use crate::net::strangers::Stranger;
 use crate::security::Who;
 use crate::security::login::{Login, Screened, Turn};

@@ -5,10 +5,9 @@
 //! with Kafka, unless `data.dir` is set. A broker's data is never exchanged for an empty folder because of any of this. Called by
 //! `cli`.
 
-use super::broker::{lay_over, text_of};
-use super::source::{FromFile, Values};
-use super::topic::words;
-use super::{kafka, topic};
+use super::{FromFile, Values, kafka};
+use crate::config::broker::{lay_over, text_of};
+use crate::config::topic::{self, words};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -298,7 +297,7 @@ mod tests {
         let variables = [("log.dir", "/other"), ("log.retention.hours", "24")];
         let merged = merge(of(file(), &variables, &[]), none).values;
         assert_eq!(merged["log.dirs"], "/data");
-        assert_eq!(super::super::broker::topic_defaults(&merged).unwrap().0["retention.ms"], "-1");
+        assert_eq!(crate::config::broker::topic_defaults(&merged).unwrap().0["retention.ms"], "-1");
         let same = merge(of(file(), &[("log.retention.ms", "5")], &[]), none).values;
         assert_eq!(same["log.retention.ms"], "5");
     }

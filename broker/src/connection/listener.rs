@@ -3,13 +3,12 @@
 //! Invariants: what is above the bounds is closed at once, what comes too fast waits in the kernel's queue; running
 //! out of files pauses accepting instead of ending it.
 
-use super::admission::{Net, Ticket};
-use super::buffers;
-use super::connection::Connection;
-use super::handshake;
-use super::strangers::Stranger;
-use super::transport::{Transport, unpace_loopback};
+use super::{Connection, handshake};
 use crate::broker::Broker;
+use crate::net::admission::{Net, Ticket};
+use crate::net::buffers;
+use crate::net::strangers::Stranger;
+use crate::net::transport::{Transport, unpace_loopback};
 use crate::security::Who;
 use crate::security::login::SaslConfig;
 use crate::security::tls::{Certified, Tls};

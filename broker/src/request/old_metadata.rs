@@ -47,7 +47,7 @@ impl Patience {
     }
 
     /// Whether a fetch may be told that it is at the end of a log whose leader is cut off.
-    pub(super) fn may_see_end(&self, broker: &Broker) -> bool {
+    pub(crate) fn may_see_end(&self, broker: &Broker) -> bool {
         !broker.metadata.may_be_outvoted() && lasts(&self.fetched_ms, broker.clock.mono_ms())
     }
 }

@@ -7,95 +7,38 @@
 //! Its times are in `deadline`. A produce request that arrived whole is handled even if its client is gone.
 
 mod closing;
+pub mod deadline;
 mod guard;
+pub(crate) mod handshake;
 mod holding;
 mod input;
+pub mod listener;
 mod requests;
 
 pub use closing::Closed;
 
-use super::admission::{Net, Ticket};
-use super::deadline::Deadlines;
-use super::listener::Arrival;
-use super::memory::Claim;
-use super::out::{Answer, Out};
-use super::transport::Transport;
 use crate::broker::Broker;
-use crate::dispatch::{Later, Started};
-use crate::flow;
-use crate::handler::early_batches::EarlyBatches;
-use crate::handler::k01_fetch::ParkedFetch;
-use crate::handler::old_metadata::Patience;
+use crate::fetch::parked::ParkedFetch;
 use crate::handler::pending_produce::{Appending, PendingProduce};
-use crate::limits;
-use crate::security::Who;
+use crate::net::admission::{Net, Ticket};
+use crate::net::out::{Answer, Out};
+use crate::net::transport::Transport;
+use crate::request::{Later, Peer, Started};
+use crate::{flow, limits};
 use bytes::{Bytes, BytesMut};
 use closing::Closing;
+use deadline::Deadlines;
 use guard::Guard;
 use holding::Holding;
+use listener::Arrival;
 use protocol::frame::{self, Cut};
-use protocol::ids::BrokerId;
-use replica::partition::wake::{AckMail, Mailbox};
-use std::cell::{Cell, RefCell};
+use replica::partition::wake::AckMail;
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-
-/// What handlers know of the connection that a request came on.
-pub struct Peer {
-    pub address: SocketAddr,
-    /// Index of the listener, which decides what addresses Metadata tells.
-    pub listener: usize,
-    /// The broker at the other end; `None` for a client.
-    pub from: Option<BrokerId>,
-    /// Anonymous until a certificate or a login names somebody.
-    pub who: Arc<Who>,
-    pub mailbox: Arc<Mailbox>,
-    pub early: RefCell<EarlyBatches>,
-    /// The request at the front has waited for metadata; see `leader_hint::awaits_news`.
-    pub has_awaited_news: Cell<bool>,
-    pub patience: Patience,
-    /// The memory that was granted to the request at the front, if it is large.
-    pub claim: Option<Arc<Claim>>,
-    /// The weight of the requests since the connection last let others run.
-    work: Cell<usize>,
-}
-
-impl Peer {
-    pub fn new(who: Arc<Who>, listener: usize, from: Option<BrokerId>, mailbox: Arc<Mailbox>) -> Peer {
-        let (early, has_awaited_news, patience, work) = Default::default();
-        Peer {
-            address: who.address,
-            listener,
-            from,
-            who,
-            mailbox,
-            early,
-            has_awaited_news,
-            patience,
-            claim: None,
-            work,
-        }
-    }
-
-    /// Bytes that the request at the front may take. Other brokers are not bounded, nor is a huge claim, which is for the largest
-    /// request of its kind.
-    pub fn room(&self) -> usize {
-        match self.claim.as_ref().map(|claim| claim.bytes()) {
-            None if self.from.is_none() => limits::LIGHT_BYTES_MAX,
-            Some(bytes @ ..=rules::request_memory::ORDINARY_BYTES_MAX) => bytes,
-            _ => usize::MAX,
-        }
-    }
-
-    /// The thread has spent as much time on this connection as on copying so many bytes.
-    pub fn worked(&self, bytes: usize) {
-        self.work.set(self.work.get().saturating_add(bytes));
-    }
-}
 
 /// A request whose answer is not written yet.
 enum Slot {

@@ -4,11 +4,11 @@
 //! client that may read something of it, has no name that a topic cannot have, and is not much larger than the cluster.
 //! Called by `k01_fetch`.
 
-use super::k01_fetch::topic_of;
-use super::repeats::Seen;
+use super::plan::topic_of;
 use crate::broker::Broker;
-use crate::dispatch::Head;
 use crate::limits;
+use crate::request::Head;
+use crate::request::repeats::Seen;
 use crate::security::Op;
 use protocol::message::k01_fetch::FetchRequest;
 use protocol::message::k01_fetch::request::FetchTopic;
@@ -38,7 +38,7 @@ impl fetch_session::Key for Key {
     }
 }
 
-pub(super) enum Unwanted {
+pub(crate) enum Unwanted {
     /// The fetch needs so many bytes more than the weight of its request. Nothing was changed.
     NoRoom(usize),
     Refused(ErrorCode),
@@ -112,7 +112,7 @@ fn may_read_some(broker: &Broker, head: &Head, q: &FetchRequest) -> bool {
 /// Finds or makes the session, and returns the partitions to answer in their order. `room`: the bytes that the fetch may take beside
 /// the weight of its request; `None` if not even that fits.
 #[inline]
-pub(super) fn begin(
+pub(crate) fn begin(
     broker: &Broker,
     head: &Head,
     q: &FetchRequest,

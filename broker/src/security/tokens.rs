@@ -4,9 +4,9 @@
 //! Invariants: nothing is stored, so what one broker gave out is good on all, also after a restart; nothing in a token is read
 //! before its signature is checked. Pure: keys and time come in as values. Used by `door`, `oauth` and `client`.
 
+use crate::config::Secret;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use lipno_broker::config::Secret;
 use ring::hmac;
 use serde::Deserialize;
 use serde_json::json;

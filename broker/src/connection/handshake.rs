@@ -3,13 +3,13 @@
 //! Invariants: it ends by the stranger's time, when room is needed, and when the broker stops; only a few handshakes compute between two
 //! looks at the thread's other sockets, and one that waits for its client holds none of them up.
 
-use super::connection::{Closed, Connection};
-use super::encrypted::Encrypted;
 use super::listener::Arrival;
-use super::transport::Transport;
+use super::{Closed, Connection};
 use crate::broker::Broker;
 use crate::limits;
 use crate::metrics::table;
+use crate::net::encrypted::Encrypted;
+use crate::net::transport::Transport;
 use crate::security::Who;
 use crate::security::audit::{Event, Kind, Outcome};
 use crate::security::tls::{self, Certified, Loaded, Tls};

@@ -3,7 +3,7 @@
 //! Reads what `java.util.Properties` reads: comments with `#` and `!`, keys that end at `=`, `:` or a blank, lines that go
 //! on after a backslash, escapes. Of two lines with one key the last counts. Used by `source`.
 
-use super::source::Values;
+use super::Values;
 
 /// A file's text without its byte order mark. Java writes these files in ISO-8859-1, people in UTF-8.
 pub fn decode(raw: &[u8]) -> Result<String, &'static str> {

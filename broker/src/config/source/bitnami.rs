@@ -3,9 +3,9 @@
 //! Invariant: as in that image, a config of Kafka's counts more than these. What cannot be followed is a fault of `FirstUsers`,
 //! never passed over. Used by `security`.
 
-use super::Secret;
+use super::Values;
 use super::providers::read_text;
-use super::source::Values;
+use crate::config::Secret;
 use crate::security::tls::ClientAuth;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,7 +20,7 @@ const KEYS: [&str; 5] =
 const USUAL_USER: &str = "user";
 
 /// By the keys that `source` makes of their names. It has no `Debug`, because some are passwords.
-pub(super) struct Bitnami {
+pub(crate) struct Bitnami {
     values: Values,
     /// The listener on which Kafka's brokers would call each other.
     inter_broker: String,

@@ -3,10 +3,10 @@
 //! Topic configs, each of which is also a broker config that is its default, are in `topic_definitions`. Read by `broker` and the
 //! handlers of the config APIs.
 
-use super::Kind;
-use super::definition::Allowed::{self, Between, MinusOneOr, OneOf, OneOfAnyCase, Range};
-use super::definition::Definition;
-use super::security_definitions::SECURITY;
+use super::Allowed::{self, Between, MinusOneOr, OneOf, OneOfAnyCase, Range};
+use super::Definition;
+use super::security::SECURITY;
+use crate::config::Kind;
 use crate::limits;
 use std::sync::LazyLock;
 

@@ -1,10 +1,10 @@
 //! What the topic APIs share: names, assignments, creation.
 
-use super::error_of::{of_metadata, of_refusal};
-use super::leader_hint::NEWS_WAIT;
 use crate::broker::Broker;
 use crate::config::topic::{self, LakeMode};
+use crate::error_of::{of_metadata, of_refusal};
 use crate::limits;
+use crate::request::leader_hint::NEWS_WAIT;
 use metadata::{Command, Image, Outcome, Resource};
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str};

@@ -2,8 +2,16 @@
 //!
 //! Invariant: keys are kept as Kafka writes them (`log.retention.ms`); nested TOML tables are joined with dots.
 
-use super::java_options::JavaOptions;
-use super::{ConfigError, bitnami, properties};
+pub(crate) mod bitnami;
+pub mod container;
+pub mod java_options;
+pub(crate) mod kafka;
+pub mod layers;
+pub(crate) mod properties;
+pub mod providers;
+
+use super::ConfigError;
+use java_options::JavaOptions;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::Path;

@@ -3,8 +3,8 @@
 //! Invariants: only the broker's own files, variables and flags are filled in, never what a client sends; what was filled in is
 //! not looked at again; no message has a value. Called by `cli` for each source.
 
-use super::source::Values;
-use super::{ConfigError, properties};
+use super::{Values, properties};
+use crate::config::ConfigError;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::Read;

@@ -2,7 +2,7 @@
 //! metadata first. Called by Produce and Fetch, only for requests that would be refused.
 
 use crate::broker::{Broker, Endpoint};
-use crate::net::connection::Peer;
+use crate::request::Peer;
 use metadata::Image;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use std::collections::BTreeSet;

@@ -3,7 +3,7 @@
 //! Invariants: one timer, which is set only when something is due earlier than it rings; a request that is handled
 //! at once neither sets it nor reads a clock. What has passed is looked at when it rings. Owned by the connection.
 
-use super::connection::Closed;
+use super::Closed;
 use crate::clock::Clock;
 use crate::config::NetConfig;
 use crate::limits;

@@ -1,8 +1,8 @@
 //! The table of the broker's configs for encryption, logins and rights. It is a part of the table in `definitions`.
 
-use super::definition::Allowed::{OneOfAnyCase, Range};
-use super::definition::Definition;
-use super::definitions::{INT, MAX, flag, int, list, long, password, text, word};
+use super::Allowed::{OneOfAnyCase, Range};
+use super::Definition;
+use super::broker::{INT, MAX, flag, int, list, long, password, text, word};
 use crate::limits;
 
 pub(super) static SECURITY: &[Definition] = &[

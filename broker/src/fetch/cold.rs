@@ -1,0 +1,47 @@
+//! Reads records that have left the page cache, on threads that may block.
+
+use super::plan::failed;
+use crate::net::out::Slices;
+use protocol::message::k01_fetch::response::PartitionData;
+use protocol::{ErrorCode, Records};
+use storage::Slice;
+use storage::disk::Steps;
+use tokio::sync::Semaphore;
+
+/// Reads from disk at the same time: more would only make each slower.
+static COLD_READS: Semaphore = Semaphore::const_new(8);
+
+/// Brings what left memory back before it goes to the socket, so that a network thread, which serves many, does not
+/// wait for the disk with it (finding the place in an old segment still may).
+pub async fn warm(slices: &Slices) -> Loaded {
+    let slices = slices.clone();
+    let _one_of_few = COLD_READS.acquire().await;
+    let load = move || slices.iter().map(|s| s.populate().map_err(|e| e.to_string())).collect::<Vec<_>>();
+    Loaded(tokio::task::spawn_blocking(load).await.unwrap_or_default())
+}
+
+/// The same for records that only one follower needs: a copy of them, or why there is none.
+pub async fn read_once(slice: Slice, steps: Steps) -> Result<Slice, String> {
+    let _one_of_few = COLD_READS.acquire().await;
+    let read = tokio::task::spawn_blocking(move || slice.read_once(steps)).await;
+    read.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
+}
+
+/// How `warm` went for each slice.
+pub struct Loaded(Vec<Result<(), String>>);
+
+impl Loaded {
+    /// Makes what could not be read an error of its partition.
+    pub fn refuse_unread(&self, partitions: &mut [PartitionData]) {
+        for p in partitions {
+            let Some(Records::External { slot, .. }) = &p.records else { continue };
+            let why = match self.0.get(*slot as usize) {
+                Some(Ok(())) => continue,
+                Some(Err(e)) => e.as_str(),
+                None => "the read was given up",
+            };
+            tracing::error!("partition {}: records cannot be read from disk: {why}", p.partition_index);
+            *p = failed(p.partition_index, ErrorCode::KAFKA_STORAGE_ERROR);
+        }
+    }
+}

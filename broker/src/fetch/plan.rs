@@ -1,0 +1,357 @@
+//! Reads the partitions that a fetch wants, and builds its response.
+
+use crate::broker::Broker;
+use crate::error_of::of_log;
+use crate::fetch::rack::{Rack, Source};
+use crate::fetch::wanted::Key;
+use crate::net::out::Slices;
+use crate::replicas::Replica;
+use crate::request::Head;
+use crate::request::leader_hint::Hints;
+use crate::security::{Access, Op};
+use crate::topics::TopicEntry;
+use crate::{flow, metrics};
+use protocol::ids::TopicId;
+use protocol::message::k01_fetch::FetchResponse;
+use protocol::message::k01_fetch::response::{
+    AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+};
+use protocol::{ErrorCode, Records, Str, Uuid};
+use rules::error_of::of_refuse;
+use rules::fetch_session::{AllWanted, Mode, Wanted};
+use rules::partition::Ends;
+use std::sync::Arc;
+use storage::AbortedTxn;
+
+pub(crate) struct Plan {
+    pub mode: Mode,
+    pub wanted: AllWanted<Key>,
+    pub max_bytes: u32,
+    pub min_bytes: u64,
+    pub read_committed: bool,
+    pub rack: Option<Rack>,
+    /// Also a leader that is cut off answers at the end of its log.
+    pub sees_end: bool,
+}
+
+impl Plan {
+    pub fn bound(&self, e: &Ends) -> i64 {
+        if self.read_committed { e.last_stable } else { e.high_watermark }
+    }
+
+    /// Checks one partition and reads what is there, at most `left` bytes.
+    fn read(
+        &self,
+        topic: &TopicEntry,
+        key: &Key,
+        w: &Wanted,
+        left: u32,
+        first: bool,
+        r: &mut Reading,
+    ) -> Result<PartitionData, ErrorCode> {
+        let lent = match self.rack.as_ref().and_then(|rack| rack.source(topic, key.partition, w)) {
+            Some(Source::Broker(id)) => {
+                r.urgent = true;
+                let data = failed(key.partition, ErrorCode::NONE);
+                return Ok(PartitionData { preferred_read_replica: id.0, ..data });
+            }
+            Some(Source::Follower(lent)) => Some(lent),
+            None => None,
+        };
+        let replica = topic.replica(key.partition)?;
+        let Some(lent) = lent else {
+            let is_cut_off = replica.check_reader(w.leader_epoch).map_err(|e| of_refuse(&e))?;
+            let ends = replica.ends();
+            if is_cut_off && !self.sees_end && w.fetch_offset >= self.bound(&ends) {
+                r.is_sent_away = true;
+                return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+            }
+            return self.read_log((replica, ends), key, w, left, first, r);
+        };
+        let data = self.read_log((replica, lent.ends), key, w, left, first, r)?;
+        let is_uncut = replica.reader().generation() == lent.generation;
+        is_uncut.then_some(data).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+    }
+
+    /// Reads a replica that may serve up to these ends.
+    fn read_log(
+        &self,
+        (replica, ends): (&Replica, Ends),
+        key: &Key,
+        w: &Wanted,
+        left: u32,
+        first: bool,
+        r: &mut Reading,
+    ) -> Result<PartitionData, ErrorCode> {
+        flow!("fetch.5");
+        let diverging = diverging(replica, w, &ends)?;
+        let mut data = PartitionData {
+            partition_index: key.partition,
+            high_watermark: ends.high_watermark,
+            last_stable_offset: ends.last_stable,
+            log_start_offset: ends.log_start,
+            aborted_transactions: self.read_committed.then(Vec::new),
+            records: Some(Records::default()),
+            ..PartitionData::default()
+        };
+        if let Some(at) = diverging {
+            data.diverging_epoch = at;
+            r.urgent = true;
+            return Ok(data);
+        }
+        let max = u32::try_from(w.max_bytes).unwrap_or(0).min(left);
+        if max > 0 || first {
+            flow!("fetch.6");
+            let reader = replica.reader();
+            let slice =
+                || reader.slice(w.fetch_offset, self.bound(&ends), max, first).map_err(|e| of_log(&e));
+            let slice = match self.read_committed {
+                false => slice()?,
+                true => {
+                    let with_aborted = || -> Result<_, ErrorCode> {
+                        let slice = slice()?;
+                        let aborted = match slice.is_empty() {
+                            true => Vec::new(),
+                            false => aborted(replica, w.fetch_offset, &ends, slice.len())?,
+                        };
+                        Ok((slice, aborted))
+                    };
+                    let (slice, aborted) = reader.steadily(with_aborted)?;
+                    data.aborted_transactions = Some(aborted);
+                    slice
+                }
+            };
+            if !slice.is_empty() {
+                r.bytes += slice.len() as u64;
+                // What is behind the end of an older segment is there already: nothing to wait for.
+                r.urgent |=
+                    r.bytes < self.min_bytes && reader.active_base().is_some_and(|b| w.fetch_offset < b);
+                data.records =
+                    Some(Records::External { len: slice.len() as u32, slot: r.slices.len() as u32 });
+                r.slices.push(slice);
+            }
+        }
+        Ok(data)
+    }
+
+    pub fn read_all(&self, access: Access<'_>) -> Reading {
+        let mut r = Reading {
+            partitions: Vec::with_capacity(self.wanted.len()),
+            slices: Slices::new(),
+            bytes: 0,
+            urgent: false,
+            is_sent_away: false,
+        };
+        let mut topics = Topics::new(access);
+        for (key, w) in &self.wanted {
+            let left = u64::from(self.max_bytes).saturating_sub(r.bytes) as u32;
+            let first = r.slices.is_empty();
+            let data = topics.of(key).and_then(|topic| self.read(topic, key, w, left, first, &mut r));
+            let data = data.unwrap_or_else(|e| {
+                r.urgent = true;
+                failed(key.partition, e)
+            });
+            r.partitions.push(data);
+        }
+        r
+    }
+
+    pub fn is_enough(&self, r: &Reading) -> bool {
+        r.urgent || r.bytes >= self.min_bytes
+    }
+
+    /// A fetch may wait for long: it must not hold on to the frame that it came in. A session's names are copies already.
+    pub fn own_names(&mut self) {
+        let mut last = Str::default();
+        for (key, _) in self.wanted.iter_mut().filter(|_| self.mode == Mode::Sessionless) {
+            if key.name != last {
+                last = key.name.to_owned_str();
+            }
+            key.name = last.clone();
+        }
+    }
+
+    /// A key of the topic that all partitions belong to, if that is one.
+    fn only_topic(&self) -> Option<&Key> {
+        let (key, _) = self.wanted.first()?;
+        self.wanted.iter().all(|(k, _)| k.is_of_same_topic(key)).then_some(key)
+    }
+
+    /// Adds what leaves to its topic's counters. A reading that is thrown away, since the fetch waits on, is not seen.
+    fn count(&self, access: Access<'_>, r: &Reading) {
+        let mut topics = Topics::new(access);
+        for ((key, w), data) in self.wanted.iter().zip(&r.partitions) {
+            let Some(Records::External { len, .. }) = &data.records else { continue };
+            // A topic that went away meanwhile takes its counters with it.
+            let Ok(topic) = topics.of(key) else { continue };
+            let Some(replica) = topic.local(key.partition) else { continue };
+            let bound = if self.read_committed { data.last_stable_offset } else { data.high_watermark };
+            metrics::add(&topic.counters.bytes_out, u64::from(*len));
+            match replica.reader().offsets_in(w.fetch_offset, bound, *len as usize) {
+                Ok(n) => metrics::add(&topic.counters.records_out, n as u64),
+                Err(e) => tracing::debug!("{}-{}: records out not counted: {e}", topic.name, key.partition),
+            }
+        }
+    }
+
+    /// The answer's message. An incremental one leaves out partitions without news.
+    pub fn respond(&self, broker: &Broker, head: &Head, r: &mut Reading) -> FetchResponse {
+        self.count(head.access(broker).quiet(), r);
+        let session = match self.mode {
+            Mode::Sessionless => 0,
+            Mode::New(id) | Mode::Incremental(id) => id,
+        };
+        let incremental = matches!(self.mode, Mode::Incremental(_));
+        let mut responses: Vec<FetchableTopicResponse> = Vec::new();
+        let mut sessions = (session != 0).then(|| broker.fetch_sessions.lock());
+        if sessions.is_none()
+            && let Some(key) = self.only_topic()
+        {
+            // The common case of small clients takes the list as it is.
+            let (topic, topic_id) = (key.name.clone(), key.id);
+            let partitions = std::mem::take(&mut r.partitions);
+            responses.push(FetchableTopicResponse { topic, topic_id, partitions });
+        }
+        for ((key, w), data) in self.wanted.iter().zip(r.partitions.drain(..)) {
+            let has_data = data.records.as_ref().is_some_and(|x| !x.is_empty());
+            let news = has_data
+                || data.error_code != 0
+                || data.preferred_read_replica >= 0
+                || data.diverging_epoch != EpochEndOffset::default()
+                || data.high_watermark != w.told_high_watermark
+                || data.log_start_offset != w.told_log_start;
+            if incremental && !news {
+                continue;
+            }
+            if let Some(s) = &mut sessions {
+                s.told(session, key, data.high_watermark, data.log_start_offset, has_data);
+            }
+            match responses.last_mut() {
+                Some(t) if t.topic == key.name && t.topic_id == key.id => t.partitions.push(data),
+                _ => responses.push(FetchableTopicResponse {
+                    topic: key.name.clone(),
+                    topic_id: key.id,
+                    partitions: vec![data],
+                }),
+            }
+        }
+        drop(sessions);
+        let mut response = FetchResponse { session_id: session, responses, ..FetchResponse::default() };
+        if r.urgent && head.version >= 16 {
+            name_leaders(broker, head, &mut response);
+        }
+        response
+    }
+}
+
+/// One reading of all partitions.
+pub(crate) struct Reading {
+    pub partitions: Vec<PartitionData>,
+    pub slices: Slices,
+    bytes: u64,
+    /// Something that must be answered now: an error, a diverging epoch or another replica.
+    urgent: bool,
+    /// A leader that is cut off has refused.
+    pub is_sent_away: bool,
+}
+
+pub(crate) fn topic_of(access: Access<'_>, name: &Str, id: Uuid) -> Result<Arc<TopicEntry>, ErrorCode> {
+    // Versions with ids leave the name out.
+    if id != Uuid::ZERO || name.is_empty() {
+        return access.topic_by_id(Op::Read, TopicId(id));
+    }
+    access.topic(Op::Read, name)
+}
+
+/// The topics of a list of partitions. One is judged once for all its partitions that follow each other.
+pub(crate) struct Topics<'a> {
+    access: Access<'a>,
+    last: Option<(&'a Key, Result<Arc<TopicEntry>, ErrorCode>)>,
+}
+
+impl<'a> Topics<'a> {
+    pub fn new(access: Access<'a>) -> Topics<'a> {
+        Topics { access, last: None }
+    }
+
+    #[inline]
+    pub fn of(&mut self, key: &'a Key) -> Result<&TopicEntry, ErrorCode> {
+        self.last.take_if(|(last, _)| !last.is_of_same_topic(key));
+        let (_, topic) = self.last.get_or_insert_with(|| (key, topic_of(self.access, &key.name, key.id)));
+        topic.as_deref().map_err(|code| *code)
+    }
+}
+
+/// Adds the leader to each partition of which the client knows an old one.
+#[cold]
+fn name_leaders(broker: &Broker, head: &Head, response: &mut FetchResponse) {
+    let mut hints = Hints::new(broker);
+    for t in &mut response.responses {
+        let Ok(topic) = topic_of(head.access(broker).quiet(), &t.topic, t.topic_id) else { continue };
+        for p in &mut t.partitions {
+            if let ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::FENCED_LEADER_EPOCH =
+                ErrorCode(p.error_code)
+            {
+                let (leader_id, leader_epoch) = hints.leader(topic.id, p.partition_index);
+                p.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
+            }
+        }
+    }
+    let endpoint = |(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack };
+    response.node_endpoints = hints.endpoints(broker, head.listener).map(endpoint).collect();
+}
+
+/// Where the client's log leaves this one, if it does (KIP-595). An offset behind the log's end is then no error: the
+/// client read records that an unclean election has lost, and is told from where on.
+fn diverging(replica: &Replica, w: &Wanted, ends: &Ends) -> Result<Option<EpochEndOffset>, ErrorCode> {
+    if w.fetch_offset < ends.log_start {
+        return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+    }
+    if w.last_fetched_epoch >= 0 {
+        // An epoch that nobody here knows says nothing about where the logs part.
+        let known = replica.epoch_end(w.last_fetched_epoch);
+        let (epoch, end_offset) = known.ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
+        if epoch < w.last_fetched_epoch || end_offset < w.fetch_offset {
+            return Ok(Some(EpochEndOffset { epoch, end_offset }));
+        }
+    }
+    if w.fetch_offset > ends.log_end { Err(ErrorCode::OFFSET_OUT_OF_RANGE) } else { Ok(None) }
+}
+
+pub(crate) fn failed(partition: i32, error: ErrorCode) -> PartitionData {
+    let is_unread = matches!(
+        error,
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            | ErrorCode::UNKNOWN_TOPIC_ID
+            | ErrorCode::TOPIC_AUTHORIZATION_FAILED
+    );
+    PartitionData {
+        partition_index: partition,
+        error_code: error.0,
+        high_watermark: -1,
+        last_stable_offset: -1,
+        log_start_offset: -1,
+        // As in Kafka, which says nothing of transactions when a read failed.
+        aborted_transactions: is_unread.then(Vec::new),
+        records: Some(Records::default()),
+        ..PartitionData::default()
+    }
+}
+
+/// Aborted transactions in `len` bytes from `from`, as the client skips them (KIP-98).
+fn aborted(
+    replica: &Replica,
+    from: i64,
+    ends: &Ends,
+    len: usize,
+) -> Result<Vec<AbortedTransaction>, ErrorCode> {
+    let reader = replica.reader();
+    if !reader.has_aborted() {
+        return Ok(Vec::new());
+    }
+    // Those that begin behind what is sent only cost bytes; a batch that is sent in part is asked for again.
+    let end = from + reader.offsets_in(from, ends.last_stable, len).map_err(|e| of_log(&e))?;
+    let all = reader.aborted(from, end.max(from + 1)).map_err(|e| of_log(&e))?;
+    let of = |a: &AbortedTxn| AbortedTransaction { producer_id: a.producer_id, first_offset: a.first_offset };
+    Ok(all.iter().map(of).collect())
+}

@@ -1,0 +1,24 @@
+//! What a handler returns to the connection.
+
+use super::pending_produce;
+use crate::fetch::parked::ParkedFetch;
+use crate::net::out::Answer;
+use crate::request::{Later, Started};
+
+/// What became of a request.
+pub enum Step {
+    /// The answer is in the stream already.
+    Written,
+    /// There is no answer (acks=0).
+    Nothing,
+    Ready(Answer),
+    Produce(Box<pending_produce::PendingProduce>),
+    Fetch(Box<ParkedFetch>),
+    /// Handle the same frame again when the mailbox says so.
+    Retry,
+    /// Handle the same frame again with a claim of so many bytes.
+    NeedsRoom(usize),
+    Appending(Box<pending_produce::Appending>),
+    /// With the bytes that the request holds meanwhile.
+    Slow(Later, Started, usize),
+}

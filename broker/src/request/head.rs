@@ -1,0 +1,151 @@
+//! The header of a request, and how its answer is encoded within its bounds.
+
+use crate::broker::Broker;
+use crate::limits;
+use crate::net::out::{Answer, Out, Slices, encode_frame};
+use crate::room::{self, Listed, NoRoom};
+use crate::security::{Access, Who};
+use bytes::Bytes;
+use protocol::api::Api;
+use protocol::ids::BrokerId;
+use protocol::primitive::{Answering, Encoded, LongNames, Reader};
+use protocol::{ErrorCode, Message, Str};
+use std::pin::Pin;
+use std::sync::Arc;
+use storage::Slice;
+
+/// The head of a request.
+#[derive(Clone, Debug)]
+pub struct Head {
+    pub api: Api,
+    pub version: i16,
+    pub correlation: i32,
+    pub client_id: Option<Str>,
+    pub address: std::net::SocketAddr,
+    pub listener: usize,
+    /// The broker that sent it, as the hello of the peer port proved; `None` for a client.
+    pub from: Option<BrokerId>,
+    pub who: Arc<Who>,
+    pub started: Started,
+    /// The names that have stand-ins in the request.
+    pub long_names: Option<Arc<LongNames>>,
+    /// Bytes that its answer may take; see `need`.
+    pub room: usize,
+}
+
+impl Head {
+    /// What the sender of this request may do.
+    pub fn access<'a>(&'a self, broker: &'a Broker) -> Access<'a> {
+        let access = Access::new(broker, &self.who, self.api.name);
+        // The other broker has recorded what its client did.
+        if self.from.is_some() { access.quiet() } else { access }
+    }
+
+    pub fn header_version(&self) -> i16 {
+        self.api.response_header_version(self.version)
+    }
+
+    /// For a handler that is about to look at, or to answer with, so many bytes of stored values. After an error it is run again with
+    /// more room, and on a worker.
+    pub fn need(&self, bytes: usize) -> Result<(), NoRoom> {
+        if bytes <= self.room || self.room >= limits::ANSWER_BYTES_MAX { Ok(()) } else { Err(NoRoom(bytes)) }
+    }
+
+    /// The room for a coordinator's reply. In the largest there is, the bounds of the coordinator's own memory are enough.
+    pub fn reply_room(&self) -> usize {
+        if self.room >= limits::ANSWER_BYTES_MAX { usize::MAX } else { self.room }
+    }
+
+    /// Tells `room::NO_ROOM` from the errors that are for the client.
+    pub fn checked<T>(&self, reply: Result<T, ErrorCode>) -> Result<Result<T, ErrorCode>, NoRoom> {
+        if matches!(reply, Err(room::NO_ROOM)) { Err(NoRoom(self.room + 1)) } else { Ok(reply) }
+    }
+
+    /// The body of the request. Trailing bytes are ignored, as Kafka does.
+    #[inline]
+    pub fn decode<Q: Message>(&mut self, r: &mut Reader<'_>) -> Result<Q, String> {
+        let request = Q::decode(r, self.version).map_err(|e| format!("{}: {e}", self.api.name))?;
+        if let Some(names) = r.take_long_names() {
+            self.long_names = Some(names.into());
+        }
+        Ok(request)
+    }
+
+    fn encode<M: Message>(
+        &self,
+        m: &M,
+        slices: Slices,
+        bytes_max: usize,
+        encoded: Option<Encoded>,
+    ) -> Answer {
+        let mut a = Answer { slices, ..Answer::default() };
+        let how = Answering { long_names: self.long_names.as_deref(), bytes_max, encoded };
+        encode_frame(&mut a.head, &mut a.gaps, self.correlation, self.header_version(), m, self.version, how);
+        a
+    }
+
+    /// The answer of a produce or fetch request, whose size follows from its items.
+    pub fn answer<M: Message>(&self, m: &M, slices: Slices) -> Answer {
+        self.encode(m, slices, usize::MAX, None)
+    }
+
+    /// The same, straight into the stream.
+    #[inline]
+    pub fn write<M: Message>(&self, out: &mut Out, m: &M, slices: &mut Slices) {
+        match self.long_names {
+            None => out.push(self.correlation, self.header_version(), m, self.version, slices),
+            Some(_) => out.append(self.answer(m, std::mem::take(slices))),
+        }
+    }
+
+    pub(crate) fn too_large(&self) -> Unanswered {
+        let (name, most) = (self.api.name, limits::ANSWER_BYTES_MAX >> 20);
+        Unanswered::TooLarge(format!(
+            "{name}: the answer would have more than {most} MiB; ask for less at once"
+        ))
+    }
+
+    pub(crate) fn bounded<M: Message>(&self, answer: Listed<M>) -> Result<Answer, Unanswered> {
+        let (encoded, items) = answer.items.unzip();
+        let slices = items.map(Slice::Bytes).into_iter().collect();
+        let answer = self.encode(&answer.message, slices, limits::ANSWER_BYTES_MAX, encoded);
+        if answer.head.len() > limits::ANSWER_BYTES_MAX { Err(self.too_large()) } else { Ok(answer) }
+    }
+
+    /// Whether the request has names above their bounds, which are kept for its answer.
+    pub fn has_long_names(&self) -> bool {
+        self.long_names.is_some()
+    }
+
+    /// A copy for later: it holds nothing of the frame, whose buffer others need.
+    pub fn kept(&self) -> Head {
+        Head { client_id: None, ..self.clone() }
+    }
+}
+
+/// When a request arrived, for its metric.
+#[derive(Clone, Copy, Debug)]
+pub struct Started {
+    pub(crate) key: i16,
+    pub(crate) at: std::time::Instant,
+}
+
+impl Started {
+    pub fn done(&self, broker: &Broker) {
+        broker.metrics.answered(self.key, self.at.elapsed());
+    }
+}
+
+/// A handler that may wait.
+pub type Later = Pin<Box<dyn Future<Output = Result<Answer, Unanswered>> + Send>>;
+
+/// Why a handler gave no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum Unanswered {
+    /// Handle this frame again with a claim of so many bytes.
+    #[error("the request needs {1} bytes of memory")]
+    NeedsRoom(Bytes, usize),
+    /// Close the connection.
+    #[error("{0}")]
+    TooLarge(String),
+}

@@ -1,0 +1,11 @@
+//! What a handler knows of a request and of its connection. Both `connection` above and the handlers use it.
+
+pub mod early_batches;
+mod head;
+pub(crate) mod leader_hint;
+pub mod old_metadata;
+mod peer;
+pub(crate) mod repeats;
+
+pub use head::{Head, Later, Started, Unanswered};
+pub use peer::Peer;

@@ -1,0 +1,65 @@
+//! What handlers know of the connection that a request came on.
+
+use crate::limits;
+use crate::net::memory::Claim;
+use crate::request::early_batches::EarlyBatches;
+use crate::request::old_metadata::Patience;
+use crate::security::Who;
+use protocol::ids::BrokerId;
+use replica::partition::wake::Mailbox;
+use std::cell::{Cell, RefCell};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// One for each connection.
+pub struct Peer {
+    pub address: SocketAddr,
+    /// Index of the listener, which decides what addresses Metadata tells.
+    pub listener: usize,
+    /// The broker at the other end; `None` for a client.
+    pub from: Option<BrokerId>,
+    /// Anonymous until a certificate or a login names somebody.
+    pub who: Arc<Who>,
+    pub mailbox: Arc<Mailbox>,
+    pub early: RefCell<EarlyBatches>,
+    /// The request at the front has waited for metadata; see `leader_hint::awaits_news`.
+    pub has_awaited_news: Cell<bool>,
+    pub patience: Patience,
+    /// The memory that was granted to the request at the front, if it is large.
+    pub claim: Option<Arc<Claim>>,
+    /// The weight of the requests since the connection last let others run.
+    pub(crate) work: Cell<usize>,
+}
+
+impl Peer {
+    pub fn new(who: Arc<Who>, listener: usize, from: Option<BrokerId>, mailbox: Arc<Mailbox>) -> Peer {
+        let (early, has_awaited_news, patience, work) = Default::default();
+        Peer {
+            address: who.address,
+            listener,
+            from,
+            who,
+            mailbox,
+            early,
+            has_awaited_news,
+            patience,
+            claim: None,
+            work,
+        }
+    }
+
+    /// Bytes that the request at the front may take. Other brokers are not bounded, nor is a huge claim, which is for the largest
+    /// request of its kind.
+    pub fn room(&self) -> usize {
+        match self.claim.as_ref().map(|claim| claim.bytes()) {
+            None if self.from.is_none() => limits::LIGHT_BYTES_MAX,
+            Some(bytes @ ..=rules::request_memory::ORDINARY_BYTES_MAX) => bytes,
+            _ => usize::MAX,
+        }
+    }
+
+    /// The thread has spent as much time on this connection as on copying so many bytes.
+    pub fn worked(&self, bytes: usize) {
+        self.work.set(self.work.get().saturating_add(bytes));
+    }
+}
