@@ -10,7 +10,7 @@ use crate::{admin, clock, report};
 use metadata::{Acl, Kind, Op, Security};
 use protocol::message::k30_create_acls::request::AclCreation;
 use protocol::message::k30_create_acls::{CreateAclsRequest, CreateAclsResponse};
-use rules::access::{Memo, Rules, pattern_code, permission_code};
+use rules::security::access::{Memo, Rules, pattern_code, permission_code};
 use std::hint::black_box;
 use std::net::Ipv4Addr;
 use std::sync::Arc;

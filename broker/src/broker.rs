@@ -177,7 +177,7 @@ impl Broker {
     }
 
     fn usual_replicas(&self, image: &Image) -> i16 {
-        rules::placement::usual_factor(image, self.config.cluster.voters.len()) as i16
+        rules::cluster::placement::usual_factor(image, self.config.cluster.voters.len()) as i16
     }
 
     /// The next producer id; ids of a block that was not used up are lost with the process, never given twice.
@@ -247,8 +247,9 @@ impl Broker {
         let image = self.metadata.image();
         let is_given = factor.is_some();
         let factor = factor.unwrap_or_else(|| self.usual_replicas(&image));
-        let assignment = rules::placement::place(&image, partitions as usize, factor as usize, false)
-            .map_err(|e| e.to_string())?;
+        let assignment =
+            rules::cluster::placement::place(&image, partitions as usize, factor as usize, false)
+                .map_err(|e| e.to_string())?;
         // Never deleted by age; durable unless set otherwise, whatever the broker's default says.
         let mut configs = [
             ("cleanup.policy", "compact"),
@@ -268,7 +269,7 @@ impl Broker {
             assignment,
             configs,
         };
-        let command = if is_given { command } else { rules::moves::growing(&image, command) };
+        let command = if is_given { command } else { rules::cluster::moves::growing(&image, command) };
         let outcome = self.metadata.propose(command).await.map_err(|e| e.to_string())?;
         outcome.refusal().map_or(Ok(()), |why| Err(why.to_string()))
     }

@@ -8,7 +8,7 @@ use crate::clock::Clock;
 use crate::lake::space;
 use crate::replicas::Dir;
 use futures::FutureExt;
-use rules::controller::Recent;
+use rules::cluster::controller::Recent;
 use rules::disk::{DiskWatch, has_room};
 use std::fs::File;
 use std::io;

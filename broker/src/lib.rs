@@ -13,7 +13,7 @@ pub mod cleaner;
 pub mod clock;
 pub mod config;
 pub mod connection;
-pub mod coordinator_log;
+pub mod coordinator;
 mod disks;
 pub mod dispatch;
 pub mod error_of;

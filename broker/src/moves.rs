@@ -1,7 +1,7 @@
 //! What operators ask of moves, through Kafka's APIs or the HTTP port: reassignments, rebalancing, drains.
 //!
 //! Invariant: a call returns when the moves have begun; the cluster carries them out, whatever becomes of this broker. The
-//! decisions are in `rules::moves`.
+//! decisions are in `rules::cluster::moves`.
 
 use crate::broker::Broker;
 use crate::topic_admin::{self, Failed};
@@ -9,7 +9,7 @@ use metadata::machine::may_move;
 use metadata::{Command, Duty, Image, Partition, Reassignment, Topic};
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicPartition};
-use rules::moves::{self, Obstacle};
+use rules::cluster::moves::{self, Obstacle};
 
 /// How often a reassignment is proposed. It is ignored whenever its partition's ISR or leader changes at the same moment.
 const ATTEMPTS: usize = 8;

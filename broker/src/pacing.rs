@@ -1,12 +1,12 @@
 //! How fast this broker is, for its reports, and whether the controller has found it too slow.
 //!
 //! Invariant: it stays aside through a change of the controller, and returns by itself if none says so any more. The choice is made in
-//! `rules::controller`. Network threads and the housekeeping call it.
+//! `rules::cluster::controller`. Network threads and the housekeeping call it.
 
 use crate::broker::Broker;
 use metadata::Pace;
 use parking_lot::Mutex;
-use rules::controller::Recent;
+use rules::cluster::controller::Recent;
 use std::sync::Arc;
 use std::time::Duration;
 

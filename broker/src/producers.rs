@@ -7,7 +7,7 @@ use crate::broker::Broker;
 use crate::limits;
 use replica::partition::producers_added;
 use rules::limits::PRODUCER_IDLE_MS;
-use rules::producer::{PRODUCER_BYTES, crowded_max};
+use rules::partition::producer::{PRODUCER_BYTES, crowded_max};
 
 /// While they are too many, they are counted again after so long.
 const RECOUNT_MS: i64 = 10_000;

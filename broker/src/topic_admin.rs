@@ -8,7 +8,7 @@ use crate::request::leader_hint::NEWS_WAIT;
 use metadata::{Command, Image, Outcome, Resource};
 use protocol::ids::{BrokerId, TopicId};
 use protocol::{ErrorCode, Str};
-use rules::placement;
+use rules::cluster::placement;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An error for one topic: code and text.
@@ -210,8 +210,11 @@ pub async fn create(
     let id = TopicId(broker.fresh_uuid());
     let create = Command::CreateTopic { name: name.to_string(), id, assignment, configs };
     let is_given = is_chosen || broker.config.default_replication_factor.is_some();
-    propose(broker, if is_given { create } else { rules::moves::growing(&broker.metadata.image(), create) })
-        .await?;
+    propose(
+        broker,
+        if is_given { create } else { rules::cluster::moves::growing(&broker.metadata.image(), create) },
+    )
+    .await?;
     Ok(id)
 }
 

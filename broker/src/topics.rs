@@ -16,7 +16,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-pub use rules::seat::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+pub use rules::coordinator::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
 /// Kafka's name for the metadata quorum; never a topic.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";

@@ -1,7 +1,7 @@
 //! Users, ACLs, and whether ACLs are in force: the part of the image that says who may do what.
 //!
 //! Invariant: it is empty below `SECURITY_LEVEL`, so a cluster that never used it can go back to an older release.
-//! Changed by `machine::security`; `rules::access` decides by it.
+//! Changed by `machine::security`; `rules::security::access` decides by it.
 
 use crate::machine::users::{AlterUsers, Users};
 use crate::map::Map;

@@ -15,7 +15,7 @@ use protocol::message::k01_fetch::request::{FetchPartition, FetchTopic, Forgotte
 use protocol::message::k01_fetch::response::PartitionData;
 use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
 use rules::clock::Now;
-use rules::moves::pace::Produced;
+use rules::cluster::moves::pace::Produced;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::Disk;

@@ -7,8 +7,8 @@ use protocol::ErrorCode;
 use protocol::ids::BrokerId;
 use protocol::message::k01_fetch::request::FetchPartition;
 use protocol::records::{BatchBuilder, Codec};
+use rules::partition::producer::SequenceError;
 use rules::partition::{Ack, Agreement, Refuse};
-use rules::producer::SequenceError;
 use storage::LogConfig;
 
 fn numbered(sequence: i32) -> Bytes {

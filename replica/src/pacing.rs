@@ -5,7 +5,7 @@
 
 use parking_lot::Mutex;
 use protocol::ids::TopicPartition;
-use rules::moves::pace::Pace;
+use rules::cluster::moves::pace::Pace;
 use std::collections::BTreeMap;
 
 /// A replica outside the ISR gets no more at once, because acknowledgements of other partitions wait behind its records.

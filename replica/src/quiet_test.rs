@@ -3,8 +3,8 @@
 use crate::rig_test::{Cluster, ID, batch};
 use bytes::Bytes;
 use protocol::records::{BatchBuilder, Codec};
+use rules::partition::producer::SequenceError;
 use rules::partition::{Ack, Refuse};
-use rules::producer::SequenceError;
 
 #[derive(Clone, Copy, Debug)]
 enum Step {

@@ -7,9 +7,9 @@ use metadata::{Command, LakeTable};
 use protocol::ids::BrokerId;
 use protocol::message::k01_fetch::FetchRequest;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, Marker};
+use rules::partition::producer::{MarkerOf, Origin, SequenceError};
+use rules::partition::verification::Verify;
 use rules::partition::{Ack, Refuse};
-use rules::producer::{MarkerOf, Origin, SequenceError};
-use rules::verification::Verify;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

@@ -1,7 +1,7 @@
 //! Kafka's error codes for what a partition refuses. The only mapping.
 
 use crate::partition::Refuse;
-use crate::producer::SequenceError;
+use crate::partition::producer::SequenceError;
 use protocol::ErrorCode;
 
 pub fn of_refuse(r: &Refuse) -> ErrorCode {

@@ -1,4 +1,4 @@
-//! The loop around `rules::controller`: tells it who was heard, and proposes what it decides.
+//! The loop around `rules::cluster::controller`: tells it who was heard, and proposes what it decides.
 //!
 //! Invariants: it runs on Raft's thread, also while the broker still opens its logs; a command is proposed in the term in which it
 //! was decided, or not at all; only the leader of several brokers sets a timer. Spawned by `cluster::member`.
@@ -8,7 +8,7 @@ use lipno_broker::config::ClusterConfig;
 use metadata::{Command, Outcome};
 use protocol::ids::BrokerId;
 use raft::{Liveness, Metadata};
-use rules::controller::{Contact, Controller, Settings};
+use rules::cluster::controller::{Contact, Controller, Settings};
 use std::time::Duration;
 use tokio::task::JoinSet;
 

@@ -17,7 +17,7 @@ use lipno_broker::clock::Clock;
 use lipno_broker::config::BrokerConfig;
 use lipno_broker::config::dynamic::Live;
 use lipno_broker::connection::listener::{self, NetworkThread};
-use lipno_broker::coordinator_log::Coordinators;
+use lipno_broker::coordinator::Coordinators;
 use lipno_broker::groups::Groups;
 use lipno_broker::net::admission::Net;
 use lipno_broker::replicas::{Dir, Replicas, open_dir, run_dir};
@@ -112,7 +112,7 @@ fn open_logs(
     close(&image.security);
     replicas.refuse_unknown(&image).map_err(StartError::Other)?;
     let found = replicas.recover(&image, clock.now())?;
-    Ok((replicas, rules::boot::ready(&image, me, epoch, found)))
+    Ok((replicas, rules::cluster::boot::ready(&image, me, epoch, found)))
 }
 
 /// Starts a broker; returns once it serves. A member of a cluster waits for a quorum, however long that takes.

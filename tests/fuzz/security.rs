@@ -9,7 +9,7 @@ use lipno_sim::rng::Rng;
 use lipno_tests::secure::{SCRAM_256, Scram};
 use lipno_tests::wire::files::unhex;
 use metadata::machine::users::{AlterUsers, Hash, Key, UserChange, Users, alter};
-use rules::login::{Login, Mechanism, Offer, Step, scram};
+use rules::security::login::{Login, Mechanism, Offer, Step, scram};
 use std::sync::LazyLock;
 
 pub fn targets() -> Vec<Target> {

@@ -10,8 +10,10 @@ use lipno_tests::wire::files::recorded;
 use protocol::api::{self, REQUEST_HEADER_BYTES_MAX};
 use protocol::frame::{self, Cut};
 use protocol::message::{CODECS, Codec};
-use protocol::primitive::{DecodeError, Reader, put_uvarint, put_varint, put_varlong};
-use protocol::primitive::{uvarint_len, varint_decode, varint_len, varlong_decode, varlong_len};
+use protocol::primitive::{
+    DecodeError, Reader, put_uvarint, put_varint, put_varlong, uvarint_len, varint_decode, varint_len,
+    varlong_decode, varlong_len,
+};
 use std::collections::HashMap;
 use std::sync::OnceLock;
 
@@ -156,8 +158,8 @@ fn run_log_record(input: &Input) -> Result<(), String> {
     let (key, value) = (all.slice(..at), all.slice(at..));
     // The coordinator's own structs are wider than the message and hold copies.
     let cap = 2 * decode_cap(all.len());
-    let _ = capped(cap, || rules::coordinator::records::parse(&key, Some(&value)).map(drop))?;
-    let _ = capped(cap, || rules::coordinator::records::parse(&key, None).map(drop))?;
+    let _ = capped(cap, || rules::groups::coordinator::records::parse(&key, Some(&value)).map(drop))?;
+    let _ = capped(cap, || rules::groups::coordinator::records::parse(&key, None).map(drop))?;
     Ok(())
 }
 

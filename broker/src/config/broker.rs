@@ -15,7 +15,7 @@ use super::topic::{DEFINITIONS, TopicDefaults, words};
 use super::{
     ClusterConfig, ConfigError, LakeConfig, ListenerAddress, NetConfig, TransactionConfig, listeners,
 };
-use rules::group::GroupConfig;
+use rules::groups::GroupConfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 

@@ -188,7 +188,7 @@ impl Live {
     /// The values from which this topic has its defaults. What is set while the broker runs does not reach the audit log's
     /// topic, because that takes fewer rights than a change of the topic itself.
     pub fn for_topic(&self, name: &str) -> Arc<Dynamic> {
-        if name == rules::audit::TOPIC { self.at_start.clone() } else { self.now.load_full() }
+        if name == rules::security::audit::TOPIC { self.at_start.clone() } else { self.now.load_full() }
     }
 
     pub fn load(&self) -> Guard<Arc<Dynamic>> {

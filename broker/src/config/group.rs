@@ -6,7 +6,7 @@
 use super::broker::Reader;
 use super::definitions::{Allowed, Definition};
 use super::{ConfigError, Kind};
-use rules::group::consumer::{Assignor, ConsumerConfig, Migration};
+use rules::groups::consumer::{Assignor, ConsumerConfig, Migration};
 
 /// A config of one group. The default is the broker config of `broker_name`.
 pub type GroupDefinition = Definition;

@@ -2,12 +2,11 @@
 
 use super::{CommitItem, CommitRequest, Request};
 use crate::broker::Broker;
-use crate::limits;
-use crate::log_text;
+use crate::{limits, log_text};
 use protocol::message::k08_offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::message::k08_offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use protocol::{ErrorCode, Str};
-use rules::seat::route::{OFFSETS_TOPIC, coordinator_of};
+use rules::coordinator::route::{OFFSETS_TOPIC, coordinator_of};
 use std::time::Duration;
 
 /// OffsetCommit, in the last version that names topics.

@@ -1,11 +1,11 @@
 //! The group coordinator: one task owns the groups of the partitions that this broker leads; others hold a handle.
 //!
-//! What it decides is in `rules::coordinator`, its loop is `coordinator_log`, and `transactions` is its twin.
+//! What it decides is in `rules::groups::coordinator`, its loop is `coordinator`, and `transactions` is its twin.
 
 mod forward;
 
 use crate::broker::Broker;
-use crate::coordinator_log::{self, Caller, Handle, Twin, mismatch};
+use crate::coordinator::{self, Caller, Handle, Twin, mismatch};
 use crate::limits;
 use crate::metrics::Full;
 use crate::net::memory::Escort;
@@ -13,17 +13,17 @@ use crate::replicas::Replica;
 use crate::request::Head;
 pub use forward::commit_anywhere;
 use protocol::ErrorCode;
-pub use rules::coordinator::{
+use rules::coordinator::{Asker, Unread};
+pub use rules::groups::coordinator::{
     CommitItem, CommitRequest, EndedTxn, GroupView, OffsetList, Reply, Request, SyncRequest,
 };
-use rules::coordinator::{Coordinator, Loaded};
-pub use rules::group::in_flight::Key;
-use rules::seat::{Asker, Unread};
+use rules::groups::coordinator::{Coordinator, Loaded};
+pub use rules::groups::in_flight::Key;
 use std::time::Duration;
 
 /// A cheap handle on the coordinator's task.
 pub type Groups = Handle<Request, Reply>;
-pub type Inbox = coordinator_log::Inbox<Request, Reply>;
+pub type Inbox = coordinator::Inbox<Request, Reply>;
 pub type Machine = Coordinator<Asker<Caller<Reply>>>;
 
 impl Twin<Request, Reply> for Machine {

@@ -9,7 +9,7 @@ use crate::request::Head;
 use crate::request::repeats::{Seen, Topic};
 use crate::room::NoRoom;
 use protocol::{ErrorCode, Str, Uuid};
-use rules::group::offsets::record_bytes;
+use rules::groups::offsets::record_bytes;
 
 /// The coordinator holds an offset as an item, as an entry, in a batch, and as one that is on its way.
 const COPIES: usize = 4;

@@ -38,7 +38,7 @@ use protocol::{ErrorCode, Str, Uuid};
 use replica::partition::Produced;
 use replica::partition::wake::{AckToken, Mailbox};
 use rules::clock::Now;
-use rules::producer::Origin;
+use rules::partition::producer::Origin;
 use rules::transaction::verify::Generation;
 use smallvec::SmallVec;
 use std::sync::Arc;

@@ -2,17 +2,16 @@
 //!
 //! Like Kafka 4: null (or in version 0 an empty list) means all topics; ids from version 12; a missing topic is
 //! created if both the broker and the request allow it. Differs: the created topic is in the same answer; a broker that
-//! just left may still be listed (`rules::departures`).
+//! just left may still be listed (`rules::cluster::departures`).
 
 use super::authorized;
 use super::shown_partition::Sight;
 use crate::broker::Broker;
-use crate::log_text;
 use crate::request::{Head, old_metadata};
 use crate::room::{Items, Report};
 use crate::security::{Access, Kind, Op, audit};
 use crate::topics::{METADATA_TOPIC, TopicEntry, is_internal};
-use crate::{limits, topic_admin};
+use crate::{limits, log_text, topic_admin};
 use metadata::{Image, Partition};
 use protocol::ids::TopicId;
 use protocol::message::k03_metadata::response::{

@@ -2,7 +2,7 @@
 
 use super::commit_items::CommitItems;
 use crate::broker::Broker;
-use crate::coordinator_log::catch_up;
+use crate::coordinator::catch_up;
 use crate::groups::{self, CommitItem, CommitRequest, Request};
 use crate::limits;
 use crate::request::Head;
@@ -15,8 +15,8 @@ use protocol::message::k08_offset_commit::response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 use protocol::message::k08_offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
-use rules::coordinator::records::is_too_long;
-use rules::seat::route::{exists, exists_by_id};
+use rules::coordinator::route::{exists, exists_by_id};
+use rules::groups::coordinator::records::is_too_long;
 use std::sync::Arc;
 
 /// The audit log has no room for the first use of a topic.

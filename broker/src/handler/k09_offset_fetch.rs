@@ -4,7 +4,7 @@
 //! that an open transaction may still change is 88.
 
 use crate::broker::Broker;
-use crate::coordinator_log::{catch_up, mismatch};
+use crate::coordinator::{catch_up, mismatch};
 use crate::groups::{self, Key, OffsetList, Reply, Request};
 use crate::request::Head;
 use crate::request::repeats::Seen;
@@ -18,8 +18,8 @@ use protocol::message::k09_offset_fetch::response::{
 };
 use protocol::message::k09_offset_fetch::{OffsetFetchRequest, OffsetFetchResponse};
 use protocol::{ErrorCode, Str, Uuid};
-use rules::group::CommittedOffset;
-use rules::seat::route::exists_by_id;
+use rules::coordinator::route::exists_by_id;
+use rules::groups::CommittedOffset;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -3,13 +3,13 @@
 //! Differs: share groups (key type 2) answer 42.
 
 use crate::broker::Broker;
-use crate::coordinator_log;
+use crate::coordinator;
 use crate::request::{Head, old_metadata};
 use crate::security::{Access, Op};
 use protocol::message::k10_find_coordinator::response::Coordinator;
 use protocol::message::k10_find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use protocol::{ErrorCode, Str};
-use rules::seat::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of};
+use rules::coordinator::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of};
 use std::sync::Arc;
 
 const GROUP: i8 = 0;
@@ -31,7 +31,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: FindCoordinatorRequest) 
     let keys = if head.version >= 4 { &q.coordinator_keys[..] } else { std::slice::from_ref(&q.key) };
     let wanted = keys.iter().find_map(|key| topic_of(head.access(&broker).quiet(), q.key_type, key).ok());
     let made = match wanted {
-        Some(topic) => coordinator_log::topic(&broker, topic).await.map(drop),
+        Some(topic) => coordinator::topic(&broker, topic).await.map(drop),
         None => Ok(()),
     };
     let image = broker.metadata.image();
@@ -41,7 +41,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: FindCoordinatorRequest) 
         let unavailable = |why| (ErrorCode::COORDINATOR_NOT_AVAILABLE, why);
         let (partition, leader) = coordinator_of(&image, topic, key)
             .ok_or(unavailable("the coordinator's partition has no leader"))?;
-        if old_metadata::is_outvoted(&broker) && coordinator_log::is_cut_off(&broker, topic, partition) {
+        if old_metadata::is_outvoted(&broker) && coordinator::is_cut_off(&broker, topic, partition) {
             return Err(unavailable("this broker is cut off from the others"));
         }
         broker

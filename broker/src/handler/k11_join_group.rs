@@ -1,7 +1,7 @@
 //! JoinGroup (11), versions 0-9. Classic groups: eager and cooperative rebalancing, static members.
 
 use crate::broker::Broker;
-use crate::coordinator_log::mismatch;
+use crate::coordinator::mismatch;
 use crate::groups::{self, Reply, Request};
 use crate::limits;
 use crate::request::Head;
@@ -9,7 +9,7 @@ use crate::security::Op;
 use protocol::message::k11_join_group::response::JoinGroupResponseMember;
 use protocol::message::k11_join_group::{JoinGroupRequest, JoinGroupResponse};
 use protocol::{ErrorCode, Str};
-use rules::group::{JoinAnswer, JoinRequest};
+use rules::groups::{JoinAnswer, JoinRequest};
 use std::sync::Arc;
 
 fn failed(e: ErrorCode, member_id: &Str) -> JoinGroupResponse {

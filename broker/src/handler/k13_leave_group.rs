@@ -1,7 +1,7 @@
 //! LeaveGroup (13), versions 0-5. One member, or from version 3 a batch, also by instance id.
 
 use crate::broker::Broker;
-use crate::coordinator_log::mismatch;
+use crate::coordinator::mismatch;
 use crate::groups::{self, Reply, Request};
 use crate::request::Head;
 use crate::security::Op;

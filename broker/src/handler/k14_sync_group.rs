@@ -1,7 +1,7 @@
 //! SyncGroup (14), versions 0-5. The leader hands in the assignment, everybody gets theirs once it is stored.
 
 use crate::broker::Broker;
-use crate::coordinator_log::mismatch;
+use crate::coordinator::mismatch;
 use crate::groups::{self, Reply, Request, SyncRequest};
 use crate::limits;
 use crate::request::Head;

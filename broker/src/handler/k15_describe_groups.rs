@@ -2,7 +2,7 @@
 
 use super::authorized;
 use crate::broker::Broker;
-use crate::coordinator_log::mismatch;
+use crate::coordinator::mismatch;
 use crate::groups::{self, GroupView, Reply, Request};
 use crate::log_text;
 use crate::request::Head;

@@ -3,7 +3,7 @@
 //! Each broker lists the groups that it coordinates; clients ask all of them.
 
 use crate::broker::Broker;
-use crate::coordinator_log::mismatch;
+use crate::coordinator::mismatch;
 use crate::groups::{Reply, Request};
 use crate::request::Head;
 use crate::room::{Items, Report};

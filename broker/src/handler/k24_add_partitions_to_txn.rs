@@ -4,7 +4,7 @@
 //! one partition that does not exist refuses all, the others with 55.
 
 use crate::broker::Broker;
-use crate::coordinator_log::catch_up;
+use crate::coordinator::catch_up;
 use crate::request::Head;
 use crate::request::repeats::distinct;
 use crate::security::Op;
@@ -17,7 +17,7 @@ use protocol::message::k24_add_partitions_to_txn::response::{
 };
 use protocol::message::k24_add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::{ErrorCode, Str};
-use rules::seat::route::exists;
+use rules::coordinator::route::exists;
 use std::sync::Arc;
 
 type Topics = Vec<AddPartitionsToTxnTopicResult>;

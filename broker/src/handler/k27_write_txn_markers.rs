@@ -14,7 +14,7 @@ use protocol::message::k27_write_txn_markers::response::{
 };
 use protocol::message::k27_write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};
 use protocol::records::Marker;
-use rules::producer::{MarkerOf, Sent};
+use rules::partition::producer::{MarkerOf, Sent};
 use std::sync::Arc;
 
 async fn write(

@@ -4,8 +4,8 @@
 
 use super::commit_items::CommitItems;
 use crate::broker::Broker;
-use crate::coordinator_log::append::ready;
-use crate::coordinator_log::catch_up;
+use crate::coordinator::append::ready;
+use crate::coordinator::catch_up;
 use crate::groups::{self, CommitItem, CommitRequest, Request};
 use crate::limits;
 use crate::request::Head;
@@ -21,11 +21,11 @@ use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use protocol::{ErrorCode, Uuid};
 use replica::partition::wake::Mailbox;
 use rules::coordinator::partition_of;
-use rules::coordinator::records::is_too_long;
-use rules::producer::Origin;
-use rules::seat::route::exists;
+use rules::coordinator::route::exists;
+use rules::groups::coordinator::records::is_too_long;
+use rules::partition::producer::Origin;
+use rules::partition::verification::Verify;
 use rules::transaction::verify::Generation;
-use rules::verification::Verify;
 use std::future::poll_fn;
 use std::sync::Arc;
 

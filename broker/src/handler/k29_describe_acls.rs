@@ -11,7 +11,7 @@ use metadata::Acl;
 use protocol::message::k29_describe_acls::response::{AclDescription, DescribeAclsResource};
 use protocol::message::k29_describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use protocol::{ErrorCode, Str};
-use rules::access::{Filter, pattern_code, permission_code};
+use rules::security::access::{Filter, pattern_code, permission_code};
 use std::sync::Arc;
 
 /// About the bytes that it takes to look at each ACL.

@@ -12,7 +12,7 @@ use protocol::message::k30_create_acls::request::AclCreation;
 use protocol::message::k30_create_acls::response::AclCreationResult;
 use protocol::message::k30_create_acls::{CreateAclsRequest, CreateAclsResponse};
 use protocol::{ErrorCode, Str};
-use rules::access::Binding;
+use rules::security::access::Binding;
 use std::sync::Arc;
 
 fn acl(c: &AclCreation) -> Result<Acl, Failed> {

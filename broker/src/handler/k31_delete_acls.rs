@@ -14,7 +14,7 @@ use protocol::message::k31_delete_acls::request::DeleteAclsFilter;
 use protocol::message::k31_delete_acls::response::{DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use protocol::message::k31_delete_acls::{DeleteAclsRequest, DeleteAclsResponse};
 use protocol::{ErrorCode, Str};
-use rules::access::{Filter, pattern_code, permission_code};
+use rules::security::access::{Filter, pattern_code, permission_code};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

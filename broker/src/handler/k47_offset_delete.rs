@@ -1,7 +1,7 @@
 //! OffsetDelete (47), version 0. Forgets positions of a group in topics that none of its members reads.
 
 use crate::broker::Broker;
-use crate::coordinator_log::mismatch;
+use crate::coordinator::mismatch;
 use crate::groups::{self, Key, Reply, Request};
 use crate::request::Head;
 use crate::request::repeats::Seen;
@@ -11,7 +11,7 @@ use protocol::message::k47_offset_delete::response::{
 };
 use protocol::message::k47_offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse};
 use protocol::{ErrorCode, Uuid};
-use rules::seat::route::exists;
+use rules::coordinator::route::exists;
 use std::sync::Arc;
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetDeleteRequest) -> OffsetDeleteResponse {

@@ -16,7 +16,7 @@ use protocol::message::k51_alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
 };
 use protocol::{ErrorCode, Str};
-use rules::login::scram::{self, ITERATIONS_MAX, ITERATIONS_MIN};
+use rules::security::login::scram::{self, ITERATIONS_MAX, ITERATIONS_MIN};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

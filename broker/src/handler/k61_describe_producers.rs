@@ -11,7 +11,7 @@ use crate::topics::TopicEntry;
 use protocol::message::k61_describe_producers::response::{PartitionResponse, ProducerState, TopicResponse};
 use protocol::message::k61_describe_producers::{DescribeProducersRequest, DescribeProducersResponse};
 use protocol::{ErrorCode, Str, Uuid};
-use rules::producer::ProducerView;
+use rules::partition::producer::ProducerView;
 use std::sync::Arc;
 
 fn state(v: ProducerView) -> ProducerState {

@@ -4,7 +4,7 @@
 //! others first. If that takes long the answer is REQUEST_TIMED_OUT, and the moves go on.
 
 use crate::broker::Broker;
-use crate::coordinator_log::until;
+use crate::coordinator::until;
 use crate::moves;
 use crate::request::Head;
 use crate::security::{Kind, Op};

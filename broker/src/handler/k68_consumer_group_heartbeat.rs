@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat (68), versions 0-1. A member of a consumer group joins, stays or leaves (KIP-848).
 
 use crate::broker::Broker;
-use crate::coordinator_log::mismatch;
+use crate::coordinator::mismatch;
 use crate::groups::{self, Reply, Request};
 use crate::limits;
 use crate::request::Head;
@@ -11,7 +11,7 @@ use protocol::message::k68_consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
 use protocol::{ErrorCode, Str};
-use rules::group::consumer::{HeartbeatRequest, Parts};
+use rules::groups::consumer::{HeartbeatRequest, Parts};
 use std::sync::Arc;
 
 fn failed(code: ErrorCode, why: impl Into<String>) -> ConsumerGroupHeartbeatResponse {

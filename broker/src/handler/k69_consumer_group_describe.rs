@@ -2,7 +2,7 @@
 
 use super::authorized;
 use crate::broker::Broker;
-use crate::coordinator_log::mismatch;
+use crate::coordinator::mismatch;
 use crate::groups::{self, Reply, Request};
 use crate::log_text;
 use crate::request::Head;
@@ -16,7 +16,7 @@ use protocol::message::k69_consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
 use protocol::{ErrorCode, Str};
-use rules::group::consumer::{ConsumerMemberView, Parts};
+use rules::groups::consumer::{ConsumerMemberView, Parts};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

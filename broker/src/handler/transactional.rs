@@ -12,9 +12,9 @@ use crate::transactions::verify::{self, Asked};
 use protocol::ErrorCode;
 use protocol::message::k00_produce::ProduceRequest;
 use protocol::records::BatchHeader;
-use rules::producer::Origin;
+use rules::partition::producer::Origin;
+use rules::partition::verification::Verify;
 use rules::transaction::verify::Generation;
-use rules::verification::Verify;
 use std::sync::Arc;
 
 pub enum Check {

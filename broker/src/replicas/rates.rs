@@ -5,7 +5,7 @@ use crate::config::listeners::is_loopback;
 use metadata::{Broker, Image};
 use protocol::ids::BrokerId;
 use replica::pacing::Rates;
-use rules::moves::copying_beside;
+use rules::cluster::moves::copying_beside;
 
 pub(super) fn of(me: BrokerId, live: &Dynamic, image: &Image) -> Rates {
     // An equal host name proves nothing, because it may be that of a load balancer.

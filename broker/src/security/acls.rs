@@ -7,7 +7,7 @@ use crate::log_text::logged;
 use crate::topic_admin::{self, Failed};
 use metadata::{Acl, Command, SecurityChange};
 use protocol::ErrorCode;
-use rules::access;
+use rules::security::access;
 
 /// ACLs that one request adds or removes, as in Kafka.
 const CHANGES_MAX: usize = 10_000;

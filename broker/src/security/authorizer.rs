@@ -8,7 +8,7 @@ use arc_swap::{ArcSwap, Guard};
 use metadata::{Image, Op, Security};
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
-use rules::access::{Memo, Rules};
+use rules::security::access::{Memo, Rules};
 use std::collections::HashSet;
 use std::hash::BuildHasher;
 use std::net::SocketAddr;

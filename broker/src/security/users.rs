@@ -11,7 +11,7 @@ use metadata::SecurityChange;
 use metadata::machine::users::{AlterUsers, Credential, Hash, Key, UserChange, Users};
 use protocol::ErrorCode;
 use ring::digest::{SHA256, digest};
-use rules::login::{NAME_BYTES_MAX, scram};
+use rules::security::login::{NAME_BYTES_MAX, scram};
 use std::collections::BTreeSet;
 
 /// Every snapshot of the metadata has all users, each with some 700 bytes.

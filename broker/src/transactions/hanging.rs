@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use protocol::ids::BrokerId;
-use rules::producer::ProducerView;
+use rules::partition::producer::ProducerView;
 use rules::transaction::hanging::{Hanging, Known, Open, Verdict, is_covered};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -202,7 +202,7 @@ async fn end(broker: &Arc<Broker>, (p, seen): &Seen, verdict: Verdict, told: Opt
 }
 
 async fn about(broker: &Broker, asked: &[(i64, Part)]) -> Result<Told, protocol::ErrorCode> {
-    let before = broker.txns.seats().served;
+    let before = broker.txns.loaded().served;
     let producer_ids = asked.iter().map(|(id, _)| *id).collect();
     let filter = Arc::new(TxnFilter { states: Vec::new(), producer_ids, older_than_ms: -1 });
     let (mut known, mut after) = (BTreeMap::new(), None);
@@ -231,7 +231,7 @@ async fn about(broker: &Broker, asked: &[(i64, Part)]) -> Result<Told, protocol:
         })
     };
     let served =
-        broker.txns.seats().served.into_iter().filter(|term| before.contains(term) && !is_old(broker));
+        broker.txns.loaded().served.into_iter().filter(|term| before.contains(term) && !is_old(broker));
     Ok(Told {
         served: served.map(|t| (t.partition, t.epoch)).collect(),
         producers: asked.iter().map(one).collect(),

@@ -1,6 +1,6 @@
 //! The transaction coordinator: one task owns the transactional ids of the partitions that this broker leads; others hold a handle.
 //!
-//! What it decides is in `rules::transaction`, its loop is `coordinator_log`, and `groups` is its twin. `markers` writes the ends of
+//! What it decides is in `rules::transaction`, its loop is `coordinator`, and `groups` is its twin. `markers` writes the ends of
 //! transactions into their partitions, `verify` asks a coordinator before a transaction begins in one.
 
 pub mod hanging;
@@ -8,15 +8,16 @@ pub mod markers;
 pub mod verify;
 
 use crate::broker::Broker;
-use crate::coordinator_log::{self, Caller, Handle, Twin, mismatch};
+use crate::coordinator::{self, Caller, Handle, Twin, mismatch};
 use crate::limits;
 use crate::metrics::Full;
 use crate::replicas::Replica;
 use protocol::{ErrorCode, Str};
+pub use rules::coordinator::Part;
+use rules::coordinator::{Asker, Unread};
 use rules::page::Page;
-use rules::seat::{Asker, Unread};
 pub use rules::transaction::calls::Added;
-pub use rules::transaction::state::{Identity, MOVES_EPOCH, Part, Txn, TxnState};
+pub use rules::transaction::state::{Identity, MOVES_EPOCH, Txn, TxnState};
 use rules::transaction::{Config, Transactions};
 pub use rules::transaction::{Reply, Request, TxnFilter, TxnView};
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ use std::time::Duration;
 
 /// A cheap handle on the coordinator's task.
 pub type Txns = Handle<Request, Reply>;
-pub type Inbox = coordinator_log::Inbox<Request, Reply>;
+pub type Inbox = coordinator::Inbox<Request, Reply>;
 pub type Machine = Transactions<Asker<Caller<Reply>>>;
 
 impl Twin<Request, Reply> for Machine {

@@ -5,7 +5,7 @@
 
 use super::{Added, Identity, Part, by_topic, codes_of};
 use crate::broker::Broker;
-use crate::coordinator_log::until;
+use crate::coordinator::until;
 use crate::limits;
 use crate::replicas::Replica;
 use metadata::Image;
@@ -14,7 +14,7 @@ use protocol::message::k24_add_partitions_to_txn::request::{
 };
 use protocol::message::k24_add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
 use protocol::{ErrorCode, Str};
-use rules::seat::route::{TRANSACTIONS_TOPIC, coordinator_of};
+use rules::coordinator::route::{TRANSACTIONS_TOPIC, coordinator_of};
 use rules::transaction::verify::{Generation, is_unanswered};
 use std::sync::Arc;
 use std::time::Duration;

@@ -6,7 +6,7 @@
 use super::{Partition, Readable, Released, State, Wake};
 use parking_lot::MutexGuard;
 use protocol::ids::TopicPartition;
-use rules::producer::Aborted;
+use rules::partition::producer::Aborted;
 use smallvec::SmallVec;
 use storage::LogError;
 use storage::checkpoint::LogCheckpoint;

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use protocol::records::{BatchBuilder, Codec, HEADER_LEN, NewRecord, RecordIter};
-use rules::producer::{Aborted, Producers};
+use rules::partition::producer::{Aborted, Producers};
 use storage::replica::Batches;
 
 /// The most bytes that `pack` gives: a producer with five batches takes 151, and one more covers the batch around them.

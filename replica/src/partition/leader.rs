@@ -16,10 +16,10 @@ use protocol::message::k01_fetch::response::{EpochEndOffset, PartitionData, Snap
 use protocol::records::BatchHeader;
 use protocol::records::rewrite::filler;
 use rules::clock::Now;
+use rules::cluster::moves::pace;
 use rules::error_of::of_refuse;
-use rules::moves::pace;
+use rules::partition::producer::Aborted;
 use rules::partition::{Agreement, Ends, Fetched, FollowerState, Refuse, Role, View};
-use rules::producer::Aborted;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use storage::{Disk, LogError, Slice};

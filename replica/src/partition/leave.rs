@@ -5,7 +5,7 @@
 
 use super::{Partition, Wake};
 use parking_lot::MutexGuard;
-use rules::producer::Producers;
+use rules::partition::producer::Producers;
 use storage::{Disk, LogError};
 
 impl<D: Disk, W: Wake> Partition<D, W> {

@@ -8,7 +8,7 @@
 use protocol::ids::TopicPartition;
 use protocol::records::Marker;
 use rules::clock::Now;
-use rules::producer::{Aborted, Producers};
+use rules::partition::producer::{Aborted, Producers};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::checkpoint::LogCheckpoint;

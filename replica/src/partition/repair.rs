@@ -9,7 +9,7 @@ use super::{Partition, State, Wake};
 use parking_lot::MutexGuard;
 use rules::clock::Now;
 use rules::partition::Repair;
-use rules::producer::Aborted;
+use rules::partition::producer::Aborted;
 use storage::flush::FlushTarget;
 use storage::{Disk, LogError};
 

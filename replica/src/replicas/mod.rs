@@ -284,7 +284,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
 
     /// Returns whether a partition with several replicas has another role or leader epoch now.
     fn give_roles<'a>(&self, now: Now, image: &Image, topics: impl Iterator<Item = &'a Arc<Topic>>) -> bool {
-        if let Some(epoch) = rules::boot::epoch(image, self.me, self.incarnation) {
+        if let Some(epoch) = rules::cluster::boot::epoch(image, self.me, self.incarnation) {
             self.broker_epoch.store(epoch, Ordering::Release);
         }
         let has_roles = image.gives_roles(self.me, self.incarnation);

@@ -1,279 +1,188 @@
-//! What goes into the coordinator's machine and what comes out: requests, replies, records, appends.
+//! What goes into a runtime and what comes out, and what a runtime asks of the coordinator in it.
 //!
-//! Plain values. The coordinator's task and the simulator make and take them.
+//! Plain values. The coordinators' loop and the simulator make and take them.
 
-use super::txn::EndedTxn;
-use crate::error_of::of_refuse;
-use crate::group::consumer::{Change, ConsumerGroupView, HeartbeatAnswer, HeartbeatRequest};
-use crate::group::in_flight::Key;
-use crate::group::{CommittedOffset, JoinAnswer, JoinRequest, MemberSize, MemberView, Persist, SyncAnswer};
-use crate::page::Page;
-use crate::partition::{Ack, Refuse};
+use crate::clock::Now;
+use crate::coordinator::{Marking, Outcome, Part};
 use bytes::Bytes;
+use metadata::Image;
 use protocol::ErrorCode;
-use std::collections::BTreeSet;
+use protocol::ids::BrokerId;
+use protocol::records::BatchHeader;
 use std::sync::Arc;
 
-#[derive(Debug, Default)]
-pub struct SyncRequest {
-    pub generation: i32,
-    pub member_id: String,
-    pub instance_id: Option<String>,
-    pub protocol_type: Option<String>,
-    pub protocol: Option<String>,
-    pub assignments: Vec<(String, Bytes)>,
-}
-
-#[derive(Clone, Debug)]
-pub struct CommitItem {
-    pub topic: String,
-    pub partition: i32,
-    pub offset: i64,
-    pub leader_epoch: i32,
-    pub metadata: String,
-}
-
-#[derive(Clone, Debug, Default)]
-pub struct CommitRequest {
-    pub generation: i32,
-    pub member_id: String,
-    pub instance_id: Option<String>,
-    /// Only clients before version 5 ask for one; -1 otherwise.
-    pub retention_ms: i64,
-    /// From version 9 on a client knows that its epoch may be stale.
-    pub knows_epochs: bool,
-    pub items: Vec<CommitItem>,
-}
-
-/// A group for DescribeGroups and ListGroups.
-#[derive(Debug, Clone)]
-pub struct GroupView {
-    pub group: String,
-    pub state: &'static str,
-    /// `classic` or `consumer`.
-    pub kind: &'static str,
-    pub protocol_type: String,
-    pub protocol: String,
-    pub members: Vec<MemberView>,
-}
-
-/// (topic, partition, offset) of a group.
-pub type OffsetList = Vec<(String, i32, CommittedOffset)>;
-
-#[derive(Debug)]
-pub enum Request {
-    /// A request that may leave something behind, with whose share of the memory that is (`shares`).
-    By(Arc<str>, Box<Request>),
-    Join {
-        group: String,
-        request: Box<JoinRequest>,
-    },
-    Sync {
-        group: String,
-        request: SyncRequest,
-    },
-    /// A heartbeat of the consumer protocol.
-    Consumer {
-        group: String,
-        request: Box<HeartbeatRequest>,
-    },
-    DescribeConsumer {
-        group: String,
-    },
-    /// One code for each.
-    DeleteOffsets {
-        group: String,
-        keys: Vec<Key>,
-    },
-    Heartbeat {
-        group: String,
-        member: String,
-        instance: Option<String>,
-        generation: i32,
-    },
-    /// Member id and instance id of each leaver; one code each.
-    Leave {
-        group: String,
-        members: Vec<(String, Option<String>)>,
-    },
-    Commit {
-        group: String,
-        request: CommitRequest,
-    },
-    /// Of a transaction, by its producer id and epoch.
-    TxnCommit {
-        group: String,
-        request: CommitRequest,
-        producer: (i64, i16),
-    },
-    /// A transaction's marker is below the high watermark of a partition of the offsets topic.
-    TxnEnded(EndedTxn),
-    Offsets {
-        group: String,
-        /// A member of the consumer protocol says who it is, and its epoch.
-        member: Option<(String, i32)>,
-    },
-    Describe {
-        group: String,
-    },
-    List {
-        /// `Page::last` of the page before.
-        after: Option<String>,
-    },
-    Delete {
-        group: String,
-    },
-    /// All committed offsets by group, for the lag metric.
-    AllOffsets,
-}
-
-#[derive(Debug)]
-pub enum Reply {
-    Join(JoinAnswer),
-    Sync(SyncAnswer),
-    /// A refusal has words for the client.
-    Heartbeat(Result<HeartbeatAnswer, (ErrorCode, String)>),
-    Consumer(Option<Box<ConsumerGroupView>>),
-    /// One code for each offset, or one for all.
-    Deleted(Result<Vec<ErrorCode>, ErrorCode>),
-    Code(ErrorCode),
-    Codes(Vec<ErrorCode>),
-    /// With those that an open transaction may still change.
-    Offsets(Result<(OffsetList, BTreeSet<Key>), ErrorCode>),
-    Described(Option<GroupView>),
-    Listed(Page<GroupView>),
-    AllOffsets(Vec<(String, OffsetList)>),
-    /// The group's records cannot be read or written: 15 in every answer.
-    Unavailable,
-}
-
-impl Reply {
-    /// Whether it says that there is no room for a member or an offset.
-    pub fn is_full(&self) -> bool {
-        let code = match self {
-            Reply::Join(answer) => answer.error,
-            Reply::Sync(answer) => answer.error,
-            Reply::Heartbeat(Err((code, _))) | Reply::Code(code) => *code,
-            _ => ErrorCode::NONE,
-        };
-        matches!(code, ErrorCode::GROUP_MAX_SIZE_REACHED | ErrorCode::INVALID_COMMIT_OFFSET_SIZE)
-    }
-
-    /// The same kind of answer, for what could not be done.
-    pub(super) fn refused(&self, code: ErrorCode) -> Reply {
-        match self {
-            Reply::Deleted(_) => Reply::Deleted(Err(code)),
-            _ => Reply::Code(code),
-        }
-    }
-}
-
-impl Request {
-    pub fn by(self, owner: Arc<str>) -> Request {
-        Request::By(owner, Box::new(self))
-    }
-
-    /// Without its owner.
-    pub fn bare(&self) -> &Request {
-        match self {
-            Request::By(_, request) => request,
-            request => request,
-        }
-    }
-
-    /// The group of a request that a group of the consumer protocol answers in its own way.
-    pub(super) fn of_consumer_group(&self) -> Option<&str> {
-        match self {
-            Request::Join { group, .. }
-            | Request::Sync { group, .. }
-            | Request::Heartbeat { group, .. }
-            | Request::Leave { group, .. }
-            | Request::Consumer { group, .. }
-            | Request::DescribeConsumer { group } => Some(group),
-            _ => None,
-        }
-    }
-
-    /// What a member that joins, or subscribes anew, brings along to be kept.
-    pub(super) fn size(&self) -> Option<MemberSize> {
-        match self {
-            Request::Join { request, .. } => Some(request.size()),
-            Request::Consumer { request: r, .. }
-                if r.member_epoch == 0 || r.topics.is_some() || r.regex.is_some() =>
-            {
-                let size = MemberSize::new(r.instance_id.as_deref(), &r.client_id, &[]);
-                Some(size.subscribing(r.topics.as_deref().unwrap_or_default(), r.regex.as_deref()))
-            }
-            _ => None,
-        }
-    }
-
-    pub(super) fn held_bytes(&self) -> usize {
-        self.size().map_or(0, MemberSize::bytes)
-    }
-}
-
-/// A record of the offsets topic.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Entry {
-    /// No offset: a tombstone.
-    Offset {
-        group: String,
-        topic: String,
-        partition: i32,
-        offset: Option<CommittedOffset>,
-    },
-    Group {
-        group: String,
-        state: Option<Persist>,
-    },
-    /// Of a group of the consumer protocol.
-    Consumer {
-        group: String,
-        change: Change,
-    },
-    /// A key of another kind (a newer group type): not ours to touch.
-    Other,
-}
-
-#[derive(Debug)]
-pub enum Effect<T> {
-    Reply(T, Reply),
-    /// To be appended as one batch to the group's partition; then `finish` must be told.
-    Append {
-        number: u64,
-        group: String,
-        entries: Vec<Entry>,
-        /// The transaction that the records are part of.
-        producer: Option<(i64, i16)>,
-    },
-}
-
-/// How an append ended.
+/// What this broker is to a partition of a coordinator's topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// Below the high watermark.
-    Stored {
-        /// Where in its partition.
-        base_offset: i64,
-    },
-    /// Nothing was written.
-    Refused(ErrorCode),
-    /// Written, but whether it lasts is unknown.
-    Unknown,
+pub enum State {
+    /// It does not lead the partition.
+    Absent,
+    /// It reads the partition, or waits until what it read is below the high watermark.
+    Loading,
+    /// It answers, in this leader epoch.
+    Serving(i32),
+    /// It leads the partition and cannot read it.
+    Lost,
 }
 
-/// What an append of the coordinator's comes to.
-pub fn outcome_of(ack: Ack) -> Outcome {
-    match ack {
-        Ack::Stored { base_offset } => Outcome::Stored { base_offset },
-        // The partition has no word on the transaction, as after an election. Only Produce is tried again on that code.
-        Ack::Refused(Refuse::Unverified(ErrorCode::NOT_ENOUGH_REPLICAS)) => {
-            Outcome::Refused(ErrorCode::NOT_COORDINATOR)
-        }
-        // A transaction's records can be refused for its producer's sake.
-        Ack::Refused(r @ (Refuse::Sequence(_) | Refuse::Unverified(_))) => Outcome::Refused(of_refuse(&r)),
-        Ack::Refused(_) => Outcome::Refused(ErrorCode::NOT_COORDINATOR),
-        Ack::Lost | Ack::Moved => Outcome::Unknown,
-    }
+/// One load of a partition, and all that is decided on what it read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Term {
+    pub partition: i32,
+    /// The partition's leader epoch.
+    pub epoch: i32,
+    /// Tells two loads of one epoch apart.
+    pub number: u64,
+}
+
+/// The partitions whose load has ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LoadedPartitions {
+    /// Ascending by partition.
+    pub served: Vec<Term>,
+    /// Those that could not be read.
+    pub lost: Vec<i32>,
+}
+
+/// Where a replica stands that leads its partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Standing {
+    pub epoch: i32,
+    pub high_watermark: i64,
+    /// When the controller, or a follower in this epoch, was last heard, in monotonic milliseconds.
+    pub heard_ms: Option<i64>,
+}
+
+/// The broker at the moment of an event.
+pub struct Around<'a> {
+    pub now: Now,
+    /// Never older than an image that the request was checked against.
+    pub image: &'a Arc<Image>,
+    /// Of a partition of the coordinator's topic; `None` if no replica here leads it.
+    pub standing: &'a dyn Fn(i32) -> Option<Standing>,
+}
+
+/// Why a partition was not read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unread {
+    /// The replica does not lead in that epoch, or its files were replaced meanwhile.
+    NotYet,
+    /// The log is offline or damaged.
+    Failed,
+}
+
+/// What happens to a runtime. `T` is the token of a request.
+pub enum Event<M: Machine<T>, T> {
+    /// Nothing but a new image.
+    Image,
+    Request(M::Request, T),
+    /// The log end at which the reading began, and all records below it.
+    Read(Term, Result<(i64, M::Records), Unread>),
+    /// The append with this number ended.
+    Appended(u64, Outcome),
+    /// An attempt at one partition's marker ended.
+    Marked {
+        term: Term,
+        marking: Arc<Marking>,
+        part: Part,
+        is_done: bool,
+    },
+    /// This partition's replica has been cut off from the controller and its followers: who waits for it is sent away.
+    CutOff(i32),
+    /// The deadline may have passed.
+    Tick,
+    /// It is time to look for what has expired.
+    Expire,
+    /// The broker stops: who waits for others is sent away.
+    Drain,
+}
+
+/// What a runtime wants done, in this order.
+pub enum Effect<M: Machine<T>, T> {
+    /// An error says "not here, or not now", and leaves open whether the request took effect.
+    Reply(T, Result<M::Reply, ErrorCode>),
+    /// Read the partition if it leads in the term's epoch, then tell `Event::Read`.
+    Read(Term),
+    /// Append if the partition leads in the term's epoch, then tell `Event::Appended`.
+    Append { term: Term, number: u64, batch: Bytes, header: BatchHeader },
+    /// The request comes again with a fresh producer id, or is refused.
+    NeedId(M::Request, T),
+    /// Write markers, then tell `Event::Marked` of each partition.
+    Mark(Term, Marking),
+}
+
+/// A request's token while the coordinator has it.
+#[derive(Debug)]
+pub struct Asker<T> {
+    pub(super) token: T,
+    /// The partition whose state the answer shows, if it is one.
+    pub(super) partition: Option<i32>,
+}
+
+/// Which partitions a request is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope<'a> {
+    /// That of a group or a transactional id.
+    Key(&'a str),
+    /// This one has a new marker.
+    Marker(i32),
+    /// All that this broker leads.
+    Led,
+    /// Those that it can answer for without waiting for another broker.
+    AtHand,
+}
+
+/// Records in the log's form, or why they cannot be written.
+pub type Batch = Result<(Bytes, BatchHeader), ErrorCode>;
+
+/// What a runtime tells its coordinator.
+pub enum Input<M: Machine<T>, T> {
+    /// The image has changed; this is the one before.
+    Image(Arc<Image>),
+    Request(M::Request, Asker<T>),
+    Load(i32, M::Records),
+    /// Forget a partition, and answer all who wait for it.
+    Unload(i32),
+    Appended(u64, Outcome),
+    Marked {
+        marking: Arc<Marking>,
+        part: Part,
+        is_done: bool,
+    },
+    Tick,
+    Expire,
+    Drain,
+}
+
+/// What a coordinator tells its runtime.
+pub enum Output<M: Machine<T>, T> {
+    /// `None`: it cannot answer.
+    Reply(Asker<T>, Option<M::Reply>),
+    Append {
+        partition: i32,
+        number: u64,
+        batch: Batch,
+    },
+    NeedId(M::Request, Asker<T>),
+    Mark(i32, Marking),
+}
+
+/// A coordinator as its runtime sees it.
+pub trait Machine<T>: Sized {
+    type Request;
+    type Reply;
+    /// All of a partition, read back.
+    type Records;
+    /// The topic that keeps its state.
+    const TOPIC: &'static str;
+
+    fn scope(request: &Self::Request) -> Scope<'_>;
+    /// Whether this answer does harm if it comes from a coordinator that has a successor.
+    fn needs_proof(reply: &Self::Reply) -> bool;
+    /// A record that changes nothing.
+    fn proof(now: Now) -> Batch;
+    /// Over how many partitions keys are spread. It is changed only while none is loaded.
+    fn partitions(&mut self) -> &mut usize;
+    /// When it wants `Input::Tick`, in monotonic milliseconds.
+    fn deadline(&self) -> Option<i64>;
+    fn step(&mut self, me: BrokerId, a: &Around<'_>, input: Input<Self, T>) -> Vec<Output<Self, T>>;
 }

@@ -1,573 +1,523 @@
-//! The group coordinator's decisions: requests, timers and finished appends in, answers and appends out.
+//! A coordinator's runtime on one broker: which partitions of its topic it answers for, from when and until when.
 //!
-//! Invariants: a change is answered and visible only once its record is below the high watermark of the offsets
-//! topic; a failed append changes nothing, and after an append nothing is rolled back: if its fate is unknown, all
-//! groups of its partition are given up and answered "not available" until they were read back. Appends of
-//! one group take effect in the order in which they were asked for, whatever order their outcomes come in. Driven by
-//! the broker's its `seat` and by the simulator; `T` is the token of a request.
+//! Invariants: a partition is served only in the leader epoch in which it was read, and only once all that was read is below
+//! the high watermark; what an earlier load began counts for nothing; an append whose fate is unknown is never rolled back:
+//! the partition is read again; no request waits without end for a load or an append. The image is followed before each
+//! event. So a coordinator writes only of topics that were made before its successor was elected, and a topic that the
+//! successor's image lacks was deleted. Driven by the broker's `coordinator` and by the simulator.
 
-pub mod calls;
-mod consumer;
-mod consumer_records;
-mod memory;
-pub mod records;
-mod removal;
-mod replay;
-mod seated;
-pub mod txn;
+mod calls;
+pub mod markers;
+mod outcome;
+pub mod route;
 
-use super::group::consumer::Topics;
-use super::group::in_flight::{InFlight, Key};
-use super::group::pending::PendingOffsets;
-use super::group::{
-    Action, CommittedOffset, Group, GroupConfig, GroupState, JoinAnswer, JoinRequest, SyncAnswer,
-};
-use crate::clock::Now;
-use crate::page::Page;
-use crate::shares::{Owner, Shares};
 pub use calls::{
-    CommitItem, CommitRequest, Effect, Entry, GroupView, OffsetList, Outcome, Reply, Request, SyncRequest,
-    outcome_of,
+    Around, Asker, Batch, Effect, Event, Input, LoadedPartitions, Machine, Output, Scope, Standing, State,
+    Term, Unread,
 };
-use consumer::Modern;
+pub use markers::{Marking, Part};
+use metadata::Image;
+pub use outcome::{Outcome, outcome_of};
 use protocol::ErrorCode;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-pub use txn::{EndedTxn, Loaded};
+use protocol::ids::{BrokerId, TopicId};
+pub use route::partition_of;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use wrong::Rule;
 
-/// What to do when an append is below the high watermark.
-#[derive(Debug)]
-enum After<T> {
-    Group {
-        number: u64,
+/// How long a coordinator answers after it last heard the controller or a follower: less than the 3 s after which a silent
+/// broker is fenced.
+pub const LEASE_MS: i64 = 2_000;
+/// How long an append may take: more than the 10 s after which a follower leaves the ISR, less than clients wait.
+pub const APPEND_MS_MAX: i64 = 15_000;
+/// How long a request waits for a load in a cluster, and on a broker that has nobody to send its client to.
+pub const PARK_MS: i64 = 5_000;
+const PARK_ALONE_MS: i64 = 60_000;
+const PARKED_MAX: usize = 10_000;
+/// A load that waits for its replica looks again after a quarter of the time that it has taken, within these bounds.
+const LOOK_MS_MIN: i64 = 2;
+const LOOK_MS_MAX: i64 = 250;
+/// For so long a partition that cannot be read counts as loading, because another replica may heal it, which takes about a second.
+const HEAL_MS: i64 = 3_000;
+const HEAL_LOOK_MS: i64 = 500;
+/// After that it is tried again within these bounds, if its replica still leads.
+const LOST_MS_MIN: i64 = 1_000;
+const LOST_MS: i64 = 30_000;
+
+enum Phase<R> {
+    /// The replica did not lead yet.
+    Early,
+    Reading,
+    /// The records below `end` wait for the high watermark.
+    Uncommitted {
+        end: i64,
+        records: R,
     },
-    Commit {
-        items: OffsetList,
-        reply: T,
-    },
-    TxnCommit {
-        items: OffsetList,
-        producer_id: i64,
-        reply: T,
-    },
-    Forget {
-        gone: Vec<Key>,
-        reply: Option<(T, Reply)>,
-    },
-    /// Of a group of the consumer protocol.
-    Consumer,
+    Serving,
+    Lost,
 }
 
-#[derive(Debug)]
-struct Append<T> {
-    number: u64,
-    after: After<T>,
-    /// How it ended, while an older append of the group has not.
-    result: Option<Result<i64, ErrorCode>>,
+/// A partition that the image gives to this broker.
+struct Led<R> {
+    term: Term,
+    phase: Phase<R>,
+    began_ms: i64,
+    /// It has other replicas, so another broker can be elected without this one knowing.
+    is_shared: bool,
+    /// A record of this term is below the high watermark, so no successor has older records that the load did not see.
+    has_stored: bool,
 }
 
-#[derive(Debug)]
-pub struct Coordinator<T> {
-    config: GroupConfig,
-    /// Classic groups, and the committed offsets of all.
-    groups: BTreeMap<String, Group<T>>,
-    /// Groups of the consumer protocol.
-    modern: BTreeMap<String, Modern<T>>,
-    topics: Topics,
-    /// Deadline of each group, ordered.
-    timers: BTreeSet<(i64, String)>,
-    timer_of: BTreeMap<String, i64>,
-    /// Appends under way by group, oldest first, and the group of each.
-    appends: BTreeMap<String, VecDeque<Append<T>>>,
-    group_of: BTreeMap<u64, String>,
-    next_number: u64,
-    /// Commits that are appended but not yet visible.
-    in_flight: InFlight,
-    /// Offsets of transactions that are open.
-    pending: PendingOffsets,
-    /// Transactions' records under way, by partition and producer, and markers that wait for them.
-    txns_in_flight: BTreeMap<(i32, i64), u32>,
-    ended_txns: Vec<(EndedTxn, T)>,
-    partitions: usize,
-    /// What each group holds in memory, and all together.
-    held: BTreeMap<String, memory::Held>,
-    shares: Shares,
-    /// The client of the request that is being decided.
-    asking: Owner,
-    /// Partitions of the offsets topic that were given up and not loaded since.
-    lost: BTreeSet<i32>,
+/// A request that waits for a load.
+struct Parked<Q, T> {
+    request: Q,
+    token: T,
+    until_ms: i64,
 }
 
-/// Kafka's partition for a group: Java's `String.hashCode`, its absolute value, modulo.
-pub fn partition_of(group: &str, partitions: usize) -> i32 {
-    let hash = group.encode_utf16().fold(0i32, |h, c| h.wrapping_mul(31).wrapping_add(i32::from(c)));
-    let positive = if hash == i32::MIN { 0 } else { hash.abs() };
-    positive % (partitions.max(1) as i32)
+enum Purpose<A, T> {
+    /// The coordinator's append with this number.
+    Records(u64),
+    /// The answer leaves when this broker has proved that it still leads.
+    Proof(Asker<T>, A),
+    /// The markers leave when a record of this term is replicated.
+    Markers(Marking),
 }
 
-type Effects<T> = Vec<Effect<T>>;
+struct Appending<A, T> {
+    partition: i32,
+    until_ms: i64,
+    purpose: Purpose<A, T>,
+}
 
-impl<T> Coordinator<T> {
-    /// `partitions`: how many the offsets topic has, or will have. `bytes_max`: what all groups may hold in memory.
-    pub fn new(config: GroupConfig, partitions: usize, bytes_max: usize) -> Coordinator<T> {
-        Coordinator {
-            config,
-            groups: BTreeMap::new(),
-            modern: BTreeMap::new(),
-            topics: Topics::default(),
-            timers: BTreeSet::new(),
-            timer_of: BTreeMap::new(),
+/// A coordinator `M` with the states of its partitions. `T` is the token of a request.
+pub struct Runtime<M: Machine<T>, T> {
+    me: BrokerId,
+    machine: M,
+    image: Arc<Image>,
+    /// The topic's id and its number of partitions.
+    topic: Option<(TopicId, usize)>,
+    led: BTreeMap<i32, Led<M::Records>>,
+    /// When a partition that is not served is looked at again.
+    looks: BTreeMap<i32, i64>,
+    parked: VecDeque<Parked<M::Request, T>>,
+    /// Markers that were stored while their partition loads. They have no deadline: the load may have ended before them.
+    markers: Vec<(M::Request, T)>,
+    /// By number, which is also the order of their deadlines.
+    appends: BTreeMap<u64, Appending<M::Reply, T>>,
+    last_number: u64,
+    /// A partition changed its state during this event.
+    has_changed: bool,
+    /// The same since `take_loaded`.
+    has_news: bool,
+    is_stopping: bool,
+}
+
+type Effects<M, T> = Vec<Effect<M, T>>;
+
+impl<M: Machine<T>, T> Runtime<M, T> {
+    /// A runtime without partitions, around a coordinator that has loaded none.
+    pub fn new(me: BrokerId, machine: M) -> Runtime<M, T> {
+        Runtime {
+            me,
+            machine,
+            image: Arc::default(),
+            topic: None,
+            led: BTreeMap::new(),
+            looks: BTreeMap::new(),
+            parked: VecDeque::new(),
+            markers: Vec::new(),
             appends: BTreeMap::new(),
-            group_of: BTreeMap::new(),
-            next_number: 0,
-            in_flight: InFlight::default(),
-            pending: PendingOffsets::default(),
-            txns_in_flight: BTreeMap::new(),
-            ended_txns: Vec::new(),
-            partitions,
-            held: BTreeMap::new(),
-            shares: Shares::new(bytes_max),
-            asking: None,
-            lost: BTreeSet::new(),
+            last_number: 0,
+            has_changed: false,
+            has_news: false,
+            is_stopping: false,
         }
     }
 
-    pub fn group_count(&self) -> usize {
-        self.groups.len()
+    pub fn machine(&self) -> &M {
+        &self.machine
     }
 
-    pub fn group(&self, name: &str) -> Option<&Group<T>> {
-        self.groups.get(name)
+    pub fn state(&self, partition: i32) -> State {
+        self.led.get(&partition).map_or(State::Absent, |l| match l.phase {
+            Phase::Early | Phase::Reading | Phase::Uncommitted { .. } => State::Loading,
+            Phase::Serving => State::Serving(l.term.epoch),
+            Phase::Lost => State::Lost,
+        })
     }
 
-    /// A partition of the offsets topic is gone until it is loaded again: its groups are given up.
-    pub fn lose(&mut self, partition: i32, out: &mut Effects<T>) {
-        self.lost.insert(partition);
-        self.lose_txns(partition, out);
-        let all = self.groups.keys().chain(self.appends.keys()).chain(self.modern.keys());
-        let all = all.chain(self.pending.groups());
-        let names: BTreeSet<String> =
-            all.filter(|g| partition_of(g, self.partitions) == partition).cloned().collect();
-        for name in names {
-            if let Some(mut g) = self.groups.remove(&name) {
-                let mut actions = Vec::new();
-                g.abandon(ErrorCode::COORDINATOR_NOT_AVAILABLE, &mut actions);
-                self.do_actions(&name, actions, out);
-            }
-            let waiting = self.modern.remove(&name).into_iter().flat_map(Modern::into_tokens);
-            out.extend(waiting.map(|t| Effect::Reply(t, Reply::Unavailable)));
-            for a in self.appends.remove(&name).unwrap_or_default() {
-                self.group_of.remove(&a.number);
-                let reply = match a.after {
-                    After::Commit { reply, .. } | After::TxnCommit { reply, .. } => Some(reply),
-                    After::Forget { reply, .. } => reply.map(|(t, _)| t),
-                    After::Group { .. } | After::Consumer => None,
-                };
-                out.extend(reply.map(|t| Effect::Reply(t, Reply::Unavailable)));
-            }
-            self.in_flight.forget(&name);
-            self.pending.forget(&name);
-            self.set_timer(&name);
-            self.count_bytes(&name);
-        }
+    /// `None` if no load has ended and no partition was given up since the last call.
+    pub fn take_loaded(&mut self) -> Option<LoadedPartitions> {
+        std::mem::take(&mut self.has_news).then(|| LoadedPartitions {
+            served: self.led.keys().filter_map(|p| self.serving(*p)).collect(),
+            lost: self.led.keys().copied().filter(|p| self.state(*p) == State::Lost).collect(),
+        })
     }
 
-    /// The broker stops: whoever waits for other members is sent away, and nobody is taken any more. Commits on their
-    /// way still get their answers.
-    pub fn drain(&mut self, out: &mut Effects<T>) {
-        self.lost.extend(0..self.partitions as i32);
-        let names: Vec<String> = self.groups.keys().cloned().collect();
-        for name in names {
-            let mut actions = Vec::new();
-            if let Some(g) = self.groups.get_mut(&name) {
-                g.abandon(ErrorCode::COORDINATOR_NOT_AVAILABLE, &mut actions);
-            }
-            self.do_actions(&name, actions, out);
-        }
+    /// Whether an append is still wanted. One that is not must not be begun: a load may have read the log without it.
+    pub fn awaits(&self, number: u64) -> bool {
+        self.appends.contains_key(&number)
     }
 
-    fn is_lost(&self, group: &str) -> bool {
-        !self.lost.is_empty() && self.lost.contains(&partition_of(group, self.partitions))
+    /// Drops requests that wait for a load and that nobody wants any more.
+    pub fn forget_parked(&mut self, is_over: impl Fn(&M::Request, &T) -> bool) {
+        self.parked.retain(|p| !is_over(&p.request, &p.token));
     }
 
-    /// When `tick` must be called next, in monotonic milliseconds.
+    /// When `Event::Tick` is due, in monotonic milliseconds.
     pub fn next_deadline(&self) -> Option<i64> {
-        self.timers.first().map(|(d, _)| *d)
+        let append = self.appends.values().next().map(|x| x.until_ms);
+        let parked = self.parked.front().map(|p| p.until_ms);
+        let look = self.looks.values().min().copied();
+        [self.machine.deadline(), append, parked, look].into_iter().flatten().min()
     }
 
-    fn set_timer(&mut self, group: &str) {
-        if let Some(old) = self.timer_of.remove(group) {
-            self.timers.remove(&(old, group.to_string()));
-        }
-        let classic = self.groups.get(group).and_then(|g| g.next_deadline());
-        let modern = self.modern.get(group).filter(|m| !m.is_busy).and_then(|m| m.group.next_deadline());
-        if let Some(d) = classic.into_iter().chain(modern).min() {
-            self.timers.insert((d, group.to_string()));
-            self.timer_of.insert(group.to_string(), d);
-        }
-    }
-
-    fn group_mut(&mut self, name: &str, now: Now) -> &mut Group<T> {
-        let config = self.config;
-        self.groups.entry(name.to_string()).or_insert_with(|| Group::new(config, now))
-    }
-
-    /// After every event of a group: its timer, and whether it still has to be remembered.
-    fn settle(&mut self, name: &str) {
-        let blank = self.groups.get(name).is_some_and(|g| g.is_blank());
-        if blank && !self.appends.contains_key(name) {
-            self.groups.remove(name);
-        }
-        self.set_timer(name);
-        self.count_bytes(name);
-    }
-
-    /// Feeds an event to a group and does what comes out.
-    fn feed<R>(
-        &mut self,
-        now: Now,
-        name: &str,
-        out: &mut Effects<T>,
-        event: impl FnOnce(&mut Group<T>, &mut Vec<Action<T>>) -> R,
-    ) -> R {
-        let mut actions = Vec::new();
-        let result = event(self.group_mut(name, now), &mut actions);
-        self.do_actions(name, actions, out);
-        self.settle(name);
-        result
-    }
-
-    fn do_actions(&mut self, name: &str, actions: Vec<Action<T>>, out: &mut Effects<T>) {
-        for a in actions {
-            match a {
-                Action::Join(t, answer) => out.push(Effect::Reply(t, Reply::Join(answer))),
-                Action::Sync(t, answer) => out.push(Effect::Reply(t, Reply::Sync(answer))),
-                Action::Persist(p) => {
-                    let after = After::Group { number: p.number };
-                    let entry = Entry::Group { group: name.to_string(), state: Some(p) };
-                    self.append(name, vec![entry], after, out);
+    /// Follows the image, then takes the event.
+    pub fn on(&mut self, a: &Around<'_>, event: Event<M, T>, out: &mut Effects<M, T>) {
+        self.follow(a, out);
+        match event {
+            Event::Image => {}
+            Event::Request(request, token) => {
+                let until_ms = a.now.mono_ms + if self.is_alone() { PARK_ALONE_MS } else { PARK_MS };
+                self.admit(a, Parked { request, token, until_ms }, out);
+            }
+            Event::Read(term, result) => self.read(a, term, result, out),
+            Event::Appended(number, outcome) => self.appended(a, number, outcome, out),
+            Event::Marked { term, marking, part, is_done } => {
+                if self.serving(term.partition) == Some(term) {
+                    self.feed(a, Input::Marked { marking, part, is_done }, out);
                 }
+            }
+            Event::CutOff(partition) => self.load_again(a, partition, out),
+            Event::Tick => self.tick(a, out),
+            Event::Expire => self.feed(a, Input::Expire, out),
+            Event::Drain => {
+                (self.is_stopping, self.has_changed) = (true, true);
+                self.feed(a, Input::Drain, out);
+            }
+        }
+        if std::mem::take(&mut self.has_changed) {
+            self.has_news = true;
+            for (request, token) in std::mem::take(&mut self.markers) {
+                self.admit(a, Parked { request, token, until_ms: i64::MAX }, out);
+            }
+            for parked in std::mem::take(&mut self.parked) {
+                self.admit(a, parked, out);
             }
         }
     }
 
-    fn append(&mut self, group: &str, entries: Vec<Entry>, after: After<T>, out: &mut Effects<T>) {
-        self.append_as(group, entries, None, after, out);
+    fn is_alone(&self) -> bool {
+        self.image.brokers.len() <= 1
     }
 
-    fn append_as(
+    /// What a client hears that cannot be answered here and now. NOT_COORDINATOR is the one code that client libraries try
+    /// again on in every API: Java's consumer gives up on a heartbeat that is answered COORDINATOR_LOAD_IN_PROGRESS.
+    fn elsewhere(&self) -> ErrorCode {
+        if self.is_alone() { ErrorCode::COORDINATOR_NOT_AVAILABLE } else { ErrorCode::NOT_COORDINATOR }
+    }
+
+    fn serving(&self, partition: i32) -> Option<Term> {
+        self.led.get(&partition).filter(|l| matches!(l.phase, Phase::Serving)).map(|l| l.term)
+    }
+
+    fn follow(&mut self, a: &Around<'_>, out: &mut Effects<M, T>) {
+        if Arc::ptr_eq(&self.image, a.image) {
+            return;
+        }
+        let before = std::mem::replace(&mut self.image, a.image.clone());
+        let (topic, me) = (a.image.topic(M::TOPIC), self.me);
+        let shape = topic.map(|t| (t.id, t.partitions.len()));
+        let all = (0..).zip(topic.into_iter().flat_map(|t| &t.partitions));
+        let mine: BTreeMap<i32, &metadata::Partition> = all.filter(|(_, p)| p.leader == me).collect();
+        let stays = |t: &Term| {
+            shape == self.topic && mine.get(&t.partition).is_some_and(|p| p.leader_epoch.0 == t.epoch)
+        };
+        let over: Vec<Term> = self.led.values().map(|l| l.term).filter(|t| !stays(t)).collect();
+        for term in over {
+            self.leave(a, term.partition, out);
+        }
+        self.topic = shape;
+        if let Some((_, count)) = shape.filter(|_| !wrong::is(Rule::OwnInternalPartitionCount)) {
+            *self.machine.partitions() = count;
+        }
+        for (index, p) in mine {
+            let is_shared = p.replicas.len() > 1;
+            match self.led.get_mut(&index) {
+                Some(l) => l.is_shared = is_shared,
+                None => self.lead(a, index, p.leader_epoch.0, is_shared, out),
+            }
+        }
+        self.feed(a, Input::Image(before), out);
+    }
+
+    fn lead(&mut self, a: &Around<'_>, partition: i32, epoch: i32, is_shared: bool, out: &mut Effects<M, T>) {
+        self.last_number += 1;
+        let term = Term { partition, epoch, number: self.last_number };
+        self.led.insert(
+            partition,
+            Led { term, phase: Phase::Reading, began_ms: a.now.mono_ms, is_shared, has_stored: false },
+        );
+        out.push(Effect::Read(term));
+    }
+
+    /// Forgets all of a partition. Who waits for an append to it is sent away without knowing what became of it.
+    fn leave(&mut self, a: &Around<'_>, partition: i32, out: &mut Effects<M, T>) {
+        self.led.remove(&partition);
+        self.looks.remove(&partition);
+        self.has_changed = true;
+        for (number, x) in std::mem::take(&mut self.appends) {
+            if x.partition != partition {
+                self.appends.insert(number, x);
+            } else if let Purpose::Proof(asker, _) = x.purpose {
+                self.reply(a, asker, None, out);
+            }
+        }
+        self.feed(a, Input::Unload(partition), out);
+    }
+
+    /// Only the log can tell what the partition's state is.
+    fn load_again(&mut self, a: &Around<'_>, partition: i32, out: &mut Effects<M, T>) {
+        let led = self.led.get(&partition).map(|l| (l.term.epoch, l.is_shared));
+        self.leave(a, partition, out);
+        if let Some((epoch, is_shared)) = led {
+            self.lead(a, partition, epoch, is_shared, out);
+        }
+    }
+
+    fn read(
         &mut self,
-        group: &str,
-        entries: Vec<Entry>,
-        producer: Option<(i64, i16)>,
-        after: After<T>,
-        out: &mut Effects<T>,
+        a: &Around<'_>,
+        term: Term,
+        result: Result<(i64, M::Records), Unread>,
+        out: &mut Effects<M, T>,
     ) {
-        self.next_number += 1;
-        let number = self.next_number;
-        self.group_of.insert(number, group.to_string());
-        let queue = self.appends.entry(group.to_string()).or_default();
-        queue.push_back(Append { number, after, result: None });
-        out.push(Effect::Append { number, group: group.to_string(), entries, producer });
+        let Some(l) = self.led.get_mut(&term.partition) else { return };
+        if l.term != term || !matches!(l.phase, Phase::Reading) {
+            return;
+        }
+        match result {
+            Ok((end, records)) => {
+                l.phase = Phase::Uncommitted { end, records };
+                self.look(a, term.partition, out);
+            }
+            Err(Unread::NotYet) => {
+                l.phase = Phase::Early;
+                self.looks.insert(term.partition, l.next_look(a));
+            }
+            Err(Unread::Failed) if l.is_shared && a.now.mono_ms - l.began_ms < HEAL_MS => {
+                l.phase = Phase::Early;
+                self.looks.insert(term.partition, a.now.mono_ms + HEAL_LOOK_MS);
+            }
+            Err(Unread::Failed) => {
+                l.phase = Phase::Lost;
+                self.looks.insert(
+                    term.partition,
+                    a.now.mono_ms + (a.now.mono_ms - l.began_ms).clamp(LOST_MS_MIN, LOST_MS),
+                );
+                self.has_changed = true;
+            }
+        }
     }
 
-    /// An append ended. It takes effect when all older ones of its group have.
-    pub fn finish(&mut self, now: Now, number: u64, outcome: Outcome, out: &mut Effects<T>) {
-        let Some(group) = self.group_of.remove(&number) else { return };
-        let result = match outcome {
-            Outcome::Stored { base_offset } => Ok(base_offset),
-            Outcome::Refused(e) => Err(e),
-            Outcome::Unknown => return self.lose(partition_of(&group, self.partitions), out),
+    /// Takes a partition that is not served one step further, if its replica allows that.
+    fn look(&mut self, a: &Around<'_>, partition: i32, out: &mut Effects<M, T>) {
+        self.looks.remove(&partition);
+        let Some(l) = self.led.get_mut(&partition) else { return };
+        let standing = (a.standing)(partition).filter(|s| s.epoch == l.term.epoch);
+        match (std::mem::replace(&mut l.phase, Phase::Reading), standing) {
+            (Phase::Uncommitted { end, records }, Some(s)) => {
+                if s.high_watermark >= end || wrong::is(Rule::CoordinatorBeforeHighWatermark) {
+                    l.phase = Phase::Serving;
+                    self.has_changed = true;
+                    self.feed(a, Input::Load(partition, records), out);
+                } else {
+                    l.phase = Phase::Uncommitted { end, records };
+                    self.looks.insert(partition, l.next_look(a));
+                }
+            }
+            (Phase::Uncommitted { .. }, None) => {
+                l.phase = Phase::Early;
+                self.looks.insert(partition, l.next_look(a));
+            }
+            (Phase::Early, _) | (Phase::Lost, Some(_)) => out.push(Effect::Read(l.term)),
+            (phase, _) => l.phase = phase,
+        }
+    }
+
+    fn tick(&mut self, a: &Around<'_>, out: &mut Effects<M, T>) {
+        let now_ms = a.now.mono_ms;
+        while let Some(late) =
+            self.appends.values().next().filter(|x| x.until_ms <= now_ms).map(|x| x.partition)
+        {
+            self.load_again(a, late, out);
+        }
+        let due: Vec<i32> = self.looks.iter().filter(|(_, at)| **at <= now_ms).map(|(p, _)| *p).collect();
+        for partition in due {
+            self.look(a, partition, out);
+        }
+        while self.parked.front().is_some_and(|p| p.until_ms <= now_ms)
+            && let Some(late) = self.parked.pop_front()
+        {
+            self.admit(a, late, out);
+        }
+        self.feed(a, Input::Tick, out);
+    }
+
+    /// Gives a request to the coordinator, lets it wait for a load, or refuses it.
+    fn admit(&mut self, a: &Around<'_>, p: Parked<M::Request, T>, out: &mut Effects<M, T>) {
+        let scope = M::scope(&p.request);
+        let is_marker = matches!(scope, Scope::Marker(_));
+        let may_skip = scope == Scope::AtHand && !self.is_alone();
+        let partition = match scope {
+            Scope::Key(key) => Some(partition_of(key, *self.machine.partitions())),
+            Scope::Marker(partition) => Some(partition),
+            Scope::Led | Scope::AtHand => None,
         };
-        let queue = self.appends.get_mut(&group);
-        if let Some(a) = queue.and_then(|q| q.iter_mut().find(|a| a.number == number)) {
-            a.result = Some(result);
-        }
-        while let Some((after, result)) = self.next_ended(&group) {
-            self.conclude(now, &group, after, result, out);
-        }
-        self.settle_txns(now, out);
-        self.settle(&group);
+        let state = match partition {
+            Some(partition) => Some(self.state(partition)),
+            None => self.led.keys().map(|p| self.state(*p)).find(|s| *s == State::Loading && !may_skip),
+        };
+        let is_cut_off = || {
+            let led =
+                partition.and_then(|p| self.led.get(&p)).filter(|l| (a.standing)(l.term.partition).is_some());
+            led.is_some_and(|l| !l.has_lease(a))
+        };
+        let may_wait = a.now.mono_ms < p.until_ms && self.parked.len() < PARKED_MAX && !self.is_stopping;
+        let code = match state {
+            Some(State::Serving(_)) if self.is_stopping && !is_marker => self.elsewhere(),
+            Some(State::Serving(_)) | None => {
+                return self.feed(a, Input::Request(p.request, Asker { token: p.token, partition }), out);
+            }
+            Some(State::Loading) if is_marker && !wrong::is(Rule::MarkerLostDuringLoad) => {
+                return self.markers.push((p.request, p.token));
+            }
+            Some(State::Loading) if !is_marker && may_wait && !is_cut_off() => {
+                return self.parked.push_back(p);
+            }
+            Some(State::Loading) if partition.is_none() => ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
+            Some(State::Loading | State::Absent) => self.elsewhere(),
+            Some(State::Lost) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        };
+        out.push(Effect::Reply(p.token, Err(code)));
     }
 
-    fn next_ended(&mut self, group: &str) -> Option<(After<T>, Result<i64, ErrorCode>)> {
-        let queue = self.appends.get_mut(group)?;
-        let result = queue.front()?.result?;
-        let ended = queue.pop_front()?;
-        if queue.is_empty() {
-            self.appends.remove(group);
+    fn feed(&mut self, a: &Around<'_>, input: Input<M, T>, out: &mut Effects<M, T>) {
+        let is_asked = matches!(input, Input::Request(..));
+        let sends_away = matches!(input, Input::Unload(_) | Input::Drain);
+        let mut refused = Vec::new();
+        for output in self.machine.step(self.me, a, input) {
+            match output {
+                // An answer that follows an append has that append for its proof.
+                Output::Reply(asker, Some(reply)) if is_asked && M::needs_proof(&reply) => {
+                    self.prove(a, asker, reply, out)
+                }
+                Output::Reply(asker, reply) => self.reply(a, asker, reply.filter(|_| !sends_away), out),
+                Output::Append { partition, number, batch } => match (self.serving(partition), batch) {
+                    (Some(term), Ok(batch)) => self.append(a, term, batch, Purpose::Records(number), out),
+                    (None, _) => refused.push((number, self.elsewhere())),
+                    (_, Err(code)) => refused.push((number, code)),
+                },
+                Output::NeedId(request, asker) => out.push(Effect::NeedId(request, asker.token)),
+                Output::Mark(partition, m) => self.mark(a, partition, m, out),
+            }
         }
-        Some((ended.after, result))
+        // Only now: what follows from a refusal must not overtake appends that were decided before it.
+        for (number, code) in refused {
+            self.feed(a, Input::Appended(number, Outcome::Refused(code)), out);
+        }
     }
 
-    fn conclude(
+    fn append(
         &mut self,
-        now: Now,
-        group: &str,
-        after: After<T>,
-        result: Result<i64, ErrorCode>,
-        out: &mut Effects<T>,
+        a: &Around<'_>,
+        term: Term,
+        (batch, header): (bytes::Bytes, protocol::records::BatchHeader),
+        purpose: Purpose<M::Reply, T>,
+        out: &mut Effects<M, T>,
     ) {
-        let code = result.err().unwrap_or_default();
-        match after {
-            After::Group { number } => {
-                if self.groups.contains_key(group) {
-                    let result = result.map(|_| ());
-                    self.feed(now, group, out, |g, actions| g.on_persisted(now, number, result, actions));
-                }
-            }
-            After::Commit { items, reply } => {
-                let keys: Vec<Key> = items.iter().map(|(t, p, _)| (t.clone(), *p)).collect();
-                self.in_flight.end(group, keys.iter());
-                if let Ok(at) = result {
-                    self.apply(now, group, items, at);
-                }
-                out.push(Effect::Reply(reply, Reply::Code(code)));
-            }
-            After::TxnCommit { items, producer_id, reply } => {
-                self.txn_commit_ended(group, items, producer_id, result, reply, out);
-            }
-            After::Forget { gone, reply } => {
-                let is_busy = self.appends.contains_key(group);
-                if let Ok(at) = result {
-                    gone.iter().for_each(|key| self.pending.supersede(group, key, at));
-                }
-                if result.is_ok()
-                    && let Some(g) = self.groups.get_mut(group)
-                {
-                    gone.iter().for_each(|(topic, partition)| g.offsets.remove(topic, *partition));
-                    // Tools delete the offsets first and then the group, which Kafka still has.
-                    g.lingers = matches!(reply, Some((_, Reply::Deleted(_))));
-                    if g.is_forgettable() && !is_busy {
-                        self.groups.remove(group);
-                    }
-                }
-                out.extend(reply.map(|(t, done)| {
-                    let reply = if code.is_ok() { done } else { done.refused(code) };
-                    Effect::Reply(t, reply)
-                }));
-            }
-            After::Consumer => self.modern_stored(now, group, result.map(|_| ()), out),
-        }
+        self.last_number += 1;
+        let (number, until_ms) = (self.last_number, a.now.mono_ms + APPEND_MS_MAX);
+        self.appends.insert(number, Appending { partition: term.partition, until_ms, purpose });
+        out.push(Effect::Append { term, number, batch, header });
     }
 
-    fn apply(&mut self, now: Now, group: &str, items: OffsetList, at: i64) {
-        for (topic, partition, o) in items {
-            self.show(now, group, (topic, partition), at, o);
-        }
-    }
-
-    pub fn request(&mut self, now: Now, request: Request, token: T, out: &mut Effects<T>) {
-        if let Some(group) = request.of_consumer_group().filter(|g| self.is_modern(g) && !self.is_lost(g)) {
-            let group = group.to_string();
-            return self.modern_request(now, &group, request, token, out);
-        }
-        let reply = match request {
-            Request::By(owner, request) => {
-                self.asking = Some(owner);
-                self.request(now, *request, token, out);
-                return self.asking = None;
-            }
-            Request::Consumer { group, .. } | Request::DescribeConsumer { group } if self.is_lost(&group) => {
-                Reply::Unavailable
-            }
-            Request::Consumer { group, request } => {
-                return self.consumer_heartbeat(now, &group, request, token, out);
-            }
-            Request::DescribeConsumer { .. } => Reply::Consumer(None),
-            Request::DeleteOffsets { group, keys } => return self.delete_offsets(&group, keys, token, out),
-            Request::Join { group, request } => return self.join(now, &group, *request, token, out),
-            Request::Sync { group, request } => return self.sync(now, &group, request, token, out),
-            Request::Commit { group, request } => return self.commit(now, &group, request, token, out),
-            Request::TxnCommit { group, request, producer } => {
-                return self.txn_commit(now, &group, request, producer, token, out);
-            }
-            Request::TxnEnded(ended) => return self.txn_ended(now, ended, token, out),
-            Request::Delete { group } => return self.delete(now, &group, token, out),
-            Request::Heartbeat { group, .. }
-            | Request::Leave { group, .. }
-            | Request::Offsets { group, .. }
-            | Request::Describe { group }
-                if self.is_lost(&group) =>
-            {
-                Reply::Unavailable
-            }
-            Request::Heartbeat { group, member, instance, generation } => {
-                let code = match self.groups.get_mut(&group) {
-                    Some(g) => g.heartbeat(now, &member, instance.as_deref(), generation),
-                    None => ErrorCode::UNKNOWN_MEMBER_ID,
-                };
-                self.set_timer(&group);
-                Reply::Code(code)
-            }
-            Request::Leave { group, members } => Reply::Codes(if self.groups.contains_key(&group) {
-                self.feed(now, &group, out, |g, actions| g.leave(now, &members, actions))
-            } else {
-                vec![ErrorCode::UNKNOWN_MEMBER_ID; members.len()]
-            }),
-            Request::Offsets { group, member } => {
-                let of_member = member.zip(self.modern.get(&group));
-                let checked = of_member.map_or(Ok(()), |((id, epoch), m)| m.group.check_fetch(&id, epoch));
-                Reply::Offsets(checked.map(|()| {
-                    let list = self.groups.get(&group).map(offset_list).unwrap_or_default();
-                    (list, self.unstable(&group))
-                }))
-            }
-            Request::Describe { group } => {
-                let classic = self.groups.get(&group).filter(|_| !self.is_modern(&group));
-                Reply::Described(classic.map(|g| view(&group, g)))
-            }
-            Request::List { after } => Reply::Listed(self.list(after.as_deref())),
-            Request::AllOffsets => {
-                Reply::AllOffsets(self.groups.iter().map(|(n, g)| (n.clone(), offset_list(g))).collect())
-            }
+    fn appended(&mut self, a: &Around<'_>, number: u64, outcome: Outcome, out: &mut Effects<M, T>) {
+        let Some(partition) = self.appends.get(&number).map(|x| x.partition) else { return };
+        let outcome = match outcome {
+            Outcome::Unknown => return self.load_again(a, partition, out),
+            Outcome::Refused(ErrorCode::COORDINATOR_NOT_AVAILABLE) => Outcome::Refused(self.elsewhere()),
+            other => other,
         };
-        out.push(Effect::Reply(token, reply));
-    }
-
-    fn join(&mut self, now: Now, group: &str, r: JoinRequest, token: T, out: &mut Effects<T>) {
-        if self.is_lost(group) {
-            return out.push(Effect::Reply(token, Reply::Unavailable));
+        let is_stored = matches!(outcome, Outcome::Stored { .. });
+        if let Some(l) = self.led.get_mut(&partition) {
+            l.has_stored |= is_stored;
         }
-        let instance = r.instance_id.as_deref();
-        let held = self.groups.get(group).and_then(|g| g.size_of(&r.member_id, instance));
-        if self.is_full(group, r.size().more_than(held)) {
-            let answer = JoinAnswer::error(ErrorCode::GROUP_MAX_SIZE_REACHED, &r.member_id);
-            return out.push(Effect::Reply(token, Reply::Join(answer)));
-        }
-        self.feed(now, group, out, |g, actions| g.join(now, r, token, actions));
-    }
-
-    fn sync(&mut self, now: Now, group: &str, r: SyncRequest, token: T, out: &mut Effects<T>) {
-        if self.is_lost(group) {
-            return out.push(Effect::Reply(token, Reply::Unavailable));
-        }
-        let error = match self.groups.get(group).map(|g| g.assigns_more(&r.member_id, &r.assignments)) {
-            None => Some(ErrorCode::UNKNOWN_MEMBER_ID),
-            Some(more) => self.is_full(group, more).then_some(ErrorCode::GROUP_MAX_SIZE_REACHED),
-        };
-        if let Some(error) = error {
-            let answer = SyncAnswer { error, ..SyncAnswer::default() };
-            return out.push(Effect::Reply(token, Reply::Sync(answer)));
-        }
-        self.feed(now, group, out, |g, actions| {
-            let who = (r.member_id.as_str(), r.instance_id.as_deref(), r.generation);
-            let protocol = (r.protocol_type.as_deref(), r.protocol.as_deref());
-            g.sync(now, who, protocol, r.assignments, token, actions);
-        });
-    }
-
-    fn commit(&mut self, now: Now, group: &str, r: CommitRequest, token: T, out: &mut Effects<T>) {
-        if self.is_lost(group) {
-            return out.push(code(token, ErrorCode::COORDINATOR_NOT_AVAILABLE));
-        }
-        let modern = self.modern.get(group);
-        if modern.is_none() && !self.groups.contains_key(group) && r.generation >= 0 {
-            let unknown =
-                if r.knows_epochs { ErrorCode::GROUP_ID_NOT_FOUND } else { ErrorCode::ILLEGAL_GENERATION };
-            return out.push(code(token, unknown));
-        }
-        let checked = match modern {
-            Some(m) => m.check_commit(&self.topics, &r, false),
-            None => {
-                let g = self.group_mut(group, now);
-                g.check_commit(now, &r.member_id, r.instance_id.as_deref(), r.generation)
+        match self.appends.remove(&number).map(|x| x.purpose) {
+            Some(Purpose::Markers(m)) if is_stored => self.mark(a, partition, m, out),
+            Some(Purpose::Markers(m)) => self.mark_later(a, m, out),
+            Some(Purpose::Records(number)) => self.feed(a, Input::Appended(number, outcome), out),
+            Some(Purpose::Proof(asker, reply)) => {
+                self.reply(a, asker, is_stored.then_some(reply), out);
             }
-        };
-        let fits = self.has_room_for(group, &r.items, false);
-        let checked = checked.and(fits.then_some(()).ok_or(ErrorCode::INVALID_COMMIT_OFFSET_SIZE));
-        if let (Ok(()), false) = (checked, r.items.is_empty()) {
-            let expire_ms = if r.retention_ms >= 0 { now.wall_ms.saturating_add(r.retention_ms) } else { -1 };
-            let items: OffsetList = r.items.into_iter().map(|i| committed(i, now, expire_ms)).collect();
-            let entries = offset_entries(group, &items);
-            if wrong::is(Rule::CommitBeforeDurable) {
-                self.apply(now, group, items.clone(), 0);
-            }
-            self.in_flight.begin(group, items.iter().map(|(t, p, _)| (t.clone(), *p)));
-            self.append(group, entries, After::Commit { items, reply: token }, out);
-        } else {
-            out.push(code(token, checked.err().unwrap_or_default()));
-        }
-        self.settle(group);
-    }
-
-    /// Timers that are due.
-    pub fn tick(&mut self, now: Now, out: &mut Effects<T>) {
-        let due: Vec<String> =
-            self.timers.iter().take_while(|(d, _)| *d <= now.mono_ms).map(|(_, g)| g.clone()).collect();
-        for name in due {
-            if self.groups.contains_key(&name) {
-                self.feed(now, &name, out, |g, actions| g.tick(now, actions));
-            }
-            self.tick_modern(now, &name, out);
+            None => {}
         }
     }
 
-    fn list(&self, after: Option<&str>) -> Page<GroupView> {
-        let span = self.span(after);
-        let classic = span.of(&self.groups).filter(|(name, _)| !self.is_modern(name));
-        let modern = span.of(&self.modern).map(|(name, m)| GroupView {
-            group: name.clone(),
-            state: m.group.state().name(),
-            kind: "consumer",
-            protocol_type: "consumer".to_string(),
-            protocol: String::new(),
-            members: Vec::new(),
-        });
-        span.page(classic.map(|(n, g)| facts(n, g)).chain(modern).collect())
+    /// Sends markers once a record of this term is replicated. Until then another replica may hold a record that completes
+    /// the transaction. If elected, it would begin the next one without markers of its own, and ours could end that.
+    fn mark(&mut self, a: &Around<'_>, partition: i32, m: Marking, out: &mut Effects<M, T>) {
+        let Some(term) = self.serving(partition) else { return };
+        if self.led.get(&partition).is_some_and(|l| l.has_stored || !l.is_shared) {
+            self.last_number += 1;
+            return out.push(Effect::Mark(term, Marking { send_number: self.last_number, ..m }));
+        }
+        match M::proof(a.now) {
+            Ok(batch) => self.append(a, term, batch, Purpose::Markers(m), out),
+            Err(_) => self.mark_later(a, m, out),
+        }
+    }
+
+    /// Tells the coordinator that none of the markers was written, so that it tries again.
+    fn mark_later(&mut self, a: &Around<'_>, m: Marking, out: &mut Effects<M, T>) {
+        let marking = Arc::new(m);
+        for part in &marking.partitions {
+            self.feed(a, Input::Marked { marking: marking.clone(), part: part.clone(), is_done: false }, out);
+        }
+    }
+
+    /// Holds an answer back until a record that is appended now is below the high watermark. That needs every in-sync replica
+    /// in this epoch, and a successor would be one of them. The lease alone does not cover an election that needs no silence.
+    fn prove(&mut self, a: &Around<'_>, asker: Asker<T>, reply: M::Reply, out: &mut Effects<M, T>) {
+        let shared = asker.partition.and_then(|p| self.led.get(&p)).filter(|l| l.is_shared && l.has_lease(a));
+        match shared.map(|l| l.term).filter(|_| !wrong::is(Rule::CoordinatorBeforeHighWatermark)) {
+            None => self.reply(a, asker, Some(reply), out),
+            Some(term) => match M::proof(a.now) {
+                Ok(batch) => self.append(a, term, batch, Purpose::Proof(asker, reply), out),
+                Err(code) => out.push(Effect::Reply(asker.token, Err(code))),
+            },
+        }
+    }
+
+    /// The lease is checked here and not by a timer: a process that was frozen answers before any timer fires. The request was
+    /// heard all the same, so a lease that comes back finds the members of a group still in it.
+    fn reply(&self, a: &Around<'_>, asker: Asker<T>, reply: Option<M::Reply>, out: &mut Effects<M, T>) {
+        let may_answer = asker.partition.is_none_or(|p| self.led.get(&p).is_some_and(|l| l.has_lease(a)));
+        out.push(Effect::Reply(asker.token, reply.filter(|_| may_answer).ok_or(self.elsewhere())));
     }
 }
 
-fn code<T>(token: T, code: ErrorCode) -> Effect<T> {
-    Effect::Reply(token, Reply::Code(code))
-}
+impl<R> Led<R> {
+    fn next_look(&self, a: &Around<'_>) -> i64 {
+        a.now.mono_ms + ((a.now.mono_ms - self.began_ms) / 4).clamp(LOOK_MS_MIN, LOOK_MS_MAX)
+    }
 
-fn committed(i: CommitItem, now: Now, expire_ms: i64) -> (String, i32, CommittedOffset) {
-    let o = CommittedOffset {
-        offset: i.offset,
-        leader_epoch: i.leader_epoch,
-        metadata: i.metadata,
-        commit_ms: now.wall_ms,
-        expire_ms,
-    };
-    (i.topic, i.partition, o)
-}
-
-fn offset_entries(group: &str, items: &OffsetList) -> Vec<Entry> {
-    let entry = |(topic, partition, o): &(String, i32, CommittedOffset)| Entry::Offset {
-        group: group.to_string(),
-        topic: topic.clone(),
-        partition: *partition,
-        offset: Some(o.clone()),
-    };
-    items.iter().map(entry).collect()
-}
-
-fn offset_list<T>(g: &Group<T>) -> OffsetList {
-    g.offsets.all().map(|(t, p, o)| (t.to_string(), p, o.clone())).collect()
-}
-
-fn view<T>(name: &str, g: &Group<T>) -> GroupView {
-    GroupView { members: g.members(), ..facts(name, g) }
-}
-
-/// Without the members, whose number may be large.
-fn facts<T>(name: &str, g: &Group<T>) -> GroupView {
-    let stable = g.state() == GroupState::Stable;
-    GroupView {
-        group: name.to_string(),
-        state: g.state().name(),
-        kind: "classic",
-        protocol_type: g.protocol_type().unwrap_or_default().to_string(),
-        protocol: if stable { g.protocol().unwrap_or_default().to_string() } else { String::new() },
-        members: Vec::new(),
+    fn has_lease(&self, a: &Around<'_>) -> bool {
+        let heard_ms = || (a.standing)(self.term.partition).filter(|s| s.epoch == self.term.epoch)?.heard_ms;
+        !self.is_shared || heard_ms().is_some_and(|at| a.now.mono_ms.saturating_sub(at) < LEASE_MS)
     }
 }
 
 #[cfg(test)]
-mod memory_test;
-#[cfg(test)]
-mod quiet_test;
-#[cfg(test)]
-#[path = "coordinator_test.rs"]
-mod tests;
+mod runtime_test;

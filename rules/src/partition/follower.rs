@@ -5,7 +5,7 @@
 //! be cut off.
 
 use super::{Ends, PartitionMachine};
-use crate::producer::Producers;
+use crate::partition::producer::Producers;
 use protocol::ids::BrokerId;
 use protocol::records::{BatchHeader, Marker};
 use std::ops::Range;

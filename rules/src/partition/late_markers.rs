@@ -7,7 +7,7 @@
 //! Invariant: a refusal is one that the coordinator tries again after, so a marker that is due is never lost.
 
 use super::Refuse;
-use crate::producer::{MarkerOf, Sent};
+use crate::partition::producer::{MarkerOf, Sent};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]

@@ -12,19 +12,21 @@ mod follower;
 mod isr;
 mod late_markers;
 mod nearest;
+pub mod producer;
 mod refusals;
 mod role;
+pub mod verification;
 
 pub use ailing::Aside;
 pub use follower::{Agreement, LeaderLacksRecords, Repair};
 pub use isr::{Fetched, FollowerState, Isr, REPEAT_MS};
 pub use role::{Peer, Role, View};
 
-use super::producer::{Ended, MarkerOf, Origin, Producers, SequenceError, Verdict};
-use super::verification::{Verifications, Verify};
+use producer::{Ended, MarkerOf, Origin, Producers, SequenceError, Verdict};
 use protocol::ErrorCode;
 use protocol::records::BatchHeader;
 use std::collections::{BTreeMap, VecDeque};
+use verification::{Verifications, Verify};
 use wrong::Rule;
 
 /// What the broker does with a batch.

@@ -2,7 +2,8 @@
 //!
 //! Plain values. The coordinator's task and the simulator make and take them.
 
-use super::state::{Identity, Part, Txn, TxnState};
+use super::state::{Identity, Txn, TxnState};
+use crate::coordinator::{Marking, Part};
 use crate::page::Page;
 use crate::shares::Owner;
 use protocol::ErrorCode;
@@ -127,21 +128,6 @@ pub enum Reply {
     Listed(Page<TxnView>),
     /// The id's records cannot be read or written: 15 in every answer.
     Unavailable,
-}
-
-/// Markers to be written; `marked` must be told of each partition.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Marking {
-    pub id: String,
-    pub producer_id: i64,
-    pub producer_epoch: i16,
-    pub is_commit: bool,
-    pub moves_epoch: bool,
-    pub partitions: Vec<Part>,
-    /// 1 for the first, which every partition is part of.
-    pub attempt: u32,
-    /// 0 until the seat sends it: see `producer::Sent`.
-    pub send_number: u64,
 }
 
 #[derive(Debug)]

@@ -4,8 +4,8 @@
 //! for by its leader; a verdict counts when it is given twice in a row, an interval apart. Driven by the server's `hanging`.
 
 use super::state::TxnState;
-use crate::producer::{MarkerOf, ProducerView};
-use crate::seat::route::TRANSACTIONS_TOPIC;
+use crate::coordinator::route::TRANSACTIONS_TOPIC;
+use crate::partition::producer::{MarkerOf, ProducerView};
 use metadata::Image;
 use protocol::ids::{BrokerId, TopicPartition};
 use protocol::records::Marker;

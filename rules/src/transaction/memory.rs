@@ -3,9 +3,10 @@
 //! Invariants: an id is either in `ids` or, while nothing of it is open or on its way, in `resting`, where it takes half as much; its
 //! bytes count for the client that made it or that first began it anew after a load. Part of the coordinator's machine.
 
-use super::state::{Part, TxnState};
+use super::state::TxnState;
 use super::{After, Effects, Entry, Request, Transactions, Txn};
 use crate::clock::Now;
+use crate::coordinator::Part;
 use crate::page::{PAGE_BYTES, Span};
 use crate::shares::Owner;
 

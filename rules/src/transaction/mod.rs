@@ -5,26 +5,25 @@
 //! `__transaction_state`; one record of a transactional id is on its way at a time; an append whose fate is unknown
 //! makes its whole partition unavailable until it was read back; a transaction that is decided on gets its marker
 //! into every partition before it is complete, whatever fails meanwhile. `T` is the token of a request. Driven by
-//! its `seat` and by the simulator.
+//! its `runtime` and by the simulator.
 
 pub mod calls;
 pub mod hanging;
-pub mod markers;
 mod memory;
 pub mod records;
-mod seated;
+mod runtime;
 pub mod state;
 pub mod verify;
 
 use crate::clock::Now;
-use crate::coordinator::{Outcome, partition_of};
+use crate::coordinator::{Marking, Outcome, Part, partition_of};
 use crate::page::Span;
 use crate::shares::{Owner, Shares};
 use calls::Added;
-pub use calls::{Config, Effect, Marking, Reply, Request, TxnFilter, TxnView};
+pub use calls::{Config, Effect, Reply, Request, TxnFilter, TxnView};
 use protocol::ErrorCode;
 pub use state::Txn;
-use state::{MOVES_EPOCH, Next, Part, TxnState};
+use state::{MOVES_EPOCH, Next, TxnState};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// What to do when a record is below the high watermark.

@@ -5,6 +5,7 @@
 //! once ends the same way when it is asked again. Where epochs move with every end (transaction.version 2) a request
 //! that comes late has an old epoch and is fenced. Called by the coordinator's machine.
 
+use crate::coordinator::Part;
 use protocol::ErrorCode;
 use std::collections::BTreeSet;
 use wrong::Rule;
@@ -64,9 +65,6 @@ impl TxnState {
         self != TxnState::Empty && self != TxnState::Ongoing && commits == is_commit
     }
 }
-
-/// Topic and partition.
-pub type Part = (String, i32);
 
 /// `transaction.version` from which an epoch moves with every end of a transaction.
 pub const MOVES_EPOCH: i16 = 2;

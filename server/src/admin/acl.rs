@@ -169,7 +169,7 @@ impl Rules {
 
 /// Kafka stores these, but they never match, and a DENY among them would protect nothing.
 fn check_effect(acl: &Acl) -> Result<(), String> {
-    if !rules::access::is_host(&acl.host) {
+    if !rules::security::access::is_host(&acl.host) {
         return Err(format!("{}: a host is one IP address, or *", acl.host));
     }
     if !acl.principal.starts_with("User:") {

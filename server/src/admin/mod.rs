@@ -14,7 +14,7 @@ use lipno_broker::security::audit::{Event, Kind, Outcome};
 use lipno_broker::security::{Who, acls, users};
 use metadata::Acl;
 use metadata::machine::users::Hash;
-use rules::access::doubt;
+use rules::security::access::doubt;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 

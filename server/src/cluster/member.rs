@@ -16,8 +16,8 @@ use metadata::{BrokerState, Command, Image, Outcome};
 use protocol::Uuid;
 use protocol::ids::BrokerId;
 use raft::{Cluster, Metadata, MetadataError, PeerPort, Start, Times};
-use rules::boot;
-use rules::controller::Controller;
+use rules::cluster::boot;
+use rules::cluster::controller::Controller;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use storage::RealDisk;
@@ -221,7 +221,7 @@ impl Member {
     pub async fn ask_for_acls(&self, config: &BrokerConfig, epoch: i64) -> Result<(), StartError> {
         let (me, wish) = (BrokerId(config.node_id), &config.security.acls);
         loop {
-            match rules::access::wish(&self.metadata.image(), me, epoch, wish) {
+            match rules::security::access::wish(&self.metadata.image(), me, epoch, wish) {
                 Ok(None) => break,
                 Ok(Some(command)) => {
                     if let Some(Outcome::Refused(why)) = self.propose(command).await? {
@@ -239,9 +239,11 @@ impl Member {
                 }
             }
         }
-        for remark in
-            rules::access::remarks(&self.metadata.image().security, wish, config.security.has_login())
-        {
+        for remark in rules::security::access::remarks(
+            &self.metadata.image().security,
+            wish,
+            config.security.has_login(),
+        ) {
             tracing::warn!("{remark}");
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The loop around `rules::moves`: grows topics and drains brokers where the controller is, and tells when this broker has left.
+//! The loop around `rules::cluster::moves`: grows topics and drains brokers where the controller is, and tells when this broker has left.
 //!
 //! Invariants: every command is a compare-and-set, so a controller that was replaced does no harm; a cluster with nothing to move
 //! sets no timer. Spawned by `run`.
@@ -32,8 +32,9 @@ pub async fn run(broker: Arc<Broker>) {
     let mut idle = None;
     loop {
         let image = images.borrow_and_update().clone();
-        let mut due = Vec::from_iter(rules::boot::remainder(&image, broker.me, broker.epoch, raises));
-        let has_work = rules::moves::has_work(&image);
+        let mut due =
+            Vec::from_iter(rules::cluster::boot::remainder(&image, broker.me, broker.epoch, raises));
+        let has_work = rules::cluster::moves::has_work(&image);
         if has_work && idle != Some(image.version) && metadata.leads().is_some() {
             due.extend(moves::due(&broker, &image));
             idle = due.is_empty().then_some(image.version);

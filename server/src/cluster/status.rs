@@ -160,7 +160,7 @@ fn named(names: impl Iterator<Item = String>, count: usize) -> String {
 
 /// Topics that are on their way to three replicas. No broker should be stopped meanwhile, so the cluster is not healthy yet.
 fn growth(image: &Image) -> Option<String> {
-    let is_wanted = rules::moves::is_growth_wanted(image);
+    let is_wanted = rules::cluster::moves::is_growth_wanted(image);
     let gains = |p: &metadata::Partition| p.target().len() > p.origin().len();
     let growing =
         || image.topics.values().filter(|t| (t.grows && is_wanted) || t.partitions.iter().any(gains));
@@ -341,9 +341,9 @@ mod tests {
         for id in all {
             let (raft_node, incarnation) = (id.0 as u64, protocol::Uuid([id.0 as u8; 16]));
             let broker = metadata::Broker { raft_node, incarnation, ..metadata::Broker::default() };
-            let register = rules::boot::register(&image, id, &broker);
+            let register = rules::cluster::boot::register(&image, id, &broker);
             metadata::machine::apply(&mut image, &register);
-            let ready = rules::boot::ready(&image, id, image.brokers[&id].epoch, []);
+            let ready = rules::cluster::boot::ready(&image, id, image.brokers[&id].epoch, []);
             metadata::machine::apply(&mut image, &ready);
             quorum.members.push(MemberView {
                 raft_node,

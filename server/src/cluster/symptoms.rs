@@ -60,7 +60,7 @@ impl Symptoms {
         let (image, now_ms) = (broker.metadata.image(), broker.clock.mono_ms());
         let waiting = replicas.iter().filter(|p| p.is_sync_pending() && p.leading().is_some());
         let still = self.writes.look(now_ms, waiting.map(|p| (p.id, p.ends().high_watermark, p)));
-        let lost = [(OFFSETS_TOPIC, broker.groups.seats()), (TRANSACTIONS_TOPIC, broker.txns.seats())];
+        let lost = [(OFFSETS_TOPIC, broker.groups.loaded()), (TRANSACTIONS_TOPIC, broker.txns.loaded())];
         let lost =
             lost.iter().flat_map(|(topic, seats)| seats.lost.iter().map(move |p| format!("{topic}-{p}")));
         let dirs = |trouble| {

@@ -15,7 +15,7 @@ use metadata::{Command, Image, Resource};
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
-use rules::seat::route::coordinator_of;
+use rules::coordinator::route::coordinator_of;
 use std::fmt::Debug;
 use std::rc::Rc;
 use std::sync::Arc;

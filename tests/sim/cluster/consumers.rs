@@ -8,9 +8,9 @@ use super::process::Process;
 use super::world::{World, ensure};
 use lipno_sim::timeline::SECOND;
 use protocol::ErrorCode;
-use rules::coordinator::{Reply, Request};
-use rules::group::consumer::{HeartbeatAnswer, HeartbeatRequest, Parts};
-use rules::seat::route::OFFSETS_TOPIC;
+use rules::coordinator::route::OFFSETS_TOPIC;
+use rules::groups::consumer::{HeartbeatAnswer, HeartbeatRequest, Parts};
+use rules::groups::coordinator::{Reply, Request};
 use std::rc::Rc;
 
 const GROUP: &str = "next";

@@ -68,7 +68,7 @@ impl World {
             }
             Ok(())
         })?;
-        ensure!(!rules::moves::is_growth_wanted(&image), "topics have not grown");
+        ensure!(!rules::cluster::moves::is_growth_wanted(&image), "topics have not grown");
         ensure!(image.closed.is_empty(), "a deleted topic keeps its log: {:?}", image.closed);
         let waiting: Vec<String> = self.clients.borrow().keys().cloned().collect();
         ensure!(waiting.is_empty(), "clients are not served: {}", waiting.join(", "));

@@ -1,15 +1,15 @@
 //! Clients of the groups' coordinator: one that commits offsets and reads them back, and the members of a group.
 
 use super::clients::{Client, To, is_passing};
+use super::coordinators::Groups;
 use super::options::PAIRS;
 use super::process::Process;
-use super::seats::Groups;
 use super::world::{World, ensure};
 use bytes::Bytes;
 use protocol::ErrorCode;
-use rules::coordinator::{CommitItem, CommitRequest, Reply, Request, SyncRequest};
-use rules::group::JoinRequest;
-use rules::seat::route::{OFFSETS_TOPIC, exists};
+use rules::coordinator::route::{OFFSETS_TOPIC, exists};
+use rules::groups::JoinRequest;
+use rules::groups::coordinator::{CommitItem, CommitRequest, Reply, Request, SyncRequest};
 use std::rc::Rc;
 
 const SIMPLE: &str = "simple";

@@ -2,10 +2,10 @@
 //!
 //! Each answer is judged at the moment when it leaves.
 
+use super::coordinators::{Groups, Txns};
 use super::ledger::rows;
 use super::net::{NOBODY, SILENCE, TIMEOUT_US};
 use super::process::{Process, Replica};
-use super::seats::{Groups, Txns};
 use super::tasks::{NEVER, Pipe};
 use super::world::{ensure, machine_of};
 use bytes::Bytes;
@@ -14,15 +14,16 @@ use protocol::ErrorCode;
 use protocol::ids::{PartitionIndex, TopicPartition};
 use protocol::records::BatchHeader;
 use replica::partition::Produced;
-use rules::coordinator::{self, EndedTxn};
+use rules::coordinator::Part;
+use rules::coordinator::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, exists};
 use rules::error_of::of_refuse;
+use rules::groups::coordinator::{self, EndedTxn};
 use rules::partition::Ack;
-use rules::producer::{MarkerOf, Origin};
-use rules::seat::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, coordinator_of, exists};
+use rules::partition::producer::{MarkerOf, Origin};
+use rules::partition::verification::Verify;
 use rules::transaction::calls::{Added, Reply, Request};
-use rules::transaction::state::{Identity, Part};
+use rules::transaction::state::Identity;
 use rules::transaction::verify::Generation;
-use rules::verification::Verify;
 use std::rc::Rc;
 use std::sync::Arc;
 use storage::LogError;

@@ -4,10 +4,10 @@
 //! sees to it that none stays open.
 
 use super::clients::{Client, To, first_partition};
+use super::coordinators::Txns;
 use super::handlers::{Batch, NOT_LEADER};
 use super::options::ORDERS;
 use super::process::{Process, Replica};
-use super::seats::Txns;
 use super::transactors::IDS;
 use super::world::{World, ensure, machine_of};
 use lipno_sim::timeline::{MILLI, SECOND};
@@ -15,12 +15,12 @@ use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicPartition};
 use protocol::records::{BatchBuilder, Codec};
 use rules::coordinator::partition_of;
-use rules::producer::{Origin, ProducerView};
-use rules::seat::route::TRANSACTIONS_TOPIC;
+use rules::coordinator::route::TRANSACTIONS_TOPIC;
+use rules::partition::producer::{Origin, ProducerView};
+use rules::partition::verification::Verify;
 use rules::transaction::calls::{Reply, Request};
 use rules::transaction::hanging::{Hanging, Known, Open, Verdict, is_covered};
 use rules::transaction::state::{MOVES_EPOCH, Txn};
-use rules::verification::Verify;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;

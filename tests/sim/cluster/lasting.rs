@@ -3,9 +3,9 @@
 use super::faults::Fault;
 use super::options::ORDERS;
 use super::world::{World, ensure, machine_of};
-use super::{seats, transactors};
+use super::{coordinators, transactors};
 use lipno_sim::timeline::SECOND;
-use rules::seat::route::TRANSACTIONS_TOPIC;
+use rules::coordinator::route::TRANSACTIONS_TOPIC;
 use std::rc::Rc;
 
 /// After so long the cluster has got round the fault.
@@ -18,7 +18,7 @@ impl World {
     pub fn outlast_fault(self: &Rc<World>) -> Result<(), String> {
         if self.options.lasting.is_some() {
             // A marker that is still held may be for a partition with two replicas, which the fault takes away.
-            self.pass(seats::HOLD_US + SECOND);
+            self.pass(coordinators::HOLD_US + SECOND);
         }
         let image = self.image();
         let needed: Vec<_> = [ORDERS, TRANSACTIONS_TOPIC]

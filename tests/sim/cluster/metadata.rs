@@ -11,7 +11,7 @@ use lipno_sim::timeline::{MILLI, SECOND};
 use metadata::machine::apply;
 use metadata::{Command, Image, Outcome, Pace};
 use protocol::ids::Uuid;
-use rules::controller::{Contact, Controller, Settings};
+use rules::cluster::controller::{Contact, Controller, Settings};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;

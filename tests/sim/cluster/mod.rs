@@ -1,10 +1,11 @@
 //! The world of a cluster: three or five brokers, the network between them, and a metadata log that loses answers.
 //!
 //! `tasks` runs everything, `net` and `metadata` carry messages, `faults` breaks things, `moves` moves replicas. A broker is a `process` with its
-//! `copying`, `handlers`, `seats`, `lake`, `damage` and `hanging`. `ledger`, `images`, `story`, `lasting` and `end` judge.
+//! `copying`, `handlers`, `coordinators`, `lake`, `damage` and `hanging`. `ledger`, `images`, `story`, `lasting` and `end` judge.
 
 mod clients;
 mod consumers;
+mod coordinators;
 mod copying;
 mod damage;
 mod end;
@@ -21,7 +22,6 @@ mod moves;
 mod net;
 mod options;
 mod process;
-mod seats;
 mod story;
 mod tasks;
 mod transactors;

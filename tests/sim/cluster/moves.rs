@@ -9,7 +9,7 @@ use lipno_sim::timeline::{MILLI, SECOND};
 use metadata::lake::owners;
 use metadata::{Command, Duty, Reassignment, Topic};
 use protocol::ids::{BrokerId, PartitionIndex, TopicPartition};
-use rules::moves;
+use rules::cluster::moves;
 use std::rc::Rc;
 
 impl World {
@@ -31,7 +31,7 @@ impl World {
             }
             (0..self.machines.len()).filter(|m| self.has_left(*m)).for_each(|m| self.take_down(m, false, 0));
             for (id, b) in image.registered() {
-                self.send_all(rules::boot::remainder(&image, id, b.epoch, true));
+                self.send_all(rules::cluster::boot::remainder(&image, id, b.epoch, true));
             }
         }
     }

@@ -3,10 +3,10 @@
 //! It registers, opens its logs and follows images as the broker does. What is left out decides nothing: sockets, the
 //! encoding of messages, and the threads themselves.
 
+use super::coordinators::Coordinators;
 use super::faults::SLOW_SYNC_US;
 use super::ledger::Ledger;
 use super::options::ORDERS;
-use super::seats::Seats;
 use super::tasks::{NEVER, TaskId, Waiters};
 use super::world::{BROKERS_MAX, Machine, World, machine_of, uuid, world};
 use lipno_sim::disk::SimDisk;
@@ -14,8 +14,8 @@ use lipno_sim::timeline::{MILLI, SECOND};
 use metadata::{Broker, BrokerState, Image};
 use protocol::ids::{BrokerId, Uuid};
 use replica::replicas::Replicas;
-use rules::boot;
 use rules::clock::{Confirmed, Now};
+use rules::cluster::boot;
 use rules::partition::Ends;
 use std::cell::{Cell, RefCell};
 use std::path::Path;
@@ -75,7 +75,7 @@ pub struct Process {
     pub disk: SimDisk,
     pub dir: Arc<LogDir<SimDisk>>,
     pub replicas: Arc<Replicas<SimDisk, Waiters>>,
-    pub seats: Seats,
+    pub coordinators: Coordinators,
     running: Running,
 }
 
@@ -136,7 +136,7 @@ impl World {
             disk,
             replicas: Arc::new(Replicas::new(id, incarnation, vec![dir.clone()], self.options.replication)),
             dir,
-            seats: Seats::new(id),
+            coordinators: Coordinators::new(id),
             running: Running { image: RefCell::new(self.older_image()), ..Running::default() },
         });
         m.refuses_since.set(None);
@@ -238,7 +238,7 @@ impl Process {
             self.propose(ready.clone()).await;
         }
         self.is_serving.set(true);
-        self.take_seats();
+        self.start_coordinators();
         self.take_roles();
         self.spawn(self.clone().keep_house());
         self.spawn(self.clone().keep_lake(epoch));

@@ -3,8 +3,9 @@
 use super::world::ensure;
 use bytes::Bytes;
 use protocol::records::{BatchHeader, HEADER_LEN, Record, RecordIter};
-use rules::coordinator::{Entry, records::parse};
-use rules::seat::route::OFFSETS_TOPIC;
+use rules::coordinator::route::OFFSETS_TOPIC;
+use rules::groups::coordinator::Entry;
+use rules::groups::coordinator::records::parse;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]

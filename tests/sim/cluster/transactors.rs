@@ -5,16 +5,17 @@
 //! Like librdkafka, it may give the sequence of an aborted batch to the next one.
 
 use super::clients::{Client, To, first_partition, is_passing};
+use super::coordinators::Txns;
 use super::net::SILENCE;
 use super::options::ORDERS;
 use super::process::Process;
-use super::seats::Txns;
 use super::world::World;
 use protocol::ErrorCode;
 use protocol::records::{BatchBuilder, Codec};
-use rules::coordinator::{self, partition_of};
-use rules::producer::Origin;
-use rules::seat::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use rules::coordinator::partition_of;
+use rules::coordinator::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use rules::groups::coordinator;
+use rules::partition::producer::Origin;
 use rules::transaction::calls::{Added, Reply, Request};
 use rules::transaction::state::{Identity, MOVES_EPOCH};
 use rules::transaction::verify::Generation;

@@ -5,7 +5,7 @@ use super::clients::Client;
 use super::groups::{COPIED, GROUPS, SIMPLE};
 use super::options::SECOND;
 use super::world::{Answer, Event, Request, World};
-use rules::coordinator::{self as c, CommitItem, CommitRequest};
+use rules::groups::coordinator::{self as c, CommitItem, CommitRequest};
 
 const AGAIN: u64 = 1;
 /// A topic that nobody reads; commits for it go when it is deleted.

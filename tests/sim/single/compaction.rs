@@ -5,7 +5,7 @@ use super::node::Node;
 use super::options::{DATA, MILLI, OFFSETS, SECOND};
 use super::world::{Replica, World, world};
 use replica::load;
-use rules::coordinator::{Entry, records};
+use rules::groups::coordinator::{Entry, records};
 use std::collections::BTreeSet;
 use storage::LogError;
 use storage::segment::AbortedTxn;

@@ -6,8 +6,8 @@ use super::node::{Node, id_of};
 use super::options::{DATA, MILLI, SECOND};
 use super::world::{Answer, Event, Request, World};
 use protocol::{ErrorCode, Uuid};
-use rules::coordinator::{self as c, Reply};
-use rules::group::consumer::{ConsumerState, HeartbeatRequest, Parts};
+use rules::groups::consumer::{ConsumerState, HeartbeatRequest, Parts};
+use rules::groups::coordinator::{self as c, Reply};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const GROUP: &str = "g-next";

@@ -6,7 +6,8 @@ use super::node::{CallInfo, Node, code_of};
 use super::options::{DATA, MILLI, OFFSETS, SECOND};
 use super::world::World;
 use protocol::ErrorCode;
-use rules::coordinator::{Effect, Reply, partition_of};
+use rules::coordinator::partition_of;
+use rules::groups::coordinator::{Effect, Reply};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const GROUPS: [&str; 2] = ["g-one", "g-two"];

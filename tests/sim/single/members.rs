@@ -6,8 +6,8 @@ use super::options::{DATA, MILLI, SECOND};
 use super::world::{Answer, Event, Request, World};
 use bytes::Bytes;
 use protocol::ErrorCode;
-use rules::coordinator::{self as c, CommitItem, CommitRequest, Reply, SyncRequest};
-use rules::group::{JoinAnswer, JoinRequest};
+use rules::groups::coordinator::{self as c, CommitItem, CommitRequest, Reply, SyncRequest};
+use rules::groups::{JoinAnswer, JoinRequest};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

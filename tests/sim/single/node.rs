@@ -20,14 +20,11 @@ use replica::config::PartitionConfig;
 use replica::load;
 use replica::partition::{Partition, Produced, open};
 use rules::clock::Now;
-use rules::coordinator::{
-    self, Coordinator, Effect, Entry, Outcome, Reply, outcome_of, partition_of, records,
-};
-use rules::group::GroupConfig;
+use rules::coordinator::{Marking, Outcome, Part, outcome_of, partition_of};
+use rules::groups::GroupConfig;
+use rules::groups::coordinator::{self, Coordinator, Effect, Entry, Reply, records};
+use rules::partition::producer::Origin;
 use rules::partition::{Ack, Ends};
-use rules::producer::Origin;
-use rules::transaction::Marking;
-use rules::transaction::state::Part;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;

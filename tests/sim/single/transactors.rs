@@ -6,7 +6,7 @@ use super::options::{MILLI, SECOND};
 use super::world::{Answer, Batch, Event, Request, World};
 use protocol::ErrorCode;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
-use rules::coordinator::{self as c, CommitItem, CommitRequest};
+use rules::groups::coordinator::{self as c, CommitItem, CommitRequest};
 use rules::partition::{Ack, Refuse};
 use rules::transaction::state::{Identity, MOVES_EPOCH};
 use rules::transaction::{self as machine, Reply};

@@ -10,17 +10,16 @@ use protocol::ErrorCode;
 use protocol::records::{BatchBuilder, BatchHeader, Codec, Marker, NewRecord};
 use replica::load;
 use replica::partition::Produced;
-use rules::coordinator::{self, EndedTxn, Outcome, outcome_of, partition_of};
+use rules::coordinator::{Marking, Outcome, Part, markers, outcome_of, partition_of};
 use rules::error_of::of_refuse;
+use rules::groups::coordinator::{self, EndedTxn};
 use rules::partition::Ack;
-use rules::producer::{MarkerOf, Origin};
+use rules::partition::producer::{MarkerOf, Origin};
+use rules::partition::verification::Verify;
 use rules::transaction::calls::Added;
-use rules::transaction::state::{Identity, Part};
+use rules::transaction::state::Identity;
 use rules::transaction::verify::Generation;
-use rules::transaction::{
-    self as machine, Config, Effect, Marking, Reply, Transactions, Txn, markers, records,
-};
-use rules::verification::Verify;
+use rules::transaction::{self as machine, Config, Effect, Reply, Transactions, Txn, records};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

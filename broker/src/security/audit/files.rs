@@ -4,7 +4,7 @@
 //! anew for each write, so anybody may move or remove it.
 
 use super::line::Line;
-use rules::audit::Kind;
+use rules::security::audit::Kind;
 use std::fs::{DirBuilder, File};
 use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};

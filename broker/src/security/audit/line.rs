@@ -2,7 +2,7 @@
 
 use chrono::{DateTime, SecondsFormat};
 use protocol::ids::BrokerId;
-use rules::audit::{Kind, Row, Weight};
+use rules::security::audit::{Kind, Row, Weight};
 use serde_json::Value;
 
 #[derive(Default)]
@@ -56,8 +56,8 @@ impl Line {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use rules::audit::place::COLUMNS;
-    use rules::audit::{Event, Kept};
+    use rules::security::audit::place::COLUMNS;
+    use rules::security::audit::{Event, Kept};
     use std::collections::BTreeSet;
 
     #[test]
@@ -77,7 +77,8 @@ mod tests {
     fn no_line_is_longer_than_its_share_has_paid_for() {
         let address = Some([0xffff_u16; 8].into());
         for text in ["", "a", "\u{1}", "\"", "\\", "€", "\u{7f}"].map(|sign| sign.repeat(5_000)) {
-            let (kind, outcome, t) = (Kind::Dropped, rules::audit::Outcome::WouldDeny, text.as_str());
+            let (kind, outcome, t) =
+                (Kind::Dropped, rules::security::audit::Outcome::WouldDeny, text.as_str());
             let e =
                 Event { kind, outcome, address, principal: t, resource: t, detail: t, ..Event::default() };
             let row = Row { what: Kept::of(&e).into(), wall_ms: 1_709_168_523_004, count: u64::MAX };

@@ -1,7 +1,7 @@
 //! The audit log: who logged in, was refused, read, wrote or changed something.
 //!
 //! ```text
-//!  any thread ── record ──► rules::audit::Queue ──► thread `audit` ──► files
+//!  any thread ── record ──► rules::security::audit::Queue ──► thread `audit` ──► files
 //!                                                                 └──► backlog ──► leader of the topic ──► table
 //! ```
 //! Invariants: recording waits for no disk and no other broker; the files do not wait for the topic; a log that is off has no
@@ -13,13 +13,13 @@ pub(crate) mod topic;
 mod writer;
 
 pub use crate::config::audit::AuditConfig;
-pub use rules::audit::{Event, Kind, Outcome, TOPIC, Weight};
+pub use rules::security::audit::{Event, Kind, Outcome, TOPIC, Weight};
 pub use writer::{Writer, start};
 
 use crate::clock::Clock;
 use crate::metrics::table::{AUDIT_DROPPED, AUDIT_USES};
 use parking_lot::Mutex;
-use rules::audit::{Fate, Kept, Lack, Queue};
+use rules::security::audit::{Fate, Kept, Lack, Queue};
 use std::sync::Arc;
 use tokio::sync::Notify;
 

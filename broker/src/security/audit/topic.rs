@@ -5,8 +5,8 @@
 
 use super::{Event, Kind};
 use crate::broker::Broker;
-use crate::coordinator_log::append::{Begun, ready};
-use crate::coordinator_log::until;
+use crate::coordinator::append::{Begun, ready};
+use crate::coordinator::until;
 use crate::error_of::of_log;
 use crate::limits;
 use bytes::Bytes;
@@ -20,10 +20,10 @@ use protocol::primitive::Records;
 use protocol::records::batch::wrap_sequence;
 use protocol::records::validate::{Depth, validate};
 use protocol::records::{BatchBuilder, Codec, Limits, NewRecord};
-use rules::audit::{TOPIC, place};
 use rules::error_of::of_refuse;
 use rules::partition::Ack;
-use rules::producer::Origin;
+use rules::partition::producer::Origin;
+use rules::security::audit::{TOPIC, place};
 use std::time::Duration;
 
 /// Produce, in the last version that has names of topics.

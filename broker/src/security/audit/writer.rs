@@ -8,7 +8,7 @@ use super::line::Line;
 use super::{Shared, TOPIC, topic};
 use crate::broker::Broker;
 use crate::metrics::table::{AUDIT_DROPPED, AUDIT_EVENTS, AUDIT_USES};
-use rules::audit::{self, Kind, Row, Weight};
+use rules::security::audit::{self, Kind, Row, Weight};
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::Arc;

@@ -1,11 +1,11 @@
-//! The doing around `rules::login` for one connection: frames in, answers out, and the waits between them.
+//! The doing around `rules::security::login` for one connection: frames in, answers out, and the waits between them.
 //!
 //! Invariants: a client learns of a failure only after the delay, and in the same words whatever the cause; the failure is
 //! counted and recorded before, so hanging up does not hide it. Called by the connection for every frame.
 
 pub mod jaas;
 
-pub use rules::login::Mechanism;
+pub use rules::security::login::Mechanism;
 
 use super::audit::{Event, Kind, Outcome};
 use super::passwords::Checked;
@@ -18,7 +18,7 @@ use protocol::message::k17_sasl_handshake::{SaslHandshakeRequest, SaslHandshakeR
 use protocol::message::k36_sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use protocol::primitive::{DecodeError, Reader};
 use protocol::{ErrorCode, Message, Str, api};
-use rules::login::{Barred, Offer, Route, Step};
+use rules::security::login::{Barred, Offer, Route, Step};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -121,7 +121,7 @@ impl Pending {
 
 /// The login of one connection to a SASL listener.
 pub struct Login {
-    machine: rules::login::Login,
+    machine: rules::security::login::Login,
     listener: String,
     address: IpAddr,
     frame_max: usize,
@@ -139,7 +139,7 @@ impl Login {
             Offer { mechanism, session_ms: set.map_or(0, |(_, ms)| *ms) }
         };
         Login {
-            machine: rules::login::Login::new(config.mechanisms.iter().map(offer).collect()),
+            machine: rules::security::login::Login::new(config.mechanisms.iter().map(offer).collect()),
             listener: listener.to_string(),
             address: address.ip().to_canonical(),
             frame_max: config.frame_max,

@@ -1,0 +1,83 @@
+//! Which topics the patterns of a group may stand for under ACLs: those that all members with the pattern may describe.
+//!
+//! Kafka asks for whichever member sent the last heartbeat, so members with different rights would change the assignment back
+//! and forth. Nothing of this is stored: a new coordinator learns it from the next heartbeats. Part of `ConsumerGroup`.
+
+use super::ConsumerGroup;
+use crate::security::access::Rules;
+use core::net::IpAddr;
+use metadata::{Kind, Op};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Who sent a heartbeat, and the rules at that moment.
+#[derive(Clone, Debug)]
+pub struct Sight {
+    pub rules: Arc<Rules>,
+    /// Principal and address.
+    pub who: (Arc<str>, IpAddr),
+}
+
+impl PartialEq for Sight {
+    fn eq(&self, other: &Sight) -> bool {
+        (self.rules.epoch(), &self.who) == (other.rules.epoch(), &other.who)
+    }
+}
+
+impl Eq for Sight {}
+
+/// The members that have a pattern, and the newest rules that one of them brought.
+#[derive(Debug, Default)]
+pub(super) struct Sights {
+    rules: Option<Arc<Rules>>,
+    members: BTreeMap<String, (Arc<str>, IpAddr)>,
+}
+
+impl ConsumerGroup {
+    /// Takes note of a member with a pattern. After any news, the patterns are resolved again before the answer.
+    pub(super) fn note_sight(&mut self, member: &str, sight: Option<&Sight>, subscribes_anew: bool) {
+        let Some(sight) = sight else {
+            if std::mem::take(&mut self.sights).rules.is_some() {
+                self.seen_version = None;
+            }
+            return;
+        };
+        if self.sights.rules.as_ref().is_none_or(|r| r.epoch() < sight.rules.epoch()) {
+            self.sights.rules = Some(sight.rules.clone());
+            self.seen_version = None;
+        }
+        if subscribes_anew || self.sights.members.get(member) != Some(&sight.who) {
+            self.sights.members.insert(member.to_string(), sight.who.clone());
+            self.seen_version = None;
+        }
+    }
+
+    /// Forgets members that have left or have no pattern any more.
+    pub(super) fn forget_sights(&mut self) {
+        let before = self.sights.members.len();
+        self.sights.members.retain(|m, _| self.facts.get(m).is_some_and(|f| f.regex.is_some()));
+        if self.sights.members.len() < before {
+            self.seen_version = None;
+        }
+        if self.sights.members.is_empty() {
+            self.sights.rules = None;
+        }
+    }
+
+    /// Leaves out what a member with `pattern` may not describe. While none of them is known, the pattern gains no topic.
+    pub(super) fn keep_visible(&self, pattern: &str, has_acls: bool, topics: &mut Vec<String>) {
+        let has_it = |m: &String| self.facts.get(m).is_some_and(|f| f.regex.as_deref() == Some(pattern));
+        let all: BTreeSet<_> =
+            self.sights.members.iter().filter(|(m, _)| has_it(m)).map(|(_, who)| who).collect();
+        match self.sights.rules.as_ref().filter(|_| !all.is_empty()) {
+            Some(rules) if rules.is_dry_run() => {}
+            Some(rules) => topics.retain(|t| {
+                all.iter()
+                    .all(|(principal, from)| rules.allows(principal, *from, Op::Describe, Kind::Topic, t))
+            }),
+            None if !has_acls => {}
+            None => topics
+                .retain(|t| self.regexes.get(pattern).is_some_and(|r| r.topics.binary_search(t).is_ok())),
+        }
+    }
+}

@@ -1,0 +1,248 @@
+//! What goes into the coordinator's machine and what comes out: requests, replies, records, appends.
+//!
+//! Plain values. The coordinator's task and the simulator make and take them.
+
+use super::txn::EndedTxn;
+use crate::groups::consumer::{Change, ConsumerGroupView, HeartbeatAnswer, HeartbeatRequest};
+use crate::groups::in_flight::Key;
+use crate::groups::{CommittedOffset, JoinAnswer, JoinRequest, MemberSize, MemberView, Persist, SyncAnswer};
+use crate::page::Page;
+use bytes::Bytes;
+use protocol::ErrorCode;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+#[derive(Debug, Default)]
+pub struct SyncRequest {
+    pub generation: i32,
+    pub member_id: String,
+    pub instance_id: Option<String>,
+    pub protocol_type: Option<String>,
+    pub protocol: Option<String>,
+    pub assignments: Vec<(String, Bytes)>,
+}
+
+#[derive(Clone, Debug)]
+pub struct CommitItem {
+    pub topic: String,
+    pub partition: i32,
+    pub offset: i64,
+    pub leader_epoch: i32,
+    pub metadata: String,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct CommitRequest {
+    pub generation: i32,
+    pub member_id: String,
+    pub instance_id: Option<String>,
+    /// Only clients before version 5 ask for one; -1 otherwise.
+    pub retention_ms: i64,
+    /// From version 9 on a client knows that its epoch may be stale.
+    pub knows_epochs: bool,
+    pub items: Vec<CommitItem>,
+}
+
+/// A group for DescribeGroups and ListGroups.
+#[derive(Debug, Clone)]
+pub struct GroupView {
+    pub group: String,
+    pub state: &'static str,
+    /// `classic` or `consumer`.
+    pub kind: &'static str,
+    pub protocol_type: String,
+    pub protocol: String,
+    pub members: Vec<MemberView>,
+}
+
+/// (topic, partition, offset) of a group.
+pub type OffsetList = Vec<(String, i32, CommittedOffset)>;
+
+#[derive(Debug)]
+pub enum Request {
+    /// A request that may leave something behind, with whose share of the memory that is (`shares`).
+    By(Arc<str>, Box<Request>),
+    Join {
+        group: String,
+        request: Box<JoinRequest>,
+    },
+    Sync {
+        group: String,
+        request: SyncRequest,
+    },
+    /// A heartbeat of the consumer protocol.
+    Consumer {
+        group: String,
+        request: Box<HeartbeatRequest>,
+    },
+    DescribeConsumer {
+        group: String,
+    },
+    /// One code for each.
+    DeleteOffsets {
+        group: String,
+        keys: Vec<Key>,
+    },
+    Heartbeat {
+        group: String,
+        member: String,
+        instance: Option<String>,
+        generation: i32,
+    },
+    /// Member id and instance id of each leaver; one code each.
+    Leave {
+        group: String,
+        members: Vec<(String, Option<String>)>,
+    },
+    Commit {
+        group: String,
+        request: CommitRequest,
+    },
+    /// Of a transaction, by its producer id and epoch.
+    TxnCommit {
+        group: String,
+        request: CommitRequest,
+        producer: (i64, i16),
+    },
+    /// A transaction's marker is below the high watermark of a partition of the offsets topic.
+    TxnEnded(EndedTxn),
+    Offsets {
+        group: String,
+        /// A member of the consumer protocol says who it is, and its epoch.
+        member: Option<(String, i32)>,
+    },
+    Describe {
+        group: String,
+    },
+    List {
+        /// `Page::last` of the page before.
+        after: Option<String>,
+    },
+    Delete {
+        group: String,
+    },
+    /// All committed offsets by group, for the lag metric.
+    AllOffsets,
+}
+
+#[derive(Debug)]
+pub enum Reply {
+    Join(JoinAnswer),
+    Sync(SyncAnswer),
+    /// A refusal has words for the client.
+    Heartbeat(Result<HeartbeatAnswer, (ErrorCode, String)>),
+    Consumer(Option<Box<ConsumerGroupView>>),
+    /// One code for each offset, or one for all.
+    Deleted(Result<Vec<ErrorCode>, ErrorCode>),
+    Code(ErrorCode),
+    Codes(Vec<ErrorCode>),
+    /// With those that an open transaction may still change.
+    Offsets(Result<(OffsetList, BTreeSet<Key>), ErrorCode>),
+    Described(Option<GroupView>),
+    Listed(Page<GroupView>),
+    AllOffsets(Vec<(String, OffsetList)>),
+    /// The group's records cannot be read or written: 15 in every answer.
+    Unavailable,
+}
+
+impl Reply {
+    /// Whether it says that there is no room for a member or an offset.
+    pub fn is_full(&self) -> bool {
+        let code = match self {
+            Reply::Join(answer) => answer.error,
+            Reply::Sync(answer) => answer.error,
+            Reply::Heartbeat(Err((code, _))) | Reply::Code(code) => *code,
+            _ => ErrorCode::NONE,
+        };
+        matches!(code, ErrorCode::GROUP_MAX_SIZE_REACHED | ErrorCode::INVALID_COMMIT_OFFSET_SIZE)
+    }
+
+    /// The same kind of answer, for what could not be done.
+    pub(super) fn refused(&self, code: ErrorCode) -> Reply {
+        match self {
+            Reply::Deleted(_) => Reply::Deleted(Err(code)),
+            _ => Reply::Code(code),
+        }
+    }
+}
+
+impl Request {
+    pub fn by(self, owner: Arc<str>) -> Request {
+        Request::By(owner, Box::new(self))
+    }
+
+    /// Without its owner.
+    pub fn bare(&self) -> &Request {
+        match self {
+            Request::By(_, request) => request,
+            request => request,
+        }
+    }
+
+    /// The group of a request that a group of the consumer protocol answers in its own way.
+    pub(super) fn of_consumer_group(&self) -> Option<&str> {
+        match self {
+            Request::Join { group, .. }
+            | Request::Sync { group, .. }
+            | Request::Heartbeat { group, .. }
+            | Request::Leave { group, .. }
+            | Request::Consumer { group, .. }
+            | Request::DescribeConsumer { group } => Some(group),
+            _ => None,
+        }
+    }
+
+    /// What a member that joins, or subscribes anew, brings along to be kept.
+    pub(super) fn size(&self) -> Option<MemberSize> {
+        match self {
+            Request::Join { request, .. } => Some(request.size()),
+            Request::Consumer { request: r, .. }
+                if r.member_epoch == 0 || r.topics.is_some() || r.regex.is_some() =>
+            {
+                let size = MemberSize::new(r.instance_id.as_deref(), &r.client_id, &[]);
+                Some(size.subscribing(r.topics.as_deref().unwrap_or_default(), r.regex.as_deref()))
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn held_bytes(&self) -> usize {
+        self.size().map_or(0, MemberSize::bytes)
+    }
+}
+
+/// A record of the offsets topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Entry {
+    /// No offset: a tombstone.
+    Offset {
+        group: String,
+        topic: String,
+        partition: i32,
+        offset: Option<CommittedOffset>,
+    },
+    Group {
+        group: String,
+        state: Option<Persist>,
+    },
+    /// Of a group of the consumer protocol.
+    Consumer {
+        group: String,
+        change: Change,
+    },
+    /// A key of another kind (a newer group type): not ours to touch.
+    Other,
+}
+
+#[derive(Debug)]
+pub enum Effect<T> {
+    Reply(T, Reply),
+    /// To be appended as one batch to the group's partition; then `finish` must be told.
+    Append {
+        number: u64,
+        group: String,
+        entries: Vec<Entry>,
+        /// The transaction that the records are part of.
+        producer: Option<(i64, i16)>,
+    },
+}
