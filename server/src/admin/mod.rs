@@ -3,10 +3,8 @@
 //! Invariants: the socket asks for no password and no ACL applies to it, so that it is the way back in after a lock-out; each
 //! change goes to the audit log. `user` and `acl` are the commands, `socket` carries their requests, and this file does them.
 
-pub mod acl;
 pub mod socket;
 pub(crate) mod start;
-pub mod user;
 
 use lipno_broker::broker::Broker;
 use lipno_broker::config::Secret;
@@ -20,7 +18,7 @@ use std::net::Ipv4Addr;
 
 /// What a command asks of its broker.
 #[derive(Serialize, Deserialize)]
-enum Request {
+pub(crate) enum Request {
     Users,
     /// `is_new` says whether the user must be missing or must exist, so that a slip neither replaces nor makes one.
     SetPassword {
@@ -39,17 +37,17 @@ enum Request {
 }
 
 #[derive(Serialize, Deserialize)]
-struct User {
-    name: String,
-    mechanisms: Vec<String>,
-    is_super_user: bool,
+pub(crate) struct User {
+    pub(crate) name: String,
+    pub(crate) mechanisms: Vec<String>,
+    pub(crate) is_super_user: bool,
 }
 
 /// The lists are empty unless they were asked for.
 #[derive(Default, Serialize, Deserialize)]
-struct Reply {
-    users: Vec<User>,
-    acls: Vec<Acl>,
+pub(crate) struct Reply {
+    pub(crate) users: Vec<User>,
+    pub(crate) acls: Vec<Acl>,
     /// What the administrator should know besides.
     notes: Vec<String>,
 }
@@ -161,6 +159,6 @@ async fn answer(broker: &Broker, uid: u32, request: Request) -> Result<Reply, St
 }
 
 /// Names come from clients, too, and must not steer the administrator's terminal.
-fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.into() }).collect()
 }

@@ -167,7 +167,7 @@ async fn connect(config: &BrokerConfig) -> Result<UnixStream, String> {
 }
 
 /// Asks the broker that has these configs.
-pub(super) async fn ask(args: &Args, request: &Request) -> Result<Reply, String> {
+pub(crate) async fn ask(args: &Args, request: &Request) -> Result<Reply, String> {
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
     let raw = serde_json::to_vec(request).map_err(|e| e.to_string())?;
     if raw.len() as u64 > REQUEST_BYTES_MAX {
@@ -187,7 +187,7 @@ pub(super) async fn ask(args: &Args, request: &Request) -> Result<Reply, String>
 
 impl Reply {
     /// Prints the notes on stderr.
-    pub(super) fn told(self) -> Reply {
+    pub(crate) fn told(self) -> Reply {
         self.notes.iter().for_each(|note| eprintln!("lipno: {note}"));
         self
     }

@@ -5,7 +5,7 @@
 
 use super::entry::{Entry, WaitsFor};
 use super::notes;
-use crate::controller;
+use crate::cluster::controller;
 use crate::identity::{self, Found, Identity, random_uuid};
 use crate::run::{StartError, other};
 use lipno_broker::broker::Broker;

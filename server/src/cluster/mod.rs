@@ -5,6 +5,7 @@
 //! `symptoms` finds what is wrong on this broker, and `troubles` says what all have found.
 //! `mover` grows topics and drains brokers, and `progress` says how far that is.
 
+pub(crate) mod controller;
 pub(crate) mod entry;
 mod keys;
 pub(crate) mod member;

@@ -1,38 +1,30 @@
-//! The HTTP listener: /metrics, /healthz, /readyz, /cluster/v1, the catalog under /v1 and the lake's own
-//! answers under /lake/v1. `routes()` lists all but the catalog's.
+//! The HTTP port: /metrics, /healthz, /readyz, and the routes of `api`. `routes()` lists all but the catalog's.
 //!
-//! A request passes `guard` (web pages), `door` (who asks), `work` (its sender's share), `lake_home` (which broker) and `rights`
-//! (what it needs), in this order.
-//! Gauges that would cost something to keep (log sizes, lags) are computed when somebody asks, in `series`.
+//! A request comes from the `listener` and passes these steps in order:
+//! 1. `auth::guard` refuses what web pages send.
+//! 2. `auth::authenticate` finds out who asks.
+//! 3. `work` waits for the sender's share of the port.
+//! 4. `api::redirect` sends it on if another broker must answer.
+//! 5. `auth::rights` checks what the route needs.
 
-mod bounded;
-mod catalog;
-pub(crate) mod client;
-mod cluster_api;
-mod connection;
-mod door;
-mod guard;
-mod lake_api;
-mod lake_home;
-mod lake_tables;
-mod oauth;
+pub mod api;
+pub mod auth;
+pub mod listener;
 pub(crate) mod relay;
-mod rights;
-mod routes;
-mod series;
 mod share;
 mod starting;
-mod thread;
 mod work;
 
-pub use catalog::documented as catalog_routes;
-pub use connection::Service;
-pub use rights::Need;
-pub use routes::Doc;
+pub use api::catalog::documented as catalog_routes;
+pub use api::routes::Doc;
+pub use auth::rights::Need;
+pub use listener::connection::Service;
+pub use listener::thread::HttpThread;
 pub use starting::Starting;
-pub use thread::HttpThread;
 
 use crate::cluster::status;
+use api::routes::{Route, route};
+use auth::rights::Caller;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;
@@ -47,8 +39,6 @@ use lipno_broker::limits;
 use lipno_broker::security::Op;
 use metrics_exporter_prometheus::PrometheusHandle;
 use parking_lot::Mutex;
-use rights::Caller;
-use routes::{Route, route};
 use share::{Limit, Turns};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -90,13 +80,13 @@ static ROUTES: [Route<Http>; 3] = [
 
 /// The routes of the port, but for the catalog's.
 pub fn routes() -> impl Iterator<Item = &'static Doc> {
-    ROUTES.iter().map(|r| &r.doc).chain(cluster_api::documented()).chain(lake_api::documented())
+    ROUTES.iter().map(|r| &r.doc).chain(api::cluster::documented()).chain(api::lake::documented())
 }
 
 /// Method, path and documented parameters of all that the port knows, with the catalog and the writes that it refuses.
 pub fn every_route() -> impl Iterator<Item = (&'static str, String, &'static str)> {
     let own = routes().map(|r| (r.method, r.path.to_string(), r.takes));
-    own.chain(catalog::every_route().map(|(method, path)| (method, path, "")))
+    own.chain(api::catalog::every_route().map(|(method, path)| (method, path, "")))
 }
 
 /// Whether the path is served to everybody.
@@ -112,12 +102,13 @@ pub fn service(
     secret: &Secret,
     for_peers: &relay::Relayed,
 ) -> Service {
-    let names = guard::Names::of(&broker.config);
-    let (door, audit) = (door::Door { broker: broker.clone(), secret: secret.clone() }, broker.audit.clone());
-    let tables = lake_tables::router(&broker, lake.clone());
-    let api = lake_api::router(broker.clone(), lake.clone()).layer(axum::middleware::from_fn(in_time));
+    let names = auth::guard::Names::of(&broker.config);
+    let (door, audit) =
+        (auth::authenticate::Door { broker: broker.clone(), secret: secret.clone() }, broker.audit.clone());
+    let tables = api::tables::router(&broker, lake.clone());
+    let api = api::lake::router(broker.clone(), lake.clone()).layer(axum::middleware::from_fn(in_time));
     let (pages, failure) = (Arc::new(Turns::new(1, 1)), Arc::new(Mutex::new((None, Instant::now()))));
-    let behind_door = routes::router(&ROUTES)
+    let behind_door = api::routes::router(&ROUTES)
         .with_state(Http {
             broker: broker.clone(),
             lake: lake.clone(),
@@ -126,17 +117,17 @@ pub fn service(
             failure,
             has_caught_up: catch_up(&broker),
         })
-        .merge(cluster_api::router(broker.clone()))
+        .merge(api::cluster::router(broker.clone()))
         .merge(tables)
         .merge(api)
-        .layer(axum::middleware::from_fn_with_state(broker, lake_home::point))
+        .layer(axum::middleware::from_fn_with_state(broker, api::redirect::point))
         .layer(axum::middleware::from_fn_with_state(Arc::new(work::Work::new()), work::share));
     let relayed = relay::Served::new(behind_door.clone());
     *for_peers.lock() = Arc::downgrade(&relayed);
     let router = behind_door
         .layer(Extension(relayed))
-        .layer(axum::middleware::from_fn_with_state(Arc::new(door), door::admit))
-        .layer(axum::middleware::from_fn_with_state(names, guard::check));
+        .layer(axum::middleware::from_fn_with_state(Arc::new(door), auth::authenticate::admit))
+        .layer(axum::middleware::from_fn_with_state(names, auth::guard::check));
     Service { router, audit }
 }
 
@@ -162,13 +153,13 @@ async fn render(State(h): State<Http>, Extension(caller): Extension<Caller>) -> 
     h.broker.metrics.render(&mut text);
     let mut topics = h.broker.topics.all();
     topics.retain(|t| !t.is_closed);
-    series::cluster(&mut text, &h.broker);
-    series::disks(&mut text, &h.broker);
-    series::followers(&mut text, &topics);
-    series::topics(&mut text, &topics);
-    series::partitions(&mut text, &h.broker, &topics);
-    series::columns(&mut text, &h.broker, &h.lake, &topics);
-    series::groups(&mut text, &h.broker).await;
+    api::series::cluster(&mut text, &h.broker);
+    api::series::disks(&mut text, &h.broker);
+    api::series::followers(&mut text, &topics);
+    api::series::topics(&mut text, &topics);
+    api::series::partitions(&mut text, &h.broker, &topics);
+    api::series::columns(&mut text, &h.broker, &h.lake, &topics);
+    api::series::groups(&mut text, &h.broker).await;
     if text.len() >= limits::METRICS_BYTES_MAX {
         Limit::Size.count(1);
         text.push_str("# Series are left out, because the page is full.\n");

@@ -3,8 +3,8 @@
 //! Invariants: the first broker has found out who asks, and the other one decides what that caller may do; an answer comes in pieces,
 //! each when it is asked for, and is dropped when nobody asks any more; a request has no body, because no such route reads one.
 
-use super::door::LISTENER;
-use super::rights::Caller;
+use super::auth::authenticate::LISTENER;
+use super::auth::rights::Caller;
 use crate::questions;
 use axum::Router;
 use axum::body::{Body, BodyDataStream, HttpBody};

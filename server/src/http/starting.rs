@@ -2,7 +2,8 @@
 //!
 //! Invariant: a quick start costs no thread, and its first requests wait for their real answers. Used by `run`.
 
-use super::{HttpThread, Service, door, guard};
+use super::auth::{authenticate, guard};
+use super::{HttpThread, Service};
 use crate::cluster::entry::WaitsFor;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -45,7 +46,7 @@ impl Starting {
         tls: Option<Arc<Tls>>,
     ) -> Starting {
         // Nobody can log in yet, and strangers are not told the addresses of other brokers. The log has them.
-        let is_private = door::has_login(config) || matches!(config.security.acls, AclWish::On(_));
+        let is_private = authenticate::has_login(config) || matches!(config.security.acls, AclWish::On(_));
         let waits_for = if is_private { WaitsFor::default() } else { waits_for };
         Starting { sockets, tls, names: guard::Names::of(config), waits_for, thread: None }
     }

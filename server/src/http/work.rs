@@ -4,10 +4,11 @@
 //! requests with a place hold at most three quarters of the seats; an answer that is not small keeps its place and a share of
 //! the memory until its client has taken it. A new route gets all this without asking.
 
-use super::connection::{Arrival, PIECE_BYTES};
-use super::rights::{Caller, Refusal};
+use super::api::catalog;
+use super::auth::rights::{Caller, Refusal};
+use super::is_probe;
+use super::listener::connection::{Arrival, PIECE_BYTES};
 use super::share::{Limit, Sender, Share, Shares, Turns};
-use super::{catalog, is_probe};
 use axum::body::HttpBody;
 use axum::extract::{Request, State};
 use axum::http::StatusCode;

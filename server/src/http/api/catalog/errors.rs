@@ -3,7 +3,7 @@
 //! Invariants: `code` is the answer's HTTP status; `type` is the name by which clients choose the exception they throw.
 //! Called by everything in the catalog that can refuse.
 
-use crate::http::rights::{CHALLENGE, Refusal};
+use crate::http::auth::rights::{CHALLENGE, Refusal};
 use axum::http::header::{ALLOW, CONTENT_TYPE, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};

@@ -3,12 +3,12 @@
 //! Invariants: with `--json` stdout is one object, whatever happens; exit code 0: healthy, or done; 1: the cluster has problems; 2:
 //! could not tell, or not done. Called by `program`.
 
+use crate::cli::client::Remote;
+use crate::cli::lake::{Answer, table};
+use crate::cli::moves::{self, Goal};
 use crate::cli::{self, SameConfigs};
-use crate::cli_lake::{Answer, table};
-use crate::cli_moves::{self, Goal};
 use crate::cluster::recover::{self, Report};
 use crate::cluster::status::Status;
-use crate::http::client::Remote;
 use clap::{Args, Subcommand};
 use lipno_broker::open_files;
 use reqwest::Method;
@@ -96,12 +96,12 @@ struct Moving {
 impl Moving {
     async fn rebalance(self, before: cli::Args, only_plan: bool) -> Result<Answer, String> {
         let client = self.remote.client_for_change(&self.configs.after(before)).await?;
-        cli_moves::rebalance(&client, only_plan, !self.no_wait).await
+        moves::rebalance(&client, only_plan, !self.no_wait).await
     }
 
     async fn change(self, before: cli::Args, node: i32, goal: Goal) -> Result<Answer, String> {
         let client = self.remote.client_for_change(&self.configs.after(before)).await?;
-        cli_moves::change(&client, node, goal, !self.no_wait).await
+        moves::change(&client, node, goal, !self.no_wait).await
     }
 }
 
@@ -124,7 +124,7 @@ impl ClusterArgs {
 
 async fn status(remote: Remote, args: &cli::Args) -> Result<Answer, String> {
     let client = remote.client(args).await?;
-    let status: Status = cli_moves::ask(&client, Method::GET, "/cluster/v1/status", ANSWER).await?;
+    let status: Status = moves::ask(&client, Method::GET, "/cluster/v1/status", ANSWER).await?;
     let value = json!(status);
     Ok(Answer { value, text: status_text(&status), code: u8::from(!status.is_healthy) })
 }
@@ -132,7 +132,7 @@ async fn status(remote: Remote, args: &cli::Args) -> Result<Answer, String> {
 async fn give_up(topic: &str, remote: Remote, args: &cli::Args) -> Result<Answer, String> {
     lipno_broker::topic_admin::check_name(topic).map_err(|(_, why)| why)?;
     let (client, path) = (remote.client_for_change(args).await?, format!("/cluster/v1/deleted/{topic}"));
-    let value: Value = cli_moves::ask(&client, Method::DELETE, &path, 4 * ANSWER).await?;
+    let value: Value = moves::ask(&client, Method::DELETE, &path, 4 * ANSWER).await?;
     let removed = match value.get("given_up").and_then(Value::as_array).map_or(1, Vec::len) {
         1 => format!("the log of deleted topic {topic} is removed; if it has a table,"),
         n => format!("the logs of {n} deleted topics named {topic} are removed;"),

@@ -3,9 +3,9 @@
 //! Invariants: the cluster carries the moves out, so a command can be interrupted and given again; progress goes to stderr. Called
 //! by `cli_cluster`.
 
-use crate::cli_lake::{Answer, table};
+use crate::cli::client::{Client, whole};
+use crate::cli::lake::{Answer, table};
 use crate::cluster::progress::{Move, Plan, Progress, Share};
-use crate::http::client::{Client, whole};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
 use serde_json::json;

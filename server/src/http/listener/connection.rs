@@ -3,11 +3,11 @@
 //! Invariants: the handshake runs in the connection's own task, so a slow one holds no other up; the router gets a request only
 //! when all of it has come, within the limits, and with its `Arrival`; a connection's own buffers are bounded. Started by `HttpThread`.
 
-use super::bounded::{Guarded, Seat, Seats, Stream, Working};
-use super::door::LISTENER;
-use super::rights::Refusal;
-use super::share::Limit;
-use super::work::Held;
+use super::slots::{Guarded, Seat, Seats, Stream, Working};
+use crate::http::auth::authenticate::LISTENER;
+use crate::http::auth::rights::Refusal;
+use crate::http::share::Limit;
+use crate::http::work::Held;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::CONNECTION;
@@ -71,9 +71,9 @@ pub struct Arrival {
 
 /// What the listener serves.
 pub struct Service {
-    pub(super) router: Router,
+    pub(in crate::http) router: Router,
     /// For certificates that are refused before there is a request.
-    pub(super) audit: Audit,
+    pub(in crate::http) audit: Audit,
 }
 
 /// What all connections of the listener share.

@@ -14,7 +14,7 @@ mod snapshots;
 #[cfg(test)]
 mod catalog_test;
 
-use super::rights::Refusal;
+use crate::http::auth::rights::Refusal;
 use answers::Parameters;
 pub use answers::{elsewhere, without_key};
 use axum::body::Body;

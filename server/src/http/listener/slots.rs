@@ -5,7 +5,7 @@
 //! the most such connections gives way first; bytes that do not complete a request buy no time; a connection on which nothing
 //! moves for long is closed anyway. Used by `connection`.
 
-use super::share::Limit;
+use crate::http::share::Limit;
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::future::Future;

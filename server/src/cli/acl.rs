@@ -3,7 +3,7 @@
 //! Invariant: `remove` takes away exactly what `add` gives with the same flags, and fails if none of it is there. Called by
 //! `program`.
 
-use super::{Request, printable, socket};
+use crate::admin::{Request, printable, socket};
 use crate::cli::{self, SameConfigs};
 use clap::{Args, Subcommand, ValueEnum};
 use metadata::{Acl, CLUSTER_NAME, Kind, Op};

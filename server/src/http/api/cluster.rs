@@ -2,10 +2,10 @@
 //!
 //! Invariant: a request that changes something is answered when its moves have begun, and stands in the audit log.
 
-use super::rights::{Caller, Need};
 use super::routes::{self, Doc, Route, route};
 use crate::cluster::progress::{Plan, Progress, duty_name};
 use crate::cluster::status::Status;
+use crate::http::auth::rights::{Caller, Need};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};

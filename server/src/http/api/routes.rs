@@ -4,7 +4,7 @@
 //! docs/reference/http.md has them all. The tables are in the listener's own module, in `cluster_api` and in `lake_api`; the catalog has one with
 //! Iceberg's paths.
 
-use super::rights::{self, Need};
+use crate::http::auth::rights::{self, Need};
 use axum::Router;
 use axum::routing::MethodRouter;
 

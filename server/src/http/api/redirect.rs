@@ -3,8 +3,11 @@
 //! Invariant: a request is redirected only to another address than this broker's own, never out of TLS, and only to a live
 //! one; where that cannot be reached, the request goes through `relay`. Mounted by the listener before the lake's answers and the catalog.
 
-use super::rights::Caller;
-use super::{catalog, client, door, relay};
+use super::catalog;
+use crate::cli::client;
+use crate::http::auth::authenticate;
+use crate::http::auth::rights::Caller;
+use crate::http::relay;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_TYPE, LOCATION};
@@ -124,7 +127,7 @@ async fn here_or_there(broker: &Broker, request: Request, next: Next) -> Respons
     match address(&image, broker.me, other).map(|at| at.map(client::url)) {
         Ok(None) => (StatusCode::SERVICE_UNAVAILABLE, Extension(OutOfReach(other))).into_response(),
         // Engines that go by this answer need no redirect afterwards.
-        Ok(Some(at)) if is_config && door::is_watched(broker) => catalog::elsewhere(&at),
+        Ok(Some(at)) if is_config && authenticate::is_watched(broker) => catalog::elsewhere(&at),
         Ok(Some(at)) => {
             redirect(other, &at, &format!("{path}{}", ticket(&request, path).unwrap_or_default()), body)
         }

@@ -3,8 +3,8 @@
 //! Invariants: over TLS a password goes only to a certificate that is for the host, and no redirect leads out of TLS; the
 //! cluster's secret is never sent, only a pass for the one request that was asked for.
 
+use crate::cli::{self, health};
 use crate::cluster::{entry, notes};
-use crate::{cli, cli_health};
 use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
 use lipno_broker::security::tls::{self, Password, TlsConfig, Trust};
@@ -60,7 +60,7 @@ impl Remote {
     /// The same as `client`, for a command that changes the cluster.
     pub async fn client_for_change(self, args: &cli::Args) -> Result<Client, String> {
         if self.http.is_none() {
-            cli_health::refuse_empty_folder(args)?;
+            health::refuse_empty_folder(args)?;
         }
         self.client(args).await
     }
@@ -68,13 +68,13 @@ impl Remote {
     /// The client for these flags. `args` name the broker's configs.
     pub async fn client(self, args: &cli::Args) -> Result<Client, String> {
         let mut client = match &self.http {
-            None => cli_health::own(args)
+            None => health::own(args)
                 .await
                 .map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too"))?,
             Some(address) => {
                 // Only configs that are named count: a pass is not for whoever is at some address.
                 let is_named = args.config.is_some() || args.data_dir.is_some();
-                let config = is_named.then(|| cli_health::config(args)).transpose()?;
+                let config = is_named.then(|| health::config(args)).transpose()?;
                 Client::new(url(address), config.as_ref())
             }
         };
@@ -91,7 +91,7 @@ impl Remote {
 }
 
 /// An address as people write it, also one of a proxy.
-pub(super) fn url(address: &str) -> String {
+pub(crate) fn url(address: &str) -> String {
     let scheme = if address.contains("://") { "" } else { "http://" };
     format!("{scheme}{}", address.trim_end_matches('/'))
 }

@@ -4,7 +4,7 @@
 //! stderr; exit code 0: done, or equal; 1: different; 2: could not tell. Called by `program`.
 
 use crate::cli;
-use crate::http::client::{ANSWER_BYTES_MAX, Client, Remote, told, whole};
+use crate::cli::client::{ANSWER_BYTES_MAX, Client, Remote, told, whole};
 use clap::{Args, Subcommand};
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a password is never an argument, because every user of the machine sees those. Called by `program`.
 
-use super::{Request, socket};
+use crate::admin::{Request, socket};
 use crate::cli::{self, SameConfigs};
 use clap::{Args, Subcommand};
 use lipno_broker::config::source::providers::{read_text, text_of};
@@ -122,9 +122,9 @@ impl UserArgs {
                 if json {
                     return Ok(format!("{}\n", serde_json::json!({ "users": users })));
                 }
-                let line = |user: &super::User| {
+                let line = |user: &crate::admin::User| {
                     let rank = if user.is_super_user { "\tsuper user" } else { "" };
-                    format!("{}\t{}{rank}\n", super::printable(&user.name), user.mechanisms.join(","))
+                    format!("{}\t{}{rank}\n", crate::admin::printable(&user.name), user.mechanisms.join(","))
                 };
                 Ok(users.iter().map(line).collect())
             }

@@ -2,10 +2,10 @@
 //!
 //! Invariants: one line says how it is; exit code 0: ready; 1: not ready, or no answer within `ANSWER`. Called by `program`.
 
+use crate::cli::client::{Client, whole};
 use crate::cli::{Args, SameConfigs};
 use crate::cluster::notes::Addresses;
 use crate::cluster::status::Status;
-use crate::http::client::{Client, whole};
 use crate::identity;
 use lipno_broker::config::{BrokerConfig, ListenerAddress};
 use lipno_broker::open_files;

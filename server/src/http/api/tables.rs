@@ -4,8 +4,8 @@
 //! have the rights of their topic, whatever they are called. Called by the catalog with each request.
 
 use super::catalog::{self, Listed, Tables};
-use super::door;
-use super::rights::{Caller, Need, Refusal};
+use crate::http::auth::authenticate;
+use crate::http::auth::rights::{Caller, Need, Refusal};
 use axum::extract::Request;
 use axum::routing::any;
 use axum::{Extension, Router};
@@ -121,6 +121,6 @@ impl Tables for LakeTables {
     fn client_config(&self) -> BTreeMap<String, String> {
         // The broker's key opens every table. A start with a login refuses to give it out, but another broker may turn ACLs on.
         let all = self.for_clients.clone();
-        if door::is_watched(&self.caller.broker) { catalog::without_key(all) } else { all }
+        if authenticate::is_watched(&self.caller.broker) { catalog::without_key(all) } else { all }
     }
 }

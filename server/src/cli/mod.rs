@@ -1,20 +1,29 @@
 //! The command line: where configs come from, and what is printed.
 
-use crate::admin::acl::AclArgs;
-use crate::admin::user::UserArgs;
-use crate::cli_cluster::ClusterArgs;
-use crate::cli_health::HealthArgs;
-use crate::cli_lake::LakeArgs;
+pub mod acl;
+pub(crate) mod client;
+pub mod cluster;
+pub mod health;
+pub mod lake;
+pub(crate) mod moves;
+pub mod secure;
+pub mod user;
+
 use crate::identity::has_data;
 use crate::reference::Page;
-use crate::secure::SecureArgs;
+use acl::AclArgs;
 use clap::{Parser, Subcommand};
+use cluster::ClusterArgs;
+use health::HealthArgs;
+use lake::LakeArgs;
 use lipno_broker::config::broker::known_keys;
 use lipno_broker::config::source::java_options::JavaOptions;
 use lipno_broker::config::source::{self, Values, container, layers, providers};
 use lipno_broker::config::{BrokerConfig, ConfigError, is_secret};
+use secure::SecureArgs;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use user::UserArgs;
 
 /// What `--help` says behind the options.
 const MORE: &str = "\

@@ -3,9 +3,9 @@
 //! Invariants: the right is asked before anything else of a request is looked at, and a refusal is the same whether the name
 //! exists or not. `check` stands before each row of a table of routes; the catalog asks through `lake_tables`.
 
-use super::catalog;
-use super::routes::Doc;
-use super::share::{Limit, Sender};
+use crate::http::api::catalog;
+use crate::http::api::routes::Doc;
+use crate::http::share::{Limit, Sender};
 use axum::extract::{RawPathParams, Request, State};
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};

@@ -4,9 +4,10 @@
 //! required, only routes that need nothing are reached without one, whatever the path; a broker without logins and ACLs reads
 //! no `Authorization`. Mounted before every route, to which it gives a `Caller`.
 
-use super::connection::Arrival;
+use super::oauth;
 use super::rights::{Caller, Refusal};
-use super::{catalog, oauth};
+use crate::http::api::catalog;
+use crate::http::listener::connection::Arrival;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::AUTHORIZATION;
@@ -213,10 +214,10 @@ pub async fn admit(
         return oauth::answer(&door, &arrival, &head.headers, body).await;
     }
     // Its answer is the same for all, and a password would wait behind those of guessers.
-    if head.uri.path() == super::HEALTH {
+    if head.uri.path() == crate::http::HEALTH {
         return next.run(Request::from_parts(head, body)).await;
     }
-    let is_probe = super::is_probe(head.uri.path());
+    let is_probe = crate::http::is_probe(head.uri.path());
     match door.caller(&arrival, &head, is_probe).await {
         Ok(caller) => drop(head.extensions.insert(caller)),
         Err(_) if is_probe => {}

@@ -3,9 +3,9 @@
 //! Invariants: errors are `{"error": text}` with a status that fits; only `seek`, `rebuild` and `begin-again` change anything, and a
 //! `verify` that ends the doubt after a recovery. Mounted by the listener; brokers without the lake point to one that has it.
 
-use super::rights::{self, Caller, Need, Refusal};
 use super::routes::{self, Doc, Route, route};
-use super::share::{Limit, Sender, Share, Shares, Turns};
+use crate::http::auth::rights::{self, Caller, Need, Refusal};
+use crate::http::share::{Limit, Sender, Share, Shares, Turns};
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
@@ -328,7 +328,7 @@ async fn rebuild_table(
 ) -> Result<Response, Failure> {
     let entry = api.topic(&topic)?;
     if let Some(answer) =
-        super::lake_home::to_owner(&api.broker, entry.id, &REBUILD.replace("{topic}", &entry.name))
+        super::redirect::to_owner(&api.broker, entry.id, &REBUILD.replace("{topic}", &entry.name))
     {
         return Ok(answer);
     }

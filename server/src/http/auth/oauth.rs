@@ -3,9 +3,9 @@
 //! Invariants: a token is for the user who has proved himself, never for another; errors have OAuth's form, the only one that
 //! clients read here, and repeat nothing that was sent. Called by `door`.
 
-use super::connection::{Arrival, FORM_BYTES_MAX};
-use super::door::{self, Door};
+use super::authenticate::{self, Door};
 use super::rights::{CHALLENGE, Refusal};
+use crate::http::listener::connection::{Arrival, FORM_BYTES_MAX};
 use axum::Json;
 use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, WWW_AUTHENTICATE};
@@ -94,7 +94,7 @@ async fn grant(
     };
     let credentials = match field("client_id").zip(field("client_secret")) {
         Some((user, password)) => Some((user, vec![Secret::new(password)])),
-        None => door::basic(headers)?.map(|(user, password)| readings(door, user, password)),
+        None => authenticate::basic(headers)?.map(|(user, password)| readings(door, user, password)),
     };
     match (credentials, field("subject_token")) {
         // Java's client asks for an exchange with its password, too, once its token is no longer renewed.

@@ -5,7 +5,7 @@
 //! loopback address must have been sent to a name that can only mean this machine: a page's own name may be made to lead
 //! here, and then its requests are not foreign to the browser. Pure but for reading headers; mounted before every route.
 
-use super::connection::Arrival;
+use crate::http::listener::connection::Arrival;
 use crate::listen::host_name;
 use axum::Extension;
 use axum::extract::{Request, State};

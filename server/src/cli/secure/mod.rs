@@ -6,8 +6,8 @@
 mod authority;
 mod texts;
 
-use crate::admin::user::random_password;
 use crate::cli;
+use crate::cli::user::random_password;
 use crate::cluster::notes::{self, SECRET};
 use crate::identity::has_data;
 use authority::{Authority, CERTIFICATE, COMMON_NAME_MAX, DAYS, KEY};

@@ -1,0 +1,9 @@
+//! The routes: the Iceberg REST `catalog` under /v1, `lake` under /lake/v1, `cluster` under /cluster/v1, and the `series` of /metrics.
+
+pub(crate) mod catalog;
+pub(crate) mod cluster;
+pub(crate) mod lake;
+pub(crate) mod redirect;
+pub(crate) mod routes;
+pub(crate) mod series;
+pub(crate) mod tables;
