@@ -1,8 +1,11 @@
-//! One log on one disk: segments, indexes, checkpoints, group commit and recovery of a partition's log.
+//! Logs on one disk: segments, indexes, checkpoints, group commit and recovery.
 //!
-//! Depends on `protocol` only. `disk` is the seam to the file system (the tests' faulty disk sits there too);
-//! `log` is a partition's log, `clean` compacts it; `dir` a folder of logs with its lock, checkpoint and flusher; `machine` holds the
-//! decisions (when to roll, what to delete or compact) as pure functions. Formats are drawn in docs/internals/formats.md.
+//! - `log` is one partition's log. `open` recovers it, `read` reads it without its lock, and `clean` compacts it.
+//! - `dir` is a folder of logs with its lock, `checkpoint`, `journal` and the threads that `flush`.
+//! - `disk` is the seam to the file system, where the tests put their faulty disk.
+//! - `machine` has the decisions as pure functions: when to roll, and what to delete or compact.
+//!
+//! docs/internals/formats.md draws the formats.
 
 pub mod allocator;
 pub mod checkpoint;
@@ -17,21 +20,16 @@ pub mod flush;
 pub mod journal;
 pub mod log;
 pub mod machine;
-mod next;
 pub mod open;
 pub mod read;
-pub mod replica;
-pub mod reset;
 #[cfg(test)]
 mod rig;
 pub mod segment;
-pub mod truncate;
-pub mod upkeep;
 
 pub use disk::{Disk, DiskFile, RealDisk, Slice};
 pub use error::LogError;
 pub use files::FileCache;
+pub use log::truncate::Replay;
 pub use log::{Appended, Log, LogConfig};
 pub use open::{Recovery, open_log};
 pub use segment::AbortedTxn;
-pub use truncate::Replay;

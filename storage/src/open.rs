@@ -16,14 +16,14 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::LogError;
 use crate::files::FileCache;
 use crate::journal::Runs;
+use crate::log::truncate::{Replay, remove_deleted};
+use crate::log::upkeep::read_producers;
 use crate::log::{Log, LogConfig};
 use crate::machine::roll::append_time;
 use crate::segment::recover::{Ending, ScanFrom, scan};
 use crate::segment::{
     NEXT_FILE, Segment, SegmentState, index, index_path, log_path, parse_name, parse_suffixed, paths,
 };
-use crate::truncate::{Replay, remove_deleted};
-use crate::upkeep::read_producers;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -18,7 +18,7 @@ use storage::damage::Suspicion;
 use storage::disk::Steps;
 use storage::disk::direct::Buffer;
 use storage::journal::RUN_MAX;
-use storage::replica::Batches;
+use storage::log::copy::Batches;
 use storage::{Disk, LogError};
 use wrong::Rule;
 

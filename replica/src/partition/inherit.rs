@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use protocol::records::{BatchBuilder, Codec, HEADER_LEN, NewRecord, RecordIter};
 use rules::partition::producer::{Aborted, Producers};
-use storage::replica::Batches;
+use storage::log::copy::Batches;
 
 /// The most bytes that `pack` gives: a producer with five batches takes 151, and one more covers the batch around them.
 pub(super) fn len_max(producers: &Producers) -> usize {

@@ -507,5 +507,5 @@ impl<D: Disk> Exchange<D> {
 }
 
 #[cfg(test)]
-#[path = "../clean_test.rs"]
+#[path = "clean_test.rs"]
 mod tests;

@@ -8,8 +8,8 @@ use super::Opening;
 use crate::disk::{Disk, write_all_at};
 use crate::error::LogError;
 use crate::journal::Run;
+use crate::log::truncate::Replay;
 use crate::segment::recover::{Ending, ScanFrom};
-use crate::truncate::Replay;
 use protocol::records::BatchHeader;
 use wrong::Rule;
 

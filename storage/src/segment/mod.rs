@@ -5,6 +5,8 @@
 //! the active segment, so that a hot fetch walks nothing. File and index are opened on first use and let go when
 //! idle (`files`). Written under the partition's lock, read without it.
 
+mod aborted;
+mod find;
 pub mod index;
 mod marks;
 mod names;
@@ -19,11 +21,11 @@ pub use state::SegmentState;
 pub use txn_index::AbortedTxn;
 use txn_index::TxnIndex;
 
-use crate::disk::{Disk, DiskFile, Slice, read_exact_at};
+use crate::disk::{Disk, DiskFile, Slice};
 use crate::error::LogError;
 use crate::files::FileCache;
 use parking_lot::{Mutex, RwLock};
-use protocol::records::{BatchHeader, HEADER_LEN};
+use protocol::records::BatchHeader;
 use recover::{ScanFrom, scan};
 use state::Lazy;
 use std::io;
@@ -292,236 +294,6 @@ impl<D: Disk> Segment<D> {
 
     pub(crate) fn unpin(&self) {
         self.pinned.store(false, Ordering::Release);
-    }
-
-    fn txn_index_path(&self) -> PathBuf {
-        txn_index_path(&self.dir, self.base, self.generation)
-    }
-
-    /// A file of aborted transactions is there: what lies in it below `end` counts. One that is not complete is cut.
-    pub(crate) fn recover_aborted(&self, end: i64, is_complete: bool) -> Result<(), LogError> {
-        let mut aborted = self.aborted.lock();
-        if is_complete {
-            *aborted = TxnIndex::in_file();
-            return Ok(());
-        }
-        aborted.recover(&**self.files.disk(), &self.txn_index_path(), end)
-    }
-
-    pub(crate) fn has_aborted(&self) -> bool {
-        !self.aborted.lock().is_empty()
-    }
-
-    /// A transaction whose marker is in this segment was aborted.
-    pub(crate) fn note_aborted(&self, a: AbortedTxn) {
-        self.aborted.lock().push(a);
-    }
-
-    /// The same at a start, in order.
-    pub(crate) fn replay_aborted(&self, a: AbortedTxn) -> Result<(), LogError> {
-        self.aborted.lock().replay(&**self.files.disk(), &self.txn_index_path(), a)
-    }
-
-    /// Entries that the file of aborted transactions has.
-    pub(crate) fn saved_aborted(&self) -> usize {
-        self.aborted.lock().count()
-    }
-
-    pub(crate) fn unsaved_aborted(&self, out: &mut Vec<AbortedTxn>) {
-        out.extend_from_slice(self.aborted.lock().unsaved());
-    }
-
-    pub(crate) fn cut_aborted(&self, end: i64) {
-        let _one = self.indexing.lock();
-        self.aborted.lock().cut(end);
-    }
-
-    /// Aborted transactions that overlap `range`; true if no later segment has one.
-    pub(crate) fn aborted_in(&self, range: (i64, i64), out: &mut Vec<AbortedTxn>) -> Result<bool, LogError> {
-        loop {
-            {
-                let aborted = self.aborted.lock();
-                if !aborted.needs_file() {
-                    return Ok(aborted.find(range, out));
-                }
-            }
-            // Not under the list's own lock: who appends a marker waits for that.
-            let _one = self.indexing.lock();
-            if self.aborted.lock().needs_file() {
-                let end = self.state.read().end_offset;
-                let all = txn_index::read(&**self.files.disk(), &self.txn_index_path(), end)?;
-                self.aborted.lock().loaded(all);
-            }
-        }
-    }
-
-    /// Saves what the file of aborted transactions lacks. Without space it is tried again: until then the checkpoint
-    /// record has it.
-    pub(crate) fn try_save_aborted(&self) -> Result<(), LogError> {
-        let _one = self.indexing.lock();
-        let (count, new) = {
-            let aborted = self.aborted.lock();
-            (aborted.count(), aborted.unsaved().to_vec())
-        };
-        if new.is_empty() {
-            return Ok(());
-        }
-        let (disk, path) = (self.files.disk(), self.txn_index_path());
-        match txn_index::write(&**disk, &path, count, &new) {
-            Ok(is_new) => {
-                if is_new {
-                    disk.sync_dir(&self.dir).map_err(LogError::of_dir_sync)?;
-                }
-                self.aborted.lock().was_saved(new.len());
-                Ok(())
-            }
-            Err(e @ LogError::Sync(_)) => Err(e),
-            Err(e) => {
-                tracing::warn!("{}: not saved: {e}", path.display());
-                Ok(())
-            }
-        }
-    }
-
-    /// The header of the batch at `position`, which must lie below the published size.
-    pub fn header_at(&self, file: &D::File, position: u32, size: u32) -> Result<Located, LogError> {
-        let mut buf = [0u8; HEADER_LEN];
-        if u64::from(position) + HEADER_LEN as u64 > u64::from(size) {
-            return Err(LogError::Corrupt(format!("no batch fits at {position} of {size}")));
-        }
-        read_exact_at(file, &mut buf, position.into())?;
-        let header = BatchHeader::read(&buf).filter(|h| h.magic == 2);
-        let header = header.ok_or_else(|| LogError::Corrupt(format!("no batch at {position}")))?;
-        let len = header.total_len().filter(|n| *n as u64 + u64::from(position) <= u64::from(size));
-        let len = len.ok_or_else(|| LogError::Corrupt(format!("batch at {position} runs past the end")))?;
-        // The base offset lies outside the CRC: what it may be is known from the segment.
-        let end = self.state.read().end_offset;
-        if header.base_offset < self.base || header.last_offset_delta < 0 || header.last_offset() >= end {
-            let (first, last) = (header.base_offset, header.last_offset());
-            return Err(LogError::Corrupt(format!(
-                "batch at {position} claims offsets {first}..={last}, the segment holds {}..{end}",
-                self.base
-            )));
-        }
-        Ok(Located { header, position, len: len as u32 })
-    }
-
-    /// Walks headers from `position` until `stop` says so; `None` if the end comes first. Offsets have no checksum:
-    /// each batch must go on where the one before ended.
-    pub fn walk(
-        &self,
-        mut position: u32,
-        size: u32,
-        mut stop: impl FnMut(&Located) -> bool,
-    ) -> Result<Option<Located>, LogError> {
-        let file = self.file()?;
-        let mut next = match position {
-            0 => Some(self.base),
-            _ => self.state.read().indexed_offset(position),
-        };
-        while position < size {
-            let at = self.header_at(&file, position, size)?;
-            if next.is_some_and(|n| n != at.header.base_offset) || at.header.last_offset_delta < 0 {
-                return Err(self.corrupt(position));
-            }
-            if stop(&at) {
-                return Ok(Some(at));
-            }
-            next = Some(at.header.next_offset());
-            position += at.len;
-        }
-        Ok(None)
-    }
-
-    /// Reads the batch at `position` and checks it against its CRC.
-    pub(crate) fn check_batch(&self, position: u32, size: u32) -> Result<(), LogError> {
-        let file = self.file()?;
-        let at = self.header_at(&file, position, size)?;
-        let mut bytes = vec![0; at.len as usize];
-        read_exact_at(&*file, &mut bytes, position.into())?;
-        if at.header.crc_matches(&bytes) { Ok(()) } else { Err(self.corrupt(position)) }
-    }
-
-    pub(crate) fn corrupt(&self, position: u32) -> LogError {
-        LogError::Corrupt(format!("{}: the batch at {position} is damaged", self.path().display()))
-    }
-
-    /// Where the batch that holds `offset` (or the first one after it) starts; the size if there is none.
-    pub fn position_of(&self, offset: i64) -> Result<u32, LogError> {
-        let (start, size) = loop {
-            {
-                let s = self.state.read();
-                if offset >= s.end_offset {
-                    return Ok(s.size);
-                }
-                if let Some(at) = s.tail_position(offset) {
-                    return Ok(at);
-                }
-                if s.knows(offset) {
-                    break (index::floor(&s.index, offset), s.size);
-                }
-            }
-            self.load_index()?;
-        };
-        let found = self.walk(start, size, |l| l.header.last_offset() >= offset)?;
-        Ok(found.map_or(size, |l| l.position))
-    }
-
-    /// First offset that is not wholly below `position`; the end if everything is. Reads headers behind the nearest
-    /// place that is known, so it looks at what was just read.
-    pub fn offset_below(&self, position: u32) -> Result<i64, LogError> {
-        let (start, size, end) = {
-            let s = self.state.read();
-            // An answer mostly ends where a batch does: nothing is read then.
-            if let Some(base) = s.base_at(position) {
-                return Ok(base);
-            }
-            (s.known_place(position), s.size, s.end_offset)
-        };
-        if position >= size {
-            return Ok(end);
-        }
-        let cut = self.walk(start, size, |l| l.position.saturating_add(l.len) > position)?;
-        Ok(cut.map_or(end, |l| l.header.base_offset))
-    }
-
-    /// Where a search for the first timestamp >= `t` must start.
-    pub fn position_by_time(&self, t: i64) -> Result<u32, LogError> {
-        loop {
-            {
-                let s = self.state.read();
-                if s.is_loaded() {
-                    return Ok(index::floor_by_time(&s.index, t));
-                }
-            }
-            self.load_index()?;
-        }
-    }
-
-    /// Wall time at which the batch at `position` was appended, as far as the sparse index knows.
-    pub fn append_ms_at(&self, position: u32) -> Result<Option<i64>, LogError> {
-        loop {
-            {
-                let s = self.state.read();
-                if s.is_loaded() {
-                    return Ok(index::append_ms_at(&s.index, position));
-                }
-            }
-            self.load_index()?;
-        }
-    }
-
-    /// The same for all batches in `len` bytes from `start`: (distance from `start`, wall time), ascending.
-    pub fn append_times(&self, start: u32, len: usize) -> Result<Vec<(usize, i64)>, LogError> {
-        loop {
-            {
-                let s = self.state.read();
-                if s.is_loaded() {
-                    return Ok(index::append_times(&s.index, start, len));
-                }
-            }
-            self.load_index()?;
-        }
     }
 
     /// Bytes from `start`, at most `max`, not past `end`; cut at a batch's end where that is known cheaply. If

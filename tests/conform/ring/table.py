@@ -31,13 +31,13 @@ NOT_KCAT = "kcat is a command-line program, without transactions and administrat
 HEAD = """# Clients
 
 Written by `cargo xtask conform --clients-table` from the results of a run: unmodified client libraries against one broker
-([matrix.py](../tests/conform/ring/matrix.py) says what each scenario asks), and in the last two columns against three,
-of which each is killed in turn ([failover.py](../tests/conform/ring/failover.py)). "Gap" is what is not possible
+([matrix.py](../../tests/conform/ring/matrix.py) says what each scenario asks), and in the last two columns against three,
+of which each is killed in turn ([failover.py](../../tests/conform/ring/failover.py)). "Gap" is what is not possible
 now, with its reason below; one that starts to work fails the run.
 
 """
 SECURED_HEAD = """
-The same libraries over TLS, with ACLs ([logins.py](../tests/conform/ring/logins.py); their settings are in
+The same libraries over TLS, with ACLs ([logins.py](../../tests/conform/ring/logins.py); their settings are in
 [Security](../operate/security.md)). In the first four columns an idempotent producer and a consumer go on while the broker's
 certificate changes and SASL sessions end every 5 s, and the topic has each record once.
 

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::rig::{CONFIG, Rig, batch};
+use crate::segment::AbortedTxn;
 use crate::segment::NEXT_FILE;
 use std::os::unix::fs::FileExt;
 

@@ -5,6 +5,13 @@
 //! cut off before the next one. Everything slow is planned under the partition's lock, run outside it and finished
 //! under it (`upkeep`, `truncate`). Owned by the broker's partition, which calls `append` under its lock.
 
+mod aborted;
+pub mod copy;
+pub mod reset;
+mod roll;
+pub mod truncate;
+pub mod upkeep;
+
 use crate::checkpoint::{LogCheckpoint, SealedSum};
 use crate::clean::merge::Point;
 use crate::cuts::Cuts;
@@ -13,15 +20,14 @@ use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::error::LogError;
 use crate::files::FileCache;
 use crate::journal::{Group, RUN_MAX};
-use crate::machine::{retention, roll};
-use crate::read::Reader;
-use crate::segment::{AbortedTxn, Segment};
+use crate::machine::retention;
+use crate::machine::roll::append_time;
+use crate::segment::Segment;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use protocol::ids::TopicPartition;
 use protocol::records::{BatchHeader, Placement};
 use smallvec::SmallVec;
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wrong::Rule;
@@ -314,7 +320,7 @@ impl<D: Disk> Log<D> {
         self.write_at_end(&[&head.0, rest], at, len)?;
         let Some(active) = &self.active else { return Err(LogError::NotReady) };
         let placed = BatchHeader { base_offset, leader_epoch: epoch, ..*h };
-        let append_ms = roll::append_time(now_ms, self.last_append_ms);
+        let append_ms = append_time(now_ms, self.last_append_ms);
         active.state.write().push(&placed, len as u32, append_ms, self.config.index_interval_bytes);
         self.last_append_ms = append_ms;
         self.note_epoch(epoch, base_offset);
@@ -346,85 +352,6 @@ impl<D: Disk> Log<D> {
         }
         active.end_write();
         written.map_err(LogError::of_write)
-    }
-
-    /// A transaction was aborted; its marker is in the newest segment.
-    pub fn note_aborted(&mut self, a: AbortedTxn) {
-        let mut list = self.list.write();
-        if let Some(last) = list.segments.last() {
-            last.note_aborted(a);
-        }
-        list.has_aborted = true;
-    }
-
-    /// Aborted transactions that a replay found, or that the checkpoint record had; those that are known change nothing.
-    pub fn replay_aborted(&mut self, all: &[AbortedTxn]) -> Result<(), LogError> {
-        let mut known = Vec::with_capacity(all.len());
-        for a in all {
-            // Compaction takes aborted records, and what was known of them, segment by segment. Who was told of a
-            // transaction whose marker is gone would skip the producer's next one, too.
-            if !self.is_compacted(a.last_offset) || self.has_marker(a)? {
-                known.push(a);
-            }
-        }
-        let first = all.first().map_or(i64::MAX, |a| a.last_offset);
-        let saved = Reader::new(self.reader(), 0).aborted(first, self.aborted_saved_below)?;
-        let saved: BTreeSet<i64> = saved.iter().map(|a| a.last_offset).collect();
-        let mut list = self.list.write();
-        for a in known {
-            let i = list.segments.partition_point(|s| s.base <= a.last_offset);
-            // What retention took needs none.
-            let Some(s) = i.checked_sub(1).and_then(|i| list.segments.get(i)) else { continue };
-            // A replay takes the file's entries from there on out of it, until they are saved again. Those below a cut must stay,
-            // because the next start may begin with the producer state at the cut and not find them.
-            let end = s.state.read().end_offset;
-            if saved.range(a.last_offset..).next().is_none_or(|next| *next >= end) {
-                s.replay_aborted(*a)?;
-            }
-        }
-        list.has_aborted |= !all.is_empty();
-        Ok(())
-    }
-
-    fn has_marker(&self, a: &AbortedTxn) -> Result<bool, LogError> {
-        let found = Reader::new(self.reader(), 0).batch_at(a.last_offset, self.end)?;
-        Ok(found.is_some_and(|b| {
-            let h = &b.header;
-            (h.base_offset, h.producer_id) == (a.last_offset, a.producer_id) && h.is_control()
-        }))
-    }
-
-    /// What a checkpoint record says of the segment that was active then: its file had so many aborted transactions. Fewer
-    /// are damage, and aborted records would be shown. At a start, before `replay_aborted`.
-    pub fn check_aborted(&self, base: i64, generation: u32, saved: usize) -> Result<(), LogError> {
-        let list = self.list.read();
-        let mut segments = list.segments.iter().filter(|s| !self.is_compacted(s.base));
-        let was_active = segments.find(|s| (s.base, s.generation) == (base, generation));
-        let Some(was_active) = was_active.filter(|_| saved > 0) else { return Ok(()) };
-        // It may be closed since, and its file unread.
-        was_active.aborted_in((i64::MAX, i64::MAX), &mut Vec::new())?;
-        match was_active.saved_aborted() {
-            found if found < saved => Err(LogError::Corrupt(format!(
-                "{}: segment {base} has {found} aborted transactions on record where {saved} were",
-                self.dir.display()
-            ))),
-            _ => Ok(()),
-        }
-    }
-
-    /// Aborted transactions in the active segment's file: for the checkpoint record.
-    pub fn saved_aborted(&self) -> usize {
-        self.active.as_ref().map_or(0, |a| a.saved_aborted())
-    }
-
-    /// Aborted transactions that are not in their segments' files: for the checkpoint record.
-    pub fn unsaved_aborted(&self) -> Vec<AbortedTxn> {
-        let mut out = Vec::new();
-        let list = self.list.read();
-        if list.has_aborted {
-            list.segments.iter().for_each(|s| s.unsaved_aborted(&mut out));
-        }
-        out
     }
 
     pub(crate) fn note_epoch(&mut self, epoch: i32, start: i64) {

@@ -157,5 +157,5 @@ impl<D: Disk> Log<D> {
 }
 
 #[cfg(test)]
-#[path = "replica_test.rs"]
+#[path = "copy_test.rs"]
 mod tests;

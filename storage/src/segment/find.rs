@@ -1,0 +1,150 @@
+//! Finds batches in a segment, by position, offset or time.
+
+use super::index;
+use super::{Located, Segment};
+use crate::disk::{Disk, read_exact_at};
+use crate::error::LogError;
+use protocol::records::{BatchHeader, HEADER_LEN};
+
+impl<D: Disk> Segment<D> {
+    /// The header of the batch at `position`, which must lie below the published size.
+    pub fn header_at(&self, file: &D::File, position: u32, size: u32) -> Result<Located, LogError> {
+        let mut buf = [0u8; HEADER_LEN];
+        if u64::from(position) + HEADER_LEN as u64 > u64::from(size) {
+            return Err(LogError::Corrupt(format!("no batch fits at {position} of {size}")));
+        }
+        read_exact_at(file, &mut buf, position.into())?;
+        let header = BatchHeader::read(&buf).filter(|h| h.magic == 2);
+        let header = header.ok_or_else(|| LogError::Corrupt(format!("no batch at {position}")))?;
+        let len = header.total_len().filter(|n| *n as u64 + u64::from(position) <= u64::from(size));
+        let len = len.ok_or_else(|| LogError::Corrupt(format!("batch at {position} runs past the end")))?;
+        // The base offset lies outside the CRC: what it may be is known from the segment.
+        let end = self.state.read().end_offset;
+        if header.base_offset < self.base || header.last_offset_delta < 0 || header.last_offset() >= end {
+            let (first, last) = (header.base_offset, header.last_offset());
+            return Err(LogError::Corrupt(format!(
+                "batch at {position} claims offsets {first}..={last}, the segment holds {}..{end}",
+                self.base
+            )));
+        }
+        Ok(Located { header, position, len: len as u32 })
+    }
+
+    /// Walks headers from `position` until `stop` says so; `None` if the end comes first. Offsets have no checksum:
+    /// each batch must go on where the one before ended.
+    pub fn walk(
+        &self,
+        mut position: u32,
+        size: u32,
+        mut stop: impl FnMut(&Located) -> bool,
+    ) -> Result<Option<Located>, LogError> {
+        let file = self.file()?;
+        let mut next = match position {
+            0 => Some(self.base),
+            _ => self.state.read().indexed_offset(position),
+        };
+        while position < size {
+            let at = self.header_at(&file, position, size)?;
+            if next.is_some_and(|n| n != at.header.base_offset) || at.header.last_offset_delta < 0 {
+                return Err(self.corrupt(position));
+            }
+            if stop(&at) {
+                return Ok(Some(at));
+            }
+            next = Some(at.header.next_offset());
+            position += at.len;
+        }
+        Ok(None)
+    }
+
+    /// Reads the batch at `position` and checks it against its CRC.
+    pub(crate) fn check_batch(&self, position: u32, size: u32) -> Result<(), LogError> {
+        let file = self.file()?;
+        let at = self.header_at(&file, position, size)?;
+        let mut bytes = vec![0; at.len as usize];
+        read_exact_at(&*file, &mut bytes, position.into())?;
+        if at.header.crc_matches(&bytes) { Ok(()) } else { Err(self.corrupt(position)) }
+    }
+
+    pub(crate) fn corrupt(&self, position: u32) -> LogError {
+        LogError::Corrupt(format!("{}: the batch at {position} is damaged", self.path().display()))
+    }
+
+    /// Where the batch that holds `offset` (or the first one after it) starts; the size if there is none.
+    pub fn position_of(&self, offset: i64) -> Result<u32, LogError> {
+        let (start, size) = loop {
+            {
+                let s = self.state.read();
+                if offset >= s.end_offset {
+                    return Ok(s.size);
+                }
+                if let Some(at) = s.tail_position(offset) {
+                    return Ok(at);
+                }
+                if s.knows(offset) {
+                    break (index::floor(&s.index, offset), s.size);
+                }
+            }
+            self.load_index()?;
+        };
+        let found = self.walk(start, size, |l| l.header.last_offset() >= offset)?;
+        Ok(found.map_or(size, |l| l.position))
+    }
+
+    /// First offset that is not wholly below `position`; the end if everything is. Reads headers behind the nearest
+    /// place that is known, so it looks at what was just read.
+    pub fn offset_below(&self, position: u32) -> Result<i64, LogError> {
+        let (start, size, end) = {
+            let s = self.state.read();
+            // An answer mostly ends where a batch does: nothing is read then.
+            if let Some(base) = s.base_at(position) {
+                return Ok(base);
+            }
+            (s.known_place(position), s.size, s.end_offset)
+        };
+        if position >= size {
+            return Ok(end);
+        }
+        let cut = self.walk(start, size, |l| l.position.saturating_add(l.len) > position)?;
+        Ok(cut.map_or(end, |l| l.header.base_offset))
+    }
+
+    /// Where a search for the first timestamp >= `t` must start.
+    pub fn position_by_time(&self, t: i64) -> Result<u32, LogError> {
+        loop {
+            {
+                let s = self.state.read();
+                if s.is_loaded() {
+                    return Ok(index::floor_by_time(&s.index, t));
+                }
+            }
+            self.load_index()?;
+        }
+    }
+
+    /// Wall time at which the batch at `position` was appended, as far as the sparse index knows.
+    pub fn append_ms_at(&self, position: u32) -> Result<Option<i64>, LogError> {
+        loop {
+            {
+                let s = self.state.read();
+                if s.is_loaded() {
+                    return Ok(index::append_ms_at(&s.index, position));
+                }
+            }
+            self.load_index()?;
+        }
+    }
+
+    /// The same for all batches in `len` bytes from `start`: (distance from `start`, wall time), ascending.
+    pub fn append_times(&self, start: u32, len: usize) -> Result<Vec<(usize, i64)>, LogError> {
+        loop {
+            {
+                let s = self.state.read();
+                if s.is_loaded() {
+                    return Ok(index::append_times(&s.index, start, len));
+                }
+            }
+            self.load_index()?;
+        }
+    }
+}
