@@ -83,6 +83,15 @@ fn a_follower_serves_nothing_until_the_new_leader_has_agreed() {
 }
 
 #[test]
+fn a_follower_vouches_for_its_log_only_once_the_new_leader_has_agreed() {
+    let mut c = Cluster::new();
+    c.fence(1);
+    assert_eq!([2, 3].map(|n| c.at(n).may_vouch()), [true, false]);
+    c.catch_up(3, 2);
+    assert!(c.at(3).may_vouch());
+}
+
+#[test]
 fn the_leader_learns_what_an_idle_follower_has_deleted() {
     let mut c = Cluster::new();
     for _ in 0..4 {

@@ -67,9 +67,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         Ok(Some((at == to && all.len() == len as usize && self.is_uncompacted(from)).then(|| all.into())))
     }
 
-    /// Whether this broker's metadata has the replica in the ISR.
-    pub fn is_in_isr(&self) -> bool {
-        self.state.lock().machine.view().is_in_isr
+    /// Whether another replica may give its log up on the word of this one. It must be in the ISR, and must have no truncation
+    /// ahead, because that reads batches below the log start, which no scan covers.
+    pub fn may_vouch(&self) -> bool {
+        let s = self.state.lock();
+        s.machine.view().is_in_isr && (s.machine.isr().is_some() || s.copy.is_confirmed())
     }
 
     /// Has the dir's thread write `bytes` over a damaged range; `done` hears whether they fitted.

@@ -88,7 +88,7 @@ pub async fn answer(
             let bytes = read.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
             Ok((bytes.is_some().into(), bytes.flatten().unwrap_or_default()))
         }
-        Question::Scan { .. } if !p.is_in_isr() => Err("it is not in sync".into()),
+        Question::Scan { .. } if !p.may_vouch() => Err("it is not in sync".into()),
         Question::Scan { .. } if !p.damage().is_empty() => plain(None::<i64>),
         Question::Scan { from, to } => match scan::part(&p, from..to).await {
             seen if seen.is_sound => plain(Some(seen.next)),

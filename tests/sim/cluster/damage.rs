@@ -174,7 +174,7 @@ impl Process {
                         let theirs = p
                             .replicas
                             .get(id)
-                            .filter(|r| r.is_in_isr())
+                            .filter(|r| r.may_vouch())
                             .ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
                         Ok((scan(&theirs).ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?, is_sound(&theirs)))
                     };
