@@ -2,7 +2,8 @@
 //!
 //! Reads the source tree only. A rule that is broken for a reason is listed in `RATCHET`, which may only shrink.
 
-use lipno_broker::security::{Op, apis};
+use lipno_broker::security::Op;
+use rules::security::apis;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -345,7 +346,7 @@ fn nothing_is_left_half_done() {
     }
 }
 
-/// True if the file has a test, a case of the ring or a fault of the histories by this name.
+/// True if the file has a test, a case of the client suite or a fault of the histories by this name.
 fn has_test(path: &str, text: &str, name: &str) -> bool {
     if path.ends_with(".py") {
         return text.split("case(").skip(1).any(|rest| rest.trim_start().starts_with(&format!("\"{name}")));

@@ -7,7 +7,7 @@ use crate::config::BrokerConfig;
 use crate::config::dynamic::Live;
 use crate::fetch::wanted::Key;
 use crate::groups::Groups;
-use crate::lake::farewell::Hurry;
+use crate::lake::final_commit::Hurry;
 use crate::limits;
 use crate::metrics::Metrics;
 use crate::peer::Calls;
@@ -59,7 +59,7 @@ pub struct Broker {
     pub audit: Audit,
     /// Topics that wait for their last rows to be in the lake.
     pub hurry: Hurry,
-    pub pacing: crate::pacing::Pacing,
+    pub pacing: crate::slowness::Pacing,
     /// As it registered them. The image lacks them once this broker is decommissioned, and its clients still need the others.
     listeners: Vec<Listener>,
     /// Next id and end of the block in hand.
@@ -116,7 +116,7 @@ impl Broker {
             passwords: Passwords::new(config.security.failed_delay_ms),
             audit: Audit::new(&config.audit, clock),
             hurry: Hurry::default(),
-            pacing: crate::pacing::Pacing::default(),
+            pacing: crate::slowness::Pacing::default(),
             config,
             producer_ids: tokio::sync::Mutex::new((0, 0)),
             internal_topics_lock: tokio::sync::Mutex::new(0),

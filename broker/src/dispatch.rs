@@ -10,13 +10,14 @@ use crate::handler::*;
 use crate::net::out::{Answer, Out};
 use crate::request::{Head, Later, Peer, Started, Unanswered};
 use crate::room::{self, NoRoom, Report};
-use crate::security::{Access, Op, apis};
+use crate::security::{Access, Op};
 use crate::workers::Task;
 use crate::{flow, limits};
 use bytes::Bytes;
 use protocol::Message;
 use protocol::api::{self, Api};
 use protocol::primitive::Reader;
+use rules::security::apis;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 

@@ -37,7 +37,7 @@ async fn run(broker: Arc<Broker>) {
                 producers.look(&broker);
                 freed.look(broker.clock.mono_ms());
                 let sync_ms = disks.iter().filter_map(|disk| disk.sync_ms(broker.clock)).max();
-                let is_outpaced = crate::pacing::look(&broker, sync_ms);
+                let is_outpaced = crate::slowness::look(&broker, sync_ms);
                 disks.iter_mut().for_each(|disk| disk.look(broker.clock, is_outpaced));
             }
         }
@@ -94,7 +94,7 @@ fn check_retention(broker: &Arc<Broker>) {
                 move |_| {
                     let n = p.enforce_retention(now, below)?;
                     if n > 0 {
-                        tiering::steps::reached(tiering::steps::RELEASE);
+                        tiering::crash_points::reached(tiering::crash_points::RELEASE);
                         tracing::info!("{}-{}: {n} old segments deleted", p.topic, p.id.partition.0);
                     }
                     Ok(())

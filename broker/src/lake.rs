@@ -1,6 +1,6 @@
 //! What Kafka's requests and retention must know of the lake. All that writes or reads tables is in the server's `lake`.
 
-pub mod farewell;
+pub mod final_commit;
 pub mod space;
 
 use crate::broker::Broker;

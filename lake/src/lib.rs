@@ -42,24 +42,24 @@ use tiering::write::shared;
 use tokio::sync::{Notify, RwLock};
 
 /// Where the lake is.
-enum Place {
+enum Location {
     Folder(PathBuf),
     S3(Bucket, S3Config),
 }
 
-impl Place {
-    fn of(c: &BrokerConfig) -> Result<Place, String> {
-        let Some(url) = &c.lake.url else { return Ok(Place::Folder(c.data_dir.join("lake"))) };
+impl Location {
+    fn of(c: &BrokerConfig) -> Result<Location, String> {
+        let Some(url) = &c.lake.url else { return Ok(Location::Folder(c.data_dir.join("lake"))) };
         match bucket_of(url) {
-            Some(bucket) => Ok(Place::S3(bucket.map_err(|e| e.to_string())?, c.lake.s3.clone())),
-            None => Ok(Place::Folder(folder_of(url).map_err(|e| e.to_string())?)),
+            Some(bucket) => Ok(Location::S3(bucket.map_err(|e| e.to_string())?, c.lake.s3.clone())),
+            None => Ok(Location::Folder(folder_of(url).map_err(|e| e.to_string())?)),
         }
     }
 
     fn open(&self) -> Result<Store, StoreError> {
         match self {
-            Place::Folder(folder) => Store::open(folder),
-            Place::S3(bucket, config) => Store::open_s3(bucket, config),
+            Location::Folder(folder) => Store::open(folder),
+            Location::S3(bucket, config) => Store::open_s3(bucket, config),
         }
     }
 }
@@ -71,7 +71,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The lake of this broker.
 pub struct Lake {
-    place: Place,
+    place: Location,
     pub namespace: String,
     /// The folder gets nothing while less of its disk is free.
     pause_percent: u64,
@@ -113,14 +113,14 @@ pub struct Lake {
 
 impl Lake {
     pub(crate) fn is_in_s3(&self) -> bool {
-        matches!(self.place, Place::S3(..))
+        matches!(self.place, Location::S3(..))
     }
 
     /// The lake's folder is nearly full.
     pub(crate) fn must_pause(&self) -> bool {
         match &self.place {
-            Place::Folder(folder) => space::must_pause(folder, self.pause_percent),
-            Place::S3(..) => false,
+            Location::Folder(folder) => space::must_pause(folder, self.pause_percent),
+            Location::S3(..) => false,
         }
     }
 
@@ -128,8 +128,8 @@ impl Lake {
     pub fn uri(&self) -> String {
         match (self.store.get(), &self.place) {
             (Some(store), _) => store.uri(""),
-            (None, Place::Folder(folder)) => format!("file://{}", folder.display()),
-            (None, Place::S3(bucket, _)) => bucket.uri(),
+            (None, Location::Folder(folder)) => format!("file://{}", folder.display()),
+            (None, Location::S3(bucket, _)) => bucket.uri(),
         }
     }
 
@@ -250,7 +250,7 @@ fn odd_path(folder: &Path) -> Option<String> {
 /// the registration, which makes late commits of the last start void.
 pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
     let c = &broker.config;
-    let place = Place::of(c)?;
+    let place = Location::of(c)?;
     if !layout::is_plain(&c.lake.namespace) {
         return Err(format!(
             "lake.namespace '{}': only lower-case letters, digits and _ are allowed",
@@ -286,8 +286,8 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
         running: tokio::sync::Mutex::new(()),
     });
     match &lake.place {
-        Place::S3(..) => ask_bucket(broker, &lake).await?,
-        Place::Folder(folder) => {
+        Location::S3(..) => ask_bucket(broker, &lake).await?,
+        Location::Folder(folder) => {
             let remarks = [without_bucket(&c.set, folder), odd_path(folder)];
             remarks.iter().flatten().for_each(|remark| tracing::warn!("{remark}"));
             look_into_folder(broker, &lake).await;

@@ -8,14 +8,14 @@
 pub mod command;
 pub mod image;
 pub mod lake;
+mod latencies;
 pub mod machine;
 pub mod map;
-mod pace;
 pub mod security;
 mod sums;
 
 pub use command::*;
 pub use image::*;
 pub use lake::shared::{LakeSharing, SharedLake, WriterTerm};
-pub use pace::Pace;
+pub use latencies::Latencies;
 pub use security::{Acl, AclSettings, AclWish, CLUSTER_NAME, Kind, Op, Security, SecurityChange};

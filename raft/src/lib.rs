@@ -9,12 +9,12 @@
 
 mod admission;
 mod campaign;
+pub mod discovery;
 mod election;
 mod folder;
 mod handle;
 mod images;
 mod log_store;
-mod meet;
 mod members;
 mod network;
 mod node;
@@ -28,9 +28,9 @@ mod succession;
 mod types;
 mod votes;
 
+pub use discovery::{Met, Newcomer, has_joined, meet, raft_node};
 pub use folder::sync_names;
 pub use handle::{Liveness, MemberView, Metadata, MetadataError, QuorumView};
-pub use meet::{Met, Newcomer, has_joined, meet, raft_node};
 pub use peers::hello::Demand;
 pub use peers::tls::{Encryption, Keys};
 pub use peers::wire::Socket;

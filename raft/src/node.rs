@@ -12,7 +12,7 @@ use crate::start::Times;
 use crate::state_store::Snapshots;
 use crate::succession::Succession;
 use crate::types::{Boxed, NodeId, StoredMembership, TypeConfig, Vote, end_of};
-use crate::{admission, election, meet};
+use crate::{admission, discovery, election};
 use openraft::error::Fatal;
 use openraft::{Raft, RaftMetrics};
 use parking_lot::Mutex;
@@ -295,7 +295,7 @@ pub async fn observe(node: Arc<Node>) {
             node.spawn(tick(node.clone()));
             node.spawn(election::run(node.clone()));
             node.spawn(admission::run(node.clone()));
-            node.spawn(meet::note_log(node.clone()));
+            node.spawn(discovery::note_log(node.clone()));
         }
         node.is_alone.store(!has_others && members.log_id().is_some(), Ordering::Release);
         let leader = node.live_leader();

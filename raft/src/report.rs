@@ -6,7 +6,7 @@ use crate::members;
 use crate::node::Node;
 use crate::peers::ALIVE_MS;
 use crate::types::NodeId;
-use metadata::Pace;
+use metadata::Latencies;
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 
@@ -45,7 +45,7 @@ pub struct Report {
     pub unreached: Vec<BrokerId>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
-    pub pace: Pace,
+    pub pace: Latencies,
     /// From the controller: the broker that is to step aside because it is slow.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub too_slow: Option<BrokerId>,

@@ -5,11 +5,11 @@
 
 use crate::admission;
 use crate::campaign::LEASE_MS;
+use crate::discovery::{Joined, Reminder};
 use crate::folder::{Folder, OnDisk};
 use crate::handle::{Metadata, MetadataError};
 use crate::images::{Images, Listener};
 use crate::log_store::LogStore;
-use crate::meet::{Joined, Reminder};
 use crate::members::{Applicant, Member};
 use crate::network::Network;
 use crate::node::{self, Node};

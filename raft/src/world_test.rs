@@ -170,7 +170,7 @@ async fn boot(
             cluster_id: None,
             waits_for: Arc::default(),
         };
-        let meta = match meet::meet_over(&folder, &cable, listen(), &port, newcomer).await? {
+        let meta = match discovery::meet_over(&folder, &cable, listen(), &port, newcomer).await? {
             Met::Founder => (s.number().to_string(), broker.unwrap_or(BrokerId(1)), directory_id),
             Met::Joined { cluster_id, broker, directory_id } => (cluster_id, broker, directory_id),
         };

@@ -1,6 +1,6 @@
 //! What a partition reads of its topic's configs.
 
-use rules::cluster::moves::pace::Throttled;
+use rules::cluster::moves::throttle::Throttled;
 use std::sync::Arc;
 use storage::LogConfig;
 use storage::machine::clean::CleanConfig;

@@ -4,18 +4,18 @@
 //! partition that is stuck holds up no other, and is tried less often the longer that lasts; nor does one that
 //! is being moved, which waits for its turn (`pacing`). The other end is `session`.
 
-use crate::pacing::{CATCH_UP_BYTES_MAX, Lane, Line};
 use crate::partition::{Ask, Partition, Standing, Stuck, Wake, records_of};
 use crate::parts::{self, Gathered};
 use crate::replicas::{Replicas, Term};
 use crate::session::partition_id;
+use crate::throttles::{CATCH_UP_BYTES_MAX, Lane, Line};
 use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicPartition};
 use protocol::message::k01_fetch::request::{FetchPartition, FetchTopic, ForgottenTopic, ReplicaState};
 use protocol::message::k01_fetch::response::PartitionData;
 use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
 use rules::clock::Now;
-use rules::cluster::moves::pace::Produced;
+use rules::cluster::moves::throttle::Produced;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use storage::Disk;

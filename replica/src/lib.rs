@@ -4,15 +4,15 @@
 //! coordinator's records back. `replicas` are those of one broker, as the image says; `session` and `fetcher` are the leader's
 //! and the follower's end of replication, `arrival` receives the leader's answers, and `parts` cuts up those of a move.
 
-pub mod arrival;
 pub mod config;
+pub mod direct_receive;
 pub mod fetcher;
 pub mod load;
-pub mod pacing;
 pub mod partition;
 mod parts;
 pub mod replicas;
 pub mod session;
+pub mod throttles;
 
 #[cfg(test)]
 mod aside_test;

@@ -1,8 +1,8 @@
 //! Replicas that are moved away and back: their logs, what their leader believes of them, and their pace.
 
 use crate::cache_test::{large, one_record};
-use crate::pacing::Rates;
 use crate::rig_test::{Cluster, ID};
+use crate::throttles::Rates;
 use metadata::{Command, LakeTable, Reassignment};
 use protocol::ErrorCode;
 use protocol::ids::BrokerId;

@@ -3,8 +3,8 @@
 use super::*;
 use crate::cache_test::one_record;
 use crate::fetcher::Next;
-use crate::pacing::{Lane, Rates};
 use crate::rig_test::{Cluster, ID};
+use crate::throttles::{Lane, Rates};
 use protocol::message::k01_fetch::FetchResponse;
 use protocol::message::k01_fetch::request::FetchTopic;
 

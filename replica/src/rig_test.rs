@@ -14,7 +14,7 @@ use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
 use protocol::{Records, Uuid};
 use rules::clock::Now;
 use rules::cluster::boot;
-use rules::cluster::moves::pace::Throttled;
+use rules::cluster::moves::throttle::Throttled;
 use rules::partition::Ack;
 use rules::partition::producer::Origin;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use storage::dir::{LogDir, Pace};
+use storage::dir::{CheckpointTimer, LogDir};
 use storage::machine::clean::CleanConfig;
 use storage::{LogConfig, RealDisk, journal};
 
@@ -186,7 +186,7 @@ impl Cluster {
     pub fn disk(&self, n: i32) {
         let dir = &self.nodes[&n].dirs()[0];
         while !dir.queue.is_empty() {
-            dir.step(&mut Pace::default(), &|| Duration::ZERO, dir.queue.take());
+            dir.step(&mut CheckpointTimer::default(), &|| Duration::ZERO, dir.queue.take());
         }
     }
 

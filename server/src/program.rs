@@ -7,7 +7,7 @@ use clap::Parser;
 use lipno_broker::open_files;
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
-use tiering::steps;
+use tiering::crash_points;
 use tracing_subscriber::EnvFilter;
 
 /// openraft logs each message to a broker that is away as an error; what ends it is logged here.
@@ -112,8 +112,8 @@ fn logging() -> Result<(), String> {
 }
 
 fn serve(args: &Args) -> Result<(), String> {
-    if let Ok(order) = std::env::var(steps::ORDER) {
-        steps::crash_at(&order)?;
+    if let Ok(order) = std::env::var(crash_points::ORDER) {
+        crash_points::crash_at(&order)?;
     }
     // Before the config, whose bounds on connections follow from it.
     open_files::raise_files_max();
@@ -178,7 +178,7 @@ mod tests {
         tracing::subscriber::with_default(tracing_subscriber::fmt().with_env_filter(filter).finish(), || {
             [
                 enabled!(target: "lipno_broker::connection", Level::DEBUG),
-                enabled!(target: "lipno_broker::lake::farewell", Level::DEBUG),
+                enabled!(target: "lipno_broker::lake::final_commit", Level::DEBUG),
                 enabled!(target: "lake::write::commit", Level::DEBUG),
                 enabled!(target: "lipno_broker::groups::forward", Level::DEBUG),
                 enabled!(target: "lipno_broker::transactions", Level::DEBUG),

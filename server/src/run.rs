@@ -223,8 +223,8 @@ fn serve(
     let mut accepting = Vec::new();
     for (index, (listener, l)) in bound.into_iter().enumerate() {
         addresses.push(listen::address(&listener, &l).map_err(other)?);
-        let door = files.door(&broker.config, index, &listener.name).map_err(other)?;
-        accepting.push(listener::start(broker.clone(), net.clone(), l, door, threads.to_vec()));
+        let listener_config = files.listener_config(&broker.config, index, &listener.name).map_err(other)?;
+        accepting.push(listener::start(broker.clone(), net.clone(), l, listener_config, threads.to_vec()));
     }
     Ok((addresses, accepting))
 }

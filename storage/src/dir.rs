@@ -157,22 +157,22 @@ impl Meta {
 
 /// When checkpoints are due, as time since any fixed moment.
 #[derive(Clone, Copy, Debug)]
-pub struct Pace {
+pub struct CheckpointTimer {
     interval: Duration,
     bytes: u64,
     last: Duration,
 }
 
-impl Default for Pace {
+impl Default for CheckpointTimer {
     fn default() -> Self {
-        Pace::new(CHECKPOINT_INTERVAL, CHECKPOINT_BYTES)
+        CheckpointTimer::new(CHECKPOINT_INTERVAL, CHECKPOINT_BYTES)
     }
 }
 
-impl Pace {
+impl CheckpointTimer {
     /// A checkpoint after this time, or after so many bytes.
-    pub const fn new(interval: Duration, bytes: u64) -> Pace {
-        Pace { interval, bytes, last: Duration::ZERO }
+    pub const fn new(interval: Duration, bytes: u64) -> CheckpointTimer {
+        CheckpointTimer { interval, bytes, last: Duration::ZERO }
     }
 
     /// How long the thread may sleep if nothing is queued.

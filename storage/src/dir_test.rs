@@ -216,7 +216,7 @@ fn a_stop_writes_what_is_dirty_and_a_record_brings_durability() {
 #[test]
 fn bytes_or_time_make_a_checkpoint_due() {
     let second = Duration::from_secs(1);
-    let mut p = Pace::new(10 * second, 100);
+    let mut p = CheckpointTimer::new(10 * second, 100);
     assert!(!p.is_due(9 * second, 99) && p.is_due(9 * second, 100) && p.is_due(10 * second, 0));
     p.last = 5 * second;
     assert_eq!(p.wait(7 * second), 8 * second);
@@ -340,7 +340,7 @@ fn what_rides_the_journal_after_a_checkpoint_began_is_not_freed_by_it() {
     let (temp, dir) = quiet();
     dir.set_journal(Settings { file: 1 << 20, ahead: 0, salt: 5 });
     // Makes the journal's files.
-    dir.step(&mut Pace::default(), &|| Duration::ZERO, dir.queue.take());
+    dir.step(&mut CheckpointTimer::default(), &|| Duration::ZERO, dir.queue.take());
     ride(&dir, 1);
     // It seems clean, and is written to and acknowledged right after.
     let (riding, is_first) = (dir.clone(), AtomicBool::new(true));

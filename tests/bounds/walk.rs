@@ -226,7 +226,7 @@ fn walk(rig: &Rig, keys: &[i16], part: usize, each: impl Fn(&mut Walk<'_>, i16))
 fn every_api_with_a_tenth_of_the_items() {
     walk(&Rig::capped(&[]), SERVED, 10, |walk, key| {
         // One who has rights on a prefix gets furthest, unless the API is for those with rights on the cluster.
-        let needs = lipno_broker::security::apis::needs(key).unwrap();
+        let needs = rules::security::apis::needs(key).unwrap();
         let is_of_cluster = needs.iter().all(|(_, kind)| *kind == lipno_broker::security::Kind::Cluster);
         let (sender, newest) =
             (if is_of_cluster { Sender::Admin } else { Sender::Shop }, api::served(key).unwrap().max);

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use storage::dir::{LogDir, Pace};
+use storage::dir::{CheckpointTimer, LogDir};
 use storage::disk::Disk;
 use storage::flush::FlushTarget;
 use storage::journal::Settings;
@@ -217,7 +217,7 @@ fn a_round_of_many_logs_is_one_sync_and_outlives_the_power() {
     let dir = Arc::new(LogDir::open(Arc::new(disk.clone()), Path::new("/logs"), |_| {}, |_| {}).unwrap());
     dir.set_journal(Settings { file: 1 << 20, ahead: 0, salt: 5 });
     let logs: Vec<_> = (0..LOGS).map(|n| open(&dir, n, 1000).unwrap()).collect();
-    let step = || dir.step(&mut Pace::default(), &|| Duration::ZERO, dir.queue.take());
+    let step = || dir.step(&mut CheckpointTimer::default(), &|| Duration::ZERO, dir.queue.take());
     step();
     for round in 0..3 {
         for l in &logs {
@@ -389,7 +389,7 @@ fn a_journal_that_goes_on_behind_the_log_tells_that_records_are_gone() {
     let dir = open_dir(disk.clone());
     dir.set_journal(Settings { file: 1 << 20, ahead: 0, salt: 5 });
     let log = open(&dir, 0, 1000).unwrap();
-    let step = || dir.step(&mut Pace::default(), &|| Duration::ZERO, dir.queue.take());
+    let step = || dir.step(&mut CheckpointTimer::default(), &|| Duration::ZERO, dir.queue.take());
     step();
     log.upkeep().unwrap();
     // The first batch is synced by itself, the second one rides the journal.

@@ -11,7 +11,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::dir::{LogDir, Pace};
+use storage::dir::{CheckpointTimer, LogDir};
 use storage::disk::Disk;
 use storage::journal::Settings;
 use storage::{LogError, RealDisk};
@@ -52,7 +52,7 @@ pub struct World<D: Machine> {
     dir: Arc<LogDir<D>>,
     logs: Vec<Option<Arc<Keeper<D>>>>,
     pub models: Vec<Model>,
-    pace: Pace,
+    pace: CheckpointTimer,
     rng: Rng,
     now_ms: i64,
     epoch: i32,
@@ -64,7 +64,7 @@ pub struct World<D: Machine> {
 
 /// Some syncs fill it.
 const JOURNAL: Settings = Settings { file: 10_000, ahead: 500, salt: 5 };
-const NEVER: Pace = Pace::new(Duration::from_secs(1 << 30), u64::MAX);
+const NEVER: CheckpointTimer = CheckpointTimer::new(Duration::from_secs(1 << 30), u64::MAX);
 
 impl<D: Machine> World<D> {
     pub fn start(disk: Arc<D>, path: PathBuf, seed: u64) -> World<D> {

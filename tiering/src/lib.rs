@@ -9,18 +9,18 @@
 
 pub mod claim;
 pub mod columns;
+pub mod crash_points;
+pub mod footer;
 pub mod iceberg;
 pub mod import;
 pub mod jobs;
 pub mod layout;
 pub mod machine;
-pub mod made;
 pub mod orphans;
 pub mod pool;
 pub mod read;
 pub mod rewrite;
 pub mod schema;
-pub mod steps;
 pub mod store;
 pub mod verify;
 pub mod write;

@@ -213,7 +213,7 @@ fn tests(step: &mut Step<'_>, clippy: &mut Option<Background>) -> Result<(), Str
 /// Installs what the real clients need while cargo builds.
 type Tools = Option<JoinHandle<()>>;
 
-/// The ring of real clients, with the time of each case. It says itself what could not be installed.
+/// The suite of real clients, with the time of each case. It says itself what could not be installed.
 fn real_clients(step: &mut Step<'_>, tools: Tools, args: &[String]) -> Result<(), String> {
     let _ = tools.map(JoinHandle::join);
     let result = conform::run(args);

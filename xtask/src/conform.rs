@@ -1,7 +1,7 @@
 //! `xtask conform [--full] [--only TEXT]`: real clients and tools against a broker, `tests/conform`.
 //!
 //! Builds the broker in the dev profile, as the tests do, prepares pinned toolchains in the cache folder (Python
-//! environments, jars through Maven, our Java classes, the drivers in Go and for Node) and runs the ring, which prints a
+//! environments, jars through Maven, our Java classes, the drivers in Go and for Node) and runs the client suite, which prints a
 //! table. A missing toolchain is skipped by name on a person's machine and fails under CI. kcat is a Debian package: it is
 //! named when missing, never installed. `--full` gives each case three times its time and the main job more kills;
 //! `--clients-table` runs the client libraries alone and writes docs/use/clients.md. `--resume FILE` leaves out the cases that
@@ -141,7 +141,7 @@ fn java_25() -> Option<PathBuf> {
     found.find(is_new)
 }
 
-/// There is a `python3`, and it is new enough for the ring.
+/// There is a `python3`, and it is new enough for the client suite.
 pub fn has_python() -> bool {
     let is_new = "import sys; sys.exit(sys.version_info < (3, 11))";
     has("python3") && process::output("python3", &["-c", is_new]).is_ok()
@@ -151,7 +151,7 @@ pub fn has_python() -> bool {
 fn missing() -> Vec<(&'static str, String)> {
     let mut out = Vec::new();
     if !has_python() {
-        out.push(("python", "python3 (3.11 or newer, with venv): the ring itself".to_string()));
+        out.push(("python", "python3 (3.11 or newer, with venv): the client suite itself".to_string()));
     }
     let absent: Vec<&str> = ["java", "javac", "mvn"].into_iter().filter(|p| !has(p)).collect();
     if !absent.is_empty() {
@@ -186,7 +186,7 @@ fn missing() -> Vec<(&'static str, String)> {
 
 const KNOWN: &str = "[--full] [--only TEXT] [--clients-table] [--resume FILE]";
 
-/// The ring's own arguments.
+/// The client suite's own arguments.
 fn passed_on(args: &[String]) -> Result<Vec<String>, String> {
     let mut words = args.iter();
     let mut out = Vec::new();
@@ -209,18 +209,26 @@ fn passed_on(args: &[String]) -> Result<Vec<String>, String> {
     Ok(out)
 }
 
-/// Prepares what is not missing and tells the ring where it is.
-fn equip(ring: &mut Command, conform: &Path, lacks: impl Fn(&str) -> bool, full: bool) -> Result<(), String> {
+/// Prepares what is not missing and tells the client suite where it is.
+fn equip(
+    runner: &mut Command,
+    conform: &Path,
+    lacks: impl Fn(&str) -> bool,
+    full: bool,
+) -> Result<(), String> {
     if !lacks("java") {
         let (jars, classes) = java(conform)?;
-        ring.args(["--java", "java", "--jars"]).arg(jars).arg("--classes").arg(classes);
-        ring.arg("--old-jars").arg(self::jars("old-jars", &conform.join("clients-3.9.xml"))?);
+        runner.args(["--java", "java", "--jars"]).arg(jars).arg("--classes").arg(classes);
+        runner.arg("--old-jars").arg(self::jars("old-jars", &conform.join("clients-3.9.xml"))?);
         if full {
-            ring.arg("--spark-jars").arg(self::jars("spark-jars", &conform.join("spark.xml"))?);
-            ring.arg("--old-spark-jars").arg(self::jars("old-spark-jars", &conform.join("spark-3.5.xml"))?);
+            runner.arg("--spark-jars").arg(self::jars("spark-jars", &conform.join("spark.xml"))?);
+            runner.arg("--old-spark-jars").arg(self::jars("old-spark-jars", &conform.join("spark-3.5.xml"))?);
             match java_25() {
                 Some(java) => {
-                    ring.arg("--trino").arg(java).arg(self::jars("trino-jars", &conform.join("trino.xml"))?);
+                    runner
+                        .arg("--trino")
+                        .arg(java)
+                        .arg(self::jars("trino-jars", &conform.join("trino.xml"))?);
                 }
                 None => println!(
                     "conform: Trino SKIPPED, not installed: Java 25 (JAVA_HOME, PATH or /usr/lib/jvm)"
@@ -229,29 +237,29 @@ fn equip(ring: &mut Command, conform: &Path, lacks: impl Fn(&str) -> bool, full:
         }
     }
     if has("micromamba") {
-        ring.arg("--prometheus").arg(prometheus(conform)?);
+        runner.arg("--prometheus").arg(prometheus(conform)?);
     } else {
         println!("conform: Prometheus SKIPPED, not installed: micromamba");
     }
     if !lacks("python3.11") {
         let old = conform.join("requirements-librdkafka-2.0.2.txt");
-        ring.arg("--old-python").arg(environment("old-python", "python3.11", old)?);
+        runner.arg("--old-python").arg(environment("old-python", "python3.11", old)?);
     }
     if !lacks("go") {
-        ring.arg("--go").arg(go(conform)?);
+        runner.arg("--go").arg(go(conform)?);
     }
     if !lacks("node") {
-        ring.arg("--node").arg(node(conform)?);
+        runner.arg("--node").arg(node(conform)?);
     }
     for program in ["kcat", "cc"] {
         if !lacks(program) {
-            ring.arg(format!("--{program}"));
+            runner.arg(format!("--{program}"));
         }
     }
     Ok(())
 }
 
-/// Installs what the ring needs and what is not there yet. `check` does it while cargo builds: it waits for registries.
+/// Installs what the client suite needs and what is not there yet. `check` does it while cargo builds: it waits for registries.
 pub fn prepare(full: bool) -> Result<(), String> {
     let missing = missing();
     let lacks = |name: &str| missing.iter().any(|(n, _)| *n == name);
@@ -280,14 +288,14 @@ pub fn run(args: &[String]) -> Result<(), String> {
     if logs.exists() {
         std::fs::remove_dir_all(&logs).map_err(|e| format!("{}: {e}", logs.display()))?;
     }
-    let mut ring = Command::new(python(&conform)?);
-    ring.args(["-m", "ring", "--broker"]).arg(broker()).arg("--logs").arg(&logs).args(&passed_on);
-    ring.env("PYTHONPATH", &conform).env("PYTHONDONTWRITEBYTECODE", "1");
-    equip(&mut ring, &conform, lacks, passed_on.iter().any(|a| a == "--full"))?;
+    let mut runner = Command::new(python(&conform)?);
+    runner.args(["-m", "cases", "--broker"]).arg(broker()).arg("--logs").arg(&logs).args(&passed_on);
+    runner.env("PYTHONPATH", &conform).env("PYTHONDONTWRITEBYTECODE", "1");
+    equip(&mut runner, &conform, lacks, passed_on.iter().any(|a| a == "--full"))?;
     for what in named {
-        ring.args(["--missing", what]);
+        runner.args(["--missing", what]);
     }
-    check(&mut ring).map_err(|e| format!("{e}\nthe logs of this run are in {}", logs.display()))
+    check(&mut runner).map_err(|e| format!("{e}\nthe logs of this run are in {}", logs.display()))
 }
 
 /// The folder of the last run's logs.
@@ -300,11 +308,11 @@ pub fn times() -> PathBuf {
     logs().join("times")
 }
 
-/// Measures the lake with engines of the ring's own environment, on a broker as packages have it; with `--beside`, also Kafka
+/// Measures the lake with engines of the client suite's own environment, on a broker as packages have it; with `--beside`, also Kafka
 /// and a sink connector.
 pub fn bench_lake(args: &[String]) -> Result<(), String> {
     let (beside, args): (Vec<&String>, Vec<&String>) = args.iter().partition(|a| *a == "--beside");
-    let module = if beside.is_empty() { "ring.lake_speed" } else { "ring.lake_beside" };
+    let module = if beside.is_empty() { "cases.lake_speed" } else { "cases.lake_beside" };
     check(Command::new("cargo").args(["build", "--quiet", "--profile", "dist", "--package", "lipno"]))?;
     let conform = root().join("tests/conform");
     let packaged = broker().with_file_name("").join("../dist/lipno");

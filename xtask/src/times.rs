@@ -1,5 +1,5 @@
 //! How long the parts of `check` took, and the ten slowest of them. A step that tells the times of its own parts (test
-//! programs, cases of the ring) stands in the list with these parts instead of itself. Called by `check`.
+//! programs, cases of the client suite) stands in the list with these parts instead of itself. Called by `check`.
 
 use std::path::Path;
 
@@ -54,7 +54,7 @@ impl Processors {
     }
 }
 
-/// The times that the ring of real clients left: a line for each case, seconds, a tab, its name.
+/// The times that the suite of real clients left: a line for each case, seconds, a tab, its name.
 pub fn read(file: &Path) -> Vec<(String, f64)> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     let line = |line: &str| {

@@ -10,7 +10,7 @@ use super::source::{Values, kafka};
 use super::{ConfigError, Kind, NetConfig, TopicDefaults};
 use crate::log_text::logged;
 use arc_swap::{ArcSwap, Guard};
-use replica::pacing::Rates;
+use replica::throttles::Rates;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -27,7 +27,7 @@ const OVERRULED: &str = "bootstrap.user.file has another one";
 
 /// What Kafka makes of a value of `sasl.jaas.config`, by its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum JaasScope {
     /// It is in Lipno's own file, variables or flags, where it counts under any key.
     Own,
     /// `listener.name.<name>.plain.sasl.jaas.config`.
@@ -42,7 +42,7 @@ pub enum Place {
 #[derive(Clone, Debug)]
 pub struct Inline {
     pub key: String,
-    pub place: Place,
+    pub place: JaasScope,
     pub text: Secret,
 }
 
@@ -162,15 +162,17 @@ impl Choice {
         };
         let is_one = jaas.entries.len() == 1 && jaas.sections.is_empty();
         match place {
-            Place::Unprefixed => jaas.entries.iter().for_each(|entry| self.pass_over(entry, UNPREFIXED)),
-            Place::OtherMechanism => jaas.entries.iter().for_each(|entry| self.pass_over(entry, NOT_PLAIN)),
-            Place::Plain if !is_one => {
+            JaasScope::Unprefixed => jaas.entries.iter().for_each(|entry| self.pass_over(entry, UNPREFIXED)),
+            JaasScope::OtherMechanism => {
+                jaas.entries.iter().for_each(|entry| self.pass_over(entry, NOT_PLAIN))
+            }
+            JaasScope::Plain if !is_one => {
                 self.refuse(&jaas, format!("{key} must be one login module, without a section"))
             }
-            Place::Own | Place::Plain => {
+            JaasScope::Own | JaasScope::Plain => {
                 let entries =
                     jaas.entries.iter().filter(|entry| entry.section.as_deref().is_none_or(is_servers));
-                let users = self.read(entries, *place == Place::Own);
+                let users = self.read(entries, *place == JaasScope::Own);
                 self.offered
                     .extend(users.into_iter().map(|(name, password)| (name.into(), Secret::new(password))));
             }

@@ -5,7 +5,7 @@
 
 use super::broker::{Reader, absolute};
 use super::definitions::words;
-use super::first_users::{FirstUsers, Inline, Place};
+use super::first_users::{FirstUsers, Inline, JaasScope};
 use super::listeners::{self, Names, Protocol, is_loopback};
 use super::prefixed::Prefixed;
 use super::source::bitnami::Bitnami;
@@ -267,13 +267,13 @@ impl<'a> Reading<'a> {
             let exact = self.values.key(name, &format!("{}.{JAAS}", mechanism.name()));
             let key = exact.clone().or_else(|| self.values.key(name, JAAS)).unwrap_or_else(|| JAAS.into());
             let place = match (self.of_kafka.contains(&key), exact, mechanism) {
-                (false, ..) => Place::Own,
-                (true, None, _) => Place::Unprefixed,
-                (true, Some(_), Mechanism::Plain) => Place::Plain,
-                (true, Some(_), _) => Place::OtherMechanism,
+                (false, ..) => JaasScope::Own,
+                (true, None, _) => JaasScope::Unprefixed,
+                (true, Some(_), Mechanism::Plain) => JaasScope::Plain,
+                (true, Some(_), _) => JaasScope::OtherMechanism,
             };
             let text = self.values.general(&key).filter(|text| !text.is_empty());
-            let has_entry = text.is_some() && place != Place::Unprefixed;
+            let has_entry = text.is_some() && place != JaasScope::Unprefixed;
             is_from_file |= !has_entry;
             has_plain_entry |= has_entry && *mechanism == Mechanism::Plain;
             if let Some(text) = text.filter(|_| users.inline.iter().all(|other| other.key != key)) {

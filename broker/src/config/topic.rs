@@ -6,7 +6,7 @@ pub use super::definitions::topic::{DEFINITIONS, check, definition};
 pub use super::definitions::{Definition, delimiter, words};
 use protocol::records::{Codec, Depth};
 use replica::config::{PartitionConfig, Throttles};
-use rules::cluster::moves::pace::Throttled;
+use rules::cluster::moves::throttle::Throttled;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::LogConfig;

@@ -5,7 +5,7 @@
 
 use super::{Closed, Connection, Current};
 use crate::broker::Broker;
-use crate::connection::listener::{Arrival, Door};
+use crate::connection::listener::{Arrival, ListenerConfig};
 use crate::limits;
 use crate::net::strangers::Stranger;
 use crate::security::Who;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 pub(super) struct Guard {
-    door: Arc<Door>,
+    listener_config: Arc<ListenerConfig>,
     certified: Option<Certified>,
     login: Option<Login>,
     /// Until the first login.
@@ -27,18 +27,22 @@ pub(super) struct Guard {
 impl Guard {
     /// `None` if there is nothing to ask.
     pub(super) fn of(arrival: &mut Arrival) -> Option<Box<Guard>> {
-        let door = &arrival.door;
-        let login = door.sasl.as_ref().map(|sasl| Login::new(sasl, &door.name, arrival.who.address));
+        let listener_config = &arrival.listener_config;
+        let login = listener_config
+            .sasl
+            .as_ref()
+            .map(|sasl| Login::new(sasl, &listener_config.name, arrival.who.address));
         let stranger = arrival.stranger.take().filter(|_| login.is_some());
         let certified = arrival.certified.take();
         (login.is_some() || certified.is_some())
-            .then(|| Box::new(Guard { door: door.clone(), certified, login, stranger }))
+            .then(|| Box::new(Guard { listener_config: listener_config.clone(), certified, login, stranger }))
     }
 
     /// The next frame; `max` is the bound for a known client.
     pub(super) fn cut(&self, input: &mut BytesMut, max: usize) -> Result<Cut, Closed> {
         let is_bare = self.login.as_ref().is_some_and(Login::wants_bare_token);
-        let Some(sasl) = self.door.sasl.as_ref().filter(|_| is_bare || self.stranger.is_some()) else {
+        let Some(sasl) = self.listener_config.sasl.as_ref().filter(|_| is_bare || self.stranger.is_some())
+        else {
             return Ok(frame::cut(input, max)?);
         };
         let cut = if is_bare { frame::cut_token } else { frame::cut };
@@ -51,7 +55,7 @@ impl Guard {
     }
 
     fn check_certificate(&mut self, broker: &Broker) -> Result<(), Closed> {
-        let Some((tls, certified)) = self.door.tls.as_ref().zip(self.certified.as_mut()) else {
+        let Some((tls, certified)) = self.listener_config.tls.as_ref().zip(self.certified.as_mut()) else {
             return Ok(());
         };
         tls.recheck(certified, broker.clock.now().wall_ms).map_err(Closed::Request)
@@ -98,12 +102,13 @@ impl Connection {
 
     /// Ready when the login has answered the frame that it took.
     pub(super) fn poll_login(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let Some(Guard { door, login: Some(login), stranger, .. }) = self.guard.as_deref_mut() else {
+        let Some(Guard { listener_config, login: Some(login), stranger, .. }) = self.guard.as_deref_mut()
+        else {
             return Poll::Pending;
         };
         let Turn { answer, user, close } = std::task::ready!(login.poll(&self.broker, cx));
         if let Some(user) = user {
-            self.peer.who = Who::user(&user, self.peer.address, &door.name);
+            self.peer.who = Who::user(&user, self.peer.address, &listener_config.name);
             *stranger = None;
             self.change_account();
         }

@@ -67,7 +67,7 @@ pub async fn serve(broker: Arc<Broker>, tls: Arc<Tls>, socket: TcpStream, mut ar
             why
         }
     };
-    table::TLS_HANDSHAKES_FAILED.counter(&[&arrival.door.name]).increment(1);
+    table::TLS_HANDSHAKES_FAILED.counter(&[&arrival.listener_config.name]).increment(1);
     report(&broker, &arrival, &Closed::Handshake(why));
     tokio::select! {
         _ = given_up(&broker, &arrival) => {}
@@ -104,9 +104,12 @@ fn identify(
     arrival: &Arrival,
 ) -> Result<(Option<Certified>, Option<Arc<Who>>), String> {
     let certified = loaded.certified(stream.session())?;
-    let name =
-        certified.as_ref().filter(|_| arrival.door.sasl.is_none()).map(|c| tls.principal(c)).transpose()?;
-    Ok((certified, name.map(|name| Who::user(&name, arrival.who.address, &arrival.door.name))))
+    let name = certified
+        .as_ref()
+        .filter(|_| arrival.listener_config.sasl.is_none())
+        .map(|c| tls.principal(c))
+        .transpose()?;
+    Ok((certified, name.map(|name| Who::user(&name, arrival.who.address, &arrival.listener_config.name))))
 }
 
 /// Closing with unread bytes would reset the connection before the client has read why it was refused.
@@ -137,7 +140,7 @@ fn report(broker: &Broker, arrival: &Arrival, why: &Closed) {
 }
 
 fn audit(broker: &Broker, arrival: &Arrival, outcome: Outcome, principal: &str, detail: &str) {
-    let (address, listener) = (Some(arrival.who.address.ip()), arrival.door.name.as_str());
+    let (address, listener) = (Some(arrival.who.address.ip()), arrival.listener_config.name.as_str());
     broker.audit.record(&Event {
         kind: Kind::Login,
         outcome,

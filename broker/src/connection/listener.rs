@@ -25,7 +25,7 @@ const TRIM_EVERY: Duration = Duration::from_secs(30);
 
 /// A listener, and what it asks of its clients.
 #[derive(Default)]
-pub struct Door {
+pub struct ListenerConfig {
     /// Its place in `listeners`.
     pub index: usize,
     pub name: String,
@@ -35,7 +35,7 @@ pub struct Door {
 
 /// What is known of a client before its first request.
 pub struct Arrival {
-    pub door: Arc<Door>,
+    pub listener_config: Arc<ListenerConfig>,
     pub who: Arc<Who>,
     pub certified: Option<Certified>,
     /// `None` if the listener has neither TLS nor a login.
@@ -60,17 +60,17 @@ pub fn start(
     broker: Arc<Broker>,
     net: Arc<Net>,
     listener: TcpListener,
-    door: Door,
+    listener_config: ListenerConfig,
     threads: Vec<NetworkThread>,
 ) -> tokio::task::JoinHandle<()> {
-    tokio::spawn(accept(broker, net, listener, Arc::new(door), threads))
+    tokio::spawn(accept(broker, net, listener, Arc::new(listener_config), threads))
 }
 
 async fn accept(
     broker: Arc<Broker>,
     net: Arc<Net>,
     listener: TcpListener,
-    door: Arc<Door>,
+    listener_config: Arc<ListenerConfig>,
     threads: Vec<NetworkThread>,
 ) {
     let mut next = 0usize;
@@ -91,9 +91,16 @@ async fn accept(
             Some(ticket) => {
                 next = next.wrapping_add(1);
                 let Some(thread) = threads.get(next % threads.len().max(1)) else { return };
-                let stranger = (door.tls.is_some() || door.sasl.is_some()).then(|| ticket.stranger(now));
-                let who = Who::anonymous(address, &door.name);
-                let arrival = Arrival { door: door.clone(), who, certified: None, stranger, ticket };
+                let stranger = (listener_config.tls.is_some() || listener_config.sasl.is_some())
+                    .then(|| ticket.stranger(now));
+                let who = Who::anonymous(address, &listener_config.name);
+                let arrival = Arrival {
+                    listener_config: listener_config.clone(),
+                    who,
+                    certified: None,
+                    stranger,
+                    ticket,
+                };
                 if let Err(e) = hand_over(stream, arrival, thread).await {
                     tracing::debug!("{address}: {e}");
                 }
@@ -105,7 +112,7 @@ async fn accept(
                 }
             }
         }
-        let early_ms = net.pace(now, door.tls.is_some());
+        let early_ms = net.pace(now, listener_config.tls.is_some());
         if early_ms > 0 {
             tokio::time::sleep(Duration::from_millis(early_ms)).await;
         }
@@ -127,7 +134,7 @@ pub fn network_thread(broker: Arc<Broker>, index: usize) -> io::Result<NetworkTh
     std::thread::Builder::new().name(format!("network-{index}")).spawn(move || {
         runtime.block_on(async move {
             tokio::spawn(crate::freed::keep_arena_short());
-            tokio::spawn(crate::pacing::time_turns(broker.clone()));
+            tokio::spawn(crate::slowness::time_turns(broker.clone()));
             let mut trim = tokio::time::interval(TRIM_EVERY);
             loop {
                 tokio::select! {
@@ -145,7 +152,7 @@ pub fn network_thread(broker: Arc<Broker>, index: usize) -> io::Result<NetworkTh
 
 /// The connection itself is the task: nothing is wrapped around it.
 fn serve(broker: Arc<Broker>, (socket, arrival): Accepted) {
-    match (TcpStream::from_std(socket), arrival.door.tls.clone()) {
+    match (TcpStream::from_std(socket), arrival.listener_config.tls.clone()) {
         (Ok(socket), None) => drop(tokio::spawn(Connection::new(broker, Transport::Plain(socket), arrival))),
         (Ok(socket), Some(tls)) => drop(tokio::spawn(handshake::serve(broker, tls, socket, arrival))),
         (Err(e), _) => tracing::debug!("{}: {e}", arrival.who.address),

@@ -112,15 +112,15 @@ pub struct Connection {
 impl Connection {
     pub fn new(broker: Arc<Broker>, stream: Transport, mut arrival: Arrival) -> Connection {
         let mut times = Deadlines::new(&broker.clock, &arrival.ticket.net().config);
-        if let Some(stranger) = arrival.stranger.as_ref().filter(|_| arrival.door.sasl.is_some()) {
+        if let Some(stranger) = arrival.stranger.as_ref().filter(|_| arrival.listener_config.sasl.is_some()) {
             times.arm(&broker.clock, stranger.by_ms);
         }
         let guard = Guard::of(&mut arrival);
-        let Arrival { door, who, ticket, .. } = arrival;
+        let Arrival { listener_config, who, ticket, .. } = arrival;
         let holding = Holding::new(ticket.net().memory.account(who.owner()));
         Connection {
             broker,
-            peer: Peer::new(who, door.index, None, ticket.mailbox.clone()),
+            peer: Peer::new(who, listener_config.index, None, ticket.mailbox.clone()),
             ticket,
             stream,
             input: BytesMut::new(),

@@ -24,7 +24,7 @@ pub use task::Twin;
 use tokio::runtime::Builder;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-/// Calls that wait for the loop; more callers wait at the door.
+/// Calls that wait for the loop; more callers wait at the listener_config.
 const CALLS_MAX: usize = 4096;
 /// Partitions that are read at the same time.
 const READERS: usize = 2;

@@ -4,7 +4,7 @@
 //! those, so other brokers hand such topics to it.
 
 use crate::broker::Broker;
-use crate::lake::{self, farewell};
+use crate::lake::{self, final_commit};
 use crate::limits;
 use crate::peer::CallError;
 use crate::request::Head;
@@ -101,7 +101,7 @@ async fn last_rows(
         _ => Outcomes::new(),
     };
     topics.retain(|t| !done.contains_key(&t.id));
-    join_all(topics.iter().map(|t| farewell::last_rows(broker, t, patience))).await;
+    join_all(topics.iter().map(|t| final_commit::last_rows(broker, t, patience))).await;
     done
 }
 

@@ -4,7 +4,7 @@
 //! `drain` every connection ends once its requests are answered. Made by `run`, used by listeners and connections.
 
 use super::memory::RequestMemory;
-use super::pace::Pace;
+use super::rate_limit::RateLimit;
 use super::strangers::{Stranger, Strangers};
 use crate::config::NetConfig;
 use crate::config::dynamic::Live;
@@ -22,8 +22,8 @@ use tokio::sync::Notify;
 struct Open {
     by_address: HashMap<IpAddr, usize>,
     mailboxes: Slab<Arc<Mailbox>>,
-    arrivals: Pace,
-    lines: Pace,
+    arrivals: RateLimit,
+    lines: RateLimit,
     unlogged: u64,
 }
 
@@ -76,8 +76,8 @@ impl Net {
         let open = Open {
             by_address: HashMap::new(),
             mailboxes: Slab::new(),
-            arrivals: Pace::per_second(config.connections_per_second_max),
-            lines: Pace::per_second(limits::LOGGED_LINES_PER_SECOND),
+            arrivals: RateLimit::per_second(config.connections_per_second_max),
+            lines: RateLimit::per_second(limits::LOGGED_LINES_PER_SECOND),
             unlogged: 0,
         };
         Arc::new(Net {

@@ -5,6 +5,6 @@ pub mod buffers;
 pub(crate) mod encrypted;
 pub mod memory;
 pub mod out;
-pub mod pace;
+pub mod rate_limit;
 pub mod strangers;
 pub mod transport;

@@ -10,7 +10,7 @@ use crate::clock::Clock;
 use bytes::Bytes;
 use protocol::ids::BrokerId;
 use protocol::message::k01_fetch::FetchResponse;
-use replica::arrival::Arrival;
+use replica::direct_receive::Arrival;
 use replica::fetcher::{Fetcher, Next, PROMPT_VERSION, VERSION};
 use replica::partition::wake::Mailbox;
 use std::convert::Infallible;

@@ -13,7 +13,7 @@ use protocol::api::{self, Api};
 use protocol::message::header::{RequestHeader, ResponseHeader};
 use protocol::primitive::{Reader, Writer};
 use raft::Socket;
-use replica::arrival::{Arrival, Room};
+use replica::direct_receive::{Arrival, Room};
 use std::future::poll_fn;
 use std::io;
 use std::task::{Context, Poll, ready};

@@ -4,7 +4,7 @@ use crate::config::dynamic::Dynamic;
 use crate::config::listeners::is_loopback;
 use metadata::{Broker, Image};
 use protocol::ids::BrokerId;
-use replica::pacing::Rates;
+use replica::throttles::Rates;
 use rules::cluster::moves::copying_beside;
 
 pub(super) fn of(me: BrokerId, live: &Dynamic, image: &Image) -> Rates {

@@ -3,7 +3,7 @@
 //! Invariants: nothing is allowed before the first image, which has all that was committed before this start; rules never go
 //! back; a change is in force here before its proposer hears of it. `Replicas` hands the images over.
 
-use crate::net::pace::Pace;
+use crate::net::rate_limit::RateLimit;
 use arc_swap::{ArcSwap, Guard};
 use metadata::{Image, Op, Security};
 use parking_lot::Mutex;
@@ -29,7 +29,7 @@ pub struct Authorizer {
     pub(super) max_age_ms: AtomicU64,
     pub(super) denials: AtomicU64,
     /// Of log lines about denials, with how many were left out since the last one.
-    lines: Mutex<Option<(Pace, u64)>>,
+    lines: Mutex<Option<(RateLimit, u64)>>,
 }
 
 impl Authorizer {
@@ -78,7 +78,8 @@ impl Authorizer {
     /// Whether one more denial may be logged, and how many were not since the last one.
     pub(super) fn may_log(&self, now_ms: i64) -> Option<u64> {
         let mut lines = self.lines.lock();
-        let (pace, unlogged) = lines.get_or_insert_with(|| (Pace::per_second(DENIALS_LOGGED_PER_SECOND), 0));
+        let (pace, unlogged) =
+            lines.get_or_insert_with(|| (RateLimit::per_second(DENIALS_LOGGED_PER_SECOND), 0));
         if pace.allows(now_ms) {
             return Some(std::mem::take(unlogged));
         }

@@ -2,7 +2,6 @@
 
 mod access;
 pub mod acls;
-pub mod apis;
 pub mod audit;
 mod authorizer;
 pub mod login;

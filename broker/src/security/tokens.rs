@@ -2,7 +2,7 @@
 //! cluster's secret.
 //!
 //! Invariants: nothing is stored, so what one broker gave out is good on all, also after a restart; nothing in a token is read
-//! before its signature is checked. Pure: keys and time come in as values. Used by `door`, `oauth` and `client`.
+//! before its signature is checked. Pure: keys and time come in as values. Used by `listener_config`, `oauth` and `client`.
 
 use crate::config::Secret;
 use base64::Engine;

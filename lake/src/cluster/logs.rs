@@ -103,14 +103,14 @@ impl Remote {
     }
 }
 
-enum Place {
+enum Source {
     Here(Arc<Replica>),
     There(Remote),
 }
 
 pub struct Log {
     pub id: TopicPartition,
-    place: Place,
+    place: Source,
 }
 
 impl Log {
@@ -121,16 +121,16 @@ impl Log {
     /// Of another broker's log, as of the last read.
     pub fn reach(&self) -> Reach {
         match &self.place {
-            Place::Here(replica) => Reach::of(replica),
-            Place::There(remote) => *remote.reach.lock(),
+            Source::Here(replica) => Reach::of(replica),
+            Source::There(remote) => *remote.reach.lock(),
         }
     }
 
     /// As `reach`, and cheap enough for each row.
     pub fn whole_from(&self) -> i64 {
         match &self.place {
-            Place::Here(replica) => replica.whole_from(),
-            Place::There(remote) => remote.reach.lock().whole_from,
+            Source::Here(replica) => replica.whole_from(),
+            Source::There(remote) => remote.reach.lock().whole_from,
         }
     }
 
@@ -138,16 +138,16 @@ impl Log {
     pub fn glance(&self, start: i64, to: i64) -> Result<Glance, String> {
         let question = Question::Glance { partition: self.partition(), start, to };
         match &self.place {
-            Place::Here(replica) => Ok(Glance::of(replica, start, to)),
-            Place::There(remote) => remote.ask(self.id.topic, question).map(|(glance, _)| glance),
+            Source::Here(replica) => Ok(Glance::of(replica, start, to)),
+            Source::There(remote) => remote.ask(self.id.topic, question).map(|(glance, _)| glance),
         }
     }
 
     /// The next whole batches of the offsets [from, to).
     pub fn chunk_at(&self, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
         let remote = match &self.place {
-            Place::Here(replica) => return sound_chunk_at(replica, from, to),
-            Place::There(remote) => remote,
+            Source::Here(replica) => return sound_chunk_at(replica, from, to),
+            Source::There(remote) => remote,
         };
         let failed = |why: String| LogError::Io(std::io::Error::other(why));
         let question = Question::Chunk { partition: self.partition(), from, to };
@@ -186,7 +186,7 @@ fn leader(image: &Image, topic: &TopicEntry, partition: i32) -> Result<BrokerId,
 pub fn here(broker: &Broker, topic: &TopicEntry) -> Vec<Log> {
     let image = broker.metadata.image();
     let replicas = topic.locals().filter_map(|r| in_sync(&image, broker.me, topic, r.id.partition.0));
-    replicas.map(|r| Log { id: r.id, place: Place::Here(r.clone()) }).collect()
+    replicas.map(|r| Log { id: r.id, place: Source::Here(r.clone()) }).collect()
 }
 
 /// The logs of all partitions, in their order. An error says which cannot be read.
@@ -194,12 +194,12 @@ pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Resul
     let image = broker.metadata.image();
     if image.shared_lake.is_none() {
         role::unread(&image, topic.id).map_or(Ok(()), Err)?;
-        return Ok(topic.locals().map(|r| Log { id: r.id, place: Place::Here(r.clone()) }).collect());
+        return Ok(topic.locals().map(|r| Log { id: r.id, place: Source::Here(r.clone()) }).collect());
     }
     let (mut logs, mut elsewhere) = (Vec::new(), BTreeMap::<BrokerId, Vec<i32>>::new());
     for partition in 0..topic.count() {
         match in_sync(&image, broker.me, topic, partition) {
-            Some(r) => logs.push(Log { id: r.id, place: Place::Here(r.clone()) }),
+            Some(r) => logs.push(Log { id: r.id, place: Source::Here(r.clone()) }),
             None => elsewhere.entry(leader(&image, topic, partition)?).or_default().push(partition),
         }
     }
@@ -213,7 +213,7 @@ pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Resul
             let remote =
                 Remote { broker: broker.clone(), runtime: lake.runtime.clone(), at, reach: reach.into() };
             let id = TopicPartition { topic: topic.id, partition: PartitionIndex(partition) };
-            logs.push(Log { id, place: Place::There(remote) });
+            logs.push(Log { id, place: Source::There(remote) });
         }
     }
     logs.sort_by_key(|log| log.id);

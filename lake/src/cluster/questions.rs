@@ -7,7 +7,7 @@ use crate::status::lags;
 use bytes::Bytes;
 use futures::future::join_all;
 use lipno_broker::broker::Broker;
-use lipno_broker::lake::farewell;
+use lipno_broker::lake::final_commit;
 use lipno_broker::peer::ask::{one, plain};
 use metadata::lake::owners;
 use protocol::ids::{BrokerId, TopicId};
@@ -97,7 +97,7 @@ pub async fn answer(
         Question::LastRows { topic, patience_ms } => {
             let Some(entry) = broker.topics.by_id(topic) else { return plain(0) };
             let patience = Duration::from_millis(patience_ms.min(lipno_broker::limits::LAST_ROWS_MS_MAX));
-            plain(farewell::own_rows(broker, &entry, patience).await)
+            plain(final_commit::own_rows(broker, &entry, patience).await)
         }
     }
 }

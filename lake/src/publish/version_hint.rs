@@ -11,7 +11,7 @@ use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::store::Store;
-use tiering::{layout, read, steps};
+use tiering::{crash_points, layout, read};
 use tokio::sync::Mutex;
 
 /// Copies kept for readers that still hold an older hint.
@@ -114,7 +114,7 @@ impl Copies {
         }
         let text = |e: tiering::store::StoreError| e.to_string();
         store.put_over(&layout::metadata_copy(location, version), bytes).await.map_err(text)?;
-        steps::reached(steps::COPY);
+        crash_points::reached(crash_points::COPY);
         store.put_over(&layout::version_hint(location), version.to_string().into()).await.map_err(text)?;
         // Not every version is copied: a commit may leave the table of dead letters as it was.
         let former = std::mem::replace(&mut *last, version);

@@ -23,7 +23,7 @@ use tiering::import::committed_files;
 use tiering::machine::commit::{Answer, CommitMachine, Piece, Record};
 use tiering::store::Store;
 use tiering::write::convert::Attempts;
-use tiering::{layout, read, steps};
+use tiering::{crash_points, layout, read};
 use tokio::sync::{RwLock, Semaphore};
 
 /// Commits that a broker loses in a row before it asks the others to wait.
@@ -403,7 +403,7 @@ pub(crate) async fn store_all(
         attempts.lock().push(o.path.clone());
         let written = store.write(&o.path, vec![o.bytes]).await;
         written.map_err(|e| format!("storing {}: {e}", o.path))?;
-        steps::reached(step_of(&o.path));
+        crash_points::reached(step_of(&o.path));
         paths.push(o.path);
     }
     // In a folder they reach the disk together, before anybody is told of them.
@@ -480,9 +480,9 @@ async fn find_removed(
 /// The step that is done when this object of a commit is stored.
 fn step_of(path: &str) -> &'static str {
     match path.rsplit_once('/') {
-        Some((_, name)) if name.ends_with(".json") => steps::METADATA,
-        Some((_, name)) if name.starts_with("snap-") => steps::LIST,
-        _ => steps::MANIFEST,
+        Some((_, name)) if name.ends_with(".json") => crash_points::METADATA,
+        Some((_, name)) if name.starts_with("snap-") => crash_points::LIST,
+        _ => crash_points::MANIFEST,
     }
 }
 
@@ -505,14 +505,14 @@ pub async fn propose(
     rebuild: Option<Ended>,
     settled: Vec<i32>,
 ) -> Answer {
-    steps::reached(steps::PROPOSED);
+    crash_points::reached(crash_points::PROPOSED);
     let passed_to = rebuild.as_ref().and_then(|r| r.saw_all.then_some(ALL));
     let rebuild = rebuild.map(|r| r.location);
     let file = metadata.clone();
     let commit =
         Command::CommitLakeTable { topic, base, metadata, moves, dead_letters, rebuild, passed_to, settled };
     let answer = role::propose(broker, lake, term, commit).await;
-    steps::reached(steps::APPLIED);
+    crash_points::reached(crash_points::APPLIED);
     let name = || crate::name_of(&broker.metadata.image(), topic);
     if let Ok(role::Answered { outcome, is_repeated: true }) = &answer {
         match fate(&broker.metadata.image(), topic, base, &file, Some(outcome)) {

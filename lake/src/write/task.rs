@@ -23,10 +23,10 @@ use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
+use tiering::crash_points;
 use tiering::layout::table_name;
 use tiering::machine::commit::{self, Piece};
 use tiering::machine::upload::{Action, Event, Proposal, Uploaded, View};
-use tiering::steps;
 use tiering::write::convert::Converted;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
@@ -307,7 +307,7 @@ impl Link {
         match action {
             Action::Sync => part.replica.request_sync(),
             Action::Convert { start, to } => {
-                steps::reached(steps::CUT);
+                crash_points::reached(crash_points::CUT);
                 (part.began, part.term) = (self.broker.clock.instant_now(), role::term(&self.broker));
                 self.line_up(Cut { id, start, to });
             }

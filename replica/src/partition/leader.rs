@@ -16,7 +16,7 @@ use protocol::message::k01_fetch::response::{EpochEndOffset, PartitionData, Snap
 use protocol::records::BatchHeader;
 use protocol::records::rewrite::filler;
 use rules::clock::Now;
-use rules::cluster::moves::pace;
+use rules::cluster::moves::throttle;
 use rules::error_of::of_refuse;
 use rules::partition::producer::Aborted;
 use rules::partition::{Agreement, Ends, Fetched, FollowerState, Refuse, Role, View};
@@ -269,7 +269,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             last_stable_offset: ends.last_stable,
             log_start_offset: ends.log_start,
             // Followers have no other use for this field.
-            preferred_read_replica: pace::counter(appended),
+            preferred_read_replica: throttle::counter(appended),
             ..PartitionData::default()
         };
         let mut slice = None;

@@ -7,9 +7,9 @@
 mod start;
 
 use crate::config::PartitionConfig;
-use crate::pacing::{Paces, Rates};
 use crate::partition::open::Folders;
 use crate::partition::{Awake, Partition, Wake, Wish};
+use crate::throttles::{Rates, Throttles};
 use arc_swap::ArcSwap;
 use metadata::{Command, Image, Resource, Topic};
 use parking_lot::{Mutex, RwLock};
@@ -91,7 +91,7 @@ pub struct Replicas<D: Disk, W: Wake> {
     all: RwLock<BTreeMap<TopicPartition, Arc<Partition<D, W>>>>,
     /// Those that were moved away since the start. They have no role and no log.
     left: Mutex<BTreeMap<TopicPartition, Arc<Partition<D, W>>>>,
-    pub(crate) paces: Paces,
+    pub(crate) paces: Throttles,
     /// Those that have other replicas.
     shared: RwLock<BTreeMap<TopicPartition, (Arc<Partition<D, W>>, Role, Term)>>,
     awake: Arc<Awake>,
@@ -116,7 +116,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             settings,
             all: RwLock::default(),
             left: Mutex::default(),
-            paces: Paces::default(),
+            paces: Throttles::default(),
             shared: RwLock::default(),
             awake: Arc::default(),
             changes: AtomicU64::new(0),

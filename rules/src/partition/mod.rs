@@ -6,8 +6,6 @@
 //! rest on is below it; the last stable offset never exceeds it, nor the first record of a transaction that is open or
 //! whose marker is not below it yet. `plan` changes nothing, `commit` follows a successful append in the same lock hold. `A` and `F` are the tokens of waiting producers and fetchers.
 
-mod ailing;
-mod doubt;
 mod follower;
 mod isr;
 mod late_markers;
@@ -15,12 +13,14 @@ mod nearest;
 pub mod producer;
 mod refusals;
 mod role;
+mod unhealthy_disk;
+mod unverified_log;
 pub mod verification;
 
-pub use ailing::Aside;
 pub use follower::{Agreement, LeaderLacksRecords, Repair};
 pub use isr::{Fetched, FollowerState, Isr, REPEAT_MS};
 pub use role::{Peer, Role, View};
+pub use unhealthy_disk::Aside;
 
 use producer::{Ended, MarkerOf, Origin, Producers, SequenceError, Verdict};
 use protocol::ErrorCode;
@@ -111,7 +111,7 @@ pub struct PartitionMachine<A, F> {
     epoch_start: i64,
     epoch_ms: i64,
     is_cut_off: bool,
-    doubt: Option<doubt::Doubt>,
+    doubt: Option<unverified_log::Doubt>,
     /// When it last proposed to step aside because its disk ails.
     resigned_ms: Option<i64>,
     is_repairing: bool,

@@ -7,7 +7,7 @@ use lipno_broker::config::first_users::Chosen;
 use lipno_broker::config::security::{HTTP, PEER};
 use lipno_broker::config::source::providers::read_text;
 use lipno_broker::config::{BrokerConfig, Secret};
-use lipno_broker::connection::listener::Door;
+use lipno_broker::connection::listener::ListenerConfig;
 use lipno_broker::security::audit::Outcome;
 use lipno_broker::security::tls::{ClientAuth, Tls, TlsConfig};
 use lipno_broker::security::users;
@@ -146,10 +146,15 @@ impl Files {
     }
 
     /// What protects the socket with this index, which belongs to the listener of this name.
-    pub fn door(&self, config: &BrokerConfig, index: usize, name: &str) -> Result<Door, String> {
+    pub fn listener_config(
+        &self,
+        config: &BrokerConfig,
+        index: usize,
+        name: &str,
+    ) -> Result<ListenerConfig, String> {
         let listener =
             config.security.listener(name).ok_or_else(|| format!("the listener {name} has no protocol"))?;
-        Ok(Door {
+        Ok(ListenerConfig {
             index,
             name: name.into(),
             tls: self.listeners.get(name).cloned(),

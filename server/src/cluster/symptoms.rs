@@ -62,7 +62,7 @@ impl Symptoms {
         let still = self.writes.look(now_ms, waiting.map(|p| (p.id, p.ends().high_watermark, p)));
         let lost = [(OFFSETS_TOPIC, broker.groups.loaded()), (TRANSACTIONS_TOPIC, broker.txns.loaded())];
         let lost =
-            lost.iter().flat_map(|(topic, seats)| seats.lost.iter().map(move |p| format!("{topic}-{p}")));
+            lost.iter().flat_map(|(topic, loaded)| loaded.lost.iter().map(move |p| format!("{topic}-{p}")));
         let dirs = |trouble| {
             let all = broker.replicas.dirs().iter().filter(move |d| d.health.trouble() == Some(trouble));
             all.map(|d| d.path.display().to_string())

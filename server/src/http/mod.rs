@@ -103,12 +103,14 @@ pub fn service(
     for_peers: &relay::Relayed,
 ) -> Service {
     let names = auth::guard::Names::of(&broker.config);
-    let (door, audit) =
-        (auth::authenticate::Door { broker: broker.clone(), secret: secret.clone() }, broker.audit.clone());
+    let (authenticator, audit) = (
+        auth::authenticate::Authenticator { broker: broker.clone(), secret: secret.clone() },
+        broker.audit.clone(),
+    );
     let tables = api::tables::router(&broker, lake.clone());
     let api = api::lake::router(broker.clone(), lake.clone()).layer(axum::middleware::from_fn(in_time));
     let (pages, failure) = (Arc::new(Turns::new(1, 1)), Arc::new(Mutex::new((None, Instant::now()))));
-    let behind_door = api::routes::router(&ROUTES)
+    let authenticated = api::routes::router(&ROUTES)
         .with_state(Http {
             broker: broker.clone(),
             lake: lake.clone(),
@@ -122,11 +124,11 @@ pub fn service(
         .merge(api)
         .layer(axum::middleware::from_fn_with_state(broker, api::redirect::point))
         .layer(axum::middleware::from_fn_with_state(Arc::new(work::Work::new()), work::share));
-    let relayed = relay::Served::new(behind_door.clone());
+    let relayed = relay::Served::new(authenticated.clone());
     *for_peers.lock() = Arc::downgrade(&relayed);
-    let router = behind_door
+    let router = authenticated
         .layer(Extension(relayed))
-        .layer(axum::middleware::from_fn_with_state(Arc::new(door), auth::authenticate::admit))
+        .layer(axum::middleware::from_fn_with_state(Arc::new(authenticator), auth::authenticate::admit))
         .layer(axum::middleware::from_fn_with_state(names, auth::guard::check));
     Service { router, audit }
 }

@@ -120,7 +120,7 @@ struct Rest {
 
 /// The other broker's end. It lives as long as the HTTP port.
 pub struct Served {
-    /// What comes behind the door.
+    /// What comes behind the authenticator.
     routes: TowerToHyperService<Router>,
     /// The last number, and by number how often each answer was asked for, and its rest. One that is being read is not among them.
     open: Mutex<(u64, BTreeMap<u64, (u64, Rest)>)>,

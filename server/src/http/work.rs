@@ -1,7 +1,7 @@
-//! Stands between the door and every route: gives a request its place and its turn, and bounds its answer.
+//! Stands between the authenticator and every route: gives a request its place and its turn, and bounds its answer.
 //!
 //! Invariants: probes and requests whose answer is a constant need no place, and the thread that serves them does no other work;
-//! requests with a place hold at most three quarters of the seats; an answer that is not small keeps its place and a share of
+//! requests with a place hold at most three quarters of the slots; an answer that is not small keeps its place and a share of
 //! the memory until its client has taken it. A new route gets all this without asking.
 
 use super::api::catalog;
@@ -66,7 +66,7 @@ impl Work {
     async fn answer(&self, sender: &Sender, mut request: Request, next: Next) -> Result<Response, Refusal> {
         let place = self.places.take(sender, 1).ok_or(Refusal::Crowded("too many requests are under way"))?;
         let turn = self.turns.wait(sender).await;
-        // The work may outlive the connection, and must not keep its seat.
+        // The work may outlive the connection, and must not keep its slot.
         request.extensions_mut().remove::<Arc<Arrival>>();
         let only_reads = request.method().is_safe();
         let mut task = JoinSet::new();

@@ -3,7 +3,7 @@
 //! Invariants: a failed dir is served no more, whoever waits is told; what is due at a stop is done before the last
 //! checkpoint. `run` is production's way, `step` does the same in one thread for the simulator.
 
-use super::{CHECKPOINT_BYTES, LogDir, Pace};
+use super::{CHECKPOINT_BYTES, CheckpointTimer, LogDir};
 use crate::disk::Disk;
 use crate::error::LogError;
 use crate::flush::{HELPERS_MAX, Round, Target, Work};
@@ -121,7 +121,7 @@ impl<D: Disk> LogDir<D> {
             let mut helpers = vec![scope.spawn(|| self.help()), scope.spawn(|| self.help())];
             self.prepare_journal();
             let started = monotonic();
-            let mut pace = Pace::default();
+            let mut pace = CheckpointTimer::default();
             let mut retried = None;
             let mut is_growing = false;
             loop {
@@ -171,7 +171,7 @@ impl<D: Disk> LogDir<D> {
 
     /// One turn in one thread: all targets, a checkpoint if one is due, the calls. `now` counts from any fixed moment.
     /// True when there should be no further turn. The simulator's way to do what `run` does.
-    pub fn step(&self, pace: &mut Pace, now: &dyn Fn() -> Duration, round: Round) -> bool {
+    pub fn step(&self, pace: &mut CheckpointTimer, now: &dyn Fn() -> Duration, round: Round) -> bool {
         self.prepare_checkpoints();
         self.prepare_journal();
         self.round(&round.targets);
@@ -184,7 +184,7 @@ impl<D: Disk> LogDir<D> {
         round.stop
     }
 
-    fn checkpoint_if_due(&self, pace: &mut Pace, now: Duration) -> bool {
+    fn checkpoint_if_due(&self, pace: &mut CheckpointTimer, now: Duration) -> bool {
         let due = pace.is_due(now, self.appended.load(Ordering::Relaxed));
         if due {
             self.checkpoint_now();

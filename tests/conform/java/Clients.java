@@ -1,4 +1,4 @@
-// What the ring asks of Kafka's Java clients: produce and consume a corpus, group members, and calls that must fail.
+// What the client suite asks of Kafka's Java clients: produce and consume a corpus, group members, and calls that must fail.
 
 import java.io.BufferedInputStream;
 import java.io.BufferedOutputStream;

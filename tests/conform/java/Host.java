@@ -1,7 +1,7 @@
 // One JVM for all of Kafka's tools and Java clients: starting one for each would cost seconds every time.
 //
 // Listens on a loopback port (printed as the first line), takes one JSON request on each connection and answers
-// with one JSON line. Ends when its standard input closes, so it never outlives the ring that started it.
+// with one JSON line. Ends when its standard input closes, so it never outlives the client suite that started it.
 
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.io.BufferedReader;

@@ -9,7 +9,7 @@ use super::tasks::Pipe;
 use super::world::{BROKERS_MAX, World, ensure, machine_of};
 use lipno_sim::timeline::{MILLI, SECOND};
 use metadata::machine::apply;
-use metadata::{Command, Image, Outcome, Pace};
+use metadata::{Command, Image, Latencies, Outcome};
 use protocol::ids::Uuid;
 use rules::cluster::controller::{Contact, Controller, Settings};
 use std::cell::{Cell, RefCell};
@@ -185,9 +185,9 @@ impl World {
 }
 
 impl Process {
-    fn pace(&self) -> Pace {
+    fn pace(&self) -> Latencies {
         let us = if self.is_slow() { SLOW_SYNC_US } else { self.w.options.sync_us };
-        Pace {
+        Latencies {
             sync_ms: Some((us / MILLI) as u32),
             turn_ms: None,
             is_aside: self.w.now_us() < self.outpaced_until.get(),

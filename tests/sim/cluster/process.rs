@@ -22,7 +22,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use storage::dir::{LogDir, Pace, Trouble};
+use storage::dir::{CheckpointTimer, LogDir, Trouble};
 use storage::journal::Settings;
 
 pub type Replica = replica::partition::Partition<SimDisk, Waiters>;
@@ -310,7 +310,7 @@ impl Process {
     /// The dir's thread. Other tasks run during each of its syncs.
     async fn serve_dir(self: Rc<Process>) {
         let (w, queue) = (&self.w, &self.dir.queue);
-        let mut pace = Pace::new(Duration::from_micros(w.options.checkpoint_us), 64 << 20);
+        let mut pace = CheckpointTimer::new(Duration::from_micros(w.options.checkpoint_us), 64 << 20);
         loop {
             self.is_turning.set(true);
             w.syncing.set(Some(self.clone()));

@@ -32,7 +32,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::LogConfig;
-use storage::dir::{LogDir, Pace};
+use storage::dir::{CheckpointTimer, LogDir};
 use storage::journal::Settings;
 use storage::machine::clean::CleanConfig;
 
@@ -113,7 +113,7 @@ pub struct Node {
     pub parts: Vec<Arc<Replica>>,
     pub coordinator: RefCell<Coordinator<u64>>,
     pub calls: RefCell<BTreeMap<u64, CallInfo>>,
-    pace: RefCell<Option<Pace>>,
+    pace: RefCell<Option<CheckpointTimer>>,
     parked: RefCell<BTreeMap<u64, Parked>>,
     /// Acks under way: (partition, what must be below the high watermark).
     waiting: RefCell<BTreeMap<u64, (usize, i64)>>,
@@ -233,7 +233,8 @@ impl Node {
         let mut config =
             GroupConfig { initial_rebalance_delay_ms: w.options.initial_delay_ms, ..GroupConfig::default() };
         config.consumer.session_timeout_ms = w.options.session_ms;
-        let pace = Pace::new(Duration::from_micros(w.options.checkpoint_us), w.options.checkpoint_bytes);
+        let pace =
+            CheckpointTimer::new(Duration::from_micros(w.options.checkpoint_us), w.options.checkpoint_bytes);
         let node = Node {
             incarnation,
             started_us: w.now_us(),

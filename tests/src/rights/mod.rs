@@ -1,6 +1,6 @@
 //! Which rights each request needs: a table of requests, and the ACLs under which each is tried.
 //!
-//! Invariant: the table does not come from the broker's code. tests/security holds Lipno against it, and tests/beside
+//! Invariant: the table does not come from the broker's code. tests/security holds Lipno against it, and tests/vs_kafka
 //! holds Apache Kafka against it.
 
 mod rows;

@@ -10,7 +10,7 @@ use super::list::{Column, Columns, EVERY_KEY, Kind, NewColumn, Role};
 use super::names::Names;
 use super::observed::{Observed, Sort};
 use super::tree::ROOT;
-use crate::made::Made;
+use crate::footer::Made;
 use crate::rewrite::compact::BATCH_ROWS;
 use crate::schema;
 use arrow_array::cast::AsArray;

@@ -458,7 +458,7 @@ mod tests {
     }
 
     /// `ManifestFile::of` with the days of its first file alone: engines open no manifest for a day that its list does not name.
-    /// (Today one case of the ring would notice, `engines: three days are three partitions`; nothing that runs in a minute does.)
+    /// (Today one case of the client suite would notice, `engines: three days are three partitions`; nothing that runs in a minute does.)
     #[test]
     fn a_list_names_all_days_of_a_manifest() {
         let entry = |day, status| Entry {

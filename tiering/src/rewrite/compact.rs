@@ -6,10 +6,10 @@
 //! a thread of the pool.
 
 use crate::columns::Columns;
+use crate::footer::Made;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
 use crate::layout::{Day, FileName};
-use crate::made::Made;
 use crate::pool::StopFlag;
 use crate::store::{PutError, Store, StoreError};
 use crate::write::convert::Attempts;

@@ -5,8 +5,8 @@
 //! committed. Called by the rebuild of a table, on a thread of its own.
 
 use crate::columns::{ColumnSource, Columns, Shaper};
+use crate::footer::Made;
 use crate::layout::{Day, FileName};
-use crate::made::Made;
 use crate::pool::StopFlag;
 use crate::rewrite::compact::{BATCH_ROWS, INPUT_BYTES_MAX};
 use crate::schema;

@@ -84,7 +84,7 @@ struct Local {
     syncs: Arc<Syncs>,
 }
 
-enum Place {
+enum Backend {
     Local(Local),
     S3(Box<S3>),
 }
@@ -98,7 +98,7 @@ struct S3 {
 }
 
 pub struct Store {
-    place: Place,
+    place: Backend,
 }
 
 /// Tries of the probe while the store is busy, and the pause between them.
@@ -173,7 +173,7 @@ impl Store {
             );
         }
         let objects = LocalFileSystem::new_with_prefix(&root)?;
-        Ok(Store { place: Place::Local(Local { objects, syncs: Arc::new(Syncs::new(root)) }) })
+        Ok(Store { place: Backend::Local(Local { objects, syncs: Arc::new(Syncs::new(root)) }) })
     }
 
     /// A prefix of a bucket. Nothing is asked of it yet: see `probe`.
@@ -185,7 +185,7 @@ impl Store {
     pub fn open_s3_in(bucket: &Bucket, config: &S3Config, env: &Environment) -> Result<Store, StoreError> {
         let clients = s3::Clients::new(bucket, config, env)?;
         Ok(Store {
-            place: Place::S3(Box::new(S3 {
+            place: Backend::S3(Box::new(S3 {
                 uri: bucket.uri(),
                 clients,
                 needs_condition: AtomicBool::new(false),
@@ -195,7 +195,7 @@ impl Store {
 
     /// Proves that the store refuses to put an object over another one. A folder does.
     pub async fn probe(&self, namespace: &str, unique: &str) -> Result<(), StoreError> {
-        let Place::S3(s3) = &self.place else { return Ok(()) };
+        let Backend::S3(s3) = &self.place else { return Ok(()) };
         let view = s3.clients.view().await?;
         let name = ObjectPath::parse(format!("{namespace}/_lipno-probe-{unique}")).map_err(Error::from)?;
         if let Err(why) = view.try_again(&name, "1", PROBES, PROBE_PAUSE).await {
@@ -217,26 +217,26 @@ impl Store {
     /// The folder, if it is one.
     fn folder(&self) -> Option<&Arc<Syncs>> {
         match &self.place {
-            Place::Local(local) => Some(&local.syncs),
-            Place::S3(_) => None,
+            Backend::Local(local) => Some(&local.syncs),
+            Backend::S3(_) => None,
         }
     }
 
     /// For lists, deletes and small puts.
     async fn objects(&self) -> Result<&dyn ObjectStore, StoreError> {
         match &self.place {
-            Place::Local(local) => Ok(&local.objects),
-            Place::S3(s3) => Ok(&*s3.clients.view().await?.objects),
+            Backend::Local(local) => Ok(&local.objects),
+            Backend::S3(s3) => Ok(&*s3.clients.view().await?.objects),
         }
     }
 
     /// The absolute URI of a path below the root, as table metadata names it.
     pub fn uri(&self, path: &str) -> String {
         match &self.place {
-            Place::Local(local) if path.is_empty() => format!("file://{}", local.syncs.root.display()),
-            Place::Local(local) => format!("file://{}/{path}", local.syncs.root.display()),
-            Place::S3(s3) if path.is_empty() => s3.uri.clone(),
-            Place::S3(s3) => format!("{}/{path}", s3.uri),
+            Backend::Local(local) if path.is_empty() => format!("file://{}", local.syncs.root.display()),
+            Backend::Local(local) => format!("file://{}/{path}", local.syncs.root.display()),
+            Backend::S3(s3) if path.is_empty() => s3.uri.clone(),
+            Backend::S3(s3) => format!("{}/{path}", s3.uri),
         }
     }
 
@@ -255,7 +255,7 @@ impl Store {
     pub async fn put_over(&self, path: &str, bytes: Bytes) -> Result<(), StoreError> {
         let name = ObjectPath::parse(path).map_err(Error::from)?;
         let objects = self.objects().await?;
-        let Place::S3(s3) = &self.place else {
+        let Backend::S3(s3) = &self.place else {
             objects.put(&name, bytes.into()).await?;
             return Ok(());
         };
@@ -288,8 +288,8 @@ impl Store {
         let name = ObjectPath::parse(path).map_err(|e| PutError::NotStored(e.to_string()))?;
         let payload = PutPayload::from_iter(parts);
         match &self.place {
-            Place::Local(local) => put_once(&local.objects, &name, payload).await,
-            Place::S3(s3) => {
+            Backend::Local(local) => put_once(&local.objects, &name, payload).await,
+            Backend::S3(s3) => {
                 let view = s3.clients.view().await.map_err(|e| PutError::NotStored(e.to_string()))?;
                 view.put(&name, payload).await
             }
@@ -306,8 +306,8 @@ impl Store {
     /// An object whose bytes follow; `None` if there is none.
     async fn open_object(&self, name: &ObjectPath) -> Result<Option<GetResult>, StoreError> {
         let found = match &self.place {
-            Place::Local(local) => local.objects.get(name).await,
-            Place::S3(s3) => s3.clients.view().await?.reads.get(name).await,
+            Backend::Local(local) => local.objects.get(name).await,
+            Backend::S3(s3) => s3.clients.view().await?.reads.get(name).await,
         };
         match found {
             Ok(found) => Ok(Some(found)),
@@ -318,8 +318,8 @@ impl Store {
 
     async fn rest(&self, found: GetResult) -> Result<Bytes, Error> {
         match &self.place {
-            Place::Local(_) => found.bytes().await,
-            Place::S3(_) => wire::in_time(found.meta.size, found.bytes()).await,
+            Backend::Local(_) => found.bytes().await,
+            Backend::S3(_) => wire::in_time(found.meta.size, found.bytes()).await,
         }
     }
 

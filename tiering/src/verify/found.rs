@@ -5,8 +5,8 @@
 //! `verify`.
 
 use crate::columns::{Columns, Decoder};
+use crate::footer::Made;
 use crate::iceberg::schema::id_of;
-use crate::made::Made;
 use crate::schema;
 use crate::store::{Store, StoreError};
 use crate::write::parquet::{DROPPED, batch_rows};

@@ -8,12 +8,12 @@
 //! so does the range then. Runs on a thread of the pool.
 
 use crate::columns::{BadRecords, ColumnSource, Columns, ShapeError, Shaper};
+use crate::crash_points;
+use crate::footer::Made;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
 use crate::layout::{self, Day, FileName};
-use crate::made::Made;
 use crate::pool::StopFlag;
-use crate::steps;
 use crate::store::{PutError, Store};
 use crate::write::parquet::{self as ours, ENCODE_BYTES, FileBuilder, Finished};
 use crate::write::rows::{RowBuilder, Rows, Typed};
@@ -289,7 +289,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
             }
         };
         file.write(rows, typed, &bad)?;
-        steps::reached(steps::ENCODE);
+        crash_points::reached(crash_points::ENCODE);
         Ok(())
     }
 
@@ -350,9 +350,9 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
         let path = name.path(location);
         let bytes: usize = parts.iter().map(|p| p.len()).sum();
         self.attempts.lock().push(path.clone());
-        steps::reached(steps::PUT);
+        crash_points::reached(crash_points::PUT);
         self.store.put(&path, parts).await.map_err(|e| ConvertError::Put(path.clone(), e))?;
-        steps::reached(steps::PUT_REPLY);
+        crash_points::reached(crash_points::PUT_REPLY);
         let described = stats::data_file(self.store.uri(&path), self.day.0, bytes as i64, &footer);
         Ok((path, described, rows as u64))
     }

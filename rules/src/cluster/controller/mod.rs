@@ -13,7 +13,7 @@ pub use slow::Recent;
 
 use balance::Balance;
 use links::Links;
-use metadata::{Broker, BrokerState, Command, Image, Pace};
+use metadata::{Broker, BrokerState, Command, Image, Latencies};
 use protocol::ids::{BrokerId, Uuid};
 use slow::Slow;
 use std::collections::BTreeMap;
@@ -63,7 +63,7 @@ pub struct Contact {
     pub behind_at: Option<u64>,
     /// The brokers that it says it cannot reach.
     pub unreached: Vec<BrokerId>,
-    pub pace: Pace,
+    pub pace: Latencies,
 }
 
 /// One state of one start of a broker, from when this controller first saw it.

@@ -3,7 +3,7 @@
 //! Invariants: at most one broker is aside; it is measured against the others, so when all are slow none is; one that is slow again
 //! stays aside twice as long. Times are monotonic. Called by the controller; `partition::ailing` has the consequences.
 
-use metadata::Pace;
+use metadata::Latencies;
 use protocol::ids::BrokerId;
 use std::collections::{BTreeMap, VecDeque};
 use wrong::Rule;
@@ -42,8 +42,8 @@ fn median(all: impl Iterator<Item = u32>) -> Option<u32> {
     all.get(all.len() / 2).copied()
 }
 
-fn is_slow(id: BrokerId, paces: &BTreeMap<BrokerId, Pace>) -> bool {
-    let by = |of: fn(&Pace) -> Option<u32>| {
+fn is_slow(id: BrokerId, paces: &BTreeMap<BrokerId, Latencies>) -> bool {
+    let by = |of: fn(&Latencies) -> Option<u32>| {
         let others = median(paces.iter().filter(|(other, _)| **other != id).filter_map(|(_, p)| of(p)));
         let is_worse = |(own, others): (u32, u32)| {
             own > SLOW_MS && (own > others.saturating_mul(TIMES) || wrong::is(Rule::SlowAmongSlowStepsAside))
@@ -68,7 +68,7 @@ impl Slow {
     }
 
     /// `paces` are those of the live brokers that are heard. One steps aside after `patience_ms`, and returns after half as long.
-    pub(super) fn tick(&mut self, now_ms: i64, patience_ms: i64, paces: &BTreeMap<BrokerId, Pace>) {
+    pub(super) fn tick(&mut self, now_ms: i64, patience_ms: i64, paces: &BTreeMap<BrokerId, Latencies>) {
         let since = |id: &BrokerId| (*id, self.since_ms.get(id).copied().unwrap_or(now_ms));
         self.since_ms = paces.keys().filter(|id| is_slow(**id, paces)).map(since).collect();
         self.records.retain(|_, (_, slow_ms)| now_ms - *slow_ms < FORGIVEN_MS);
@@ -97,15 +97,18 @@ impl Slow {
 mod tests {
     use super::*;
 
-    fn syncs<const N: usize>(ms: [u32; N]) -> BTreeMap<BrokerId, Pace> {
-        (1..).map(BrokerId).zip(ms.map(|ms| Pace { sync_ms: Some(ms), ..Pace::default() })).collect()
+    fn syncs<const N: usize>(ms: [u32; N]) -> BTreeMap<BrokerId, Latencies> {
+        (1..)
+            .map(BrokerId)
+            .zip(ms.map(|ms| Latencies { sync_ms: Some(ms), ..Latencies::default() }))
+            .collect()
     }
 
     /// The seconds in which the choice changed.
     fn run(
         s: &mut Slow,
         seconds: std::ops::Range<i64>,
-        paces: &BTreeMap<BrokerId, Pace>,
+        paces: &BTreeMap<BrokerId, Latencies>,
     ) -> Vec<(i64, Option<i32>)> {
         let tick = |second: i64| {
             let before = s.aside();
@@ -135,7 +138,8 @@ mod tests {
         }
         assert_eq!(chosen(syncs([300])), []);
         assert_eq!(chosen(syncs([2, 300, 2, 300, 2])), [(60, Some(2))]);
-        let turn = |(id, p): (BrokerId, Pace)| (id, Pace { turn_ms: p.sync_ms, ..Pace::default() });
+        let turn =
+            |(id, p): (BrokerId, Latencies)| (id, Latencies { turn_ms: p.sync_ms, ..Latencies::default() });
         assert_eq!(chosen(syncs([0, 0, 200]).into_iter().map(turn).collect()), [(60, Some(3))]);
     }
 

@@ -5,7 +5,7 @@
 //! how fast in `pace`. Called by the controller's broker, by the operator's commands and by the simulator.
 
 mod layout;
-pub mod pace;
+pub mod throttle;
 
 use layout::Layout;
 use metadata::lake::owners;

@@ -780,7 +780,7 @@ fn a_classic_member_has_the_session_that_it_asked_for() {
     assert_eq!(r.g.len(), 1);
 }
 
-/// Mistakes: `upgrade` that forgets what members have; `can_upgrade` without the policy. Only the ring with a JVM would see the first.
+/// Mistakes: `upgrade` that forgets what members have; `can_upgrade` without the policy. Only the client suite with a JVM would see the first.
 #[test]
 fn members_of_a_classic_group_keep_what_they_have_when_it_changes_its_protocol() {
     use crate::groups::classic::{Group, Persist, PersistedMember};

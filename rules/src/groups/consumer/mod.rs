@@ -13,15 +13,15 @@ mod heartbeat;
 mod migrate;
 pub mod parts;
 mod reconcile;
-mod sights;
 mod target;
+mod visible_topics;
 
 pub use assign::Assignor;
 pub use heartbeat::{HeartbeatAnswer, HeartbeatRequest, Refused};
 pub use migrate::can_upgrade;
 pub use parts::Parts;
-pub use sights::Sight;
 pub use target::Topics;
+pub use visible_topics::Sight;
 
 use super::MemberSize;
 use crate::clock::Now;
@@ -222,7 +222,7 @@ pub struct ConsumerGroup {
     targets: BTreeMap<String, Parts>,
     current: BTreeMap<String, Current>,
     regexes: BTreeMap<String, Resolved>,
-    sights: sights::Sights,
+    sights: visible_topics::Sights,
     /// Member of each instance id.
     static_ids: BTreeMap<String, String>,
     /// Who holds a partition, or has yet to let go of it.

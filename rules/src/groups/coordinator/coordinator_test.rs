@@ -755,7 +755,7 @@ fn offsets_are_told_to_members_of_the_running_epoch() {
 }
 
 /// Mistakes: `begin_modern`, `keep_modern` or `modern_stored` that leave the group's offsets behind. With a full disk nothing
-/// notices the second; the others only the ring with a JVM.
+/// notices the second; the others only the client suite with a JVM.
 #[test]
 fn a_group_keeps_its_offsets_from_one_protocol_to_the_other_and_back() {
     let state = Persist {

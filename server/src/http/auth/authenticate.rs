@@ -33,7 +33,7 @@ const OWNER: &str = "Owner:cluster.secret";
 const NO_LOGIN: &str = "this port needs a login (http.login.required): a user and password by Basic, a token of \
                         /v1/oauth/tokens, or a client certificate";
 
-pub struct Door {
+pub struct Authenticator {
     pub broker: Arc<Broker>,
     pub secret: Secret,
 }
@@ -79,7 +79,7 @@ pub fn basic(headers: &HeaderMap) -> Result<Option<(String, Secret)>, Refusal> {
     Ok(Some((user.to_string(), Secret::new(password))))
 }
 
-impl Door {
+impl Authenticator {
     /// Writes a login to the audit log.
     pub fn record(&self, arrival: &Arrival, outcome: Outcome, principal: &str, detail: &str) {
         let (kind, address, listener, api) = (Kind::Login, Some(arrival.from.ip()), LISTENER, "HTTP");
@@ -111,7 +111,7 @@ impl Door {
         };
         let record = |checked| drop(self.failed(arrival, user, &refusal(checked).to_string()));
         let check = passwords::check(&self.broker, arrival.from.ip(), user, readings, record);
-        match arrival.seat.stalled_by(check).await {
+        match arrival.slot.stalled_by(check).await {
             Checked::Good { stamp } => Ok(stamp),
             other => Err(refusal(other)),
         }
@@ -204,21 +204,22 @@ impl Door {
 
 /// Gives the request its `Caller`, or refuses it. A route that needs nothing may get none.
 pub async fn admit(
-    State(door): State<Arc<Door>>,
+    State(authenticator): State<Arc<Authenticator>>,
     Extension(arrival): Extension<Arc<Arrival>>,
     request: Request,
     next: Next,
 ) -> Response {
     let (mut head, body) = request.into_parts();
-    if head.method == Method::POST && head.uri.path() == catalog::TOKENS && is_watched(&door.broker) {
-        return oauth::answer(&door, &arrival, &head.headers, body).await;
+    if head.method == Method::POST && head.uri.path() == catalog::TOKENS && is_watched(&authenticator.broker)
+    {
+        return oauth::answer(&authenticator, &arrival, &head.headers, body).await;
     }
     // Its answer is the same for all, and a password would wait behind those of guessers.
     if head.uri.path() == crate::http::HEALTH {
         return next.run(Request::from_parts(head, body)).await;
     }
     let is_probe = crate::http::is_probe(head.uri.path());
-    match door.caller(&arrival, &head, is_probe).await {
+    match authenticator.caller(&arrival, &head, is_probe).await {
         Ok(caller) => drop(head.extensions.insert(caller)),
         Err(_) if is_probe => {}
         Err(refusal) => return refusal.answer(head.uri.path()),

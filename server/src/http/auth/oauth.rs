@@ -1,9 +1,9 @@
 //! `POST /v1/oauth/tokens`: a token for a user's password (RFC 6749, client credentials), or for an older one (RFC 8693).
 //!
 //! Invariants: a token is for the user who has proved himself, never for another; errors have OAuth's form, the only one that
-//! clients read here, and repeat nothing that was sent. Called by `door`.
+//! clients read here, and repeat nothing that was sent. Called by `authenticator`.
 
-use super::authenticate::{self, Door};
+use super::authenticate::{self, Authenticator};
 use super::rights::{CHALLENGE, Refusal};
 use crate::http::listener::connection::{Arrival, FORM_BYTES_MAX};
 use axum::Json;
@@ -32,13 +32,23 @@ fn bad(word: &'static str, why: impl ToString) -> Failure {
     Failure(StatusCode::BAD_REQUEST, word, why.to_string())
 }
 
-pub async fn answer(door: &Door, arrival: &Arrival, headers: &HeaderMap, body: Body) -> Response {
-    let now_ms = door.broker.clock.now().wall_ms;
-    let (status, body) = match grant(door, arrival, headers, body, now_ms).await {
+pub async fn answer(
+    authenticator: &Authenticator,
+    arrival: &Arrival,
+    headers: &HeaderMap,
+    body: Body,
+) -> Response {
+    let now_ms = authenticator.broker.clock.now().wall_ms;
+    let (status, body) = match grant(authenticator, arrival, headers, body, now_ms).await {
         Ok(token) => {
-            door.record(arrival, Outcome::Allowed, &format!("User:{}", token.user), "a token was given out");
+            authenticator.record(
+                arrival,
+                Outcome::Allowed,
+                &format!("User:{}", token.user),
+                "a token was given out",
+            );
             let body = json!({
-                "access_token": token.signed(door.broker.replicas.authorizer.security().users.key()),
+                "access_token": token.signed(authenticator.broker.replicas.authorizer.security().users.key()),
                 "token_type": "bearer",
                 "expires_in": (token.end_ms - now_ms) / 1000,
                 "issued_token_type": "urn:ietf:params:oauth:token-type:access_token",
@@ -58,21 +68,21 @@ fn decoded(text: &str) -> String {
 }
 
 /// The user in Basic, and what its password may be. RFC 6749, 2.3.1 has both form-encoded first, but many clients do not do that.
-fn readings(door: &Door, user: String, password: Secret) -> (String, Vec<Secret>) {
-    let is_user = door.broker.replicas.authorizer.security().users.get(&user).is_some();
+fn readings(authenticator: &Authenticator, user: String, password: Secret) -> (String, Vec<Secret>) {
+    let is_user = authenticator.broker.replicas.authorizer.security().users.get(&user).is_some();
     let other =
         password.reveal_text().map(|text| Secret::new(decoded(text))).filter(|other| *other != password);
     (if is_user { user } else { decoded(&user) }, [password].into_iter().chain(other).collect())
 }
 
 async fn grant(
-    door: &Door,
+    authenticator: &Authenticator,
     arrival: &Arrival,
     headers: &HeaderMap,
     body: Body,
     now_ms: i64,
 ) -> Result<Token, Failure> {
-    door.certificate(arrival)?;
+    authenticator.certificate(arrival)?;
     let form = axum::body::to_bytes(body, FORM_BYTES_MAX).await;
     let form =
         form.map_err(|_| bad("invalid_request", format!("the form is larger than {FORM_BYTES_MAX} bytes")))?;
@@ -94,16 +104,16 @@ async fn grant(
     };
     let credentials = match field("client_id").zip(field("client_secret")) {
         Some((user, password)) => Some((user, vec![Secret::new(password)])),
-        None => authenticate::basic(headers)?.map(|(user, password)| readings(door, user, password)),
+        None => authenticate::basic(headers)?.map(|(user, password)| readings(authenticator, user, password)),
     };
     match (credentials, field("subject_token")) {
         // Java's client asks for an exchange with its password, too, once its token is no longer renewed.
         (Some((user, readings)), _) => {
-            let stamp = door.password(arrival, &user, &readings).await?;
+            let stamp = authenticator.password(arrival, &user, &readings).await?;
             Ok(Token::new(user, stamp, now_ms))
         }
         (None, Some(old)) if is_exchange => {
-            let old = door.token(arrival, &old).map_err(|why| bad("invalid_grant", why))?;
+            let old = authenticator.token(arrival, &old).map_err(|why| bad("invalid_grant", why))?;
             old.renewed(now_ms).map_err(|why| bad("invalid_grant", why))
         }
         _ => {

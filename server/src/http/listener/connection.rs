@@ -3,7 +3,7 @@
 //! Invariants: the handshake runs in the connection's own task, so a slow one holds no other up; the router gets a request only
 //! when all of it has come, within the limits, and with its `Arrival`; a connection's own buffers are bounded. Started by `HttpThread`.
 
-use super::slots::{Guarded, Seat, Seats, Stream, Working};
+use super::slots::{Guarded, Slot, Slots, Stream, Working};
 use crate::http::auth::authenticate::LISTENER;
 use crate::http::auth::rights::Refusal;
 use crate::http::share::Limit;
@@ -47,7 +47,7 @@ const SEND_BUFFER_BYTES: usize = 256 * 1024;
 const BACKLOG: i32 = 1024;
 /// Pause after a failed accept.
 const RETRY: Duration = Duration::from_millis(100);
-/// A client's time for a request while its seat is wanted. A handshake needs several round trips more.
+/// A client's time for a request while its slot is wanted. A handshake needs several round trips more.
 const GRACE: Duration = Duration::from_millis(200);
 const GRACE_WITH_TLS: Duration = Duration::from_secs(1);
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -66,7 +66,7 @@ pub struct Arrival {
     pub certified: Option<Mutex<Certified>>,
     /// The sender of its last request. A proxy sends those of many users on one connection.
     pub who: Mutex<Option<Arc<Who>>>,
-    pub seat: Arc<Seat>,
+    pub slot: Arc<Slot>,
 }
 
 /// What the listener serves.
@@ -81,32 +81,32 @@ pub struct Port {
     router: TowerToHyperService<Router>,
     tls: Option<Arc<Tls>>,
     audit: Audit,
-    seats: Seats,
+    slots: Slots,
     next_told: Mutex<Instant>,
 }
 
 impl Port {
     pub fn new(Service { router, audit }: Service, tls: Option<Arc<Tls>>) -> Arc<Port> {
-        let seats =
-            Seats::new(limits::http_connections(), if tls.is_some() { GRACE_WITH_TLS } else { GRACE });
+        let slots =
+            Slots::new(limits::http_connections(), if tls.is_some() { GRACE_WITH_TLS } else { GRACE });
         Arc::new(Port {
             router: TowerToHyperService::new(router),
             tls,
             audit,
-            seats,
+            slots,
             next_told: Instant::now().into(),
         })
     }
 
-    /// Serves one socket. While a connection waits for a seat, later ones wait in the kernel's queue.
+    /// Serves one socket. While a connection waits for a slot, later ones wait in the kernel's queue.
     pub async fn accept(self: Arc<Self>, listener: std::net::TcpListener) -> io::Result<()> {
         rustix::net::listen(&listener, BACKLOG)?;
         let listener = TcpListener::from_std(listener)?;
         loop {
             match listener.accept().await {
                 Ok((socket, from)) => {
-                    let seat = self.seats.take(owner(from.ip())).await.map_err(io::Error::other)?;
-                    tokio::spawn(self.clone().run(socket, from, seat));
+                    let slot = self.slots.take(owner(from.ip())).await.map_err(io::Error::other)?;
+                    tokio::spawn(self.clone().run(socket, from, slot));
                 }
                 Err(e) => {
                     tracing::debug!("the HTTP listener cannot accept for a moment: {e}");
@@ -116,19 +116,19 @@ impl Port {
         }
     }
 
-    async fn run(self: Arc<Self>, socket: TcpStream, from: SocketAddr, seat: Arc<Seat>) {
+    async fn run(self: Arc<Self>, socket: TcpStream, from: SocketAddr, slot: Arc<Slot>) {
         let ended = tokio::select! {
             // If this thread was the slow one, the request is there to be read.
             biased;
-            ended = self.serve(socket, from, seat.clone()) => ended,
-            () = seat.lost() => Err(io::Error::other("it was slow, and another one waited")),
+            ended = self.serve(socket, from, slot.clone()) => ended,
+            () = slot.lost() => Err(io::Error::other("it was slow, and another one waited")),
         };
         if let Err(e) = ended {
             tracing::debug!("the HTTP connection of {from} ended: {e}");
         }
     }
 
-    async fn serve(self: &Arc<Self>, socket: TcpStream, from: SocketAddr, seat: Arc<Seat>) -> io::Result<()> {
+    async fn serve(self: &Arc<Self>, socket: TcpStream, from: SocketAddr, slot: Arc<Slot>) -> io::Result<()> {
         let at_loopback = socket.local_addr()?.ip().to_canonical().is_loopback();
         let from = SocketAddr::new(from.ip().to_canonical(), from.port());
         rustix::net::sockopt::set_socket_send_buffer_size(&socket, SEND_BUFFER_BYTES)?;
@@ -140,9 +140,9 @@ impl Port {
                 done.inspect_err(|e| self.tell_failed(from, e))?
             }
         };
-        let stream = Guarded::new(stream, seat.clone(), Duration::from_millis(limits::HTTP_SILENCE_MS_MAX));
+        let stream = Guarded::new(stream, slot.clone(), Duration::from_millis(limits::HTTP_SILENCE_MS_MAX));
         let (tls, certified) = (self.tls.clone(), certified.map(Mutex::new));
-        let arrival = Arc::new(Arrival { from, at_loopback, tls, certified, who: Mutex::default(), seat });
+        let arrival = Arc::new(Arrival { from, at_loopback, tls, certified, who: Mutex::default(), slot });
         let port = self.clone();
         let service = service_fn(move |request| port.clone().answer(arrival.clone(), request));
         let mut http = hyper::server::conn::http1::Builder::new();
@@ -192,7 +192,7 @@ impl Port {
             Ok(start) => Body::from(start),
             Err(e) => Body::from_stream(futures::stream::iter([Err::<Bytes, _>(e)])),
         };
-        let _working = arrival.seat.work();
+        let _working = arrival.slot.work();
         // A client that sends many requests at once gets one answer in each round of all connections.
         tokio::task::yield_now().await;
         head.extensions.insert(arrival.clone());
@@ -200,9 +200,9 @@ impl Port {
             Some(refusal) => refusal.answer(head.uri.path()),
             None => self.router.call(Request::from_parts(head, body)).await?,
         };
-        // Only a new connection can show a new certificate, and clients that ask without a pause would keep all seats.
+        // Only a new connection can show a new certificate, and clients that ask without a pause would keep all slots.
         let is_spent = arrival.certified.is_some() && answer.status() == StatusCode::UNAUTHORIZED;
-        if is_spent || self.seats.are_wanted() {
+        if is_spent || self.slots.are_wanted() {
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         let _held = answer.extensions_mut().remove();
@@ -254,7 +254,7 @@ async fn handshake(tls: &Tls, mut socket: TcpStream) -> io::Result<(Box<dyn Stre
     Ok((Box::new(stream), certified))
 }
 
-/// The body of an answer. One that comes in lines keeps its seat between them.
+/// The body of an answer. One that comes in lines keeps its slot between them.
 struct Owed {
     body: Body,
     /// Of the last frame of `body`.

@@ -1,4 +1,4 @@
-//! Seats for the connections of the HTTP listener: few, so that whoever opens many takes no files from Kafka's clients, and
+//! Slots for the connections of the HTTP listener: few, so that whoever opens many takes no files from Kafka's clients, and
 //! none for a slow client while another one waits, which may be a liveness probe.
 //!
 //! Invariants: a connection gives way only if it waits for its client, never while the broker works for it; the network with
@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{AcquireError, Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 
-/// How long an answer may be held up by its client while the seat is wanted.
+/// How long an answer may be held up by its client while the slot is wanted.
 const STALL: Duration = Duration::from_secs(1);
 /// So many slow clients that gave way within `FLOOD_TIME` are a flood. Mere load has none, so it is never hurried.
 const FLOOD_CLIENTS: usize = 16;
@@ -42,7 +42,7 @@ struct Wait {
 }
 
 /// The index of the connection that gives way, if any has used up its time. Pure.
-fn next_to_leave(waits: &[Wait], seats: usize, is_flood: bool) -> Option<usize> {
+fn next_to_leave(waits: &[Wait], slots: usize, is_flood: bool) -> Option<usize> {
     let mut counts: HashMap<IpAddr, usize> = HashMap::new();
     waits.iter().for_each(|wait| *counts.entry(wait.network).or_default() += 1);
     let most = counts.values().copied().max()?;
@@ -51,7 +51,7 @@ fn next_to_leave(waits: &[Wait], seats: usize, is_flood: bool) -> Option<usize> 
         let allowed = match count == most {
             true if is_flood => wait.allowed.min(HURRIED),
             // Nobody pays for a network that has more than its share.
-            false if most > seats / 2 => return None,
+            false if most > slots / 2 => return None,
             _ => wait.allowed,
         };
         Some((count, wait.so_far.checked_sub(allowed)?, at))
@@ -60,36 +60,36 @@ fn next_to_leave(waits: &[Wait], seats: usize, is_flood: bool) -> Option<usize> 
 }
 
 /// Those of all sockets of the listener.
-pub struct Seats {
+pub struct Slots {
     count: usize,
     free: Arc<Semaphore>,
-    taken: Mutex<Vec<Weak<Seat>>>,
+    taken: Mutex<Vec<Weak<Slot>>>,
     /// When the last slow clients were asked to give way.
     slow_ones: Mutex<VecDeque<Instant>>,
     waiting: AtomicUsize,
     grace: Duration,
 }
 
-impl Seats {
-    /// `grace` is the time that a client has for a whole request while its seat is wanted.
-    pub fn new(count: usize, grace: Duration) -> Seats {
+impl Slots {
+    /// `grace` is the time that a client has for a whole request while its slot is wanted.
+    pub fn new(count: usize, grace: Duration) -> Slots {
         let (free, (taken, slow_ones, waiting)) = (Arc::new(Semaphore::new(count)), Default::default());
-        Seats { count, free, taken, slow_ones, waiting, grace }
+        Slots { count, free, taken, slow_ones, waiting, grace }
     }
 
-    /// Waits for a seat for a client of this network, and has a slow one give way if there is none. The semaphore is never closed.
-    pub async fn take(&self, network: IpAddr) -> Result<Arc<Seat>, AcquireError> {
+    /// Waits for a slot for a client of this network, and has a slow one give way if there is none. The semaphore is never closed.
+    pub async fn take(&self, network: IpAddr) -> Result<Arc<Slot>, AcquireError> {
         let permit = match self.free.clone().try_acquire_owned() {
             Ok(permit) => permit,
             Err(_) => self.make_room().await?,
         };
         let state =
             Mutex::new(State { since: Instant::now(), stage: Stage::New, stalled: None, is_asked: false });
-        let seat = Arc::new(Seat { state, network, wanted: Notify::new(), _permit: permit });
+        let slot = Arc::new(Slot { state, network, wanted: Notify::new(), _permit: permit });
         let mut taken = self.taken.lock();
-        taken.retain(|seat| seat.strong_count() > 0);
-        taken.push(Arc::downgrade(&seat));
-        Ok(seat)
+        taken.retain(|slot| slot.strong_count() > 0);
+        taken.push(Arc::downgrade(&slot));
+        Ok(slot)
     }
 
     async fn make_room(&self) -> Result<OwnedSemaphorePermit, AcquireError> {
@@ -108,19 +108,19 @@ impl Seats {
         let (taken, mut slow_ones, now) = (self.taken.lock(), self.slow_ones.lock(), Instant::now());
         let waiting =
             taken.iter().filter_map(Weak::upgrade).filter_map(|s| Some((s.wait(now, self.grace)?, s)));
-        let (waits, seats): (Vec<Wait>, Vec<Arc<Seat>>) = waiting.unzip();
+        let (waits, slots): (Vec<Wait>, Vec<Arc<Slot>>) = waiting.unzip();
         while slow_ones.len() > FLOOD_CLIENTS || slow_ones.front().is_some_and(|at| now - *at > FLOOD_TIME) {
             slow_ones.pop_front();
         }
         let next = next_to_leave(&waits, self.count, slow_ones.len() == FLOOD_CLIENTS);
-        if let Some((wait, seat)) = next.and_then(|at| waits.get(at).zip(seats.get(at))) {
+        if let Some((wait, slot)) = next.and_then(|at| waits.get(at).zip(slots.get(at))) {
             slow_ones.extend(wait.is_slow.then_some(now));
-            seat.state.lock().is_asked = true;
-            seat.wanted.notify_one();
+            slot.state.lock().is_asked = true;
+            slot.wanted.notify_one();
         }
     }
 
-    /// Whether a connection waits for a seat.
+    /// Whether a connection waits for a slot.
     pub fn are_wanted(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
@@ -150,14 +150,14 @@ impl State {
 }
 
 /// One connection's place, which is free again when this is dropped.
-pub struct Seat {
+pub struct Slot {
     state: Mutex<State>,
     network: IpAddr,
     wanted: Notify,
     _permit: OwnedSemaphorePermit,
 }
 
-impl Seat {
+impl Slot {
     /// `None` while the broker works for it.
     fn wait(&self, now: Instant, grace: Duration) -> Option<Wait> {
         let (since, allowed, is_slow) = match *self.state.lock() {
@@ -204,7 +204,7 @@ impl Seat {
 }
 
 /// The broker owes an answer until this is dropped.
-pub struct Working(Arc<Seat>);
+pub struct Working(Arc<Slot>);
 
 impl Drop for Working {
     fn drop(&mut self) {
@@ -218,18 +218,18 @@ pub trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-/// A stream that fails after a long silence, and tells its seat whether the client takes what is sent.
+/// A stream that fails after a long silence, and tells its slot whether the client takes what is sent.
 pub struct Guarded {
     stream: Box<dyn Stream>,
-    seat: Arc<Seat>,
+    slot: Arc<Slot>,
     quiet: Pin<Box<Sleep>>,
     silence: Duration,
     is_flushed: bool,
 }
 
 impl Guarded {
-    pub fn new(stream: Box<dyn Stream>, seat: Arc<Seat>, silence: Duration) -> Guarded {
-        Guarded { stream, seat, quiet: Box::pin(tokio::time::sleep(silence)), silence, is_flushed: true }
+    pub fn new(stream: Box<dyn Stream>, slot: Arc<Slot>, silence: Duration) -> Guarded {
+        Guarded { stream, slot, quiet: Box::pin(tokio::time::sleep(silence)), silence, is_flushed: true }
     }
 
     /// What came of a try to move bytes; if none moved for too long, an error.
@@ -258,7 +258,7 @@ impl AsyncWrite for Guarded {
         let me = self.get_mut();
         let tried = Pin::new(&mut me.stream).poll_write(cx, bytes);
         me.is_flushed = false;
-        me.seat.sent(tried.is_ready());
+        me.slot.sent(tried.is_ready());
         me.moved(cx, tried)
     }
 
@@ -270,7 +270,7 @@ impl AsyncWrite for Guarded {
         }
         let tried = Pin::new(&mut me.stream).poll_flush(cx);
         me.is_flushed = tried.is_ready();
-        me.seat.sent(tried.is_ready());
+        me.slot.sent(tried.is_ready());
         me.moved(cx, tried)
     }
 
@@ -292,14 +292,14 @@ mod tests {
     const HERE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::LOCALHOST);
 
     /// Of clients by the last byte of their address and the milliseconds that they have taken, of 1,000.
-    fn leaves(waits: &[(u8, u64)], seats: usize, is_flood: bool) -> Option<usize> {
+    fn leaves(waits: &[(u8, u64)], slots: usize, is_flood: bool) -> Option<usize> {
         let wait = |(last, ms): &(u8, u64)| Wait {
             network: IpAddr::from([10, 0, 0, *last]),
             so_far: Duration::from_millis(*ms),
             allowed: Duration::from_secs(1),
             is_slow: true,
         };
-        next_to_leave(&Vec::from_iter(waits.iter().map(wait)), seats, is_flood)
+        next_to_leave(&Vec::from_iter(waits.iter().map(wait)), slots, is_flood)
     }
 
     #[test]
@@ -314,52 +314,52 @@ mod tests {
     #[tokio::test]
     async fn slow_clients_that_give_way_begin_a_hurry_and_idle_ones_do_not() {
         for is_idle in [false, true] {
-            let seats = Seats::new(1, Duration::ZERO);
-            let seat = seats.take(HERE).await.unwrap();
-            drop(is_idle.then(|| seat.work()));
-            seats.ask_the_slowest();
-            assert_eq!(seats.slow_ones.lock().len(), usize::from(!is_idle));
+            let slots = Slots::new(1, Duration::ZERO);
+            let slot = slots.take(HERE).await.unwrap();
+            drop(is_idle.then(|| slot.work()));
+            slots.ask_the_slowest();
+            assert_eq!(slots.slow_ones.lock().len(), usize::from(!is_idle));
         }
     }
 
-    /// Whether a newcomer makes this seat's connection end within the time.
-    async fn gives_way(seats: &Seats, seat: &Seat, within: Duration) -> bool {
+    /// Whether a newcomer makes this slot's connection end within the time.
+    async fn gives_way(slots: &Slots, slot: &Slot, within: Duration) -> bool {
         tokio::select! {
-            _ = seats.take(HERE) => panic!("one seat was given twice"),
-            lost = timeout(within, seat.lost()) => lost.is_ok(),
+            _ = slots.take(HERE) => panic!("one slot was given twice"),
+            lost = timeout(within, slot.lost()) => lost.is_ok(),
         }
     }
 
     #[tokio::test]
     async fn a_silent_connection_ends_and_frees_its_seat() {
-        let seats = Seats::new(1, LONG);
+        let slots = Slots::new(1, LONG);
         let (mut client, stream) = tokio::io::duplex(8);
-        let mut served = Guarded::new(Box::new(stream), seats.take(HERE).await.unwrap(), SHORT);
-        assert!(!gives_way(&seats, &served.seat, SHORT).await, "it has only just come");
+        let mut served = Guarded::new(Box::new(stream), slots.take(HERE).await.unwrap(), SHORT);
+        assert!(!gives_way(&slots, &served.slot, SHORT).await, "it has only just come");
         client.write_all(b"x").await.unwrap();
         served.read_u8().await.unwrap();
         assert_eq!(served.read_u8().await.unwrap_err().kind(), io::ErrorKind::TimedOut);
         drop(served);
-        seats.take(HERE).await.unwrap();
+        slots.take(HERE).await.unwrap();
     }
 
     #[tokio::test]
     async fn only_who_waits_for_its_client_gives_way_and_only_to_a_newcomer() {
-        let seats = Seats::new(1, Duration::ZERO);
-        let seat = seats.take(HERE).await.unwrap();
-        assert!(timeout(SHORT, seat.lost()).await.is_err(), "nobody wants the seat");
-        let working = seat.work();
-        assert!(!gives_way(&seats, &seat, SHORT).await, "an answer is owed");
+        let slots = Slots::new(1, Duration::ZERO);
+        let slot = slots.take(HERE).await.unwrap();
+        assert!(timeout(SHORT, slot.lost()).await.is_err(), "nobody wants the slot");
+        let working = slot.work();
+        assert!(!gives_way(&slots, &slot, SHORT).await, "an answer is owed");
         drop(working);
-        assert!(gives_way(&seats, &seat, LONG).await);
+        assert!(gives_way(&slots, &slot, LONG).await);
     }
 
     #[tokio::test]
     async fn a_client_that_does_not_take_its_answer_gives_way() {
-        let seats = Seats::new(1, LONG);
-        let (seat, (_client, stream)) = (seats.take(HERE).await.unwrap(), tokio::io::duplex(8));
-        let (mut served, _working) = (Guarded::new(Box::new(stream), seat.clone(), LONG), seat.work());
+        let slots = Slots::new(1, LONG);
+        let (slot, (_client, stream)) = (slots.take(HERE).await.unwrap(), tokio::io::duplex(8));
+        let (mut served, _working) = (Guarded::new(Box::new(stream), slot.clone(), LONG), slot.work());
         assert!(timeout(SHORT, served.write_all(&[0; 9])).await.is_err());
-        assert!(gives_way(&seats, &seat, LONG).await);
+        assert!(gives_way(&slots, &slot, LONG).await);
     }
 }

@@ -1,4 +1,4 @@
-// The drivers of the Go libraries for the ring of real clients (ring/drivers.py).
+// The drivers of the Go libraries for the suite of real clients (cases/drivers.py).
 module lipno/drivers
 
 go 1.26.0

@@ -1,4 +1,4 @@
-// The driver of kafkajs: see ring/drivers.py.
+// The driver of kafkajs: see cases/drivers.py.
 'use strict'
 
 const fs = require('node:fs')

@@ -9,10 +9,10 @@ mod splice;
 mod written;
 
 use crate::columns::{Column, Columns, Decoded, Decoder, Kind, NO_RECORD, Observed, Role, ValueFormat};
+use crate::footer::Made;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{id_by_name, id_of};
 use crate::iceberg::stats;
-use crate::made::Made;
 use crate::pool::StopFlag;
 use crate::rewrite::compact::{BATCH_ROWS, INPUT_BYTES_MAX};
 use crate::schema;

@@ -4,7 +4,7 @@
 //! before the blobs, as the conversion puts them. Called by `fill`.
 
 use crate::columns::Columns;
-use crate::made::Made;
+use crate::footer::Made;
 use crate::schema;
 use crate::write::parquet::{Finished, PROPERTIES, Pieces};
 use arrow_array::{ArrayRef, RecordBatch};
@@ -97,7 +97,7 @@ fn copy<T: ChunkReader, W: Write + Send>(
 }
 
 /// A place where a column comes from: the first leaf and their number.
-struct Place {
+struct ColumnOrigin {
     is_new: bool,
     leaves: std::ops::Range<usize>,
 }
@@ -107,7 +107,7 @@ fn places(
     old: &ParquetMetaData,
     new: &ParquetMetaData,
     dropped: impl Fn(i32) -> bool,
-) -> (Vec<TypePtr>, Vec<Place>) {
+) -> (Vec<TypePtr>, Vec<ColumnOrigin>) {
     fn leaves(t: &Type) -> usize {
         if t.is_primitive() { 1 } else { t.get_fields().iter().map(|f| leaves(f)).sum() }
     }
@@ -116,7 +116,7 @@ fn places(
         let one = |f: &TypePtr| {
             let from = at;
             at += leaves(f);
-            (f.clone(), Place { is_new, leaves: from..at })
+            (f.clone(), ColumnOrigin { is_new, leaves: from..at })
         };
         fields(file).iter().map(one).collect::<Vec<_>>()
     };

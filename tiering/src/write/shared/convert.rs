@@ -6,11 +6,11 @@
 
 use super::{RANGES, Span, text};
 use crate::columns::{ColumnSource, Shaper};
+use crate::crash_points;
+use crate::footer::Made;
 use crate::iceberg::stats;
 use crate::layout::{Day, FileName, SHARED};
-use crate::made::Made;
 use crate::pool::StopFlag;
-use crate::steps;
 use crate::store::Store;
 use crate::write::convert::{Attempts, ConvertError, Converted, Range};
 use crate::write::parquet::{ENCODE_BYTES, FileBuilder, Finished};
@@ -82,7 +82,7 @@ pub async fn convert_many<S: ColumnSource>(
     }
     file.say(RANGES, text(&spans));
     file.write(rows, typed, &[])?;
-    steps::reached(steps::ENCODE);
+    crash_points::reached(crash_points::ENCODE);
     let end = now_ms.saturating_add(1);
     let Finished { parts: bytes, footer, .. } = file.finish(end)?;
     let name = FileName { day, partition: SHARED, base: now_ms, end, leader_epoch: 0, random: first.random };
@@ -90,9 +90,9 @@ pub async fn convert_many<S: ColumnSource>(
     if let Some(attempts) = attempts.get(holder) {
         attempts.lock().push(path.clone());
     }
-    steps::reached(steps::PUT);
+    crash_points::reached(crash_points::PUT);
     store.put(&path, bytes).await.map_err(|e| ConvertError::Put(path.clone(), e))?;
-    steps::reached(steps::PUT_REPLY);
+    crash_points::reached(crash_points::PUT_REPLY);
     if let Some(Some(part)) = parts.get_mut(holder) {
         part.data = vec![stats::data_file(store.uri(&path), day.0, size as i64, &footer)];
         (part.files, part.bytes) = (vec![path], size as u64);

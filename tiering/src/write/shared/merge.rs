@@ -7,10 +7,10 @@
 
 use super::{FILE_BYTES_MAX, RANGES, Span, joined, of_footer, rows_of, text};
 use crate::columns::Columns;
+use crate::footer::Made;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
 use crate::layout::{Day, FileName, SHARED};
-use crate::made::Made;
 use crate::pool::StopFlag;
 use crate::rewrite::compact::{BATCH_ROWS, CompactError, MERGE_AT, Named, class};
 use crate::store::{Store, StoreError};

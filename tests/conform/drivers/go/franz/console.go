@@ -13,7 +13,7 @@ import (
 	"lipno/drivers/line"
 )
 
-// What Redpanda Console asks a cluster for its pages, and what its forms send: see ring/uis.py. An error of a call is an
+// What Redpanda Console asks a cluster for its pages, and what its forms send: see cases/uis.py. An error of a call is an
 // error page.
 type console struct {
 	cl    *kgo.Client

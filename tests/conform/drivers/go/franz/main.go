@@ -1,4 +1,4 @@
-// The driver of franz-go: see ring/drivers.py.
+// The driver of franz-go: see cases/drivers.py.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// The driver of sarama: see ring/drivers.py.
+// The driver of sarama: see cases/drivers.py.
 package main
 
 import (

@@ -1,0 +1,71 @@
+//! How fast this broker is, for its reports, and whether the controller has found it too slow.
+//!
+//! Invariant: it stays aside through a change of the controller, and returns by itself if none says so any more. The choice is made in
+//! `rules::cluster::controller`. Network threads and the housekeeping call it.
+
+use crate::broker::Broker;
+use metadata::Latencies;
+use parking_lot::Mutex;
+use rules::cluster::controller::Recent;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Between two samples of a network thread.
+const TURN_EVERY_MS: i64 = 1_000;
+/// A controller's word counts for so long. It is more than an election takes.
+const TOLD_MS: i64 = 5_000;
+/// An older report is that of a broker which is missing.
+const FRESH_MS: u64 = 2_000;
+
+#[derive(Default)]
+struct State {
+    turns: Recent,
+    told_ms: Option<i64>,
+    pace: Latencies,
+}
+
+#[derive(Default)]
+pub struct Pacing(Mutex<State>);
+
+fn in_words(pace: Latencies) -> String {
+    let [sync, turn] = [pace.sync_ms, pace.turn_ms].map(Option::unwrap_or_default);
+    format!("syncs take {sync} ms, and requests wait {turn} ms for a thread")
+}
+
+impl Pacing {
+    /// Its figures, while this broker is aside.
+    pub fn why_aside(&self) -> Option<String> {
+        Some(self.0.lock().pace).filter(|p| p.is_aside).map(in_words)
+    }
+}
+
+/// Measures how late the thread that runs it comes to a timer. It never returns.
+pub async fn time_turns(broker: Arc<Broker>) {
+    loop {
+        let due_ms = broker.clock.mono_ms() + TURN_EVERY_MS;
+        tokio::time::sleep(Duration::from_millis(TURN_EVERY_MS as u64)).await;
+        let now_ms = broker.clock.mono_ms();
+        broker.pacing.0.lock().turns.add(now_ms, now_ms.abs_diff(due_ms));
+    }
+}
+
+/// Reports this broker's pace; returns whether it is to step aside. `sync_ms` is the median of its slowest log dir.
+pub fn look(broker: &Broker, sync_ms: Option<u32>) -> bool {
+    let mut heard = broker.metadata.liveness().into_iter().filter(|l| l.silent_ms < FRESH_MS);
+    let is_told = heard.any(|l| l.report.is_some_and(|r| r.too_slow == Some(broker.me)));
+    let (now_ms, mut s) = (broker.clock.mono_ms(), broker.pacing.0.lock());
+    s.told_ms = if is_told { Some(now_ms) } else { s.told_ms.filter(|ms| now_ms - ms < TOLD_MS) };
+    let pace = Latencies { sync_ms, turn_ms: s.turns.median(now_ms), is_aside: s.told_ms.is_some() };
+    let before = std::mem::replace(&mut s.pace, pace);
+    drop(s);
+    broker.metadata.report(|r| r.pace = pace);
+    match (before.is_aside, pace.is_aside) {
+        (false, true) => tracing::warn!(
+            "this broker is much slower than the others ({}): partitions with enough other replicas in sync go on without it",
+            in_words(pace)
+        ),
+        (true, false) => tracing::info!("this broker is as fast as the others again"),
+        _ => {}
+    }
+    pace.is_aside
+}

@@ -1,1 +1,0 @@
-"""The real-client ring: unmodified Kafka clients and tools against a broker. `cargo xtask conform` runs it."""
