@@ -6,7 +6,7 @@ use super::Release;
 use super::tree::Tree;
 
 const CONFFILE: &str = "etc/lipno/lipno.toml";
-const MAINTAINER: &str = "Lipno's developers <lipno@example.invalid>";
+const MAINTAINER: &str = "Lipno's developers";
 
 /// Returns the file's name and content.
 pub fn make(r: &Release) -> Result<(String, Vec<u8>), String> {
