@@ -3,7 +3,7 @@
 //!
 //! Invariants: a refusal of a name does not tell whether it exists; an id is no secret and is looked up first; every question
 //! is answered by the rules of that moment; no read or write is allowed before the audit log has the connection's first one.
-//! tests/tidy.rs keeps handlers from going around this. Made by `Head::access`.
+//! tests/tidy/main.rs keeps handlers from going around this. Made by `Head::access`.
 
 use super::audit::{self, Event, Outcome, Weight};
 use super::{Authorizer, Kind, Op, Who};

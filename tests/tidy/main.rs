@@ -2,7 +2,7 @@
 //!
 //! Reads the source tree only. A rule that is broken for a reason is listed in `RATCHET`, which may only shrink.
 
-use lipno_broker::security::Op;
+use metadata::Op;
 use rules::security::apis;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ const INLINE_TEST_LINES_MAX: usize = 200;
 const RATCHET: &[&str] = &[];
 
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_path_buf()
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap().to_path_buf()
 }
 
 fn walk(dir: &Path, ext: &str, out: &mut Vec<PathBuf>) {
@@ -337,7 +337,7 @@ fn unsafe_stays_in_storage() {
 fn nothing_is_left_half_done() {
     let words = ["TODO", "FIXME", "XXX", "todo!(", "unimplemented!("];
     for (name, text) in sources(false) {
-        if name == "tests/tidy.rs" {
+        if name == "tests/tidy/main.rs" {
             continue;
         }
         for (i, l) in text.lines().enumerate() {
