@@ -186,7 +186,9 @@ def sampled(context):
         # Each round of maintenance compares one file with the log.
         rows = sum(table["rows"] for table in broker.lake_command("status")["tables"])
         assert rows
-        wait_for("as many sampled rows as the tables have", lambda: (metric(broker, "lipno_lake_sampled_rows_total") or 0) >= rows)
+        wait_for(
+            "as many sampled rows as the tables have", lambda: (metric(broker, "lipno_lake_sampled_rows_total") or 0) >= rows
+        )
         assert metric(broker, "lipno_lake_sampled_faults") == 0
         held.check()
 

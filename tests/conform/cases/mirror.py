@@ -22,13 +22,13 @@ from confluent_kafka.admin import (
 )
 
 from . import cluster
-from .vs_kafka import answers, kafka
 from .broker import Broker, wait_for
 from .case import Context, case
 from .feed import Feed
 from .java import complaints
 from .ports import free_port
 from .programs import AFTER_A_KILL, Program, Tail, create, read, replicas_of
+from .vs_kafka import answers, kafka
 
 # Lines of MirrorMaker's log that say nothing about the broker, each with why.
 QUIET = [
