@@ -81,8 +81,8 @@ def fill_and_delete(cluster: Cluster, topic: str) -> None:
 
 
 def upgrade(context: Context, cluster: Cluster, goes_on) -> None:
-    """One broker after the other, as docs/operate/cluster.md says it. The level rises with the last one, and no sooner. A topic is
-    deleted at each stage."""
+    """One broker after the other, as docs/operate/cluster.md says it. The level rises with the last one, and no sooner. A
+    topic is deleted at each stage."""
     first_level = max(2, *(s.get("level", 0) for s in cluster.statuses()))
     for stage, broker in enumerate(cluster.brokers):
         fill_and_delete(cluster, f"brief{stage}")

@@ -1,7 +1,7 @@
 """The same requests to Apache Kafka and to Lipno, wrong ones included: `tests/vs_kafka` compares the answers field by field.
 
-Both brokers are fresh. A difference that docs/reference/deviations.md does not give a reason for fails, and so does a reason without its
-difference.
+Both brokers are fresh. A difference that docs/reference/deviations.md does not give a reason for fails, and so does a reason
+without its difference.
 """
 
 import contextlib
