@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tiering::LakeError::{self, Refused, Retry};
 use tiering::columns::{
     Column, ColumnSource, Columns, Kind, NewColumn, Observed, Passed, Role, Tally, widened,
 };
@@ -97,7 +98,7 @@ fn new_column(c: NewColumn) -> NewLakeColumn {
 }
 
 /// The files that a table has now.
-pub async fn files(broker: &Broker, store: &Store, topic: TopicId) -> Result<Vec<DataFile>, String> {
+pub async fn files(broker: &Broker, store: &Store, topic: TopicId) -> Result<Vec<DataFile>, LakeError> {
     let image = broker.metadata.image();
     let Some(table) = image.lake.get(&topic).filter(|t| !t.metadata.is_empty()) else {
         return Ok(Vec::new());
@@ -108,7 +109,7 @@ pub async fn files(broker: &Broker, store: &Store, topic: TopicId) -> Result<Vec
 }
 
 /// Whether a double holds all whole numbers that a table has in a column.
-async fn is_exact(broker: &Broker, store: &Store, topic: TopicId, id: i32) -> Result<bool, String> {
+async fn is_exact(broker: &Broker, store: &Store, topic: TopicId, id: i32) -> Result<bool, LakeError> {
     let files = files(broker, store, topic).await?;
     let bound = |b: Option<&Vec<u8>>| b.and_then(|b| b.first_chunk()).map(|b| i64::from_le_bytes(*b));
     Ok(files.iter().filter(|f| f.value_counts.contains_key(&id)).all(|f| {
@@ -127,7 +128,7 @@ async fn add(
     new: Vec<NewColumn>,
     passed: &Passed,
     left_out: Vec<i32>,
-) -> Result<(), String> {
+) -> Result<(), LakeError> {
     let names: Vec<String> = new.iter().map(|c| c.name.clone()).collect();
     let columns = new.into_iter().map(new_column).collect();
     let passed = passed.words().to_vec();
@@ -135,7 +136,7 @@ async fn add(
     match broker.metadata.propose(add).await {
         // Somebody else was faster: theirs are looked at.
         Ok(Outcome::Refused(Refusal::LakeColumns { .. } | Refusal::LakePassed)) => Ok(()),
-        Ok(Outcome::Refused(e)) => Err(e.to_string()),
+        Ok(Outcome::Refused(e)) => Err(Refused(e.to_string())),
         Ok(_) => {
             if !names.is_empty() {
                 let table = crate::name_of(&broker.metadata.image(), topic);
@@ -143,12 +144,17 @@ async fn add(
             }
             Ok(())
         }
-        Err(e) => Err(e.to_string()),
+        Err(e) => Err(Retry(e.to_string())),
     }
 }
 
 /// Older values did not fit the columns that newer ones asked for: adds wider ones. False: there is nothing to add.
-pub async fn widen(broker: &Broker, store: &Store, topic: TopicId, unfit: &Observed) -> Result<bool, String> {
+pub async fn widen(
+    broker: &Broker,
+    store: &Store,
+    topic: TopicId,
+    unfit: &Observed,
+) -> Result<bool, LakeError> {
     if unfit.seen.is_empty() {
         return Ok(false);
     }
@@ -172,7 +178,7 @@ pub async fn widen(broker: &Broker, store: &Store, topic: TopicId, unfit: &Obser
             return Ok(true);
         }
     }
-    Err("other writers changed the table's columns during each attempt to add some".into())
+    Err(Retry("other writers changed the table's columns during each attempt to add some".into()))
 }
 
 /// The columns of one topic's table.
@@ -202,7 +208,7 @@ impl ColumnSource for TableColumns {
     }
 
     async fn is_exact(&self, id: i32) -> Result<bool, String> {
-        is_exact(&self.broker, &*self.lake.store()?, self.topic, id).await
+        Ok(is_exact(&self.broker, &*self.lake.store()?, self.topic, id).await?)
     }
 
     async fn add(

@@ -27,12 +27,13 @@ use lipno_broker::broker::Broker;
 use lipno_broker::config::BrokerConfig;
 use lipno_broker::config::source::Values;
 use lipno_broker::lake::space;
-use metadata::{Command, Image, LakeTable, Outcome};
+use metadata::{Command, Image, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tiering::LakeError::{self, Refused, Retry};
 use tiering::claim::claim;
 use tiering::layout::{self, FileName};
 use tiering::orphans::seen::Seen;
@@ -134,16 +135,16 @@ impl Lake {
     }
 
     /// The store; opened, and its folder made, when it is first needed.
-    pub fn store(&self) -> Result<Arc<Store>, String> {
+    pub fn store(&self) -> Result<Arc<Store>, LakeError> {
         if let Some(s) = self.store.get() {
             return Ok(s.clone());
         }
-        let opened = self.place.open().map_err(|e| format!("lake.url: {e}"))?;
+        let opened = self.place.open().map_err(|e| LakeError::at("lake.url", e))?;
         Ok(self.store.get_or_init(|| Arc::new(opened)).clone())
     }
 
     /// The store, once the namespace in it is known to be this cluster's.
-    pub(crate) async fn store_of(&self, image: &Image, namespace: &str) -> Result<Arc<Store>, String> {
+    pub(crate) async fn store_of(&self, image: &Image, namespace: &str) -> Result<Arc<Store>, LakeError> {
         if self.claimed.lock().contains(namespace) {
             return self.store();
         }
@@ -152,13 +153,13 @@ impl Lake {
         Ok(store)
     }
 
-    async fn claim(&self, image: &Image, namespace: &str) -> Result<Arc<Store>, String> {
+    async fn claim(&self, image: &Image, namespace: &str) -> Result<Arc<Store>, LakeError> {
         let store = self.store()?;
-        self.probe(&store, namespace).await.map_err(|e| format!("lake.url: {e}"))?;
+        self.probe(&store, namespace).await.map_err(|e| LakeError::at("lake.url", e))?;
         let is_here = |t: &&Arc<LakeTable>| layout::namespace(&t.location) == namespace;
         let has_rows = image.lake.values().filter(is_here).any(|t| !t.offsets.is_empty());
         let claimed = claim(&store, namespace, &image.cluster_id, has_rows).await;
-        claimed.map(|()| store).map_err(|e| format!("lake.url: {e}"))
+        claimed.map(|()| store).map_err(|e| LakeError::at("lake.url", e))
     }
 
     /// Something of a topic's table failed and will be tried again: counted, logged by the topic's name, and kept for
@@ -314,12 +315,12 @@ async fn ask_bucket(broker: &Broker, lake: &Lake) -> Result<(), String> {
         Ok(Err(e @ (StoreError::NoConditionalPut(_) | StoreError::Url(..)))) => {
             return Err(format!("lake.url: {e}"));
         }
-        Ok(asked) => asked.map_err(|e| format!("lake.url: {e}")),
-        Err(_) => Err("lake.url: the store does not answer".to_string()),
+        Ok(asked) => asked.map_err(|e| LakeError::at("lake.url", e)),
+        Err(_) => Err(Retry("lake.url: the store does not answer".into())),
     };
     // A store that is away does not keep the broker from serving; it is asked again before the first write.
     if let Err(why) = lake.failures.asked_store(asked) {
-        broker.metrics.lake.failed(&why);
+        broker.metrics.lake.failed(&why.to_string());
     }
     Ok(())
 }
@@ -336,16 +337,18 @@ async fn look_into_folder(broker: &Broker, lake: &Lake) {
             lake.failed(broker, *topic, &format!("looking for files that were never committed failed: {e}"));
         }
     }
-    find_moved(lake, &image).await.unwrap_or_else(|e| broker.metrics.lake.failed(&e));
+    find_moved(lake, &image).await.unwrap_or_else(|e| broker.metrics.lake.failed(&e.to_string()));
 }
 
 /// Says if the folder was moved: its tables name their files by where they were. One table of each namespace tells.
-async fn find_moved(lake: &Lake, image: &Image) -> Result<(), String> {
+async fn find_moved(lake: &Lake, image: &Image) -> Result<(), LakeError> {
     let mut seen = BTreeSet::new();
     for table in image.lake.values().filter(|t| !t.metadata.is_empty() && !t.dropped) {
         let store = lake.store()?;
         if store.is_folder() && seen.insert(layout::namespace(&table.location)) {
-            record::metadata(&store, table).await.map_err(|e| format!("table {}: {e}", table.table))?;
+            record::metadata(&store, table)
+                .await
+                .map_err(|e| LakeError::at(format_args!("table {}", table.table), e))?;
         }
     }
     Ok(())
@@ -354,17 +357,16 @@ async fn find_moved(lake: &Lake, image: &Image) -> Result<(), String> {
 /// Removes a table's files that are not below their partition's committed offset, and what cut-off puts left. Only in a
 /// folder, where globs may look: in S3 a list of all files would hold the first commit up, and the sweep has them later.
 /// So it is in a shared folder, where they may be another broker's.
-async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -> Result<(), String> {
+async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -> Result<(), LakeError> {
     let store = lake.store_of(image, layout::namespace(&table.location)).await?;
     if !store.is_folder() || table.is_in_doubt {
         return Ok(());
     }
     let Some(_alone) = cluster::role::alone(broker, lake).await else { return Ok(()) };
-    let text = |e: tiering::store::StoreError| e.to_string();
-    for day in store.list(&layout::data_prefix(&table.location)).await.map_err(text)?.folders {
-        for folder in store.list(&day).await.map_err(text)?.folders {
-            store.sweep_staging(&folder).await.map_err(text)?;
-            for object in store.list(&folder).await.map_err(text)?.objects {
+    for day in store.list(&layout::data_prefix(&table.location)).await?.folders {
+        for folder in store.list(&day).await?.folders {
+            store.sweep_staging(&folder).await?;
+            for object in store.list(&folder).await?.objects {
                 let Some(name) = FileName::parse(&object) else { continue };
                 let is_above =
                     |partition: i32, end: i64| table.offsets.get(&partition).is_none_or(|c| end > *c);
@@ -377,7 +379,7 @@ async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -
                 };
                 if never_committed {
                     tracing::info!("lake: removing {object}, which was never committed");
-                    store.delete(&object).await.map_err(text)?;
+                    store.delete(&object).await?;
                 }
             }
         }
@@ -386,7 +388,7 @@ async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -
 }
 
 /// Makes a topic's table if there is none, else cleans it: after this it may be written. An error names the topic.
-pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), String> {
+pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
     let Err(why) = make_or_clean(broker, lake, topic).await else {
         lake.failures.forget(topic);
         let image = broker.metadata.image();
@@ -394,11 +396,11 @@ pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result
         return Ok(());
     };
     let image = broker.metadata.image();
-    lake.failures.keep(&image, topic, &why);
-    Err(format!("{}: {why}", name_of(&image, topic)))
+    lake.failures.keep(&image, topic, &why.to_string());
+    Err(LakeError::at(name_of(&image, topic), why))
 }
 
-async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), String> {
+async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
     let image = broker.metadata.image();
     if image.shared_lake.is_some() {
         // Another broker may have removed a dropped table from the same place.
@@ -407,21 +409,17 @@ async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(
     if let Some(table) = image.lake.get(&topic) {
         return clean(broker, lake, &image, table).await;
     }
-    let Some(state) = image.topics.get(&topic) else { return Err("the topic was deleted".into()) };
+    let Some(state) = image.topics.get(&topic) else { return Err(Refused("the topic was deleted".into())) };
     let closed = image.closed.get(&topic);
     let table = layout::table_name(closed.map_or(&state.name, |c| &c.name));
     let mut location = layout::location(&lake.namespace, &table);
     // Something lies there already, and no table of ours is known to: never merged with it.
     let store = lake.store_of(&image, &lake.namespace).await?;
-    let found = store.list(&location).await.map_err(|e| e.to_string())?;
+    let found = store.list(&location).await?;
     if closed.is_some() || !found.folders.is_empty() || !found.objects.is_empty() {
         location = layout::location_apart(&location, &topic.to_string());
     }
-    match broker.metadata.propose(Command::CreateLakeTable { topic, table, location }).await {
-        Ok(Outcome::Refused(e)) => Err(e.to_string()),
-        Ok(_) => Ok(()),
-        Err(e) => Err(e.to_string()),
-    }
+    record::accepted(broker.metadata.propose(Command::CreateLakeTable { topic, table, location }).await)
 }
 
 #[cfg(test)]

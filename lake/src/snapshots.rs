@@ -10,6 +10,7 @@ use lipno_broker::topics::TopicEntry;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tiering::LakeError;
 use tiering::iceberg::metadata::{OFFSETS, STARTS, Snapshot, TableMetadata, parse_offsets};
 use tiering::read;
 use tiering::store::Store;
@@ -20,6 +21,12 @@ pub enum NoAnswer {
     NotFound(String),
     Refused(String),
     Unavailable(String),
+}
+
+impl From<LakeError> for NoAnswer {
+    fn from(e: LakeError) -> NoAnswer {
+        NoAnswer::Unavailable(e.into())
+    }
 }
 
 /// A snapshot, and where it ends.
@@ -52,8 +59,8 @@ pub async fn history(broker: &Broker, lake: &Lake, topic: &TopicEntry) -> Result
     let table = image.lake.get(&topic.id).filter(|t| !t.metadata.is_empty());
     let table =
         table.ok_or_else(|| NoAnswer::NotFound(format!("topic {} has no snapshot yet", topic.name)))?;
-    let store = lake.store().map_err(NoAnswer::Unavailable)?;
-    let metadata = record::metadata(&store, table).await.map_err(NoAnswer::Unavailable)?;
+    let store = lake.store()?;
+    let metadata = record::metadata(&store, table).await?;
     Ok(History { metadata, store: Some(store) })
 }
 
@@ -63,7 +70,7 @@ impl History {
             return Ok(ends);
         }
         let said = match &self.store {
-            Some(store) => read::offsets(store, s).await.map_err(NoAnswer::Unavailable)?,
+            Some(store) => read::offsets(store, s).await?,
             None => BTreeMap::new(),
         };
         let none = || {

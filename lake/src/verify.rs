@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::LogError;
 use storage::read::Chunk;
+use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
 use tiering::iceberg::manifest::DataFile;
 use tiering::jobs::verify;
 use tiering::layout::FileName;
@@ -54,9 +55,10 @@ struct View {
     starts: BTreeMap<i32, i64>,
 }
 
-async fn view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<View, String> {
+async fn view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<View, LakeError> {
     let image = broker.metadata.image();
-    let table = image.lake.get(&topic.id).ok_or_else(|| format!("topic {} has no table", topic.name))?;
+    let table =
+        image.lake.get(&topic.id).ok_or_else(|| Refused(format!("topic {} has no table", topic.name)))?;
     let (mut starts, mut files) = (BTreeMap::new(), Vec::new());
     if !table.metadata.is_empty() {
         let metadata = record::metadata(store, table).await?;
@@ -84,11 +86,11 @@ const TRIES: usize = 5;
 /// and are no fault. Renews `seen` as often as it has to.
 async fn settled<V, R>(
     seen: &mut V,
-    load: impl AsyncFn() -> Result<V, String>,
+    load: impl AsyncFn() -> Result<V, LakeError>,
     is_current: impl Fn(&V) -> bool,
     is_ok: impl Fn(&R) -> bool,
-    mut prove: impl AsyncFnMut(&V) -> Result<R, String>,
-) -> Result<R, String> {
+    mut prove: impl AsyncFnMut(&V) -> Result<R, LakeError>,
+) -> Result<R, LakeError> {
     for _ in 0..TRIES {
         let found = prove(seen).await;
         if found.as_ref().is_ok_and(&is_ok) || is_current(seen) {
@@ -96,7 +98,7 @@ async fn settled<V, R>(
         }
         *seen = load().await?;
     }
-    Err(format!("the table changed during each of {TRIES} comparisons; try again later"))
+    Err(Conflict(format!("the table changed during each of {TRIES} comparisons; try again later")))
 }
 
 fn is_current(broker: &Broker, topic: &TopicEntry, seen: &View) -> bool {
@@ -118,12 +120,13 @@ pub async fn prove(
     topic: &TopicEntry,
     is_stopped: impl Fn() -> bool,
     mut progress: impl FnMut(Progress),
-) -> Result<Verdict, String> {
+) -> Result<Verdict, LakeError> {
     if !broker.metadata.image().lake.contains_key(&topic.id) {
         let why = obstacle(broker, lake, topic).await.or_else(|| lake.trouble());
-        why.map_or(Ok(()), |why| Err(format!("topic {} has no table: {why}", topic.name)))?;
+        why.map_or(Ok(()), |why| Err(Refused(format!("topic {} has no table: {why}", topic.name))))?;
     }
-    let unread = |why| format!("the table of topic {} cannot be compared with its log: {why}", topic.name);
+    let unread =
+        |why| Retry(format!("the table of topic {} cannot be compared with its log: {why}", topic.name));
     let logs = logs::all(broker, lake, topic).await.map_err(unread)?;
     let store = lake.store()?;
     let mut seen = view(broker, &store, topic).await.inspect_err(|_| lake.lost.suspect(topic.id))?;
@@ -150,7 +153,9 @@ pub async fn prove(
     }
     let known = |p: &&i32| topic.has(**p);
     if let Some(other) = seen.files.keys().find(|p| !known(p)) {
-        return Err(format!("the table has files of partition {other}, which the topic does not have"));
+        return Err(Damaged(format!(
+            "the table has files of partition {other}, which the topic does not have"
+        )));
     }
     let lag = |(log, r): (&Log, &Report)| {
         let Reach { log_start, end, .. } = log.reach();
@@ -160,7 +165,7 @@ pub async fn prove(
     if seen.table.is_in_doubt && reports.iter().all(Report::is_ok) {
         let trusted = broker.metadata.propose(Command::TrustLakeTable { topic: topic.id }).await;
         trusted.map_err(|e| {
-            format!("the table equals its log, but that could not be noted: {e}. Run it again")
+            Retry(format!("the table equals its log, but that could not be noted: {e}. Run it again"))
         })?;
     }
     Ok(Verdict {
@@ -185,7 +190,7 @@ pub async fn sample(
     rows: u64,
     random: u64,
     is_stopped: impl Fn() -> bool,
-) -> Result<Option<Report>, String> {
+) -> Result<Option<Report>, LakeError> {
     let store = lake.store()?;
     let mut seen = view(broker, &store, topic).await?;
     let logs = logs::here(broker, topic);
@@ -217,7 +222,7 @@ async fn choose<'a>(
     seen: &'a View,
     rows: u64,
     random: u64,
-) -> Result<Option<Chosen<'a>>, String> {
+) -> Result<Option<Chosen<'a>>, LakeError> {
     let mut candidates = Vec::new();
     for log in logs {
         let files = seen.files.get(&log.partition()).map_or(&[][..], Vec::as_slice);
@@ -233,7 +238,7 @@ async fn choose<'a>(
     let mut shared = SharedFiles::default();
     if let Some(of) = (at as usize).checked_sub(candidates.len()) {
         shared = seen.shared.one(of);
-        let spans = shared.spans(store).await.map_err(|e| e.to_string())?;
+        let spans = shared.spans(store).await?;
         candidates.clear();
         for s in spans.iter().flatten() {
             let log = logs.iter().find(|log| log.partition() == s.partition);
@@ -252,17 +257,18 @@ async fn choose<'a>(
 
 type ByPartition = BTreeMap<i32, Vec<DataFile>>;
 
-fn by_partition(store: &Store, files: Vec<DataFile>) -> Result<ByPartition, String> {
+fn by_partition(store: &Store, files: Vec<DataFile>) -> Result<ByPartition, LakeError> {
     let mut out = ByPartition::new();
     for f in files {
         let name = store.path_of(&f.path).and_then(|path| FileName::parse(&path));
-        let name = name.ok_or_else(|| format!("{} is not the name of a file of this lake", f.path))?;
+        let name =
+            name.ok_or_else(|| Damaged(format!("{} is not the name of a file of this lake", f.path)))?;
         out.entry(name.partition).or_default().push(f);
     }
     Ok(out)
 }
 
-async fn dead_files(store: &Store, d: &DeadLetters) -> Result<ByPartition, String> {
+async fn dead_files(store: &Store, d: &DeadLetters) -> Result<ByPartition, LakeError> {
     let metadata = record::metadata(store, &record::as_table(d)).await?;
     match metadata.current() {
         Some(s) => by_partition(store, read::live_files(store, s).await?),
@@ -286,7 +292,7 @@ async fn prove_partition(
     range: Offsets,
     is_stopped: impl Fn() -> bool,
     mut progress: impl FnMut(u64),
-) -> Result<Report, String> {
+) -> Result<Report, LakeError> {
     let partition = log.partition();
     let (columns, format) = (columns::of_table(&seen.table), topic.config.load().lake_format.clone());
     let gaps = crate::gaps(&seen.table, partition, log.reach().log_start);
@@ -301,7 +307,7 @@ async fn prove_partition(
     let of = Partition { partition, start, end, gaps, files, shared, dead, is_part, columns, format };
     let mut source = Committed { log, end: committed };
     let report = verify(store, &of, &mut source, &is_stopped, &mut progress).await;
-    report.map_err(|e| format!("partition {partition}: {e}"))
+    report.map_err(|e| LakeError::at(format_args!("partition {partition}"), e))
 }
 
 /// What of a log is in its table, too.
@@ -341,10 +347,10 @@ mod tests {
         // What is found in the current version stands, good or bad.
         let stands = settled(&mut seen, load, is_current, |ok| *ok, async |_: &u64| Ok(false)).await;
         assert_eq!(stands, Ok(false));
-        let prove = async |_: &u64| Err("the store is away".to_string());
+        let prove = async |_: &u64| Err(Retry("the store is away".into()));
         assert_eq!(
             settled(&mut seen, load, is_current, |ok: &bool| *ok, prove).await,
-            Err("the store is away".into())
+            Err(Retry("the store is away".into()))
         );
         // A table that never stands still gets no verdict.
         let prove = async |v: &u64| {
@@ -355,6 +361,7 @@ mod tests {
             settled(&mut seen, load, is_current, |ok| *ok, prove)
                 .await
                 .unwrap_err()
+                .to_string()
                 .contains("changed during")
         );
     }

@@ -10,6 +10,7 @@
 pub mod claim;
 pub mod columns;
 pub mod crash_points;
+mod error;
 pub mod footer;
 pub mod iceberg;
 pub mod import;
@@ -24,3 +25,5 @@ pub mod schema;
 pub mod store;
 pub mod verify;
 pub mod write;
+
+pub use error::LakeError;

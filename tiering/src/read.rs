@@ -3,6 +3,7 @@
 //! Invariants: every object is bounded; what is missing or broken is an error with its place. Called by commits, by
 //! whoever shows tables and by proofs.
 
+use crate::LakeError::{self, Conflict, Damaged, Refused};
 use crate::iceberg::expire::Cut;
 use crate::iceberg::manifest::{self, DataFile, Entry, ManifestFile, Status};
 use crate::iceberg::metadata::{OFFSETS, Snapshot, TableMetadata};
@@ -15,34 +16,34 @@ use std::collections::BTreeMap;
 /// No object of a table's metadata is larger; a metadata file has less than one.
 pub const METADATA_BYTES_MAX: u64 = 64 << 20;
 
-pub async fn fetch(store: &Store, uri: &str) -> Result<bytes::Bytes, String> {
+pub async fn fetch(store: &Store, uri: &str) -> Result<bytes::Bytes, LakeError> {
     let path = store
         .path_of(uri)
-        .ok_or_else(|| format!("{uri} is not in the lake, which is at {}", store.uri("")))?;
-    let found = store.get(&path, METADATA_BYTES_MAX).await.map_err(|e| e.to_string())?;
-    found.ok_or_else(|| format!("{uri} is missing"))
+        .ok_or_else(|| Refused(format!("{uri} is not in the lake, which is at {}", store.uri(""))))?;
+    let found = store.get(&path, METADATA_BYTES_MAX).await?;
+    found.ok_or_else(|| Damaged(format!("{uri} is missing")))
 }
 
-pub async fn manifests(store: &Store, s: &Snapshot) -> Result<Vec<ManifestFile>, String> {
+pub async fn manifests(store: &Store, s: &Snapshot) -> Result<Vec<ManifestFile>, LakeError> {
     let bytes = fetch(store, &s.manifest_list).await?;
-    manifest::read_list(&bytes).map_err(|e| format!("{}: {e}", s.manifest_list))
+    manifest::read_list(&bytes).map_err(|e| Damaged(format!("{}: {e}", s.manifest_list)))
 }
 
 /// Manifests that are read at once.
 const AT_ONCE: usize = 8;
 
 /// The entries of manifests, by their URIs.
-pub async fn entries(store: &Store, uris: Vec<String>) -> Result<BTreeMap<String, Vec<Entry>>, String> {
-    let one = async |uri: String| -> Result<(String, Vec<Entry>), String> {
+pub async fn entries(store: &Store, uris: Vec<String>) -> Result<BTreeMap<String, Vec<Entry>>, LakeError> {
+    let one = async |uri: String| -> Result<(String, Vec<Entry>), LakeError> {
         let bytes = fetch(store, &uri).await?;
-        let entries = manifest::read(&bytes).map_err(|e| format!("{uri}: {e}"))?;
+        let entries = manifest::read(&bytes).map_err(|e| Damaged(format!("{uri}: {e}")))?;
         Ok((uri, entries))
     };
     stream::iter(uris).map(one).buffered(AT_ONCE).try_collect().await
 }
 
 /// The data files of a snapshot.
-pub async fn live_files(store: &Store, s: &Snapshot) -> Result<Vec<DataFile>, String> {
+pub async fn live_files(store: &Store, s: &Snapshot) -> Result<Vec<DataFile>, LakeError> {
     let all: Vec<String> = manifests(store, s).await?.into_iter().map(|m| m.path).collect();
     let mut found = entries(store, all.clone()).await?;
     // In the order of the list.
@@ -51,9 +52,9 @@ pub async fn live_files(store: &Store, s: &Snapshot) -> Result<Vec<DataFile>, St
 }
 
 /// What a snapshot's manifest list or its summary says of offsets, as text by key.
-pub async fn offsets(store: &Store, s: &Snapshot) -> Result<BTreeMap<String, String>, String> {
+pub async fn offsets(store: &Store, s: &Snapshot) -> Result<BTreeMap<String, String>, LakeError> {
     let list = fetch(store, &s.manifest_list).await?;
-    offsets_of(&list, s).map_err(|e| format!("{}: {e}", s.manifest_list))
+    offsets_of(&list, s).map_err(|e| Damaged(format!("{}: {e}", s.manifest_list)))
 }
 
 /// What a snapshot added, in the files that have its rows today; None if some are in no file of their own any more, or if that
@@ -63,7 +64,7 @@ async fn last_as_it_is(
     table: &TableMetadata,
     s: &Snapshot,
     files: &[DataFile],
-) -> Result<Option<Last>, String> {
+) -> Result<Option<Last>, LakeError> {
     // Files that got more columns have another random part in their names.
     let name = |f: &DataFile| {
         let parsed = store.path_of(&f.path).and_then(|path| FileName::parse(&path));
@@ -105,9 +106,12 @@ async fn last_as_it_is(
 
 /// What a root needs to stand in for the snapshot at a cut.
 pub async fn root(store: &Store, table: &TableMetadata, cut: Cut) -> Root {
-    let read = async || -> Result<Then, String> {
-        let at =
-            table.snapshots.iter().find(|s| s.snapshot_id == cut.at).ok_or("the table no longer has it")?;
+    let read = async || -> Result<Then, LakeError> {
+        let at = table
+            .snapshots
+            .iter()
+            .find(|s| s.snapshot_id == cut.at)
+            .ok_or_else(|| Conflict("the table no longer has it".into()))?;
         let files = live_files(store, at).await?;
         let last = table.snapshots.iter().find(|s| Some(s.snapshot_id) == cut.last);
         let last = match last {

@@ -130,7 +130,7 @@ impl Joiner<'_> {
             return Ok(());
         }
         // The home itself tells what is wrong with its store.
-        let uri = lake.store_of(image, &namespace).await.map_err(Hindrance::Passing)?.uri("");
+        let uri = lake.store_of(image, &namespace).await.map_err(|e| Hindrance::Passing(e.into()))?.uri("");
         let _nobody_removes = lake.alone.write().await;
         self.say(&uri, LakeSharing::Begin { namespace, now_ms: self.broker.clock.now().wall_ms }).await?;
         self.is_proved = true;
@@ -187,12 +187,12 @@ impl Joiner<'_> {
     /// The lake has the cluster's claim, and another member finds a file that this broker has just stored. Only a member whose
     /// fellows are all down does without that.
     async fn prove(&self, image: &Image, shared: &SharedLake) -> Result<(), Hindrance> {
-        let store = self.lake.store().map_err(Hindrance::Trouble)?;
+        let store = self.lake.store().map_err(|e| Hindrance::Trouble(e.into()))?;
         let is_claimed = tiering::claim::is_claimed(&store, &shared.namespace).await;
         if !is_claimed.map_err(|e| Hindrance::Trouble(format!("lake.url: {e}")))? {
             return Err(not_the_same(&store, "it lacks the files that they wrote"));
         }
-        self.lake.store_of(image, &shared.namespace).await.map_err(Hindrance::Trouble)?;
+        self.lake.store_of(image, &shared.namespace).await.map_err(|e| Hindrance::Trouble(e.into()))?;
         let me = self.broker.me;
         let others: Vec<BrokerId> = members(image).filter(|id| *id != me && image.is_live(*id)).collect();
         if others.is_empty() {

@@ -79,10 +79,8 @@ pub async fn plan_for(
 async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<Plan, NoAnswer> {
     let none = || NoAnswer::NotFound(format!("topic {} has no table", topic.name));
     let table = broker.metadata.image().lake.get(&topic.id).cloned().ok_or_else(none)?;
-    let store = lake.store().map_err(NoAnswer::Unavailable)?;
-    let Some(lost::Loss { why: lost, intact_rows }) =
-        lost::of(&store, &table).await.map_err(NoAnswer::Unavailable)?
-    else {
+    let store = lake.store()?;
+    let Some(lost::Loss { why: lost, intact_rows }) = lost::of(&store, &table).await? else {
         return Err(NoAnswer::Refused(format!(
             "table {} is not lost: all of its files are there. If its rows are wrong, run `lipno lake rebuild {}`",
             table.table, topic.name
@@ -113,13 +111,11 @@ async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<P
 
 /// Carries a plan out. After `Unavailable` the table may have begun all the same.
 pub async fn begin(broker: &Broker, lake: &Lake, topic: &TopicEntry, plan: Plan) -> Result<Plan, NoAnswer> {
-    let store = lake.store().map_err(NoAnswer::Unavailable)?;
+    let store = lake.store()?;
     // The namespace's mark and folders may be lost, too.
     store.forget_folders();
     let claimed = claim(&store, &lake.namespace, &broker.metadata.image().cluster_id, false).await;
-    lake.failures
-        .asked_store(claimed.map_err(|e| format!("lake.url: {e}")))
-        .map_err(NoAnswer::Unavailable)?;
+    lake.failures.asked_store(claimed.map_err(|e| tiering::LakeError::at("lake.url", e)))?;
     // With a random part, because files of earlier tables of this topic may come back.
     let name = broker
         .metadata

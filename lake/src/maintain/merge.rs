@@ -15,6 +15,7 @@ use metadata::LakeTable;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tiering::LakeError::{self, Refused, Retry, Stopped};
 use tiering::columns::Columns;
 use tiering::iceberg::manifest::DataFile;
 use tiering::iceberg::schema::id_by_name;
@@ -127,8 +128,8 @@ pub async fn tidy(
     topic: TopicId,
     apart: BTreeSet<String>,
     stop: &StopFlag,
-) -> Result<Tidied, Option<String>> {
-    let (store, held) = (lake.store().map_err(Some)?, lake.held.job(topic));
+) -> Result<Tidied, LakeError> {
+    let (store, held) = (lake.store()?, lake.held.job(topic));
     Tidying { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop }
         .run(apart)
         .await
@@ -141,7 +142,9 @@ pub(crate) async fn begin_history(broker: &Arc<Broker>, lake: &Lake, topic: Topi
     let held = lake.held.job(topic);
     let t =
         Tidying { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop };
-    if let Err(Some(why)) = t.commit(Change::default()).await {
+    if let Err(why) = t.commit(Change::default()).await
+        && why != LakeError::Stopped
+    {
         let table = crate::name_of(&broker.metadata.image(), topic);
         tracing::info!(
             "lake: table of {table}: until its next commit, new readers of changes may get older rows without their new \
@@ -151,7 +154,7 @@ pub(crate) async fn begin_history(broker: &Arc<Broker>, lake: &Lake, topic: Topi
 }
 
 /// The data files of a table with what their names say. One with another name is never touched.
-pub(crate) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<Named>, String> {
+pub(crate) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<Named>, LakeError> {
     let metadata = record::metadata(store, table).await?;
     let Some(current) = metadata.current() else { return Ok(Vec::new()) };
     let files = read::live_files(store, current).await?;
@@ -224,7 +227,7 @@ fn too_old(files: &Files, before_us: i64, spans: &BTreeMap<String, Vec<Span>>) -
 }
 
 impl Tidying<'_> {
-    async fn run(&self, apart: BTreeSet<String>) -> Result<Tidied, Option<String>> {
+    async fn run(&self, apart: BTreeSet<String>) -> Result<Tidied, LakeError> {
         let known = apart.len();
         let (mut done, mut merges) = (Tidied { apart, ..Tidied::default() }, Change::default());
         for _ in 0..CHANGES_MAX {
@@ -234,7 +237,7 @@ impl Tidying<'_> {
             };
             self.check_charge()?;
             let now_ms = self.broker.clock.now().wall_ms;
-            let files = self.files(table).await.map_err(Some)?;
+            let files = self.files(table).await?;
             if !files.have(&merges) {
                 // A rebuild has replaced what was merged.
                 merges = Change::default();
@@ -265,14 +268,14 @@ impl Tidying<'_> {
                         return Ok(done);
                     }
                 }
-                Err(CompactError::Stopped) => return Err(None),
+                Err(CompactError::Stopped) => return Err(Stopped),
                 Err(e) => match e.input().map(|path| self.store.uri(path)) {
                     // It stays as it is; the others are merged around it.
                     Some(uri) if inputs.iter().any(|(_, f)| f.path == uri) => {
                         self.said_of_input(&table.table, &e);
                         done.apart.insert(uri);
                     }
-                    _ => return Err(Some(e.to_string())),
+                    _ => return Err(e.into()),
                 },
             }
         }
@@ -282,32 +285,34 @@ impl Tidying<'_> {
     }
 
     /// Fails if no commit of this work can count any more.
-    pub(super) fn check_charge(&self) -> Result<(), Option<String>> {
+    pub(super) fn check_charge(&self) -> Result<(), LakeError> {
         let is_in_charge = role::is_in_charge(self.broker, self.topic, self.term);
-        is_in_charge.then_some(()).ok_or_else(|| Some("the table has got another owner".into()))
+        is_in_charge.then_some(()).ok_or_else(|| Refused("the table has got another owner".into()))
     }
 
     /// What the retention takes.
-    async fn expired(&self, files: &Files, before_us: i64) -> Result<Change, Option<String>> {
+    async fn expired(&self, files: &Files, before_us: i64) -> Result<Change, LakeError> {
         let mut spans = BTreeMap::new();
         for (_, f) in files.table.iter().filter(|(n, f)| n.is_shared() && is_older(f, before_us)) {
             let path = self.store.path_of(&f.path).unwrap_or_default();
-            let found = shared::spans(&self.store, &path).await.map_err(|e| Some(e.to_string()))?;
+            let found = shared::spans(&self.store, &path).await?;
             spans.insert(f.path.clone(), found);
         }
         Ok(too_old(files, before_us, &spans))
     }
 
     /// False: appends were faster, or files were rebuilt or given columns meanwhile, and the next look merges anew.
-    async fn commit_merges(&self, merges: Change) -> Result<bool, Option<String>> {
+    async fn commit_merges(&self, merges: Change) -> Result<bool, LakeError> {
         if merges.is_empty() {
             return Ok(true);
         }
         let result = self.commit(merges.clone()).await;
-        if let Err(Some(why)) = &result {
+        if let Err(why) = &result
+            && *why != LakeError::Stopped
+        {
             let image = self.broker.metadata.image();
             let Some(table) = image.lake.get(&self.topic) else { return Ok(false) };
-            if !self.files(table).await.map_err(Some)?.have(&merges) {
+            if !self.files(table).await?.have(&merges) {
                 tracing::debug!("lake: table {}: merged files were replaced: {why}", table.table);
                 return Ok(false);
             }
@@ -336,7 +341,7 @@ impl Tidying<'_> {
         may_merge.then(|| plan_dead(&files.dead, &files.table, today, apart))?.map(|inputs| (inputs, true))
     }
 
-    async fn files(&self, table: &LakeTable) -> Result<Files, String> {
+    async fn files(&self, table: &LakeTable) -> Result<Files, LakeError> {
         let dead = match &table.dead_letters {
             Some(d) => named(&self.store, &record::as_table(d)).await?,
             None => Vec::new(),
@@ -391,12 +396,12 @@ impl Tidying<'_> {
     }
 
     /// Makes the change the next version of the table. False: appends were faster each time, the next look tries again.
-    pub(super) async fn commit(&self, change: Change) -> Result<bool, Option<String>> {
+    pub(super) async fn commit(&self, change: Change) -> Result<bool, LakeError> {
         let turn = self.lake.turn(self.topic);
         let mut held = None;
         for attempt in 0..TRIES {
             if self.stop.is_set() {
-                return Err(None);
+                return Err(Stopped);
             }
             if attempt > 0 && held.is_none() {
                 held = Some((turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic).await));
@@ -417,7 +422,7 @@ impl Tidying<'_> {
                 shows_open: false,
                 is_overwrite: false,
             });
-            let Stored { base, metadata, bytes, dead_letters, settled, .. } = stored.await.map_err(Some)?;
+            let Stored { base, metadata, bytes, dead_letters, settled, .. } = stored.await?;
             let (at, of, by) =
                 (metadata.clone(), dead_letters.as_ref().map(|(d, _)| d.clone()), (self.topic, self.term));
             let answer =
@@ -426,11 +431,11 @@ impl Tidying<'_> {
             let record = image.lake.get(&self.topic);
             match answer {
                 Answer::Conflict => continue,
-                Answer::Refused => return Err(Some("the commit was refused".into())),
+                Answer::Refused => return Err(Refused("the commit was refused".into())),
                 Answer::Done => {}
                 // The record tells; if it has moved on already nobody can say, and the next look begins anew.
                 Answer::Unknown if record.is_none_or(|r| r.metadata != metadata) => {
-                    return Err(Some("it is unknown whether the commit succeeded".into()));
+                    return Err(Retry("it is unknown whether the commit succeeded".into()));
                 }
                 Answer::Unknown => {}
             }

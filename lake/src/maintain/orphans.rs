@@ -6,15 +6,17 @@
 
 use crate::cluster::questions::{Holding, Question};
 use crate::cluster::role;
+use crate::record::accepted;
 use crate::{Lake, rebuild};
 use lipno_broker::broker::Broker;
 use lipno_broker::peer::ask::{self, SOON};
 use metadata::lake::owners::{keepers, signed};
-use metadata::{Command, LakeTable, Outcome};
+use metadata::{Command, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::BTreeSet;
+use tiering::LakeError;
 use tiering::orphans::seen::Seen;
-use tiering::orphans::sweep::{Ages, SweepError, Swept, remove, sweep, unused};
+use tiering::orphans::sweep::{Ages, Swept, remove, sweep, unused};
 use tiering::pool::StopFlag;
 use tiering::store::Store;
 
@@ -35,14 +37,13 @@ fn take_seen(lake: &Lake, location: &str) -> Seen {
 /// What any broker may still commit to a table of a shared lake, of the files that were stored before this call. Afterwards the
 /// image has all that they have let go of. `None`: this broker is not the owner any more, or another one did not answer.
 async fn held_anywhere(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<Holding> {
-    let ask = async || {
+    let ask = async || -> Result<Holding, LakeError> {
         let command = signed(broker.me, broker.epoch, role::term(broker), Command::SweepLakeTable { topic });
-        if let Outcome::Refused(why) = broker.metadata.propose(command).await.map_err(|e| e.to_string())? {
-            return Err(why.to_string());
-        }
+        accepted(broker.metadata.propose(command).await)?;
         let mut all = Holding { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };
         for id in keepers(&broker.metadata.image(), broker.me) {
-            let theirs: Holding = ask::one(broker, id, &Question::Held { topic }, SOON).await?;
+            let theirs: Holding =
+                ask::one(broker, id, &Question::Held { topic }, SOON).await.map_err(LakeError::Retry)?;
             all.paths.extend(theirs.paths);
             all.is_busy |= theirs.is_busy;
         }
@@ -64,13 +65,6 @@ struct Sweeper<'a> {
     stop: &'a StopFlag,
 }
 
-fn failed(e: impl Into<SweepError>) -> Option<String> {
-    match e.into() {
-        SweepError::Stopped => None,
-        e => Some(e.to_string()),
-    }
-}
-
 impl Sweeper<'_> {
     /// The version and the metadata file of the table, or of its dead letters. `None` if it has begun again somewhere else.
     fn current(&self, location: &str, is_dead: bool) -> Option<(u64, String)> {
@@ -84,14 +78,14 @@ impl Sweeper<'_> {
     }
 
     /// `held`, and what a rebuild has put on record since it let go of it.
-    async fn with_rebuild(&self, mut held: BTreeSet<String>) -> Result<BTreeSet<String>, Option<String>> {
+    async fn with_rebuild(&self, mut held: BTreeSet<String>) -> Result<BTreeSet<String>, LakeError> {
         if let Some(table) = self.broker.metadata.image().lake.get(&self.topic) {
-            held.extend(rebuild::needed(self.store, table).await.map_err(Some)?);
+            held.extend(rebuild::needed(self.store, table).await?);
         }
         Ok(held)
     }
 
-    async fn one(&self, location: &str, is_dead: bool) -> Result<Option<Swept>, Option<String>> {
+    async fn one(&self, location: &str, is_dead: bool) -> Result<Option<Swept>, LakeError> {
         let mut seen = take_seen(self.lake, location);
         let done = match role::alone(self.broker, self.lake).await {
             Some(_alone) => self.alone(location, is_dead, &mut seen).await.map(Some),
@@ -101,14 +95,14 @@ impl Sweeper<'_> {
         done
     }
 
-    async fn alone(&self, location: &str, is_dead: bool, seen: &mut Seen) -> Result<Swept, Option<String>> {
+    async fn alone(&self, location: &str, is_dead: bool, seen: &mut Seen) -> Result<Swept, LakeError> {
         // What a rebuild holds now it may have made its own by the time that the sweep asks.
         let kept = self.with_rebuild(self.lake.held.all()).await?;
         let held = || self.lake.held.all().union(&kept).cloned().collect();
         let (current, now_ms) = (|| self.current(location, is_dead), self.broker.clock.now().wall_ms);
         sweep(self.store, location, current, held, now_ms, &self.ages, (seen, self.stop))
             .await
-            .map_err(failed)
+            .map_err(LakeError::from)
     }
 
     async fn among_others(
@@ -116,16 +110,13 @@ impl Sweeper<'_> {
         location: &str,
         is_dead: bool,
         seen: &mut Seen,
-    ) -> Result<Option<Swept>, Option<String>> {
+    ) -> Result<Option<Swept>, LakeError> {
         let (store, when) = (self.store, (self.broker.clock.now().wall_ms, &self.ages));
-        store
-            .sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms))
-            .await
-            .map_err(failed)?;
-        let found = store.list_all(location).await.map_err(failed)?;
+        store.sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms)).await?;
+        let found = store.list_all(location).await?;
         // Most sweeps find nothing, and need ask nobody.
         let (held, current) = (self.lake.held.of(self.topic), self.current(location, is_dead));
-        let found = unused(store, found, &held, current, when, (seen, self.stop)).await.map_err(failed)?;
+        let found = unused(store, found, &held, current, when, (seen, self.stop)).await?;
         if found.is_empty() {
             return Ok(Some(Swept::default()));
         }
@@ -133,7 +124,7 @@ impl Sweeper<'_> {
         let held = self.with_rebuild(holding.paths).await?;
         let found =
             unused(store, found, &held, self.current(location, is_dead), when, (seen, self.stop)).await;
-        remove(store, found.map_err(failed)?, self.stop).await.map(Some).map_err(failed)
+        remove(store, found?, self.stop).await.map(Some).map_err(LakeError::from)
     }
 }
 
@@ -144,11 +135,11 @@ pub async fn table(
     topic: TopicId,
     location: &str,
     stop: &StopFlag,
-) -> Result<Option<Swept>, Option<String>> {
+) -> Result<Option<Swept>, LakeError> {
     if !role::may_sweep(broker, topic) {
         return Ok(None);
     }
-    let (orphan_ms, store) = (broker.config.lake.orphan_age_ms, lake.store().map_err(Some)?);
+    let (orphan_ms, store) = (broker.config.lake.orphan_age_ms, lake.store()?);
     let ages = Ages { orphan_ms, former_ms: orphan_ms.min(FORMER_MS) };
     let sweeper = Sweeper { broker, lake, store: &store, topic, ages, stop };
     let Some(swept) = sweeper.one(location, false).await? else { return Ok(None) };
@@ -165,37 +156,38 @@ async fn empty_shared(
     lake: &Lake,
     topic: TopicId,
     location: &str,
-) -> Result<Option<usize>, String> {
+) -> Result<Option<usize>, LakeError> {
     let (store, mut removed) = (lake.store()?, 0);
     loop {
-        let found = store.list_all(location).await.map_err(|e| e.to_string())?;
+        let found = store.list_all(location).await?;
         if held_anywhere(broker, lake, topic).await.is_none_or(|h| h.is_busy) {
             return Ok(None);
         }
         if found.is_empty() {
-            return store.remove_folders(location).await.map(|()| Some(removed)).map_err(|e| e.to_string());
+            return store.remove_folders(location).await.map(|()| Some(removed)).map_err(LakeError::from);
         }
         removed += found.len();
-        remove(&store, found, &StopFlag::default()).await.map_err(|e| e.to_string())?;
+        remove(&store, found, &StopFlag::default()).await?;
     }
 }
 
 /// Removes a dropped table's files, then its record. What is left is for the next look.
-pub async fn dropped(broker: &Broker, lake: &Lake, topic: TopicId, table: &LakeTable) -> Result<(), String> {
+pub async fn dropped(
+    broker: &Broker,
+    lake: &Lake,
+    topic: TopicId,
+    table: &LakeTable,
+) -> Result<(), LakeError> {
     let (store, term) = (lake.store()?, role::term(broker));
     let dead = table.dead_letters.as_ref().map(|d| &d.location);
     for location in dead.into_iter().chain([&table.location]) {
         let removed = match role::alone(broker, lake).await {
-            Some(_alone) => Some(store.remove_all(location).await.map_err(|e| e.to_string())?),
+            Some(_alone) => Some(store.remove_all(location).await?),
             None => empty_shared(broker, lake, topic, location).await?,
         };
         let Some(removed) = removed else { return Ok(()) };
         tracing::info!("lake: deleted {removed} files of the dropped table at {location}");
     }
     // A late copy would free the place for another table while the next attempt empties it.
-    match role::propose(broker, lake, term, Command::ForgetLakeTable { topic }).await.map(|a| a.outcome) {
-        Ok(Outcome::Refused(e)) => Err(e.to_string()),
-        Ok(_) => Ok(()),
-        Err(e) => Err(e.to_string()),
-    }
+    accepted(role::propose(broker, lake, term, Command::ForgetLakeTable { topic }).await.map(|a| a.outcome))
 }

@@ -16,6 +16,7 @@ use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tiering::LakeError::{self, Retry, Stopped};
 use tiering::orphans::sweep::Swept;
 use tiering::pool::StopFlag;
 use tokio::sync::oneshot;
@@ -101,12 +102,11 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
                     looked.insert(*id, Looked { version: table.version, again_ms });
                     *known = tidied.apart;
                 }
-                Err(Some(why)) => {
+                Err(Stopped) => return,
+                Err(why) => {
                     lake.lost.suspect(*id);
                     failed(&broker, *id, term, &format!("maintenance of table {}: {why}", table.table))
                 }
-                // The broker stops.
-                Err(None) => return,
             }
         }
         if !look_closely(&broker, &lake).await {
@@ -159,7 +159,7 @@ async fn look_closely(broker: &Arc<Broker>, lake: &Arc<Lake>) -> bool {
     let (stop, id, name) = (lake.pool.stop_flag(), topic.id, topic.name.clone());
     let job = {
         let (broker, lake, stop) = (broker.clone(), lake.clone(), stop.clone());
-        async move || verify::sample(&broker, &lake, &topic, rows, b, || stop.is_set()).await.map_err(Some)
+        async move || verify::sample(&broker, &lake, &topic, rows, b, || stop.is_set()).await
     };
     let found = on_the_pool(lake, job).await;
     if !found.as_ref().is_ok_and(|r| r.as_ref().is_none_or(|r| r.lost_files == 0)) {
@@ -178,25 +178,22 @@ async fn look_closely(broker: &Arc<Broker>, lake: &Arc<Lake>) -> bool {
         }
         Err(_) if stop.is_set() => return false,
         Err(why) => {
-            broker
-                .metrics
-                .lake
-                .failed(&format!("comparing rows of topic {name} with its log: {}", why.unwrap_or_default()));
+            broker.metrics.lake.failed(&format!("comparing rows of topic {name} with its log: {why}"));
         }
     }
     true
 }
 
-/// Runs a job in the slot of upkeep. An error of `None` says that the broker stops.
+/// Runs a job in the slot of upkeep.
 async fn on_the_pool<T: Send + 'static>(
     lake: &Lake,
-    job: impl AsyncFnOnce() -> Result<T, Option<String>> + Send + 'static,
-) -> Result<T, Option<String>> {
-    let slot = lake.pool.upkeep_slot().await.ok_or(None)?;
+    job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
+) -> Result<T, LakeError> {
+    let slot = lake.pool.upkeep_slot().await.ok_or(Stopped)?;
     let (tell, told) = oneshot::channel();
     let run = move || async move { drop(tell.send(job().await)) };
-    lake.pool.run(slot, run).map_err(|e| Some(format!("a thread could not be started: {e}")))?;
-    told.await.unwrap_or_else(|_| Err(Some("it was interrupted".into())))
+    lake.pool.run(slot, run).map_err(|e| Retry(format!("a thread could not be started: {e}")))?;
+    told.await.unwrap_or_else(|_| Err(Retry("it was interrupted".into())))
 }
 
 /// Sees to it that no file of a table lacks a column that it should have.
@@ -204,12 +201,13 @@ async fn complete(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId) {
     let is_due =
         || broker.metadata.image().lake.get(&topic).is_some_and(|t| widen::is_due(&broker, topic, t));
     let term = role::term(&broker);
-    let repaired = widen::repair(&broker, &lake, topic).await.map_err(Some);
+    let repaired = widen::repair(&broker, &lake, topic).await;
     let done = match repaired {
         Ok(()) if is_due() => widen::on_a_thread(&broker, &lake, &lake.widens, topic).await.map(|_| ()),
         done => done,
     };
-    if let Err(Some(why)) = done
+    if let Err(why) = done
+        && why != Stopped
         && role::is_in_charge(&broker, topic, term)
     {
         lake.failed(&broker, topic, &format!("adding columns to its older files: {why}"));
@@ -224,14 +222,14 @@ async fn remove(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId, table: Arc
     }
 }
 
-/// Sweeps one table on the pool. `None` says that the broker stops.
+/// Sweeps one table on the pool.
 async fn look_after(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
     topic: TopicId,
     location: &str,
     apart: BTreeSet<String>,
-) -> Result<Look, Option<String>> {
+) -> Result<Look, LakeError> {
     let stop = lake.pool.stop_flag();
     let (broker, of, location) = (broker.clone(), lake.clone(), location.to_string());
     on_the_pool(lake, async move || sweep_and_tidy(&broker, &of, topic, &location, apart, &stop).await).await
@@ -246,16 +244,16 @@ async fn sweep_and_tidy(
     location: &str,
     apart: BTreeSet<String>,
     stop: &StopFlag,
-) -> Result<Look, Option<String>> {
-    let (store, term) = (lake.store().map_err(Some)?, role::term(broker));
+) -> Result<Look, LakeError> {
+    let (store, term) = (lake.store()?, role::term(broker));
     let swept = match orphans::table(broker, lake, topic, location, stop).await {
         Ok(swept) => swept,
-        Err(Some(why)) => {
+        Err(Stopped) => return Err(Stopped),
+        Err(why) => {
             lake.lost.suspect(topic);
             failed(broker, topic, term, &format!("deleting unused files of the table at {location}: {why}"));
             None
         }
-        Err(None) => return Err(None),
     };
     let is_copied = version_hint::mend(broker, lake, &store, topic).await;
     let tidied = tidy(broker, lake, topic, apart, stop).await?;

@@ -17,6 +17,7 @@ use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tiering::LakeError::{self, Conflict, Retry, Stopped};
 use tiering::columns::{Column, ColumnSource, Columns, Format, Observed, overdue};
 use tiering::iceberg::manifest::DataFile;
 use tiering::jobs::fill;
@@ -32,7 +33,7 @@ pub const WAIT_BYTES: i64 = 4 << 30;
 /// Bytes of files that one commit replaces.
 const COMMIT_BYTES: i64 = 1 << 30;
 /// Why a version was not stored, if the table's older files need another column first: nothing failed, it is tried again.
-pub const WIDER: &str = "a column has just got a wider type";
+const WIDER: &str = "a column has just got a wider type";
 /// Times that files were merged just when they were to be filled.
 const TRIES: usize = 8;
 
@@ -72,7 +73,7 @@ pub fn is_due(broker: &Broker, topic: TopicId, t: &LakeTable) -> bool {
 
 /// Has the older files of a small table filled before rows are committed. True: some still lack a column, and the new
 /// rows are to be shown all the same.
-pub async fn before_rows(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<bool, String> {
+pub async fn before_rows(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<bool, LakeError> {
     let record = || broker.metadata.image().lake.get(&topic).cloned();
     let is_due = |t: &Arc<LakeTable>| is_due(broker, topic, t);
     let Some(table) = record().filter(is_due) else { return Ok(false) };
@@ -96,8 +97,8 @@ pub async fn before_rows(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId)
         match filled {
             Filled::Done => return Ok(record().is_some_and(|t| is_due(&t))),
             Filled::Busy => {}
-            Filled::Elsewhere => return Err(WIDER.into()),
-            Filled::Failed(why) => return Err(why),
+            Filled::Elsewhere => return Err(Conflict(WIDER.into())),
+            Filled::Failed(why) => return Err(Retry(why)),
         }
     }
 }
@@ -117,7 +118,9 @@ async fn fill_here(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Fi
     let term = role::term(broker);
     match on_a_thread(broker, lake, &lake.fills, topic).await {
         Ok(_) => Filled::Done,
-        Err(Some(why)) if role::is_in_charge(broker, topic, term) => Filled::Failed(why),
+        Err(why) if why != Stopped && role::is_in_charge(broker, topic, term) => {
+            Filled::Failed(why.to_string())
+        }
         Err(_) => Filled::Elsewhere,
     }
 }
@@ -137,17 +140,17 @@ pub async fn on_a_thread(
     lake: &Arc<Lake>,
     pool: &Pool,
     topic: TopicId,
-) -> Result<usize, Option<String>> {
-    let slot = pool.upkeep_slot().await.ok_or(None)?;
+) -> Result<usize, LakeError> {
+    let slot = pool.upkeep_slot().await.ok_or(Stopped)?;
     let (tell, told) = oneshot::channel();
     let (b, l, stop) = (broker.clone(), lake.clone(), pool.stop_flag());
     let job = move || async move { drop(tell.send(widen(&b, &l, topic, &stop).await)) };
-    pool.run(slot, job).map_err(|e| Some(format!("a thread could not be started: {e}")))?;
-    told.await.unwrap_or_else(|_| Err(Some("it was interrupted".into())))
+    pool.run(slot, job).map_err(|e| Retry(format!("a thread could not be started: {e}")))?;
+    told.await.unwrap_or_else(|_| Err(Retry("it was interrupted".into())))
 }
 
 /// Asks for the columns that a table of format version 1 needs to be whole; each is asked for once.
-pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<(), String> {
+pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<(), LakeError> {
     let source = columns::TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
     let (all, passed) = source.columns();
     let mut exact = BTreeSet::new();
@@ -155,13 +158,13 @@ pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> R
         return Ok(());
     }
     for c in all.living() {
-        if source.is_exact(c.id).await? {
+        if source.is_exact(c.id).await.map_err(Retry)? {
             exact.insert(c.id);
         }
     }
     let new = overdue(&all, |id| exact.contains(&id));
     if !new.is_empty() {
-        source.add(all.len(), new, &passed, Vec::new()).await?;
+        source.add(all.len(), new, &passed, Vec::new()).await.map_err(Retry)?;
     }
     Ok(())
 }
@@ -171,13 +174,13 @@ async fn widen(
     lake: &Arc<Lake>,
     topic: TopicId,
     stop: &StopFlag,
-) -> Result<usize, Option<String>> {
-    let (store, held) = (lake.store().map_err(Some)?, lake.held.job(topic));
+) -> Result<usize, LakeError> {
+    let (store, held) = (lake.store()?, lake.held.job(topic));
     run(&Tidying { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop })
         .await
 }
 
-async fn run(t: &Tidying<'_>) -> Result<usize, Option<String>> {
+async fn run(t: &Tidying<'_>) -> Result<usize, LakeError> {
     // Files that cannot be read: the others are filled without them.
     let (mut apart, mut replaced, mut tries) = (BTreeSet::new(), 0, 0);
     loop {
@@ -193,7 +196,7 @@ async fn run(t: &Tidying<'_>) -> Result<usize, Option<String>> {
         t.check_charge()?;
         let format = format_of(t.broker, t.topic);
         let all = format.marked(&columns::of_table(table));
-        let files = named(&t.store, table).await.map_err(Some)?;
+        let files = named(&t.store, table).await?;
         let is_lacking = |f: &DataFile| !apart.contains(&f.path) && !to_fill(&format, &all, f).is_empty();
         let due = files.into_iter().filter(|(_, f)| is_lacking(f));
         let mut bytes = 0;
@@ -211,7 +214,7 @@ async fn run(t: &Tidying<'_>) -> Result<usize, Option<String>> {
                     change.add.push(new);
                     change.remove.insert(file.1.path.clone());
                 }
-                Err(FillError::Stopped) => return Err(None),
+                Err(FillError::Stopped) => return Err(Stopped),
                 // Merged meanwhile, or really gone: the next look tells.
                 Err(FillError::Gone(_)) if tries < TRIES => tries += 1,
                 Err(e @ (FillError::Gone(_) | FillError::Parquet(..) | FillError::Arrow(..))) => {
@@ -221,11 +224,11 @@ async fn run(t: &Tidying<'_>) -> Result<usize, Option<String>> {
                     t.lake.failures.keep(&image, t.topic, &why);
                     apart.insert(file.1.path.clone());
                 }
-                Err(e) => return Err(Some(e.to_string())),
+                Err(e) => return Err(e.into()),
             }
         }
         // No reader sees a column that lacks older values: it is filled again, together with a wider one.
-        if format.infers() && columns::widen(t.broker, &t.store, t.topic, &unfit).await.map_err(Some)? {
+        if format.infers() && columns::widen(t.broker, &t.store, t.topic, &unfit).await? {
             continue;
         }
         let n = change.add.len();
@@ -235,9 +238,9 @@ async fn run(t: &Tidying<'_>) -> Result<usize, Option<String>> {
             match t.commit(change).await {
                 Ok(true) => replaced += n,
                 Ok(false) if tries < TRIES => tries += 1,
-                Ok(false) => return Err(Some("the table changed during each attempt".into())),
+                Ok(false) => return Err(Conflict("the table changed during each attempt".into())),
                 // A merge may have taken what was to be replaced.
-                Err(Some(_)) if tries < TRIES => tries += 1,
+                Err(e) if e != Stopped && tries < TRIES => tries += 1,
                 Err(e) => return Err(e),
             }
         }
@@ -268,7 +271,7 @@ pub async fn complete(
     table: &LakeTable,
     files: Vec<DataFile>,
     attempts: &tiering::write::convert::Attempts,
-) -> Result<Vec<DataFile>, String> {
+) -> Result<Vec<DataFile>, LakeError> {
     if broker.topics.by_id(topic).is_none() {
         return Ok(files);
     }
@@ -284,7 +287,7 @@ pub async fn complete(
                 let path = FileName { random, ..name }.path(&table.location);
                 let wanted = Wanted { table: &all, lacking: lacks, format: &format.value };
                 let done = fill(&file, &path, &wanted, store, attempts, &StopFlag::default()).await;
-                let (done, more) = done.map_err(|e| e.to_string())?;
+                let (done, more) = done.map_err(|e| Retry(e.to_string()))?;
                 unfit.add(more);
                 out.push(done);
             }
@@ -292,7 +295,7 @@ pub async fn complete(
         }
     }
     if format.infers() && columns::widen(broker, store, topic, &unfit).await? {
-        return Err(WIDER.into());
+        return Err(Conflict(WIDER.into()));
     }
     Ok(out)
 }

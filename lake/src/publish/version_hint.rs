@@ -10,6 +10,7 @@ use metadata::{DeadLetters, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tiering::LakeError;
 use tiering::store::Store;
 use tiering::{crash_points, layout, read};
 use tokio::sync::Mutex;
@@ -106,16 +107,15 @@ impl Copies {
         location: &str,
         version: u64,
         bytes: bytes::Bytes,
-    ) -> Result<(), String> {
+    ) -> Result<(), LakeError> {
         let of_table = self.0.lock().entry(location.to_string()).or_default().clone();
         let mut last = of_table.lock().await;
         if version <= *last {
             return Ok(());
         }
-        let text = |e: tiering::store::StoreError| e.to_string();
-        store.put_over(&layout::metadata_copy(location, version), bytes).await.map_err(text)?;
+        store.put_over(&layout::metadata_copy(location, version), bytes).await?;
         crash_points::reached(crash_points::COPY);
-        store.put_over(&layout::version_hint(location), version.to_string().into()).await.map_err(text)?;
+        store.put_over(&layout::version_hint(location), version.to_string().into()).await?;
         // Not every version is copied: a commit may leave the table of dead letters as it was.
         let former = std::mem::replace(&mut *last, version);
         let former = if former == 0 { version.saturating_sub(1) } else { former };
@@ -126,7 +126,7 @@ impl Copies {
         let first = (former / REMOVED * REMOVED).saturating_sub(KEPT) + 1;
         let old = version.saturating_sub(KEPT).min(former);
         let copies: Vec<String> = (first..=old).map(|v| layout::metadata_copy(location, v)).collect();
-        if copies.is_empty() { Ok(()) } else { store.delete_all(copies).await.map_err(text) }
+        if copies.is_empty() { Ok(()) } else { store.delete_all(copies).await.map_err(LakeError::from) }
     }
 
     /// Copies a table's current version if the hint is behind: a copy may have failed, or been cut short by a kill.
@@ -135,12 +135,12 @@ impl Copies {
         store: &Store,
         location: &str,
         version: u64,
-        bytes: impl AsyncFnOnce() -> Result<bytes::Bytes, String>,
-    ) -> Result<(), String> {
+        bytes: impl AsyncFnOnce() -> Result<bytes::Bytes, LakeError>,
+    ) -> Result<(), LakeError> {
         let of_table = self.0.lock().entry(location.to_string()).or_default().clone();
         let mut last = of_table.lock().await;
         let hint = store.get(&layout::version_hint(location), HINT_BYTES_MAX).await;
-        let hint = hint.map_err(|e| e.to_string())?;
+        let hint = hint?;
         let copied = hint.and_then(|h| std::str::from_utf8(&h).ok()?.trim().parse::<u64>().ok());
         let copied = match copied {
             Some(v) if v == version && *last == 0 && is_torn(store, location, v).await => None,
@@ -189,7 +189,7 @@ mod tests {
         let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
         again.catch_up(&store, "ns/t", 101, bytes).await.unwrap();
         assert_eq!((hint().as_str(), there(101)), ("101", true));
-        let never = async || Err("it is copied already".to_string());
+        let never = async || Err(LakeError::Refused("it is copied already".into()));
         Copies::default().catch_up(&store, "ns/t", 101, never).await.unwrap();
         copies.copy(&store, "ns/t", 102, "{}".into()).await.unwrap();
         copies.retain(|location| location == "ns/u");

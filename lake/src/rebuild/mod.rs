@@ -16,17 +16,19 @@ use crate::cluster::logs::{self, Log};
 use crate::cluster::{pauses, role};
 use crate::columns::{self, TableColumns};
 use crate::maintain::merge::{begin_history, named};
+use crate::record::accepted;
 use crate::verify::Progress;
 use crate::write::commit::{self, Write};
 use crate::{Lake, record};
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
-use metadata::{Command, LakeRebuild, LakeTable, Outcome, RebuildStep};
+use metadata::{Command, LakeRebuild, LakeTable, RebuildStep};
 use next::{Exchange, Known, Next, Unfit};
 use serde::Serialize;
 use shadow::{Held, as_table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tiering::LakeError;
 use tiering::columns::{AnyColumns, Format, Shaper};
 use tiering::iceberg::commit::Base;
 use tiering::iceberg::manifest::DataFile;
@@ -153,19 +155,11 @@ async fn rewrite(
 }
 
 /// Gives up what was rebuilt so far. False: there was nothing.
-pub async fn cancel(broker: &Broker, topic: &TopicEntry) -> Result<bool, String> {
+pub async fn cancel(broker: &Broker, topic: &TopicEntry) -> Result<bool, LakeError> {
     let image = broker.metadata.image();
     let Some(r) = image.lake.get(&topic.id).and_then(|t| t.rebuild.as_ref()) else { return Ok(false) };
     let end = Command::EndLakeRebuild { topic: topic.id, location: r.location.clone() };
     accepted(broker.metadata.propose(end).await).map(|()| true)
-}
-
-fn accepted(answer: Result<Outcome, raft::MetadataError>) -> Result<(), String> {
-    match answer {
-        Ok(Outcome::Refused(e)) => Err(e.to_string()),
-        Ok(_) => Ok(()),
-        Err(e) => Err(e.to_string()),
-    }
 }
 
 async fn begin<'a, P: FnMut(Progress)>(
@@ -560,9 +554,9 @@ impl<P: FnMut(Progress)> Job<'_, P> {
 }
 
 /// Paths of everything that a rebuild will need: no sweep of the table may take them.
-pub async fn needed(store: &Store, table: &LakeTable) -> Result<BTreeSet<String>, String> {
+pub async fn needed(store: &Store, table: &LakeTable) -> Result<BTreeSet<String>, LakeError> {
     let Some(r) = &table.rebuild else { return Ok(BTreeSet::new()) };
-    let own = store.list_all(&r.location).await.map_err(|e| e.to_string())?;
+    let own = store.list_all(&r.location).await?;
     let mut out: BTreeSet<String> = own.into_iter().map(|f| f.path).collect();
     if !r.metadata.is_empty() {
         let files = named(store, &as_table(r)).await?;

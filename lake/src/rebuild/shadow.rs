@@ -10,6 +10,7 @@ use crate::verify::Progress;
 use crate::write::commit;
 use metadata::{Command, LakeRebuild, LakeTable, RebuildStep};
 use std::sync::Arc;
+use tiering::LakeError::Conflict;
 use tiering::iceberg::commit::{Addition, to_merge};
 use tiering::iceberg::expire::Retention;
 use tiering::iceberg::manifest::DataFile;
@@ -100,7 +101,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         if now.metadata != metadata.path {
             return Err(answer
                 .err()
-                .unwrap_or_else(|| "another rebuild of this table is running".into())
+                .unwrap_or_else(|| Conflict("another rebuild of this table is running".into()))
                 .into());
         }
         (self.shadow, self.base) = (now, Some(Arc::new(next)));

@@ -93,7 +93,8 @@ async fn retype(
         let (all, passed) = table.columns();
         let new = anew::retyped(format, &all, &seen);
         if new.is_empty() {
-            return widen::before_rows(&table.broker, &table.lake, table.topic).await.map(|_| ());
+            widen::before_rows(&table.broker, &table.lake, table.topic).await?;
+            return Ok(());
         }
         let (now, _) = table.add(all.len(), new, &passed, Vec::new()).await?;
         // Each path once: rows that came meanwhile may need a wider type than these values.

@@ -7,6 +7,7 @@ use metadata::Image;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
+use tiering::LakeError;
 
 struct Failure {
     why: String,
@@ -50,8 +51,8 @@ impl Failures {
     }
 
     /// What came of asking the store for something that all tables need.
-    pub fn asked_store<T>(&self, answer: Result<T, String>) -> Result<T, String> {
-        *self.store.lock() = answer.as_ref().err().cloned();
+    pub fn asked_store<T>(&self, answer: Result<T, LakeError>) -> Result<T, LakeError> {
+        *self.store.lock() = answer.as_ref().err().map(LakeError::to_string);
         answer
     }
 
@@ -92,7 +93,7 @@ mod tests {
     #[test]
     fn a_store_that_answers_again_has_no_failure() {
         let failures = Failures::default();
-        assert!(failures.asked_store(Err::<(), _>("away".to_string())).is_err());
+        assert!(failures.asked_store(Err::<(), _>(LakeError::Retry("away".into()))).is_err());
         assert_eq!(failures.of_store().as_deref(), Some("away"));
         assert_eq!(failures.asked_store(Ok(1)), Ok(1));
         assert_eq!(failures.of_store(), None);

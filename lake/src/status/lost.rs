@@ -13,6 +13,7 @@ use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tiering::LakeError;
 use tiering::iceberg::manifest::DataFile;
 use tiering::read;
 use tiering::store::Store;
@@ -33,7 +34,7 @@ pub struct Loss {
 }
 
 /// What a table or its dead letters lack. An error says that the store did not answer.
-pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, String> {
+pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, LakeError> {
     let dead = table.dead_letters.as_ref().map(record::as_table);
     let (mut first, mut intact_rows) = (None, 0);
     for t in [table].into_iter().chain(&dead).filter(|t| !t.metadata.is_empty()) {
@@ -44,7 +45,7 @@ pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, String
             }
         };
         let files = files.await;
-        let there = store.list_all(&t.location).await.map_err(|e| e.to_string())?;
+        let there = store.list_all(&t.location).await?;
         let there: BTreeMap<String, u64> =
             there.iter().map(|found| (store.uri(&found.path), found.bytes)).collect();
         let lack = |f: &DataFile| match there.get(&f.path) {
@@ -56,7 +57,7 @@ pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, String
         };
         let files = match files {
             Ok(files) => files,
-            Err(why) => return Ok(Some(Loss { why, intact_rows: None })),
+            Err(e) => return Ok(Some(Loss { why: e.to_string(), intact_rows: None })),
         };
         first = first.or_else(|| files.iter().find_map(lack));
         intact_rows += files.iter().filter(|f| lack(f).is_none()).map(|f| f.rows).sum::<i64>();

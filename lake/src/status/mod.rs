@@ -19,6 +19,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tiering::LakeError::{self, Retry};
 use tiering::columns::{COLUMNS_MAX, Column, Columns, Format, Kind, Role, ValueFormat};
 use tiering::iceberg::metadata::TableMetadata;
 
@@ -178,12 +179,15 @@ const METADATA_WAIT: Duration = Duration::from_secs(5);
 const AWAY: &str = "the lake's store does not answer";
 
 /// An answer of the store, if it comes soon. Of a store that let one wait too long nothing more is asked.
-async fn soon<T>(answer: impl Future<Output = Result<T, String>>, is_away: &mut bool) -> Result<T, String> {
+async fn soon<T>(
+    answer: impl Future<Output = Result<T, LakeError>>,
+    is_away: &mut bool,
+) -> Result<T, LakeError> {
     if !*is_away && let Ok(answer) = tokio::time::timeout(METADATA_WAIT, answer).await {
         return answer;
     }
     *is_away = true;
-    Err(AWAY.into())
+    Err(Retry(AWAY.into()))
 }
 
 /// What a table's metadata says of its size.
@@ -194,13 +198,13 @@ async fn add_size(lake: &Lake, t: &LakeTable, s: &mut Status, is_away: &mut bool
         Ok(m) => add_metadata(s, &m),
         Err(e) => {
             s.size_unknown = true;
-            s.add_error(e);
+            s.add_error(e.to_string());
         }
     }
     if let Some(d) = &t.dead_letters {
         match soon(read(&record::as_table(d)), is_away).await {
             Ok(m) => s.dead_letters = total(&m, "total-records"),
-            Err(e) => s.add_error(e),
+            Err(e) => s.add_error(e.to_string()),
         }
     }
 }

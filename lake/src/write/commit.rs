@@ -15,6 +15,7 @@ use metadata::{Command, DeadLetters, Image, LakeMove, LakeTable, Outcome, Refusa
 use protocol::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
 use tiering::columns::{ALL, Column, Columns};
 use tiering::iceberg::commit::{Addition, Base, Object, Prepared, append, to_merge};
 use tiering::iceberg::manifest::{self, DataFile, Entry, Status};
@@ -194,7 +195,7 @@ pub(crate) async fn load(
     topic: TopicId,
     name: &str,
     t: &LakeTable,
-) -> Result<Base, String> {
+) -> Result<Base, LakeError> {
     let location = store.uri(&t.location);
     if t.metadata.is_empty() {
         let uuid = uuid_text(broker);
@@ -262,10 +263,10 @@ pub async fn write_rows(
     writes: &Semaphore,
     (is_starved, generation): (bool, Option<u32>),
     mut w: Write,
-) -> Result<Stored, String> {
+) -> Result<Stored, LakeError> {
     let topic = w.topic;
     let check = || match begin_again::is_past(&broker.metadata.image(), topic, generation) {
-        true => Err(begin_again::BEGUN.to_string()),
+        true => Err(Conflict(begin_again::BEGUN.into())),
         false => Ok(()),
     };
     check()?;
@@ -284,9 +285,9 @@ pub async fn write_rows(
 }
 
 /// Builds and stores a version on top of the record as it is now.
-pub async fn write(w: Write) -> Result<Stored, String> {
+pub async fn write(w: Write) -> Result<Stored, LakeError> {
     let image = w.broker.metadata.image();
-    let table = image.lake.get(&w.topic).ok_or("the table was deleted")?;
+    let table = image.lake.get(&w.topic).ok_or_else(|| Refused("the table was deleted".into()))?;
     let base = match w.known {
         // Retention would take records whose rows went into a table that nobody can read.
         Some(k) if k.metadata == table.metadata && !w.store.is_gone(&k.metadata).await.unwrap_or(true) => {
@@ -297,7 +298,7 @@ pub async fn write(w: Write) -> Result<Stored, String> {
     let mut files = w.files;
     if table.metadata.is_empty() && !table.offsets.is_empty() {
         let before = committed_files(&w.store, &table.location, &table.offsets).await;
-        files.extend(before.map_err(|e| format!("reading the table's older files: {e}"))?);
+        files.extend(before.map_err(|e| LakeError::at("reading the table's older files", e))?);
     }
     let files = widen::complete(&w.broker, &w.store, w.topic, table, files, &w.attempts).await?;
     let mut merged = read::entries(&w.store, to_merge(&base.manifests)).await?;
@@ -358,7 +359,7 @@ async fn settled(
     all: &Columns,
     removed: &BTreeSet<String>,
     added: &[DataFile],
-) -> Result<Vec<i32>, String> {
+) -> Result<Vec<i32>, LakeError> {
     let mut open: Vec<i32> = all.living().filter(|c| c.is_open).map(|c| c.id).collect();
     let mut keep = |f: &DataFile| {
         let lacks = widen::lacking(all, f);
@@ -379,9 +380,9 @@ async fn settled(
 }
 
 /// A table of many snapshots takes milliseconds, which clients need not wait for.
-async fn build(base: Arc<Base>, addition: Arc<Addition>) -> Result<Prepared, String> {
+async fn build(base: Arc<Base>, addition: Arc<Addition>) -> Result<Prepared, LakeError> {
     let built = tokio::task::spawn_blocking(move || append(&base, &addition)).await;
-    built.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
+    built.map_err(|e| Retry(e.to_string()))?.map_err(|e| Damaged(e.to_string()))
 }
 
 /// Builds a version and stores its objects, each after those that it names.
@@ -390,7 +391,7 @@ pub(crate) async fn store_all(
     attempts: &Attempts,
     base: Arc<Base>,
     addition: Addition,
-) -> Result<(Object, Base), String> {
+) -> Result<(Object, Base), LakeError> {
     let addition = Arc::new(addition);
     let mut built = build(base.clone(), addition.clone()).await?;
     if let Some(cut) = built.cut {
@@ -402,13 +403,13 @@ pub(crate) async fn store_all(
     for o in objects.into_iter().chain([metadata.clone()]) {
         attempts.lock().push(o.path.clone());
         let written = store.write(&o.path, vec![o.bytes]).await;
-        written.map_err(|e| format!("storing {}: {e}", o.path))?;
+        written.map_err(|e| LakeError::at(format_args!("storing {}", o.path), e))?;
         crash_points::reached(step_of(&o.path));
         paths.push(o.path);
     }
     // In a folder they reach the disk together, before anybody is told of them.
     let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-    store.settle(&paths).await.map_err(|e| format!("storing {}: {e}", metadata.path))?;
+    store.settle(&paths).await.map_err(|e| LakeError::at(format_args!("storing {}", metadata.path), e))?;
     Ok((metadata, next))
 }
 
@@ -421,7 +422,7 @@ async fn write_dead(
     table: &LakeTable,
     (files, removed): (Vec<DataFile>, BTreeSet<String>),
     addition: &Addition,
-) -> Result<(DeadLetters, bytes::Bytes), String> {
+) -> Result<(DeadLetters, bytes::Bytes), LakeError> {
     let new = || DeadLetters {
         table: format!("{}_dlq", table.table),
         location: layout::dead_letters(&table.location, &topic.to_string()),
@@ -457,7 +458,7 @@ async fn find_removed(
     base: &Base,
     removed: &BTreeSet<String>,
     merged: &mut BTreeMap<String, Vec<Entry>>,
-) -> Result<(), String> {
+) -> Result<(), LakeError> {
     let is_removed = |e: &&Entry| e.status != Status::Deleted && removed.contains(&e.file.path);
     let mut left = removed.len();
     for m in base.manifests.iter().filter(|_| !removed.is_empty()) {
@@ -465,7 +466,7 @@ async fn find_removed(
             Some(entries) => entries.clone(),
             None => {
                 let bytes = read::fetch(store, &m.path).await?;
-                manifest::read(&bytes).map_err(|e| format!("{}: {e}", m.path))?
+                manifest::read(&bytes).map_err(|e| Damaged(format!("{}: {e}", m.path)))?
             }
         };
         let found = entries.iter().filter(is_removed).count();
@@ -474,7 +475,11 @@ async fn find_removed(
             merged.insert(m.path.clone(), entries);
         }
     }
-    if left > 0 { Err(format!("{left} of the files to replace are no longer in the table")) } else { Ok(()) }
+    if left > 0 {
+        Err(Conflict(format!("{left} of the files to replace are no longer in the table")))
+    } else {
+        Ok(())
+    }
 }
 
 /// The step that is done when this object of a commit is stored.

@@ -15,11 +15,12 @@ use protocol::ids::{TopicId, TopicPartition};
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use tiering::LakeError::{self, Stopped};
 use tiering::columns::{AnyColumns, BadRecords, Shaper};
 use tiering::jobs::{convert, convert_many};
 use tiering::machine::upload;
 use tiering::pool::{Slot, StopFlag};
-use tiering::write::convert::{Attempts, ConvertError, Converted, Range};
+use tiering::write::convert::{Attempts, Converted, Range};
 use tiering::write::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN};
 use tokio::sync::mpsc;
 
@@ -30,9 +31,9 @@ pub enum Report {
     Converted(TopicPartition, Converted),
     /// Ranges of one table were converted into one file, which the first of them has.
     Shared(Vec<(TopicPartition, Converted)>),
-    Table(TopicId, Result<(), String>),
+    Table(TopicId, Result<(), LakeError>),
     /// A version of a table was stored, or not.
-    Written(TopicId, Result<Box<commit::Stored>, String>),
+    Written(TopicId, Result<Box<commit::Stored>, LakeError>),
     /// What came of proposing one.
     Commit(TopicId, tiering::machine::commit::Answer),
 }
@@ -59,7 +60,7 @@ pub async fn discard(
     let is_current = |file: &str| image.lake.get(&id.topic).is_none_or(|t| file.starts_with(&t.location));
     let mut gone = true;
     for file in files.iter().filter(|file| is_alone && !lake.is_in_s3() && is_current(file)) {
-        let removed = async { lake.store()?.delete(file).await.map_err(|e| e.to_string()) };
+        let removed = async { lake.store()?.delete(file).await.map_err(LakeError::from) };
         if let Err(e) = removed.await {
             broker.metrics.lake.failed(&format!("removing {file}, which was not committed: {e}"));
             gone = false;
@@ -234,24 +235,21 @@ fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Shaper<AnyC
     Shaper::new(format.unwrap_or_default(), AnyColumns::new(source))
 }
 
-/// Converts one range. An error of `None` says that it was stopped.
+/// Converts one range.
 async fn run(
     report: &ConversionReport,
     lake: &Arc<Lake>,
     order: Order,
     stop: &StopFlag,
-) -> Result<Converted, Option<String>> {
+) -> Result<Converted, LakeError> {
     if stop.is_set() {
-        return Err(None);
+        return Err(Stopped);
     }
-    let store = lake.store().map_err(Some)?;
+    let store = lake.store()?;
     let shaper = shaper(&report.broker, lake, report.id.topic);
     let (range, to) = (order.range(report), order.to);
     let read = |from| chunk_at(&order.replica, from, to);
-    convert(&range, shaper, &read, &store, &report.attempts, stop).await.map_err(|e| match e {
-        ConvertError::Stopped => None,
-        e => Some(e.to_string()),
-    })
+    convert(&range, shaper, &read, &store, &report.attempts, stop).await.map_err(LakeError::from)
 }
 
 /// Tells how a conversion ended, also when its thread dies.
@@ -273,14 +271,13 @@ impl ConversionReport {
         Report::Event(self.id, upload::Event::ConvertFailed { leftovers: self.attempts.lock().clone() })
     }
 
-    /// An error of `None` says that it was stopped.
-    async fn send(mut self, result: Result<Converted, Option<String>>) {
+    async fn send(mut self, result: Result<Converted, LakeError>) {
         self.is_sent = true;
         let report = match result {
             Ok(c) => Report::Converted(self.id, c),
             Err(why) => {
-                if let Some(why) = why {
-                    self.tell(&why);
+                if why != Stopped {
+                    self.tell(&why.to_string());
                 }
                 self.failed()
             }

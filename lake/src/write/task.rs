@@ -5,8 +5,8 @@
 //! converted by the pool. No failure of the lake stops the broker. `run::start` runs it, `Running::stop` stops it.
 
 use crate::cluster::role;
+use crate::maintain::begin_again;
 use crate::maintain::held::TABLE;
-use crate::maintain::{begin_again, widen};
 use crate::publish::version_hint;
 use crate::status::view::{committed, has_new, view};
 use crate::write::commit::{TableCommits, propose, write_rows};
@@ -23,6 +23,7 @@ use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
+use tiering::LakeError::{self, Conflict};
 use tiering::crash_points;
 use tiering::layout::table_name;
 use tiering::machine::commit::{self, Piece};
@@ -462,8 +463,9 @@ impl Link {
                 self.on_commit(topic, commit::Event::Written { base, metadata });
             }
             Report::Written(topic, Err(e)) => {
-                if e != widen::WIDER && e != begin_again::BEGUN {
-                    self.lake.failed(&self.broker, topic, &e);
+                // After a conflict the rows are converted again, which is no failure.
+                if !matches!(e, Conflict(_)) {
+                    self.lake.failed(&self.broker, topic, &e.to_string());
                 }
                 self.commits.get_mut(&topic).into_iter().for_each(TableCommits::let_others_go_on);
                 self.on_commit(topic, commit::Event::WriteFailed);
@@ -479,7 +481,7 @@ impl Link {
         }
     }
 
-    fn take_table(&mut self, topic: TopicId, result: Result<(), String>) {
+    fn take_table(&mut self, topic: TopicId, result: Result<(), LakeError>) {
         match result {
             Ok(()) => {
                 self.tables.insert(topic, TableState::Ready);
@@ -494,7 +496,7 @@ impl Link {
             }
             Err(e) => {
                 // It names the topic.
-                self.broker.metrics.lake.failed(&e);
+                self.broker.metrics.lake.failed(&e.to_string());
                 let again = self.broker.clock.now().mono_ms + TABLE_RETRY_MS;
                 self.tables.insert(topic, TableState::RetryAt(again));
             }

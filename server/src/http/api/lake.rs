@@ -317,7 +317,7 @@ async fn prove(
     Ok(lines_of(api.proofs.clone(), caller.sender(), move |job| async move {
         let told = |p| job.progress(p);
         let found = verify::prove(&api.broker, &api.lake, &entry, || job.is_stopped(), told).await;
-        found.map(|v| json!(v))
+        Ok(json!(found?))
     }))
 }
 
@@ -349,7 +349,7 @@ async fn cancel_rebuild(
     let entry = api.topic(&topic)?;
     api.broker.audit.room().await;
     let change = async move {
-        let done = rebuild::cancel(&api.broker, &entry).await;
+        let done = rebuild::cancel(&api.broker, &entry).await.map_err(String::from);
         caller.access(REBUILD).changed(Op::Alter, Kind::Topic, &topic, "cancel a rebuild", outcome(&done));
         done.map(|cancelled| json!({ "topic": topic, "cancelled": cancelled }))
     };
