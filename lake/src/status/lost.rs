@@ -13,7 +13,7 @@ use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tiering::LakeError;
+use tiering::LakeError::{self, Retry};
 use tiering::iceberg::manifest::DataFile;
 use tiering::read;
 use tiering::store::Store;
@@ -57,6 +57,7 @@ pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, LakeEr
         };
         let files = match files {
             Ok(files) => files,
+            Err(e @ Retry(_)) => return Err(e),
             Err(e) => return Ok(Some(Loss { why: e.to_string(), intact_rows: None })),
         };
         first = first.or_else(|| files.iter().find_map(lack));
@@ -139,5 +140,21 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
         }
         let took_ms = u64::try_from(broker.clock.mono_ms() - began_ms).unwrap_or(0);
         pause = (SLOWNESS * Duration::from_millis(took_ms)).clamp(PAUSE, 150 * PAUSE);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn metadata_that_is_missing_is_a_loss_and_a_read_that_fails_is_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(dir.path()).unwrap();
+        let table = LakeTable { location: "ns/t".into(), metadata: "v1.json".into(), ..LakeTable::default() };
+        assert!(of(&store, &table).await.unwrap().unwrap().why.ends_with("v1.json is missing"));
+        // A link to itself fails every read, while the table's folder can still be listed.
+        std::os::unix::fs::symlink("v1.json", dir.path().join("v1.json")).unwrap();
+        assert!(matches!(of(&store, &table).await, Err(Retry(_))));
     }
 }
