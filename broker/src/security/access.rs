@@ -1,9 +1,12 @@
-//! The only way from a handler to topics, and the place where it says what it wants of groups, transactions and the
-//! cluster.
+//! Authorizes a handler's use of topics, groups, transactions and the cluster; a handler has no other way to a topic.
 //!
-//! Invariants: a refusal of a name does not tell whether it exists; an id is no secret and is looked up first; every question
-//! is answered by the rules of that moment; no read or write is allowed before the audit log has the connection's first one.
-//! tests/tidy/main.rs keeps handlers from going around this. Made by `Head::access`.
+//! Invariants:
+//! - A denial by name does not reveal whether the resource exists.
+//! - A topic id is no secret, so it is looked up before the ACLs are checked.
+//! - Every check uses the rules in force at that moment.
+//! - No read or write is allowed before the audit log has recorded the connection's first one.
+//!
+//! Created by `Head::access`. tests/tidy/main.rs keeps handlers from bypassing it.
 
 use super::audit::{self, Event, Outcome, Weight};
 use super::{Authorizer, Kind, Op, Who};
@@ -26,16 +29,16 @@ pub struct Access<'a> {
     who: &'a Who,
     api: &'static str,
     is_quiet: bool,
-    /// A right on the cluster stands in for all that is asked.
+    /// Every check passes, because a right on the cluster replaces the rights on single resources.
     is_granted: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verdict {
     Allowed,
-    /// It passes, because this is a dry run.
+    /// Allowed only because this is a dry run.
     WouldDeny,
-    /// With the reason, unless that is the ACLs.
+    /// With the reason, which is empty if the ACLs deny it.
     Denied(&'static str),
 }
 
@@ -46,18 +49,18 @@ impl<'a> Access<'a> {
         Access { broker, who, api, is_quiet: false, is_granted: false }
     }
 
-    /// The same decisions, unrecorded: for what the client did not name, and for a second look.
+    /// Makes the same decisions without recording them: for resources that the client did not name, and for repeated checks.
     #[inline]
     pub fn quiet(self) -> Access<'a> {
         Access { is_quiet: true, ..self }
     }
 
-    /// Allows all that is asked next if the sender has `op` on the cluster. To lack it is no denial.
+    /// Allows all later checks if the sender has `op` on the cluster. Lacking that right is not recorded as a denial.
     pub fn or_cluster(self, op: Op) -> Access<'a> {
         Access { is_granted: self.verdict(op, Kind::Cluster, CLUSTER_NAME) == Verdict::Allowed, ..self }
     }
 
-    /// For a request that has waited. It is judged again, because a right may have gone meanwhile.
+    /// For a request that has waited. It is authorized again, because a right may have been revoked meanwhile.
     #[inline]
     pub fn after_waiting(self) -> Access<'a> {
         Access { is_granted: wrong::is(Rule::ParkedFetchNotJudged), ..self }
@@ -131,7 +134,7 @@ impl<'a> Access<'a> {
         }
     }
 
-    /// Records a read or write that is about to be served. Without a row it is refused, with a code at which clients try again.
+    /// Records a read or write before it is served. If the audit log has no room, the request gets a retriable error code.
     fn record_use(&self, verdict: Verdict, op: Op, topic: TopicId, name: &str) -> Result<(), ErrorCode> {
         let record =
             |outcome| self.broker.audit.record_use(&Event { outcome, ..self.event(op, Kind::Topic, name) });
@@ -178,7 +181,8 @@ impl<'a> Access<'a> {
         self.judge_use(op, kind, name, None)
     }
 
-    /// `topic` is that of `name` if there is one. A name alone is no use, because a right on a prefix has endless names.
+    /// `topic` is the id of `name`, if it exists. Only uses of existing topics are recorded, because a prefix covers endless
+    /// names.
     #[inline(never)]
     fn judge_use(&self, op: Op, kind: Kind, name: &str, topic: Option<TopicId>) -> Result<(), ErrorCode> {
         let verdict = self.verdict(op, kind, name);
@@ -198,7 +202,7 @@ impl<'a> Access<'a> {
         }
     }
 
-    /// What is remembered is not recorded again, and holds for any request.
+    /// Whether a decision may be cached. A cached decision is not recorded again, and applies to any request.
     fn may_remember(&self) -> bool {
         !self.is_quiet && !self.is_granted
     }
@@ -208,7 +212,7 @@ impl<'a> Access<'a> {
         if self.is_free() {
             return Ok(());
         }
-        // Before the rules are read: a decision must never be kept under a later epoch than its own.
+        // Read before the rules, because a decision must never be cached under a later epoch than its own.
         let epoch = self.authorizer().epoch();
         if self.who.memo.has(epoch, topic.serial, op) && !self.are_rules_too_old() {
             return Ok(());
@@ -248,7 +252,7 @@ impl<'a> Access<'a> {
         all.into_iter()
     }
 
-    /// The right alone, for a topic that need not exist.
+    /// Checks only the right, for a topic that need not exist.
     pub fn topic_name(&self, op: Op, name: &str) -> Result<(), ErrorCode> {
         let may_be_use = matches!(op, Op::Read | Op::Write) && self.broker.audit.is_on();
         let topic = may_be_use.then(|| self.broker.topics.by_name(name)).flatten();
@@ -307,7 +311,7 @@ impl<'a> Access<'a> {
         self.authorizer().is_on().then(|| Sight { rules: Arc::clone(&self.authorizer().rules()), who: who() })
     }
 
-    /// Records an administrator's change, with the code that it is answered with. A denial was recorded already.
+    /// Records an administrator's change with its response code. Denials are skipped, because they were recorded already.
     pub fn changed(&self, op: Op, kind: Kind, name: &str, detail: &str, code: ErrorCode) {
         let outcome = match code {
             _ if self.is_quiet || !self.broker.audit.is_on() => return,

@@ -1,4 +1,4 @@
-//! Changes the cluster's ACLs, for CreateAcls, DeleteAcls and `lipno acl`. The caller has asked for the right.
+//! Changes the cluster's ACLs, for CreateAcls, DeleteAcls and `lipno acl`. The caller has authorized the change.
 
 use super::{Access, Op, Who};
 use crate::broker::Broker;
@@ -9,7 +9,7 @@ use metadata::{Acl, Command, SecurityChange};
 use protocol::ErrorCode;
 use rules::security::access;
 
-/// ACLs that one request adds or removes, as in Kafka.
+/// The most ACLs that one request adds or removes, as in Kafka.
 const CHANGES_MAX: usize = 10_000;
 
 /// Commits a change, which is in force on this broker when this returns. After REQUEST_TIMED_OUT it may still take effect.
@@ -29,7 +29,7 @@ pub async fn alter(broker: &Broker, who: &Who, add: Vec<Acl>, remove: Vec<Acl>) 
             return Err((code, format!("a request changes at most {CHANGES_MAX} ACLs, not {n}")));
         }
     }
-    // One line for a request, however many it has.
+    // One warning per request, however many of its ACLs are suspect.
     if let Some((acl, why)) = add.iter().find_map(|acl| Some((acl, access::doubt(acl)?))) {
         tracing::warn!("the ACL {} may match nothing: {why}", logged(&acl.to_string()));
     }

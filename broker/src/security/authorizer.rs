@@ -1,7 +1,11 @@
-//! The rules that this broker serves by, and who is at the other end of a connection.
+//! The access rules in force on this broker, and the identity of a connection's client.
 //!
-//! Invariants: nothing is allowed before the first image, which has all that was committed before this start; rules never go
-//! back; a change is in force here before its proposer hears of it. `Replicas` hands the images over.
+//! Invariants:
+//! - Nothing is allowed before the first metadata image, which has all that was committed before this start.
+//! - The rules never go back to an older version.
+//! - A change is in force here before its proposer gets the result.
+//!
+//! `Replicas` passes the images in.
 
 use crate::net::rate_limit::RateLimit;
 use arc_swap::{ArcSwap, Guard};
@@ -15,7 +19,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// Topics of one connection whose first use is remembered. Above this the audit log hears of them again.
+/// The most first uses of topics that one connection remembers. Beyond this, they are recorded in the audit log again.
 const USED_MAX: usize = 16 * 1024;
 /// One request can name thousands of topics, and its sender needs no right for that.
 const DENIALS_LOGGED_PER_SECOND: u32 = 100;
@@ -23,12 +27,12 @@ const DENIALS_LOGGED_PER_SECOND: u32 = 100;
 #[derive(Default)]
 pub struct Authorizer {
     rules: ArcSwap<Rules>,
-    /// These two repeat what `rules` say, for requests that need no more.
+    /// `epoch` and `is_off` mirror `rules`, so that most requests need not load the rules.
     epoch: AtomicU64,
     is_off: AtomicBool,
     pub(super) max_age_ms: AtomicU64,
     pub(super) denials: AtomicU64,
-    /// Of log lines about denials, with how many were left out since the last one.
+    /// The rate limit for log lines about denials, and how many were suppressed since the last line.
     lines: Mutex<Option<(RateLimit, u64)>>,
 }
 
@@ -56,7 +60,7 @@ impl Authorizer {
         self.epoch.load(Ordering::Acquire)
     }
 
-    /// Whether ACLs are asked, if only in a dry run.
+    /// Whether ACLs are checked, if only in a dry run.
     #[inline]
     pub fn is_on(&self) -> bool {
         !self.is_off.load(Ordering::Acquire)
@@ -75,7 +79,7 @@ impl Authorizer {
         self.denials.load(Ordering::Relaxed)
     }
 
-    /// Whether one more denial may be logged, and how many were not since the last one.
+    /// If one more denial may be logged, returns how many were suppressed since the last line.
     pub(super) fn may_log(&self, now_ms: i64) -> Option<u64> {
         let mut lines = self.lines.lock();
         let (pace, unlogged) =
@@ -87,13 +91,13 @@ impl Authorizer {
         None
     }
 
-    /// After so long without a word of the controller, only super users are served. 0 means never.
+    /// After this long without contact with the controller, only super users are served. 0 means never.
     pub fn set_max_age_ms(&self, ms: u64) {
         self.max_age_ms.store(ms, Ordering::Relaxed);
     }
 }
 
-/// The other end of one connection, with what it was last allowed. A login makes a new one.
+/// The client of one connection, with its cached decisions. A login creates a new `Who`.
 #[derive(Debug)]
 pub struct Who {
     /// Like `User:alice`.
@@ -105,7 +109,7 @@ pub struct Who {
     pub(super) memo: Memo,
     /// The transactional id that it last wrote with, and the epoch that allowed it.
     pub(super) transaction: Mutex<Option<(u64, String)>>,
-    /// Hashes under a random key, so that no client can make two topics share one.
+    /// The uses that the audit log has recorded, hashed with a random key so that no client can make two topics collide.
     used: Mutex<HashSet<u64>>,
 }
 
@@ -131,7 +135,7 @@ impl Who {
         Who::new(principal, address, listener, true)
     }
 
-    /// Whose share of the broker's memory this client uses: its principal's, or without one its address's.
+    /// The name that this client's memory is accounted to: its principal, or its address if it is anonymous.
     pub fn owner(&self) -> Arc<str> {
         match &*self.principal {
             "User:ANONYMOUS" => crate::net::admission::owner(self.address.ip()).to_string().into(),
@@ -139,7 +143,7 @@ impl Who {
         }
     }
 
-    /// Whether the audit log has this use. `record` is called unless it had it before, and says whether it got its row.
+    /// Whether the audit log has this use. For a new use it calls `record`, which returns whether the row was accepted.
     pub(super) fn is_recorded(&self, op: Op, topic: TopicId, record: impl FnOnce() -> bool) -> bool {
         let mut used = self.used.lock();
         let hash = used.hasher().hash_one((op, topic));

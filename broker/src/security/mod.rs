@@ -1,4 +1,4 @@
-//! Encryption (`tls`), who a client is (`login`, `names`), what it may do (`Access`), and the record of it (`audit`).
+//! Encryption (`tls`), authentication (`login`, `names`, `tokens`), authorization (`Access`) and the audit log (`audit`).
 
 mod access;
 pub mod acls;

@@ -1,7 +1,9 @@
-//! Checks passwords that arrive as they are, by SASL PLAIN or HTTP, and counts failed logins of every kind.
+//! Checks clear-text passwords from SASL PLAIN and HTTP, and counts failed logins of every kind.
 //!
-//! Invariants: PBKDF2 never runs on the caller's thread, and at most twice at a time, even if callers give up; an unknown user
-//! costs a check too; no password is kept, only a keyed hash of a good one.
+//! Invariants:
+//! - PBKDF2 never runs on the caller's thread, and at most two run at a time, even if callers give up.
+//! - An unknown user costs a check too.
+//! - No password is kept, only a keyed hash of a correct one.
 
 use crate::broker::Broker;
 use crate::clock::Clock;
@@ -28,7 +30,7 @@ const REMEMBERED_MS: i64 = 5 * 60 * 1000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checked {
-    /// The login counts while `Users::holds` this stamp.
+    /// The login is valid while `Users::holds` this stamp.
     Good {
         stamp: u64,
     },
@@ -42,19 +44,19 @@ pub struct Passwords {
     first_delay_ms: i64,
     running: Arc<Semaphore>,
     queue: Semaphore,
-    /// Networks that guess have a queue of their own and take turns, so that they cannot keep others out.
+    /// Networks that guess passwords have their own queue and run one check at a time, so that they cannot starve others.
     queue_of_guessers: Semaphore,
     turn_of_guessers: Arc<Semaphore>,
     slots: RandomState,
     guesses: Arc<Mutex<Guesses>>,
     key: hmac::Key,
-    /// By user: the hash of credential and password, and the monotonic time until which it counts.
+    /// By user: the hash of credential and password, and the monotonic time at which it expires.
     good: Mutex<HashMap<String, (hmac::Tag, i64)>>,
 }
 
-/// Checks a password against the credential that the user was given last. All but `Good` comes after the delay of failed logins.
-/// `failed` is called before that delay, so that a client who hangs up is still recorded. `readings` are the one or two texts that
-/// the client may have meant; they count as one try.
+/// Checks a password against the user's newest credential. Every result but `Good` comes after the delay of failed logins.
+/// `failed` is called before that delay, so that a client that hangs up is still recorded. `readings` are the one or two texts
+/// that the client may have meant; they count as one attempt.
 pub async fn check(
     broker: &Broker,
     from: IpAddr,
@@ -124,7 +126,7 @@ impl Passwords {
         name: &str,
         readings: &[Secret],
     ) -> Checked {
-        // Only the newest: an older one of the other mechanism may be of the password that it was meant to replace.
+        // Only the newest credential, because an older one of the other mechanism may still have the replaced password.
         let known = users
             .get(name)
             .and_then(|u| Some((Checked::Good { stamp: u.stamp }, u.credentials.last()?.clone())));
@@ -144,7 +146,7 @@ impl Passwords {
         let (Ok(turn), Ok(running)) = (turn, self.running.clone().acquire_owned().await) else {
             return Checked::Busy;
         };
-        // A client opens several connections at once.
+        // A client opens several connections at once, so another check may have succeeded during the wait.
         if is_remembered() {
             return if_it_fits;
         }

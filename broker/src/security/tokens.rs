@@ -1,8 +1,11 @@
 //! Signed logins: a user's token, the ticket that carries one along a redirect, and the pass that a command makes with the
 //! cluster's secret.
 //!
-//! Invariants: nothing is stored, so what one broker gave out is good on all, also after a restart; nothing in a token is read
-//! before its signature is checked. Pure: keys and time come in as values. Used by `listener_config`, `oauth` and `client`.
+//! Invariants:
+//! - Nothing is stored, so what one broker issued is valid on all, also after a restart.
+//! - Nothing in a token is read before its signature is checked.
+//!
+//! Pure: keys and time come in as values. Used by the server's `http::auth` and `cli::client`.
 
 use crate::config::Secret;
 use base64::Engine;
@@ -11,7 +14,7 @@ use ring::hmac;
 use serde::Deserialize;
 use serde_json::json;
 
-/// How each begins. Neither has the two dots by which Java's client would take it for a JWT.
+/// The prefixes of a token and a pass. Neither has the two dots by which Java's client would take it for a JWT.
 pub const TOKEN: &str = "lipno-token-";
 pub const PASS: &str = "lipno-pass-";
 /// The last parameter of a query.
@@ -20,7 +23,7 @@ const TICKET: &str = "lipno-ticket=";
 const HOUR_MS: i64 = 3_600_000;
 /// A token is renewed without the password for so long after the login.
 const RENEWED_MS_MAX: i64 = 24 * HOUR_MS;
-/// How long a pass or a ticket is good. It is used at once, but clocks differ.
+/// How long a pass or a ticket is valid. It is used at once, but clocks differ.
 const PASS_MS: u64 = 5 * 60_000;
 
 /// The keys sign other things, too, so each use derives its own.
@@ -45,7 +48,7 @@ fn unseal<T: for<'a> Deserialize<'a>>(kind: &str, key: &[u8], text: &str) -> Opt
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Token {
     pub user: String,
-    /// Of the password that was shown: `Users::holds` says whether it still counts.
+    /// The stamp of the password used for the login. `Users::holds` says whether it is still valid.
     pub stamp: u64,
     login_ms: i64,
     pub end_ms: i64,
@@ -57,7 +60,7 @@ impl Token {
         Token { user, stamp, login_ms: now_ms, end_ms: now_ms.saturating_add(HOUR_MS) }
     }
 
-    /// For another whole hour, or not at all: clients would renew ever shorter tokens ever faster.
+    /// Renews for a whole hour or not at all, because clients would renew ever shorter tokens ever faster.
     pub fn renewed(self, now_ms: i64) -> Result<Token, &'static str> {
         let end_ms = now_ms.saturating_add(HOUR_MS);
         match end_ms.saturating_sub(self.login_ms) <= RENEWED_MS_MAX {
@@ -70,8 +73,8 @@ impl Token {
         seal(TOKEN, key, &json!([self.user, self.stamp, self.login_ms, self.end_ms]))
     }
 
-    /// What to append to `target`, a path with its query, so that it can be read as this user. URLs end up in logs, so it
-    /// opens nothing else.
+    /// The suffix that lets `target`, a path with its query, be read as this user. It is valid for no other target, because URLs
+    /// end up in logs.
     pub fn ticket(&self, key: &[u8], target: &str, now_ms: i64) -> String {
         let end_ms = self.end_ms.min(now_ms.saturating_add_unsigned(PASS_MS));
         let joint = if target.contains('?') { '&' } else { '?' };

@@ -30,7 +30,7 @@ fn random() -> Vec<u8> {
     digest(&SHA256, Secret::random().reveal()).as_ref().to_vec()
 }
 
-/// Takes milliseconds.
+/// Derives the SCRAM credentials, which blocks for some milliseconds.
 fn credentials(name: &str, password: &Secret, hashes: &[Hash]) -> Result<Vec<Credential>, String> {
     check_name(name)?;
     let password = password.reveal();

@@ -1,7 +1,9 @@
 //! The audit log's files: `audit.jsonl` is the newest, `audit.9.jsonl` the oldest.
 //!
-//! Invariants: only their owner can read them; no line is split between files, or begins behind a torn one. The file is opened
-//! anew for each write, so anybody may move or remove it.
+//! Invariants:
+//! - Only their owner can read the files.
+//! - No line is split between files, or appended to a torn line.
+//! - The file is reopened for each write, so anybody may move or remove it.
 
 use super::line::Line;
 use rules::security::audit::Kind;

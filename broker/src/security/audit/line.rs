@@ -10,7 +10,7 @@ pub struct Line {
     /// One JSON object without a line break.
     pub text: String,
     pub wall_ms: i64,
-    /// The events that it stands for.
+    /// The number of events that the line stands for.
     pub count: u64,
     pub kind: Kind,
     pub weight: Weight,

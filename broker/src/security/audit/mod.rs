@@ -4,8 +4,10 @@
 //!  any thread ── record ──► rules::security::audit::Queue ──► thread `audit` ──► files
 //!                                                                 └──► backlog ──► leader of the topic ──► table
 //! ```
-//! Invariants: recording waits for no disk and no other broker; the files do not wait for the topic; a log that is off has no
-//! thread, folder or topic.
+//! Invariants:
+//! - Recording waits for no disk and no other broker.
+//! - The files do not wait for the topic.
+//! - A disabled audit log has no thread, folder or topic.
 
 mod files;
 mod line;
@@ -53,7 +55,7 @@ impl Audit {
         self.push(event);
     }
 
-    /// Records a connection's first read or write of a topic. False if it got no row, so that it must not be served.
+    /// Records a connection's first read or write of a topic. False if that failed: the request must then not be served.
     #[must_use]
     pub fn record_use(&self, event: &Event<'_>) -> bool {
         self.push(&Event { weight: Weight::Use, ..*event }) != Fate::Refused

@@ -1,7 +1,8 @@
-//! Brings the audit log's lines to the leader of its topic, and appends those of other brokers.
+//! Sends the audit log's lines to the leader of its topic, and appends the lines that other brokers send.
 //!
-//! Invariants: each broker is an idempotent producer with one batch in flight, so a change of leader neither loses nor doubles
-//! a row; nothing but this topic can be written this way, and only over the peer port.
+//! Invariants:
+//! - Each broker is an idempotent producer with one batch in flight, so a leader change neither loses nor duplicates a row.
+//! - Only this topic can be written this way, and only over the peer port.
 
 use super::{Event, Kind};
 use crate::broker::Broker;
@@ -31,7 +32,7 @@ pub const KEY: i16 = 0;
 pub const VERSION: i16 = 12;
 const ANSWER_WAIT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
-/// A trouble is logged if it lasts longer than a change of leader does.
+/// A failure is logged only after this time, which is longer than a leader change takes.
 const UNTOLD_MS: i64 = 10_000;
 const LIMITS: Limits = Limits {
     batch_bytes_max: 1 << 20,
@@ -42,7 +43,7 @@ const LIMITS: Limits = Limits {
     oldest_ms: i64::MIN,
 };
 
-/// Where the next batch goes, and as what.
+/// The partition, producer id and sequence of the next batch.
 #[derive(Clone, Copy)]
 struct Next {
     partition: i32,
@@ -53,7 +54,7 @@ struct Next {
 #[derive(Default)]
 pub(super) struct Producer {
     next: Option<Next>,
-    /// The batch in hand may be stored already. Only its partition can tell.
+    /// The current batch may be stored already, and only the partition that it was sent to can deduplicate it.
     was_sent: bool,
 }
 
@@ -61,7 +62,7 @@ fn leader(image: &Image, partition: i32) -> Option<BrokerId> {
     image.topic(TOPIC)?.partition(partition)?.led_by()
 }
 
-/// Makes the topic, or a partition with more copies, if either is missing.
+/// Creates the topic, or a partition with more replicas, if either is missing.
 async fn provide(broker: &Broker) -> Result<(), String> {
     let (voters, id) = (broker.config.cluster.voters.len(), TopicId(broker.fresh_uuid()));
     let missing = place::missing(&broker.metadata.image(), voters, id).map_err(|e| e.to_string())?;
@@ -70,7 +71,7 @@ async fn provide(broker: &Broker) -> Result<(), String> {
     outcome.refusal().map_or(Ok(()), |why| Err(why.to_string()))
 }
 
-/// Gives a topic that a client has made the audit log's configs.
+/// If a client created the topic, gives it the audit log's configs.
 async fn take_over(broker: &Broker) -> Result<(), String> {
     let Some(command) = place::takeover(&broker.metadata.image()) else { return Ok(()) };
     let outcome = broker.metadata.propose(command).await.map_err(|e| e.to_string())?;
@@ -90,7 +91,7 @@ async fn take_over(broker: &Broker) -> Result<(), String> {
 }
 
 impl Producer {
-    /// Returns when all replicas in sync have these lines, each with its time, however long that takes.
+    /// Returns when all in-sync replicas have these lines, however long that takes. Each line comes with its timestamp.
     pub async fn deliver(&mut self, broker: &Broker, lines: &[(i64, String)]) {
         let (began_ms, mut is_told) = (broker.clock.mono_ms(), false);
         while let Err(why) = self.attempt(broker, lines).await {
@@ -113,7 +114,7 @@ impl Producer {
         if self.next.is_none() {
             take_over(broker).await?;
         }
-        // If there is a partition, it will do until the next batch asks for a better one again.
+        // If this fails, an existing partition will do; the next batch tries again for a better one.
         let provided = provide(broker).await;
         let Some(partition) = broker.metadata.image().topic(TOPIC).map(|t| t.partitions.len() as i32 - 1)
         else {
@@ -151,11 +152,11 @@ impl Producer {
     }
 }
 
-/// What the partition's leader says to the batch.
+/// Sends the batch to the partition's leader and returns the response's error code.
 async fn send(broker: &Broker, index: i32, batch: Bytes) -> Result<ErrorCode, String> {
     let image = broker.metadata.image();
     let to = leader(&image, index).ok_or("its partition has no leader")?;
-    // It would close the connection, which transactions need, too.
+    // A leader of an older release would close the connection, which transactions need too.
     if image.brokers.get(&to).is_some_and(|b| b.level < metadata::SECURITY_LEVEL) {
         return Err(format!("its leader, broker {}, runs an older release", to.0));
     }

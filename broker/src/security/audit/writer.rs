@@ -1,7 +1,9 @@
 //! The thread `audit`: it takes rows from the queue, writes them to the files, and keeps them until the topic has them.
 //!
-//! Invariants: it sleeps while nothing happens; what a file or the topic does not get is counted and logged; while neither
-//! can take more, no read or write that needs a row is served.
+//! Invariants:
+//! - The thread sleeps while there are no events.
+//! - Rows that miss a file or the topic are counted and logged.
+//! - While neither the files nor the topic can take more, no read or write that needs a row is served.
 
 use super::files::Files;
 use super::line::Line;
@@ -16,20 +18,20 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, sleep_until, timeout};
 
-/// After a write, so that a busy log is written in few pieces. Each batch of the topic costs a sync on every replica.
+/// Pauses after a write, so that a busy log is written in few pieces. Each batch of the topic costs a sync on every replica.
 const FILE_PAUSE: Duration = Duration::from_millis(5);
 const TOPIC_PAUSE: Duration = Duration::from_millis(100);
-/// How long the events of a first start wait for a client before they make the topic. Brokers that join meanwhile get copies.
+/// How long a first start waits for a client before it creates the topic. Brokers that join meanwhile get replicas.
 const FORMING_WAIT: Duration = Duration::from_secs(30);
-/// Of lines that wait for the topic. Changes, uses and counts may fill as much again.
+/// Bytes of lines that wait for the topic. Changes, uses and counts of dropped events may fill twice this.
 const BACKLOG_BYTES_MAX: usize = 32 << 20;
-/// Principals whose events are counted apart when the backlog is full.
+/// The most principals whose dropped events are counted separately when the backlog is full.
 const MISSED_MAX: usize = 1_024;
 const BATCH_BYTES_MAX: usize = 512 << 10;
-/// How long a stop waits for the topic before it hands its partitions over, and after its last request.
+/// How long a shutdown waits for the topic: before it hands its partitions over, and after its last request.
 const SETTLE_WAIT: Duration = Duration::from_secs(2);
 const STOP_WAIT: Duration = Duration::from_millis(500);
-/// How long it waits for the files, each time.
+/// How long each flush waits for the files.
 const FILE_WAIT: Duration = Duration::from_secs(5);
 
 /// Lines that the topic has not acknowledged.
@@ -37,7 +39,7 @@ const FILE_WAIT: Duration = Duration::from_secs(5);
 struct Backlog {
     lines: VecDeque<Line>,
     bytes: usize,
-    /// Events that found no room by their principal, since the topic was last told of such.
+    /// Events dropped for lack of room, by principal, since the last row that reported dropped events.
     missed: BTreeMap<Box<str>, u64>,
     /// The last write to the files failed.
     are_files_failing: bool,
@@ -49,7 +51,7 @@ impl Backlog {
     fn push(&mut self, line: Line) {
         let is_use = line.weight == Weight::Use;
         let is_precious = is_use || matches!(line.kind, Kind::Change | Kind::Dropped);
-        // It was served, and is nowhere else. Only those that the queue has taken already can follow, because it is stuck.
+        // This use was served and no file has it, so it is kept. Few can follow, because a stuck queue takes no new ones.
         let is_only_copy = is_use && self.are_files_failing;
         if self.bytes >= BACKLOG_BYTES_MAX * (1 + usize::from(is_precious)) && !is_only_copy {
             AUDIT_DROPPED.counter(&["topic"]).increment(line.count);
@@ -81,7 +83,7 @@ impl Backlog {
     }
 }
 
-/// Asks the thread to write all that it has, repeats too; it answers when the files have it.
+/// Asks the thread to write all rows, pending repeats included. The thread replies when the files have them.
 type Flush = oneshot::Sender<()>;
 
 /// The thread ends when this is dropped.
@@ -89,7 +91,7 @@ pub struct Writer(Option<(mpsc::Sender<Flush>, watch::Receiver<Backlog>)>);
 
 /// Begins to write the broker's audit log, if that is on. Fails only if the system gives no thread.
 pub fn start(broker: &Arc<Broker>) -> io::Result<Writer> {
-    // An alert on their increase needs them to be there before.
+    // Registers the counters at 0, because an alert on their increase needs an earlier sample.
     for place in ["share", "queue", "file", "topic"] {
         AUDIT_DROPPED.counter(&[place]).increment(0);
     }
@@ -113,7 +115,7 @@ pub fn start(broker: &Arc<Broker>) -> io::Result<Writer> {
 }
 
 impl Writer {
-    /// Gives the topic a moment to take every event so far. `stop` tells what it has not taken.
+    /// Waits briefly for the topic to take all events so far. `stop` logs how many it has not taken.
     pub async fn settle(&self) {
         self.flush(SETTLE_WAIT).await;
     }
@@ -170,14 +172,14 @@ async fn to_files(
             });
         }
         if let Some(done) = flush {
-            // Whoever stopped waiting needs no answer.
+            // The caller may have stopped waiting.
             let _ = done.send(());
         }
         sleep(FILE_PAUSE).await;
     }
 }
 
-/// True if the files have the lines. Only the beginning and the end of a trouble are logged.
+/// True if the files have the lines. Only the first failure and the recovery are logged.
 fn write(files: &Files, lines: &[Line], was_failing: bool) -> bool {
     let events = lines.iter().map(|line| line.count).sum();
     AUDIT_EVENTS.counter(&[]).increment(events);

@@ -1,9 +1,9 @@
-//! The syntax of a JAAS config: the value of `sasl.jaas.config`, or a whole file with sections. `config::first_users` decides
-//! whom it lets in.
+//! Parses a JAAS config: the value of `sasl.jaas.config`, or a whole file with sections. `config::first_users` decides which
+//! users it creates.
 //!
 //! Invariant: an error quotes nothing of the text, because any word of a broken one may be a password.
 
-/// What is not read yet. Unlike `Peekable`, it tells how much that is.
+/// The unread rest of the text. Unlike `Peekable`, it knows its length.
 #[derive(Clone)]
 struct Text<'a>(&'a str);
 
@@ -29,7 +29,7 @@ enum Token {
 const SIGNS: [char; 4] = ['=', ';', '{', '}'];
 const QUOTES: [char; 2] = ['"', '\''];
 const FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
-/// Each entry has a copy of its section's name.
+/// Bounded because each entry has a copy of its section's name.
 const SECTION_BYTES_MAX: usize = 512;
 const FORM: &str = "a JAAS entry has the form `org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"password\";`";
 
@@ -93,7 +93,7 @@ pub fn parse(text: &str) -> Result<Jaas, String> {
     }
 }
 
-/// `starts` gets the place in bytes of each token, and after an error that of what could not be read.
+/// `starts` gets the byte offset of each token, and after an error the offset of the unreadable text.
 fn tokens(text: &str, starts: &mut Vec<usize>) -> Result<Vec<Token>, &'static str> {
     let (mut chars, mut tokens) = (Text(text.trim_start_matches('\u{feff}')), Vec::new());
     let is_of_word = |c: &char| !(c.is_whitespace() || SIGNS.contains(c) || QUOTES.contains(c) || *c == '/');

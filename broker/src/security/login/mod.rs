@@ -1,7 +1,10 @@
-//! The doing around `rules::security::login` for one connection: frames in, answers out, and the waits between them.
+//! Drives the state machine `rules::security::login` for one connection: decodes frames, encodes responses, applies delays.
 //!
-//! Invariants: a client learns of a failure only after the delay, and in the same words whatever the cause; the failure is
-//! counted and recorded before, so hanging up does not hide it. Called by the connection for every frame.
+//! Invariants:
+//! - A client learns of a failure only after the delay, and in the same words whatever the cause.
+//! - A failure is counted and recorded before the delay, so hanging up does not hide it.
+//!
+//! Called by the connection for every frame.
 
 pub mod jaas;
 
@@ -49,22 +52,22 @@ pub enum Screened {
     Pass,
     /// Holds later frames back until `Login::poll` is ready.
     Held,
-    /// Ends for this reason, without an answer.
+    /// Closes for this reason, without a response.
     Close(String),
 }
 
-/// What came of a frame that was held.
+/// The outcome of a frame that was held.
 #[derive(Default)]
 pub struct Turn {
     /// May be empty.
     pub answer: Answer,
     /// The user's name, when the connection's first login is done.
     pub user: Option<Arc<str>>,
-    /// Why the connection ends after the answer.
+    /// Why the connection closes after the response.
     pub close: Option<String>,
 }
 
-/// What an answer needs of its request. A bare token has none.
+/// What a response needs from its request. A bare token has no envelope.
 #[derive(Clone, Copy)]
 struct Envelope {
     correlation: i32,
@@ -125,9 +128,9 @@ pub struct Login {
     listener: String,
     address: IpAddr,
     frame_max: usize,
-    /// The epoch of the users that the session was last held against.
+    /// The authorizer's epoch when the session was last checked against the users.
     epoch: Option<u64>,
-    /// Of the last token.
+    /// The envelope of the last token.
     envelope: Option<Envelope>,
     pending: Option<Pending>,
 }
@@ -174,7 +177,7 @@ impl Login {
 
     /// Decides on a frame, which has no length in front.
     pub fn screen(&mut self, broker: &Arc<Broker>, frame: &Bytes) -> Screened {
-        // The connection gave the last turn up, so it may not know its user.
+        // The connection abandoned the last turn, so it may not know its user.
         if self.pending.is_some() {
             return Screened::Close("the client left during its login".into());
         }
@@ -280,7 +283,7 @@ impl Login {
                     error_message: Some(Str::from_static(REFUSAL)),
                     ..Default::default()
                 };
-                // Bare tokens have no way to say an error: their clients take the end of the connection for one.
+                // Bare tokens cannot carry an error: their clients take the closed connection as one.
                 let answer = self.envelope.map(|e| e.answer(&refusal)).unwrap_or_default();
                 let why = self.report_failure(broker, &failure.name, &failure.cause.to_string());
                 self.end(broker, &failure.name, answer, why)
@@ -301,7 +304,7 @@ impl Login {
         self.machine.mechanism().map_or("SASL", Mechanism::name)
     }
 
-    /// Returns the words for the log. Only a user that exists is named, because people type passwords in place of names.
+    /// Returns the text for the log. Only a user that exists is named, because people type passwords in place of names.
     fn report_failure(&self, broker: &Broker, name: &str, cause: &str) -> String {
         table::LOGINS.counter(&[&self.listener, "failed"]).increment(1);
         let exists = broker.replicas.authorizer.security().users.get(name).is_some();

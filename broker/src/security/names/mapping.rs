@@ -1,11 +1,12 @@
 //! `ssl.principal.mapping.rules`: `RULE:pattern/replacement/` with an optional `L` or `U`, and `DEFAULT`, with commas between.
 //!
-//! Invariants: the first rule whose pattern matches the whole subject decides; patterns are Java's, and one that needs
-//! backtracking is refused, so no subject can make a rule slow.
+//! Invariants:
+//! - The first rule whose pattern matches the whole subject wins.
+//! - Patterns have Java's syntax; one that needs backtracking is refused, so no subject can make a rule slow.
 
 use regex::{Regex, RegexBuilder};
 
-/// Of a subject, and of the name that it is mapped to.
+/// The limit for a subject, and for the name that it is mapped to.
 const NAME_BYTES_MAX: usize = 1024;
 const RULES_MAX: usize = 256;
 const COMPILED_BYTES_MAX: usize = 4 << 20;
@@ -100,7 +101,7 @@ impl Mapping {
 }
 
 impl Rule {
-    /// Kafka searches anew and replaces every match, an empty one after another too. `None` if the name gets too long.
+    /// Replaces every match as Kafka does, even an empty one right after another. `None` if the name gets too long.
     fn replace(&self, subject: &str) -> Option<String> {
         let (mut name, mut copied, mut from) = (String::new(), 0, 0);
         while from <= subject.len()
@@ -229,7 +230,7 @@ fn pieces(replacement: &str, pattern: &Regex) -> Option<Vec<Piece>> {
                 Piece::Group(pattern.capture_names().position(|n| n == Some(name.as_str()))?)
             }
             '$' if chars.peek()?.is_ascii_digit() => {
-                // As many digits count as name a group. If not even the first does, Kafka takes it all for text.
+                // Takes the longest run of digits that names a group. If not even the first digit does, Kafka treats all as text.
                 let mut group = None;
                 while let Some(digit) = chars.peek().and_then(|c| c.to_digit(10))
                     && let longer = group.unwrap_or(0) * 10 + digit as usize
@@ -238,7 +239,7 @@ fn pieces(replacement: &str, pattern: &Regex) -> Option<Vec<Piece>> {
                     group = Some(longer);
                     chars.next();
                 }
-                // Without any group, that text would be the name of every client.
+                // Refused if the pattern has no group, because that text would be the name of every client.
                 group.map(Piece::Group).or((pattern.captures_len() > 1).then_some(Piece::Char('$')))?
             }
             '$' => return None,

@@ -1,7 +1,10 @@
-//! Judges the extensions in a chain of certificates whose signatures are good, at least as strictly as Java's trust manager.
+//! Checks the extensions in a certificate chain whose signatures are valid, at least as strictly as Java's trust manager.
 //!
-//! Invariants: a critical extension that no rule here reads refuses the chain, and so does a damaged one that a rule needs.
-//! tests/security/chains.rs holds the verdicts against Java's. Pure; called by `trust` for each chain that webpki finds.
+//! Invariants:
+//! - A chain is refused if it has a critical extension that no rule here reads.
+//! - A chain is refused if an extension that a rule needs is damaged.
+//!
+//! Pure; called by `trust` for each chain that webpki finds. tests/security/chains.rs compares the verdicts with Java's.
 
 use super::der::{BITS, Der, FIELD, OCTETS, OID, PLAIN_FIELD, SEQUENCE};
 use super::x509::{ALTERNATIVE_NAMES, BASIC_CONSTRAINTS, Certificate, Extension};

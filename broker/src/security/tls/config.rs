@@ -1,6 +1,8 @@
 //! The `ssl.*` configs of one listener.
 //!
-//! Invariants: reading them opens no file; the type of a store is not looked at, because its content tells.
+//! Invariants:
+//! - Parsing the configs opens no file.
+//! - The configured type of a store is ignored, because the format is detected from the content.
 
 use super::locked::Password;
 use super::store::{Source, Store};
@@ -47,7 +49,7 @@ pub const KEYS: [&str; 17] = [
     REVOCATIONS,
 ];
 
-/// Whether clients are asked for a certificate. One that is shown must be good in either case.
+/// Whether clients are asked for a certificate. A certificate that a client presents must be valid, required or not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAuth {
     None,
@@ -62,7 +64,7 @@ pub struct TlsConfig {
     pub(super) key_password: Password,
     pub(super) truststore: Store,
     pub(super) revocations: Store,
-    /// Those of the enabled versions, the preferred one first.
+    /// The cipher suites of the enabled TLS versions, the preferred one first.
     pub(super) suites: Vec<CipherSuite>,
     /// Versions and suites that the configs name and that are not served.
     pub(super) left_out: Vec<String>,

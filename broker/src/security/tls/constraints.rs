@@ -16,7 +16,7 @@ const EMAIL: u8 = 0x81;
 const DIRECTORY: u8 = 0xa4;
 const URI: u8 = 0x86;
 const KIND: u8 = 0x1f;
-/// Of the names of one certificate with the constraints of one authority. An authority below the trusted one chooses both numbers.
+/// Bounds one certificate's names times one authority's constraints, because an intermediate authority chooses both numbers.
 const COMPARISONS_MAX: usize = 50_000;
 
 /// A tag, and the name's bytes.
@@ -41,8 +41,8 @@ pub fn check(chain: &[Certificate<'_>], role: Role) -> Result<(), String> {
         for (place, below) in
             chain.iter().enumerate().take(at).filter(|(at, c)| *at == 0 || !c.is_self_issued())
         {
-            // Java follows no constraint of the trust store's own authority, so that one refuses only what is surely meant as a name.
-            // A server's common name is, because it stands for the host.
+            // Java ignores the constraints of the trust store's own authority, so they apply only to what is surely meant as a
+            // name. That includes a server's common name, because it stands for the host.
             let names = names(below, at + 1 < chain.len() || (place == 0 && role == Role::Server));
             let fits = names.is_some_and(|names| {
                 names.len() * (permitted.len() + excluded.len()) <= COMPARISONS_MAX
@@ -80,7 +80,7 @@ fn names(certificate: &Certificate<'_>, guesses: bool) -> Option<Vec<Name>> {
     let mut names = certificate
         .items(ALTERNATIVE_NAMES)?
         .all(|list| list.any().map(|(tag, name)| (tag, name.to_vec())))?;
-    // What is left of UTF-16 without its zeros is the same text, if that is a host.
+    // Dropping the zero bytes turns a host name in UTF-16 into ASCII.
     let narrow = |bytes: &[u8]| Vec::from_iter(bytes.iter().copied().filter(|byte| *byte != 0));
     if guesses && names.is_empty() {
         names.extend(certificate.attributes(EMAIL_ATTRIBUTE).map(|address| (EMAIL, narrow(address))));

@@ -1,6 +1,8 @@
-//! The little of DER that certificates, keys, key stores and revocation lists need here.
+//! The subset of DER that certificates, keys, key stores and revocation lists need here.
 //!
-//! Invariant: what is cut off or has another tag is `None`; nothing recurses, and only `all` allocates while reading.
+//! Invariants:
+//! - A value that is truncated or has another tag reads as `None`.
+//! - Nothing recurses, and only `all` allocates while reading.
 
 use chrono::NaiveDate;
 

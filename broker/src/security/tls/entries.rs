@@ -56,7 +56,7 @@ pub fn for_servers(blocks: &[Block]) -> Result<Vec<CertificateDer<'static>>, Str
     Ok(good.map(|der| der.to_vec().into()).collect())
 }
 
-/// The entries that `is_hit` chooses, and those that have issuers among the entries, but only such ones.
+/// The entries that `is_hit` selects, plus, transitively, those whose issuers in the store are all selected.
 pub fn with_those_below<'a>(all: &[Entry<'a>], is_hit: impl Fn(&Entry<'a>) -> bool) -> Vec<Certificate<'a>> {
     let mut hit: Vec<_> = all.iter().filter(|entry| is_hit(entry)).map(|entry| entry.certificate).collect();
     let mut rest: Vec<_> = all.iter().map(|entry| entry.certificate).collect();

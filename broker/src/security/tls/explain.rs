@@ -35,7 +35,7 @@ pub fn explain(e: &io::Error) -> String {
     }
 }
 
-/// Why a certificate does not count.
+/// Why a certificate is refused.
 pub fn refused(e: &CertificateError) -> String {
     let why = match e {
         CertificateError::Expired => "has expired",

@@ -7,7 +7,7 @@
 //! certificate = type (in version 2 only), length u32, DER
 //! ```
 //! Numbers and the password's UTF-16 have their high byte first; alias and type have their length as a u16 before them.
-//! Invariant: as in Java, the sum at the end is checked if there is a password, and the store is read without one, too.
+//! Invariant: as in Java, the checksum at the end is verified if there is a password; the store is also read without one.
 
 use super::locked::{Password, Wiped};
 use super::pem::{Block, Kind};

@@ -1,6 +1,6 @@
-//! A listener's own keys, each with its chain of certificates, and which of them a client is shown.
+//! A listener's own keys, each with its certificate chain, and the choice of which to present to a client.
 //!
-//! Invariant: every key has a certificate that is for it, in whatever order the store has them.
+//! Invariant: every key is paired with its matching certificate, in whatever order the store has them.
 
 use super::config::TlsConfig;
 use super::der::{self, Der, FIELD, INTEGER, OCTETS, SEQUENCE};
@@ -69,7 +69,7 @@ impl Keys {
         }
     }
 
-    /// Fails if clients that accepted `old` could miss a name, unless the config allows that.
+    /// Fails if a subject or host name of `old` is gone, unless the config allows that, because clients may depend on it.
     pub fn check_names(&self, old: &Keys, config: &TlsConfig) -> Result<(), String> {
         let gone = old.all().find(|old| self.all().all(|new| new.subject != old.subject));
         if let Some(gone) = gone.filter(|_| !config.allows_dn_changes) {

@@ -1,7 +1,9 @@
-//! Opens what a password protects: a PKCS#8 key, or a part of a PKCS12 store.
+//! Decrypts what a password protects: a PKCS#8 key, or a part of a PKCS12 store.
 //!
-//! Served are PBES2 (RFC 8018, by the crate `pkcs5`), the older schemes of PKCS12 (RFC 7292: SHA-1 with 3DES or RC2), and that of JKS.
-//! Invariant: the work and the memory that a file asks for are bounded before any of it is done.
+//! Supports PBES2 (RFC 8018, by the crate `pkcs5`), the older schemes of PKCS12 (RFC 7292: SHA-1 with 3DES or RC2), and that of
+//! JKS.
+//!
+//! Invariant: the work and the memory that a file demands are checked against limits before any of the work is done.
 
 use super::der::{self, Der, INTEGER, OCTETS, OID, SEQUENCE};
 use super::jks;

@@ -1,7 +1,11 @@
-//! What a listener with TLS shows and whom it trusts, from files that may change while it runs.
+//! The keys and the trust of a TLS listener, loaded from files that may change while it runs.
 //!
-//! Invariants: what cannot be used never replaces what is in use; keys and trust change apart from each other, so a bad key store holds
-//! no revocation back; a client's certificate counts only as long as a new handshake would accept it. `net` moves the bytes.
+//! Invariants:
+//! - Unusable files never replace what is in use.
+//! - Keys and trust are reloaded independently, so a bad key store does not delay a revocation.
+//! - A client's certificate is valid only as long as a new handshake would accept it.
+//!
+//! `net` does the I/O.
 
 mod chain;
 mod config;
@@ -98,13 +102,13 @@ pub struct Loaded {
 pub struct Certified {
     own: CertificateDer<'static>,
     issuers: Vec<CertificateDer<'static>>,
-    /// It need not be checked again under this generation of trust until this second is over.
+    /// The chain needs no new check while the trust has this `generation` and the second `until` is not over.
     generation: u64,
     until: i64,
 }
 
 impl Certified {
-    /// The next end of one of its certificates, from `now` on.
+    /// The earliest expiry among the chain's certificates, from `now` on.
     fn next_end(&self, now: i64) -> i64 {
         let ends =
             self.issuers.iter().chain([&self.own]).filter_map(|der| Some(Certificate::parse(der)?.until));
@@ -179,7 +183,7 @@ impl Tls {
         Ok(())
     }
 
-    /// Takes the key store if it has changed, and says whether it has. Only `watch` reloads, so no change is lost.
+    /// Reloads the key store if it has changed, and returns whether it has. Only `watch` reloads, so no change is lost.
     fn reload_keys(&self, wall_ms: i64) -> Result<bool, String> {
         let (old, config) = (self.current(), &self.config);
         let content = config.keystore.read()?;

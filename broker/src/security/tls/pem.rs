@@ -1,7 +1,9 @@
-//! Finds the blocks of PEM in a file or a config's value, and names what is something else.
+//! Finds the PEM blocks in a file or a config's value, and names the format if it is not PEM.
 //!
-//! Invariants: line breaks do not matter, because Kafka's configs have blanks in their place; a block that is cut off is an error, so
-//! a file that is being written is not taken; no error has a byte of the input.
+//! Invariants:
+//! - Line breaks do not matter, because Kafka's configs have blanks in their place.
+//! - A truncated block is an error, so a file that is still being written is not loaded.
+//! - No error quotes the input.
 
 use super::der::{Der, INTEGER, OID, SEQUENCE};
 use super::x509::Certificate;
@@ -41,7 +43,7 @@ pub fn blocks(bytes: &[u8]) -> Result<Vec<Block>, String> {
     if let Some(kind) = binary(bytes)? {
         return Ok(vec![Block::new(kind, bytes)]);
     }
-    // What is left of UTF-16 and of a byte order mark is the same text.
+    // Keeping only non-zero ASCII bytes decodes UTF-16 and drops a byte order mark.
     let mut text = Zeroizing::new(String::with_capacity(bytes.len()));
     text.extend(bytes.iter().filter(|byte| (1..0x80).contains(*byte)).map(|byte| char::from(*byte)));
     if !text.contains("-----BEGIN ") {

@@ -1,7 +1,8 @@
 //! Reads a PKCS12 store (RFC 7292): a list of safes, some of them encrypted, each with bags that hold a key or a certificate.
 //!
-//! Invariants: if there is a password, the MAC is checked before anything is decrypted; without one it is not, as in Java. Keys stay
-//! encrypted, because they may have another password, and a trust store has no use for them.
+//! Invariants:
+//! - With a password, the MAC is checked before anything is decrypted; without one it is not checked, as in Java.
+//! - Keys stay encrypted, because they may have another password, and a trust store has no use for them.
 
 use super::der::{Der, FIELD, INTEGER, OCTETS, OID, PLAIN_FIELD, SEQUENCE, SET};
 use super::locked::{self, Budget, Failure, PKCS, Password, Purpose, Wiped};
@@ -25,7 +26,7 @@ const SHA1: &[u8] = &[0x2b, 14, 3, 2, 26];
 const SHA2: &[u8] = &[0x60, 0x86, 0x48, 0x01, 0x65, 3, 4, 2];
 const VERSION: &[u8] = &[INTEGER, 1, 3];
 
-/// Looks only at the first bytes, so that a store that is cut off is known as one.
+/// Looks only at the first bytes, so that a truncated store is still recognized.
 pub fn is_store(bytes: &[u8]) -> bool {
     let [SEQUENCE, first, rest @ ..] = bytes else { return false };
     rest.get(usize::from(first.saturating_sub(0x80))..).is_some_and(|content| content.starts_with(VERSION))

@@ -1,8 +1,11 @@
-//! Certificate policies (RFC 5280, 6.1) for a broker that accepts any policy: they refuse a chain only if one of its authorities
-//! demands a policy that the certificates have in common, and there is none.
+//! Checks certificate policies (RFC 5280, 6.1) for a broker that accepts any policy.
 //!
-//! Invariant: of the RFC's tree only the policies that its lowest level expects are kept, so the work grows in line with the chain's
-//! size. Pure; called by `chain`.
+//! A chain is refused only if one of its authorities requires a policy common to all certificates, and there is none.
+//!
+//! Invariant: of the RFC's policy tree, only the policies that its lowest level expects are kept, so the work is linear in the
+//! chain's size.
+//!
+//! Pure; called by `chain`.
 
 use super::der::{Der, INTEGER, OID, PLAIN_FIELD, SEQUENCE};
 use super::x509::Certificate;

@@ -1,7 +1,9 @@
 //! Revocation lists of version 1 and 2, and which certificates they name.
 //!
-//! Invariants: a list that a root in the trust store has signed counts only for what that key has issued. Any other list counts
-//! for all issuers of its name, because the file is the operator's and must not be dropped in silence. A list's dates are not looked at.
+//! Invariants:
+//! - A list signed by a root in the trust store applies only to certificates that this root's key has issued.
+//! - Any other list applies to all issuers of its name, because the operator's file must not be ignored silently.
+//! - A list's dates are ignored.
 
 use super::der::{Der, FIELD, INTEGER, SEQUENCE};
 use super::entries::Entry;

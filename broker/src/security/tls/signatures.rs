@@ -1,7 +1,9 @@
 //! Checks the signatures of certificates, revocation lists and handshakes.
 //!
-//! Invariants: ring checks all that it can; the curves' own crates check only P-521 and ECDSA with SHA-512, which ring lacks. webpki
-//! sees a certificate only as its `view`, and every signature is checked over the bytes that came.
+//! Invariants:
+//! - ring checks all that it can; the curves' own crates check only P-521 and ECDSA with SHA-512, which ring lacks.
+//! - webpki sees a certificate only as its `view`.
+//! - Every signature is checked over the bytes as received.
 
 use super::der::{self, Der, FIELD, INTEGER, OCTETS, OID, SEQUENCE};
 use super::x509::{BASIC_CONSTRAINTS, Certificate, Signed};
@@ -30,7 +32,7 @@ static WITH_SHA512: [Algorithm; 3] = [
 static P521_WITH_SHA256: Ecdsa = Ecdsa { curve: Curve::P521, id: ECDSA_SHA256, hash: &SHA256 };
 static P521_WITH_SHA384: Ecdsa = Ecdsa { curve: Curve::P521, id: ECDSA_SHA384, hash: &SHA384 };
 
-/// ring's come first, so that the other end prefers them.
+/// The supported algorithms. Those of ring come first, so that the other end prefers them.
 pub static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
     let of_ring = crypto::ring::default_provider().signature_verification_algorithms;
     let all = [of_ring.all, &WITH_SHA512, &[&P521_WITH_SHA256, &P521_WITH_SHA384]].concat();
@@ -114,7 +116,7 @@ pub fn is_root(certificate: &Certificate<'_>) -> bool {
     certificate.is_self_issued() && is_signed_by(certificate.signed, certificate.key) != Some(false)
 }
 
-/// A certificate that the other end shows, with nothing behind it.
+/// Parses a certificate that the other end presents, and refuses trailing bytes.
 pub fn whole(der: &[u8]) -> Result<Certificate<'_>, CertificateError> {
     Certificate::parse(der).filter(|c| c.der.len() == der.len()).ok_or(CertificateError::BadEncoding)
 }
@@ -133,7 +135,7 @@ pub fn view(certificate: &Certificate<'_>, place: u8) -> CertificateDer<'static>
     der::wrap(SEQUENCE, &[&der::wrap(SEQUENCE, &fields), certificate.signed.signature]).into()
 }
 
-/// Checks the signature of a certificate as it came where webpki asks for that of its `view`.
+/// When webpki asks to verify the signature of a `view`, verifies that of the original certificate instead.
 pub struct AsSigned<'a> {
     inner: Algorithm,
     views: &'a [(&'a CertificateDer<'static>, Certificate<'a>)],

@@ -1,6 +1,8 @@
 //! Where keys, certificates and revocation lists come from: files, or the values of configs.
 //!
-//! Invariant: an error names the config and the file, and never shows a value that holds PEM. The content tells the format.
+//! Invariants:
+//! - An error names the config and the file, and never shows a value that holds PEM.
+//! - The format is detected from the content.
 
 use super::locked::Password;
 use super::pem::{self, Block, Kind};
@@ -18,7 +20,7 @@ const FILE_BYTES_MAX: u64 = 32 << 20;
 const ENTRIES_MAX: usize = 10_000;
 pub const CONVERT: &str = "Convert it: `keytool -importkeystore -srckeystore FILE -destkeystore new.p12`";
 
-/// Each with the name of its config, which is empty for a file from the command line.
+/// A file or an inline value, with the name of its config. The name is empty for a file from the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
     File(&'static str, PathBuf),
@@ -87,7 +89,7 @@ pub fn add_entry(found: &mut Vec<Block>, kind: Kind, der: &[u8]) -> Result<(), S
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Store {
     pub sources: Vec<Source>,
-    /// Of those that are JKS or PKCS12.
+    /// The password of the sources that are JKS or PKCS12.
     pub password: Password,
 }
 

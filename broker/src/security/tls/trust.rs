@@ -1,7 +1,9 @@
-//! Whose certificates count: the trust store and the revocation lists, as rustls asks about them.
+//! Verifies certificates for rustls against the trust store and the revocation lists.
 //!
-//! Invariants: webpki finds the chain and checks its signatures, times and length; `chain` judges the extensions. As in Java, the other
-//! end's own certificate may stand in the trust store itself. An entry of the store that is no authority vouches for nobody else.
+//! Invariants:
+//! - webpki finds the chain and checks its signatures, times and length; `chain` checks the extensions.
+//! - As in Java, the other end's own certificate may itself be in the trust store.
+//! - An entry of the store that is not an authority vouches for no other certificate.
 
 use super::chain::{self, Role, refused};
 use super::entries::{self, Entry};
@@ -19,7 +21,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
-/// Clients are told the trusted names if these are no longer together; Java takes no message above 32 KiB.
+/// Clients are sent the trusted names only if they total at most this, because Java takes no message above 32 KiB.
 const HINT_BYTES_MAX: usize = 24 * 1024;
 /// Certificates that the other end may show, as in Java.
 const CHAIN_MAX: usize = 10;
@@ -129,7 +131,7 @@ impl Trust {
         let algorithms: Vec<_> = ALGORITHMS.all.iter().map(|inner| AsSigned::new(*inner, &pairs)).collect();
         let algorithms: Vec<_> =
             algorithms.iter().map(|a| a as &dyn SignatureVerificationAlgorithm).collect();
-        // webpki takes only its own errors back. This one stands for ours, because it has no revocation list to find it in.
+        // The callback can return only webpki's errors. `CertRevoked` stands in for ours, because webpki gets no revocation list.
         let ours = Cell::new(None);
         let judge = |path: &VerifiedPath<'_>| {
             let between = path.intermediate_certificates().map(|view| {

@@ -1,7 +1,10 @@
 //! Reads the files of all listeners with TLS again, every ten seconds and at SIGHUP.
 //!
-//! Invariants: content decides, not a file's time, which a mounted secret need not change; what was refused is tried again each time,
-//! and told once. Started by the server's `run`.
+//! Invariants:
+//! - A change is detected by content, because a mounted secret may change without a new modification time.
+//! - Refused files are tried again each time, and the failure is logged once.
+//!
+//! Started by the server's `run`.
 
 use super::Tls;
 use crate::broker::Broker;
