@@ -1,7 +1,8 @@
-//! Who the folders belong to: cluster, node and directory, from their meta files.
+//! The identity of a broker's folders, from their meta files: cluster, node and directory id.
 //!
-//! Invariant: a folder of another cluster or node, or of another program, is refused before anything in it changes. Used by `run`,
-//! and by `cli` to tell a broker's data from an empty folder.
+//! Invariant: a folder of another cluster, node or program is refused before anything in it changes.
+//!
+//! Used by `run`, and by `cli` to tell a broker's data from an empty folder.
 
 use crate::run::StartError;
 use lipno_broker::config::BrokerConfig;
@@ -32,12 +33,12 @@ pub fn hold(config: &BrokerConfig) -> Result<Vec<DirLock>, StartError> {
             dir.display()
         )));
     }
-    // One that cannot be read stays as it is, too.
+    // A folder whose meta file is unreadable is left untouched, too.
     folders().try_for_each(|dir| Meta::read(&RealDisk, dir).map(drop))?;
     Ok(folders().map(|dir| lock(dir)).collect::<Result<_, _>>()?)
 }
 
-/// The folder that somebody named, and in which a cluster was perhaps expected: its disk may not be mounted.
+/// The folder that the configs name explicitly. If it is empty, a cluster may have been expected there on an unmounted disk.
 pub fn named_folder(config: &BrokerConfig) -> Option<&Path> {
     let is_set = |key: &str| config.set.contains_key(key);
     match is_set("metadata.log.dir") {
@@ -61,7 +62,7 @@ pub fn random_uuid() -> Uuid {
 /// What a metadata folder that was used before says of itself.
 pub struct Found {
     pub meta: Meta,
-    /// It began by joining others.
+    /// The broker first started by joining a cluster.
     pub has_joined: bool,
 }
 
@@ -71,7 +72,7 @@ pub fn look(config: &BrokerConfig) -> Result<Option<Found>, StartError> {
     let found = Meta::read(&RealDisk, home)?;
     let has_joined = raft::has_joined(&RealDisk, home)
         .map_err(|e| StartError::Other(format!("{}: {e}", home.display())))?;
-    // The id that a cluster gave need not be set.
+    // A node id that the cluster assigned need not be in the configs.
     if let Some(meta) = found.as_ref().filter(|_| !has_joined || config.set.contains_key("node.id")) {
         meta.check(home, &meta.cluster_id, config.node_id)?;
     }

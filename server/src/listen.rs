@@ -1,7 +1,11 @@
-//! Binds the listeners, and says which address clients of each are told.
+//! Binds the listeners, and determines the address that each one advertises.
 //!
-//! Invariants: a name is bound at all its addresses, at one port; an empty host and 0.0.0.0 mean all interfaces, of IPv4 and IPv6,
-//! as they do in Java; a port that somebody set never moves. Used by `run`.
+//! Invariants:
+//! - A name is bound at all its addresses, with one port.
+//! - An empty host and 0.0.0.0 mean all interfaces, IPv4 and IPv6, as they do in Java.
+//! - An explicitly configured port never moves.
+//!
+//! Used by `run`.
 
 use crate::cluster::entry::neighbour;
 use crate::cluster::notes::{Addresses, Port};
@@ -20,7 +24,7 @@ pub type Bound = Vec<(ListenerAddress, TcpListener)>;
 /// Connections that wait to be accepted.
 const BACKLOG: u32 = 1024;
 
-/// Ports behind a taken one that are tried before the system chooses.
+/// How many ports after a taken one are tried before the system chooses.
 const NEXT_PORTS: u16 = 100;
 
 pub async fn bind(config: &BrokerConfig) -> Result<Bound, StartError> {
@@ -111,7 +115,7 @@ pub async fn bind_ports(config: &BrokerConfig) -> Result<Ports, StartError> {
     })
 }
 
-/// Debian's /etc/hosts gives a machine's own name the address 127.0.1.1.
+/// A warning if a host name is bound to loopback, as Debian's /etc/hosts gives a machine's own name the address 127.0.1.1.
 fn only_here(host: &str, bound: IpAddr) -> Option<String> {
     (bound.is_loopback() && !is_loopback(host)).then(|| {
         format!(
@@ -156,7 +160,7 @@ async fn bind_moving(
     }
 }
 
-/// The address of a listener's socket: what the config has stays as it is there.
+/// The address of a listener's socket. An IP address in the config is kept as it is there.
 pub fn address(l: &ListenerAddress, socket: &TcpListener) -> std::io::Result<SocketAddr> {
     let bound = socket.local_addr()?;
     Ok(l.host.parse::<IpAddr>().map_or(bound, |host| SocketAddr::new(host, bound.port())))

@@ -1,4 +1,4 @@
-//! `lipno`: args -> config -> run until SIGTERM or SIGINT.
+//! The program's `main`: parses the arguments, then runs a subcommand, or the broker until SIGTERM or SIGINT.
 
 use crate::cli::{Args, Command};
 use crate::signals::Signals;
@@ -10,11 +10,11 @@ use std::process::ExitCode;
 use tiering::crash_points;
 use tracing_subscriber::EnvFilter;
 
-/// openraft logs each message to a broker that is away as an error; what ends it is logged here.
-/// Who wants its remarks says `openraft=info`, which counts more.
+/// Silences openraft, which logs each message to an absent broker as an error; Lipno itself logs fatal Raft errors.
+/// `openraft=info` in `RUST_LOG` overrides this.
 const QUIET: &str = "openraft=off";
 
-/// A name in `RUST_LOG`, and a target outside of it that it stands for, too. Later rows count more.
+/// A name in `RUST_LOG`, and a target outside of it that the name also covers. Later rows win.
 const LOG_ALIASES: &[(&str, &str)] = &[
     ("lipno", "replica"),
     ("lipno", "lake"),
@@ -74,7 +74,7 @@ fn show(said: Result<String, String>) -> u8 {
     2
 }
 
-/// The filter for a value of `RUST_LOG`. What that says itself comes last, and so counts most.
+/// The filter for a value of `RUST_LOG`. The value's own directives come last, so they win.
 fn log_filter(text: &str) -> String {
     let mut filter = QUIET.to_string();
     for (name, target) in LOG_ALIASES {
@@ -115,7 +115,7 @@ fn serve(args: &Args) -> Result<(), String> {
     if let Ok(order) = std::env::var(crash_points::ORDER) {
         crash_points::crash_at(&order)?;
     }
-    // Before the config, whose bounds on connections follow from it.
+    // Before the config is read, because its connection limits are derived from this.
     open_files::raise_files_max();
     lipno_broker::memory::fit_allocator();
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;

@@ -1,4 +1,4 @@
-//! Hands each question of another broker to the part of the program that answers it. `listen` is called by the start.
+//! Routes each question of another broker to the part of the program that answers it. `run` calls `listen`.
 
 use crate::heal;
 use crate::http::relay::{self, Relayed};
@@ -51,7 +51,7 @@ async fn serve(broker: Arc<Broker>, lake: Arc<Lake>, relayed: Relayed, question:
         Ok((said, bytes)) => (Ok(said), bytes),
         Err(why) => (Err(why), Bytes::new()),
     };
-    // After the answer: what is no longer held was committed in this image or before.
+    // Read after the answer, so that whatever the answer no longer lists as held was committed in this image or before.
     let version = broker.metadata.image().version;
     let Ok(json) = serde_json::to_vec(&(version, said)) else { return Bytes::new() };
     let mut all = BytesMut::with_capacity(4 + json.len() + bytes.len());

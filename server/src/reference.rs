@@ -1,7 +1,8 @@
 //! The pages of docs/reference, written from the tables that the broker works with.
 //!
-//! Invariant: a page depends on the code alone, never on the machine or the time. `lipno reference` prints one, `cargo xtask
-//! gen` writes all of them.
+//! Invariant: a page depends on the code alone, never on the machine or the time.
+//!
+//! `lipno reference` prints one page, and `cargo xtask gen` writes all of them.
 
 use crate::cli::Args;
 use crate::http;

@@ -1,7 +1,9 @@
 //! Starting and stopping a broker: keys, folders, ports, metadata, registration, logs, threads, roles, clients, in this order.
 //!
-//! Invariants: nothing is served before every log is recovered; a folder in use, or of another cluster or node, is
-//! refused before anything in it changes; stopping hands partitions over and writes checkpoints.
+//! Invariants:
+//! - Nothing is served before every log is recovered.
+//! - A folder that is in use, or of another cluster or node, is refused before anything in it changes.
+//! - A stop hands partitions over and writes checkpoints.
 
 use crate::admin::socket::Socket;
 use crate::admin::start::{Files, keep_closed};

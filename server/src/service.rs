@@ -1,6 +1,6 @@
-//! Tells the service manager how far the broker is: systemd's `Type=notify`.
+//! Reports the broker's state to the service manager: systemd's `Type=notify`.
 //!
-//! Whoever is ordered after the broker then starts when it serves, not when its process is there. Without `NOTIFY_SOCKET` in the
+//! Units ordered after the broker then start when it serves, not when its process exists. Without `NOTIFY_SOCKET` in the
 //! environment nothing happens. Called by `program`.
 
 use std::ffi::OsStr;

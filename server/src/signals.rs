@@ -1,7 +1,10 @@
-//! The signals that stop a broker: SIGTERM, SIGINT and SIGHUP, on which Kafka stops in order, too.
+//! The signals that stop a broker: SIGTERM, SIGINT and SIGHUP, on which Kafka also shuts down cleanly.
 //!
-//! Invariant: SIGHUP is left alone if it was ignored when the process began, as `nohup` has it: then the end of the terminal is no
-//! reason to stop. A broker with certificates reads them again at SIGHUP instead. Used by `program`.
+//! Invariants:
+//! - SIGHUP stays ignored if it was at the start, as under `nohup`, so that closing the terminal does not stop the broker.
+//! - A broker with certificates reloads them at SIGHUP instead of stopping.
+//!
+//! Used by `program`.
 
 use std::future::poll_fn;
 use std::io;
@@ -10,7 +13,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 pub struct Signals {
     stopping: Vec<Signal>,
-    /// Its default ends the process where a write above the limit on file sizes should be an error.
+    /// Catches SIGXFSZ, so that a write beyond the file size limit is an error instead of ending the process.
     _too_large: Signal,
     /// Keeps SIGHUP from ending a start that does not watch its certificates yet.
     _reload: Option<Signal>,

@@ -1,7 +1,11 @@
-//! Users and ACLs for whoever owns the data folder: `admin.sock`, the commands that talk to it, and what a start sets up.
+//! Administration of users and ACLs for the owner of the data folder, through `admin.sock`.
 //!
-//! Invariants: the socket asks for no password and no ACL applies to it, so that it is the way back in after a lock-out; each
-//! change goes to the audit log. `user` and `acl` are the commands, `socket` carries their requests, and this file does them.
+//! Invariants:
+//! - The socket needs no password and no ACL applies to it, so that it is the way back in after a lock-out.
+//! - Each change goes to the audit log.
+//!
+//! `cli::user` and `cli::acl` are the commands, `socket` carries their requests, and this file executes them. `start` sets up
+//! security when the broker starts.
 
 pub mod socket;
 pub(crate) mod start;
@@ -20,7 +24,7 @@ use std::net::Ipv4Addr;
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
     Users,
-    /// `is_new` says whether the user must be missing or must exist, so that a slip neither replaces nor makes one.
+    /// `is_new` says whether the user must be missing or must exist, so that a typo neither replaces nor creates a user.
     SetPassword {
         name: String,
         password: String,
@@ -104,7 +108,7 @@ async fn change_user(
     done
 }
 
-/// Does a request for the system's user with this id.
+/// Executes a request for the operating system's user `uid`.
 async fn answer(broker: &Broker, uid: u32, request: Request) -> Result<Reply, String> {
     let (security, principal) = (broker.metadata.image().security.clone(), format!("Uid:{uid}"));
     let settings = security.settings();
@@ -158,7 +162,7 @@ async fn answer(broker: &Broker, uid: u32, request: Request) -> Result<Reply, St
     Ok(reply)
 }
 
-/// Names come from clients, too, and must not steer the administrator's terminal.
+/// Escapes control characters, because names also come from clients and must not control the administrator's terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.into() }).collect()
 }

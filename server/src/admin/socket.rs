@@ -1,8 +1,11 @@
 //! Both ends of `admin.sock`. A connection carries one request and one answer in JSON, each ended by closing its direction.
 //!
-//! Invariants: the socket has mode 0600 before it listens; it is made and removed only under the lock of the metadata's folder.
-//! A broker without logins and ACLs has an abstract socket instead, because programs that copy its folder fail at a socket file. No
-//! file guards that one, so both ends check the other's user, and it serves only while ACLs are off.
+//! Invariants:
+//! - The socket has mode 0600 before it listens.
+//! - It is created and removed only under the lock of the metadata folder.
+//! - A broker without logins and ACLs has an abstract socket instead, because programs that copy its folder fail at a socket
+//!   file.
+//! - An abstract socket has no file mode, so both ends check the other's user, and it serves only while ACLs are off.
 
 use super::{Reply, Request};
 use crate::cli::Args;
@@ -24,14 +27,14 @@ pub const NAME: &str = "admin.sock";
 const REQUEST_BYTES_MAX: u64 = 16 << 20;
 const REPLY_BYTES_MAX: u64 = 1 << 30;
 const BACKLOG: u32 = 1024;
-/// For a command to send its request, and to take its answer. Others wait meanwhile.
+/// How long a command may take to send its request, and to read its answer. Other commands wait meanwhile.
 const TRANSFER: Duration = Duration::from_secs(5);
 /// Longer than a broker waits for the quorum.
 const ANSWER: Duration = Duration::from_secs(120);
-/// After a failed accept: out of files, most likely.
+/// The pause after a failed accept, which most likely means too many open files.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The data folder if the metadata is in its usual place. Otherwise several brokers may have the same one.
+/// The socket's folder: the data folder, unless the metadata is elsewhere, because brokers may then share a data folder.
 fn folder(config: &BrokerConfig) -> &Path {
     if config.metadata_log_dir == config.data_dir.join("raft") {
         &config.data_dir
@@ -71,7 +74,7 @@ pub struct Socket {
 }
 
 impl Socket {
-    /// `None` where there can be no socket. A broker must start there, too, and the log says what it lacks.
+    /// `None` if the socket cannot be created. The broker starts anyway, and logs which commands cannot reach it.
     pub fn open(broker: &Arc<Broker>) -> Option<Socket> {
         let dir = folder(&broker.config);
         let path = dir.join(NAME);
@@ -101,7 +104,7 @@ impl Drop for Socket {
     }
 }
 
-/// One command after the other, so that two cannot both make the same user.
+/// Serves one command at a time, so that two cannot both create the same user.
 async fn accept(broker: Arc<Broker>, listener: UnixListener, has_file: bool) {
     loop {
         let accepted = listener.accept().await;
@@ -138,7 +141,7 @@ async fn serve(broker: &Broker, mut stream: UnixStream, has_file: bool) -> io::R
     timeout(TRANSFER, stream.write_all(&serde_json::to_vec(&reply)?)).await?
 }
 
-/// Anybody can take an abstract name, and must not be sent a password for that.
+/// Checks the listener's user, because anybody can bind an abstract name and must not be sent a password.
 async fn connect_abstract(config: &BrokerConfig) -> io::Result<UnixStream> {
     let stream = UnixStream::connect(abstract_name(folder(config))?).await?;
     let (me, other) = (rustix::process::geteuid().as_raw(), stream.peer_cred()?.uid());

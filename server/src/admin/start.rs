@@ -1,6 +1,8 @@
-//! What a start does for security: it reads certificates and first users, closes folders to others, and creates those users.
+//! The security steps of a broker's start: reads certificates and first users, restricts folders, and creates those users.
 //!
-//! Invariant: a file that cannot be used stops a first start before anything is written. Used by `run`.
+//! Invariant: an unusable file stops a first start before anything is written.
+//!
+//! Used by `run`.
 
 use lipno_broker::broker::Broker;
 use lipno_broker::config::first_users::Chosen;
@@ -79,7 +81,7 @@ fn first_users(config: &BrokerConfig) -> Result<Chosen, String> {
     Ok(chosen)
 }
 
-/// Takes a folder's rights from all but its owner, unless engines need to pass through it to the tables.
+/// Removes a folder's permissions for all but its owner, unless engines must pass through it to reach the tables.
 pub fn close_folder(config: &BrokerConfig, dir: &Path) {
     let lake = config.set.get("lake.url").map(|url| url.trim().trim_start_matches("file://"));
     let lake =
@@ -96,7 +98,7 @@ pub fn close_folder(config: &BrokerConfig, dir: &Path) {
     }
 }
 
-/// Closes metadata and logs if the broker is meant to keep anybody out.
+/// Restricts the metadata folder and the log dirs to their owner if the broker is meant to keep anybody out.
 fn close_folders(config: &BrokerConfig, cluster: &metadata::Security) {
     let is_secured = config.security.is_secured() || cluster.is_on;
     if is_secured || !cluster.users.is_empty() || config.security.first_users.bootstrap_file.is_some() {
@@ -131,7 +133,7 @@ impl Files {
         for l in &security.listeners {
             listeners.extend(load(&l.name, &l.tls)?.map(|tls| (l.name.clone(), tls)));
         }
-        // Health probes have no certificate, so the routes demand it, not the handshake.
+        // Health probes have no certificate, so the routes require it instead of the handshake.
         let mut http = security.http_tls.clone();
         if let Some(tls) = http.as_mut().filter(|tls| tls.client_auth == ClientAuth::Required) {
             tls.client_auth = ClientAuth::Requested;
@@ -145,7 +147,7 @@ impl Files {
         self.listeners.values().chain(&self.http).chain(&self.peer).cloned().collect()
     }
 
-    /// What protects the socket with this index, which belongs to the listener of this name.
+    /// The TLS and SASL settings of the socket with this index, which belongs to the listener of this name.
     pub fn listener_config(
         &self,
         config: &BrokerConfig,

@@ -1,7 +1,8 @@
 //! `lipno acl ...`: the cluster's ACLs, with the flags of `kafka-acls`.
 //!
-//! Invariant: `remove` takes away exactly what `add` gives with the same flags, and fails if none of it is there. Called by
-//! `program`.
+//! Invariant: `remove` removes exactly what `add` adds with the same flags, and fails if none of those ACLs exists.
+//!
+//! Called by `program`.
 
 use crate::admin::{Request, printable, socket};
 use crate::cli::{self, SameConfigs};
@@ -167,7 +168,7 @@ impl Rules {
     }
 }
 
-/// Kafka stores these, but they never match, and a DENY among them would protect nothing.
+/// Refuses ACLs that can never match. Kafka stores them, but such a DENY would protect nothing.
 fn check_effect(acl: &Acl) -> Result<(), String> {
     if !rules::security::access::is_host(&acl.host) {
         return Err(format!("{}: a host is one IP address, or *", acl.host));

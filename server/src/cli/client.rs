@@ -1,7 +1,9 @@
-//! How `lipno lake`, `lipno cluster status` and `lipno health` reach an HTTP port: whom they trust, and who they say they are.
+//! The HTTP client of `lipno lake`, `lipno cluster` and `lipno health`, with its trust and its login.
 //!
-//! Invariants: over TLS a password goes only to a certificate that is for the host, and no redirect leads out of TLS; the
-//! cluster's secret is never sent, only a pass for the one request that was asked for.
+//! Invariants:
+//! - Over TLS, a password is sent only if the certificate is for the host.
+//! - No redirect leads out of TLS.
+//! - The cluster's secret is never sent, only a pass for the one request.
 
 use crate::cli::{self, health};
 use crate::cluster::{entry, notes};
@@ -20,11 +22,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// To a broker that does not answer at all.
+/// The timeout for a broker that does not answer at all.
 const CONNECT: Duration = Duration::from_secs(5);
-/// Between two lines of an answer; a proof sends one every half second.
+/// The longest pause between two lines of an answer; a proof sends one every half second.
 const SILENCE: Duration = Duration::from_secs(60);
-/// Of an answer that is no stream.
+/// The limit for an answer that is not a stream.
 pub const ANSWER_BYTES_MAX: usize = lipno_broker::limits::HTTP_ANSWER_BYTES_MAX;
 const FILE_BYTES_MAX: u64 = 4 << 20;
 const REDIRECTS_MAX: usize = 10;
@@ -72,7 +74,7 @@ impl Remote {
                 .await
                 .map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too"))?,
             Some(address) => {
-                // Only configs that are named count: a pass is not for whoever is at some address.
+                // Uses configs only if a flag names them, because a pass must not go to whoever listens at an arbitrary address.
                 let is_named = args.config.is_some() || args.data_dir.is_some();
                 let config = is_named.then(|| health::config(args)).transpose()?;
                 Client::new(url(address), config.as_ref())
@@ -115,9 +117,9 @@ fn store_password(flag: &'static str, file: Option<&Path>) -> Result<Password, S
     Ok(Password::new(flag, file.map(|file| password(flag, file)).transpose()?))
 }
 
-/// How requests say who sends them.
+/// How requests authenticate.
 enum Proof {
-    /// With the reason if the cluster's secret could not be read, which matters only once a login is asked for.
+    /// No login. Has the reason if the cluster's secret could not be read, which is shown only if the broker asks for a login.
     None(String),
     Owner(Secret),
     Password(String, Secret),
@@ -225,7 +227,7 @@ impl Client {
         })
     }
 
-    /// An answer with a good status, or what the broker says instead. Follows redirects with the same login.
+    /// Returns a successful answer, or the broker's error message. Follows redirects with the same login.
     pub async fn send(
         &self,
         method: Method,

@@ -1,7 +1,10 @@
-//! `lipno cluster ...`: how the cluster is, moves of replicas (`cli_moves`), and the way out when its quorum is lost.
+//! `lipno cluster ...`: the cluster's status, moves of replicas (`moves`), and recovery after the quorum is lost.
 //!
-//! Invariants: with `--json` stdout is one object, whatever happens; exit code 0: healthy, or done; 1: the cluster has problems; 2:
-//! could not tell, or not done. Called by `program`.
+//! Invariants:
+//! - With `--json`, stdout is one object, whatever happens.
+//! - Exit code 0: healthy, or done; 1: the cluster has problems; 2: could not tell, or not done.
+//!
+//! Called by `program`.
 
 use crate::cli::client::Remote;
 use crate::cli::lake::{Answer, table};
@@ -15,7 +18,7 @@ use reqwest::Method;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// Connecting included.
+/// The timeout of a request, connecting included.
 const ANSWER: Duration = Duration::from_secs(10);
 
 /// Show how the cluster is, move its replicas, or recover it from one broker
@@ -106,7 +109,7 @@ impl Moving {
 }
 
 impl ClusterArgs {
-    /// Does and shows; returns the exit code. `before` are the flags that stood before the subcommand.
+    /// Runs the command, prints its result and returns the exit code. `before` are the flags that stood before the subcommand.
     pub async fn run(self, before: cli::Args) -> u8 {
         let answer = match self.what {
             What::Status { remote, configs } => status(remote, &configs.after(before)).await,
@@ -168,7 +171,7 @@ fn status_text(s: &Status) -> String {
 }
 
 async fn recover(is_confirmed: bool, args: &cli::Args) -> Result<Answer, String> {
-    // As the broker does: bounds on connections follow from it.
+    // Raised as the broker does, because the connection limits are derived from it.
     open_files::raise_files_max();
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
     let report = recover::run(&config, is_confirmed).await?;

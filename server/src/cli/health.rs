@@ -1,6 +1,10 @@
 //! `lipno health`: asks the broker of the same configuration whether it is ready. For the probes of containers, and for people.
 //!
-//! Invariants: one line says how it is; exit code 0: ready; 1: not ready, or no answer within `ANSWER`. Called by `program`.
+//! Invariants:
+//! - The result is one line.
+//! - Exit code 0: ready; 1: not ready, or no answer within `ANSWER`.
+//!
+//! Called by `program`.
 
 use crate::cli::client::{Client, whole};
 use crate::cli::{Args, SameConfigs};
@@ -15,9 +19,9 @@ use std::time::Duration;
 use storage::RealDisk;
 use storage::dir::Meta;
 
-/// Connecting included. Probes that wait for less end this process themselves.
+/// The timeout, connecting included. A probe with a shorter timeout kills this process itself.
 const ANSWER: Duration = Duration::from_secs(4);
-/// Another program may listen there, and say anything.
+/// Bounded because another program may listen on the port and send anything.
 const ANSWER_BYTES_MAX: usize = 4096;
 
 /// Asks the broker of the same flags, file and environment whether it is ready; exit code 0: it is, 1: it is not
@@ -28,7 +32,7 @@ pub struct HealthArgs {
 }
 
 impl HealthArgs {
-    /// Asks and says; returns the exit code. `before` are the flags that stood before the subcommand.
+    /// Asks the broker, prints the result and returns the exit code. `before` are the flags that stood before the subcommand.
     pub async fn run(self, before: Args) -> u8 {
         let answer = match own(&self.configs.after(before)).await {
             Ok(client) => ask(&client).await,
@@ -49,7 +53,7 @@ impl HealthArgs {
 
 /// The configs that a broker with the same flags, file and environment has.
 pub(crate) fn config(args: &Args) -> Result<BrokerConfig, String> {
-    // As the broker does: bounds on connections follow from it.
+    // Raised as the broker does, because the connection limits are derived from it.
     open_files::raise_files_max();
     args.config(std::env::vars_os()).map_err(|e| e.to_string())
 }
@@ -86,8 +90,8 @@ pub(crate) fn refuse_empty_folder(args: &Args) -> Result<(), String> {
     }
 }
 
-/// While the broker of the metadata in `dir` is stopped, another one may take its port. If the folder or the port does not say
-/// whose it is, the command goes on and reports what it meets.
+/// Fails if another broker took the port while the broker with the metadata in `dir` was stopped. If the folder or the port does
+/// not identify its broker, the command goes on.
 async fn refuse_stranger(client: &Client, dir: &Path) -> Result<(), String> {
     let Ok(Some(own)) = Meta::read(&RealDisk, dir) else { return Ok(()) };
     let url = &client.url;

@@ -1,7 +1,11 @@
 //! `lipno lake ...`: asks a running broker over HTTP and shows the answer to people, or with `--json` to programs.
 //!
-//! Invariants: with `--json` the last line of stdout is one object, whatever happens; what is only progress goes to
-//! stderr; exit code 0: done, or equal; 1: different; 2: could not tell. Called by `program`.
+//! Invariants:
+//! - With `--json`, the last line of stdout is one object, whatever happens.
+//! - Progress goes to stderr.
+//! - Exit code 0: done, or equal; 1: different; 2: could not tell.
+//!
+//! Called by `program`.
 
 use crate::cli;
 use crate::cli::client::{ANSWER_BYTES_MAX, Client, Remote, told, whole};
@@ -92,7 +96,7 @@ enum What {
     },
 }
 
-/// What was found out, and the exit code that says so.
+/// A command's result as JSON and as text, with its exit code.
 pub(crate) struct Answer {
     pub value: Value,
     pub text: String,
@@ -110,14 +114,14 @@ impl Answer {
             }
         };
         let shown = if as_json { format!("{}\n", answer.value) } else { answer.text };
-        // Nobody need read it.
+        // The reader may have closed stdout.
         drop(std::io::stdout().write_all(shown.as_bytes()));
         answer.code
     }
 }
 
 impl LakeArgs {
-    /// Asks and shows; returns the exit code. `before` are the flags that stood before the subcommand.
+    /// Runs the command, prints its result and returns the exit code. `before` are the flags that stood before the subcommand.
     pub async fn run(self, before: cli::Args) -> u8 {
         let args = cli::Args {
             config: self.config.or(before.config),
@@ -132,7 +136,7 @@ impl LakeArgs {
     }
 }
 
-/// Who is asked.
+/// The broker that the command asks.
 struct Broker(Client);
 
 impl Broker {
@@ -233,7 +237,7 @@ impl Broker {
     }
 }
 
-/// A name that is longer moves its own line and no other: topics may have 249 characters.
+/// A longer name shifts only its own line instead of widening the column, because topic names may have 249 characters.
 const NAME_WIDTH_MAX: usize = 40;
 
 /// Rows as a table, numbers to the right.
@@ -295,7 +299,7 @@ fn status(value: Value) -> Answer {
         let number = |key: &str| t.get(key).and_then(Value::as_u64).unwrap_or(0);
         let seconds = format!("{:.1} s", number("lag_ms") as f64 / 1e3);
         let plain = |key: &str| cell(t, key);
-        // Numbers that the table's metadata has, which could not be read.
+        // Rows, files, size and snapshots come from the table's metadata, and are unknown if that could not be read.
         let is_unknown = t.get("size_unknown").and_then(Value::as_bool) == Some(true);
         let size = |known: String| if is_unknown { "unknown".into() } else { known };
         vec![
@@ -322,15 +326,15 @@ fn status(value: Value) -> Answer {
     Answer { value, text, code: 0 }
 }
 
-/// Stores answer with whole documents.
+/// Joins the lines of an error, because stores answer with whole documents.
 fn one_line(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// What is to be known of a table beside its numbers, a line each; but for what is said of all tables.
+/// Remarks on a table, one per line, without `of_all`, the error that is shown once for all tables.
 fn remarks(t: &Value, of_all: Option<&str>) -> Vec<String> {
     let name = match t.get("table").and_then(Value::as_str) {
-        // None was made yet.
+        // The table does not exist yet.
         None | Some("") => {
             format!("topic {}", cell(t, if t.get("waits_for").is_some() { "waits_for" } else { "topic" }))
         }

@@ -1,4 +1,4 @@
-//! The command line: where configs come from, and what is printed.
+//! The command line: its flags and subcommands, and the sources of the configs.
 
 pub mod acl;
 pub(crate) mod client;
@@ -104,13 +104,13 @@ impl SameConfigs {
 }
 
 impl Args {
-    /// Files, the environment and flags as one; `layers` has their order.
+    /// Merges files, the environment and flags; `layers` defines their precedence.
     pub fn config(
         &self,
         vars: impl Iterator<Item = (OsString, OsString)>,
     ) -> Result<BrokerConfig, ConfigError> {
         let vars: Vec<(OsString, OsString)> = vars.collect();
-        // So that a container's image can have a file of its own, and commands in the container know it, too.
+        // Variables can name the files, so that a container image can have its own, which commands in the container find too.
         let named = |variable: &str| {
             let found = vars.iter().find(|(name, value)| name == variable && !value.is_empty());
             found.map(|(_, value)| Path::new(value))
@@ -119,7 +119,7 @@ impl Args {
             self.config.as_deref().or_else(|| named("LIPNO_CONFIG")).map(source::from_file).transpose()?;
         let defaults =
             named("LIPNO_DEFAULTS").map(source::from_file).transpose()?.map_or_else(Values::new, |file| {
-                // Where it cannot be read nothing is known to be mounted.
+                // If this is unreadable, no mounts are known.
                 let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
                 container::defaults(file.into_values(), &mounts, has_data)
             });
@@ -131,7 +131,7 @@ impl Args {
             own.push(Values::from([("data.dir".into(), text.to_string())]));
         }
         if let Some(join) = &self.join {
-            // A variable of the shell that is not set must not begin a second cluster.
+            // An unset shell variable must not found a second cluster.
             if join.trim().is_empty() {
                 return Err(ConfigError::invalid("--join", "", "must name a data folder or host:port"));
             }
@@ -140,7 +140,7 @@ impl Args {
         let flags = self.set.iter().map(|s| source::from_flag(s)).collect::<Result<Values, _>>()?;
         let seen =
             flags.iter().filter(|(key, value)| is_secret(key) && !value.is_empty() && !value.contains("${"));
-        // The keys of a bucket have always been taken without a remark.
+        // A bucket's keys (`lake.*`) are accepted in flags without a warning.
         let seen: Vec<String> = seen
             .filter(|(key, _)| !key.starts_with("lake."))
             .map(|(key, _)| {

@@ -1,7 +1,10 @@
 //! `lipno cluster rebalance`, `drain` and `decommission`: begins moves at any broker, and shows their progress until they end.
 //!
-//! Invariants: the cluster carries the moves out, so a command can be interrupted and given again; progress goes to stderr. Called
-//! by `cli_cluster`.
+//! Invariants:
+//! - The cluster carries out the moves, so a command can be interrupted and repeated.
+//! - Progress goes to stderr.
+//!
+//! Called by `cli::cluster`.
 
 use crate::cli::client::{Client, whole};
 use crate::cli::lake::{Answer, table};
@@ -14,7 +17,7 @@ use std::time::Duration;
 /// Connecting included. A broker answers a change within the time that it waits for the metadata quorum.
 const ANSWER: Duration = Duration::from_secs(40);
 const LOOK: Duration = Duration::from_millis(250);
-/// Looks between two lines of progress, and without an answer before the command gives up: the broker may be restarting.
+/// Polls between two lines of progress, and unanswered polls before the command gives up: the broker may be restarting.
 const LOOKS_A_LINE: u32 = 4;
 const LOOKS_UNANSWERED_MAX: u32 = 240;
 /// Moves that the text lists.
@@ -62,7 +65,7 @@ fn plan_text(plan: &Plan) -> String {
     format!("{moves}\n{count} partitions change, and {copies} replicas are copied{more}\n")
 }
 
-/// Looks at the progress until `left` has nothing to say of it. `since` is a version of the metadata that has the change.
+/// Polls the progress until `left` returns `None`. `since` is a metadata version that has the change.
 async fn follow(
     client: &Client,
     since: u64,

@@ -1,6 +1,8 @@
 //! `lipno user ...`: the cluster's users and their passwords.
 //!
-//! Invariant: a password is never an argument, because every user of the machine sees those. Called by `program`.
+//! Invariant: a password is never an argument, because every user of the machine can see arguments.
+//!
+//! Called by `program`.
 
 use crate::admin::{Request, socket};
 use crate::cli::{self, SameConfigs};

@@ -1,7 +1,11 @@
-//! The loop around `rules::cluster::controller`: tells it who was heard, and proposes what it decides.
+//! Drives `rules::cluster::controller`: gives it the brokers' liveness, and proposes what it decides.
 //!
-//! Invariants: it runs on Raft's thread, also while the broker still opens its logs; a command is proposed in the term in which it
-//! was decided, or not at all; only the leader of several brokers sets a timer. Spawned by `cluster::member`.
+//! Invariants:
+//! - The loop runs on Raft's thread, also while the broker still opens its logs.
+//! - A command is proposed in the term in which it was decided, or not at all.
+//! - Only the Raft leader of a cluster with several brokers sets a timer.
+//!
+//! Spawned by `cluster::member`.
 
 use lipno_broker::clock::Clock;
 use lipno_broker::config::ClusterConfig;
@@ -13,9 +17,9 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 const TICK: Duration = Duration::from_millis(50);
-/// While nothing is to be done, and no broker refuses connections.
+/// The tick while there is nothing to do and no broker refuses connections.
 const CALM_TICK: Duration = Duration::from_millis(250);
-/// Proposals without an answer. Further ones are dropped, because the controller repeats what the image does not show.
+/// The most proposals in flight. Further ones are dropped, because the controller repeats what the image does not show.
 const PROPOSED_MAX: usize = 64;
 
 pub fn settings(config: &ClusterConfig) -> Settings {

@@ -1,7 +1,11 @@
-//! How a broker finds its cluster: the secret, and whom to ask.
+//! How a broker finds its cluster: the secret, and the peers to ask.
 //!
-//! Invariants: a broker that was told to join never begins a cluster of its own; a member needs neither `--join` nor the folder
-//! that it names at later starts; a secret from the configs is never written down. Used by `run`.
+//! Invariants:
+//! - A broker that was told to join never founds a cluster of its own.
+//! - At later starts, a member needs neither `--join` nor the folder that it names.
+//! - A secret from the configs is never written to disk.
+//!
+//! Used by `run`.
 
 use super::keys::{Certificates, Throwaway};
 use super::notes::{self, Addresses};
@@ -21,9 +25,9 @@ use std::time::Duration;
 use storage::RealDisk;
 use storage::dir::Meta;
 
-/// How often the folder of `--join` is looked into.
+/// How often the folder of `--join` is polled.
 const LOOK: Duration = Duration::from_millis(50);
-/// Looks before the first line in the log, and between later ones.
+/// Polls before the first log line, and between later ones.
 const LOOKS_UNTOLD: (u64, u64) = (20, 600);
 
 /// A sentence that says what a start is waiting for.
@@ -64,7 +68,7 @@ fn read_neighbour(config: &BrokerConfig) -> Result<Option<Entry>, String> {
     Ok(secret.zip(peer).map(|(secret, peer)| Entry { secret, is_secret_new: false, join: vec![peer] }))
 }
 
-/// Waits until the folder of `--join` says something else than `known`, and keeps its secret.
+/// Waits until the folder of `--join` has an entry other than `known`, and stores its secret unless the configs have one.
 async fn await_neighbour(config: &BrokerConfig, dir: &Path, known: Option<&Entry>) -> Result<Entry, String> {
     let mut looks = 0;
     loop {
@@ -88,7 +92,7 @@ async fn await_neighbour(config: &BrokerConfig, dir: &Path, known: Option<&Entry
 
 /// The address in the folder of `--join` for a broker that has data: it may be newer than the one that the metadata has.
 fn neighbour_of_member(config: &BrokerConfig, dir: &Path, own: &Found) -> Result<Option<String>, String> {
-    // A member must start whatever became of that folder.
+    // A member must start, whatever has happened to that folder.
     let Ok(Some(theirs)) = Meta::read(&RealDisk, dir) else { return Ok(None) };
     if theirs.cluster_id == own.meta.cluster_id {
         return Ok(Some(Addresses::read(dir).peer).filter(|peer| !peer.is_empty()));
@@ -122,7 +126,7 @@ fn check_reachable(config: &BrokerConfig, join: &[String]) -> Result<(), String>
     }
 }
 
-/// What a peer port that is bound to `bound` asks of its connections.
+/// Whether a peer port that is bound to `bound` requires TLS.
 fn demand(peer_tls: Option<bool>, bound: IpAddr, advertised: &str) -> Demand {
     match peer_tls {
         Some(true) => Demand::Always,
@@ -185,7 +189,7 @@ impl Entry {
         })
     }
 
-    /// Who a broker without data is: what its cluster says, or the first of a new one. Waits until that is known.
+    /// Gets the identity of a broker without data from its cluster, or as the founder of a new one. Waits until that is known.
     pub async fn meet(
         &mut self,
         config: &BrokerConfig,

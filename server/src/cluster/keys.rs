@@ -1,7 +1,10 @@
-//! The keys of the peer port: one that is made in memory and dies with the process, or certificates from files.
+//! The TLS keys of the peer port: a throwaway key in memory, or certificates from files.
 //!
-//! Invariants: certificates are asked for on top of the cluster's secret, never in its place; no session is resumed, so each
-//! connection is judged by the files as they are now. Made by `entry`.
+//! Invariants:
+//! - Certificates are required in addition to the cluster's secret, never instead of it.
+//! - No session is resumed, so each connection is checked against the current files.
+//!
+//! Created by `entry`.
 
 use lipno_broker::security::tls::{self, Tls};
 use rustls::client::Resumption;
@@ -81,7 +84,7 @@ impl raft::Keys for Certificates {
     }
 }
 
-/// Takes every certificate whose key the other end has. Who that is, the hello proves for this very session.
+/// Accepts any certificate whose key the other end holds. The hello then proves the peer's identity for this session.
 #[derive(Debug)]
 struct AnyKey;
 

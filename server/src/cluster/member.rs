@@ -1,7 +1,10 @@
-//! One start of a broker in the cluster's metadata: Raft's thread, the registration, and the leave at a clean stop.
+//! One incarnation of a broker in the cluster's metadata: Raft's thread, the registration, and the controlled shutdown.
 //!
-//! Invariants: each command names this start, so it may be repeated after an unknown outcome; a start
-//! waits for a quorum without end, a stop never does. Used by `run`.
+//! Invariants:
+//! - Each command names this incarnation, so it may be repeated after an unknown outcome.
+//! - A start waits for a quorum indefinitely; a stop never does.
+//!
+//! Used by `run`.
 
 use super::entry::{Entry, WaitsFor};
 use super::notes;
@@ -28,7 +31,7 @@ use tokio::time::{sleep, timeout};
 /// Before a command is proposed again.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Who is told of each image, once there is somebody.
+/// The callback for each new image, once it is set.
 pub type OnImage = Arc<OnceLock<Box<dyn Fn(&Arc<Image>) + Send + Sync>>>;
 
 /// A broker whose Raft node runs; dropping this ends Raft's thread.
@@ -36,7 +39,7 @@ pub struct Member {
     pub metadata: Metadata,
     pub incarnation: Uuid,
     pub on_image: OnImage,
-    /// The cluster's, which a join may have changed.
+    /// The cluster's secret, which a join may have changed.
     pub secret: Secret,
     identity: Identity,
     waits_for: WaitsFor,
@@ -78,7 +81,8 @@ async fn start_raft(
     Ok((told.await.map_err(|_| other("the Raft thread ended early"))??, keep))
 }
 
-/// A log dir of the last start that is not here is a disk that is not mounted: its partitions must not start empty.
+/// Refuses to start if a log dir of the last start is missing: its disk may be unmounted, and its partitions must not start
+/// empty.
 fn check_dirs(config: &BrokerConfig, identity: &Identity, image: &Image) -> Result<(), StartError> {
     // A new disk that the cluster took in the place of a lost one is known to be empty.
     let last = image.brokers.get(&BrokerId(config.node_id)).filter(|b| b.raft_node == identity.raft_node);
@@ -86,7 +90,7 @@ fn check_dirs(config: &BrokerConfig, identity: &Identity, image: &Image) -> Resu
     let is_lost =
         |id: &&Uuid| !identity.log_dirs.contains(id) && !config.log_dirs_forget.contains(&id.to_string());
     let Some(id) = before.iter().find(is_lost).filter(|_| !image.topics.is_empty()) else { return Ok(()) };
-    // Nobody must be told to forget data that is only in the folder's other layout.
+    // Looks in the data folder's other layout first, so that the error does not advise forgetting data that is there.
     let near = [config.data_dir.clone(), config.data_dir.join("logs")];
     let found =
         near.iter().find(|dir| matches!(Meta::read(&RealDisk, dir), Ok(Some(m)) if m.directory_id == *id));
@@ -101,7 +105,7 @@ fn check_dirs(config: &BrokerConfig, identity: &Identity, image: &Image) -> Resu
     )))
 }
 
-/// Another id than the folder's may mean that the wrong volume is mounted.
+/// Warns if `cluster.id` differs from the folder's, because the wrong volume may be mounted.
 fn tell_other_cluster(config: &BrokerConfig, identity: &Identity) {
     if let Some(id) = config.cluster_id.as_ref().filter(|id| **id != identity.cluster_id) {
         let (dir, found) = (config.metadata_log_dir.display(), &identity.cluster_id);
@@ -109,7 +113,7 @@ fn tell_other_cluster(config: &BrokerConfig, identity: &Identity) {
     }
 }
 
-/// A broker without others has a secret only for those that may join, so it goes on if that cannot be written.
+/// A single broker needs its secret only for brokers that may join, so it goes on if the secret cannot be written.
 fn keep_secret(config: &BrokerConfig, entry: &Entry) {
     if let Err(why) = notes::write_secret(&config.metadata_log_dir, &entry.secret) {
         tracing::warn!("no broker can join this one, because its secret cannot be written: {why}");
@@ -117,7 +121,7 @@ fn keep_secret(config: &BrokerConfig, entry: &Entry) {
 }
 
 impl Member {
-    /// Begins, joins or finds again the cluster, and waits for its quorum. `config` gets the node id that the cluster knows.
+    /// Founds, joins or rejoins the cluster, and waits for its quorum. `config` gets the node id that the cluster knows.
     pub async fn start(
         config: &mut BrokerConfig,
         found: Option<Found>,
@@ -198,7 +202,7 @@ impl Member {
             raises: Some(config.cluster.raises_replication),
             ..metadata::Broker::default()
         };
-        // Changes nothing in a formatted cluster, but after it the image is new enough to refuse other log dirs by it.
+        // A no-op in a formatted cluster, but afterwards the image is current enough for `check_dirs`.
         if self.metadata.image().brokers.get(&me).is_none_or(|b| b.log_dirs != identity.log_dirs) {
             let format = Command::FormatCluster { cluster_id: identity.cluster_id.clone() };
             while self.propose(format.clone()).await?.is_none() {}
@@ -217,7 +221,7 @@ impl Member {
         }
     }
 
-    /// Brings what this broker's configs say of ACLs into the image. Waits while a broker is too old to follow them.
+    /// Proposes this broker's ACL settings. Waits while any broker runs a release that is too old to follow them.
     pub async fn ask_for_acls(&self, config: &BrokerConfig, epoch: i64) -> Result<(), StartError> {
         let (me, wish) = (BrokerId(config.node_id), &config.security.acls);
         loop {
@@ -278,12 +282,12 @@ async fn retire(broker: &Broker) -> Result<(), MetadataError> {
     Ok(())
 }
 
-/// Gives this broker's partitions to other leaders. Nobody waits for an acknowledgement at that moment, unless followers are slow.
+/// Hands this broker's partitions to other leaders. No produce waits for acks at that moment, unless followers are slow.
 pub async fn hand_over(broker: &Broker) {
     if !broker.metadata.image().registered().any(|(id, b)| id != broker.me && b.is_live()) {
         return;
     }
-    // First, because writes go on meanwhile, and a controller that stays tells the new leaders.
+    // The controller's role goes first, because writes continue meanwhile, and a controller that stays tells the new leaders.
     if broker.metadata.hand_over().await {
         tracing::info!("this broker has handed the controller's work over");
     }

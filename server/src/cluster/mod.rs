@@ -1,9 +1,11 @@
 //! A broker as a member of its cluster.
 //!
-//! `notes` are the files that say how to reach it, `entry` finds the cluster, `member` registers there and takes leave. `status`
-//! says how the cluster is, `watch` logs that, and `recover` makes a cluster of one from what is left of a lost one.
-//! `symptoms` finds what is wrong on this broker, and `troubles` says what all have found.
-//! `mover` grows topics and drains brokers, and `progress` says how far that is.
+//! - `entry` finds the cluster; `notes` are the files that say how to reach a broker, and `keys` the peer port's TLS keys.
+//! - `member` registers the broker and shuts it down; `controller` runs the controller's loop.
+//! - `status` describes the cluster, and `watch` logs its problems.
+//! - `symptoms` finds what is wrong on this broker, and `troubles` describes what all brokers have found.
+//! - `mover` adds replicas to topics and drains brokers, and `progress` reports on that.
+//! - `recover` turns one surviving broker into a cluster of its own.
 
 pub(crate) mod controller;
 pub(crate) mod entry;

@@ -1,7 +1,10 @@
-//! The loop around `rules::cluster::moves`: grows topics and drains brokers where the controller is, and tells when this broker has left.
+//! Drives `rules::cluster::moves`: on the controller, adds replicas to topics and drains brokers.
 //!
-//! Invariants: every command is a compare-and-set, so a controller that was replaced does no harm; a cluster with nothing to move
-//! sets no timer. Spawned by `run`.
+//! Invariants:
+//! - Every command is a compare-and-set, so a controller that was replaced does no harm.
+//! - A cluster with nothing to move sets no timer.
+//!
+//! Spawned by `run`. `left` tells when this broker is decommissioned.
 
 use lipno_broker::broker::Broker;
 use lipno_broker::moves;
@@ -11,7 +14,7 @@ use std::time::Duration;
 
 /// Between two plans, each of which walks all partitions.
 const PAUSE: Duration = Duration::from_millis(250);
-/// A decommissioned broker answers for so long, so that clients and the operator's command hear that it is done.
+/// A decommissioned broker keeps serving this long, so that clients and the operator's command learn that it is done.
 const FAREWELL: Duration = Duration::from_secs(2);
 
 fn tell(command: &Command) {
@@ -28,7 +31,7 @@ fn tell(command: &Command) {
 pub async fn run(broker: Arc<Broker>) {
     let (metadata, raises) = (&broker.metadata, broker.config.cluster.raises_replication);
     let mut images = metadata.images();
-    // The version of an image that had nothing to do.
+    // The version of the last image for which no move was due.
     let mut idle = None;
     loop {
         let image = images.borrow_and_update().clone();

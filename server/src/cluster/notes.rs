@@ -1,7 +1,11 @@
 //! The files in the metadata's folder that say how to reach its broker: `addresses` and `cluster.secret`.
 //!
-//! Invariants: both are replaced whole, because other processes read them at any time; the secret is for the owner alone;
-//! `addresses` is a hint, and what is damaged in it counts as not there. Written at a start, read by `--join` and the commands.
+//! Invariants:
+//! - Both files are replaced atomically, because other processes read them at any time.
+//! - Only the owner can read the secret.
+//! - `addresses` is a hint; a damaged entry is treated as missing.
+//!
+//! Written at a start, read by `--join` and the commands.
 
 use lipno_broker::config::secret::{self, Secret};
 use std::fs::File;
@@ -35,7 +39,7 @@ pub struct Addresses {
     pub peer: String,
     pub peer_port: Port,
     pub http_port: Port,
-    /// At which the HTTP port is reached from this machine; empty if unknown.
+    /// The URL of the HTTP port from this machine; empty if unknown.
     pub http_url: String,
 }
 

@@ -1,4 +1,4 @@
-//! How far moves are, and what a plan would move, as the HTTP port and the command line show it.
+//! The progress of replica moves and the plan of a rebalance, as the HTTP port and the command line show them.
 //!
 //! Field names are those of the JSON.
 
@@ -33,7 +33,7 @@ impl Move {
     }
 }
 
-/// What a broker has, or will have.
+/// A broker's replicas and preferred leaderships, now or after a plan.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Share {
     pub id: i32,
@@ -63,7 +63,7 @@ fn shares(image: &Image, load: impl Fn(BrokerId) -> (usize, usize)) -> Vec<Share
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Plan {
-    /// Of the broker that answers, when it does.
+    /// The answering broker's metadata version at the time of the answer.
     pub metadata_version: u64,
     pub moves: Vec<Move>,
     /// After the moves.
@@ -74,7 +74,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// `planned` was made by `image`.
+    /// `planned` was computed from `image`.
     pub fn of(image: &Image, planned: &[Reassignment]) -> Plan {
         let targets: BTreeMap<_, _> =
             planned.iter().map(|m| ((m.partition.topic, m.partition.partition.0), &m.to)).collect();
@@ -108,7 +108,7 @@ fn notes(image: &Image) -> Vec<String> {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// False without a quorum: the rest may be old, and no move ends.
+    /// False without a quorum: the other fields may then be stale, and no move can finish.
     pub is_current: bool,
     pub metadata_version: u64,
     /// Partitions that move.
@@ -119,7 +119,7 @@ pub struct Progress {
     pub brokers: Vec<Share>,
     /// Decommissioned brokers whose vote is not handed over yet.
     pub still_voting: Vec<i32>,
-    /// Why something stands still, in sentences.
+    /// Why moves or drains are stalled, in sentences.
     pub waiting: Vec<String>,
 }
 
@@ -150,7 +150,7 @@ impl Progress {
     }
 }
 
-/// Why moves and drains stand still, in sentences.
+/// Why moves and drains are stalled, in sentences.
 pub fn waiting(broker: &Broker, image: &Image) -> Vec<String> {
     let (mut awaited, mut offline) = (BTreeSet::new(), Vec::new());
     for t in image.topics.values().filter(|_| image.sums.moving > 0) {

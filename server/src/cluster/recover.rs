@@ -1,7 +1,10 @@
 //! `lipno cluster recover`: makes a stopped broker a cluster of its own, when a majority of the voters is lost for good.
 //!
-//! Invariants: nothing changes without `--yes`, nor while a broker has the folder; the secret changes before the metadata does, so
-//! that a broker of the old cluster never speaks to the new one. Called by `cli_cluster`.
+//! Invariants:
+//! - Nothing changes without `--yes`, or while a broker holds the folder.
+//! - The secret changes before the metadata does, so that no broker of the old cluster can talk to the new one.
+//!
+//! Called by `cli::cluster`.
 
 use super::notes;
 use crate::identity;

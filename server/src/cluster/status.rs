@@ -1,7 +1,10 @@
-//! How the cluster is, as one broker sees it.
+//! The cluster's status as one broker sees it.
 //!
-//! Invariant: it follows from an image and a view of the quorum alone, and `/readyz`, the metrics, the log and `lipno cluster
-//! status` all say the same; `Status::at` adds what the brokers report. Field names are those of the JSON.
+//! Invariants:
+//! - `Status::of` depends only on an image and a view of the quorum; `Status::at` adds what the brokers report.
+//! - `/readyz`, the metrics, the log and `lipno cluster status` all say the same.
+//!
+//! Field names are those of the JSON.
 
 use super::{progress, troubles};
 use lipno_broker::broker::Broker;
@@ -20,10 +23,10 @@ const NAMED_MAX: usize = 5;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     pub cluster_id: String,
-    /// Of the broker that says this.
+    /// The broker that reports this status.
     pub node_id: i32,
     pub controller: Option<i32>,
-    /// False without a quorum: all the rest may be old then.
+    /// False without a quorum: all other fields may then be stale.
     pub is_current: bool,
     /// There are no `problems`.
     pub is_healthy: bool,
@@ -39,7 +42,7 @@ pub struct Status {
     pub troubled: Vec<Troubled>,
     /// What has failed, in sentences.
     pub problems: Vec<String>,
-    /// What works, but would not outlast a failure.
+    /// What works, but would not survive a failure.
     pub notes: Vec<String>,
 }
 
@@ -170,7 +173,7 @@ fn growth(image: &Image) -> Option<String> {
     })
 }
 
-/// Topics with a table that were assigned past the only broker that can write it.
+/// Names the topics with a table that have a partition without a replica on the lake's sole writer.
 fn beyond_the_lake(broker: &Broker, image: &Image) -> Option<String> {
     let home = metadata::lake::owners::pinned(image)?;
     let is_beyond = |t: &metadata::Topic| t.partitions.iter().any(|p| !p.replicas.contains(&home));
@@ -223,7 +226,7 @@ impl Status {
             } else if t.broker != broker.me
                 || ![troubles::OFFLINE, troubles::FULL, troubles::SLOW].map(|k| t.is(k)).contains(&true)
             {
-                // This broker's own logs and disks follow, as they are at this moment.
+                // This broker's own logs and disks are skipped here, because their current state is added below.
                 status.problems.push(t.sentence);
             }
         }

@@ -1,7 +1,11 @@
-//! Looks for what is wrong on this broker, and has its heartbeats carry that.
+//! Finds what is wrong on this broker, and reports it in the broker's heartbeats.
 //!
-//! Invariants: it reads no file; a quiet partition costs a few numbers, and the more partitions there are, the more seldom it looks.
-//! `troubles` puts the findings into words. Spawned by `run`.
+//! Invariants:
+//! - No file is read.
+//! - An idle partition costs a few numbers.
+//! - The more replicas there are, the less often they are checked.
+//!
+//! Spawned by `run`. `troubles` turns the findings into sentences.
 
 use super::troubles::{
     COORDINATOR, DAMAGE, FILES, FULL, HANGING, LOST, OFFLINE, PACE, SLOW, STORE, SUSPENDED, TABLE, WRITES,
@@ -23,11 +27,11 @@ use storage::dir::Trouble;
 use tiering::columns::BadRecords;
 
 const TICK: Duration = Duration::from_secs(1);
-/// Each so many replicas put the next look off by a tick.
+/// The next check is delayed by one tick per this many replicas.
 const REPLICAS_A_TICK: usize = 4_000;
-/// Records that wait for so long without any being acknowledged stand still. So does a table that fails meanwhile.
+/// Writes are stalled if records wait this long and none is acknowledged. So is a failing table that is behind this long.
 const STILL_MS: i64 = 5_000;
-/// A table that does not fail has so long beyond two commit intervals.
+/// A table without failures is stalled after two commit intervals plus this.
 const TABLE_STILL_MS: i64 = 60_000;
 
 #[derive(Default)]

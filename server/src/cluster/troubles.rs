@@ -1,7 +1,8 @@
-//! What the brokers' reports say is wrong, in sentences that name the host and the next step.
+//! Turns the brokers' reports into sentences that name the problem, the host and the next step.
 //!
-//! Invariant: it follows from an image and the reports alone, so every broker that hears the others says the same. `symptoms` makes
-//! this broker's own report. Read by `status`, `watch` and the metrics.
+//! Invariant: the result depends only on an image and the reports, so every broker that hears the others says the same.
+//!
+//! `symptoms` makes this broker's own report. Read by `status`, `watch` and the metrics.
 
 use lipno_broker::config::listeners::authority;
 use metadata::Image;
@@ -9,17 +10,17 @@ use protocol::ids::BrokerId;
 use raft::{Finding, Liveness, Report};
 use std::collections::BTreeSet;
 
-/// An older report is that of a broker which is missing.
+/// An older report is ignored, because its broker is missing.
 const FRESH_MS: u64 = 2_000;
-/// Clocks may differ by less.
+/// Clocks that differ by this much or more are reported.
 const CLOCK_MS: u64 = 30_000;
 
-/// One way of being unwell.
+/// A kind of trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
-    /// As reports and the metric's label have it.
+    /// Its name in reports and in the metric's label.
     pub word: &'static str,
-    /// It goes before the broker's name.
+    /// The start of the sentence, before the broker's name.
     what: &'static str,
     next: &'static str,
 }
@@ -69,7 +70,7 @@ pub const FILES: Kind = kind(
     "tables lack files, as seen by",
     "lipno lake status names one. Mount or restore them; otherwise lipno lake begin-again says what can be saved",
 );
-/// It is as the topic's config wants it, so it is only a note.
+/// The topic's config asks for this, so it is a note and not a problem.
 pub const SUSPENDED: Kind =
     kind("suspended", "tables wait at a bad record on", "lipno lake status names the record");
 const CLOCK: Kind = kind("clock", "", "Correct it");
@@ -94,7 +95,7 @@ pub const KINDS: &[Kind] = &[
 ];
 
 impl Kind {
-    /// `None` if it is about nothing.
+    /// A finding about these items; `None` if there are none.
     pub fn of(self, all: impl IntoIterator<Item = String>) -> Option<Finding> {
         Finding::of(self.word, all.into_iter())
     }
@@ -106,7 +107,7 @@ pub struct Trouble {
     pub broker: BrokerId,
     /// A `Kind::word`, perhaps of a later release.
     pub kind: String,
-    /// Of the partitions, tables, disks or links that it is about.
+    /// The number of partitions, tables, disks or links affected.
     pub count: usize,
     pub sentence: String,
 }
@@ -147,10 +148,10 @@ fn clocks(image: &Image, reports: &[(BrokerId, &Report)]) -> Vec<Trouble> {
     times.iter().filter_map(one).collect()
 }
 
-/// Each link between two live brokers once, at the first that reports it.
+/// Each broken link between two live brokers, once, attributed to the first broker that reports it.
 fn links(image: &Image, reports: &[(BrokerId, &Report)]) -> Vec<Trouble> {
     let (mut seen, mut out) = (BTreeSet::new(), Vec::new());
-    // One that nobody reaches is missing, and no link is to blame.
+    // A broker that nobody reaches is missing, so no link is to blame.
     let runs = |b: BrokerId| reports.iter().any(|(id, r)| *id == b || !r.unreached.contains(&b));
     for &(a, report) in reports.iter().filter(|(id, _)| image.is_live(*id)) {
         for &b in report.unreached.iter().filter(|b| image.is_live(**b) && runs(**b)) {
@@ -165,7 +166,7 @@ fn links(image: &Image, reports: &[(BrokerId, &Report)]) -> Vec<Trouble> {
     out
 }
 
-/// Of all brokers that are heard. `heard` is `Metadata::liveness`, which has this broker first.
+/// The troubles of all brokers with a fresh report. `heard` is `Metadata::liveness`, which has this broker first.
 pub fn all(image: &Image, heard: &[Liveness]) -> Vec<Trouble> {
     let fresh = heard.iter().filter(|l| l.silent_ms < FRESH_MS);
     let reports: Vec<(BrokerId, &Report)> =

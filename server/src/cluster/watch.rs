@@ -1,6 +1,10 @@
-//! Tells the log what is wrong with the cluster, and counts changes of in-sync replicas and leaders.
+//! Logs the cluster's problems, and counts changes of in-sync replicas and leaders.
 //!
-//! Invariants: a problem is logged when it begins and once a minute while it lasts; a single broker counts nothing. Spawned by `run`.
+//! Invariants:
+//! - A problem is logged when it begins and once a minute while it lasts.
+//! - A broker without others counts nothing.
+//!
+//! Spawned by `run`.
 
 use super::status::{Status, missing};
 use super::troubles;
@@ -42,7 +46,7 @@ async fn tell_troubles(broker: &Broker) {
         let now_ms = broker.clock.mono_ms();
         told.retain(|_, ms: &mut i64| now_ms - *ms < REPEAT_MS);
         let all = troubles::all(&broker.metadata.image(), &broker.metadata.liveness());
-        // The reports of one moment may be half a second apart, so what they seem to say must last.
+        // A trouble is logged only when seen twice in a row, because the brokers' reports may be half a second apart.
         let before = std::mem::replace(&mut seen, all.iter().map(|t| (t.broker, t.kind.clone())).collect());
         for t in all
             .into_iter()

@@ -1,7 +1,11 @@
-//! Heals damaged logs from the other replicas: the doing around `rules::damage`.
+//! Repairs damaged logs from the other replicas, as `rules::damage` decides.
 //!
-//! Invariants: a log is treated by one task at a time, and a few logs at once; no disk is read on the runtime's threads; a log that
-//! nobody suspects costs nothing here. `scan` looks for damage, and `peers` asks and answers other brokers. Spawned by `run`.
+//! Invariants:
+//! - One task at a time repairs a log, and only a few logs are repaired at once.
+//! - No disk is read on the async runtime's threads.
+//! - A log that is not suspected of damage costs nothing here.
+//!
+//! `scan` looks for damage, and `peers` asks and answers other brokers. Spawned by `run`.
 
 pub mod peers;
 mod scan;
@@ -23,7 +27,7 @@ use tokio::task::spawn_blocking;
 
 const LOOK: Duration = Duration::from_millis(500);
 const AT_ONCE: usize = 4;
-/// The pause after a treatment, and after one that left records lost: a replica may have been restored since.
+/// The pause after a repair, and before lost records are tried again, because a replica may have been restored since.
 const AGAIN_MS: i64 = 1_000;
 const LOST_AGAIN_MS: i64 = 600_000;
 
@@ -77,7 +81,7 @@ async fn watch(broker: &Broker) {
     }
 }
 
-/// Looks where the log is suspected, and heals what is known of. One damaged place is a reason to look at the rest of its segment.
+/// Scans where the log is suspected, and repairs the known damage. Damage at one offset triggers a scan of its whole segment.
 async fn treat(broker: &Broker, p: Arc<Replica>, with_lost: bool) -> TopicPartition {
     for suspicion in p.reader().take_suspicions() {
         let further = match suspicion {
@@ -125,7 +129,7 @@ fn others(broker: &Broker, p: &Replica) -> Option<Vec<(BrokerId, bool)>> {
     Some(all.map(|id| (*id, image.in_sync(state).any(|member| member == *id))).collect())
 }
 
-/// Tries the remedies for one range; returns the step that ended that.
+/// Tries the remedies for one damaged range; returns the final step.
 async fn heal(broker: &Broker, p: &Arc<Replica>, d: Damage) -> Step {
     let Some(replicas) = others(broker, p) else { return Step::Wait };
     let what = format!("offsets {} to {} are damaged in {}", d.from, d.to - 1, p.dir().path.display());

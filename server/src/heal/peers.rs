@@ -1,6 +1,6 @@
 //! What the replicas of a damaged log ask each other, and their answers.
 //!
-//! Invariant: an error, also that of a release which does not know the question, counts as no answer and never as "no".
+//! Invariant: an error is treated as no answer and never as "no", even from a release that does not know the question.
 
 use super::scan;
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use storage::damage::{Damage, Suspicion};
 /// The wait for a read of another broker's disk.
 const READ_WAIT: Duration = Duration::from_secs(30);
 
-/// Each names the type of its answer.
+/// Each variant's comment names the type of its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Question {
     /// `bool`: whether the log has sound batches for the offsets [from, to). They follow if they are `len` bytes.
@@ -55,7 +55,7 @@ pub(super) async fn batches(broker: &Broker, of: BrokerId, p: &Replica, d: Damag
     }
 }
 
-/// Whether that broker finds its log sound, as far as this one's goes.
+/// Whether broker `by` finds its log sound up to this replica's log end offset.
 pub(super) async fn vouches(broker: &Broker, by: BrokerId, p: &Replica) -> Heard {
     let (mut from, to) = (0, p.ends().log_end);
     while from < to {
@@ -68,7 +68,7 @@ pub(super) async fn vouches(broker: &Broker, by: BrokerId, p: &Replica) -> Heard
     Heard::Yes
 }
 
-/// A follower that refuses the batches again asks again.
+/// Tells the leader which batches were refused. No retry is needed, because the next refusal warns again.
 pub(super) async fn warn_leader(broker: &Broker, p: &Replica, offset: i64) {
     if let (Role::Follower(leader), _) = p.role() {
         ask::<()>(broker, leader, p, Question::Refused(offset), SOON).await;

@@ -1,6 +1,6 @@
 //! Scans logs for damage: all of them slowly, and suspected ones at once. The logs keep what is found.
 //!
-//! Invariant: each step of about 1 MiB runs on a blocking thread, and is followed by a pause that keeps the pace.
+//! Invariant: each step of about 1 MiB runs on a blocking thread, and is followed by a pause that limits the rate.
 
 use lipno_broker::broker::Broker;
 use lipno_broker::replicas::{Dir, Replica, named};
@@ -14,7 +14,7 @@ use storage::damage::{Scanned, Via};
 const HURRIED: u64 = 128 << 20;
 /// More than a follower gets in one answer.
 const NEAR_BYTES: u64 = 16 << 20;
-/// Bounds of the time between two looks for logs whose turn has come.
+/// The shortest and longest time between two checks for logs that are due for a scan.
 const LOOK_MS: (i64, i64) = (100, 60_000);
 
 /// What a scan has seen.
@@ -61,7 +61,7 @@ pub async fn soon(p: &Arc<Replica>, offsets: Range<i64>) {
     scan(p, offsets, Via::Disk, HURRIED, u64::MAX).await;
 }
 
-/// A part of these offsets that is scanned within a second or so.
+/// Scans as many of these offsets as fit in about a second.
 pub async fn part(p: &Arc<Replica>, offsets: Range<i64>) -> Seen {
     scan(p, offsets, Via::Disk, HURRIED, HURRIED / 2).await
 }
@@ -78,7 +78,7 @@ pub async fn slowly(broker: &Broker, dir: &Arc<Dir>) {
         let is_due = |p: &Arc<Replica>| {
             Arc::ptr_eq(p.dir(), dir) && rules::damage::is_due(p.id, broker.me, interval_ms, after_ms, now_ms)
         };
-        // Ids, because a replica keeps the files of a deleted topic.
+        // Keeps only ids, because holding a replica would keep the files of a deleted topic.
         let due: Vec<_> = broker.replicas.locals().into_iter().filter(is_due).map(|p| p.id).collect();
         for id in due {
             let Some(p) = broker.replicas.set().get(id) else { continue };

@@ -46,7 +46,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const HEALTH: &str = "/healthz";
-/// A look at every replica counts for so many times as long as it took, because anybody may ask for one.
+/// A check of all replicas is cached for this many times as long as it took, because anybody may request one.
 const LOOK_LASTS: u32 = 20;
 
 #[derive(Clone)]
@@ -56,9 +56,9 @@ struct Http {
     metrics: PrometheusHandle,
     /// One page of metrics is made at a time, because each takes a copy of all committed offsets.
     pages: Arc<Turns>,
-    /// What `failure` last said, and until when that counts.
+    /// The cached result of `failure`, and when it expires.
     failure: Arc<Mutex<(Option<String>, Instant)>>,
-    /// Set for good once all of its replicas were in sync.
+    /// Set for good once all of this broker's replicas were in sync.
     has_caught_up: Arc<AtomicBool>,
 }
 
@@ -133,7 +133,7 @@ pub fn service(
     Service { router, audit }
 }
 
-/// Says that there is no answer before the connection is closed for its silence. One that comes in lines has begun.
+/// Answers 503 before the connection would be closed for its silence. A streamed answer has begun by then, so it goes on.
 async fn in_time(request: Request, next: Next) -> Response {
     let limit = Duration::from_millis(limits::HTTP_ANSWER_MS_MAX);
     match tokio::time::timeout(limit, next.run(request)).await {
@@ -178,7 +178,8 @@ fn is_in_sync(image: &metadata::Image, me: protocol::ids::BrokerId) -> bool {
     })
 }
 
-/// Who restarts brokers one after the other must not stop the next one earlier. To fall behind later is no reason to take clients away.
+/// A flag that is set once all replicas here are in sync, because a rolling restart must not stop the next broker earlier. It
+/// stays set, because falling behind later is no reason to take clients away.
 fn catch_up(broker: &Broker) -> Arc<AtomicBool> {
     let (mut images, me) = (broker.metadata.images(), broker.me);
     let flag = Arc::new(AtomicBool::new(is_in_sync(&broker.metadata.image(), me)));

@@ -1,7 +1,9 @@
-//! Carries a request about the lake over the peer port, to a broker whose HTTP port its client cannot reach.
+//! Relays a request about the lake over the peer port, to a broker whose HTTP port the client cannot reach.
 //!
-//! Invariants: the first broker has found out who asks, and the other one decides what that caller may do; an answer comes in pieces,
-//! each when it is asked for, and is dropped when nobody asks any more; a request has no body, because no such route reads one.
+//! Invariants:
+//! - The first broker authenticates the caller, and the other one authorizes it.
+//! - An answer is pulled in pieces, and is dropped when no more are asked for.
+//! - A relayed request has no body, because no such route reads one.
 
 use super::auth::authenticate::LISTENER;
 use super::auth::rights::Caller;
@@ -31,18 +33,18 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 const PIECE_BYTES: usize = 1 << 20;
-/// Answers that wait for their next question.
+/// The most answers that wait for their next piece to be asked for.
 const OPEN_MAX: usize = 64;
-/// For the start of an answer, and for each piece. Whoever asks has given up by then.
+/// The timeout for the start of an answer, and for each piece. The client has given up by then.
 const WAIT: Duration = Duration::from_millis(limits::HTTP_SILENCE_MS_MAX);
 /// To a broker that writes the lake, and from there to a table's owner.
 const HOPS_MAX: u8 = 2;
 
-/// How often a request has been carried on.
+/// How often a request has been relayed.
 #[derive(Clone, Copy, Default)]
 struct Hops(u8);
 
-/// Each names the type of its answer.
+/// Each variant's comment names the type of its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Question {
     /// `Head`.
@@ -114,7 +116,7 @@ pub async fn send(broker: Arc<Broker>, to: BrokerId, request: &Parts) -> Result<
 struct Rest {
     stream: BodyDataStream,
     piece: Bytes,
-    /// Dropped with it, as its place at the port is.
+    /// Keeps the answer's share of the port until the answer is dropped.
     _held: axum::http::Extensions,
 }
 
@@ -122,7 +124,7 @@ struct Rest {
 pub struct Served {
     /// What comes behind the authenticator.
     routes: TowerToHyperService<Router>,
-    /// The last number, and by number how often each answer was asked for, and its rest. One that is being read is not among them.
+    /// The last answer's number, and by number each open answer's count of reads and its rest. An answer is absent during a read.
     open: Mutex<(u64, BTreeMap<u64, (u64, Rest)>)>,
 }
 
@@ -163,7 +165,7 @@ impl Served {
         let request = a.headers.iter().fold(request, |b, (name, value)| b.header(name, value));
         let Ok(answer) = self.routes.call(request.body(Body::empty()).map_err(|e| e.to_string())?).await;
         let (head, body) = answer.into_parts();
-        // Nobody would ask for it.
+        // An empty body is not kept, because nobody would ask for it.
         let number = Some(number).filter(|_| !body.is_end_stream());
         if let Some(number) = number {
             self.keep(
@@ -206,5 +208,5 @@ pub async fn answer(
     }
 }
 
-/// Who answers the requests that other brokers pass on: nobody until the HTTP port serves.
+/// The server of relayed requests; empty until the HTTP port serves.
 pub type Relayed = Arc<parking_lot::Mutex<std::sync::Weak<Served>>>;

@@ -1,7 +1,11 @@
-//! How the senders of requests share what the HTTP port has: amounts (`Shares`) and the order of work (`Turns`).
+//! Fair sharing of the HTTP port among senders: amounts (`Shares`) and the order of work (`Turns`).
 //!
-//! Invariants: nobody gets more than is left for the others, so the first sender gets half and the next a quarter; those without
-//! a login leave a quarter to those with one; a sender that holds nothing takes no memory. Used by `work` and `lake_api`.
+//! Invariants:
+//! - No sender gets more than is left for the others, so the first gets half and the next a quarter.
+//! - Senders without a login leave a quarter to those with one.
+//! - A sender that holds nothing takes no memory.
+//!
+//! Used by `work` and `api::lake`.
 
 use lipno_broker::metrics::table::HTTP_REFUSED;
 use parking_lot::Mutex;
@@ -10,7 +14,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// What was reached, as `lipno_http_refused_total` names it.
+/// The limit that was reached, as `lipno_http_refused_total` names it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
     Connections,
@@ -91,7 +95,7 @@ impl Shares {
         Shares { total, limit, ledger: Arc::default() }
     }
 
-    /// `None`, and counted in the metrics, if the sender has its share.
+    /// `None`, and counted in the metrics, if the sender has used up its share.
     pub fn take(&self, sender: &Sender, amount: usize) -> Option<Share> {
         let mut ledger = self.ledger.lock();
         if !ledger.allows(self.total, sender, amount) {
@@ -109,7 +113,7 @@ impl Drop for Share {
     }
 }
 
-/// The right to work. Each sender has a queue of its own, so a long one delays others by no more than its turns take.
+/// Limits concurrent work. Each sender has its own queue, so a long queue delays others only by its running turns.
 pub struct Turns {
     all: Arc<Semaphore>,
     each: usize,

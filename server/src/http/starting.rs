@@ -1,6 +1,8 @@
 //! The HTTP port of a broker that does not serve yet: it is alive, and says what it waits for.
 //!
-//! Invariant: a quick start costs no thread, and its first requests wait for their real answers. Used by `run`.
+//! Invariant: a quick start spawns no thread here, and early requests wait for their real answers.
+//!
+//! Used by `run`.
 
 use super::auth::{authenticate, guard};
 use super::{HttpThread, Service};

@@ -1,8 +1,11 @@
-//! Stands between the authenticator and every route: gives a request its place and its turn, and bounds its answer.
+//! Admission control between authentication and every route: gives a request its place and its turn, and bounds its answer.
 //!
-//! Invariants: probes and requests whose answer is a constant need no place, and the thread that serves them does no other work;
-//! requests with a place hold at most three quarters of the slots; an answer that is not small keeps its place and a share of
-//! the memory until its client has taken it. A new route gets all this without asking.
+//! Invariants:
+//! - Probes and requests with a constant answer need no place, and the thread that serves them does no other work.
+//! - Requests with a place hold at most three quarters of the slots.
+//! - An answer that is not small keeps its place and a share of the memory until its client has read it.
+//!
+//! This applies to every route automatically.
 
 use super::api::catalog;
 use super::auth::rights::{Caller, Refusal};
@@ -23,7 +26,7 @@ use tokio::task::JoinSet;
 /// Requests that are worked on at once, and those of one sender. Most of that time they wait for the lake's store.
 const TURNS: usize = 32;
 const TURNS_EACH: usize = 8;
-/// For a turn and the work together. It ends after a route's own time and before the connection is closed for its silence.
+/// The timeout for the turn and the work together: longer than a route's own, shorter than the connection's idle timeout.
 const WAIT: Duration = Duration::from_millis((limits::HTTP_ANSWER_MS_MAX + limits::HTTP_SILENCE_MS_MAX) / 2);
 
 /// What an answer holds until it is sent. `connection` takes it out of the answer's extensions.
@@ -43,7 +46,7 @@ pub struct Work {
 
 impl Work {
     pub fn new() -> Work {
-        // An alert on their increase needs them to be there before.
+        // Registers the counters at 0, because an alert on their increase needs an earlier sample.
         Limit::ALL.iter().for_each(|limit| limit.count(0));
         Work {
             places: Shares::new(limits::http_connections() / 4 * 3, Limit::Requests),
@@ -75,7 +78,7 @@ impl Work {
             (next.run(request).await, place)
         };
         let done = match only_reads {
-            // It is given up when its client leaves. A change goes on to its row in the audit log.
+            // A read is cancelled when its client leaves. A change runs on, so that it reaches the audit log.
             true => {
                 task.spawn_on(work, &self.thread());
                 task.join_next().await
@@ -125,7 +128,7 @@ impl Drop for Work {
     }
 }
 
-/// Answers 503 to a sender that has its share.
+/// Answers 503 to a sender that has used up its share.
 pub async fn share(State(work): State<Arc<Work>>, request: Request, next: Next) -> Response {
     let uri = request.uri().clone();
     let is_small = is_probe(uri.path()) || catalog::is_constant(request.method(), uri.path());

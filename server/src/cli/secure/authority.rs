@@ -64,7 +64,7 @@ impl Authority {
         Ok(Authority { certificate: own_params(&key)?.self_signed(&key).map_err(failed)?.pem(), key })
     }
 
-    /// The one that an earlier run left in this folder.
+    /// Reads the authority that an earlier run left in this folder.
     pub fn read(dir: &Path) -> Result<Authority, String> {
         let read = |name| {
             read_text(&dir.join(name))

@@ -1,7 +1,11 @@
-//! `lipno secure`: everything that a broker needs to be safe on a network, in one folder.
+//! `lipno secure`: writes everything that a broker needs to be safe on a network into one folder.
 //!
-//! Invariants: only `--renew` replaces a file; what is secret has mode 0600 from its first byte and is never printed; the folder of a
-//! further broker has neither the authority's key nor a password. Called by `program`.
+//! Invariants:
+//! - Only `--renew` replaces a file.
+//! - A secret file has mode 0600 from its first byte, and its content is never printed.
+//! - The folder of a further broker has neither the authority's key nor a password.
+//!
+//! Called by `program`.
 
 mod authority;
 mod texts;
@@ -121,7 +125,7 @@ fn make_data_dir(data_dir: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Closes the lake of a new data folder, and says who can read its files. `is_here`: the broker will find what is made now.
+/// Restricts a new data folder's lake to its owner, and says who can read it. `is_here`: the broker will use this very folder.
 fn close_lake(data_dir: &Path, is_here: bool) -> String {
     let lake = for_shell(&data_dir.join("lake"));
     let open =
@@ -222,7 +226,7 @@ impl SecureArgs {
         })
     }
 
-    /// What every broker has.
+    /// The files that every broker gets.
     fn files(
         &self,
         plan: &Plan,

@@ -1,6 +1,10 @@
-//! The routes under /cluster/v1: status, rebalancing, drains and their progress, and giving deleted topics up. Any broker serves them.
+//! The routes under /cluster/v1: status, rebalancing, drains, their progress, and giving up the logs of deleted topics.
 //!
-//! Invariant: a request that changes something is answered when its moves have begun, and stands in the audit log.
+//! Invariants:
+//! - A request that changes something is answered when its moves have begun.
+//! - Each change goes to the audit log.
+//!
+//! Any broker serves these routes.
 
 use super::routes::{self, Doc, Route, route};
 use crate::cluster::progress::{Plan, Progress, duty_name};

@@ -1,7 +1,10 @@
-//! `/lake/v1`: what `lipno lake` asks, for people and programs. `ROUTES` lists it.
+//! The routes under `/lake/v1`, which `lipno lake` and other programs use; `ROUTES` lists them.
 //!
-//! Invariants: errors are `{"error": text}` with a status that fits; only `seek`, `rebuild` and `begin-again` change anything, and a
-//! `verify` that ends the doubt after a recovery. Mounted by the listener; brokers without the lake point to one that has it.
+//! Invariants:
+//! - Errors are `{"error": text}` with a matching status.
+//! - Only `seek`, `rebuild` and `begin-again` change anything, and a `verify` that marks a table as verified after a recovery.
+//!
+//! Mounted by the listener. Brokers without the lake redirect to one that has it.
 
 use super::routes::{self, Doc, Route, route};
 use crate::http::auth::rights::{self, Caller, Need, Refusal};
@@ -33,18 +36,18 @@ use tiering::pool::{Pool, StopFlag};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// A long job says this often that it is still at it.
+/// How often a long job reports that it is still running.
 const PROGRESS: Duration = Duration::from_millis(500);
 /// Lines that wait for a client; more are left out.
 const LINES: usize = 64;
-/// Between two tries of the job whose turn it is, while the last one ends or the lake's upkeep has the pool.
+/// The pause before the next job tries the pool again, while the previous job ends or the lake's maintenance holds it.
 const RETRY: Duration = Duration::from_millis(10);
 
 #[derive(Clone)]
 struct Api {
     broker: Arc<Broker>,
     lake: Arc<Lake>,
-    /// For lists of all tables or of all files of one, because each takes much memory.
+    /// Limits concurrent listings of all tables or of all files of one table, because each takes much memory.
     lists: Arc<Turns>,
     proofs: Arc<Jobs>,
     rebuilds: Arc<Jobs>,
@@ -199,7 +202,7 @@ impl Api {
     }
 }
 
-/// For the audit log. What failed may still have been done, if only its answer was lost.
+/// The code for the audit log. A failure is an unknown outcome, because the change may have been made and only its answer lost.
 fn outcome<T, E>(done: &Result<T, E>) -> ErrorCode {
     if done.is_ok() { ErrorCode::NONE } else { ErrorCode::UNKNOWN_SERVER_ERROR }
 }
@@ -396,7 +399,7 @@ struct Listener {
 }
 
 impl Listener {
-    /// Nobody listens any more, or the broker stops.
+    /// Whether the client has left or the broker is stopping.
     fn is_stopped(&self) -> bool {
         self.stop.is_set() || self.tell.is_closed()
     }
@@ -410,8 +413,8 @@ impl Listener {
     }
 }
 
-/// Runs a job on a thread of its own, once no other of its pool runs, and answers with lines of JSON: what it tells
-/// meanwhile, and last its result. It ends early if nobody listens any more. 503 if the sender has its share of jobs.
+/// Runs a job on its own thread, once no other job of its pool runs, and streams lines of JSON: progress, then the result. The
+/// job ends early if the client leaves. Answers 503 if the sender has used up its share of jobs.
 fn lines_of<F: Future<Output = Result<serde_json::Value, String>> + 'static>(
     jobs: Arc<Jobs>,
     sender: Sender,

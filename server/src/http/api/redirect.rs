@@ -1,7 +1,11 @@
-//! Points requests about the lake to a broker that has it, and rebuilds to the owner of their table.
+//! Redirects requests about the lake to a broker that has it, and rebuilds to the owner of their table.
 //!
-//! Invariant: a request is redirected only to another address than this broker's own, never out of TLS, and only to a live
-//! one; where that cannot be reached, the request goes through `relay`. Mounted by the listener before the lake's answers and the catalog.
+//! Invariants:
+//! - A redirect leads only to a live broker, and never to this broker's own address.
+//! - A redirect never leads out of TLS.
+//! - If the client cannot reach the other broker, the request goes through `relay`.
+//!
+//! Mounted by the listener before the lake's routes and the catalog.
 
 use super::catalog;
 use crate::cli::client;
@@ -22,12 +26,12 @@ use serde_json::json;
 use std::sync::Arc;
 use tiering::store::bucket_of;
 
-/// In an answer's extensions: only this broker can give the real one, and the client cannot be sent there.
+/// In an answer's extensions: only the named broker can answer, and the client cannot be redirected there.
 #[derive(Clone, Copy)]
 struct OutOfReach(BrokerId);
 
-/// The home's `host:port`, with `https://` before it if it has TLS; `None` if that is of no use on this machine. An error says why
-/// it is not asked.
+/// The `host:port` of broker `home`, with `https://` if it has TLS; `None` if that address is of no use on this machine. An error
+/// says why the broker must not be asked.
 fn address(image: &Image, me: BrokerId, home: BrokerId) -> Result<Option<&str>, String> {
     let (id, own) = (home.0, image.brokers.get(&me));
     let has_tls = |b: &metadata::Broker| b.http.starts_with("https://");
@@ -59,7 +63,7 @@ fn ticket(request: &Request, target: &str) -> Option<String> {
     Some(token.as_ref()?.ticket(security.users.key(), target, broker.clock.now().wall_ms))
 }
 
-/// The broker to ask instead of this one: the home, or a writer if this broker is not known to reach the shared lake.
+/// The broker to ask instead of this one: the sole writer, or any writer if this broker is not known to reach the shared lake.
 fn elsewhere(image: &Image, me: BrokerId) -> Option<BrokerId> {
     let Some(shared) = &image.shared_lake else { return image.lake_home.filter(|home| *home != me) };
     if shared.members.contains_key(&me) && !shared.troubles.contains_key(&me) {

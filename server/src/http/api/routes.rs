@@ -1,8 +1,10 @@
-//! One row of a table of routes: what it takes and answers, and who serves it.
+//! One row of a table of routes: its parameters, its answer and its handler.
 //!
-//! Invariant: the routers are built from such tables, so every route has a right that is asked before it runs, and
-//! docs/reference/http.md has them all. The tables are in the listener's own module, in `cluster_api` and in `lake_api`; the catalog has one with
-//! Iceberg's paths.
+//! Invariants:
+//! - Routers are built from such tables, so every route has a right that is checked before it runs.
+//! - docs/reference/http.md lists every route.
+//!
+//! The tables are in `http`, `api::cluster` and `api::lake`; the catalog has its own with Iceberg's paths.
 
 use crate::http::auth::rights::{self, Need};
 use axum::Router;

@@ -1,7 +1,10 @@
-//! Series of what comes and goes: topics, partitions, groups. They are made of what there is when somebody asks, so
-//! that nothing of a deleted topic or group is left, and nothing is kept for it.
+//! The metric series of things that come and go: topics, partitions, groups.
 //!
-//! Invariant: the lines of one metric stand together. Called by the HTTP listener.
+//! They are computed at each scrape, so a deleted topic or group leaves no series and no state behind.
+//!
+//! Invariant: the lines of one metric are contiguous.
+//!
+//! Called by the HTTP listener.
 
 use crate::cluster::status::Status;
 use crate::cluster::troubles;
@@ -82,7 +85,7 @@ pub fn disks(out: &mut String, broker: &Broker) {
     }
 }
 
-/// How far the followers of what this broker leads are behind.
+/// The lag of the followers of the partitions that this broker leads.
 pub fn followers(out: &mut String, all: &[Arc<TopicEntry>]) {
     table::FOLLOWER_LAG.begin(out);
     for t in all {
@@ -107,7 +110,7 @@ pub fn topics(out: &mut String, all: &[Arc<TopicEntry>]) {
     }
 }
 
-/// Size of each log, and what of it the lake lacks.
+/// The size of each log, and the lake's lag behind it.
 pub fn partitions(out: &mut String, broker: &Broker, all: &[Arc<TopicEntry>]) {
     table::LOG_SIZE.begin(out);
     for t in all {

@@ -1,7 +1,10 @@
 //! The broker's tables as the catalog shows them to the sender of one request.
 //!
-//! Invariants: what is shown is the Raft record and the metadata file that it names, nothing else; a table and its dead letters
-//! have the rights of their topic, whatever they are called. Called by the catalog with each request.
+//! Invariants:
+//! - Only the table's record in Raft and the metadata file that it names are shown.
+//! - A table and its dead letters have the ACLs of their topic, whatever their names are.
+//!
+//! Called by the catalog for each request.
 
 use super::catalog::{self, Listed, Tables};
 use crate::http::auth::authenticate;
@@ -77,7 +80,7 @@ impl LakeTables {
     }
 }
 
-/// Tables without a commit have no metadata to show, dropped ones soon none any more.
+/// A table without a commit has no metadata to show, and a dropped one is about to lose it.
 fn is_shown(t: &LakeTable) -> bool {
     !t.metadata.is_empty() && !t.dropped
 }
@@ -96,7 +99,7 @@ impl Tables for LakeTables {
         let seen = self.shown(&image).into_iter().filter(|(topic, _)| self.caller.sees(&image, *topic));
         let mut names: Vec<String> = seen.map(|(_, t)| t.name).collect();
         names.sort();
-        // A topic may have the name that another one's dead letters have: the topic is what is found.
+        // A topic may have the same name as another topic's dead letters; `find` then returns the topic's table.
         names.dedup();
         names
     }

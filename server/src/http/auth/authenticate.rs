@@ -1,8 +1,11 @@
-//! Finds out who sent a request: by a password, a token or its ticket, a command's pass or a client certificate.
+//! Authenticates a request by a password, a token or its ticket, a command's pass or a client certificate.
 //!
-//! Invariants: each request is looked at anew, so a new password or a revoked certificate counts at once; where a login is
-//! required, only routes that need nothing are reached without one, whatever the path; a broker without logins and ACLs reads
-//! no `Authorization`. Mounted before every route, to which it gives a `Caller`.
+//! Invariants:
+//! - Each request is checked anew, so a new password or a revoked certificate takes effect at once.
+//! - Where a login is required, only routes that need nothing are reached without one, whatever the path.
+//! - A broker without logins and ACLs does not read `Authorization`.
+//!
+//! Mounted before every route, to which it gives a `Caller`.
 
 use super::oauth;
 use super::rights::{Caller, Refusal};
@@ -28,7 +31,7 @@ use std::sync::Arc;
 
 /// The listener's name in the audit log.
 pub const LISTENER: &str = "HTTP";
-/// Who can read the cluster's secret. No user's principal begins like this.
+/// The principal of whoever can read the cluster's secret. No user's principal begins like this.
 const OWNER: &str = "Owner:cluster.secret";
 const NO_LOGIN: &str = "this port needs a login (http.login.required): a user and password by Basic, a token of \
                         /v1/oauth/tokens, or a client certificate";
@@ -49,12 +52,12 @@ fn client_auth(config: &BrokerConfig) -> ClientAuth {
     config.security.http_tls.as_ref().map_or(ClientAuth::None, |tls| tls.client_auth)
 }
 
-/// Whether these configs let somebody log in, or make everybody.
+/// Whether these configs allow or require a login.
 pub fn has_login(config: &BrokerConfig) -> bool {
     config.security.http_login_required || client_auth(config) != ClientAuth::None
 }
 
-/// Whether it matters who asks. ACLs are the cluster's, so this may change while the broker runs.
+/// Whether logins or ACLs are on. ACLs are cluster-wide, so this may change while the broker runs.
 pub fn is_watched(broker: &Broker) -> bool {
     has_login(&broker.config) || broker.replicas.authorizer.is_on()
 }
@@ -149,7 +152,7 @@ impl Authenticator {
         found.map_err(|why| self.failed(arrival, "", &why))
     }
 
-    /// Who has logged in, and how. As with SASL, a name that is given counts more than the certificate's.
+    /// Who has logged in, and how. As with SASL, a name that the client gives wins over the certificate's.
     async fn login(&self, arrival: &Arrival, head: &Parts) -> Result<Option<Login>, Refusal> {
         // Other tokens count as none: proxies pass theirs on, and PyIceberg without one sends `Bearer None`.
         let bearer = |kind: &str| given(&head.headers, "Bearer").filter(|text| text.starts_with(kind));
@@ -214,7 +217,7 @@ pub async fn admit(
     {
         return oauth::answer(&authenticator, &arrival, &head.headers, body).await;
     }
-    // Its answer is the same for all, and a password would wait behind those of guessers.
+    // The health check skips the login: its answer is the same for all, and a password check could queue behind guessers.
     if head.uri.path() == crate::http::HEALTH {
         return next.run(Request::from_parts(head, body)).await;
     }

@@ -1,9 +1,11 @@
-//! Keeps web pages from using the broker: any page that is open in a browser on the same machine can send requests to a
-//! loopback address.
+//! Keeps web pages from using the broker, because any page in a browser on the same machine can send requests to loopback.
 //!
-//! A request that changes something comes from no page (`Origin`), or from one of this very address. One that arrives at a
-//! loopback address must have been sent to a name that can only mean this machine: a page's own name may be made to lead
-//! here, and then its requests are not foreign to the browser. Pure but for reading headers; mounted before every route.
+//! Invariants:
+//! - A request that changes something has no `Origin`, or one with this very address.
+//! - Without TLS, a request that arrives at a loopback address must have a `Host` that can only mean this machine, because a page
+//!   can point its own name here (DNS rebinding), and the browser then treats its requests as same-origin.
+//!
+//! Pure except for reading headers. Mounted before every route.
 
 use crate::http::listener::connection::Arrival;
 use crate::listen::host_name;
@@ -41,7 +43,7 @@ impl Names {
         Names(all.map(|name| name.to_ascii_lowercase()).collect())
     }
 
-    /// Whether only this machine, or one that the user named, can be meant.
+    /// Whether the name can only mean this machine, or is one that the user has configured.
     fn have(&self, name: &str) -> bool {
         let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
         is_address || !name.contains('.') || self.0.iter().any(|n| n.eq_ignore_ascii_case(name))

@@ -1,7 +1,11 @@
 //! `POST /v1/oauth/tokens`: a token for a user's password (RFC 6749, client credentials), or for an older one (RFC 8693).
 //!
-//! Invariants: a token is for the user who has proved himself, never for another; errors have OAuth's form, the only one that
-//! clients read here, and repeat nothing that was sent. Called by `authenticator`.
+//! Invariants:
+//! - A token is issued only for the authenticated user, never for another.
+//! - Errors have OAuth's form, the only one that clients read here.
+//! - Errors quote nothing that was sent.
+//!
+//! Called by `authenticate`.
 
 use super::authenticate::{self, Authenticator};
 use super::rights::{CHALLENGE, Refusal};
@@ -18,7 +22,7 @@ use serde_json::json;
 
 const EXCHANGE: &str = "urn:ietf:params:oauth:grant-type:token-exchange";
 
-/// With OAuth's word for it, and ours.
+/// The status, OAuth's error code, and our description.
 struct Failure(StatusCode, &'static str, String);
 
 impl From<Refusal> for Failure {

@@ -1,7 +1,10 @@
-//! What a route needs of who asks, in the terms of Kafka's ACLs: a table has the rights of its topic.
+//! The rights that each route needs, in terms of Kafka's ACLs: a table has the ACLs of its topic.
 //!
-//! Invariants: the right is asked before anything else of a request is looked at, and a refusal is the same whether the name
-//! exists or not. `check` stands before each row of a table of routes; the catalog asks through `lake_tables`.
+//! Invariants:
+//! - The right is checked before anything else in the request.
+//! - A refusal is the same whether the name exists or not.
+//!
+//! `check` runs before each row of a table of routes; the catalog checks through `api::tables`.
 
 use crate::http::api::catalog;
 use crate::http::api::routes::Doc;
@@ -65,7 +68,7 @@ pub enum Refusal {
     Forbidden(String),
     #[error("too many passwords are being checked: try again")]
     Busy,
-    /// The sender has its share of something, or all of it is taken.
+    /// The sender has used up its share of a resource, or none of it is left.
     #[error("{0}: try again")]
     Crowded(&'static str),
     #[error("{1}")]
@@ -105,7 +108,7 @@ pub struct Caller {
     pub broker: Arc<Broker>,
     pub who: Arc<Who>,
     pub has_logged_in: bool,
-    /// Of a login that goes back to a password.
+    /// Set if the login derives from a password.
     pub token: Option<Token>,
 }
 
@@ -128,8 +131,8 @@ impl Caller {
         }
     }
 
-    /// Whether there is a table of this name for the caller to do `op` with; `topic` is that of the table that has the name. One
-    /// whose topic the caller may not see counts as none, because a table's name can fit a prefix that its topic's does not.
+    /// Whether a table of this name exists for the caller to do `op` on; `topic` is that table's topic. A table whose topic the
+    /// caller may not see is treated as missing, because a table's name can match a prefix that its topic's name does not.
     pub fn finds_table(
         &self,
         api: &'static str,
@@ -146,7 +149,7 @@ impl Caller {
         }
     }
 
-    /// For a request with this need, to which `Access` has said `code`.
+    /// The refusal of a request with this need, for which `Access` returned `code`.
     pub fn refusal(&self, need: Need, code: ErrorCode) -> Refusal {
         if code == ErrorCode::KAFKA_STORAGE_ERROR {
             return Refusal::Crowded("the audit log has no room for this read");
@@ -162,7 +165,7 @@ fn allows_table(access: Access<'_>, op: Op, image: &Image, topic: TopicId) -> Re
     let closed = image.closed.get(&topic).map(|closed| &closed.name);
     match closed.or(image.topics.get(&topic).map(|t| &t.name)).or_else(kept) {
         Some(name) => access.table(op, topic, name),
-        // It was deleted before names were kept, so no DENY could protect it: it is for those who make the ACLs.
+        // The deleted topic's name is unknown, so no DENY could protect its table: only those who manage ACLs may use it.
         None => access.cluster(Op::Alter),
     }
 }
@@ -179,14 +182,14 @@ fn allows(caller: &Caller, route: &'static Doc, topic: &str, query: &str) -> Res
         Need::Nothing | Need::Login | Need::Listing => Ok(()),
         Need::Cluster(op) => access.cluster(op),
         Need::Topic(op) => access.topic_name(op, topic),
-        // The route gets on if there is no table for the caller, and must ask `Caller::sees` before it shows one.
+        // The route also runs if the caller has no such table, so it must check `Caller::sees` before it shows one.
         Need::Table(op) => {
             let image = caller.broker.metadata.image();
             caller.finds_table(route.path, op, &image, topic, topic_or_table(&image, topic)).map(drop)
         }
         Need::TopicAndGroup(op) => {
             access.topic_name(op, topic)?;
-            // A query may name several, and it must not matter which of them the route takes.
+            // Checks every `group` in the query, so that it does not matter which one the route takes.
             let mut groups = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == "group");
             groups.try_for_each(|(_, group)| access.group(op, &group))
         }

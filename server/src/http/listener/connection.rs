@@ -1,7 +1,11 @@
 //! One connection of the HTTP listener, from its TLS handshake to its last answer.
 //!
-//! Invariants: the handshake runs in the connection's own task, so a slow one holds no other up; the router gets a request only
-//! when all of it has come, within the limits, and with its `Arrival`; a connection's own buffers are bounded. Started by `HttpThread`.
+//! Invariants:
+//! - The handshake runs in the connection's own task, so a slow one delays no other.
+//! - The router gets a request only when it is complete and within the limits, and with its `Arrival`.
+//! - A connection's own buffers are bounded.
+//!
+//! Started by `HttpThread`.
 
 use super::slots::{Guarded, Slot, Slots, Stream, Working};
 use crate::http::auth::authenticate::LISTENER;
@@ -47,7 +51,7 @@ const SEND_BUFFER_BYTES: usize = 256 * 1024;
 const BACKLOG: i32 = 1024;
 /// Pause after a failed accept.
 const RETRY: Duration = Duration::from_millis(100);
-/// A client's time for a request while its slot is wanted. A handshake needs several round trips more.
+/// A client's time for a request while another waits for a slot. A TLS handshake needs several more round trips.
 const GRACE: Duration = Duration::from_millis(200);
 const GRACE_WITH_TLS: Duration = Duration::from_secs(1);
 const HANDSHAKE: Duration = Duration::from_secs(10);
@@ -56,7 +60,7 @@ const TOLD: Duration = Duration::from_secs(1);
 const NOT_PLAIN: &str = "HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close\r\n\r\n\
                          {\"error\":\"this port has TLS: the address must begin with https://\"}\n";
 
-/// How a connection came.
+/// What routes know about a request's connection.
 pub struct Arrival {
     pub from: SocketAddr,
     /// Whether it came to an address that only this machine has.
@@ -118,7 +122,7 @@ impl Port {
 
     async fn run(self: Arc<Self>, socket: TcpStream, from: SocketAddr, slot: Arc<Slot>) {
         let ended = tokio::select! {
-            // If this thread was the slow one, the request is there to be read.
+            // Polls the connection first, because its request may have arrived while this thread was the slow one.
             biased;
             ended = self.serve(socket, from, slot.clone()) => ended,
             () = slot.lost() => Err(io::Error::other("it was slow, and another one waited")),
@@ -200,7 +204,7 @@ impl Port {
             Some(refusal) => refusal.answer(head.uri.path()),
             None => self.router.call(Request::from_parts(head, body)).await?,
         };
-        // Only a new connection can show a new certificate, and clients that ask without a pause would keep all slots.
+        // Closes because only a new connection can present a new certificate, and busy clients would otherwise keep all slots.
         let is_spent = arrival.certified.is_some() && answer.status() == StatusCode::UNAUTHORIZED;
         if is_spent || self.slots.are_wanted() {
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -254,10 +258,10 @@ async fn handshake(tls: &Tls, mut socket: TcpStream) -> io::Result<(Box<dyn Stre
     Ok((Box::new(stream), certified))
 }
 
-/// The body of an answer. One that comes in lines keeps its slot between them.
+/// The body of an answer. A streamed answer keeps its slot between lines.
 struct Owed {
     body: Body,
-    /// Of the last frame of `body`.
+    /// The unsent rest of the last frame of `body`.
     rest: Bytes,
     _working: Working,
     _held: Option<Held>,

@@ -1,9 +1,15 @@
-//! Slots for the connections of the HTTP listener: few, so that whoever opens many takes no files from Kafka's clients, and
-//! none for a slow client while another one waits, which may be a liveness probe.
+//! Slots for the connections of the HTTP listener.
 //!
-//! Invariants: a connection gives way only if it waits for its client, never while the broker works for it; the network with
-//! the most such connections gives way first; bytes that do not complete a request buy no time; a connection on which nothing
-//! moves for long is closed anyway. Used by `connection`.
+//! There are few, so that HTTP clients cannot take file descriptors from Kafka's clients. A slow client is evicted when another
+//! one waits, because that may be a liveness probe.
+//!
+//! Invariants:
+//! - A connection is evicted only while it waits for its client, never while the broker works for it.
+//! - The network with the most such connections is evicted from first.
+//! - Bytes that do not complete a request buy no time.
+//! - A connection that is silent for long is closed anyway.
+//!
+//! Used by `connection`.
 
 use crate::http::share::Limit;
 use parking_lot::Mutex;
@@ -20,14 +26,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{AcquireError, Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 
-/// How long an answer may be held up by its client while the slot is wanted.
+/// How long a client may stall an answer while another waits for a slot.
 const STALL: Duration = Duration::from_secs(1);
-/// So many slow clients that gave way within `FLOOD_TIME` are a flood. Mere load has none, so it is never hurried.
+/// This many slow clients evicted within `FLOOD_TIME` are a flood. Mere load has no slow clients, so it is never hurried.
 const FLOOD_CLIENTS: usize = 16;
 const FLOOD_TIME: Duration = Duration::from_secs(3);
-/// All the time that the flooding network's clients get. A probe waits behind them in the kernel's queue, so that must move fast.
+/// The time that the flooding network's clients get. It is short because a probe waits behind them in the kernel's queue.
 const HURRIED: Duration = Duration::from_millis(100);
-/// Between two looks for a connection that can give way.
+/// The pause between two searches for a connection to evict.
 const LOOK: Duration = Duration::from_millis(10);
 
 /// A connection that waits for its client.
@@ -35,13 +41,13 @@ const LOOK: Duration = Duration::from_millis(10);
 struct Wait {
     network: IpAddr,
     so_far: Duration,
-    /// What it may take unless it is hurried.
+    /// How long it may wait unless there is a flood.
     allowed: Duration,
-    /// It does not merely stay open after an answer.
+    /// False if it is only kept alive after an answer.
     is_slow: bool,
 }
 
-/// The index of the connection that gives way, if any has used up its time. Pure.
+/// The index of the connection to evict, if any has used up its time. Pure.
 fn next_to_leave(waits: &[Wait], slots: usize, is_flood: bool) -> Option<usize> {
     let mut counts: HashMap<IpAddr, usize> = HashMap::new();
     waits.iter().for_each(|wait| *counts.entry(wait.network).or_default() += 1);
@@ -50,7 +56,7 @@ fn next_to_leave(waits: &[Wait], slots: usize, is_flood: bool) -> Option<usize> 
         let count = counts.get(&wait.network).copied()?;
         let allowed = match count == most {
             true if is_flood => wait.allowed.min(HURRIED),
-            // Nobody pays for a network that has more than its share.
+            // While one network holds over half of the slots, no other is evicted.
             false if most > slots / 2 => return None,
             _ => wait.allowed,
         };
@@ -59,25 +65,25 @@ fn next_to_leave(waits: &[Wait], slots: usize, is_flood: bool) -> Option<usize> 
     overdue.max().map(|(.., at)| at)
 }
 
-/// Those of all sockets of the listener.
+/// The slots of all sockets of the listener.
 pub struct Slots {
     count: usize,
     free: Arc<Semaphore>,
     taken: Mutex<Vec<Weak<Slot>>>,
-    /// When the last slow clients were asked to give way.
+    /// When the latest slow clients were evicted.
     slow_ones: Mutex<VecDeque<Instant>>,
     waiting: AtomicUsize,
     grace: Duration,
 }
 
 impl Slots {
-    /// `grace` is the time that a client has for a whole request while its slot is wanted.
+    /// `grace` is the time that a client has for a whole request while another waits for a slot.
     pub fn new(count: usize, grace: Duration) -> Slots {
         let (free, (taken, slow_ones, waiting)) = (Arc::new(Semaphore::new(count)), Default::default());
         Slots { count, free, taken, slow_ones, waiting, grace }
     }
 
-    /// Waits for a slot for a client of this network, and has a slow one give way if there is none. The semaphore is never closed.
+    /// Waits for a slot for a client of this network, and evicts a slow client if none is free. The semaphore is never closed.
     pub async fn take(&self, network: IpAddr) -> Result<Arc<Slot>, AcquireError> {
         let permit = match self.free.clone().try_acquire_owned() {
             Ok(permit) => permit,
@@ -139,7 +145,7 @@ struct State {
     since: Instant,
     stage: Stage,
     stalled: Option<Instant>,
-    /// It is to give way, unless its client gets on before it hears of that.
+    /// Marked for eviction. Cleared if the client makes progress before the connection's task sees the mark.
     is_asked: bool,
 }
 
@@ -149,7 +155,7 @@ impl State {
     }
 }
 
-/// One connection's place, which is free again when this is dropped.
+/// One connection's slot, which is free again when this is dropped.
 pub struct Slot {
     state: Mutex<State>,
     network: IpAddr,
@@ -232,7 +238,7 @@ impl Guarded {
         Guarded { stream, slot, quiet: Box::pin(tokio::time::sleep(silence)), silence, is_flushed: true }
     }
 
-    /// What came of a try to move bytes; if none moved for too long, an error.
+    /// Passes on the result of an I/O attempt, or fails if no bytes have moved for too long.
     fn moved<T>(&mut self, cx: &mut Context<'_>, tried: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         match tried {
             Poll::Ready(r) => {

@@ -1,5 +1,4 @@
-//! The thread that serves HTTP: a large answer, or a question about a thousand tables, holds up no heartbeat of a group and no
-//! commit of the lake.
+//! The thread that serves HTTP, so that a large answer or a request about many tables delays no group heartbeat or lake commit.
 //!
 //! Started and stopped with the broker; a stop waits for no answer.
 
@@ -31,7 +30,7 @@ impl HttpThread {
                 let port = Port::new(service, tls);
                 let mut served: JoinSet<_> = listeners.into_iter().map(|l| port.clone().accept(l)).collect();
                 tokio::select! {
-                    // Whoever stops it only lets go of its end.
+                    // `stop` drops the sender.
                     _ = stopped => {}
                     ended = served.join_next() => tracing::error!("the HTTP listener ended: {ended:?}"),
                 }

@@ -1,7 +1,10 @@
-//! What the catalog answers to each request that reads.
+//! The catalog's answers to requests that read.
 //!
-//! Invariants: an answer is made of the tables as they are when it is asked for, nothing is kept; a table's metadata
-//! goes out as the bytes of its file. Called by the router with what `routes` found.
+//! Invariants:
+//! - An answer shows the tables as they are at the time of the request; nothing is cached.
+//! - A table's metadata is sent as the bytes of its file.
+//!
+//! Called by the router with what `routes` found.
 
 use super::errors::{Failure, json_answer};
 use super::paging::Page;
@@ -25,7 +28,7 @@ const LOADS_MAX: usize = 3;
 const ACCESS_KEY: &str = "s3.access-key-id";
 const SECRET_KEY: &str = "s3.secret-access-key";
 
-/// The parameters behind the question mark; of one that is there twice, the first.
+/// The query's parameters. If one is repeated, the first wins.
 pub struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
@@ -56,12 +59,12 @@ pub fn config<T: Tables>(tables: &T, parameters: &Parameters) -> Result<Response
         return Err(Failure::no_warehouse(asked));
     }
     let endpoints: Vec<String> = routes::advertised().collect();
-    // As defaults: what a client has set itself, an endpoint that it can reach, say, counts more.
+    // Sent as defaults, so that a client's own settings win, such as an endpoint that it can reach.
     let defaults = without_key(tables.client_config());
     Ok(ok(json!({"defaults": defaults, "overrides": {"warehouse": root}, "endpoints": endpoints})))
 }
 
-/// Settings for clients, but for the key to the store.
+/// The settings for clients without the store's key.
 pub fn without_key(mut settings: BTreeMap<String, String>) -> BTreeMap<String, String> {
     settings.retain(|name, _| ![ACCESS_KEY, SECRET_KEY].contains(&name.as_str()));
     settings
@@ -129,7 +132,7 @@ pub fn list_views<T: Tables>(
 
 fn find<T: Tables>(tables: &T, path: &Found) -> Result<Listed, Failure> {
     let none = || Failure::no_table(&path.namespace, &path.name);
-    // Not "no such namespace": of a table clients ask for its own existence, and take only this name as a no.
+    // Not "no such namespace", because clients that check whether a table exists take only "no such table" as a no.
     if path.namespace != tables.namespace() {
         return Err(none());
     }
@@ -148,8 +151,8 @@ pub async fn load_table<T: Tables>(
     headers: &HeaderMap,
 ) -> Result<Response, Failure> {
     let snapshots = Snapshots::parse(parameters.get("snapshots"))?;
-    // A table's config overrules the client's own, and some engines make a secret of it that hides the user's: it has
-    // all that is needed to read, or nothing.
+    // The config has all that is needed to read, or is empty, because a table's config overrides the client's own, and some
+    // engines turn it into a secret that hides the user's.
     let config = Some(tables.client_config()).filter(|c| c.contains_key(ACCESS_KEY)).unwrap_or_default();
     let until = Instant::now() + tables.load_time_max();
     let has = |tag: &str| {

@@ -1,6 +1,9 @@
-//! What the catalog answers when it does not do what was asked: one JSON form for all, as the Iceberg REST spec has it.
+//! The catalog's errors, all in the JSON form of the Iceberg REST spec.
 //!
-//! Invariants: `code` is the answer's HTTP status; `type` is the name by which clients choose the exception they throw.
+//! Invariants:
+//! - `code` is the answer's HTTP status.
+//! - `type` is the name by which clients choose the exception that they throw.
+//!
 //! Called by everything in the catalog that can refuse.
 
 use crate::http::auth::rights::{CHALLENGE, Refusal};
@@ -9,7 +12,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
-/// Longest name that a message repeats; the rest of it would only be the client's own words sent back.
+/// The longest name that a message quotes; more would only echo the client's own input.
 const SHOWN_CHARS_MAX: usize = 200;
 
 #[derive(Debug, PartialEq, Eq)]
@@ -17,7 +20,7 @@ pub struct Failure {
     pub status: StatusCode,
     pub kind: &'static str,
     pub message: String,
-    /// Methods that the path does know; empty unless the method was the trouble.
+    /// The methods that the path supports; empty unless the method was wrong.
     pub allow: String,
 }
 
@@ -127,7 +130,7 @@ impl IntoResponse for Failure {
     }
 }
 
-/// Whoever asks for a token is told that none is needed, in OAuth's own form: the token's client reads no other.
+/// Answers a token request with "none is needed", in OAuth's error form, because OAuth clients read no other.
 pub fn no_token_needed() -> Response {
     let body = json!({
         "error": "unsupported_grant_type",

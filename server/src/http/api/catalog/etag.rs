@@ -1,6 +1,9 @@
-//! Tags by which a client tells that what it has of a table is still current.
+//! ETags, by which a client tells whether its copy of a table is still current.
 //!
-//! Invariants: two answers with the same tag have the same bytes; a table made anew under an old name has another tag.
+//! Invariants:
+//! - Two answers with the same tag have the same bytes.
+//! - A table recreated under an old name has another tag.
+//!
 //! Called by the handler that loads a table.
 
 use super::Listed;
@@ -10,7 +13,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// The tag of an answer, with its quotes.
 pub fn of(table: &Listed, snapshots: Snapshots, config: &BTreeMap<String, String>) -> String {
-    // The settings for clients are part of the answer: whoever has old credentials must get the new ones.
+    // The settings for clients are hashed too, because a client with old credentials must get the new ones.
     let mut hash = DefaultHasher::new();
     (&table.uuid_key, &table.metadata_location, config).hash(&mut hash);
     let shown = match snapshots {

@@ -1,8 +1,11 @@
 //! The reading half of the Iceberg REST catalog, under `/v1`: engines find the topics' tables here and load them.
 //!
-//! Invariants: nothing here changes a table, every write is refused with the reason; whatever is refused below `/v1`
-//! is refused in the spec's error form; no request's body takes more than `HTTP_BODY_BYTES_MAX`. Knows nothing of the
-//! broker but `Tables`; mounted by the HTTP listener.
+//! Invariants:
+//! - Nothing here changes a table; every write is refused with the reason.
+//! - Every refusal below `/v1` has the spec's error form.
+//! - No request's body takes more than `HTTP_BODY_BYTES_MAX`.
+//!
+//! Sees the broker only through `Tables`. Mounted by the HTTP listener.
 
 mod answers;
 mod errors;
@@ -44,7 +47,7 @@ pub struct Listed {
     pub uuid_key: String,
 }
 
-/// Where the catalog has its tables from. All are asked with each request and must answer from memory, but `load`.
+/// The catalog's source of tables. It is asked for each request, so all methods except `load` must answer from memory.
 pub trait Tables: Send + Sync + 'static {
     /// The one namespace; the parts of a deeper one are separated by U+001F.
     fn namespace(&self) -> &str;
@@ -87,7 +90,7 @@ async fn answer<T: Tables>(tables: &T, request: Request) -> Result<Response, Fai
     let parameters = Parameters::parse(&head.uri)?;
     match path.action {
         Action::Config => answers::config(tables, &parameters),
-        // Where tokens mean something, the listener has answered this itself.
+        // Where logins or ACLs are on, `auth::oauth` has answered this already.
         Action::Token => Ok(errors::no_token_needed()),
         Action::ListNamespaces => answers::list_namespaces(tables, &parameters),
         Action::LoadNamespace => answers::load_namespace(tables, &path.namespace),
@@ -96,7 +99,7 @@ async fn answer<T: Tables>(tables: &T, request: Request) -> Result<Response, Fai
         Action::LoadTable => answers::load_table(tables, &path, &parameters, &head.headers).await,
         Action::TableExists => answers::table_exists(tables, &path),
         Action::Report if !fits => Err(Failure::too_large(HTTP_BODY_BYTES_MAX)),
-        // What engines tell of their scans is of no use to the broker, but they want to be rid of it.
+        // Scan reports are of no use to the broker, but engines expect them to be accepted.
         Action::Report => answers::table_exists(tables, &path),
         Action::ListViews => answers::list_views(tables, &path.namespace, &parameters),
         Action::LoadView | Action::ViewExists => Err(Failure::no_view(&path.namespace, &path.name)),
@@ -104,7 +107,7 @@ async fn answer<T: Tables>(tables: &T, request: Request) -> Result<Response, Fai
     }
 }
 
-/// Reads what the client sends and forgets it. False if there is too much of it.
+/// Reads and discards the body. False if it is too large.
 async fn discard(body: Body) -> bool {
     axum::body::to_bytes(body, HTTP_BODY_BYTES_MAX).await.is_ok()
 }

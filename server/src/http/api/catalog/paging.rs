@@ -1,14 +1,19 @@
-//! Pages of a list: a token names the last entry that was shown, so that nothing is kept between two requests and a
-//! table that comes or goes in between moves no other into or out of sight.
+//! Pagination of the catalog's lists.
 //!
-//! Invariants: without a token the whole list is one page, as the Iceberg REST spec asks; a page is never empty but
-//! for an empty rest. Called by the handlers that list.
+//! A token names the last entry shown, so no state is kept between requests, and a table that is created or dropped in between
+//! causes no other to be skipped or repeated.
+//!
+//! Invariants:
+//! - Without a token the whole list is one page, as the Iceberg REST spec requires.
+//! - A page is empty only if no entries are left.
+//!
+//! Called by the handlers that list.
 
 use super::errors::{Failure, shown};
 
 /// Entries of one page when the client names no number, and the most that it gets.
 pub const PAGE_MAX: usize = 1_000;
-/// Of another kind than this a token is not one of ours.
+/// The prefix of every token of this catalog.
 const TOKEN_START: &str = "after-";
 
 /// What a client wants to see of a list.

@@ -1,7 +1,8 @@
-//! The catalog's paths: which method does what, and what of it clients are told.
+//! The catalog's routes: the action of each method and path, and which of them are advertised to clients.
 //!
-//! Invariants: `ROUTES` is the one table of them; what the config endpoint advertises is read from it, so that it can
-//! name nothing that is not there. Called by the router for each request.
+//! Invariant: the config endpoint advertises from `ROUTES`, the only table of routes, so it names none that does not exist.
+//!
+//! Called by the router for each request.
 
 use super::errors::{Failure, shown};
 use super::paging::hex;
@@ -27,8 +28,8 @@ pub enum Action {
     ListViews,
     LoadView,
     ViewExists,
-    /// A commit to a table. Refused like every write, but clients are told of it: one that does not know it would refuse
-    /// by itself, and its user would not learn why.
+    /// A commit to a table. It is refused like every write, but advertised, because a client would otherwise refuse it locally
+    /// and its user would not learn why.
     Commit,
     /// Whatever else would change something.
     Write,
@@ -37,7 +38,7 @@ pub enum Action {
 use Action::*;
 
 impl Action {
-    /// `Tables` asks for it, and a test holds every route against this.
+    /// The right that the action needs. `Tables` checks it, and a test compares every route with this.
     fn needs(self) -> Need {
         match self {
             ListTables => Need::Listing,
@@ -118,7 +119,7 @@ pub struct Found {
     pub name: String,
 }
 
-/// What the config endpoint says is served. Itself and the tokens are no part of it: a client asks them before.
+/// The endpoints that the config advertises. Config and tokens are left out, because a client calls them before it has the list.
 pub fn advertised() -> impl Iterator<Item = String> {
     ROUTES.iter().filter_map(|(method, path, action)| match action {
         Config | Token | Write => None,
@@ -159,7 +160,7 @@ pub fn is_constant(method: &Method, path: &str) -> bool {
     path.starts_with("/v1/") && find(method, path).is_ok_and(|found| found.action.needs() == Need::Login)
 }
 
-/// What stands in the path where the pattern has a name in braces; none if the path is another.
+/// The parts of the path that stand where the pattern has a name in braces; `None` if the path does not match.
 fn names_in<'a>(pattern: &str, path: &'a str) -> Option<Vec<&'a str>> {
     let mut names = Vec::new();
     let mut parts = path.split('/');

@@ -1,7 +1,9 @@
 //! Which snapshots of a table a client gets: all, or those that branches and tags name.
 //!
-//! Invariants: the metadata's own bytes are passed on, nothing is written anew but the list of snapshots, so that a
-//! field this version does not know reaches the client as it is; memory in use is that of the file and no multiple.
+//! Invariants:
+//! - Only the list of snapshots is rewritten; all other bytes are passed on, so unknown fields reach the client unchanged.
+//! - Memory use is about the size of the file, not a multiple of it.
+//!
 //! Called by the handler that loads a table.
 
 use super::errors::{Failure, shown};
