@@ -1,7 +1,8 @@
-//! Every change of cluster metadata that can be proposed, and what comes of it.
+//! The commands that change cluster metadata, and their outcomes.
 //!
-//! Invariant: a command carries all that is random or read from a clock (ids, times), so that applying it gives
-//! the same state everywhere. Stored in the Raft log as JSON: fields may be added with a default, never renamed.
+//! Invariants:
+//! - A command carries every random value and clock reading (ids, times), so applying it gives the same state everywhere.
+//! - Commands are stored in the Raft log as JSON: a field may be added with a default, but never renamed.
 
 use crate::LakeSharing;
 use crate::image::{Broker, DeadLetters, Duty, LakeRole, Resource};
@@ -11,35 +12,36 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// Once, by the node that formats the cluster. Later ones change nothing.
+    /// Sets the cluster id. Proposed by the node that formats the cluster; later copies change nothing.
     FormatCluster { cluster_id: String },
-    /// The registration that logs of level 0 hold: the broker is live at once and keeps its epochs. Refused from level 1 on.
+    /// Broker registration in logs of level 0: the broker is live at once and keeps its leader epochs. Refused from level 1 on.
     RegisterBroker { id: BrokerId, broker: Broker },
-    /// A broker started: its addresses, its log dirs, a fresh incarnation. Its leaderships end; its places in ISRs stay.
-    /// Accepted only in the place of the broker epoch that the proposer saw (CAS).
+    /// Registers a starting broker with its addresses, log dirs and a new incarnation. It loses its leaderships but stays in its
+    /// ISRs. Accepted only if `replaces` is its current broker epoch (CAS).
     StartBroker { id: BrokerId, broker: Broker, replaces: Option<i64> },
     /// A starting broker has opened its logs and becomes live. Replicas whose data is gone leave their ISRs.
     /// Only the first copy has an effect.
     ReadyBroker { id: BrokerId, epoch: i64, gone: Vec<TopicPartition> },
-    /// The controller does not hear a live broker: others lead, and ISRs shrink as far as they may.
+    /// The controller no longer hears a live broker: its partitions get new leaders, and ISRs shrink as far as min ISR allows.
     FenceBroker { id: BrokerId, epoch: i64 },
     /// The controller hears a fenced broker again.
     UnfenceBroker { id: BrokerId, epoch: i64 },
     /// A broker stops: like `FenceBroker`, but for the rest of this epoch.
     RetireBroker { id: BrokerId, epoch: i64 },
-    /// Logs failed while their broker ran. Each leaves its ISR if the partition epoch is still this one, unless it is the last member.
+    /// Logs failed on a running broker. Each replica leaves its ISR if the partition epoch still matches, unless it is the last
+    /// member.
     LoseReplicas { id: BrokerId, epoch: i64, lost: Vec<(TopicPartition, i32)> },
-    /// New ISRs, from their leader. Each is judged by itself, and the image has the answers.
+    /// ISR changes proposed by the partitions' leader. Each is accepted or ignored separately; the image shows which.
     AlterPartitions { id: BrokerId, epoch: i64, changes: Vec<IsrChange> },
-    /// Preferred leaders lead again; with `unclean`, partitions without a leader get any live replica. Each only if its
-    /// leader epoch is still this one.
+    /// Elects preferred leaders; with `unclean`, gives leaderless partitions any live replica. A partition is skipped if its
+    /// leader epoch has changed.
     ElectLeaders { unclean: bool, partitions: Vec<(TopicPartition, LeaderEpoch)> },
-    /// Switches newer rules on, if every registered broker knows them.
+    /// Raises the metadata level, if every registered broker supports it.
     RaiseLevel { level: u32 },
-    /// New targets for partitions. Each is judged by itself, and the image has the answers. If an operator has chosen them
-    /// (`is_given`), their topics no longer grow by themselves.
+    /// Starts reassignments. Each is accepted or ignored separately; the image shows which. If an operator chose them
+    /// (`is_given`), their topics no longer gain replicas automatically.
     MoveReplicas { moves: Vec<Reassignment>, is_given: bool },
-    /// Nobody chose the number of this topic's replicas, so it grows when there are enough brokers.
+    /// Lets a topic gain replicas once there are enough brokers, because nobody chose its replication factor.
     LetGrow { topic: TopicId },
     /// The `raise.replication` of a broker that registered below `MOVES_LEVEL`.
     WishGrowth { id: BrokerId, epoch: i64, raises: bool },
@@ -47,17 +49,19 @@ pub enum Command {
     SetDuty { id: BrokerId, duty: Duty },
     /// Forgets a leaving broker that has no replica any more. Its disk is refused from then on.
     RemoveBroker { id: BrokerId, epoch: i64 },
-    /// The same for a member of Raft that has joined, but never registered.
+    /// Like `RemoveBroker`, for a Raft member that joined but never registered.
     RemoveMember { id: BrokerId, disk: u64 },
-    /// A command that names files of the lake. Refused once the home has started again, because a start removes files.
+    /// Wraps a command that names lake files, from the sole writer. Refused once that broker has restarted, because a start
+    /// removes files.
     FromLakeHome { id: BrokerId, epoch: i64, command: Box<Command> },
-    /// The same from a writer of a shared lake. Refused unless it still has the term in which it began to store the files.
+    /// Like `FromLakeHome`, from a writer of a shared lake. Refused unless it is still in the term in which it began to store the
+    /// files.
     FromLakeWriter { id: BrokerId, epoch: i64, term: u64, command: Box<Command> },
     /// A broker shares, joins or leaves the lake whose root is `uri`.
     ShareLake { id: BrokerId, epoch: i64, uri: String, change: LakeSharing },
-    /// The owner of a table has listed files that may be unused. Brokers that are not live lose their terms.
+    /// A table's owner has listed possible orphan files. Brokers that are not live lose their writer terms.
     SweepLakeTable { topic: TopicId },
-    /// A table was found to equal its log, so it is no longer in doubt.
+    /// A table was verified against its log: clears `LakeTable::is_in_doubt`.
     TrustLakeTable { topic: TopicId },
     CreateTopic {
         name: String,
@@ -68,18 +72,18 @@ pub enum Command {
     },
     DeleteTopic {
         id: TopicId,
-        /// The topic's table goes, too (`lake.on.topic.delete=drop`).
+        /// Drop the topic's table, too (`lake.on.topic.delete=drop`).
         #[serde(default)]
         drop_table: bool,
     },
-    /// Deletes a topic for its clients. Its logs stay until its table has their records. See `machine::closing::may_close` before
-    /// proposing it.
+    /// Deletes a topic for clients, but keeps its logs until its table has all records. Check `machine::closing::may_close`
+    /// before proposing it.
     CloseTopic { id: TopicId, at_ms: i64 },
-    /// Where partitions of a closed topic end for good, from their leader.
+    /// The final offsets of a closed topic's partitions, from their leader.
     EndClosedTopic { id: TopicId, ends: Vec<ClosedEnd> },
-    /// The logs of a closed topic go, whatever its table lacks.
+    /// Deletes the logs of a closed topic even if its table is incomplete.
     GiveUpTopic { id: TopicId },
-    /// A table that is lost begins again without rows, at or near `location`, if it is still in this generation.
+    /// Restarts a lost table without rows, at `location` (plus a suffix if that is taken), if it is still in this generation.
     BeginLakeTableAgain { topic: TopicId, generation: u32, location: String },
     /// Adds partitions behind the existing ones, if there are still as many as the proposer saw.
     CreatePartitions {
@@ -88,8 +92,8 @@ pub enum Command {
         #[serde(default)]
         have: Option<usize>,
     },
-    /// Sets (`Some`) or removes (`None`) config values of one resource. A topic's only while it is the one that the
-    /// proposer saw: another of its name may have come meanwhile.
+    /// Sets (`Some`) or removes (`None`) configs of one resource. For a topic, `topic` must still be its id, because the topic
+    /// may have been recreated under the same name.
     AlterConfigs {
         resource: Resource,
         #[serde(default)]
@@ -98,13 +102,12 @@ pub enum Command {
     },
     /// A block of producer ids for a broker.
     AllocateProducerIds { count: i64 },
-    /// The lake's table of a topic: where it lives. Changes nothing if the topic has one.
+    /// Creates a topic's table at `location`. Changes nothing if the topic has one.
     CreateLakeTable { topic: TopicId, table: String, location: String },
-    /// Rows of a partition up to `to` are in the lake, in files that no metadata names: what logs of before the first
-    /// Iceberg tables hold. Accepted only from the offset that was committed last (CAS).
+    /// Commits a partition's rows up to `to`, in files that no Iceberg metadata names. Only logs older than the Iceberg tables
+    /// hold it. Accepted only if `from` is the last committed offset (CAS).
     CommitLake { topic: TopicId, partition: i32, from: Option<i64>, to: i64 },
-    /// A new state of a topic's table. Accepted only on top of the version that the proposer saw (CAS); all of it or
-    /// nothing.
+    /// Commits a new version of a topic's table, atomically. Accepted only if the table is still at version `base` (CAS).
     CommitLakeTable {
         topic: TopicId,
         /// The table's version before.
@@ -116,17 +119,17 @@ pub enum Command {
         /// The new state of the table of dead letters, if this commit changes it.
         #[serde(default)]
         dead_letters: Option<DeadLetters>,
-        /// Location of the rebuild whose files this commit takes in: it ends with it.
+        /// Location of the rebuild whose files this commit adopts. The commit ends that rebuild.
         #[serde(default)]
         rebuild: Option<String>,
-        /// The rebuild saw every key of every row: from this word on `LakeTable::passed` is forgotten.
+        /// Set if the rebuild saw every key of every row: `LakeTable::passed` is truncated to this many words.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         passed_to: Option<usize>,
         /// Columns that no file lacks any more, by their ids.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         settled: Vec<i32>,
     },
-    /// Begins a rebuild of a table, unless one of this format is there already. One of another format is given up.
+    /// Starts a rebuild of a table, unless one of this format is running. A rebuild of another format is abandoned.
     StartLakeRebuild { topic: TopicId, location: String, format: String },
     /// A new state of a rebuild, by compare-and-set on its version.
     CommitLakeRebuild {
@@ -136,17 +139,17 @@ pub enum Command {
         metadata: String,
         partition: i32,
         to: i64,
-        /// The rows were made from the log.
+        /// The offset from which the rows were read from the log, if they were.
         from_log: Option<i64>,
-        /// The same of further partitions.
+        /// The progress of further partitions.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         more: Vec<RebuildStep>,
     },
-    /// Gives a rebuild up; its files are swept.
+    /// Abandons a rebuild; its files are removed as orphan files.
     EndLakeRebuild { topic: TopicId, location: String },
-    /// A dropped table has no files any more.
+    /// Forgets a dropped table whose files are all removed.
     ForgetLakeTable { topic: TopicId },
-    /// Typed columns of a table, and paths that got none, if it still has as many columns as the proposer saw.
+    /// Adds typed columns to a table and records paths that got no column (`passed`), if the table still has `have` columns.
     AddLakeColumns {
         topic: TopicId,
         have: usize,
@@ -156,12 +159,12 @@ pub enum Command {
         /// Ids of columns that new files lack, although their rows may have values for them.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         left_out: Vec<i32>,
-        /// Refused if the table has passed over paths that `passed` lacks: rows may have values for the new columns. Released
-        /// versions did not ask for it.
+        /// If set, new columns are refused when the table has skipped paths that `passed` lacks, because older rows may have
+        /// values for them. Older releases do not set it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         knows_passed: bool,
     },
-    /// Users, ACLs, or whether ACLs are on. See `machine::may_secure` before proposing it.
+    /// Changes users, ACLs, or whether ACLs are on. Check `machine::may_secure` before proposing it.
     Secure(SecurityChange),
     /// Changes that were proposed at the same time, in their order; each is accepted or refused by itself.
     Many(Vec<Command>),
@@ -176,7 +179,7 @@ impl Command {
         }
     }
 
-    /// How much of an entry it takes: about the number of its parts.
+    /// The command's approximate size within a Raft entry, as its number of parts.
     pub fn weight(&self) -> usize {
         match self {
             Command::CreateTopic { assignment, configs, .. } => 1 + assignment.len() + configs.len(),
@@ -202,8 +205,8 @@ impl Command {
     }
 }
 
-/// A proposed ISR. It is ignored unless both epochs are the partition's. Otherwise the partition epoch grows, whether the ISR is
-/// taken or not, so that no other copy or proposal of that epoch can follow.
+/// A proposed ISR. It is ignored unless both epochs match the partition's. If they match, the partition epoch grows even when the
+/// ISR is rejected, so that no other copy or proposal of that epoch can follow.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsrChange {
     pub partition: TopicPartition,
@@ -211,13 +214,13 @@ pub struct IsrChange {
     pub partition_epoch: i32,
     /// All members, each with the broker epoch in which it fetched. Only those of newcomers are checked.
     pub isr: Vec<(BrokerId, i64)>,
-    /// This one is to lead, if it is a live member. From `MOVES_LEVEL` on `isr` counts, too, unless it is empty.
+    /// The next leader, if it is a live ISR member. With a successor, `isr` applies only from `MOVES_LEVEL` on, and not if empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub successor: Option<BrokerId>,
 }
 
-/// The replicas that a partition is to have, the preferred leader first. Its own origin cancels a move. It is ignored unless the
-/// partition epoch is the partition's, and unless the replicas are different brokers of the cluster.
+/// The target replicas of a partition, the preferred leader first. A target equal to the move's origin cancels the move. It is
+/// ignored unless the partition epoch matches and the replicas are distinct brokers of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reassignment {
     pub partition: TopicPartition,
@@ -228,7 +231,7 @@ pub struct Reassignment {
     pub elects: bool,
 }
 
-/// The offsets [start, end) of a partition that gets no more records. It is ignored unless the leader epoch is the partition's.
+/// The final offsets [start, end) of a closed topic's partition. Ignored unless the leader epoch matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClosedEnd {
     pub partition: i32,
@@ -237,12 +240,12 @@ pub struct ClosedEnd {
     pub end: i64,
 }
 
-/// How far a rebuild is with a partition.
+/// A rebuild's progress in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RebuildStep {
     pub partition: i32,
     pub to: i64,
-    /// The rows were made from the log, from here on.
+    /// The offset from which the rows were read from the log, if they were.
     pub from_log: Option<i64>,
 }
 
@@ -347,7 +350,7 @@ pub enum Outcome {
         count: i64,
     },
     Refused(Refusal),
-    /// What came of each of `Command::Many`.
+    /// The outcome of each part of a `Command::Many`.
     Many(Vec<Outcome>),
 }
 

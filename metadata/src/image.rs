@@ -1,8 +1,12 @@
-//! The metadata image: what all brokers agree on, immutable once published.
+//! The metadata image: the state that all brokers agree on, immutable once published.
 //!
-//! Invariants: ids are never reused; a topic's partitions are numbered without gaps; leader epochs only grow; a leader
-//! is a live member of its ISR.
-//! A new image shares with the one before what did not change. Read by every handler.
+//! Invariants:
+//! - Ids are never reused.
+//! - A topic's partitions are numbered without gaps.
+//! - Leader epochs only grow.
+//! - A leader is a live member of its ISR.
+//!
+//! A new image shares its unchanged parts with the previous one. Read by every handler.
 
 use crate::SharedLake;
 use crate::machine::closing::Closed;
@@ -14,18 +18,19 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The newest rules of `machine::apply` that this release knows. Level 0 is that of the releases with one broker.
+/// The highest metadata level (version of the rules in `machine::apply`) that this release supports. Single-broker releases have
+/// 0.
 pub const LEVEL: u32 = CLOSING_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
 pub const SECURITY_LEVEL: u32 = 2;
-/// Replicas move. It is reached as soon as there are two brokers and all know it, so a lone broker can go back to an older release.
+/// Allows replica moves. Reached once there are two brokers and all support it, so a single broker can still be downgraded.
 pub const MOVES_LEVEL: u32 = 3;
 /// A deleted topic keeps its logs until its table is complete. A lost table can begin again. Only the first use of either
 /// raises the level to this one.
 pub const CLOSING_LEVEL: u32 = 4;
-/// Replicas of a topic for which nobody names a number, if there are so many brokers.
+/// The default replication factor, if there are enough brokers.
 pub const USUAL_REPLICAS: usize = 3;
 /// The leader of a partition that has none, as Kafka's protocol writes it.
 pub const NO_LEADER: BrokerId = BrokerId(-1);
@@ -43,8 +48,8 @@ pub struct Image {
     pub next_producer_id: i64,
     #[serde(with = "pairs")]
     pub lake: Map<TopicId, Arc<LakeTable>>,
-    /// The topics that were deleted last, oldest first. A log of a topic that is neither here nor above proves that
-    /// metadata was lost.
+    /// The most recently deleted topics, oldest first. A log whose topic is neither here nor in `topics` proves that metadata was
+    /// lost.
     #[serde(default)]
     pub deleted: Vec<TopicId>,
     /// Deleted topics whose logs wait for their tables. They are still among `topics`, under names that no client can give.
@@ -52,16 +57,16 @@ pub struct Image {
     pub closed: Map<TopicId, Arc<Closed>>,
     /// Number of applied commands: grows with every change.
     pub version: u64,
-    /// Topics made so far.
+    /// Number of topics created so far.
     #[serde(default)]
     pub made: u64,
     /// The rules by which commands are applied; see `LEVEL`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub level: u32,
-    /// The broker that alone writes and cleans the lake unless that is shared: the first one that registered.
+    /// The sole writer, which alone writes and cleans a lake that is not shared. Initially the first broker that registered.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lake_home: Option<BrokerId>,
-    /// Set once the home has shared the lake with the other brokers.
+    /// Set once the sole writer has shared the lake with the other brokers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shared_lake: Option<Arc<SharedLake>>,
     /// How often the cluster was recovered from one folder. Logs of unknown topics are to be expected then.
@@ -70,13 +75,13 @@ pub struct Image {
     /// The disks of the brokers that were decommissioned last, oldest first.
     #[serde(default, skip_serializing_if = "is_default")]
     pub removed: Vec<u64>,
-    /// Their ids. Only a broker that asks for one gets it, so that a decommission that is repeated meets no other broker.
+    /// The ids of those brokers. They are reused only on request, so that a repeated decommission cannot hit another broker.
     #[serde(default, skip_serializing_if = "is_default")]
     pub former_ids: Vec<BrokerId>,
     /// Images share it for as long as nothing in it changes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub security: Arc<Security>,
-    /// Made of the above, so that a new topic need not be held against every other.
+    /// Derived from the other fields, so that a new topic need not be compared with every other.
     #[serde(skip)]
     pub sums: Sums,
 }
@@ -95,7 +100,7 @@ pub struct Broker {
     /// `host:port` of its HTTP listener, as clients reach it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub http: String,
-    /// What its own files, variables and flags say.
+    /// The defaults from its static config: files, environment variables and flags.
     #[serde(default, skip_serializing_if = "is_default")]
     pub defaults: Policy,
     /// The highest level that its release knows.
@@ -103,13 +108,13 @@ pub struct Broker {
     pub level: u32,
     #[serde(default, skip_serializing_if = "is_default")]
     pub state: BrokerState,
-    /// A disk that it had when it was last ready is gone. Until it is ready again, a log that it lacks may have had records.
+    /// A log dir that it had when it was last ready is gone. Until it is ready again, a missing log may have had records.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_lost_dirs: bool,
-    /// It outlasts a restart.
+    /// Survives a restart.
     #[serde(default, skip_serializing_if = "is_default")]
     pub duty: Duty,
-    /// Its `raise.replication`; `None` until it has told it at `MOVES_LEVEL`.
+    /// Its `raise.replication`; `None` until it has reported that at `MOVES_LEVEL`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub raises: Option<bool>,
 }
@@ -121,7 +126,7 @@ pub enum Duty {
     Serving,
     /// Its replicas move to other brokers, and it gets no new ones.
     Draining,
-    /// The same, and it is removed when it has none.
+    /// Like `Draining`, and the broker is removed once it has no replicas.
     Leaving,
 }
 
@@ -137,7 +142,7 @@ impl Broker {
     }
 }
 
-/// Where one start of a broker stands.
+/// The state of one incarnation of a broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BrokerState {
     #[default]
@@ -153,7 +158,8 @@ pub enum BrokerState {
 }
 
 impl Resource {
-    /// About what these configs of it take. A group counts for more, because nothing else bounds the number of groups with configs.
+    /// The approximate memory of these configs. A group weighs more, because nothing else bounds the number of groups with
+    /// configs.
     fn bytes(&self, values: &BTreeMap<String, String>) -> usize {
         let name = match self {
             Resource::Group(name) => 1024 + name.len(),
@@ -212,7 +218,7 @@ pub struct Topic {
     pub id: TopicId,
     pub name: String,
     pub partitions: Vec<Partition>,
-    /// Topics are numbered in the order in which they were made; 0 if that was before this was kept.
+    /// Topics are numbered in order of creation; 0 for a topic older than this field.
     #[serde(default)]
     pub number: u64,
     /// It has fewer than `USUAL_REPLICAS` only because brokers were missing, and gets them when there are enough.
@@ -221,7 +227,7 @@ pub struct Topic {
 }
 
 impl Topic {
-    /// It was deleted, and only its table still needs it. No name that a client can give ends so.
+    /// Deleted, but kept because its table still needs it. No valid topic name ends with `)`.
     pub fn is_closed(&self) -> bool {
         self.name.ends_with(')')
     }
@@ -251,7 +257,7 @@ pub struct Partition {
     /// Replicas that lost their data or are new, and have not joined the ISR since. Only an operator can make one lead.
     #[serde(default, skip_serializing_if = "is_default")]
     pub gone: Vec<BrokerId>,
-    /// While it moves, `replicas` are the target and then those that are to go.
+    /// Set during a move. `replicas` then lists the target, followed by the replicas that are to be removed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub moving: Option<Box<Move>>,
     /// The leader epoch in which a replica was last removed.
@@ -265,7 +271,7 @@ pub struct Move {
     /// The replicas before it, to which a cancellation returns.
     pub from: Vec<BrokerId>,
     pub to: Vec<BrokerId>,
-    /// The first of `to` leads when it ends, if it can.
+    /// When the move ends, the first of `to` becomes the leader if it can.
     #[serde(default, skip_serializing_if = "is_default")]
     pub elects: bool,
 }
@@ -316,7 +322,7 @@ impl Resource {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LakeTable {
     pub table: String,
-    /// The name of its deleted topic, whose ACLs still count. Empty while the topic exists, or if it went below `SECURITY_LEVEL`.
+    /// The name of its deleted topic, whose ACLs still apply. Empty while the topic exists, or if deleted below `SECURITY_LEVEL`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub topic: String,
     /// Its topic was deleted with `lake.on.topic.delete=drop`: its files are being removed.
@@ -338,13 +344,14 @@ pub struct LakeTable {
     /// Typed columns, in the order of their ids.
     #[serde(default)]
     pub columns: Vec<LakeColumn>,
-    /// Paths that values had and that got no column, as the lake's own set: bits that are only ever set.
+    /// A Bloom filter of the paths that occurred in values but got no column (`tiering::columns::passed`). Its bits only
+    /// accumulate.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub passed: Vec<u64>,
     /// Offsets [start, end) of each partition that the log had lost before they could be committed.
     #[serde(default)]
     pub gaps: BTreeMap<i32, Vec<(i64, i64)>>,
-    /// Moves together with the table.
+    /// Committed atomically with the table.
     #[serde(default)]
     pub dead_letters: Option<DeadLetters>,
     /// A rebuild that was begun and has not taken the table's place yet.
@@ -358,10 +365,10 @@ pub struct LakeTable {
     pub generation: u32,
 }
 
-/// New files for rows that a table has, as far as they are: a table of their own that nobody sees.
+/// A rebuild in progress: new files for a table's rows, kept in a hidden table of their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LakeRebuild {
-    /// Where its metadata is, below the lake's root: its name, too.
+    /// Where its metadata is, below the lake's root. It also identifies the rebuild.
     pub location: String,
     /// What the rows are rebuilt as; another format begins another rebuild.
     pub format: String,
@@ -384,7 +391,7 @@ pub struct DeadLetters {
     pub metadata: String,
 }
 
-/// What a typed column is to its path.
+/// A typed column's role among the columns of its path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LakeRole {
@@ -406,16 +413,17 @@ pub struct LakeColumn {
     /// None in tables of format version 1, where the first column of a path was the plain one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<LakeRole>,
-    /// The column that it goes on from, of the same path unless it only takes the name.
+    /// The id of the column that this one succeeds. Both have the same path, unless this one only takes the name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<i32>,
-    /// It gets that one's name once all files have it.
+    /// It takes the name of the column `after` once all files have it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub takes_name: bool,
-    /// Any row may have values for it that its file lacks.
+    /// Any row may have a value for this column that its file lacks.
     #[serde(default, skip_serializing_if = "is_default")]
     pub late: bool,
-    /// Some files may still lack it.
+    /// Some files may still lack this column. Set with `late` or `after`; the commit that settles it clears this and
+    /// `takes_name`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub open: bool,
     /// Its name went to another column.
@@ -461,7 +469,7 @@ impl Image {
         self.topics.get(&id.topic)?.partition(id.partition.0)
     }
 
-    /// What counts for topics that set nothing. If it changes, so may the min ISR of any partition.
+    /// The policy of topics that set nothing. If it changes, so may the min ISR of any partition.
     pub fn defaults(&self) -> Policy {
         self.sums.defaults
     }
@@ -481,7 +489,7 @@ impl Image {
         Policy { min_isr: set.min_isr.or(below.min_isr), unclean: set.unclean.or(below.unclean) }
     }
 
-    /// Where brokers disagree, the value that loses less counts.
+    /// Recomputes `defaults`. Where brokers disagree, the value that risks less data wins.
     pub(crate) fn renew_defaults(&mut self) {
         let own = |(id, b): (BrokerId, &Broker)| {
             let of_all = self.laid_over(&Resource::Broker(String::new()), b.defaults);
@@ -518,7 +526,7 @@ impl Image {
         self.brokers.get(&id).filter(|b| b.is_live()).map(|b| b.epoch)
     }
 
-    /// Whether this start of a broker may lead and follow by this image.
+    /// Whether this image lets this incarnation of a broker lead and follow.
     pub fn gives_roles(&self, id: BrokerId, incarnation: Uuid) -> bool {
         self.brokers.get(&id).is_some_and(|b| b.is_live() && b.incarnation == incarnation)
     }

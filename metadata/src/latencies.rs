@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Latencies {
-    /// Of the syncs of its slowest log dir.
+    /// The sync time of its slowest log dir.
     pub sync_ms: Option<u32>,
-    /// Of the waits for a turn on its network threads.
+    /// The scheduling delay on its network threads.
     pub turn_ms: Option<u32>,
     /// It has stepped aside because a controller found it slow.
     pub is_aside: bool,

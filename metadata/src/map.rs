@@ -1,10 +1,15 @@
-//! A sorted map whose copies share what did not change: each image of the metadata is one.
+//! A sorted map whose copies share their unchanged parts. `Image` is built from these.
 //!
 //! ```text
 //!  chunks ─► [ a b c ] [ d e f ] [ g h ]      an insert copies the list of chunks and one chunk
 //! ```
-//! Invariants: keys ascend over all chunks, none is empty or has more than `CHUNK_MAX`; a copy is never changed by
-//! changes of another. With n entries a change costs about n/`CHUNK_MAX` pointers and one chunk. Used by `Image`.
+//!
+//! Invariants:
+//! - Keys ascend over all chunks.
+//! - No chunk is empty or has more than `CHUNK_MAX` entries.
+//! - Changing one copy never changes another.
+//!
+//! With n entries, a change copies about n/`CHUNK_MAX` pointers and one chunk.
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;
@@ -17,7 +22,7 @@ const CHUNK_MAX: usize = 64;
 
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
-/// See the file's head.
+/// A sorted copy-on-write map.
 pub struct Map<K, V> {
     chunks: Arc<Vec<Chunk<K, V>>>,
     len: usize,

@@ -1,7 +1,8 @@
-//! Users, ACLs, and whether ACLs are in force: the part of the image that says who may do what.
+//! The image's users and ACLs, and whether ACLs are enforced.
 //!
-//! Invariant: it is empty below `SECURITY_LEVEL`, so a cluster that never used it can go back to an older release.
-//! Changed by `machine::security`; `rules::security::access` decides by it.
+//! Invariant: this part is empty below `SECURITY_LEVEL`, so a cluster that never used it can go back to an older release.
+//!
+//! Changed by `machine::security`; `rules::security::access` authorizes by it.
 
 use crate::machine::users::{AlterUsers, Users};
 use crate::map::Map;
@@ -37,8 +38,8 @@ fn read_acls<'de, D: Deserializer<'de>>(d: D) -> Result<Map<Acl, ()>, D::Error> 
 }
 
 impl Security {
-    /// What counts on every broker; `None` while ACLs are off. One broker's super user could give himself any right, so he is
-    /// one everywhere. What opens the cluster to everybody needs the word of all brokers that ask for ACLs.
+    /// The settings that apply on every broker; `None` while ACLs are off. A super user of one broker is one everywhere, because
+    /// that user could grant itself any right. A setting that opens the cluster needs all brokers that ask for ACLs to agree.
     pub fn settings(&self) -> Option<AclSettings> {
         let all = |says: fn(&AclSettings) -> bool| !self.wishes.is_empty() && self.wishes.values().all(says);
         self.is_on.then(|| AclSettings {
@@ -48,7 +49,8 @@ impl Security {
         })
     }
 
-    /// Takes a starting broker's word. A forgotten config must not open a cluster, so only `Off` switches ACLs off.
+    /// Records what a starting broker's configs say. Only `Off` switches ACLs off, because a forgotten config must not open a
+    /// cluster.
     pub fn hear(&mut self, id: BrokerId, wish: &AclWish) {
         match wish {
             AclWish::On(settings) => self.wishes.insert(id, settings.clone()),

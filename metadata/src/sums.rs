@@ -1,7 +1,8 @@
-//! What the rules ask of all topics and tables at once, kept up to date, so that one more costs the same however many there are.
+//! Totals and indexes over all topics and tables, updated incrementally so that adding one does not scan the others.
 //!
-//! Invariant: an image's sums follow from the rest of it, which is what is stored. Changed by the rules of `machine` together
-//! with what they are of.
+//! Invariant: the sums are not stored; they follow from the rest of the image.
+//!
+//! The rules in `machine` and `lake` update them together with the data that they summarize.
 
 use crate::image::{LakeTable, Partition, Policy, Topic};
 use crate::map::Map;
@@ -20,7 +21,7 @@ pub struct Sums {
     pub(crate) defaults: Policy,
     /// Replicas of each broker that has some, and how many of them are preferred leaders.
     loads: BTreeMap<BrokerId, (usize, usize)>,
-    /// Names that have a '.' or '_', by what metrics make of them; no two are alike.
+    /// Topic names with a '.' or '_', keyed by their form in metrics (`fold`). No two have the same key.
     folded: Map<String, String>,
     /// Names of tables, of their dead letters, and where tables are.
     tables: Names,
@@ -28,7 +29,7 @@ pub struct Sums {
     places: Names,
 }
 
-/// Names with how often each is there.
+/// A multiset of names.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Names(Map<String, u32>);
 
@@ -111,12 +112,12 @@ impl Sums {
         }
     }
 
-    /// Whether a table is called so.
+    /// Whether a table has this name.
     pub(crate) fn has_table(&self, name: &str) -> bool {
         self.tables.has(name)
     }
 
-    /// Whether a table, or that of its dead letters, is called so.
+    /// Whether a table or a dead letter table has this name.
     pub(crate) fn has_name(&self, name: &str) -> bool {
         self.tables.has(name) || self.dead_letters.has(name)
     }

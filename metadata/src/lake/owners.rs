@@ -1,7 +1,12 @@
-//! What the image says to the lake: who converts a partition, who owns a table, and what became of a commit.
+//! Lake questions answered from the image: who converts a partition, who owns a table, and what became of a commit.
 //!
-//! A lake is its home's alone until the home shares it. Invariants: rows are read only from a replica in the ISR; the files of a
-//! commit may go only once no copy of it counts or ever will. Called by `apply`, the broker's lake and the simulator.
+//! A lake has a sole writer until that broker shares it.
+//!
+//! Invariants:
+//! - Rows are read only from a replica in the ISR.
+//! - A commit's files may be removed only once no copy of the commit was applied or ever can be.
+//!
+//! Called by `apply`, the broker, the crate `lake` and the simulator.
 
 use crate::command::{Command, Outcome, Refusal};
 use crate::image::{Image, Partition};
@@ -23,7 +28,7 @@ pub fn pinned(image: &Image) -> Option<BrokerId> {
     all.next().filter(|_| all.next().is_none())
 }
 
-/// The term in which a broker's present start may commit files, live or not. Read it before the first of them is stored.
+/// The writer term in which a broker's current incarnation may commit files, live or not. Read it before storing the first file.
 pub fn term(image: &Image, id: BrokerId) -> Option<u64> {
     let Some(shared) = &image.shared_lake else { return (image.lake_home == Some(id)).then_some(0) };
     let term = (*shared.members.get(&id)?)?;
@@ -52,8 +57,8 @@ pub fn converts(image: &Image, me: BrokerId, id: TopicPartition) -> Option<Leade
     (converter(image, p) == Some(me)).then_some(p.leader_epoch)
 }
 
-/// Who merges, widens, expires, rebuilds and sweeps a table. In a shared lake it is the converter of the lowest partition that has
-/// one, and otherwise the first writer.
+/// The broker that merges, widens, expires and rebuilds a table and removes its orphan files. In a shared lake it is the
+/// converter of the lowest partition that has one, and otherwise the first writer.
 pub fn owner(image: &Image, topic: TopicId) -> Option<BrokerId> {
     if image.shared_lake.is_none() {
         return image.lake_home;
@@ -62,8 +67,8 @@ pub fn owner(image: &Image, topic: TopicId) -> Option<BrokerId> {
     partitions.find_map(|p| converter(image, p)).or_else(|| writers(image).next())
 }
 
-/// Whether this broker knows by itself which files are about to be committed. In a shared lake nobody does: there the owner lists
-/// files, proposes `SweepLakeTable`, asks the `keepers` what they hold, and reads the table after their answers.
+/// Whether this broker knows by itself which files are about to be committed. In a shared lake no broker does: the owner lists
+/// files, proposes `SweepLakeTable`, asks the `keepers` for their uncommitted files, and only then reads the table.
 pub fn may_remove_files(image: &Image, me: BrokerId) -> bool {
     (image.shared_lake.is_none() && image.lake_home == Some(me)) || wrong::is(Rule::OthersFilesRemoved)
 }
@@ -82,7 +87,7 @@ pub fn last_append_ms(image: &Image, id: TopicPartition) -> Option<i64> {
     Some(table.append_ms.get(&id.partition.0).copied().unwrap_or(shared.since_ms))
 }
 
-/// A command that names files, as a start of a broker sends it that began to store them in `term`.
+/// Wraps a command that names files with its sender, and with the `term` in which the sender began to store them.
 pub fn signed(id: BrokerId, epoch: i64, term: u64, command: Command) -> Command {
     let command = Box::new(command);
     match term {
@@ -95,7 +100,7 @@ pub fn signed(id: BrokerId, epoch: i64, term: u64, command: Command) -> Command 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     Committed,
-    /// No copy counts or ever will, so its files may go.
+    /// No copy was applied or ever will be, so its files may be removed.
     Lost,
     /// A copy may still be applied, or later versions hide whether one was. Its files stay.
     Open,
@@ -106,7 +111,7 @@ pub fn fate(image: &Image, topic: TopicId, base: u64, metadata: &str, outcome: O
     let next = image.lake.get(&topic).filter(|t| t.version == base.saturating_add(1));
     match outcome {
         Some(Outcome::Refused(_)) if wrong::is(Rule::RepeatedCasIsRefusal) => Fate::Lost,
-        // A copy gets these answers also if an earlier one was accepted.
+        // A repeated copy gets these refusals even if an earlier copy was accepted.
         None
         | Some(Outcome::Refused(
             Refusal::LakeVersion { .. }

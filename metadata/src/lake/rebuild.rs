@@ -1,8 +1,12 @@
-//! Rebuilds of the lake's tables: how far the files are that will take the place of a table's own.
+//! The progress of table rebuilds, whose files will replace a table's own.
 //!
-//! Invariants: a table has at most one; its state moves by compare-and-set; an offset never goes back; the table itself
-//! is untouched until one commit of its own takes the files in and ends the rebuild (`tables::commit_table`), or it is
-//! given up. Called by `apply`.
+//! Invariants:
+//! - A table has at most one rebuild.
+//! - A rebuild's state changes by compare-and-set, and an offset never goes back.
+//! - The table is untouched until one commit adopts the files and ends the rebuild (`tables::commit_table`).
+//! - An abandoned rebuild leaves the table as it was.
+//!
+//! Called by `apply`.
 
 use super::tables;
 use crate::command::{Outcome, RebuildStep, Refusal};
@@ -36,7 +40,7 @@ pub(crate) fn start(
     })
 }
 
-/// Takes the steps all or none. `is_on`: location and version of the rebuild as its owner knows it.
+/// Applies all steps or none. `is_on` is the rebuild's location and version as its owner knows them.
 pub(crate) fn commit(
     image: &mut Image,
     topic: TopicId,

@@ -1,7 +1,8 @@
-//! A lake that several brokers reach, as the image has it, and the changes of who writes it.
+//! The image's record of a lake that several brokers reach, and the changes to its set of writers.
 //!
-//! Invariant: no broker has a term twice in one start, so work that was begun in a term that has ended never counts.
-//! The rules are in `machine::writers` and `machine::home`.
+//! Invariant: an incarnation of a broker never gets the same term twice, so work begun in an ended term is never committed.
+//!
+//! The rules are in `lake::writers` and `lake::owners`.
 
 use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
@@ -11,34 +12,34 @@ use std::collections::BTreeMap;
 pub struct SharedLake {
     /// Its root, as tables name their files.
     pub uri: String,
-    /// A namespace whose claim is there: a folder without it is not this lake.
+    /// A namespace that is claimed in the lake. A folder without that claim is not this lake.
     pub namespace: String,
-    /// The home's wall clock when it shared the lake. No row that it wrote alone has a later append time.
+    /// The sole writer's wall clock when it shared the lake. No row that it wrote alone has a later append time.
     pub since_ms: i64,
-    /// Brokers that have proved once that they reach it, each with its term unless a sweep has ended that.
+    /// Brokers that have proved once that they reach the lake, each with its term unless `SweepLakeTable` has ended it.
     pub members: BTreeMap<BrokerId, Option<WriterTerm>>,
     /// Why brokers cannot write it, in their own words.
     pub troubles: BTreeMap<BrokerId, String>,
 }
 
-/// The right of one start of a broker to commit files.
+/// The right of one incarnation of a broker to commit files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriterTerm {
     /// The broker epoch.
     pub epoch: i64,
-    /// 0 for the home that shared the lake, so that what it had begun alone still counts.
+    /// 0 for the sole writer that shared the lake, so that work it began before can still be committed.
     pub number: u64,
 }
 
 /// What a broker says of itself and the lake at `uri`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LakeSharing {
-    /// The home has stopped removing files that only it knows to be unused. It is the first member.
+    /// The sole writer shares the lake as its first member. It has stopped removing files that only it knows to be unused.
     Begin { namespace: String, now_ms: i64 },
-    /// It reaches the lake. It gets a new term, also if it has one.
+    /// The broker reaches the lake. It gets a new term, even if it has one.
     Join,
-    /// It does not reach the lake at the moment.
+    /// The broker cannot reach the lake at the moment.
     Trouble { why: String },
-    /// Its configs name another lake. If no member is left, it becomes the home of a lake that is not shared.
+    /// The broker's configs name another lake. If no member is left, it becomes the sole writer of an unshared lake.
     Leave { why: String },
 }

@@ -1,7 +1,12 @@
-//! The lake's tables: where they live, which metadata file is current, how far each partition is committed.
+//! The lake's tables: their locations, their current metadata files, and the committed offset of each partition.
 //!
-//! Invariants: version, metadata and offsets move together, by CAS; an offset never goes back within a generation; what a
-//! commit leaves out is on record as a gap; a typed column, once there, stays as it is. Called by `apply`.
+//! Invariants:
+//! - Version, metadata and offsets change together, by CAS.
+//! - An offset never goes back within a generation.
+//! - Offsets that a commit skips are recorded as a gap.
+//! - A typed column keeps its id, path and type.
+//!
+//! Called by `apply`.
 
 use crate::command::{LakeMove, NewLakeColumn, Outcome, Refusal};
 use crate::image::{DeadLetters, Image, LakeColumn, LakeTable};
@@ -23,7 +28,7 @@ fn apart(name: &str, joint: &str, topic: TopicId, taken: impl Fn(&str) -> bool) 
     longer.chain(numbered).find(|n| !taken(n)).unwrap_or_default()
 }
 
-/// The one way in which a table's record changes.
+/// Stores a table's record and updates the sums. Every change of a record goes through here.
 pub(crate) fn put(image: &mut Image, topic: TopicId, table: LakeTable) {
     image.sums.add_table(&table);
     if let Some(old) = image.lake.insert(topic, Arc::new(table)) {
@@ -43,7 +48,7 @@ pub(crate) fn create(
     if !image.topics.contains_key(&topic) {
         return Err(Refusal::UnknownTopic);
     }
-    // A table or a place that another topic has (or had) gets this topic's id: never merged.
+    // If another topic has or had this name or location, the topic's id is appended, so that two tables never merge.
     let table_name = free(table, "_", topic, |name| image.sums.has_name(name));
     let place = free(location, "__", topic, |place| image.sums.has_place(place));
     let closed = image.closed.get(&topic).cloned();
@@ -53,7 +58,7 @@ pub(crate) fn create(
     Ok(Outcome::Done)
 }
 
-/// The topic is gone: its name is free for another table, and its own table stays under another one, or goes.
+/// Renames a deleted topic's table, which frees the name, and marks it as dropped if `drop_table`.
 pub(crate) fn topic_deleted(image: &mut Image, topic: TopicId, topic_name: &str, drop_table: bool) {
     let Some(old) = image.lake.get(&topic) else { return };
     let name = apart(&old.table, "__", topic, |name| image.sums.has_table(name));
@@ -68,7 +73,7 @@ pub(crate) fn topic_deleted(image: &mut Image, topic: TopicId, topic_name: &str,
     put(image, topic, table);
 }
 
-/// The files of a dropped table are gone.
+/// Forgets a dropped table whose files are gone.
 pub(crate) fn forget(image: &mut Image, topic: TopicId) -> Result<Outcome, Refusal> {
     match image.lake.get(&topic) {
         Some(t) if t.dropped => {
@@ -81,7 +86,8 @@ pub(crate) fn forget(image: &mut Image, topic: TopicId) -> Result<Outcome, Refus
     }
 }
 
-/// The name and the columns stay, so that queries go on working. The version goes on, so that no commit to the lost table counts.
+/// Restarts a lost table. Name and columns stay, so that queries keep working. The version keeps growing, so that a commit to the
+/// lost table is refused.
 pub(crate) fn begin_again(
     image: &mut Image,
     topic: TopicId,
@@ -136,7 +142,7 @@ pub(crate) fn commit(
 
 /// Ids of typed columns count from here; those below are the frozen columns'.
 const COLUMN_ID_FIRST: i32 = 100;
-/// Gaps of one partition that are told apart; further ones widen the last.
+/// The most gaps kept per partition; further ones widen the last.
 const GAPS_MAX: usize = 1_000;
 
 pub(crate) fn commit_table(
@@ -155,7 +161,7 @@ pub(crate) fn commit_table(
     if table.version != base {
         return Err(Refusal::LakeVersion { version: table.version, expected: base });
     }
-    // What the table of a topic that was given up lacks is on record.
+    // No more rows for a topic that was given up, because the missing ones are already recorded as gaps.
     if image.level >= crate::CLOSING_LEVEL && !moves.is_empty() && !image.topics.contains_key(&topic) {
         return Err(Refusal::UnknownTopic);
     }
@@ -168,7 +174,7 @@ pub(crate) fn commit_table(
         if committed != m.from || committed.is_some_and(|c| m.start < c) || m.to < m.start {
             return Err(Refusal::LakeConflict { committed, expected: m.from });
         }
-        // Committed records outlast clean elections. After another one, these rows could hide the records that replaced them.
+        // Committed records survive clean elections. After an unclean one, these rows could hide the records that replaced them.
         let unclean = image.topics.get(&topic).and_then(|t| t.partition(m.partition)?.unclean_epoch);
         if m.leader_epoch < unclean && !wrong::is(Rule::LakeEpochIgnored) {
             return Err(Refusal::LakeEpoch(m.partition));
@@ -185,7 +191,7 @@ pub(crate) fn commit_table(
     table.passed.truncate(passed_to.unwrap_or(usize::MAX));
     settle(&mut table.columns, settled);
     if let Some(d) = dead_letters {
-        // Who has the name keeps it: a topic may be called like another one's dead letters.
+        // The first user of a name keeps it, because a topic may be named like another topic's dead letter table.
         let name = match &table.dead_letters {
             Some(old) => old.table.clone(),
             None => free(&d.table, "_", topic, |name| image.sums.has_name(name)),
@@ -215,8 +221,8 @@ fn add_gap(gaps: &mut Vec<(i64, i64)>, start: i64, end: i64) {
     }
 }
 
-/// `passed`: bits of paths that got no column, and whether new columns need those of all others to be among them. `left_out`:
-/// columns that new files lack although rows have values for them.
+/// `passed` has the bits of paths that got no column. With `knows_passed`, new columns are refused unless `passed` has all bits
+/// that the table has. `left_out` lists columns that new files lack although rows have values for them.
 pub(crate) fn add_columns(
     image: &mut Image,
     topic: TopicId,
@@ -229,7 +235,7 @@ pub(crate) fn add_columns(
     if table.columns.len() != have {
         return Err(Refusal::LakeColumns { have: table.columns.len(), expected: have });
     }
-    // Who has not heard of a path takes its new column for one that no row has lacked.
+    // A proposer that does not know of a skipped path would assume that no older row has a value for its new column.
     let is_unheard = |(i, word): (usize, &u64)| word & !passed.get(i).copied().unwrap_or(0) != 0;
     if knows_passed && !columns.is_empty() && table.passed.iter().enumerate().any(is_unheard) {
         return Err(Refusal::LakePassed);
@@ -250,8 +256,8 @@ pub(crate) fn add_columns(
     Ok(Outcome::Done)
 }
 
-/// No file lacks these columns any more: each gets the name that it waits for, and a column of the same path that had it
-/// retires.
+/// Marks columns that no file lacks any more. Each takes the name that it waits for; the column that had the name retires if it
+/// has the same path.
 fn settle(columns: &mut [LakeColumn], settled: &[i32]) {
     for id in settled {
         let Some(mut new) = columns.iter().find(|c| c.id == *id && c.open).cloned() else { continue };

@@ -1,7 +1,11 @@
-//! Who writes a shared lake: how brokers join and leave it, and whose commands count.
+//! The writers of a shared lake: how brokers join and leave it, and whose commands are accepted.
 //!
-//! Invariants: a command counts only in the term in which its files were stored; whatever is not new rows counts only from the
-//! table's owner; after `SweepLakeTable` every broker with a term is live, so it can be asked what it holds. Called by `apply`.
+//! Invariants:
+//! - A command is accepted only in the term in which its files were stored.
+//! - Anything other than new rows is accepted only from the table's owner.
+//! - After `SweepLakeTable` every broker with a term is live, so it can be asked for its uncommitted files.
+//!
+//! Called by `apply`.
 
 use super::{owners, tables};
 use crate::command::{Command, Outcome, Refusal};
@@ -59,7 +63,7 @@ fn begin(
     if image.lake_home != Some(id) {
         return Err(Refusal::NotLakeHome(id.0));
     }
-    // They are of an earlier sharing, and the home has written later rows since.
+    // These append times are from an earlier period of sharing; the sole writer has written later rows since.
     for (topic, table) in image.lake.clone().iter().filter(|(_, t)| !t.append_ms.is_empty()) {
         tables::put(image, *topic, LakeTable { append_ms: Default::default(), ..(**table).clone() });
     }
@@ -73,7 +77,7 @@ fn begin(
     Ok(Outcome::Done)
 }
 
-/// A broker was decommissioned. If it was the last member, the lake is its home's alone again.
+/// Forgets a decommissioned broker. If it was the last member, the lake has a sole writer again.
 pub(crate) fn forget(image: &mut Image, id: BrokerId) {
     let Some(shared) = image.shared_lake.as_mut().map(Arc::make_mut) else { return };
     shared.members.remove(&id);
@@ -94,7 +98,7 @@ fn owned(command: &Command) -> Option<TopicId> {
     }
 }
 
-/// Whether a command that names files counts, which this start of a broker began to store in `term`.
+/// Checks the sender of a command that names files: this incarnation of a broker, which began to store them in `term`.
 pub(crate) fn check(
     image: &Image,
     id: BrokerId,

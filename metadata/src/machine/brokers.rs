@@ -1,10 +1,15 @@
-//! The life of a broker in the image, the level of the rules, and what a recovery does.
+//! Broker registration and states, the metadata level, and recovery from a lost quorum.
 //!
 //! ```text
 //!  any state ─ start ─► Starting ─ ready ─► Live ◄─ unfence, fence ─► Fenced        any state ─ retire ─► Retired
 //! ```
-//! Invariants: every start has a new broker epoch and ends the broker's leader epochs; a command of another broker epoch is
-//! refused; a start becomes live only through `ready`, which says what it has lost. Called by `apply`.
+//!
+//! Invariants:
+//! - Every start has a new broker epoch and ends the broker's leader epochs.
+//! - A command with another broker epoch is refused.
+//! - A starting broker becomes live only through `ready`, which reports the replicas that it has lost.
+//!
+//! Called by `apply`.
 
 use super::{moves, partitions};
 use crate::command::{Outcome, Refusal};
@@ -14,11 +19,11 @@ use protocol::ids::{BrokerId, TopicPartition};
 use std::sync::Arc;
 use wrong::Rule;
 
-/// What a recovery skips, because entries that its folder never had may have used it.
+/// How far a recovery skips ahead, because entries that the surviving folder never got may have used these values.
 const EPOCHS_SKIPPED: i32 = 1_000;
 const PRODUCER_IDS_SKIPPED: i64 = 1_000_000;
 
-/// The state of a broker, if this is its present start.
+/// The state of a broker, if `epoch` is its current broker epoch.
 pub(crate) fn state(image: &Image, id: BrokerId, epoch: i64) -> Result<BrokerState, Refusal> {
     let broker = image.brokers.get(&id).ok_or(Refusal::UnknownBroker(id.0))?;
     let is_present = broker.epoch == epoch && broker.state != BrokerState::Vacant;
@@ -77,7 +82,7 @@ pub(super) fn start(
     // Below that level an older release would drop it, and have another image.
     let raises = broker.raises.filter(|_| image.level >= MOVES_LEVEL);
     let duty = old.map(|o| o.duty).unwrap_or_default();
-    // The broker of a folder of level 0 has the lake, even if another one registers before it.
+    // The broker of a folder of level 0 stays the lake's sole writer, even if another broker registers first.
     image.lake_home.get_or_insert(image.brokers.keys().next().copied().unwrap_or(id));
     put(image, id, Broker { state: BrokerState::Starting, has_lost_dirs, duty, raises, ..broker.clone() });
     partitions::end_epochs(image, id);
@@ -150,7 +155,7 @@ pub fn recover(image: &mut Image, survivor: BrokerId) {
         image,
         |_| true,
         |_, _, p| {
-            // Its move is over. The survivor's copy may be the only one, so it stays a replica in any case.
+            // End the move. The survivor stays a replica in any case, because its copy may be the only one.
             let keeps_it = |set: &Vec<BrokerId>| set.contains(&survivor) || !p.replicas.contains(&survivor);
             if let Some(set) = p.moving.take().and_then(|m| [m.from, m.to].into_iter().find(keeps_it)) {
                 p.replicas = set;

@@ -1,7 +1,12 @@
-//! Topics that are deleted for their clients, and keep their logs until their tables have every record.
+//! Closed topics: deleted for clients, but with their logs kept until their tables have every record.
 //!
-//! Such a topic stays in the image under another name, so that its replicas, elections and conversions go on as for any other.
-//! Invariants: it goes in the entry that completes its table; if it is given up before, the table has the rest as gaps. Called by `apply`.
+//! A closed topic stays in the image under another name, so that its replication, elections and conversions go on as usual.
+//!
+//! Invariants:
+//! - The topic is removed in the entry that completes its table.
+//! - If it is given up earlier, the table records the missing offsets as gaps.
+//!
+//! Called by `apply`.
 
 use super::{brokers, topics};
 use crate::command::{ClosedEnd, Outcome, Refusal};
@@ -24,7 +29,7 @@ pub struct Closed {
     pub ends: BTreeMap<i32, (i64, i64)>,
 }
 
-/// Whether all brokers know of closed topics.
+/// Whether all brokers support closed topics.
 pub fn may_close(image: &Image) -> bool {
     brokers::all_know(image, CLOSING_LEVEL).is_ok()
 }
@@ -34,7 +39,7 @@ pub(super) fn close(image: &mut Image, id: TopicId, at_ms: i64) -> Result<Outcom
     brokers::raise_level(image, CLOSING_LEVEL)?;
     let old = topics::open(image, id)?.clone();
     let mut configs = image.topic_configs(&old.name).map(|c| (**c).clone()).unwrap_or_default();
-    // Nobody could change it back if a broker's default switched the table off.
+    // Pinned, because nobody could alter this topic's config if a broker default switched the table off.
     configs.insert("lake.mode".into(), "copy".into());
     topics::take_out(image, &old);
     tables::topic_deleted(image, id, &old.name, false);
@@ -59,7 +64,8 @@ pub(super) fn tell_ends(image: &mut Image, id: TopicId, ends: &[ClosedEnd]) -> R
     Ok(Outcome::Done)
 }
 
-/// Of each partition, the offsets [from, to) that the table lacks, and whether the log has any record. `to` is `i64::MAX` where the end is not known.
+/// For each partition, the offsets [from, to) that the table lacks, and whether the log has any record. `to` is `i64::MAX` if the
+/// end is unknown.
 fn lacking(image: &Image, id: TopicId) -> impl Iterator<Item = (i32, i64, i64, bool)> {
     let (table, closed) = (image.lake.get(&id), image.closed.get(&id));
     let count = image.topics.get(&id).map_or(0, |t| t.partitions.len() as i32);
@@ -70,7 +76,7 @@ fn lacking(image: &Image, id: TopicId) -> impl Iterator<Item = (i32, i64, i64, b
     })
 }
 
-/// After anything that may have completed a table.
+/// Removes a closed topic if its table is complete. Call it after anything that may have completed a table.
 pub(crate) fn release_if_complete(image: &mut Image, id: TopicId) {
     let may_go = |(_, _, to, is_in_log): (i32, i64, i64, bool)| {
         !is_in_log || (to < i64::MAX && wrong::is(Rule::ClosedLogGoesEarly))

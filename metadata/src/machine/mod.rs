@@ -1,7 +1,8 @@
-//! The rules of cluster metadata: `apply(&mut Image, &Command) -> Outcome`. Pure: no clock, no randomness, no IO.
+//! The metadata state machine, `apply(&mut Image, &Command) -> Outcome`. Pure: no clock, no randomness, no IO.
 //!
-//! Invariant: a refused command leaves the image as it was. Called by the state machine store for each committed
-//! entry, on every broker alike.
+//! Invariant: a refused command leaves the image as it was.
+//!
+//! Called by `raft::state_store` for each committed entry, on every broker alike.
 
 pub(crate) mod brokers;
 pub mod closing;
@@ -23,7 +24,7 @@ pub use security::may_secure;
 
 pub fn apply(image: &mut Image, command: &Command) -> Outcome {
     let result = change(image, command);
-    // The parts of `Many` have counted themselves.
+    // Each part of `Many` has already raised the version.
     image.version += u64::from(!matches!(result, Err(_) | Ok(Outcome::Many(_))));
     result.unwrap_or_else(Outcome::Refused)
 }

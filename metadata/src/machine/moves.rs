@@ -1,11 +1,15 @@
-//! Moves of replicas, the growth of topics to three replicas, and brokers that leave.
+//! Replica moves, the growth of topics to three replicas, and the decommissioning of brokers.
 //!
 //! ```text
 //!  replicas [1 2 3] ─ move to [4 2 3] ─► [4 2 3 1], 4 is being added ─ 4 joins the ISR ─► [4 2 3]
 //! ```
-//! Invariants: a replica that is being added never leads by itself and counts for no min ISR; a member of the ISR goes only when
-//! those that stay are enough for min ISR and one of them can lead; a replica that comes back finds another leader epoch than it
-//! left, because the leader would otherwise believe what it last heard of the removed log. Called by `apply`.
+//!
+//! Invariants:
+//! - A replica that is being added is never elected automatically and does not count for min ISR.
+//! - An ISR member is removed only when the remaining ones satisfy min ISR and one of them can lead.
+//! - A removed replica never returns in the leader epoch in which it left, because the leader would trust stale state of its log.
+//!
+//! Called by `apply`.
 
 use super::brokers;
 use super::partitions::{self, set_leader};
@@ -17,10 +21,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use wrong::Rule;
 
-/// Removed disks that are remembered. An older one is turned away by Raft's membership alone.
+/// The most removed disks that are remembered. Only Raft's membership refuses older ones.
 const REMOVED_MAX: usize = 256;
 
-/// Why replicas cannot move in this cluster yet.
+/// Refuses, with the reason, if replicas cannot move in this cluster yet.
 pub fn may_move(image: &Image) -> Result<(), Refusal> {
     if image.level >= MOVES_LEVEL {
         return Ok(());
@@ -51,7 +55,7 @@ pub(super) fn begin(image: &mut Image, moves: &[Reassignment], is_given: bool) -
     Ok(Outcome::Done)
 }
 
-/// Gives a partition its new target. What an earlier target added goes at once, unless it is in the ISR.
+/// Gives a partition its new target. Replicas that an earlier target added are removed at once, unless they are in the ISR.
 fn aim(p: &mut Partition, m: &Reassignment) {
     let from = p.moving.take().map_or_else(|| p.replicas.clone(), |earlier| earlier.from);
     let stay = p.replicas.iter().filter(|b| !m.to.contains(b) && (from.contains(b) || p.isr.contains(b)));
@@ -126,8 +130,8 @@ pub(super) fn let_grow(image: &mut Image, id: TopicId) -> Result<Outcome, Refusa
     Ok(Outcome::Done)
 }
 
-/// The level was raised just now. While no other broker has a replica, every topic is from the time of one broker. Otherwise that is
-/// known only of those without a number, and internal topics grow in any case.
+/// Marks the topics that are to grow, when the level reaches `MOVES_LEVEL`. If only the first broker has replicas, all topics
+/// date from a single-broker cluster. Otherwise that is known only of topics with `number` 0. Internal topics always grow.
 pub(super) fn find_growing(image: &mut Image) {
     let was_alone =
         image.brokers.keys().all(|id| Some(*id) == image.lake_home || image.sums.load(*id).0 == 0);
@@ -156,7 +160,7 @@ pub(super) fn set_duty(image: &mut Image, id: BrokerId, duty: Duty) -> Result<Ou
         return Err(Refusal::LastBroker(id.0));
     }
     image.brokers.get_mut(&id).ok_or(Refusal::UnknownBroker(id.0))?.duty = duty;
-    // The home gets a replica of each new topic with a table. While there is no table, any broker can be the home.
+    // The sole writer gets a replica of each new topic with a table. While there is no table, any broker can take over that role.
     if duty != Duty::Serving
         && image.lake_home == Some(id)
         && image.shared_lake.is_none()
@@ -212,7 +216,7 @@ pub(super) fn remove_broker(image: &mut Image, id: BrokerId, epoch: i64) -> Resu
     }
     image.lake_home = image.lake_home.map(|home| if home == id { heir } else { home });
     writers::forget(image, id);
-    // They were given fewer replicas only so that the cluster could shrink.
+    // Internal topics may grow again, because they lost replicas only so that the cluster could shrink.
     if image.serving().count() < USUAL_REPLICAS {
         let short = image.topics.values().filter(|t| is_internal(t) && is_short(t));
         short.map(|t| t.id).collect::<Vec<_>>().into_iter().for_each(|id| set_grows(image, id, true));

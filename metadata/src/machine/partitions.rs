@@ -1,8 +1,13 @@
-//! Leaders and ISRs: elections, and who leaves or joins.
+//! Leader elections and ISR changes.
 //!
-//! Invariants: every member of an ISR has every committed record; an ISR goes below min ISR only when a member's data is lost;
-//! an election that may lose committed records is noted in `unclean_epoch`; every change raises the partition epoch, and
-//! every change of leader the leader epoch. Only topics that change are copied, each once an entry. Called by `apply`.
+//! Invariants:
+//! - Every ISR member has every committed record.
+//! - An ISR goes below min ISR only when a member's data is lost.
+//! - An election that may lose committed records is noted in `unclean_epoch`.
+//! - Every change raises the partition epoch, and every change of leader raises the leader epoch.
+//! - Only topics that change are copied, each once per entry.
+//!
+//! Called by `apply`.
 
 use super::{brokers, moves};
 use crate::command::{IsrChange, Outcome, Refusal};
@@ -38,7 +43,7 @@ pub(super) fn change(
     put(image, id, p);
 }
 
-/// Changes every partition that `is_meant`. One that `how` leaves as it is keeps its epoch.
+/// Changes every partition that `is_meant`. A partition that `how` leaves unchanged keeps its epoch.
 pub(super) fn change_all(
     image: &mut Image,
     is_meant: impl Fn(&Partition) -> bool,
@@ -91,12 +96,13 @@ fn find_leader(image: &Image, policy: Policy, p: &mut Partition) {
     set_leader(p, leader.unwrap_or(NO_LEADER));
 }
 
-/// Moves are looked at, too, because one may have waited for the same broker.
+/// Elects leaders for leaderless partitions. It also checks moves, because one may have waited for the same broker.
 pub(super) fn lead_the_leaderless(image: &mut Image) {
     change_all(image, |p| p.leader == NO_LEADER || p.moving.is_some(), find_leader);
 }
 
-/// A broker starts again. It stays in its ISRs, because after a power cut of all the others only seem to be live.
+/// Ends the leaderships of a restarting broker. It stays in its ISRs, because after a cluster-wide power cut the other members
+/// only appear live.
 pub(super) fn end_epochs(image: &mut Image, id: BrokerId) {
     let is_kept = |p: &Partition| {
         wrong::is(Rule::EpochKeptOverRestart)
@@ -105,7 +111,7 @@ pub(super) fn end_epochs(image: &mut Image, id: BrokerId) {
     change_all(image, |p| p.leader == id && !is_kept(p), find_leader);
 }
 
-/// A broker is no longer live. Where nobody leads it stays in the ISR, because it may be the first to come back.
+/// Handles a broker that is no longer live. It stays in the ISR of a leaderless partition, because it may return first.
 pub(super) fn go_on_without(image: &mut Image, id: BrokerId) {
     change_all(
         image,
@@ -136,7 +142,7 @@ pub(super) fn mark_gone(image: &mut Image, id: BrokerId, partition: TopicPartiti
     );
 }
 
-/// The last member stays, because its log may open again at the next start.
+/// Takes failed replicas out of their ISRs. The last member stays, because its log may open again at the next start.
 pub(super) fn lose(
     image: &mut Image,
     id: BrokerId,
@@ -179,7 +185,7 @@ pub(super) fn alter(
     Ok(Outcome::Done)
 }
 
-/// The proposed members in the order of the assignment, unless they are turned down.
+/// The proposed ISR in assignment order; `None` if it is rejected.
 fn allowed_isr(
     image: &Image,
     policy: Policy,
@@ -206,7 +212,7 @@ pub enum NoElection {
     NobodyAvailable,
 }
 
-/// Whom `ElectLeaders` makes the leader. An unclean one takes a replica that lost its data only if no other is live.
+/// The leader that `ElectLeaders` picks. An unclean election takes a replica that lost its data only if no other is live.
 pub fn candidate(image: &Image, p: &Partition, unclean: bool) -> Result<BrokerId, NoElection> {
     let preferred = p.replicas.first().copied();
     let found = match unclean {

@@ -1,7 +1,10 @@
-//! Changes of users and ACLs.
+//! Applies changes of users and ACLs.
 //!
-//! Invariants: the first one raises the level, and is refused while a registered broker would not keep to it; ACLs are
-//! bounded, so that a snapshot can always be read. Called by `apply`.
+//! Invariants:
+//! - The first change raises the level to `SECURITY_LEVEL`, and is refused while a registered broker does not support that.
+//! - ACLs are bounded, so that a snapshot can always be read.
+//!
+//! Called by `apply`.
 
 use super::{brokers, users};
 use crate::command::{Outcome, Refusal};
@@ -10,7 +13,7 @@ use crate::security::{Acl, Security, SecurityChange};
 use std::sync::Arc;
 
 const ACLS_MAX: usize = 100_000;
-/// Of `Acl::bytes`, over all ACLs.
+/// The limit on the sum of `Acl::bytes` over all ACLs.
 const ACL_BYTES_MAX: usize = 32 << 20;
 
 /// Ask this before a `Command::Secure` is proposed: an older broker cannot read the entry, even if it is refused.

@@ -1,4 +1,4 @@
-//! Topics and partitions: create, delete, grow.
+//! Creates and deletes topics, and adds partitions.
 
 use super::known_brokers;
 use crate::command::{Outcome, Refusal};
@@ -10,7 +10,7 @@ use wrong::Rule;
 /// Deleted topics that are remembered: brokers remove the logs at once, or at their next start.
 const DELETED_MAX: usize = 1_000;
 
-/// The live replicas are in sync. If there is none, all are, and the first that comes back leads.
+/// A new partition whose ISR is its live replicas. If none is live, all are in the ISR, and the first to return leads.
 fn partition(image: &Image, replicas: &[BrokerId]) -> Partition {
     let mut p = Partition::new(replicas);
     p.leader = replicas.iter().copied().find(|b| image.is_live(*b)).unwrap_or(NO_LEADER);
@@ -40,13 +40,13 @@ pub(super) fn create(
     known_brokers(image, assignment)?;
     let partitions = assignment.iter().map(|r| partition(image, r)).collect();
     image.made += 1;
-    // Below that level, raising it finds the topics of a lone broker.
+    // Below `MOVES_LEVEL`, `moves::find_growing` marks these topics when the level is raised.
     let grows = image.level >= MOVES_LEVEL && image.is_alone();
     let topic = Topic { id, name: name.to_string(), partitions, number: image.made, grows };
     image.sums.add(&topic);
     image.topics.insert(id, Arc::new(topic));
     image.names.insert(name.to_string(), id);
-    // What a former topic of the name may have left does not become this one's.
+    // Replaces any configs that a former topic of this name left behind.
     image.set_configs(Resource::Topic(name.to_string()), configs.iter().cloned().collect());
     Ok(Outcome::Done)
 }

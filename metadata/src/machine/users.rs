@@ -1,7 +1,12 @@
-//! The cluster's users: what SCRAM keeps of their passwords, and the changes to it.
+//! The cluster's users, their SCRAM credentials, and the changes to them.
 //!
-//! Invariants: no password is stored; a user has at least one credential, and at most one for each hash; a stamp is never
-//! given twice; a command that is applied again at once changes nothing. Called by `machine::apply`.
+//! Invariants:
+//! - No password is stored.
+//! - A user has at least one credential, and at most one for each hash.
+//! - A stamp is never given twice.
+//! - Applying a command twice in a row changes nothing the second time.
+//!
+//! Called by `machine::apply`.
 
 use crate::map::Map;
 use serde::de::Error as _;
@@ -92,7 +97,7 @@ pub enum UserChange {
     Set { name: String, credential: Credential },
     /// Removes the credential of one mechanism. The user goes with the last one.
     Remove { name: String, hash: Hash },
-    /// Makes a user of a config, unless one of this name exists or was ever imported: a restart must not undo a deletion.
+    /// Creates a user from a config, unless this name exists or was ever imported, because a restart must not undo a deletion.
     Import { name: String, credentials: Vec<Credential> },
 }
 
@@ -170,7 +175,7 @@ impl Users {
         &self.key.0
     }
 
-    /// Whether a login under this stamp still counts.
+    /// Whether a login under this stamp is still valid.
     pub fn holds(&self, name: &str, stamp: u64) -> bool {
         self.get(name).is_some_and(|u| u.stamp == stamp)
     }
@@ -181,7 +186,7 @@ impl Users {
         if old == new {
             return;
         }
-        // A further mechanism takes nothing away from those who are logged in.
+        // Adding a mechanism keeps the stamp, so that open sessions go on.
         let kept = user.filter(|_| old.is_none()).map(|u| u.stamp);
         let others = user.iter().flat_map(|u| &u.credentials).filter(|c| c.hash != hash);
         let credentials: Vec<Credential> = others.chain(new).cloned().collect();
