@@ -1,4 +1,4 @@
-//! Changes Raft's membership as `members` decides: on the leader, one change at a time.
+//! Carries out the membership changes that `members` decides: on the leader, one change at a time.
 
 use crate::members::{self, Applicant, Change, Health, Member};
 use crate::node::Node;
@@ -24,7 +24,7 @@ pub async fn ask(node: &Arc<Node>, applicant: Applicant) -> Answer {
     }
 }
 
-/// An entry of nothing: once it is committed, this node is known to lead and to have the newest membership.
+/// Commits an empty entry, which proves that this node leads and has the newest membership.
 async fn confirm_lead(node: &Arc<Node>) -> Result<(), Answer> {
     match propose::append(node.clone(), Command::Many(Vec::new())).await.await {
         Answer::Applied { .. } => Ok(()),
@@ -32,7 +32,7 @@ async fn confirm_lead(node: &Arc<Node>) -> Result<(), Answer> {
     }
 }
 
-/// The leader's side.
+/// Admits an applicant, on the leader.
 pub async fn admit(node: &Arc<Node>, applicant: Applicant) -> Answer {
     let _changing = node.changing.lock().await;
     if let Err(failed) = confirm_lead(node).await {
@@ -40,7 +40,7 @@ pub async fn admit(node: &Arc<Node>, applicant: Applicant) -> Answer {
     }
     let stored = node.peers.applied.borrow().members.clone();
     let before = stored.membership();
-    // A broker that was alone has not written down who it is.
+    // A broker that was alone has not yet recorded its id and address in the membership.
     let mut nodes: BTreeMap<NodeId, Member> = before.nodes().map(|(disk, m)| (*disk, m.clone())).collect();
     let own = nodes.entry(node.disk).or_default();
     (own.broker, own.addr) = (Some(node.broker), node.peers.own.address.clone());
@@ -70,14 +70,14 @@ pub async fn admit(node: &Arc<Node>, applicant: Applicant) -> Answer {
     Answer::Admitted { broker, end: node.applied_end() }
 }
 
-/// The leader's side of an operator's wish that `disk` votes, or does not.
+/// Handles, on the leader, an operator's request to give `disk` a vote or to take it.
 pub async fn exchange_vote(node: &Arc<Node>, disk: NodeId, is_to_vote: bool) -> Answer {
     let _changing = node.changing.lock().await;
     if let Err(failed) = confirm_lead(node).await {
         return failed;
     }
     let (members, vote, now) = (node.members(), node.peers.log.vote(), node.peers.now());
-    // Of two that ail, one that is down goes before one that is only behind.
+    // Of two unfit voters, one that is down loses its vote before one that is only behind.
     let health = |d| match health(node, &members, vote, now, d) {
         Health::Unfit if node.peers.with(d, |p, now| !p.is_alive(now)) => Health::GivenUp,
         other => other,
@@ -147,7 +147,7 @@ pub async fn run(node: Arc<Node>) {
             () = pause(wait) => {}
             _ = changes.changed() => {}
         }
-        // Others were not silent just because this process slept.
+        // Time in which this process was paused does not count as silence of the others.
         if node.peers.now() > before + wait + ALIVE_MS {
             awake_since = node.peers.now();
         }

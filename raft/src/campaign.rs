@@ -1,17 +1,17 @@
-//! When a voter stands for election, and whom it encourages to. Pure: times are milliseconds of one monotonic clock.
+//! Decides when a voter stands for election and whose pre-vote it grants. Pure: times are milliseconds of one monotonic clock.
 //!
-//! A voter asks the others first (a pre-vote), so one that was cut off does not raise its term and depose a leader that
-//! the others hear. Raft's safety rests on nothing here.
+//! A voter asks for a pre-vote first, so that a voter that was cut off does not raise its term and depose a leader that the
+//! others hear. Raft's safety does not depend on this module.
 
 use crate::types::{LogId, NodeId, Vote};
 
 /// openraft refuses votes for this long after the leader's last message, and waits as long for the answer to a vote.
 pub const LEASE_MS: u64 = 300;
-/// Patience with a leader whose port refuses connections: its process has ended.
+/// The election timeout if the leader's port refuses connections, which means that its process has ended.
 const GONE_MS: u64 = LEASE_MS + 20;
-/// Patience with a leader that is only silent.
+/// The election timeout if the leader is only silent.
 const SILENT_MS: u64 = 700;
-/// Voters stand one after the other.
+/// The delay per rank, so that voters stand one after the other.
 const RANK_MS: u64 = 60;
 const ASK_AGAIN_MS: u64 = 100;
 const DOUBLINGS_MAX: u32 = 4;
@@ -25,7 +25,7 @@ pub struct Campaign {
     /// Elections since a leader was heard.
     elections: u32,
     asked_at: u64,
-    /// The vote that this voter asks the others for, with its last entry, before it has given its own.
+    /// The vote that this voter is requesting before it has voted for itself, with its last log entry.
     pub wanted: Option<(Vote, Option<LogId>)>,
 }
 
@@ -44,7 +44,7 @@ impl Campaign {
         self.elections = self.elections.saturating_add(1);
     }
 
-    /// No majority said yes.
+    /// The pre-vote found no majority.
     pub fn discouraged(&mut self, now: u64) {
         self.asked_at = now;
     }
@@ -69,8 +69,8 @@ impl Campaign {
         (self.patient_until(is_leader_gone) + RANK_MS * (rank as u64 + 1)).max(self.asked_at + ASK_AGAIN_MS)
     }
 
-    /// The answer to another's question. It depends neither on terms nor on who votes: just after the growth to three voters,
-    /// the third may not know that the second is one, and its no would leave the cluster without a leader.
+    /// Whether to grant a pre-vote. It ignores terms and membership: just after the growth to three voters, the third may not
+    /// know that the second is a voter, and its refusal would leave the cluster without a leader.
     pub fn encourages(
         &self,
         now: u64,

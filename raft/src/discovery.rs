@@ -1,7 +1,9 @@
-//! How an empty folder finds its cluster, or learns that it is to found one.
+//! How a broker with an empty folder finds its cluster, or learns that it is to found one.
 //!
-//! Invariants: of a list of voters only the lowest id founds, and only when all others have said that they are empty, so a
-//! wiped broker never founds a second cluster; a disk keeps its id from before it first asks, so it is admitted once.
+//! Invariants:
+//! - Of a list of voters, only the lowest id founds a cluster, and only after all others have said that they are empty. So a
+//!   wiped broker never founds a second cluster.
+//! - A disk stores its id before it first asks, so it is admitted only once.
 
 use crate::folder::{Folder, OnDisk};
 use crate::handle::MetadataError;
@@ -28,12 +30,12 @@ const FILE_MAX: u64 = 1 << 20;
 
 /// A broker whose metadata folder has no meta file.
 pub struct Newcomer {
-    /// A random one. An earlier try's is kept instead.
+    /// A random id. If an earlier attempt stored one, that is used instead.
     pub directory_id: Uuid,
     pub incarnation: Uuid,
     /// `None` lets the cluster choose.
     pub broker: Option<BrokerId>,
-    /// The highest level of metadata that it will say it knows.
+    /// The highest metadata level that it announces.
     pub level: u32,
     /// If set, no other cluster is joined.
     pub cluster_id: Option<String>,
@@ -60,7 +62,7 @@ pub struct Joined {
     directory_id: Option<Uuid>,
     /// The address at which it was admitted. Such a folder never founds a cluster.
     pub through: Option<String>,
-    /// Others may count on this folder's log, so an empty one is a lost one.
+    /// Other members may rely on this folder's log, so an empty log means that it was lost.
     pub had_log: bool,
 }
 
@@ -228,7 +230,7 @@ async fn search(
                 Err(e @ (Failure::Io(_) | Failure::Tls(_) | Failure::Denied(Denial::NotThere))) => {
                     e.to_string()
                 }
-                // An id may become free, and of a list it may be the other broker whose settings are wrong.
+                // Retry, because an id may become free, and with a list of voters the other broker may be the misconfigured one.
                 Err(Failure::Denied(d)) if id.is_some() || matches!(d, Denial::NodeIdInUse { .. }) => {
                     denied = Some(d.by(address));
                     d.to_string()

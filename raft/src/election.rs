@@ -1,4 +1,4 @@
-//! Stands for election when `campaign` says so, and answers those who do. openraft's own elections are switched off.
+//! Stands for election when `campaign` says so, and answers other candidates. openraft's own elections are switched off.
 
 use crate::campaign::LEASE_MS;
 use crate::members;
@@ -48,7 +48,7 @@ fn due_in(node: &Node) -> Option<u64> {
     if node.leader() == Some(node.disk) || !members.voter_ids().any(|v| v == node.disk) {
         return None;
     }
-    // Of two that stand in one term, openraft prefers the higher id. So that one goes first, and is not overtaken.
+    // Of two candidates in one term, openraft prefers the higher id. So that one stands first, and is not overtaken.
     let rank = members.voter_ids().filter(|v| *v > node.disk && Some(*v) != leader).count();
     Some(node.campaign.lock().due(is_gone, rank).saturating_sub(node.peers.now()))
 }
@@ -77,8 +77,8 @@ async fn stand(node: &Arc<Node>) -> Result<(), Fatal<NodeId>> {
         node.campaign.lock().discouraged(node.peers.now());
         return Ok(());
     }
-    // openraft drops a vote that comes after `LEASE_MS`, so slow disks would never elect anybody. Asked beforehand, the voters
-    // have synced their votes when Raft asks. It stands whatever they said, because a refusal tells it of higher terms.
+    // openraft drops a vote that comes after `LEASE_MS`, so slow disks would never elect anybody. Asking beforehand lets the
+    // voters sync their votes before Raft asks. This node stands whatever they said, because a refusal tells it of higher terms.
     let vote = Vote::new(before.leader_id.term + 1, node.disk);
     let patience = node.campaign.lock().election_ms();
     node.campaign.lock().wanted = Some((vote, last_log));

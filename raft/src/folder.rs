@@ -1,4 +1,4 @@
-//! The metadata folder: whole files in it, and making what a start finds there last.
+//! The metadata folder: reads and replaces whole files, and makes the names found at startup durable.
 
 use std::io::{self, ErrorKind};
 use std::ops::Deref;
@@ -36,10 +36,10 @@ impl<D: Disk, P: Deref<Target = D> + Send + Sync> Folder for OnDisk<P> {
     }
 }
 
-/// Syncs the names in `dir` and those that lead to it. That a name is there does not say that it is on the disk: whoever made
-/// it may have been killed before the sync.
+/// Syncs `dir` and its ancestors. A name that exists may not be durable, because the process that created it may have been killed
+/// before the sync.
 pub fn sync_names<D: Disk>(disk: &D, dir: &Path) -> io::Result<()> {
-    // A folder above that we may not read, or whose file system takes no writes, is not of our making.
+    // An ancestor that is unreadable, or on a file system that takes no writes, was not created by the broker.
     let not_ours = [
         ErrorKind::PermissionDenied,
         ErrorKind::ReadOnlyFilesystem,

@@ -1,7 +1,11 @@
 //! The broker's handle on cluster metadata: read the image, propose a command, ask who leads and who is alive.
 //!
-//! Invariants: `propose` returns after the command is committed and the broker has followed an image that has it; an error
-//! may leave the outcome unknown and says so; a stop first answers what was proposed. Owned by the broker; any thread may call.
+//! Invariants:
+//! - `propose` returns after the command is committed and the broker has followed an image that has it.
+//! - An error says whether the outcome is unknown.
+//! - A stop first answers what was already proposed.
+//!
+//! Owned by the broker; any thread may call it.
 
 use crate::node::Node;
 use crate::peers::message::Answer;
@@ -26,7 +30,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// How long a stop waits for other brokers to commit what was proposed.
 const STOP_MS: u64 = 1_000;
 
-/// What helps when a folder's metadata is damaged or missing. Nothing tells then whether it was a member's.
+/// Advice for damaged or missing metadata. It covers both cases, because nothing then shows whether the broker had peers.
 pub(crate) const LOST_ADVICE: &str = "If this is the only broker, restore it from a backup. A member of a cluster must never start from a \
                                copy: move its data folder aside, and join with an empty one and the same node.id";
 
@@ -98,15 +102,15 @@ pub struct MemberView {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Liveness {
     pub broker: BrokerId,
-    /// The one that was heard last.
+    /// The incarnation that was heard last.
     pub incarnation: Option<Uuid>,
     /// Since it was last heard in both directions, or since this broker began to listen for it.
     pub silent_ms: u64,
     /// For how long it has had no connection and refused new ones.
     pub refused_ms: Option<u64>,
-    /// How many entries it has applied, if this broker has more.
+    /// How many entries it has applied, if that is fewer than this broker has.
     pub behind_at: Option<u64>,
-    /// Its last one, with the clock as it would stand now; `None` if it never sent any, as earlier releases do not.
+    /// Its last report, with the clock advanced to now; `None` if it never sent one, as with earlier releases.
     pub report: Option<Report>,
 }
 
@@ -122,8 +126,8 @@ impl Metadata {
         Metadata::start_in(start, Cluster { broker: BrokerId(1), ..Cluster::default() }).await
     }
 
-    /// Starts Raft's tasks on the caller's runtime. Returns when the listener has had all that was committed before, which
-    /// takes for as long as no majority of the voters is there.
+    /// Starts Raft's tasks on the caller's runtime. Returns once the listener has seen everything committed before the start, so
+    /// it waits for as long as no majority of the voters is up.
     pub async fn start_in<D: Disk>(start: Start<D>, mut cluster: Cluster) -> Result<Metadata, MetadataError> {
         let socket =
             cluster.port.socket.take().map(wire::listen).transpose().map_err(MetadataError::of_port)?;
@@ -146,7 +150,7 @@ impl Metadata {
         self.node.images.followed.clone()
     }
 
-    /// If this node's log has entries that the listener has not had: what waits for them. They may never be committed.
+    /// If the log has entries that the listener has not seen, a future that waits for them. They may never be committed.
     pub fn arriving(&self) -> Option<Boxed<'static, bool>> {
         let (node, end) = (self.node.clone(), end_of(self.node.peers.log.last()));
         if node.images.has(end) { None } else { Some(Box::pin(async move { node.images.reach(end).await })) }
@@ -157,8 +161,8 @@ impl Metadata {
         self.node.peers.applied.borrow().image.clone()
     }
 
-    /// Commits one command, at most once. `Outcome::Refused` is an answer, not an error. It waits 5 s for a leader, 10 s for
-    /// that one's answer and 10 s for the entry to arrive here; for the listener, and when alone, without a limit.
+    /// Commits one command, at most once. `Outcome::Refused` is an answer, not an error. It waits 5 s for a leader, 10 s for the
+    /// leader's answer and 10 s for the entry to arrive here. It waits without a limit for the listener, and when alone.
     pub fn propose(&self, command: Command) -> Boxed<'_, Result<Outcome, MetadataError>> {
         Box::pin(async move {
             let (node, ended) = (&self.node, || MetadataError::fatal("Raft has ended"));
@@ -196,8 +200,8 @@ impl Metadata {
         })
     }
 
-    /// Commits a command of the controller, only if this node leads in `term`: a successor must not commit an old judgement.
-    /// It does not wait for the listener; `newest_image` has the change.
+    /// Commits a controller's command only if this node leads in `term`, because a successor must not commit a stale decision. It
+    /// does not wait for the listener; `newest_image` has the change.
     pub fn propose_here(&self, term: u64, command: Command) -> Boxed<'_, Result<Outcome, MetadataError>> {
         Box::pin(async move {
             if self.leads() != Some(term) {
@@ -237,7 +241,7 @@ impl Metadata {
         self.node.peers.changes.subscribe()
     }
 
-    /// Of every member, this one included.
+    /// The liveness of every member, this one included.
     pub fn liveness(&self) -> Vec<Liveness> {
         let node = &self.node;
         let incarnation = Some(node.peers.own.incarnation);
@@ -270,14 +274,14 @@ impl Metadata {
         self.node.report.lock().change(self.node.peers.now(), change);
     }
 
-    /// The age of the lease: how long ago a controller with a majority took this broker for alive and had no metadata that the
-    /// listener has not had by now. 0 when alone, `u64::MAX` before the first time. It takes no lock.
+    /// The age of the lease: how long ago a controller with a majority considered this broker alive, and had no metadata that the
+    /// listener still lacks. 0 when alone, `u64::MAX` before the first lease. It takes no lock.
     pub fn controller_silent_ms(&self) -> u64 {
         self.node.lease_age_ms()
     }
 
-    /// False if so many voters refuse connections that no majority can be at work without this broker. A firewall that rejects
-    /// looks the same, so nothing may be lost by it.
+    /// False if so many voters refuse connections that no majority can exist without this broker. A firewall that rejects
+    /// connections looks the same, so durability must not depend on the answer.
     pub fn may_be_outvoted(&self) -> bool {
         let node = &self.node;
         let may_run = |disk| disk != node.disk && node.peers.with(disk, |p, now| p.refused_ms(now).is_none());
@@ -337,13 +341,13 @@ impl Metadata {
         Box::pin(succession::hand_over(&self.node))
     }
 
-    /// Answers what was proposed before, refuses what comes later, closes the peer port and lets go of the folder.
+    /// Answers earlier proposals, refuses later ones, closes the peer port and releases the folder.
     pub fn stop(&self) -> Boxed<'_, ()> {
         Box::pin(async move {
             let answered = async {
                 let (ended, wait) = oneshot::channel();
                 if self.asked.send(Asked::Stop(ended)).await.is_ok() {
-                    // An error says only that the sender was dropped, which is the sign.
+                    // The sender is dropped to signal the end, so the error is expected.
                     let _ = wait.await;
                 }
             };

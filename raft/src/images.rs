@@ -1,7 +1,8 @@
-//! The thread `image`: hands what Raft has applied to the broker, which opens and closes logs for it.
+//! The thread `image`, which hands applied images to the broker's listener; that opens and closes logs to match.
 //!
-//! Invariants: the listener gets images in their order, and skips those that were replaced while it was busy; Raft never
-//! waits for it.
+//! Invariants:
+//! - The listener gets images in order, and skips those that were replaced while it was busy.
+//! - Raft never waits for the listener.
 
 use crate::state_store::Applied;
 use arc_swap::ArcSwap;
@@ -10,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Hears of images. It may block, but must not wait for a proposal.
+/// Called with each new image. It may block, but must not wait for a proposal.
 pub type Listener = Arc<dyn Fn(&Arc<Image>) + Send + Sync>;
 
 pub struct Images {
@@ -18,7 +19,7 @@ pub struct Images {
     pub current: Arc<ArcSwap<Image>>,
     /// The image that the listener returned from last.
     pub followed: watch::Receiver<Arc<Image>>,
-    /// How many entries that one has.
+    /// The number of entries in `followed`.
     end: watch::Receiver<u64>,
 }
 
@@ -40,7 +41,7 @@ impl Images {
                 }
                 end.send_replace(next.end);
                 if runtime.block_on(applied.changed()).is_err() {
-                    // First, because it holds the broker's logs open.
+                    // Drop the listener first, because it holds the broker's logs open.
                     return drop(listener);
                 }
             }

@@ -4,12 +4,15 @@
 //!  | length u32 | crc32c u32 | kind u8 | JSON |  repeated
 //!  kinds: 1 vote, 2 committed (a hint, not synced), 3 entry, 4 truncate from index, 5 purge up to log id
 //! ```
-//! A log with users or ACLs begins with a vote that holds `NOTICE` instead.
 //!
-//! Invariants: vote, entries, truncations and purges share one ordered stream; each is synced before it is
-//! reported; the first failed write or sync poisons the store and the process must stop; a torn tail is cut, but
-//! never what was committed: if a whole record behind the damage speaks of a commit, the store refuses to open; entries
-//! are purged only when a synced snapshot has them.
+//! Invariants:
+//! - Votes, entries, truncations and purges share one ordered stream, and each is synced before it is reported.
+//! - The first failed write or sync poisons the store, and the process must stop.
+//! - A torn tail is truncated, but committed entries never are: if an intact record after the damage shows that lost entries were
+//!   committed, the store refuses to open.
+//! - Entries are purged only when a synced snapshot has them.
+//!
+//! A log with users or ACLs begins with a vote record that holds `NOTICE` instead of a vote.
 
 use crate::folder::sync_names;
 use crate::state_store::Snapshots;
@@ -38,10 +41,10 @@ const COMPACT_BYTES: u64 = 8 << 20;
 /// Space kept for the log, so that a full disk stops produce requests before it stops the cluster's metadata.
 pub const RESERVE_BYTES: u64 = 16 << 20;
 
-/// The entries of one message to a follower end with the one that passes this.
+/// A message to a follower ends with the entry that reaches this size.
 const MESSAGE_BYTES: usize = 256 << 10;
 
-/// Longer than any record of a commit; damage is searched for them byte by byte.
+/// Longer than any `COMMITTED` record. It bounds the byte-by-byte search for such records after damage.
 const COMMITTED_BYTES_MAX: usize = 1024;
 
 const VOTE: u8 = 1;
@@ -172,7 +175,7 @@ struct Io<D: Disk> {
 impl<D: Disk> Io<D> {
     fn run(mut self, jobs: mpsc::Receiver<Job>) {
         while let Ok(first) = jobs.recv() {
-            // Whatever waits shares one sync.
+            // All waiting jobs share one sync.
             let mut batch = vec![first];
             batch.extend(jobs.try_iter());
             let result = self.write(&batch);
@@ -234,7 +237,7 @@ impl<D: Disk> Io<D> {
         self.replace(&records)
     }
 
-    /// The new file must have another length: after an error, only that tells which of the two has the name.
+    /// Replaces the file. The new one must have another length, because after an error only the length tells which has the name.
     fn replace(&mut self, records: &[u8]) -> io::Result<()> {
         let path = self.dir.join(FILE);
         self.file = match replace_file(&*self.disk, &self.dir, FILE, records) {
@@ -254,7 +257,7 @@ impl<D: Disk> Io<D> {
     }
 }
 
-/// Blocks ahead of the log's end, so that metadata can change when the disk is full.
+/// Allocates blocks past the log's end, so that metadata can change when the disk is full.
 fn reserve<F: DiskFile>(file: &F, len: u64, dir: &Path) {
     if let Err(e) = file.allocate(len, RESERVE_BYTES) {
         tracing::warn!("no space could be reserved for the Raft log in {}: {e}", dir.display());
@@ -279,7 +282,7 @@ impl LogStore {
             }
             None => disk.create(&path)?,
         };
-        // Raft takes all that it finds for durable, but a killed run leaves entries and names unsynced, the snapshot's too.
+        // Raft assumes that all it finds is durable, but a killed run leaves entries and names unsynced, the snapshot's too.
         file.sync_data()?;
         sync_names(&*disk, dir)?;
         reserve(&file, len, dir);
@@ -301,7 +304,7 @@ impl LogStore {
         Ok(LogStore { state, jobs, snapshots: None })
     }
 
-    /// From now on a purge waits until one of these has the entries.
+    /// From now on a purge waits until a snapshot has the entries.
     pub fn purge_behind(&mut self, snapshots: Arc<Snapshots>) {
         self.snapshots = Some(snapshots);
     }
@@ -381,8 +384,8 @@ fn replay(state: &mut State, content: &[u8], path: &Path) -> io::Result<u64> {
     Ok(whole as u64)
 }
 
-/// The newest commit that whole records in `bytes` speak of, wherever they start. A crash tears only what was not
-/// synced, and that was not committed.
+/// The highest committed index named by an intact record at any position in `bytes`. A crash tears only unsynced data, which was
+/// not committed.
 fn committed_in(bytes: &[u8]) -> Option<u64> {
     let mut newest = None;
     let mut rest = bytes;
@@ -444,8 +447,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let mut records = Vec::new();
         record(&mut records, VOTE, vote).map_err(write_error)?;
-        // The state moves first, in the order of the jobs, so that a compaction in between loses nothing; the vote
-        // counts once this returns.
+        // Update the state first, in the order of the jobs, so that a compaction in between loses nothing. The vote takes effect
+        // once this returns.
         self.state.lock().vote = Some(*vote);
         self.write(records).await.map_err(write_error)
     }

@@ -1,7 +1,10 @@
-//! Who is a member and who votes. Pure: facts in, the next change of Raft's membership out.
+//! Decides who is a member and who votes. Pure: facts in, the next change of Raft's membership out.
 //!
-//! Invariants: a member is a disk; a `node.id` belongs to one disk that is not removed; a removed disk never comes back;
-//! there are 1, 3 or 5 voters, and fewer than before only when a broker is decommissioned.
+//! Invariants:
+//! - A member is a disk.
+//! - A `node.id` belongs to one disk that is not removed.
+//! - A removed disk never comes back.
+//! - There are 1, 3 or 5 voters, and their number drops only when a broker is decommissioned.
 
 use crate::peers::hello::Denial;
 use crate::types::{Membership, NodeId};
@@ -11,7 +14,7 @@ use std::collections::BTreeSet;
 
 /// Each member follows the Raft log and is connected to each other one.
 pub const MEMBERS_MAX: usize = 64;
-/// Older disks are still turned away, but only by the leader, when they ask it at their start.
+/// The most replaced disks kept per member. Older ones are refused only by the leader, when they ask for admission at startup.
 const REPLACED_MAX: usize = 64;
 
 /// What Raft's membership says about a disk. It is all empty for a broker that nobody has joined.
@@ -55,7 +58,7 @@ pub fn is_last_voter(members: &Membership, disk: NodeId) -> bool {
     matches!(members.get_joint_config().as_slice(), [old, new] if old.iter().eq([&disk]) && !new.contains(&disk))
 }
 
-/// A disk asks for its place: once while it is empty, and at each start.
+/// A disk that asks for admission: once while it is empty, and at each start.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Applicant {
     pub disk: NodeId,
@@ -72,7 +75,7 @@ pub struct Applicant {
 pub fn check_level(a: &Applicant, needed: u32) -> Result<(), Denial> {
     match a.level {
         knows if !a.is_empty || knows.max(metadata::SECURITY_LEVEL) >= needed => Ok(()),
-        // The only fitting answer that such a release can read.
+        // The only fitting denial that a release without levels in its hello can read.
         0 => Err(Denial::Version),
         _ => Err(Denial::Level(needed)),
     }
@@ -95,7 +98,7 @@ pub fn admit(
     if !a.is_empty || is_removed(members, a.disk) {
         return Err(Denial::Removed);
     }
-    // It may be that broker with a wiped disk, or a new one that got the free port. Either guess could cost data.
+    // This may be that broker with a wiped disk, or a new broker that got the free port. A wrong guess could cost data.
     if let (None, Some((_, former))) = (a.broker, present(members).find(|(_, m)| m.addr == addr)) {
         return Err(Denial::AddressOfMember(former.broker.unwrap_or_default().0));
     }
@@ -130,12 +133,12 @@ pub enum Health {
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Change {
-    /// Those who vote no more stay as learners.
+    /// The new voters. Former voters stay as learners.
     Voters(BTreeSet<NodeId>),
     Forget(NodeId),
 }
 
-/// Those who could take a vote, in the order of their `node.id`.
+/// The learners that could take a vote, in the order of their `node.id`.
 pub fn fit_learners(
     members: &Membership,
     voters: &BTreeSet<NodeId>,

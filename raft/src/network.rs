@@ -97,7 +97,7 @@ impl RaftNetwork<TypeConfig> for Client {
             return Err(unreachable("no answer").into());
         };
         match answer {
-            // openraft takes this for impossible, and the leader would not survive it.
+            // The follower has lost acknowledged entries. openraft assumes that this cannot happen, and the leader would crash.
             AppendEntriesResponse::Conflict if before.vote == vote && previous <= before.matched => {
                 self.peers.call(self.to, Request::Outdated).await;
                 return Err(unreachable("the follower has lost entries").into());

@@ -1,7 +1,8 @@
-//! What the tasks of one Raft node share, and what follows from it: who leads, whether it has a majority, the lease.
+//! The state that the tasks of one Raft node share, and what follows from it: the leader, its majority and the lease.
 //!
-//! Invariants: the only member of a cluster runs no timer; every answer here is computed from the clock when it is asked for,
-//! so a process that was frozen believes nothing old.
+//! Invariants:
+//! - The only member of a cluster runs no timer.
+//! - Every answer is computed from the clock when it is asked for, so a process that was frozen never acts on stale state.
 
 use crate::campaign::Campaign;
 use crate::images::Images;
@@ -27,7 +28,7 @@ pub const TICK_MS: u64 = 150;
 /// A leader lets others stand if no majority has acknowledged anything for this long: a disk is stuck, perhaps its own.
 const STUCK_MS: u64 = 5_000;
 
-/// The beginning of this node's last time as the leader.
+/// The start of this node's latest leadership.
 #[derive(Clone, Copy, Default)]
 struct Reign {
     vote: Vote,
@@ -54,7 +55,7 @@ pub struct Node {
     pub images: Images,
     pub campaign: Mutex<Campaign>,
     pub succession: Succession,
-    /// What the broker last said of itself.
+    /// This broker's own heartbeat report.
     pub(crate) report: Mutex<crate::report::Kept>,
     /// Held from reading the membership until its change is committed.
     pub changing: tokio::sync::Mutex<()>,
@@ -110,11 +111,11 @@ impl Node {
         });
     }
 
-    /// Closes the port and all connections, ends Raft, and lets go of the folder.
+    /// Closes the port and all connections, ends Raft, and releases the folder.
     pub async fn stop(&self) {
         self.stopped.send_replace(true);
         self.stopped.closed().await;
-        // It may hold the broker, which holds this node.
+        // The callback may hold the broker, which holds this node.
         *self.peers.take_data.lock() = None;
         if let Err(e) = self.raft.shutdown().await {
             tracing::warn!("stopping Raft: {e}");
@@ -192,7 +193,7 @@ impl Node {
         self.metrics.borrow().current_leader
     }
 
-    /// The same, if it is known to lead now.
+    /// Like `leader`, but only if that node is known to lead now.
     pub fn live_leader(&self) -> Option<NodeId> {
         let leader = self.leader()?;
         if leader == self.disk {
@@ -201,7 +202,7 @@ impl Node {
         self.heard_leader().filter(|who| *who == leader)
     }
 
-    /// The other node that says it leads. Raft here does not learn of it while this disk hangs.
+    /// Another node that says it leads. The local Raft does not learn of it while the local disk hangs.
     pub fn heard_leader(&self) -> Option<NodeId> {
         let (who, at) = self.campaign.lock().heard?;
         self.peers.with(who, |p, now| now < at + ALIVE_MS && p.answers(now)).then_some(who)
@@ -213,8 +214,8 @@ impl Node {
         }
     }
 
-    /// An operator took it. openraft would let a learner lead on, so this one falls silent, and the voters elect another. A leader
-    /// that is decommissioned hands over when it stops.
+    /// Whether an operator took this node's vote. openraft would let a learner keep leading, so this node falls silent and the
+    /// voters elect another. A decommissioned leader instead hands over when it stops.
     fn has_lost_vote(&self) -> bool {
         let applied = self.peers.applied.borrow();
         let is_learner = |m: &StoredMembership| m.membership().learner_ids().any(|l| l == self.disk);
@@ -223,8 +224,8 @@ impl Node {
             && !applied.image.removed.contains(&self.disk)
     }
 
-    /// If Raft takes this node for the leader and a majority answers and calls it: since when, and when a majority last followed.
-    /// A leader whose port is blocked still gets answers. It must give way, or it would fence all the others.
+    /// This node's leadership and when a majority last followed it; `None` unless Raft says it leads and a majority both answers
+    /// and calls it. A leader whose port is blocked still gets answers, but must give way, or it would fence all the others.
     fn reign(&self) -> Option<(Reign, Option<u64>)> {
         let reign =
             Some(*self.reign.lock()).filter(|r| r.vote.committed && r.vote == self.peers.log.vote())?;
@@ -320,7 +321,7 @@ pub async fn observe(node: Arc<Node>) {
 async fn tick(node: Arc<Node>) {
     let mut seen = None;
     loop {
-        // A leader without a majority sends none, because who hears them refuses to vote for another.
+        // A leader without a majority sends no heartbeats, because a voter that hears them refuses to vote for another.
         if node.reign().is_some() && node.raft.trigger().heartbeat().await.is_err() {
             return;
         }

@@ -1,8 +1,9 @@
-//! Takes commands to the leader, wherever that is.
+//! Sends commands to the leader, whether that is this node or another.
 //!
-//! Invariants: a command is sent again only while it is certain that nobody took it, because a compare-and-set that is
-//! repeated is refused although it was applied; commands that wait while an entry is on its way share the next one, in their
-//! order.
+//! Invariants:
+//! - A command is sent again only while it is certain that nobody took it, because a repeated compare-and-set is refused although
+//!   it was applied.
+//! - Commands that wait while an entry is in flight share the next entry, in their order.
 
 use crate::admission;
 use crate::handle::MetadataError;
@@ -17,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 
 /// Commands that wait for an entry; more wait in `Metadata::propose`.
 pub const WAITING_MAX: usize = 4_096;
-/// Parts of the commands that share an entry (see `Command::weight`); one command may have more.
+/// The most `Command::weight` that commands sharing an entry may have together; a single command may have more.
 const ENTRY_WEIGHT_MAX: usize = 4_096;
 /// How long a command waits for a leader that takes it.
 const LEADER_MS: u64 = 5_000;
@@ -31,7 +32,7 @@ pub struct Proposal {
 
 pub enum Asked {
     Proposal(Box<Proposal>),
-    /// To end once everything before it has been answered, and to drop the sender then.
+    /// Ends the task once everything before it has been answered, and then drops the sender.
     Stop(oneshot::Sender<()>),
 }
 
@@ -48,7 +49,7 @@ pub async fn run(node: Arc<Node>, mut waiting: mpsc::Receiver<Asked>) {
             Some(Asked::Stop(ended)) => return drop(ended),
             None => return,
         };
-        // Before others join it, which have more time left.
+        // Check the first command's deadline before batching, because later commands have more time left.
         if leader(&node, first.at + LEADER_MS).await.is_none() {
             drop(first.answer.send(Answer::NotTaken));
             continue;
@@ -138,7 +139,7 @@ async fn at_leader<F: Future<Output = Answer>>(
     Answer::NotTaken
 }
 
-/// Takes an operator's wish about a vote to the leader. It is sent again only while nobody took it, as a command is.
+/// Sends an operator's request about a vote to the leader. Like a command, it is sent again only while nobody took it.
 pub async fn exchange_vote(node: &Arc<Node>, disk: NodeId, is_to_vote: bool) -> Answer {
     let deadline = node.peers.now() + LEADER_MS;
     at_leader(node, deadline, |leader| async move {
@@ -161,7 +162,7 @@ pub async fn forward(node: &Node, leader: NodeId, request: Request) -> Answer {
     }
 }
 
-/// Gives a command its place in the log, if this node leads. What it returns waits for the outcome.
+/// Appends a command to the log, if this node leads. The returned future waits for the outcome.
 pub async fn append(node: Arc<Node>, command: Command) -> Boxed<'static, Answer> {
     if node.lead().is_none() || node.succession.is_under_way() {
         return Box::pin(async { Answer::NotTaken });

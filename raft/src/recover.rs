@@ -1,6 +1,6 @@
 //! Makes one folder a cluster of its own after a majority of the voters was lost for good. No broker runs meanwhile.
 //!
-//! Invariant: the snapshot is the one step that counts, so after a crash the folder is recovered or has its old members.
+//! Invariant: writing the snapshot is the commit point, so after a crash the folder is recovered or has its old members.
 
 use crate::handle::MetadataError;
 use crate::members::{self, Member};
@@ -39,7 +39,7 @@ pub async fn recover<D: Disk>(
 fn rewrite(stores: Stores, disk: u64, broker: BrokerId) -> Boxed<'static, io::Result<Recovered>> {
     let Stores { mut log, mut state } = stores;
     Box::pin(async move {
-        // All of the log: the others may have committed entries without this broker hearing of it.
+        // Apply the whole log, because the others may have committed entries without this broker hearing of it.
         let entries =
             log.try_get_log_entries(end_of(state.last_applied())..).await.map_err(io::Error::other)?;
         state.apply(entries).await.map_err(io::Error::other)?;

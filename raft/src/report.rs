@@ -1,6 +1,8 @@
-//! What brokers tell each other with their heartbeats, beside that they are alive. None of it goes into Raft's log.
+//! The status that brokers send each other with their heartbeats. None of it goes into Raft's log.
 //!
-//! Invariant: a report is small, so that it also arrives where large packets are lost. Releases before it send none, and pass over it.
+//! Invariant: a report is small, so that it arrives even where large packets are lost.
+//!
+//! Earlier releases send no report, and ignore those that they get.
 
 use crate::members;
 use crate::node::Node;
@@ -18,9 +20,9 @@ const MOVED_MAX: usize = 4;
 /// Something that is wrong on a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
-    /// A word, because a later release may know more kinds.
+    /// A string and not an enum, because a later release may know more kinds.
     pub kind: String,
-    /// Of the partitions, tables or disks that it is about.
+    /// The number of affected partitions, tables or disks.
     pub count: usize,
     /// Names the first of them.
     pub example: String,
@@ -49,7 +51,8 @@ pub struct Report {
     /// From the controller: the broker that is to step aside because it is slow.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub too_slow: Option<BrokerId>,
-    /// Members that it has met at another address than the membership's. If all addresses change, two may not find each other without.
+    /// Members that it has met at another address than the membership's. If all addresses change, two brokers may need this to
+    /// find each other.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     moved: Vec<(NodeId, String)>,
 }
@@ -75,7 +78,7 @@ impl Kept {
         *self = Kept::of(report, now, None);
     }
 
-    /// With the clock as it would stand now.
+    /// The report, with its clock advanced to `now`.
     pub fn at(&self, now: u64) -> Report {
         Report { wall_ms: self.clock_ms.map(|ms| ms.saturating_add_unsigned(now)), ..self.report.clone() }
     }

@@ -1,7 +1,9 @@
-//! From a folder to a node that is a member of its cluster and has the cluster's metadata.
+//! Startup: from a folder to a node that is a member of its cluster and has the cluster's metadata.
 //!
-//! Invariants: the peer port listens before anything is waited for, or brokers that start together would wait for each other;
-//! a broker that is alone leads at once; a folder that has joined a cluster never founds one.
+//! Invariants:
+//! - The peer port listens before any waiting, because brokers that start together would otherwise wait for each other.
+//! - A broker that is alone leads at once.
+//! - A folder that has joined a cluster never founds one.
 
 use crate::admission;
 use crate::campaign::LEASE_MS;
@@ -50,7 +52,7 @@ pub struct Cluster {
     pub port: PeerPort,
     pub cluster_id: String,
     pub broker: BrokerId,
-    /// The one of this start's registration.
+    /// The incarnation with which this start registers.
     pub incarnation: Uuid,
     pub times: Times,
     /// While the start waits, this has a sentence that says for whom.
@@ -96,7 +98,7 @@ impl Stores {
     }
 }
 
-/// Not validated, because openraft wants heartbeats more often than elections, and here it does neither.
+/// openraft's config. It is not validated, because openraft wants heartbeats more often than elections, and here it does neither.
 fn config() -> Config {
     Config {
         cluster_name: "lipno".into(),
@@ -212,7 +214,7 @@ async fn enter(
 ) -> Result<(), String> {
     let port = &node.peers.port;
     if node.member(node.disk).is_some() && node.others().is_empty() {
-        // Who was told to join others must not go on as a cluster of its own without a word.
+        // A broker that was told to join others must not silently go on as a cluster of its own.
         probe(node, None).await?;
         while !node.peers.until(SETTLE_MS, || node.lead().is_some()).await {}
     } else {
@@ -252,7 +254,7 @@ async fn probe(node: &Node, through: Option<&String>) -> Result<(), String> {
         let is_final = match denial {
             Denial::NotThere | Denial::NoCluster => false,
             Denial::Removed => true,
-            // Whoever has that address now must not keep a member from starting. The links hear the other members' refusals.
+            // Whatever has that address now must not keep a member from starting. The links hear the other members' refusals.
             _ if !node.is_alone() => false,
             // After a recovery, the lost brokers of the list have the old secret.
             Denial::Secret => port.join.contains(address),
@@ -270,7 +272,7 @@ async fn be_admitted(node: &Arc<Node>) -> Result<(), String> {
     let address = peers.own.address.clone();
     let applicant =
         Applicant { disk: node.disk, broker: Some(node.broker), address, is_empty: false, level: 0 };
-    // The clone of the only voter has a majority by itself. Only the learners can tell it what it is.
+    // A clone of the only voter has a majority by itself. Only the learners can tell it that it is a clone.
     let is_tried = |disk| peers.with(disk, |p, now| p.answers(now) || p.trouble.is_some());
     peers.until(500, || node.others().into_iter().all(is_tried)).await;
     let objects = |disk| peers.with(disk, |p, _| matches!(p.denial, Some((Denial::Cloned { .. }, _))));

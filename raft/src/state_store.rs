@@ -1,7 +1,9 @@
 //! openraft's state machine: applies commands to the image, publishes it, builds and installs snapshots.
 //!
-//! Invariants: a new image is published before the command's proposer hears of it; a snapshot is a synced file that
-//! replaces an older one atomically, never a newer one; after the start, snapshots are written and read off the Raft thread.
+//! Invariants:
+//! - A new image is published before the command's proposer gets its answer.
+//! - A snapshot is a synced file that atomically replaces an older one, never a newer one.
+//! - After the start, snapshots are written and read off the Raft thread.
 
 use crate::folder::Folder;
 use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembership, TypeConfig, end_of};
@@ -207,9 +209,9 @@ impl StateStore {
         });
     }
 
-    /// A full disk, or a process out of files, has no room for a snapshot: the log keeps its entries and the next one is tried
-    /// soon. Raft takes one of nothing for no news. What the file has now is no answer: it may be the new snapshot whose name
-    /// was not synced, and a log that is purged up to that cannot be read after a power cut.
+    /// An empty snapshot, which Raft ignores, for when a full disk or a lack of file descriptors prevents a real one. The log
+    /// keeps its entries, and the next snapshot is tried soon. The current file must not be returned instead: it may be the new
+    /// snapshot whose name was not synced, and a log purged up to it could not be read after a power cut.
     fn no_news(&self, why: &io::Error) -> Snapshot<TypeConfig> {
         tracing::warn!("{}: not replaced: {why}", self.snapshots.folder.path().join(FILE).display());
         Snapshot { meta: SnapshotMeta::default(), snapshot: Box::new(Cursor::new(Vec::new())) }
@@ -220,7 +222,7 @@ impl RaftSnapshotBuilder<TypeConfig> for StateStore {
     async fn build_snapshot(&mut self) -> Result<Snapshot<TypeConfig>, StorageError> {
         let (membership, image) = ((*self.membership).clone(), self.working.clone());
         match self.snapshots.store(Stored { last_applied: self.last_applied, membership, image }).await {
-            // The second kind says that no thread could be started.
+            // `WouldBlock` means that no thread could be started.
             Err(e) if is_scarcity(&e) || e.kind() == io::ErrorKind::WouldBlock => Ok(self.no_news(&e)),
             stored => stored.map_err(error),
         }
@@ -276,7 +278,7 @@ impl RaftStateMachine<TypeConfig> for StateStore {
         };
         let stored = self.snapshots.aside(install).await;
         if let Err(e) = &stored {
-            // Raft itself waits in the purge.
+            // Fail the purge, in which Raft itself waits for this snapshot.
             self.snapshots
                 .covered
                 .send_modify(|c| *c = Err(format!("the leader's snapshot was not stored: {e}")));

@@ -1,8 +1,9 @@
-//! A leader that is about to stop lets another voter stand at once, so that metadata does not wait for an election.
+//! A stopping leader lets another voter stand at once, so that metadata does not wait for an election timeout.
 //!
-//! It is an ordinary election, so Raft's safety rests on nothing here. Followers refuse votes while they hear a leader, and the
-//! leader does not: so this works only where the leader and its successor are a majority. Invariant: the leader takes no
-//! command meanwhile, because it would refuse its vote to a shorter log.
+//! It is an ordinary election, so Raft's safety does not depend on this module. Followers refuse votes while they hear a leader,
+//! but the leader does not, so this works only where the leader and its successor are a majority.
+//!
+//! Invariant: the leader takes no command meanwhile, because it would refuse its vote to a shorter log.
 
 use crate::campaign::LEASE_MS;
 use crate::members;
@@ -19,7 +20,7 @@ const LOOK_MS: u64 = 2;
 
 #[derive(Default)]
 pub struct Succession {
-    /// This node stops, so it succeeds nobody.
+    /// This node is stopping, so it must not become the successor.
     is_stopping: AtomicBool,
     is_under_way: AtomicBool,
 }
@@ -57,7 +58,7 @@ async fn find_successor(node: &Node) -> Option<()> {
         heirs.first().filter(|_| node.claim() == Some(vote))?;
         let last = node.peers.log.last();
         let has_all = |heir: &NodeId| node.peers.with(*heir, |p, _| p.followed.matched == last);
-        // Whoever waits for an entry gets its answer first.
+        // Wait until all entries are applied, so that their proposers get their answers first.
         let Some(at) = heirs.iter().position(has_all).filter(|_| node.applied_end() >= end_of(last)) else {
             continue;
         };

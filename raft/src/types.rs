@@ -27,7 +27,7 @@ pub type SnapshotMeta = openraft::SnapshotMeta<NodeId, Member>;
 /// The body of an `async fn` is compiled in each crate that awaits it. Behind this box, openraft is compiled here alone.
 pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// How many entries a log has had whose last one is this.
+/// The number of entries that a log has had, given its last one.
 pub fn end_of(last: Option<LogId>) -> u64 {
     last.map_or(0, |l| l.index + 1)
 }

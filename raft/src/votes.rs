@@ -1,6 +1,8 @@
-//! An operator gives a member a vote, or takes it. Pure: facts in, the new voters out.
+//! Decides an operator's request to give a member a vote, or to take it. Pure: facts in, the new voters out.
 //!
-//! Invariant: the number of voters stays, so each wish is an exchange of one voter for one learner. Called by `admission`.
+//! Invariant: the number of voters stays the same, so each request exchanges one voter for one learner.
+//!
+//! Called by `admission`.
 
 use crate::members::{self, Health};
 use crate::types::{Membership, NodeId};

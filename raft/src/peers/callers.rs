@@ -1,6 +1,8 @@
-//! What the peer port remembers and reports of those who call it.
+//! What the peer port remembers and reports about its callers.
 //!
-//! Invariants: only a caller that has proved the secret is remembered; strangers cost a bounded number of lines in the log.
+//! Invariants:
+//! - Only a caller that has proved the secret is remembered.
+//! - Unauthenticated callers cause a bounded number of log lines.
 
 use super::hello::Hello;
 use crate::members::MEMBERS_MAX;

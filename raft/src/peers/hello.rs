@@ -1,7 +1,7 @@
-//! What both ends of a connection say first, how they prove the cluster's secret, and who is turned away. Pure.
+//! The hello that both ends of a connection send first, the proof of the cluster's secret, and who is refused. Pure.
 //!
-//! The proof is an HMAC over both hellos, each with a random number, so it is good for one side of one connection. Under TLS
-//! it also covers the session.
+//! The proof is an HMAC over both hellos, each with a nonce, so it is valid for one side of one connection. Under TLS it also
+//! covers the session.
 
 use super::tls::Binding;
 use crate::members::{self, MEMBERS_MAX};
@@ -18,11 +18,11 @@ pub enum Purpose {
     /// To learn who is there, or whether large packets pass.
     #[default]
     Probe,
-    /// An empty disk asks for a place.
+    /// An empty disk asks for admission.
     Join,
     Control,
     Snapshot,
-    /// The broker's own; the number is its lane.
+    /// A connection of the broker itself, not of Raft; the number is its lane.
     Data(u8),
 }
 
@@ -63,11 +63,11 @@ pub struct Hello {
     pub nonce: [u8; 16],
     #[serde(default)]
     pub tls: Demand,
-    /// Of a disk that asks for a place: the highest level of metadata that it knows. Releases up to level 2 leave it out.
+    /// From a disk that asks for admission: the highest metadata level that it supports. Releases up to level 2 leave it out.
     #[serde(default)]
     pub level: u32,
-    /// Of a caller: it can wait for the other's hello until it has proved the secret. Of an answer: this hello is blank, and the
-    /// real one comes in the verdict. Earlier releases leave it out.
+    /// From a caller: it can wait for the other's hello until it has proved the secret. In an answer: this hello is blank, and
+    /// the real one comes in the verdict. Earlier releases leave it out.
     #[serde(default)]
     pub defers: bool,
 }
@@ -148,8 +148,8 @@ impl Transcript<'_> {
     }
 }
 
-/// Whether to talk to one who has proved the secret. `members` is committed but may be old, so a disk that it lacks is let in.
-/// `running` is the process that is being heard from the other's disk.
+/// Whether to accept a peer that has proved the secret. `members` is committed but may be old, so an unknown disk is let in.
+/// `running` is the hello of the process that is currently heard from the peer's disk.
 pub fn judge(
     own: &Hello,
     other: &Hello,
@@ -190,8 +190,8 @@ pub fn is_in_place_of_member(own: &Hello, other: &Hello) -> bool {
         && other.to.is_some_and(|disk| disk != own.disk)
 }
 
-/// True if another has an entry that this disk wrote as the leader and has lost. Leading on, it would write a second entry of
-/// that id. Entries from before its last vote prove nothing, because a later leader may have cut them off.
+/// True if a peer has an entry that this disk wrote as the leader and has lost. If it kept leading, it would write a second entry
+/// with that id. Entries from before its last vote prove nothing, because a later leader may have truncated them.
 pub fn is_outdated(disk: NodeId, vote: Vote, last: Option<LogId>, others: Option<LogId>) -> bool {
     others > last && others.is_some_and(|l| l.leader_id.node_id == disk && l.leader_id >= vote.leader_id)
 }

@@ -1,6 +1,6 @@
-//! This broker's control connection to another one: it calls until it is through, sends requests and heartbeats.
+//! The outgoing control connection to another broker: it dials until connected, then sends requests and heartbeats.
 //!
-//! Invariant: a request goes out on one connection or on none; nothing is kept for the next one.
+//! Invariant: a request goes out on one connection or on none; nothing is kept for the next connection.
 
 use super::hello::{Denial, Purpose};
 use super::message::{Answer, Request};
@@ -18,7 +18,7 @@ use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::task::JoinSet;
 
 const QUEUED_MAX: usize = 64;
-/// The first calls after a loss follow each other quickly, because their refusal tells that the process has ended.
+/// The first calls after a lost connection follow each other quickly, because a refusal shows that the process has ended.
 const QUICK_CALLS: u32 = 20;
 const QUICK_MS: u64 = 50;
 const SLOW_MS: u64 = 250;
@@ -43,8 +43,8 @@ async fn run(node: Arc<Node>, to: NodeId) {
     while !peers.is_removed(to) && (node.member(to).is_some() || peers.with(to, |p, _| p.is_calling())) {
         let wire = tokio::select! {
             wire = dial(&node, to) => wire,
-            // It has called, perhaps from a new address, while this call hangs at the old one. Not at once, or two
-            // that call each other would both hang up.
+            // The peer has called, perhaps from a new address, while this call hangs at the old one. Wait before redialing, or
+            // two brokers that call each other would both hang up.
             () = async { wake.notified().await; pause(500).await } => continue,
         };
         if let Some(wire) = wire {
@@ -124,7 +124,7 @@ fn note(node: &Node, to: NodeId, address: &str, failure: Failure) {
     });
     match denial {
         Some((d @ Denial::Removed, _)) => node.peers.expel(d.by(address)),
-        // Others may have heard the clone first. If any refusal ended a running broker, both twins could end.
+        // Only the leader's refusal counts, because others may have heard the clone first and both twins could be stopped.
         Some((d @ Denial::Cloned { .. }, INSIST_MS..)) if node.leader() == Some(to) => {
             node.peers.expel(d.by(address))
         }
@@ -170,7 +170,7 @@ async fn talk(node: &Arc<Node>, to: NodeId, wire: Wire, wake: &Notify) -> io::Re
 }
 
 async fn beat(node: &Arc<Node>, to: NodeId, wake: &Notify) {
-    // They do not wait for each other, so a long way does not make them rarer.
+    // Heartbeats do not wait for each other, so a long round trip does not make them rarer.
     let mut on_the_way = JoinSet::new();
     while !node.peers.is_removed(to) {
         while on_the_way.try_join_next().is_some() {}

@@ -1,7 +1,9 @@
-//! Connections from other brokers: the hello, then what the purpose asks for.
+//! Serves connections from other brokers: first the hello, then whatever its purpose asks for.
 //!
-//! Invariants: proposals of one connection reach Raft in their order; a request that waits for a sync holds up no heartbeat;
-//! connections that have proved nothing are few and short.
+//! Invariants:
+//! - The proposals of one connection reach Raft in order.
+//! - A request that waits for a sync delays no heartbeat.
+//! - Unauthenticated connections are few and short-lived.
 
 use super::hello::{Denial, Hello, Purpose};
 use super::message::{Answer, Request};
@@ -18,7 +20,7 @@ use tokio::io::BufReader;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 
-/// With one more the oldest is closed, so that silent callers cannot keep brokers out.
+/// Above this many unauthenticated connections the oldest is closed, so that silent callers cannot keep brokers out.
 const UNPROVEN_MAX: usize = 128;
 const UNANSWERED_MAX: usize = 256;
 
@@ -47,7 +49,7 @@ pub async fn run(node: Arc<Node>, port: Box<dyn Acceptor>) {
     accept(port, |wire| Box::pin(greet(node.clone(), wire))).await;
 }
 
-/// Makes a proven connection the only one of its disk and purpose; the receiver tells when it is that no more.
+/// Makes a proven connection the only one of its disk and purpose. The receiver signals when it is replaced.
 fn let_in(node: &Arc<Node>, other: Hello) -> Result<(Hello, watch::Receiver<bool>), Denial> {
     node.peers.meet(&other)?;
     let (ender, replaced) = watch::channel(false);
@@ -172,7 +174,7 @@ async fn control(node: &Arc<Node>, wire: Wire, other: &Hello) -> io::Result<()> 
     }
 }
 
-/// Does what must keep its order, without waiting for anything; returns the rest.
+/// Does the part of a request that must stay in order, without waiting for anything. Returns a future for the rest.
 async fn begin(node: Arc<Node>, other: &Hello, request: Request) -> Boxed<'static, Answer> {
     let at_once = |answer| -> Boxed<'static, Answer> { Box::pin(std::future::ready(answer)) };
     match request {

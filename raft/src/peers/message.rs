@@ -12,11 +12,11 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
 pub enum Request {
-    /// A leader that has a majority adds its vote. These leave also while Raft waits for a sync.
+    /// `leads` is the sender's vote if it leads with a majority. Heartbeats are sent even while Raft waits for a sync.
     Heartbeat {
         leads: Option<Vote>,
         applied: u64,
-        /// The leader stops, and the receiver is to stand for election now. An older release passes over it.
+        /// The leader stops, and the receiver is to stand for election now. An older release ignores this field.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         hands_over: bool,
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -42,9 +42,9 @@ pub enum Request {
 #[derive(Serialize, Deserialize)]
 pub enum Answer {
     Heard,
-    /// Only to a heartbeat that hands over.
+    /// Answers a heartbeat with `hands_over`: the receiver stands for election.
     Stands,
-    /// To a heartbeat, by the leader: at most `age_ms` ago it had a majority and took the sender for alive.
+    /// The leader's answer to a heartbeat: at most `age_ms` ago it had a majority and considered the sender alive.
     Lease {
         age_ms: u64,
         end: u64,
@@ -62,8 +62,8 @@ pub enum Answer {
     },
     Denied(Denial),
     NoExchange(NoExchange),
-    /// It is certain that nothing came of the request, nor will.
+    /// The request had no effect and never will.
     NotTaken,
-    /// Anything may come of it.
+    /// The request may or may not take effect.
     Unknown(String),
 }

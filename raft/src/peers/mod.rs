@@ -1,8 +1,10 @@
 //! The peer port: who the other brokers are, where they are, and when each was last heard.
 //!
-//! Each broker calls each other one (`link`) and is called by it (`listener`). Invariants: peers are disks, and an address is
-//! only a guess that the hello confirms; a new connection ends the older one of its purpose before it is served, so a delayed
-//! request cannot overtake a newer one.
+//! Each broker calls every other one (`link`) and is called by it (`listener`).
+//!
+//! Invariants:
+//! - Peers are identified by their disks; an address is only a guess until the hello confirms it.
+//! - A new connection ends the older one of its purpose before it is served, so a delayed request cannot overtake a newer one.
 
 pub mod callers;
 pub mod hello;
@@ -54,7 +56,7 @@ pub struct PeerPort {
 
 /// A connection from another broker that has proved who it is.
 pub struct DataConnection {
-    /// It does not block, and what was read beyond the hello is in `tls`.
+    /// Non-blocking. Bytes that were read beyond the hello are in `tls`.
     pub socket: std::net::TcpStream,
     pub tls: Option<Box<rustls::Connection>>,
     pub broker: BrokerId,
@@ -70,7 +72,7 @@ type TakeData = Box<dyn Fn(DataConnection) + Send + Sync>;
 /// What is known of another disk. Times are those of `Table::now`.
 #[derive(Default)]
 pub struct Peer {
-    /// Its last one that was accepted.
+    /// Its last accepted hello.
     pub hello: Option<Hello>,
     /// Where it answered last.
     reached_at: Option<String>,
@@ -87,12 +89,12 @@ pub struct Peer {
     refused_since: Option<u64>,
     /// Why the last call failed.
     pub trouble: Option<String>,
-    /// Why it turns this broker away, and since when.
+    /// Why it refuses this broker, and since when.
     pub denial: Option<(Denial, u64)>,
     /// How many entries it has applied.
     pub applied: u64,
     pub followed: Followed,
-    /// `None` for a release that sends none.
+    /// Its last report; `None` for a release that sends none.
     pub(crate) report: Option<crate::report::Kept>,
     /// Where a third broker has met it.
     pub said_to_be_at: Option<String>,
@@ -106,7 +108,7 @@ pub struct Peer {
 #[derive(Clone, Copy, Default)]
 pub struct Followed {
     pub vote: Vote,
-    /// When the last message left that it answered.
+    /// When the last message that it answered was sent.
     pub at: Option<u64>,
     pub matched: Option<LogId>,
 }
@@ -176,8 +178,8 @@ impl Table {
         (1 << 32) + self.began.elapsed().as_millis() as u64
     }
 
-    /// Waits for the next multiple of `period_ms`. Timers that keep to it wake the thread together, which is most of what an idle
-    /// broker pays for.
+    /// Waits for the next multiple of `period_ms`. Aligned timers wake the thread together; wake-ups are an idle broker's main
+    /// cost.
     pub async fn next_beat(&self, period_ms: u64) {
         wire::pause(period_ms - self.now() % period_ms).await;
     }
@@ -206,7 +208,7 @@ impl Table {
     pub fn is_removed(&self, disk: NodeId) -> bool {
         let applied = self.applied.borrow();
         let members = applied.members.membership();
-        // A decommissioned one is needed until its vote is handed over.
+        // A decommissioned disk is needed until its vote is handed over.
         members::is_removed(members, disk)
             || (applied.image.removed.contains(&disk) && members.get_node(&disk).is_none())
     }
@@ -236,7 +238,7 @@ impl Table {
         if self.is_removed(other.disk) {
             return Err(Denial::Removed);
         }
-        // The log first: it is cut only after the vote has moved.
+        // Read the log before the vote, because the log is truncated only after the vote has changed.
         let last = self.log.last();
         if hello::is_outdated(self.own.disk, self.log.vote(), last, other.last_log) {
             self.expel(Denial::Outdated.by(&other.address));
@@ -306,8 +308,8 @@ impl Table {
 pub struct Peers(pub(crate) Arc<Table>);
 
 impl Peers {
-    /// Calls a broker on the caller's runtime and exchanges hellos, within 5 s. There it replaces this broker's older connection
-    /// of the same lane. Every error may go by.
+    /// Calls a broker on the caller's runtime and exchanges hellos, within 5 s. At the peer, the connection replaces this
+    /// broker's older one of the same lane. Every error may be temporary.
     pub fn connect(&self, to: BrokerId, lane: u8) -> Boxed<'_, io::Result<Socket>> {
         Box::pin(async move {
             let disk =
@@ -317,7 +319,7 @@ impl Peers {
         })
     }
 
-    /// A connection to this broker is silent although an answer is due. If large packets are lost, the reports will say so.
+    /// Starts probing `broker`, whose connection is silent although an answer is due. The reports show if large packets are lost.
     pub fn suspect(&self, broker: BrokerId) {
         let disk =
             members::of_broker(self.0.applied.borrow().members.membership(), broker).map(|(disk, _)| disk);

@@ -1,7 +1,8 @@
 //! Finds out whether large packets get to another broker and back. With a wrong MTU, heartbeats pass and records do not.
 //!
-//! Invariants: a probe has a connection of its own, because a packet that is lost holds up all behind it; a link is probed only from
-//! a suspicion until the first probe that passes.
+//! Invariants:
+//! - A probe has its own connection, because a lost packet blocks everything behind it.
+//! - A link is probed only from `Peers::suspect` until the first probe that passes.
 
 use super::hello::Purpose;
 use super::wire::{self, STALL_MS, Wire, pause};

@@ -1,7 +1,9 @@
 //! TLS on the peer port: when it is needed, and the handshakes of both ends.
 //!
-//! Invariants: every broker answers TLS, so a connection is encrypted if either end demands it; the hello's proof covers a value
-//! that only the two ends of one session have, so no certificate is needed to keep a third party out.
+//! Invariants:
+//! - Every broker answers TLS, so a connection is encrypted if either end demands it.
+//! - The hello's proof covers a value that only the two ends of one session have, so no certificate is needed to keep a third
+//!   party out.
 
 use super::hello::{Demand, Hello};
 use super::wire::{Socket, Stream, Wire};

@@ -4,11 +4,15 @@
 //!  caller: [TLS]  hello               proof
 //!  called: [TLS]         blank hello         verdict with the real hello, proof    (both empty if the caller's proof is wrong)
 //! ```
-//! A broker of an earlier release sends its real hello at once, and needs the other's at once. So its first call ends after its
-//! proof, and its next ones get that hello.
 //!
-//! Invariants: a stranger learns nothing of this broker; nothing is read beyond the frame that was asked for; before the proof,
-//! frames are small; memory grows with the bytes that arrive, not with the length that was announced.
+//! Invariants:
+//! - An unauthenticated caller learns nothing about this broker.
+//! - Nothing is read beyond the frame that was asked for.
+//! - Before the proof, frames are small.
+//! - Memory grows with the bytes that arrive, not with the announced length.
+//!
+//! A broker of an earlier release sends its real hello at once, and needs the other's at once. So its first call ends after its
+//! proof, and its later calls get the real hello.
 
 use super::PeerPort;
 use super::callers::Callers;
@@ -32,7 +36,7 @@ pub const STALL_MS: u64 = 5_000;
 /// For each address that a name has.
 const CONNECT_MS: u64 = 1_500;
 
-/// A connection for another owner to go on with.
+/// A connection that is handed over to another owner.
 pub struct Socket {
     pub tcp: TcpStream,
     /// It may hold bytes that have arrived already.
@@ -62,12 +66,12 @@ pub type Wire = Box<dyn Stream>;
 pub type Reader<'a> = &'a mut (dyn AsyncRead + Send + Unpin);
 pub type Writer<'a> = &'a mut (dyn AsyncWrite + Send + Unpin);
 
-/// The seam to the network, for calls. The simulation has one in memory.
+/// The network interface for outgoing calls. The simulation has one in memory.
 pub trait Dialer: Send + Sync {
     fn dial<'a>(&'a self, address: &'a str) -> Boxed<'a, io::Result<Wire>>;
 }
 
-/// The same for a port that listens until this is dropped.
+/// The network interface for a port that listens until this is dropped.
 pub trait Acceptor: Send {
     fn next(&mut self) -> Boxed<'_, io::Result<Wire>>;
 }
@@ -83,7 +87,7 @@ impl Dialer for Tcp {
     fn dial<'a>(&'a self, address: &'a str) -> Boxed<'a, io::Result<Wire>> {
         Box::pin(async move {
             let mut error = io::Error::other("the name has no address");
-            // Each time, because a broker may come back under its name with another address.
+            // Resolve each time, because a broker may come back under its name with another address.
             for found in tokio::net::lookup_host(address).await? {
                 match within(CONNECT_MS, TcpStream::connect(found)).await {
                     Ok(socket) => return without_delay(socket),
@@ -245,7 +249,7 @@ pub async fn call(
     }
 }
 
-/// The other side. `judge` gets a proven hello, and the caller hears of it only after it has returned.
+/// The called side. `judge` gets a proven hello, and the caller gets the verdict only after `judge` has returned.
 pub async fn answer<T>(
     wire: Wire,
     secret: &[u8],
