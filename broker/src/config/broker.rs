@@ -1,7 +1,8 @@
-//! The process's configs.
+//! The broker process's static configs, as typed values.
 //!
-//! Invariant: everything is checked before anything starts. Read by `run`; what may be described over the wire is
-//! in `described`.
+//! Invariant: everything is checked before anything starts.
+//!
+//! Read by `server::run`. DescribeConfigs shows the fields `set` and `shown`.
 
 use super::audit::AuditConfig;
 use super::definitions::Allowed;
@@ -21,10 +22,10 @@ use std::path::PathBuf;
 
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
-    /// In a running broker the one that its cluster knows it by, which need not be set.
+    /// In a running broker, the id by which its cluster knows it, even if `node.id` is not set.
     pub node_id: i32,
     pub cluster: ClusterConfig,
-    /// For a cluster that is made by this start.
+    /// Used only if this start creates the cluster.
     pub cluster_id: Option<String>,
     pub data_dir: PathBuf,
     pub log_dirs: Vec<PathBuf>,
@@ -35,7 +36,7 @@ pub struct BrokerConfig {
     pub listeners_are_default: bool,
     pub advertised_listeners: Vec<ListenerAddress>,
     pub http_listeners: ListenerAddress,
-    /// Names beside those of the listeners that a request at a loopback address may be for.
+    /// Host names, besides the listeners' own, that an HTTP request to a loopback address may carry.
     pub http_hosts: Vec<String>,
     pub security: SecurityConfig,
     pub audit: AuditConfig,
@@ -64,7 +65,7 @@ pub struct BrokerConfig {
     pub set: Values,
     /// For DescribeConfigs, too: Kafka's keys that have no definition here. `None` hides what may be a secret.
     pub shown: BTreeMap<String, Option<String>>,
-    /// What the operator should know of the configs: for the log, once it starts.
+    /// Warnings about the configs, logged once logging has started.
     pub remarks: Vec<String>,
 }
 
@@ -151,7 +152,7 @@ impl Reader<'_> {
     }
 }
 
-/// Kafka's coarser names for times: key, topic config, milliseconds of one unit. The finest one that is set counts.
+/// Kafka's time configs in coarser units: key, topic config, milliseconds per unit. The finest one that is set wins.
 const COARSER: &[(&str, &str, i64)] = &[
     ("log.retention.minutes", "retention.ms", 60_000),
     ("log.retention.hours", "retention.ms", 3_600_000),
@@ -164,8 +165,8 @@ pub fn topic_config_of(key: &str) -> Option<&'static str> {
     exact.or_else(|| COARSER.iter().find(|(k, ..)| *k == key).map(|(_, name, _)| *name))
 }
 
-/// Lays a source's values over those of the sources before it. A value under one of a config's names takes the place
-/// of one that an earlier source gave under another: which name is finer counts only within a source.
+/// Overrides `values` with a later source. A value under any of a config's names replaces earlier values under its other names,
+/// so a finer unit wins only within one source.
 pub fn lay_over(values: &mut Values, over: Values) {
     for key in over.keys() {
         if let Some(name) = topic_config_of(key) {
@@ -212,14 +213,14 @@ pub fn topic_defaults(values: &Values) -> Result<TopicDefaults, ConfigError> {
     Ok(TopicDefaults(out))
 }
 
-/// Everything that is wrong with values, so that nobody learns of one config a start.
+/// All errors in the values, so that the operator need not find them one restart at a time.
 fn mistakes(values: &Values) -> Vec<ConfigError> {
     let r = Reader(values);
-    // What is empty may be none: its reader knows.
+    // An empty value may mean "not set", which only the config's reader can tell.
     let set = values.iter().filter(|(_, value)| !value.trim().is_empty());
     let own = set.filter_map(|(key, value)| definition(key)?.check(value).err());
     let of_topics = DEFINITIONS.iter().filter_map(|d| topic_default(values, d).err());
-    // Those that are right only together with others.
+    // Configs that are valid only in combination with others.
     let together = [
         folders(&r).err(),
         group_config(&r).err(),
@@ -233,7 +234,7 @@ fn mistakes(values: &Values) -> Vec<ConfigError> {
     own.chain(of_topics).chain(together.into_iter().flatten()).collect()
 }
 
-/// Quotes are left over from a file that was meant as TOML, or from a shell: no folder is called so.
+/// Refuses a path in quotes, which are left over from a shell or from a file that was meant as TOML.
 pub fn check_quotes(key: &str, text: &str) -> Result<(), ConfigError> {
     match text.trim().starts_with(['"', '\'']) {
         true => Err(ConfigError::invalid(key, text, "must not be in quotes")),
@@ -241,13 +242,13 @@ pub fn check_quotes(key: &str, text: &str) -> Result<(), ConfigError> {
     }
 }
 
-/// Folders are named absolutely, in messages too: who reads them may be elsewhere.
+/// Makes a folder's path absolute, also for messages, because their reader may be in another working directory.
 pub(super) fn absolute(key: &str, text: &str) -> Result<PathBuf, ConfigError> {
     check_quotes(key, text)?;
     std::path::absolute(text.trim()).map_err(|e| ConfigError::invalid(key, text, e.to_string()))
 }
 
-/// Names alone: whoever writes a port or a URL learns that neither counts.
+/// Parses `http.hosts`. A port or a URL is refused, because only the name is compared.
 fn hosts(text: &str) -> Result<Vec<String>, ConfigError> {
     let all = text.split(',').map(str::trim).filter(|name| !name.is_empty());
     let one = |name: &str| match name.contains([':', '/', ' ', '*']) {
@@ -257,7 +258,7 @@ fn hosts(text: &str) -> Result<Vec<String>, ConfigError> {
     all.map(one).collect()
 }
 
-/// Written into the folders' meta files, a line each.
+/// Checks `cluster.id`, which must fit on one line of each folder's meta file.
 fn cluster_id(text: &str) -> Result<Option<String>, ConfigError> {
     match text.len() <= 255 && text.bytes().all(|b| b.is_ascii_graphic()) {
         true => Ok(Some(text.to_string()).filter(|id| !id.is_empty())),

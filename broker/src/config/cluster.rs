@@ -1,7 +1,9 @@
-//! Configs of a broker as a member of a cluster: how it finds the others, and the times and sizes of replication.
+//! Configs of a broker as a cluster member: how it finds the others, and the times and sizes of replication.
 //!
-//! Invariant: Kafka's controller listener is the peer listener only where the configs speak of other brokers, so that a single
-//! broker opens no port to other machines that nobody asked for. Read by `broker`.
+//! Invariant: Kafka's controller listener is the peer listener only if the configs name other brokers, so that a single broker
+//! opens no port to other machines that nobody asked for.
+//!
+//! Read by `config::broker`.
 
 use super::broker::Reader;
 use super::listeners::{self, is_unspecified};
@@ -47,7 +49,7 @@ pub struct ClusterConfig {
     pub fetch_response_max_bytes: i32,
     /// Leaders send consumers to a follower in their rack.
     pub selects_by_rack: bool,
-    /// A sync that takes so long makes its disk slow.
+    /// A sync that takes this long marks its log dir as slow.
     pub slow_sync_ms: i64,
     /// `broker.slow.ms`; `None`: no broker is set aside for being slower than the others.
     pub slow_broker_ms: Option<i64>,
@@ -63,7 +65,7 @@ pub struct ClusterConfig {
     pub transactions_replication_factor: Option<i16>,
     pub transactions_min_isr: Option<i32>,
     pub raises_replication: bool,
-    /// The highest level of metadata that this broker says it knows.
+    /// The highest metadata level that this broker announces.
     pub level: u32,
 }
 
@@ -111,7 +113,7 @@ fn voters(text: &str) -> Result<Vec<(i32, ListenerAddress)>, ConfigError> {
     }
 }
 
-/// The peer listener if somebody chose it, and what other brokers are told.
+/// The peer listener if one is configured, and the address that is advertised to other brokers.
 fn peer(
     r: &Reader<'_>,
     kafkas: &Values,
@@ -154,7 +156,7 @@ impl ClusterConfig {
         let as_voter = voters.iter().find(|(id, _)| *id == me).map(|(_, address)| address);
         let (chosen, advertised_peer) = peer(r, kafkas, as_voter, has_others)?;
         let replica_lag_ms: u64 = r.number("replica.lag.time.max.ms")?;
-        // An idle follower must ask again before it counts as late, but not without a pause.
+        // An idle follower must fetch again before it counts as lagging, but must not spin.
         let fetch_wait_ms = r.number::<u64>("replica.fetch.wait.max.ms")?.min(replica_lag_ms / 2).max(1);
         Ok(ClusterConfig {
             join,
@@ -194,7 +196,7 @@ impl ClusterConfig {
     }
 }
 
-/// The package may be left out.
+/// Whether `text` names `class`, with or without its package.
 fn is_class(text: &str, class: &str) -> bool {
     text == class || class.rsplit('.').next() == Some(text)
 }

@@ -1,8 +1,10 @@
-//! Configs of the broker that change while it runs: Kafka's, as far as they exist here, and every topic config's default.
+//! Dynamic broker configs: those of Kafka's that exist here, and every topic config's default.
 //!
-//! Invariants: what is set for this broker counts more than what is set for all, and that more than files, variables and flags;
-//! nothing is stored that the broker would not start with. The values are in the metadata, so they outlive a restart. Read by
-//! whoever acts on such a config, each time anew.
+//! Invariants:
+//! - A value for this broker wins over one for all brokers, which wins over files, variables and flags.
+//! - Nothing is stored that the broker would not start with.
+//!
+//! The values are in the metadata, so they survive a restart. Code that acts on such a config reads it anew each time.
 
 use super::broker::{BrokerConfig, Reader, known_keys, lay_over, topic_config_of, topic_defaults};
 use super::definitions::{Allowed, Definition};
@@ -14,7 +16,7 @@ use replica::throttles::Rates;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Those that are no topic config's default.
+/// The dynamic configs that are no topic config's default.
 const OWN: &[&str] = &[
     "log.cleaner.backoff.ms",
     "log.cleaner.dedupe.buffer.size",
@@ -36,7 +38,8 @@ const fn kept(name: &'static str, kind: Kind, least: i64) -> Definition {
     Definition { name, kind, default: "", broker_name: name, allowed, doc }
 }
 
-/// What tools for Kafka tune on a running broker, and nothing here acts on. It is kept and shown, as they expect.
+/// Configs that Kafka tools tune on a running broker and that have no effect here. They are stored and shown, as the tools
+/// expect.
 pub static KEPT: &[Definition] = &[
     kept("background.threads", Kind::Int, 1),
     kept("follower.fetch.last.tiered.offset.enable", Kind::Bool, 0),
@@ -122,7 +125,7 @@ pub enum Source {
     Default = 5,
 }
 
-/// The values that count now.
+/// The dynamic configs' current values.
 #[derive(Clone, Debug)]
 pub struct Dynamic {
     pub topic_defaults: TopicDefaults,
@@ -132,9 +135,9 @@ pub struct Dynamic {
     pub log_cleaner_memory: usize,
     pub producer_id_expiration_ms: i64,
     pub verify_partitions: bool,
-    /// For this broker by itself.
+    /// The replication throttles of this broker, before any sharing with other brokers.
     pub rates: Rates,
-    /// An operator has set the pace of moves, so it is not shared with other brokers.
+    /// An operator has set the throttle for moves, so it is not shared with other brokers.
     pub is_pace_set: bool,
     /// Topic configs whose default was set for this broker, for all, and before the start.
     topic_layers: [TopicDefaults; 3],
@@ -171,7 +174,7 @@ const PACE: &str = "replica.move.max.bytes.per.second";
 const KEEPS_ALL: &[(&str, &str)] =
     &[("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 
-/// The broker's handle on them.
+/// The broker's handle on its dynamic configs.
 pub struct Live {
     /// What files, variables and flags say.
     set: Values,
@@ -185,8 +188,8 @@ impl Live {
         Live { set: config.set.clone(), now: ArcSwap::new(at_start.clone()), at_start }
     }
 
-    /// The values from which this topic has its defaults. What is set while the broker runs does not reach the audit log's
-    /// topic, because that takes fewer rights than a change of the topic itself.
+    /// The values that give this topic its defaults. Dynamic configs do not apply to the audit log's topic, because changing them
+    /// takes fewer rights than changing that topic.
     pub fn for_topic(&self, name: &str) -> Arc<Dynamic> {
         if name == rules::security::audit::TOPIC { self.at_start.clone() } else { self.now.load_full() }
     }
@@ -204,7 +207,7 @@ impl Live {
                 .try_for_each(|(key, value)| kept_definition(key).map_or(Ok(()), |d| d.check(value)))?;
             lay_over(&mut values, layer.clone());
         }
-        // Only these: listeners that came with Kafka's own keys cannot be read again without them.
+        // Read only the dynamic fields, because listeners that came with Kafka's own keys cannot be parsed again without those.
         let r = Reader::new(&values);
         let of = |layer: Option<&Layer>| layer.map(topic_defaults).transpose().map(Option::unwrap_or_default);
         let rate = |key: &str| {
@@ -228,8 +231,8 @@ impl Live {
         })
     }
 
-    /// Takes layers over. One that was fine when it was set may not go with this version: the files' values count then, but
-    /// nothing is deleted by them, because what was set may have kept more.
+    /// Applies the layers from the metadata. If this version rejects them, the static values apply instead, but with retention
+    /// off, because the rejected layers may have kept more.
     pub fn follow(&self, of_all: Option<&Layer>, own: Option<&Layer>) {
         let now = self.with(of_all, own).or_else(|why| {
             tracing::error!(

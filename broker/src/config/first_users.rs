@@ -1,7 +1,11 @@
-//! Which users a start creates: those of `bootstrap.user.file`, and those whom Kafka would let in with the same configs. Pure.
+//! Decides which users a start creates: those of `bootstrap.user.file`, and those that Kafka would let in with the same configs.
 //!
-//! Invariants: a password that the configs have and that does not count is never dropped in silence: it is `Doubtful`, so that a
-//! start can find a user who has it; no message has a password. Filled by `security`, asked by the start.
+//! Invariants:
+//! - A configured password that is not used is never dropped silently: it is `Doubtful`, so that a start can find a user who has
+//!   it.
+//! - No message contains a password.
+//!
+//! Pure. Filled by `config::security` and used at startup.
 
 use super::Secret;
 use super::source::java_options::JavaOptions;
@@ -13,7 +17,7 @@ use std::path::PathBuf;
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const SERVER: &str = "KafkaServer";
 
-// Why a password does not count. Each follows "because".
+// Reasons why a password is not used. Each follows "because".
 const SCRAM: &str = "Kafka takes no users from a ScramLoginModule";
 const OTHER_CLASS: &str = "its module is not Kafka's PlainLoginModule";
 const REPLACED: &str = "another option of the same name counts instead";
@@ -28,7 +32,7 @@ const OVERRULED: &str = "bootstrap.user.file has another one";
 /// What Kafka makes of a value of `sasl.jaas.config`, by its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JaasScope {
-    /// It is in Lipno's own file, variables or flags, where it counts under any key.
+    /// It is in Lipno's own file, variables or flags, where it applies under any key.
     Own,
     /// `listener.name.<name>.plain.sasl.jaas.config`.
     Plain,
@@ -63,7 +67,7 @@ pub struct FirstUsers {
     pub faults: Vec<String>,
 }
 
-/// A password that stands in the configs and does not count.
+/// A password in the configs that is not used.
 #[derive(Clone, Debug)]
 pub struct Doubtful {
     pub name: String,
@@ -77,8 +81,8 @@ pub struct Chosen {
     /// Each name once.
     pub users: BTreeMap<String, Secret>,
     pub doubtful: Vec<Doubtful>,
-    /// Where the configs cannot give the logins that they mean. A broker without data does not start with any. One with data
-    /// warns, because an earlier release may have started it with the same configs.
+    /// Reasons why the configs cannot give the logins that they intend. A broker without data refuses to start on any. A broker
+    /// with data only warns, because an earlier release may have started it with the same configs.
     pub faults: Vec<String>,
 }
 
@@ -132,7 +136,7 @@ impl Choice {
         jaas.entries.iter().for_each(|entry| self.pass_over(entry, REFUSED));
     }
 
-    /// The entries that one listener has for PLAIN. As in Kafka, the first entry that has a name counts, and its last option.
+    /// Reads one listener's entries for PLAIN. As in Kafka, the first entry that has a name wins, and within it the last option.
     fn read<'a>(
         &mut self,
         entries: impl Iterator<Item = &'a Entry>,

@@ -1,7 +1,8 @@
-//! Configs of consumer groups (KIP-848): the broker's `group.consumer.*`, and what is set for one group.
+//! Configs of consumer groups (KIP-848): the broker's `group.consumer.*`, and the overrides of one group.
 //!
-//! Invariant: what is set for a group lies within the broker's bounds when it is set. Read by `broker` and by the handlers of
-//! the config APIs.
+//! Invariant: a group's value is within the broker's bounds at the time it is set.
+//!
+//! Read by `config::broker` and by the handlers of the config APIs.
 
 use super::broker::Reader;
 use super::definitions::{Allowed, Definition};

@@ -1,6 +1,8 @@
-//! The process's configs of the lake.
+//! The broker's configs of the lake.
 //!
-//! Invariant: whether a store is there is not asked here, only whether the words make sense. Read by `run`.
+//! Invariant: only the values are checked here, not whether the store exists.
+//!
+//! Read by `config::broker`.
 
 use super::ConfigError;
 use super::broker::{Reader, check_quotes};
@@ -10,9 +12,9 @@ use tiering::store::S3Config;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientConfig {
     None,
-    /// Endpoint, region, style of addresses: as defaults, a client's own settings count more.
+    /// Endpoint, region and addressing style, as defaults that a client's own settings override.
     Settings,
-    /// Keys, too: whoever reaches the HTTP listener has them.
+    /// Also the access keys, so anyone who reaches the HTTP listener gets them.
     Credentials,
 }
 
@@ -57,7 +59,7 @@ fn client_config(r: &Reader<'_>) -> Result<ClientConfig, ConfigError> {
     })
 }
 
-/// `lake.s3.*`. A store of its own is asked in the path's style unless told otherwise: few have wildcard names.
+/// Reads `lake.s3.*`. A custom endpoint defaults to path-style access, because few have wildcard DNS names.
 fn s3_config(r: &Reader<'_>) -> Result<S3Config, ConfigError> {
     let key = "lake.s3.path.style.access";
     let url = |key: &str| match r.optional(key) {

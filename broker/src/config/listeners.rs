@@ -1,8 +1,11 @@
-//! Listeners: their names, protocols, and the addresses that clients are told.
+//! Listeners: their names, protocols and advertised addresses.
 //!
-//! Invariants: a listener's name is Kafka's, its protocol is what `listener.security.protocol.map` gives it; addresses in
-//! `advertised.listeners` belong to listeners by name; the controllers' listener is not for clients, but may be the peer
-//! listener (`cluster`). Read by `broker`, bound by `run`.
+//! Invariants:
+//! - A listener is named as in Kafka, and `listener.security.protocol.map` gives it its protocol.
+//! - Addresses in `advertised.listeners` belong to listeners by name.
+//! - The controller listener is not for clients, but may be the peer listener (`config::cluster`).
+//!
+//! Read by `config::broker`, bound by the crate `server`.
 
 use super::ConfigError;
 use super::broker::Reader;
@@ -198,7 +201,7 @@ fn check(bound: &[ListenerAddress], told: &[ListenerAddress]) -> Result<(), Conf
     Ok(())
 }
 
-/// The address that clients of a listener are told: of the same name, and of several with one name the one at its place.
+/// A listener's advertised address, matched by name. Several of one name are matched by position.
 pub fn advertised_for<'a>(
     bound: &[ListenerAddress],
     told: &'a [ListenerAddress],
@@ -209,7 +212,7 @@ pub fn advertised_for<'a>(
     named().nth(place).or_else(|| named().next())
 }
 
-/// The process is broker and controller in one.
+/// Refuses `process.roles` unless it names both, because the process is broker and controller in one.
 pub fn check_cluster(cluster: &Values, refused: &mut Vec<ConfigError>) {
     let text = |key: &str| cluster.get(key).map_or("", |v| v.trim());
     let roles = text("process.roles");

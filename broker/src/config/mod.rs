@@ -79,13 +79,14 @@ pub enum ConfigError {
     Invalid { key: String, value: String, why: String },
     #[error("{0}")]
     File(String),
-    /// All that is refused, so that nobody learns of one config a start.
+    /// All errors at once, so that the operator need not find them one restart at a time.
     #[error("{} configs cannot be used:{}", .0.len(), .0.iter().map(|e| format!("\n  {e}")).collect::<String>())]
     Several(Vec<ConfigError>),
 }
 
 impl ConfigError {
-    // Keys and values may come from a client: escaped and cut. Messages end up in logs, where no password belongs.
+    // Keys and values are escaped and shortened, because they may come from a client. Secrets are hidden, because messages are
+    // logged.
     pub fn invalid(key: &str, value: &str, why: impl Into<String>) -> ConfigError {
         let value = if is_secret(key) { secret::HIDDEN.into() } else { logged(value) };
         ConfigError::Invalid { key: logged(key), value, why: why.into() }
@@ -125,7 +126,7 @@ const COMPARED_MAX: usize = 128;
 
 /// The known name with the smallest edit distance, if it is at all near.
 pub fn nearest<'a>(key: &str, known: impl Iterator<Item = &'a str>) -> Option<String> {
-    // Comparing costs length times length; a name so long is no slip of the pen.
+    // The comparison is quadratic in the length, and such a long name is no typo.
     if key.len() > COMPARED_MAX {
         return None;
     }

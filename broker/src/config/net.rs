@@ -1,7 +1,8 @@
 //! The configs of connections and requests.
 //!
-//! Invariant: every bound has a value that is safe to run with; -1 means that the machine decides. Read from the
-//! broker's configs, used by `net`.
+//! Invariant: every bound has a value that is safe to run with; -1 means that the machine decides.
+//!
+//! Read by `config::broker`, used by `connection` and `net`.
 
 use super::ConfigError;
 use super::broker::Reader;
@@ -56,7 +57,7 @@ impl NetConfig {
             let n = or(key, 0)?;
             Ok(Some(n).filter(|n| *n > 0))
         };
-        // Kafka spells "no limit" with the largest number; the files that may be open still are one.
+        // Kafka spells "no limit" as the largest number; the limit on open files still applies.
         let connections = |key: &str, default: usize| -> Result<usize, ConfigError> {
             let n = or(key, default)?;
             Ok(if n == i32::MAX as usize { default } else { n })

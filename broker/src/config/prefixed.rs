@@ -1,7 +1,9 @@
 //! The values of TLS and SASL configs for one listener: `listener.name.<name>.<key>`, or else `<key>`.
 //!
-//! Invariant: every such config that is set is asked for by a listener, or else named in the log or refused, so that nobody trusts
-//! a setting that does nothing. Used by `security`.
+//! Invariant: every such config that is set is used by a listener, named in the log or refused, so that nobody trusts a setting
+//! that does nothing.
+//!
+//! Used by `config::security`.
 
 use super::ConfigError;
 use super::broker::{definition, known_keys};
@@ -61,7 +63,7 @@ impl Prefixed {
         self.general(&spelled)
     }
 
-    /// The value that counts for this listener.
+    /// The value that applies to this listener: its own, or else the general one.
     pub fn get(&mut self, listener: &str, key: &str) -> Option<String> {
         self.own(listener, key).or(self.general(key))
     }
@@ -77,7 +79,8 @@ impl Prefixed {
             .then(|| format!("without effect, because no listener uses them: {}", idle.join(", ")))
     }
 
-    /// What a broker with TLS or SASL must not pass over: classes, and slips of the pen outside of Kafka's own files and variables.
+    /// Unused configs that a broker with TLS or SASL must refuse: custom classes, and typos outside Kafka's own files and
+    /// variables.
     pub fn mistakes(&self, of_kafka: &BTreeSet<String>) -> Vec<ConfigError> {
         let is_known = |key: &str| {
             let mut ends = std::iter::successors(Some(key), |k| Some(k.split_once('.')?.1));

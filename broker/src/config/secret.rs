@@ -1,12 +1,12 @@
-//! A text that must not reach a log, a message or an answer.
+//! A text that must not reach a log, a message or a response.
 //!
-//! Invariant: it prints as `[hidden]`; whoever needs the text asks for it by `reveal`, which is easy to search for.
+//! Invariant: it prints as `[hidden]`; code that needs the text calls `reveal`, which is easy to search for.
 
 use std::fmt;
 
 /// What is shown in place of a secret.
 pub const HIDDEN: &str = "[hidden]";
-/// Whoever can reach a peer port can record a hello and try secrets against it at leisure.
+/// The minimum length, because anyone who reaches a peer port can record a hello and guess the secret offline.
 const BYTES_MIN: usize = 16;
 pub const BYTES_MAX: usize = 1024;
 

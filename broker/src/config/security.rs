@@ -1,7 +1,10 @@
-//! The configs of encryption, logins and rights: what protects each port, and what this broker says of the cluster's ACLs.
+//! Configs of encryption, authentication and authorization: what protects each port, and this broker's ACL settings.
 //!
-//! Invariants: a listener gets what its protocol names, or the start is refused; files with keys and users are read by the start,
-//! not here, because commands read these configs, too. Read by `broker`.
+//! Invariants:
+//! - A listener gets the protection that its protocol names, or the start is refused.
+//! - Files with keys and users are read at startup and not here, because CLI commands read these configs, too.
+//!
+//! Read by `config::broker`.
 
 use super::broker::{Reader, absolute};
 use super::definitions::words;
@@ -48,7 +51,7 @@ pub struct ListenerSecurity {
 }
 
 impl ListenerSecurity {
-    /// Whether nobody is served without saying who they are.
+    /// Whether every client must authenticate.
     pub fn requires_login(&self) -> bool {
         self.sasl.is_some() || client_auth(self.tls.as_ref()) == ClientAuth::Required
     }
@@ -101,7 +104,7 @@ impl SecurityConfig {
     }
 }
 
-/// Reads the configs, and collects what is to be said of them.
+/// Reads the security configs, and collects errors and warnings.
 pub(super) struct Reading<'a> {
     r: &'a Reader<'a>,
     values: &'a mut Prefixed,
@@ -162,7 +165,7 @@ impl<'a> Reading<'a> {
         Ok(())
     }
 
-    /// `alias` is a second name of the port, whose prefix counts where that of `name` sets nothing.
+    /// `alias` is a second name of the port, whose prefix applies where that of `name` sets nothing.
     fn tls(
         &mut self,
         name: &str,
@@ -254,7 +257,7 @@ impl<'a> Reading<'a> {
         Ok(SaslConfig { mechanisms, reauth_ms, frame_max })
     }
 
-    /// Notes where the users of one listener stand.
+    /// Records where the configs name the users of one listener.
     fn users(
         &mut self,
         name: &str,
@@ -305,7 +308,7 @@ impl<'a> Reading<'a> {
     fn http(&mut self, config: &mut SecurityConfig) -> Result<(), ConfigError> {
         let has_tls = listeners::http(self.r)?.is_https();
         config.http_tls = has_tls.then(|| self.tls(HTTP, None, true)).transpose()?;
-        // Whoever has locked all of Kafka's doors does not expect this one to be open.
+        // An operator who requires a login on every Kafka listener does not expect the HTTP port to be open.
         let is_locked =
             !config.listeners.is_empty() && config.listeners.iter().all(ListenerSecurity::requires_login);
         config.http_login_required =

@@ -1,6 +1,6 @@
-//! A topic's configs as typed values: its own, the broker's defaults, Kafka's.
+//! A topic's configs as typed values: its own, else the broker's defaults, else Kafka's.
 //!
-//! Names, allowed values and meanings are in `topic_definitions`. Made when the metadata changes, read on every request.
+//! Names, allowed values and meanings are in `definitions::topic`. Made when the metadata changes, read on every request.
 
 pub use super::definitions::topic::{DEFINITIONS, check, definition};
 pub use super::definitions::{Definition, delimiter, words};
@@ -31,10 +31,10 @@ pub struct TopicConfig {
     pub log_append_time: bool,
     /// What batches are stored with, and its level; `None` keeps the producer's codec.
     pub compression: Option<(Codec, Option<i32>)>,
-    /// -1 without `cleanup.policy=delete`, like the bytes.
+    /// -1 without `cleanup.policy=delete`, like `retention_bytes`.
     pub retention_ms: i64,
     pub retention_bytes: i64,
-    /// Old segments may go whole.
+    /// `cleanup.policy` has `delete`, so whole old segments may be removed.
     pub deletes: bool,
     /// With `cleanup.policy=compact`.
     pub clean: Option<CleanConfig>,
@@ -102,12 +102,12 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         delete_retention_ms: long("delete.retention.ms"),
     };
     let timestamp_before_max_ms = long("message.timestamp.before.max.ms");
-    // What a record has inside must be known where a rule speaks of it.
+    // Batches are validated record by record if a rule depends on the records' contents.
     let is_walked = text("produce.validate") == "full" || compacts || timestamp_before_max_ms < i64::MAX;
     TopicConfig {
         log: LogConfig {
             segment_bytes: long("segment.bytes").max(1) as u64,
-            // The newest segment is never compacted: with a bound on the wait it is closed in time.
+            // The active segment is never compacted, so it must roll within `max.compaction.lag.ms`.
             segment_ms: long("segment.ms").min(if compacts { clean.max_lag_ms } else { i64::MAX }),
             index_interval_bytes: long("index.interval.bytes") as u32,
         },
@@ -123,7 +123,7 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         min_insync_replicas: long("min.insync.replicas") as i32,
         flush_messages: long("flush.messages"),
         flush_ms: long("flush.ms"),
-        // To sync after each record and to answer before is a contradiction; Kafka's durable setting wins.
+        // Syncing each record contradicts acknowledging before the sync; Kafka's durable setting wins.
         write_caching: flag("write.caching") && long("flush.messages") > 1,
         unclean_leader_election: flag("unclean.leader.election.enable"),
         throttled: Arc::new(Throttles {

@@ -1,6 +1,6 @@
 //! The table of broker configs: name, type, default, allowed values and meaning.
 //!
-//! Topic configs, each of which is also a broker config that is its default, are in `topic_definitions`. Read by `broker` and the
+//! Topic configs, each with a broker config as its default, are in `definitions::topic`. Read by `config::broker` and the
 //! handlers of the config APIs.
 
 use super::Allowed::{self, Between, MinusOneOr, OneOf, OneOfAnyCase, Range};

@@ -1,7 +1,9 @@
-//! What one config is: its name, type, default, allowed values and meaning.
+//! The definition of one config: its name, type, default, allowed values and meaning.
 //!
-//! Invariant: each fact stands here once. The readers take their ranges from it, DescribeConfigs its texts, and
-//! docs/reference/configs.md is written from it. The tables are in `broker`, `security`, `topic` and `config::group`.
+//! Invariant: each fact about a config is stated once, in its definition.
+//!
+//! The readers take their ranges from the definitions, DescribeConfigs its texts, and docs/reference/configs.md is generated from
+//! them. The tables are in `broker`, `security`, `topic` and `config::group`.
 
 pub mod broker;
 pub(crate) mod security;
@@ -27,7 +29,7 @@ pub struct Definition {
 /// The values that a config takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Allowed {
-    /// Any text here: the reader of the config knows what it must be.
+    /// Any text; the config's reader checks it.
     Text,
     /// A whole number between these, inclusive.
     Range(i64, i64),
@@ -82,7 +84,7 @@ pub fn listed(words: &[&str]) -> String {
 }
 
 impl Allowed {
-    /// Parses a whole number and holds it against the range; the error says what it must be.
+    /// Parses a whole number and checks its range; the error says what it must be.
     pub fn number(self, text: &str) -> Result<i64, String> {
         let n: i64 = text.parse().map_err(|_| "must be a whole number".to_string())?;
         match self {

@@ -1,4 +1,4 @@
-//! The table of the broker's configs for encryption, logins and rights. It is a part of the table in `definitions`.
+//! The table of broker configs for encryption, authentication and authorization; part of `broker::BROKER_DEFINITIONS`.
 
 use super::Allowed::{OneOfAnyCase, Range};
 use super::Definition;

@@ -1,8 +1,10 @@
 //! The table of topic configs: name, type, default, allowed values and meaning.
 //!
-//! Invariant: what passes its check is acted upon, except for hints, whose effect no client can observe. A Kafka config of which
-//! Lipno does only what the default says is accepted with that value alone, so that tools that spell defaults out work. Read by
-//! `topic`, which makes typed values of them, and by the handlers of the config APIs.
+//! Invariants:
+//! - Lipno acts on every value that passes its check, except for hints, whose effect no client can observe.
+//! - A Kafka config of which Lipno implements only the default accepts only that value, so tools that spell defaults out work.
+//!
+//! Read by `config::topic`, which makes typed values of them, and by the handlers of the config APIs.
 
 use super::{Allowed, Definition};
 use crate::config::{ConfigError, Kind};

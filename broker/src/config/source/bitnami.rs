@@ -1,7 +1,10 @@
-//! The variables by which Bitnami's image decides who gets in: its users, and its demand for client certificates.
+//! The variables by which Bitnami's image configures authentication: its users, and its demand for client certificates.
 //!
-//! Invariant: as in that image, a config of Kafka's counts more than these. What cannot be followed is a fault of `FirstUsers`,
-//! never passed over. Used by `security`.
+//! Invariants:
+//! - As in that image, a Kafka config wins over these variables.
+//! - A variable that cannot be honoured is a fault of `FirstUsers`, and is never ignored.
+//!
+//! Used by `config::security`.
 
 use super::Values;
 use super::providers::read_text;
@@ -10,7 +13,7 @@ use crate::security::tls::ClientAuth;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Stands among the variables if one has the prefix `KAFKA_CFG_`, which only that image reads.
+/// A key that is added if any variable has the prefix `KAFKA_CFG_`, which only that image reads.
 pub(super) const MARK: &str = "bitnami.image";
 const CLIENT_AUTH: &str = "tls.client.auth";
 /// Each also has a twin that ends with `_FILE`, and names a file with the value.
@@ -19,7 +22,7 @@ const KEYS: [&str; 5] =
 /// The name of a user whose password alone is set.
 const USUAL_USER: &str = "user";
 
-/// By the keys that `source` makes of their names. It has no `Debug`, because some are passwords.
+/// Bitnami's variables, under the keys that `source` makes of their names. It has no `Debug`, because some are passwords.
 pub(crate) struct Bitnami {
     values: Values,
     /// The listener on which Kafka's brokers would call each other.

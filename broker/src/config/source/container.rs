@@ -1,13 +1,15 @@
-//! The configs that a container image brings along for what nobody sets: the file that `LIPNO_DEFAULTS` names.
+//! The default configs of a container image, from the file that `LIPNO_DEFAULTS` names.
 //!
-//! Invariant: where a broker's data is already, it goes on. Read by `cli`, laid below all other sources by `layers`.
+//! Invariant: a broker that already has data in a folder keeps using that folder.
+//!
+//! Read by `server::cli`; `layers` gives them the lowest precedence.
 
 use super::Values;
 use crate::config::broker::text_of;
 use std::path::Path;
 
-/// The folder that takes the place of `log.dirs` if somebody mounted a volume there: people have such volumes for Apache Kafka's
-/// images, which keep everything in them.
+/// Names a folder that replaces `log.dirs` if a volume is mounted there. Users of Apache Kafka's images have such volumes,
+/// because those images keep everything in them.
 const IF_MOUNTED: &str = "log.dirs.if.mounted";
 
 /// The defaults in the container that `mounts` describes, as /proc/self/mountinfo does.

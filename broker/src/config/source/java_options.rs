@@ -1,12 +1,14 @@
 //! The system properties that Kafka's JVM would have in this environment, and the placeholders that Java fills with them.
 //!
-//! Invariant: values may be passwords, so they are kept as secrets and no message has them. Used by `source` and `first_users`.
+//! Invariant: values may be passwords, so they are kept as secrets and appear in no message.
+//!
+//! Used by `source` and `first_users`.
 
 use crate::config::Secret;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
-/// The variables that Kafka's start script and the JVM take options from. Later ones count more.
+/// The variables that Kafka's start script and the JVM take options from. Later ones win.
 const VARIABLES: [&str; 10] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
@@ -20,7 +22,7 @@ const VARIABLES: [&str; 10] = [
     "_JAVA_OPTIONS",
 ];
 
-/// Of a value with its placeholders filled in.
+/// The longest value after its placeholders are filled in.
 const FILLED_BYTES_MAX: usize = 64 << 10;
 
 /// What `-Dname=value` options set.

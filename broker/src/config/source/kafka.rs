@@ -1,8 +1,11 @@
-//! Configs of Apache Kafka's that Lipno does not have: what becomes of each.
+//! What becomes of each Apache Kafka config that Lipno does not have.
 //!
-//! Invariants: a config that says what Lipno does anyway is taken; one that would change what clients see is refused, all
-//! such in one message; pure tuning is named in one warning. Called by `broker` before values are parsed, and by
-//! `dynamic` for a running broker.
+//! Invariants:
+//! - A config that says what Lipno does anyway is accepted.
+//! - Configs that would change what clients see are refused, all in one message.
+//! - Pure tuning configs are named in one warning.
+//!
+//! Called by `config::broker` before values are parsed, and by `dynamic` for a running broker.
 
 use super::Values;
 use crate::config::ConfigError;
@@ -18,7 +21,7 @@ enum Fate {
     Only(&'static str, &'static str),
     /// Refused with the reason, unless it is empty.
     Refused(&'static str),
-    /// A list with these words, whatever else it has.
+    /// A list that must contain these words; otherwise it is refused with the reason.
     With(&'static [&'static str], &'static str),
     /// Describes the cluster, and is taken without a remark. `cluster` and `listeners` read what concerns them.
     Cluster,
@@ -33,8 +36,8 @@ use Fate::{Cluster, Only, Refused, Security, Tuning, With};
 pub(crate) const NO_RULES: &str = "classes cannot be loaded: Lipno has no JVM";
 const NO_TIER: &str = "there is no remote tier of segments: the lake has what was written";
 
-/// The configs of Kafka 4.3 that are not Lipno's, and of Kafka 3 that people still have. A name that ends with a dot stands
-/// for all that begin with it; of several that fit, the longest counts.
+/// The configs of Kafka 4.3 that Lipno lacks, and those of Kafka 3 that are still in use. A name that ends with a dot is a
+/// prefix; the longest match wins.
 static FATES: &[(&str, Fate)] = &[
     ("add.partitions.to.txn.", Tuning),
     ("alter.config.policy.class.name", Refused(NO_RULES)),
@@ -200,7 +203,7 @@ pub fn why_not_dynamic(key: &str) -> Option<String> {
     })
 }
 
-/// Tuning is known by prefix only, so any text in it may be a private key or a plugin's token.
+/// Whether a value may be shown. Tuning is known by prefix only, so any text in it may be a private key or a plugin's token.
 fn is_public(key: &str, text: &str, fate: Fate) -> bool {
     let is_plain = text.parse::<f64>().is_ok() || text.to_ascii_lowercase().parse::<bool>().is_ok();
     let is_key = key.ends_with("key") || key.ends_with("token");
@@ -210,7 +213,7 @@ fn is_public(key: &str, text: &str, fate: Fate) -> bool {
 /// Old names of configs, and today's.
 const RENAMED: &[(&str, &str)] = &[("broker.id", "node.id"), ("log.dir", "log.dirs")];
 
-/// Gives configs of one source their present names. Where it has both, the present one counts, as in Kafka.
+/// Gives the configs of one source their current names. If it has both names, the current one wins, as in Kafka.
 pub fn rename(values: &mut Values) {
     for (old, new) in RENAMED {
         if let Some(value) = values.remove(*old) {
@@ -262,8 +265,8 @@ pub struct Taken {
     pub remarks: Vec<String>,
 }
 
-/// Takes everything out of `values` that is not Lipno's. A name that neither knows is refused, but where Kafka's own files
-/// and variables have it (`of_kafka`), because Kafka passes over those.
+/// Takes everything out of `values` that is not Lipno's. A name that neither Lipno nor Kafka knows is refused, unless it comes
+/// from Kafka's own files and variables (`of_kafka`), because Kafka ignores such names.
 pub fn take(values: &mut Values, of_kafka: &BTreeSet<String>) -> Taken {
     let known: BTreeSet<&str> = known_keys().collect();
     let foreign: Vec<String> = values.keys().filter(|k| !known.contains(k.as_str())).cloned().collect();

@@ -1,9 +1,12 @@
-//! Lays the sources of configs over one another.
+//! Merges the sources of configs by precedence.
 //!
-//! Invariants: an image's defaults count least, then Kafka's file and `KAFKA_*`, which are one source as for Kafka's images, then
-//! Lipno's own file, then `LIPNO_*`, then flags. With Kafka's files and variables everything lies in the first of `log.dirs`, as
-//! with Kafka, unless `data.dir` is set. A broker's data is never exchanged for an empty folder because of any of this. Called by
-//! `cli`.
+//! Invariants:
+//! - Precedence, lowest first: a container image's defaults; Kafka's file and `KAFKA_*`, which are one source as in Kafka's
+//!   images; Lipno's own file; `LIPNO_*`; flags.
+//! - With Kafka's files and variables, all data is in the first of `log.dirs`, as in Kafka, unless `data.dir` is set.
+//! - None of these rules ever swaps a broker's data for an empty folder.
+//!
+//! Called by `server::cli`.
 
 use super::{FromFile, Values, kafka};
 use crate::config::broker::{lay_over, text_of};
@@ -24,7 +27,7 @@ pub struct Merged {
 /// Where configs come from.
 #[derive(Debug, Default)]
 pub struct Sources {
-    /// Of an image, for what nobody sets.
+    /// A container image's defaults.
     pub defaults: Values,
     pub file: Option<FromFile>,
     /// `KAFKA_*`.
@@ -63,7 +66,8 @@ pub fn merge(sources: Sources, has_data: impl Fn(&Path) -> bool) -> Merged {
     };
     let mut merged = all(&variables);
     let new = first_log_dir(&merged.values);
-    // A broker may have begun without these variables, or when KAFKA_LOG_DIR counted more than the file's log.dirs.
+    // The broker may have first started without these variables, or in a release where KAFKA_LOG_DIR won over the file's
+    // log.dirs.
     let (mut without, mut nearer) = (variables.clone(), variables.clone());
     without.retain(|key, _| key != "log.dir" && !FOLDERS.contains(&key.as_str()));
     kafka::rename(&mut nearer);
@@ -80,7 +84,7 @@ pub fn merge(sources: Sources, has_data: impl Fn(&Path) -> bool) -> Merged {
             merged = other;
             break;
         }
-        // Either may be the one that is meant, so neither is exchanged for the other.
+        // Both folders have data and either may be the intended one, so only warn.
         if has_data(&old) && !log_dirs_of(&merged.values).iter().any(|dir| is_same(dir, &old)) {
             merged.remarks.push(format!(
                 "{} has a broker's data, too, but {} is used: if topics are missing, check KAFKA_LOG_DIRS and KAFKA_LOG_DIR",
@@ -127,7 +131,7 @@ fn keep_metadata(merged: &mut Merged, mine: &Values, has_data: impl Fn(&Path) ->
     }
 }
 
-/// The folder that has `raft/` already, and so the lake: the order of log dirs means nothing to Kafka.
+/// The folder that already has `raft/`, and so the lake. All log dirs are searched, because their order means nothing to Kafka.
 fn find_home(values: &Values, mine: &Values, has_data: impl Fn(&Path) -> bool) -> Option<PathBuf> {
     let others = if mine.contains_key("data.dir") { Vec::new() } else { log_dirs_of(values) };
     let usual = PathBuf::from(text_of(values, "data.dir"));
@@ -160,8 +164,8 @@ fn first_log_dir(values: &Values) -> PathBuf {
     }
 }
 
-/// Kafka's file and variables as its images read them: variables replace lines of the file that have the same name, and only
-/// then counts the nearest of several names for one thing. Also says what Kafka would pass over.
+/// Merges Kafka's file and variables as its images do: a variable replaces the file's line of the same name, and only then is one
+/// of a config's several names chosen. Also returns a warning about topic configs, which Kafka would ignore.
 fn kafkas(file: Option<&Values>, variables: &Values) -> (Values, Option<String>) {
     let mut all = file.cloned().unwrap_or_default();
     all.extend(variables.clone());
@@ -190,15 +194,16 @@ fn derived_listeners(variables: &Values) -> Option<String> {
         let (_, port) = address.rsplit_once(':')?;
         Some(format!("{name}://0.0.0.0:{port}"))
     };
-    // One that is wrong is refused under its own name.
+    // A malformed address is refused later, as `advertised.listeners`.
     let all: Option<Vec<String>> = variables.get("advertised.listeners")?.split(',').map(bind).collect();
     all.map(|all| all.join(","))
 }
 
-/// An image's defaults go together: its address does not fit other listeners, nor its log dirs another data folder.
+/// Adds a container image's defaults below `values`. Its advertised address is dropped if other listeners are set, and its log
+/// dirs if another data folder is set and they hold no data.
 fn lay_under(values: &mut Values, mut defaults: Values, mine: &Values, has_data: impl Fn(&Path) -> bool) {
     let set = |key: &str| mine.get(key).or_else(|| values.get(key));
-    // The same listeners in other words are no others.
+    // Another spelling of the default listeners is not a change.
     let usual = text_of(&defaults, "listeners");
     let all = usual.replace("://:", "://0.0.0.0:");
     let is_other = |l: &String| ![usual, &all, all.trim_start_matches("PLAINTEXT://")].contains(&l.trim());
@@ -213,8 +218,8 @@ fn lay_under(values: &mut Values, mut defaults: Values, mine: &Values, has_data:
     *values = defaults;
 }
 
-/// Kafka's folders beside Lipno's own `data.dir`, which is to hold everything. One that a broker used goes on being used. Returns
-/// what the operator should know.
+/// Reconciles Kafka's folders with Lipno's own `data.dir`, which is to hold everything. A folder that has a broker's data stays
+/// in use. Returns a warning for the operator.
 fn choose_folders(values: &mut Values, mine: &Values, has_data: impl Fn(&Path) -> bool) -> Option<String> {
     let log_dirs: Vec<PathBuf> = words(text_of(values, "log.dirs")).map(PathBuf::from).collect();
     let metadata = PathBuf::from(text_of(values, "metadata.log.dir"));

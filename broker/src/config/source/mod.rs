@@ -1,4 +1,4 @@
-//! Reads config values: a TOML or a Java properties file, the environment, flags. `layers` lays them over one another.
+//! Reads config values from a TOML or Java properties file, the environment and flags. `layers` merges them.
 //!
 //! Invariant: keys are kept as Kafka writes them (`log.retention.ms`); nested TOML tables are joined with dots.
 
@@ -42,15 +42,15 @@ impl FromFile {
     }
 }
 
-/// Reads a file. In TOML `retention.ms = 5`, `"retention.ms" = 5` and `[retention] ms = 5` mean the same. What is no TOML
-/// may be Java properties, unless the file's name says that it is TOML, or quotes do: those are no part of Java's values.
+/// Reads a file. In TOML `retention.ms = 5`, `"retention.ms" = 5` and `[retention] ms = 5` mean the same. Invalid TOML may be
+/// read as Java properties, unless the file's name or quoted values show that it is meant as TOML.
 pub fn from_file(path: &Path) -> Result<FromFile, ConfigError> {
     let bad = |why: String| ConfigError::File(format!("{}: {why}", path.display()));
     let raw = std::fs::read(path).map_err(|e| bad(e.to_string()))?;
     let text = properties::decode(&raw).map_err(|why| bad(why.into()))?;
     let has = |extension: &str| path.extension().is_some_and(|e| e.eq_ignore_ascii_case(extension));
     match from_toml(&text) {
-        // Numbers alone are both; then the name decides.
+        // A file with only numbers is valid in both formats; then its name decides.
         Ok(values) if has("properties") && says_the_same(&values, &properties::parse(&text)) => {
             Ok(FromFile::Kafkas(properties::parse(&text)))
         }
@@ -80,7 +80,8 @@ fn has_quotes(text: &str) -> bool {
 }
 
 fn from_toml(text: &str) -> Result<Values, ConfigError> {
-    // `log.dirs` beside `log.dirs.forget` is no TOML, because a text cannot be a table, too: with its keys in quotes it is.
+    // `log.dirs` beside `log.dirs.forget` is invalid TOML, because a string cannot also be a table. Quoting the keys makes it
+    // valid.
     let table: toml::Table = text.parse().or_else(|e: toml::de::Error| {
         with_quoted_keys(text).parse().map_err(|_| ConfigError::File(toml_mistake(text, &e)))
     })?;
@@ -147,7 +148,7 @@ fn is_service_link(name: &str) -> bool {
         || name.split("PORT_").skip(1).any(is_port)
 }
 
-/// A service's `LIPNO_PORT=tcp://10.0.0.1:9092`. With a mere number somebody means a config.
+/// A Kubernetes service's `LIPNO_PORT=tcp://10.0.0.1:9092`. A plain number is instead taken as an attempt to set a config.
 fn is_services_port(name: &str, value: &str) -> bool {
     (name == "PORT" || name.ends_with("_PORT")) && value.contains("://")
 }
@@ -240,7 +241,7 @@ pub fn from_environment<'k, 'v>(
         known.map(|k| (format!("LIPNO_{}", k.to_uppercase().replace('.', "_")), k)).collect();
     let mut out = Values::new();
     for (name, value) in vars {
-        // What is not ours may be anything, also not text.
+        // Other programs' variables may hold anything, even invalid UTF-8.
         let name = name.to_string_lossy();
         let Some(rest) = name.strip_prefix("LIPNO_") else { continue };
         let is_listeners = rest.starts_with("LISTENER_NAME_") || rest == "LISTENER_SECURITY_PROTOCOL_MAP";

@@ -1,7 +1,11 @@
-//! Values that stand elsewhere, in Kafka's words: `${env:NAME}`, `${file:/path:key}` and `${directory:/folder:file}`.
+//! Kafka's config providers, which fill in `${env:NAME}`, `${file:/path:key}` and `${directory:/folder:file}`.
 //!
-//! Invariants: only the broker's own files, variables and flags are filled in, never what a client sends; what was filled in is
-//! not looked at again; no message has a value. Called by `cli` for each source.
+//! Invariants:
+//! - Only the broker's own files, variables and flags are filled in, never what a client sends.
+//! - Text that was filled in is not expanded again.
+//! - No message contains a value.
+//!
+//! Called by `server::cli` for each source.
 
 use super::{Values, properties};
 use crate::config::ConfigError;
@@ -10,7 +14,7 @@ use std::ffi::OsString;
 use std::io::Read;
 use std::path::Path;
 
-/// Of a file with passwords or users.
+/// The largest file with passwords or users.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 enum Provider {
