@@ -1,4 +1,4 @@
-//! Time as a value. The broker reads it from the real clocks; the simulator makes it up.
+//! Time as a value: the broker reads it from the real clocks, and the simulator makes it up.
 
 use wrong::Rule;
 
@@ -12,8 +12,8 @@ pub struct Now {
 /// A wall clock may differ from the other brokers' by so much, because theirs are known only as of their last heartbeats.
 const TOLERANCE_MS: i64 = 5_000;
 
-/// The wall times that other brokers confirm, each less this broker's monotonic time. Whatever is deleted for its age goes by them,
-/// because a replica follows another that has deleted.
+/// The range of wall times that other brokers confirm, as offsets from this broker's monotonic time. Deletion by age uses this
+/// range, because replicas follow a replica that has deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Confirmed {
     earliest_ms: i64,
@@ -21,14 +21,15 @@ pub struct Confirmed {
 }
 
 impl Default for Confirmed {
-    /// Of a broker that knows no other clock.
+    /// The range on a broker that knows no other clock: any time is confirmed.
     fn default() -> Confirmed {
         Confirmed { earliest_ms: i64::MIN, latest_ms: i64::MAX }
     }
 }
 
 impl Confirmed {
-    /// `others` has the wall times of the other brokers at `mono_ms`. Of two clocks that differ, the earlier one counts.
+    /// `others` has the wall times of the other brokers at `mono_ms`. If there is only one other clock, the earlier of the two
+    /// wins.
     pub fn of(mono_ms: i64, others: &[i64]) -> Confirmed {
         let offsets = || others.iter().map(|ms| ms.saturating_sub(mono_ms));
         Confirmed {
@@ -37,7 +38,7 @@ impl Confirmed {
         }
     }
 
-    /// `own` if another clock confirms it, and otherwise with the nearest time that one does.
+    /// Returns `own` if another clock confirms its wall time, and otherwise `own` with the nearest confirmed wall time.
     pub fn correct(&self, own: Now) -> Now {
         let [earliest, latest] = [self.earliest_ms, self.latest_ms].map(|ms| ms.saturating_add(own.mono_ms));
         let wall_ms = own.wall_ms.min(latest).max(earliest);

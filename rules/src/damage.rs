@@ -1,7 +1,10 @@
 //! What is done about a damaged range of a replica's log, and when a log is scanned for such ranges.
 //!
-//! Invariants: a replica gives its log up only when a member of the ISR has just found all of its own sound; records are given up
-//! only when every other replica has answered. Driven by the server's `heal`.
+//! Invariants:
+//! - A replica discards its log only when a member of the ISR has just found its own whole log sound.
+//! - Records are given up only when every other replica has answered.
+//!
+//! Driven by the server's `heal`.
 
 use protocol::ids::{BrokerId, TopicPartition};
 use wrong::Rule;
@@ -22,7 +25,7 @@ pub enum Step {
     Wait,
 }
 
-/// What came of `Mend` or `Vouch`.
+/// The other replica's answer to `Mend` or `Vouch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Heard {
     Yes,
@@ -36,7 +39,7 @@ pub enum Heard {
 /// The remedies for one range, the cheapest first.
 #[derive(Debug)]
 pub struct Search {
-    /// The next one last.
+    /// The steps still to try; the next is last.
     left: Vec<Step>,
     missed: bool,
 }
@@ -62,15 +65,16 @@ impl Search {
             (Some(Step::Vouch(_)), Heard::No) if wrong::is(Rule::LastSoundReplicaGivesUp) => {
                 self.left = vec![Step::CopyAnew]
             }
-            // It may vouch when it is back in the ISR. One that lacks the offsets never gets there, so it is not waited for.
+            // This replica may vouch once it is back in the ISR. A replica that lacks the offsets never rejoins, so it is not
+            // awaited.
             (Some(Step::Mend(id)), Heard::Unfit) => self.missed |= !self.left.contains(&Step::Vouch(id)),
             _ => self.missed |= heard == Heard::Nothing,
         }
     }
 }
 
-/// Whether a replica's turn for a scan lies behind `after_ms` and not behind `now_ms`. Each has one moment in every `interval_ms` of
-/// the wall clock, so nothing has to be stored, and a restart neither repeats scans nor puts them off.
+/// Whether a replica's scan time is after `after_ms` and not after `now_ms`. Each replica has one fixed moment in every
+/// `interval_ms` of the wall clock, so nothing has to be stored, and a restart neither repeats scans nor puts them off.
 pub fn is_due(id: TopicPartition, me: BrokerId, interval_ms: i64, after_ms: i64, now_ms: i64) -> bool {
     let mix =
         |sum: u64, byte: u8| (sum.rotate_left(23) ^ u64::from(byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15);

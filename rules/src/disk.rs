@@ -1,12 +1,15 @@
-//! Whether the disk of a log dir is full or slow, and when it is well again.
+//! Detects that the disk of a log dir is full or slow, and that it is healthy again.
 //!
-//! Invariants: one bad sign begins a trouble, and only a good probe after a quiet time ends it, because a disk that is
-//! spared shows no signs; a process that stood still blames no disk. Times are monotonic.
-//! Fed by the broker's housekeeping; `partition::ailing` has the consequences.
+//! Invariants:
+//! - One bad sign makes a disk unhealthy.
+//! - Only a good probe after a quiet time makes it healthy again, because a disk that is spared shows no signs.
+//! - A process that stalled blames no disk.
+//!
+//! Times are monotonic. Fed by the broker's housekeeping; `partition::unhealthy_disk` has the consequences.
 
 use storage::dir::{Signs, Trouble};
 
-/// After such a gap between two looks it was this process that stood still.
+/// A longer gap between two calls of `look` means that this process stalled.
 const GAP_MS: i64 = 2_000;
 /// The quiet time is twice the limit for syncs, but no longer than this.
 const QUIET_MS_MAX: i64 = 10_000;
@@ -26,7 +29,7 @@ pub struct DiskWatch {
     /// The oldest sync that runs, and when it was first seen.
     running: Option<(u64, i64)>,
     trouble: Option<Trouble>,
-    /// Of the last bad sign.
+    /// The time of the last bad sign.
     bad_ms: i64,
 }
 
@@ -36,12 +39,12 @@ impl DiskWatch {
         DiskWatch { slow_ms, ..DiskWatch::default() }
     }
 
-    /// While there is one, the disk is to be probed.
+    /// Why the disk is unhealthy. While this is `Some`, the disk is to be probed.
     pub fn trouble(&self) -> Option<Trouble> {
         self.trouble
     }
 
-    /// Takes what the dir shows now. Call it at least once a second.
+    /// Takes the log dir's current signs. Call it at least once a second.
     pub fn look(&mut self, now_ms: i64, signs: Signs) {
         let stood_still = now_ms.saturating_sub(std::mem::replace(&mut self.looked_ms, now_ms)) > GAP_MS;
         let same = self.running.filter(|(sync, _)| Some(*sync) == signs.oldest_sync && !stood_still);

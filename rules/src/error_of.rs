@@ -1,4 +1,4 @@
-//! Kafka's error codes for what a partition refuses. The only mapping.
+//! The only mapping from a partition's refusals to Kafka's error codes.
 
 use crate::partition::Refuse;
 use crate::partition::producer::SequenceError;

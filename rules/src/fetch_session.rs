@@ -1,9 +1,12 @@
 //! Incremental fetch sessions (KIP-227): a client names partitions once, later only what changed.
 //!
-//! Invariants: epochs count 1, 2, .. 2^31-1, 1; a full fetch answers every requested partition, an incremental one
-//! only those with news; at most `slots` sessions with `partitions_max` partitions and `bytes_max` bytes in all exist, the least
-//! recently used idle one makes room; whatever the sizes, a partition is found without walking the others; a session
-//! exists only for the principal that made it.
+//! Invariants:
+//! - Epochs count 1, 2, .. 2^31-1, 1.
+//! - A full fetch answers every requested partition, an incremental fetch only those that changed.
+//! - At most `slots` sessions exist, with `partitions_max` partitions and `bytes_max` bytes in all; the least recently used idle
+//!   session is evicted to make room.
+//! - A partition is found without walking the others, whatever the sizes.
+//! - A session exists only for the principal that created it.
 
 use crate::shares::{Owner, Shares};
 use protocol::ErrorCode;
@@ -13,12 +16,12 @@ use std::collections::BTreeMap;
 /// Sessions idle for this long may be evicted by others.
 const EVICT_IDLE_MS: i64 = 120_000;
 
-/// A partition of a session in memory, beside what its key points to.
+/// The memory of one partition of a session, without what its key points to.
 const PARTITION_BYTES: usize = 320;
 
 /// How a session names a partition.
 pub trait Key: Clone + Ord {
-    /// Bytes that it keeps alive outside itself.
+    /// Bytes that the key holds on the heap.
     fn heap_bytes(&self) -> usize {
         0
     }
@@ -36,7 +39,7 @@ pub struct Wanted {
     pub leader_epoch: i32,
     pub last_fetched_epoch: i32,
     pub log_start_offset: i64,
-    /// High watermark and log start of the last answer; -1 before the first.
+    /// High watermark and log start of the last response; -1 before the first.
     pub told_high_watermark: i64,
     pub told_log_start: i64,
 }
@@ -63,7 +66,7 @@ struct Session<K> {
     next_epoch: i32,
     /// In the order in which they are answered; those with data move to the end.
     order: BTreeMap<u64, (K, Wanted)>,
-    /// Where each stands in the order.
+    /// Each partition's key in `order`.
     places: BTreeMap<K, u64>,
     next_place: u64,
     last_used_ms: i64,
@@ -90,7 +93,7 @@ pub struct SessionRequest<'a, K> {
     pub uses_ids: bool,
     pub wanted: AllWanted<K>,
     pub forgotten: Vec<K>,
-    /// An unused id for a new session; made outside, since machines have no randomness.
+    /// An unused id for a new session; the caller makes it, because state machines have no randomness.
     pub fresh_id: i32,
 }
 
@@ -233,7 +236,7 @@ impl<K: Key> FetchSessions<K> {
         Ok((Mode::Incremental(r.id), all))
     }
 
-    /// Ends sessions that are idle until one more of these partitions fits; false if it does not.
+    /// Evicts idle sessions until a new session with these partitions fits; false if it does not.
     fn make_room(&mut self, now_ms: i64, principal: &Owner, wanted: &[(K, Wanted)]) -> bool {
         let bytes = wanted.iter().map(|(key, _)| bytes_of(key)).sum();
         while self.sessions.len() >= self.slots
@@ -248,7 +251,7 @@ impl<K: Key> FetchSessions<K> {
         true
     }
 
-    /// Takes note of what an answer says of a partition. Those with data go to the end of the order.
+    /// Records what a response says of a partition. Partitions with data go to the end of the order.
     pub fn told(&mut self, id: i32, key: &K, high_watermark: i64, log_start: i64, had_data: bool) {
         let Some(s) = self.sessions.get_mut(&id) else { return };
         if let Some((_, w)) = s.places.get(key).and_then(|at| s.order.get_mut(at)) {

@@ -1,17 +1,18 @@
-//! A coordinator's list of all its names, in pages.
+//! Splits a coordinator's list of groups or transactional ids into pages.
 //!
 //! A whole list would be a second copy of what the coordinator holds, and its other clients would wait while it is made.
-//! Invariant: pages are cut by name, so a name that exists all the time is on exactly one page, whatever comes and goes.
+//!
+//! Invariant: pages are cut by name, so a name that exists throughout is on exactly one page, whatever comes and goes.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
-/// What a page has of one map, and one item more.
+/// Bytes that a page takes from one map; its last item may exceed this.
 pub const PAGE_BYTES: usize = 512 << 10;
 /// What an item of a list takes beside its texts.
 pub const ITEM_BYTES: usize = 200;
 
-/// Some items, and how to ask for those behind them.
+/// Some items, and how to ask for those after them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Page<T> {
     pub items: Vec<T>,

@@ -1,7 +1,9 @@
 //! Compiles the regular expressions that clients send, at a cost in line with their length.
 //!
-//! The library bounds what a pattern compiles to, but not the work before that: a Unicode class takes some kilobytes, and ignoring
-//! its case walks through each of its characters. Invariant: a pattern with many classes is read as ASCII, as RE2 reads `\w` and `\d`.
+//! The library bounds what a pattern compiles to, but not the work before that: a Unicode class takes some kilobytes, and
+//! ignoring its case walks through each of its characters.
+//!
+//! Invariant: a pattern with many classes is read as ASCII, as RE2 reads `\w` and `\d`.
 
 use regex::bytes::{Regex, RegexBuilder};
 
@@ -23,7 +25,7 @@ fn has_flag(text: &str, flag: char) -> bool {
     })
 }
 
-/// At least as many as there are.
+/// An upper bound on the number of character classes.
 fn classes(text: &str) -> usize {
     let escaped =
         text.split('\\').skip(1).filter(|s| s.starts_with(['p', 'P', 'w', 'W', 'd', 'D', 's', 'S']));

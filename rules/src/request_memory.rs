@@ -1,10 +1,16 @@
-//! Who may have how much of the memory for large requests and answers, and whose turn is next.
+//! Shares the memory for large requests and responses among owners, and decides whose turn is next.
 //!
-//! An owner is a principal, or the address of a client without one. Invariants: there are two classes, so that an ordinary produce
-//! request never waits behind a huge one; in each, an owner is admitted while it holds less than its share, and counts for no more than
-//! its share in the pool of two shares, so one owner never makes another wait; an owner that holds nothing of a class is admitted
-//! with a request of any size once the pool has room; of one owner's requests the oldest is first, and of owners the one that holds
-//! least. Whoever waits for a class must hold nothing of it that only its own request can free. Called by the broker's `net::memory`.
+//! An owner is a principal, or the address of a client without one.
+//!
+//! Invariants:
+//! - There are two size classes, so that an ordinary produce request never waits behind a huge one.
+//! - In each class, an owner is admitted while it holds less than its share.
+//! - An owner counts for at most its share in the pool of two shares, so one owner never makes another wait.
+//! - An owner that holds nothing of a class is admitted with a request of any size once the pool has room.
+//! - An owner's oldest request goes first; among owners, the one that holds least.
+//! - A caller that waits for a class must hold nothing of it that only its own request can free.
+//!
+//! Called by the broker's `net::memory`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,10 +29,10 @@ fn class(bytes: usize) -> bool {
 
 #[derive(Debug)]
 enum State<W> {
-    /// With whom to wake.
+    /// Holds the waker of the waiting task.
     Waiting(W),
     Granted,
-    /// Memory that is in use already, such as an answer that its client has not read.
+    /// Memory that is in use already, such as a response that its client has not read.
     Kept,
 }
 
@@ -147,7 +153,7 @@ impl<W> Ledger<W> {
     /// Asks for memory that is not in use yet. Unless `is_granted` at once, `waker` comes out of a later call when it is.
     pub fn ask(&mut self, owner: &Arc<str>, bytes: usize, waker: impl FnOnce() -> W) -> Id {
         let pool = self.pool(bytes);
-        // Nobody who could be admitted waits, so this overtakes nobody.
+        // No waiting claim could be admitted now, so this one overtakes none.
         let has_share = pool.accounts.get(owner).is_none_or(|a| a.held < self.share);
         let is_free = has_share && pool.counted < 2 * self.share;
         self.add(owner, bytes, if is_free { State::Granted } else { State::Waiting(waker()) })

@@ -1,7 +1,10 @@
-//! Memory that stays after a request, such as groups or fetch sessions, by who asked for it.
+//! Accounts by owner for memory that outlives a request, such as groups or fetch sessions.
 //!
-//! An owner is a principal, or the address of a client without one. Invariant: the last quarter is left to owners that hold little
-//! (half of it also to work that is under way), so one owner cannot shut the others out. What was read back from a log has no owner until somebody makes it grow.
+//! An owner is a principal, or the address of a client without one. State that was read back from a log has no owner until a
+//! client makes it grow.
+//!
+//! Invariant: the last quarter is reserved for owners that hold little (half of it also for work that is under way), so one owner
+//! cannot shut the others out.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +12,7 @@ use std::sync::Arc;
 /// `None`: nobody in particular.
 pub type Owner = Option<Arc<str>>;
 
-/// An owner holds little with up to this part of the bound.
+/// An owner "holds little" with up to 1/`LITTLE` of the bound.
 const LITTLE: usize = 16;
 
 #[derive(Debug)]
@@ -24,12 +27,12 @@ impl Shares {
         Shares { bytes_max, bytes: 0, of: BTreeMap::new() }
     }
 
-    /// Of all owners.
+    /// The bytes of all owners.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Whether `owner` may hold `more` bytes than it does. Who needs no more is always admitted.
+    /// Whether `owner` may hold `more` bytes than it does. An owner that needs no more is always admitted.
     pub fn admits(&self, owner: &Owner, more: usize) -> bool {
         self.admits_leaving(self.bytes_max / 4, owner, more)
     }

@@ -1,8 +1,8 @@
-//! For how long positions that ought to move have stood still.
+//! Measures how long positions that ought to advance have stalled.
 
 use std::collections::BTreeMap;
 
-/// By key: a position, and since when it is that. Times are monotonic milliseconds.
+/// By key: a position, and since when it has had that value. Times are monotonic milliseconds.
 #[derive(Debug)]
 pub struct Stalls<K>(BTreeMap<K, (i64, i64)>);
 
@@ -13,8 +13,8 @@ impl<K> Default for Stalls<K> {
 }
 
 impl<K: Ord> Stalls<K> {
-    /// `waiting` has key, position and a value of all that ought to move now; others are forgotten. Returns each value with the time
-    /// for which its position has been seen.
+    /// `waiting` has key, position and a value for everything that ought to advance now; other keys are forgotten. Returns each
+    /// value with how long its position has been unchanged.
     pub fn look<V>(&mut self, now_ms: i64, waiting: impl Iterator<Item = (K, i64, V)>) -> Vec<(V, i64)> {
         let before = std::mem::take(&mut self.0);
         let one = |(key, at, value)| {

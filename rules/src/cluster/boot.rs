@@ -1,14 +1,17 @@
 //! What a broker proposes when it starts: `register` until the image shows it, then, with its logs open, `ready`.
 //!
-//! Invariants: the image that shows this incarnation has all that was committed before the start; a replica that may have lost
-//! records is named before the broker gets any role. Called by the broker's start and by the simulator.
+//! Invariants:
+//! - An image that shows this incarnation has everything that was committed before the start.
+//! - A replica that may have lost records is reported before the broker gets any role.
+//!
+//! Called by the broker's startup and by the simulator.
 
 use metadata::{Broker, CLUSTER_LEVEL, Command, Image, LEVEL, MOVES_LEVEL, Outcome, Refusal};
 use protocol::ids::{BrokerId, TopicPartition, Uuid};
 use wrong::Rule;
 
-/// The registration, in the place of the one that `image` shows. If that image was old it is refused: make it anew then. A `level`
-/// of 0 stands for the newest.
+/// The registration that replaces the one in `image`. If that image was stale, the command is refused and must be built again. A
+/// `level` of 0 stands for the newest.
 pub fn register(image: &Image, id: BrokerId, broker: &Broker) -> Command {
     let replaces = image.brokers.get(&id).map(|b| b.epoch);
     let knows = if broker.level == 0 { LEVEL } else { broker.level.min(LEVEL) };
@@ -22,13 +25,13 @@ pub fn register(image: &Image, id: BrokerId, broker: &Broker) -> Command {
     Command::Many([start].into_iter().chain(raises).collect())
 }
 
-/// A refusal of the registration that no further attempt cures.
+/// The registration's refusal, if no retry can cure it.
 pub fn refusal(outcome: &Outcome) -> Option<&Refusal> {
     outcome.refusal().filter(|why| matches!(why, Refusal::Level { .. } | Refusal::Decommissioned(_)))
 }
 
-/// What a registered broker still has to say. Two that register at once may each take itself for alone and raise no level, and
-/// `raises` counts only at `MOVES_LEVEL`.
+/// What a registered broker still has to propose. Two brokers that register at once may each believe that it is alone and raise
+/// no level, and `raises` is recorded only from `MOVES_LEVEL` on.
 pub fn remainder(image: &Image, id: BrokerId, epoch: i64, raises: bool) -> Option<Command> {
     let own = image.brokers.get(&id).filter(|b| b.epoch == epoch)?;
     if image.level >= MOVES_LEVEL {
@@ -43,7 +46,7 @@ pub fn epoch(image: &Image, id: BrokerId, incarnation: Uuid) -> Option<i64> {
     image.brokers.get(&id).filter(|b| b.incarnation == incarnation).map(|b| b.epoch)
 }
 
-/// What a start found of a replica.
+/// The state in which startup found a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Found {
     Whole,

@@ -16,13 +16,13 @@ const LISTED_MS: i64 = 10_000;
 pub struct Departures(BTreeMap<BrokerId, i64>);
 
 impl Departures {
-    /// Takes over the next image.
+    /// Applies the next image.
     pub fn follow(&mut self, image: &Image, now_ms: i64) {
         self.0.values_mut().for_each(|until_ms| *until_ms = (*until_ms).min(now_ms + LISTED_MS));
         self.0.extend(image.brokers.iter().filter(|(_, b)| b.is_live()).map(|(id, _)| (*id, i64::MAX)));
     }
 
-    /// Those that left a moment ago. Those that are live are among them, because the caller's image may be newer.
+    /// The brokers that left a moment ago. Live brokers are included, because the caller's image may be newer.
     pub fn recent(&self, now_ms: i64) -> impl Iterator<Item = BrokerId> {
         self.0.iter().filter(move |(_, until_ms)| now_ms < **until_ms).map(|(id, _)| *id)
     }

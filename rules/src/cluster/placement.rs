@@ -1,8 +1,13 @@
 //! Which brokers get the replicas of new partitions: racks in turn, then the fewest replicas, then the fewest leaders.
 //!
-//! Invariants: no broker has two replicas of a partition; each partition has a live replica; a topic with a table has a replica
-//! of each partition on the lake's home, unless that would be the only one and is not live. The cost does not grow with the
-//! topics that exist. Called by whoever creates topics or partitions.
+//! Invariants:
+//! - No broker has two replicas of a partition.
+//! - Each partition has a live replica.
+//! - A topic with a table has a replica of each partition on the lake's sole writer, unless that would be the only replica and is
+//!   not live.
+//! - The cost does not grow with the number of existing topics.
+//!
+//! Called wherever topics or partitions are created.
 
 use metadata::{Duty, Image};
 use protocol::ids::BrokerId;
@@ -23,13 +28,14 @@ struct Candidate<'a> {
     id: BrokerId,
     rack: Option<&'a str>,
     is_live: bool,
-    /// Of the new partitions, and of all others. The new ones count first, so that an empty broker does not get a whole topic.
+    /// Counts for the new partitions, and for all others. The new ones are compared first, so that an empty broker does not get a
+    /// whole topic.
     replicas: (usize, usize),
     leaders: (usize, usize),
 }
 
-/// Replicas of a topic for which nobody names a number. `voters` of the configs count before they have joined, or the first client
-/// would get topics without copies; once a broker has been drained, they say nothing any more.
+/// The default replication factor. The configured `voters` are counted before they have joined, or the first client would get
+/// unreplicated topics; once a broker has been drained, they are ignored.
 pub fn usual_factor(image: &Image, voters: usize) -> usize {
     let serving = image.serving().count();
     let has_shrunk = !image.removed.is_empty() || serving < image.registered().count();
@@ -69,7 +75,7 @@ pub fn place(
 fn place_one(all: &mut [Candidate<'_>], factor: usize, home: Option<BrokerId>) -> Vec<BrokerId> {
     let mut chosen: Vec<Candidate<'_>> = all.iter().filter(|c| Some(c.id) == home).copied().collect();
     for turn in 0..factor - chosen.len() {
-        // One that leads few is to lead. The others that lead few are saved for the next partitions.
+        // The first pick is a broker that leads few partitions. Other such brokers are saved to lead the next partitions.
         let led = |n: usize| if turn == 0 { n } else { usize::MAX - n };
         let load = |c: &Candidate<'_>| [c.replicas.0, led(c.leaders.0), c.replicas.1, led(c.leaders.1)];
         let has_live = chosen.iter().any(|c| c.is_live);
@@ -80,7 +86,7 @@ fn place_one(all: &mut [Candidate<'_>], factor: usize, home: Option<BrokerId>) -
         chosen.extend(next);
     }
     chosen.sort_by_key(|c| (c.leaders, c.id));
-    // The second place goes round, so that the partitions of a dead leader do not all move to one broker.
+    // The second replica rotates, so that the partitions of a dead leader do not all move to one broker.
     if let Some((leader, others)) = chosen.split_first_mut() {
         others.sort_by_key(|c| (c.id < leader.id, c.id));
         let turns = (leader.leaders.0 + leader.leaders.1).checked_rem(others.len());

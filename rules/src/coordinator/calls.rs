@@ -1,6 +1,6 @@
 //! What goes into a runtime and what comes out, and what a runtime asks of the coordinator in it.
 //!
-//! Plain values. The coordinators' loop and the simulator make and take them.
+//! Plain values, made and consumed by the coordinators' loop and by the simulator.
 
 use crate::clock::Now;
 use crate::coordinator::{Marking, Outcome, Part};
@@ -11,7 +11,7 @@ use protocol::ids::BrokerId;
 use protocol::records::BatchHeader;
 use std::sync::Arc;
 
-/// What this broker is to a partition of a coordinator's topic.
+/// This broker's state for a partition of a coordinator's topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// It does not lead the partition.
@@ -43,7 +43,7 @@ pub struct LoadedPartitions {
     pub lost: Vec<i32>,
 }
 
-/// Where a replica stands that leads its partition.
+/// The state of a replica that leads its partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing {
     pub epoch: i32,
@@ -70,9 +70,9 @@ pub enum Unread {
     Failed,
 }
 
-/// What happens to a runtime. `T` is the token of a request.
+/// An input of a runtime. `T` is the token of a request.
 pub enum Event<M: Machine<T>, T> {
-    /// Nothing but a new image.
+    /// Only the image is new.
     Image,
     Request(M::Request, T),
     /// The log end at which the reading began, and all records below it.
@@ -86,13 +86,13 @@ pub enum Event<M: Machine<T>, T> {
         part: Part,
         is_done: bool,
     },
-    /// This partition's replica has been cut off from the controller and its followers: who waits for it is sent away.
+    /// This partition's replica is cut off from the controller and its followers: requests that wait for it are refused.
     CutOff(i32),
     /// The deadline may have passed.
     Tick,
     /// It is time to look for what has expired.
     Expire,
-    /// The broker stops: who waits for others is sent away.
+    /// The broker is stopping: requests that wait for other clients are refused.
     Drain,
 }
 
@@ -114,20 +114,20 @@ pub enum Effect<M: Machine<T>, T> {
 #[derive(Debug)]
 pub struct Asker<T> {
     pub(super) token: T,
-    /// The partition whose state the answer shows, if it is one.
+    /// The partition whose state the reply shows, if there is exactly one.
     pub(super) partition: Option<i32>,
 }
 
 /// Which partitions a request is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope<'a> {
-    /// That of a group or a transactional id.
+    /// The partition of a group or a transactional id.
     Key(&'a str),
-    /// This one has a new marker.
+    /// This partition has a new marker.
     Marker(i32),
     /// All that this broker leads.
     Led,
-    /// Those that it can answer for without waiting for another broker.
+    /// The partitions that this broker can answer for without waiting for another broker.
     AtHand,
 }
 
@@ -136,11 +136,11 @@ pub type Batch = Result<(Bytes, BatchHeader), ErrorCode>;
 
 /// What a runtime tells its coordinator.
 pub enum Input<M: Machine<T>, T> {
-    /// The image has changed; this is the one before.
+    /// The image has changed; the value is the previous image.
     Image(Arc<Image>),
     Request(M::Request, Asker<T>),
     Load(i32, M::Records),
-    /// Forget a partition, and answer all who wait for it.
+    /// Forget a partition, and answer all requests that wait for it.
     Unload(i32),
     Appended(u64, Outcome),
     Marked {
@@ -155,7 +155,7 @@ pub enum Input<M: Machine<T>, T> {
 
 /// What a coordinator tells its runtime.
 pub enum Output<M: Machine<T>, T> {
-    /// `None`: it cannot answer.
+    /// `None`: the coordinator cannot answer.
     Reply(Asker<T>, Option<M::Reply>),
     Append {
         partition: i32,
@@ -170,13 +170,13 @@ pub enum Output<M: Machine<T>, T> {
 pub trait Machine<T>: Sized {
     type Request;
     type Reply;
-    /// All of a partition, read back.
+    /// All records of a partition, read back.
     type Records;
     /// The topic that keeps its state.
     const TOPIC: &'static str;
 
     fn scope(request: &Self::Request) -> Scope<'_>;
-    /// Whether this answer does harm if it comes from a coordinator that has a successor.
+    /// Whether this reply does harm if it comes from a coordinator that has been replaced.
     fn needs_proof(reply: &Self::Reply) -> bool;
     /// A record that changes nothing.
     fn proof(now: Now) -> Batch;

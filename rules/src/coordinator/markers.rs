@@ -14,7 +14,7 @@ pub struct Marking {
     pub is_commit: bool,
     pub moves_epoch: bool,
     pub partitions: Vec<Part>,
-    /// 1 for the first, which every partition is part of.
+    /// 1 for the first attempt, which goes to every partition.
     pub attempt: u32,
     /// 0 until the runtime sends it: see `producer::Sent`.
     pub send_number: u64,

@@ -1,10 +1,15 @@
 //! A coordinator's runtime on one broker: which partitions of its topic it answers for, from when and until when.
 //!
-//! Invariants: a partition is served only in the leader epoch in which it was read, and only once all that was read is below
-//! the high watermark; what an earlier load began counts for nothing; an append whose fate is unknown is never rolled back:
-//! the partition is read again; no request waits without end for a load or an append. The image is followed before each
-//! event. So a coordinator writes only of topics that were made before its successor was elected, and a topic that the
-//! successor's image lacks was deleted. Driven by the broker's `coordinator` and by the simulator.
+//! Invariants:
+//! - A partition is served only in the leader epoch in which it was read, and only once all that was read is below the high
+//!   watermark.
+//! - Results of work that an earlier load began are ignored.
+//! - An append whose outcome is unknown is never rolled back: the partition is read again.
+//! - No request waits forever for a load or an append.
+//! - The newest image is applied before each event. So a coordinator writes only about topics that were created before its
+//!   successor was elected, and a topic that the successor's image lacks was deleted.
+//!
+//! Driven by the broker's `coordinator` and by the simulator.
 
 mod calls;
 pub mod markers;
@@ -30,7 +35,7 @@ use wrong::Rule;
 pub const LEASE_MS: i64 = 2_000;
 /// How long an append may take: more than the 10 s after which a follower leaves the ISR, less than clients wait.
 pub const APPEND_MS_MAX: i64 = 15_000;
-/// How long a request waits for a load in a cluster, and on a broker that has nobody to send its client to.
+/// How long a request waits for a load: in a cluster, and on a single broker, which cannot send the client elsewhere.
 pub const PARK_MS: i64 = 5_000;
 const PARK_ALONE_MS: i64 = 60_000;
 const PARKED_MAX: usize = 10_000;
@@ -40,7 +45,7 @@ const LOOK_MS_MAX: i64 = 250;
 /// For so long a partition that cannot be read counts as loading, because another replica may heal it, which takes about a second.
 const HEAL_MS: i64 = 3_000;
 const HEAL_LOOK_MS: i64 = 500;
-/// After that it is tried again within these bounds, if its replica still leads.
+/// After `HEAL_MS`, the read is retried at intervals within these bounds, if the replica still leads.
 const LOST_MS_MIN: i64 = 1_000;
 const LOST_MS: i64 = 30_000;
 
@@ -78,9 +83,9 @@ struct Parked<Q, T> {
 enum Purpose<A, T> {
     /// The coordinator's append with this number.
     Records(u64),
-    /// The answer leaves when this broker has proved that it still leads.
+    /// The reply is sent once this broker has proved that it still leads.
     Proof(Asker<T>, A),
-    /// The markers leave when a record of this term is replicated.
+    /// The markers are sent once a record of this term is replicated.
     Markers(Marking),
 }
 
@@ -108,7 +113,7 @@ pub struct Runtime<M: Machine<T>, T> {
     last_number: u64,
     /// A partition changed its state during this event.
     has_changed: bool,
-    /// The same since `take_loaded`.
+    /// A partition changed its state since the last `take_loaded`.
     has_news: bool,
     is_stopping: bool,
 }
@@ -155,7 +160,7 @@ impl<M: Machine<T>, T> Runtime<M, T> {
         })
     }
 
-    /// Whether an append is still wanted. One that is not must not be begun: a load may have read the log without it.
+    /// Whether an append is still wanted. An unwanted append must not begin, because a load may have read the log without it.
     pub fn awaits(&self, number: u64) -> bool {
         self.appends.contains_key(&number)
     }
@@ -173,7 +178,7 @@ impl<M: Machine<T>, T> Runtime<M, T> {
         [self.machine.deadline(), append, parked, look].into_iter().flatten().min()
     }
 
-    /// Follows the image, then takes the event.
+    /// Applies the newest image, then handles the event.
     pub fn on(&mut self, a: &Around<'_>, event: Event<M, T>, out: &mut Effects<M, T>) {
         self.follow(a, out);
         match event {
@@ -212,8 +217,8 @@ impl<M: Machine<T>, T> Runtime<M, T> {
         self.image.brokers.len() <= 1
     }
 
-    /// What a client hears that cannot be answered here and now. NOT_COORDINATOR is the one code that client libraries try
-    /// again on in every API: Java's consumer gives up on a heartbeat that is answered COORDINATOR_LOAD_IN_PROGRESS.
+    /// The error for a request that cannot be answered here and now. NOT_COORDINATOR is the one code that client libraries retry
+    /// in every API: Java's consumer gives up on a heartbeat that is answered COORDINATOR_LOAD_IN_PROGRESS.
     fn elsewhere(&self) -> ErrorCode {
         if self.is_alone() { ErrorCode::COORDINATOR_NOT_AVAILABLE } else { ErrorCode::NOT_COORDINATOR }
     }
@@ -262,7 +267,7 @@ impl<M: Machine<T>, T> Runtime<M, T> {
         out.push(Effect::Read(term));
     }
 
-    /// Forgets all of a partition. Who waits for an append to it is sent away without knowing what became of it.
+    /// Unloads a partition. Requests that wait for an append to it get an error that leaves the outcome open.
     fn leave(&mut self, a: &Around<'_>, partition: i32, out: &mut Effects<M, T>) {
         self.led.remove(&partition);
         self.looks.remove(&partition);
@@ -277,7 +282,7 @@ impl<M: Machine<T>, T> Runtime<M, T> {
         self.feed(a, Input::Unload(partition), out);
     }
 
-    /// Only the log can tell what the partition's state is.
+    /// Reloads a partition, because only the log can tell what its state is.
     fn load_again(&mut self, a: &Around<'_>, partition: i32, out: &mut Effects<M, T>) {
         let led = self.led.get(&partition).map(|l| (l.term.epoch, l.is_shared));
         self.leave(a, partition, out);
@@ -409,7 +414,7 @@ impl<M: Machine<T>, T> Runtime<M, T> {
         let mut refused = Vec::new();
         for output in self.machine.step(self.me, a, input) {
             match output {
-                // An answer that follows an append has that append for its proof.
+                // A reply that follows an append needs no other proof.
                 Output::Reply(asker, Some(reply)) if is_asked && M::needs_proof(&reply) => {
                     self.prove(a, asker, reply, out)
                 }
@@ -423,7 +428,7 @@ impl<M: Machine<T>, T> Runtime<M, T> {
                 Output::Mark(partition, m) => self.mark(a, partition, m, out),
             }
         }
-        // Only now: what follows from a refusal must not overtake appends that were decided before it.
+        // Refusals come last, because their consequences must not overtake appends that were decided earlier.
         for (number, code) in refused {
             self.feed(a, Input::Appended(number, Outcome::Refused(code)), out);
         }
@@ -487,8 +492,9 @@ impl<M: Machine<T>, T> Runtime<M, T> {
         }
     }
 
-    /// Holds an answer back until a record that is appended now is below the high watermark. That needs every in-sync replica
-    /// in this epoch, and a successor would be one of them. The lease alone does not cover an election that needs no silence.
+    /// Holds a reply back until a record that is appended now is below the high watermark. That needs every in-sync replica in
+    /// this epoch, and a successor would be one of them. The lease alone is not enough, because some elections need no silent
+    /// leader.
     fn prove(&mut self, a: &Around<'_>, asker: Asker<T>, reply: M::Reply, out: &mut Effects<M, T>) {
         let shared = asker.partition.and_then(|p| self.led.get(&p)).filter(|l| l.is_shared && l.has_lease(a));
         match shared.map(|l| l.term).filter(|_| !wrong::is(Rule::CoordinatorBeforeHighWatermark)) {
@@ -500,8 +506,8 @@ impl<M: Machine<T>, T> Runtime<M, T> {
         }
     }
 
-    /// The lease is checked here and not by a timer: a process that was frozen answers before any timer fires. The request was
-    /// heard all the same, so a lease that comes back finds the members of a group still in it.
+    /// The lease is checked here and not by a timer, because a process that was frozen answers before any timer fires. The
+    /// request was still processed, so a group still has its members when the lease returns.
     fn reply(&self, a: &Around<'_>, asker: Asker<T>, reply: Option<M::Reply>, out: &mut Effects<M, T>) {
         let may_answer = asker.partition.is_none_or(|p| self.led.get(&p).is_some_and(|l| l.has_lease(a)));
         out.push(Effect::Reply(asker.token, reply.filter(|_| may_answer).ok_or(self.elsewhere())));

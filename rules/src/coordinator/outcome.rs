@@ -1,4 +1,4 @@
-//! What became of a coordinator's append.
+//! The outcome of a coordinator's append.
 
 use crate::error_of::of_refuse;
 use crate::partition::{Ack, Refuse};
@@ -9,7 +9,7 @@ use protocol::ErrorCode;
 pub enum Outcome {
     /// Below the high watermark.
     Stored {
-        /// Where in its partition.
+        /// The batch's offset in its partition.
         base_offset: i64,
     },
     /// Nothing was written.
@@ -18,15 +18,15 @@ pub enum Outcome {
     Unknown,
 }
 
-/// What an append of the coordinator's comes to.
+/// The outcome that the partition's `ack` means for the coordinator.
 pub fn outcome_of(ack: Ack) -> Outcome {
     match ack {
         Ack::Stored { base_offset } => Outcome::Stored { base_offset },
-        // The partition has no word on the transaction, as after an election. Only Produce is tried again on that code.
+        // The partition could not verify the transaction, as after an election. Clients retry that code only for Produce.
         Ack::Refused(Refuse::Unverified(ErrorCode::NOT_ENOUGH_REPLICAS)) => {
             Outcome::Refused(ErrorCode::NOT_COORDINATOR)
         }
-        // A transaction's records can be refused for its producer's sake.
+        // A transaction's records can be refused because of their producer's state.
         Ack::Refused(r @ (Refuse::Sequence(_) | Refuse::Unverified(_))) => Outcome::Refused(of_refuse(&r)),
         Ack::Refused(_) => Outcome::Refused(ErrorCode::NOT_COORDINATOR),
         Ack::Lost | Ack::Moved => Outcome::Unknown,

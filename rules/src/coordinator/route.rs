@@ -1,7 +1,8 @@
-//! Where things are, by the image: a key's coordinator, a partition's marker.
+//! Finds in the image which broker coordinates a key, and where a partition's marker goes.
 //!
-//! Invariant: whether a partition exists never depends on where its replicas are. Called by handlers, by who writes markers and
-//! by the simulator.
+//! Invariant: whether a partition exists never depends on where its replicas are.
+//!
+//! Called by handlers, by the code that writes markers and by the simulator.
 
 use super::Term;
 use crate::coordinator::Marking;
@@ -71,14 +72,15 @@ pub fn route(image: &Image, me: BrokerId, (topic, partition): &Part) -> Route {
     }
 }
 
-/// The name under which a commit that was decided at `decided_ms` finds its topic: that of a closed one, if it was deleted since.
+/// The name under which a commit that was decided at `decided_ms` finds its topic: the closed topic's name, if it was deleted
+/// since.
 pub fn name_since<'a>(image: &'a Image, topic: &'a str, decided_ms: i64) -> &'a str {
     let since = image.closed.iter().filter(|(_, c)| c.name == topic && c.at_ms >= decided_ms);
     since.min_by_key(|(_, c)| c.at_ms).and_then(|(id, _)| image.topics.get(id)).map_or(topic, |t| &t.name)
 }
 
-/// The marker of a decision, with the epoch in which that was loaded. With the epoch of the moment, an old coordinator's late
-/// marker would pass for its successor's and end the producer's next transaction.
+/// The marker of a decision, with the coordinator epoch in which the decision was loaded. With the current epoch, an old
+/// coordinator's late marker would pass for its successor's and end the producer's next transaction.
 pub fn marker(image: &Image, term: Term, m: &Marking) -> MarkerOf {
     let when_sent =
         wrong::is(Rule::MarkerStampedWhenSent).then(|| find(image, TRANSACTIONS_TOPIC, term.partition));
@@ -92,7 +94,7 @@ pub fn marker(image: &Image, term: Term, m: &Marking) -> MarkerOf {
     }
 }
 
-/// What tells the marker for one partition from its copies. `image` is that of the moment when the runtime gave it out.
+/// Identifies one partition's marker among its copies. `image` is from the moment when the runtime issued the marker.
 pub fn sent(image: &Image, m: &Marking, (topic, partition): &Part) -> Option<Sent> {
     let p = find(image, topic, *partition).filter(|_| !wrong::is(Rule::MarkerStampedWhenSent))?;
     Some(Sent { number: m.send_number, leader_epoch: p.leader_epoch.0 })

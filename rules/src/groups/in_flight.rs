@@ -1,7 +1,11 @@
 //! Offsets whose commit is appended but not yet below the high watermark, by group.
 //!
-//! Invariants: a key is counted once for each append that has not ended; expiry never writes a tombstone behind a
-//! commit that is under way, and a deletion covers it. Called by the coordinator's machine.
+//! Invariants:
+//! - A key is counted once for each append that has not ended.
+//! - Expiry never writes a tombstone after a commit in flight.
+//! - A deletion also covers commits in flight.
+//!
+//! Called by the group coordinator.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +39,7 @@ impl InFlight {
         }
     }
 
-    /// The group's commits will not be heard of again.
+    /// Forgets the group's commits, whose outcomes will never arrive.
     pub fn forget(&mut self, group: &str) {
         self.groups.remove(group);
     }
@@ -48,7 +52,7 @@ impl InFlight {
         keys
     }
 
-    /// Offsets to delete and those that will be there by then, as far as `wanted` accepts them.
+    /// The offsets to delete, plus the offsets in flight that `wanted` accepts.
     pub fn with(&self, group: &str, mut keys: Vec<Key>, wanted: impl Fn(&Key) -> bool) -> Vec<Key> {
         keys.extend(self.groups.get(group).into_iter().flat_map(|c| c.keys()).filter(|k| wanted(k)).cloned());
         keys.sort_unstable();

@@ -1,7 +1,7 @@
-//! About what a group holds of a member in memory, part by part.
+//! An estimate of the memory that a group holds for a member, part by part.
 //!
-//! Invariant: each part of a request is compared with that same part of the member, because a request replaces some parts and leaves
-//! the others: comparing sums would let a member grow with every request by the parts that it leaves out.
+//! Invariant: each part of a request is compared with the same part of the member, because a request replaces only some parts.
+//! Comparing sums would let a member grow with every request by the parts that it leaves out.
 
 use bytes::Bytes;
 

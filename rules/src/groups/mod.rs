@@ -1,6 +1,6 @@
-//! Consumer groups: the classic protocol (members, generations, assignments) and committed offsets.
+//! Consumer groups: the classic protocol, the consumer protocol (KIP-848), committed offsets, and their coordinator.
 //!
-//! The coordinator's machine feeds events in and does the actions that come out. Time is monotonic milliseconds for sessions
+//! The group coordinator feeds events in and carries out the actions that come out. Time is monotonic milliseconds for sessions
 //! and rebalances, wall-clock milliseconds for offset expiry, both given as values.
 
 pub mod classic;
@@ -63,7 +63,7 @@ impl<T> classic::Member<T> {
 }
 
 impl<T> Group<T> {
-    /// Never joined, never committed to: as if it had not been named.
+    /// Whether the group was never joined and never committed to.
     pub fn is_blank(&self) -> bool {
         self.is_forgettable() && self.generation == 0 && self.protocol_type.is_none()
     }
@@ -72,7 +72,7 @@ impl<T> Group<T> {
         self.protocol_type.is_none()
     }
 
-    /// Nobody is in it or on the way into it.
+    /// Whether the group has no members and none is joining.
     pub fn is_deserted(&self) -> bool {
         self.state == GroupState::Empty && self.awaited.is_empty() && self.pending.is_empty()
     }
@@ -89,7 +89,7 @@ impl<T> Group<T> {
         awaited + next + self.members.iter().map(|(id, m)| m.bytes(id)).sum::<usize>()
     }
 
-    /// Bytes that the members would hold more with these assignments. None, unless they come from the leader when it is due.
+    /// Bytes that these assignments would add. It is 0 unless they come from the leader while the rebalance is completing.
     pub fn assigns_more(&self, member: &str, assignments: &[(String, Bytes)]) -> usize {
         if self.state != GroupState::CompletingRebalance || self.leader.as_deref() != Some(member) {
             return 0;
@@ -98,7 +98,7 @@ impl<T> Group<T> {
         assignments.iter().map(|(_, a)| a.len()).sum::<usize>().saturating_sub(held)
     }
 
-    /// What a member holds already, or the one whose instance it is.
+    /// The current size of a member, found by member id or else by instance id.
     pub fn size_of(&self, member: &str, instance: Option<&str>) -> Option<MemberSize> {
         let of_instance = || self.members.get(self.static_ids.get(instance?)?);
         self.members.get(member).or_else(of_instance).map(classic::Member::size)

@@ -1,7 +1,9 @@
 //! Committed offsets of one group.
 //!
-//! Invariants: a commit is visible only once its record is below the high watermark of the offsets topic; until
-//! then reads see the last committed value; commits become visible in the order of their records.
+//! Invariants:
+//! - A commit is visible only once its record is below the high watermark of the offsets topic; until then, reads see the last
+//!   committed value.
+//! - Commits become visible in the order of their records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +30,7 @@ pub fn record_bytes(group: &str, topic: &str, metadata: &str) -> usize {
 pub struct Offsets {
     committed: BTreeMap<String, BTreeMap<i32, CommittedOffset>>,
     count: usize,
-    /// Of their records, without the group's name.
+    /// Bytes of the offsets' records, without the group's name.
     bytes: usize,
 }
 
@@ -107,7 +109,7 @@ impl Offsets {
             .collect()
     }
 
-    /// Expired offsets of a group with members, which read these topics: those of other topics, counted from the commit.
+    /// Expired offsets of a group whose members read the topics in `read`: offsets of other topics, counted from their commit.
     pub fn expired_beside(
         &self,
         read: &BTreeSet<String>,

@@ -1,8 +1,10 @@
 //! Offsets that were committed in transactions which are still open, by group.
 //!
-//! They become committed offsets, or nothing, with the transaction's marker in the group's partition. Invariants: the
-//! newer record wins: a commit whose record lies behind one of these takes its place at once, whichever way that one's
-//! transaction ends. Called by the coordinator's machine.
+//! The transaction's marker in the group's partition commits or discards them.
+//!
+//! Invariant: the newer record wins. A later commit replaces a pending offset at once, however that offset's transaction ends.
+//!
+//! Called by the group coordinator.
 
 use super::in_flight::Key;
 use super::offsets::{CommittedOffset, TOPIC_BYTES, record_bytes};
@@ -28,7 +30,7 @@ impl PendingOffsets {
         self.groups_of.entry(producer_id).or_default().insert(group.to_string());
     }
 
-    /// A record at `at` says what the offset is: what older records would say no longer counts.
+    /// The record at `at` sets or removes the offset, so pending offsets of older records are dropped.
     pub fn supersede(&mut self, group: &str, key: &Key, at: i64) {
         let Some(of_group) = self.by_group.get_mut(group) else { return };
         let mut emptied = Vec::new();
@@ -60,8 +62,8 @@ impl PendingOffsets {
         of_txn
     }
 
-    /// The producer's marker at `marker_at`, in the partition of the groups that `is_there` accepts: takes what its
-    /// transaction had. What lies behind the marker belongs to the next one.
+    /// Takes the offsets of the transaction that the producer's marker at `marker_at` ends, for the groups that `is_there`
+    /// accepts (those of the marker's partition). Records after the marker belong to the next transaction.
     pub fn end(
         &mut self,
         producer_id: i64,

@@ -1,8 +1,10 @@
-//! Where a follower's log leaves its leader's, what is done about it, and what a follower makes of copied batches.
+//! A follower's log: where it diverges from the leader's, how it is repaired, and how copied batches are applied.
 //!
-//! Invariants: a log is cut by leader epochs, never by its high watermark, and below that only after an unclean election;
-//! a member of the ISR never gives up its whole log; the last stable offset passes no transaction whose marker may still
-//! be cut off.
+//! Invariants:
+//! - A log is truncated by leader epochs, never by its high watermark.
+//! - A log is truncated below its high watermark only after an unclean election.
+//! - A member of the ISR never discards its whole log.
+//! - The last stable offset passes no transaction whose marker may still be truncated.
 
 use super::{Ends, PartitionMachine};
 use crate::partition::producer::Producers;
@@ -16,7 +18,7 @@ use wrong::Rule;
 /// becomes the leader.
 const CACHED_BYTES: u32 = 16 << 20;
 
-/// What a leader makes of the place where a follower's log ends.
+/// The leader's verdict on the end of a follower's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Agreement {
     Agrees,
@@ -25,7 +27,7 @@ pub enum Agreement {
         epoch: i32,
         end: i64,
     },
-    /// The leader has nothing left to compare it with: the follower must begin anew.
+    /// The leader has nothing left to compare it with: the follower must reset its log.
     Unknown,
 }
 
@@ -33,7 +35,7 @@ pub enum Agreement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Repair {
     Cut(i64),
-    /// It is emptied and begins at `to`; what it gets below `whole_from` is compacted.
+    /// The log is emptied and begins at `to`; what it gets below `whole_from` is compacted.
     Reset {
         to: i64,
         whole_from: i64,
@@ -68,7 +70,7 @@ impl<A, F> PartitionMachine<A, F> {
         if last_epoch < 0 {
             return if offset <= log_end { Agreement::Agrees } else { Agreement::Unknown };
         }
-        // A member has what was committed, so its log agrees below the leader's start.
+        // A member of the ISR has what was committed, so its log agrees below the leader's log start.
         match found.or_else(|| (log_start == 0 || self.is_member(by)).then_some((last_epoch, log_start))) {
             None => Agreement::Unknown,
             Some((epoch, end)) if epoch < last_epoch || end < offset => Agreement::Diverges { epoch, end },
@@ -76,12 +78,12 @@ impl<A, F> PartitionMachine<A, F> {
         }
     }
 
-    /// On the follower: both logs have `epoch` up to `at` at most. Its own has every record from `whole_from` on.
+    /// On the follower: both logs have `epoch` up to `at` at most. The follower's log has every record from `whole_from` on.
     pub fn plan_repair(&self, epoch: i32, at: i64, whole_from: i64) -> Result<Repair, LeaderLacksRecords> {
         let committed = self.ends.high_watermark;
         let was_unclean = self.view.unclean_epoch.is_some_and(|unclean| epoch < unclean || at == 0);
         if at < committed && self.view.is_new {
-            // A leader that was alone with `write.caching` may have lost what it had shown.
+            // A sole replica with `write.caching` may have lost records that it had served.
             return Ok(Repair::ANEW);
         }
         if at < committed && !was_unclean {
@@ -98,7 +100,7 @@ impl<A, F> PartitionMachine<A, F> {
         own.is_empty() && own.end > 0 && self.view.unclean_epoch.is_some() && !self.view.is_in_isr
     }
 
-    /// On a follower whose log has the offsets `own`: where it must begin anew although the leader agrees with it, and with
+    /// On a follower whose log has the offsets `own`: where it must reset its log although the leader agrees with it, and with
     /// which producers. `compacted_to` is the end of a compaction of the leader's log that this copy did not begin with.
     pub fn plan_beginning(&self, own: Range<i64>, compacted_to: Option<i64>) -> Option<(i64, Producers)> {
         compacted_to.filter(|to| *to > own.end)?;
@@ -123,12 +125,12 @@ impl<A, F> PartitionMachine<A, F> {
         self.is_writing
     }
 
-    /// The log is being cut or reset, or no longer. A replica that is elected meanwhile serves only afterwards.
+    /// Sets whether the log is being truncated or reset. A replica that is elected meanwhile serves only afterwards.
     pub fn set_repairing(&mut self, on: bool) {
         self.is_repairing = on;
     }
 
-    /// The log was cut to `end`, and what is left is synced. `producers` is their state there.
+    /// The log was truncated to `end`, and what is left is synced. `producers` is the producer state at `end`.
     pub fn on_cut(&mut self, end: i64, producers: Producers) {
         let Ends { log_start, high_watermark, last_stable, .. } = self.ends;
         self.begin_at(log_start, end, last_stable, producers);
@@ -136,7 +138,7 @@ impl<A, F> PartitionMachine<A, F> {
         self.undecided.retain(|_, marker| *marker >= high_watermark);
     }
 
-    /// The log is empty and begins at `start`, where `producers` is their state. One that was offline is usable again.
+    /// The log is empty and begins at `start`, with the producer state `producers`. A log that was offline is usable again.
     pub fn on_reset(&mut self, start: i64, producers: Producers) {
         self.offline = false;
         self.begin_at(start, start, start, producers);
@@ -174,7 +176,7 @@ impl<A, F> PartitionMachine<A, F> {
         ended.aborted
     }
 
-    /// The leader's high watermark, from an answer that this log agrees with. Returns whether readers can see more.
+    /// Takes the leader's high watermark, from a response that this log agrees with. Returns whether readers can see more.
     pub fn told(&mut self, high_watermark: i64) -> bool {
         self.limit = high_watermark.min(self.ends.log_end);
         self.advance()

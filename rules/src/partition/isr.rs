@@ -1,18 +1,22 @@
 //! What a leader knows of its followers in one leader epoch: how far each is, and who should be in the ISR.
 //!
-//! Invariants: the high watermark waits for the ISR of the image and for every proposed member, and stands while that ISR
-//! is smaller than min ISR; a proposal ends only when the image shows another partition epoch; none takes the ISR below
-//! min ISR. Times are monotonic. Held by the partition machine.
+//! Invariants:
+//! - The high watermark waits for the image's ISR and for every proposed member.
+//! - The high watermark does not move while the image's ISR is smaller than min ISR.
+//! - A proposal ends only when the image shows another partition epoch.
+//! - No proposal takes the ISR below min ISR.
+//!
+//! Times are monotonic. Held by `PartitionMachine`.
 
 use super::{Ends, Peer, View};
 use protocol::ids::BrokerId;
 use wrong::Rule;
 
-/// A command that the image has not answered is sent again after this time.
+/// A command that the image does not show after this time is sent again.
 pub const REPEAT_MS: i64 = 1_000;
 
-/// Only a follower that was heard within this time joins. One behind a cut link has all records of a quiet partition, and would hold up
-/// the next write.
+/// Only a follower that was heard within this time joins the ISR, because a follower behind a broken link has all records of a
+/// quiet partition, and would hold up the next write.
 const HEARD_MS: i64 = 2_500;
 
 /// What a follower's fetch says of its log, which agrees with the leader's.
@@ -40,7 +44,7 @@ pub struct FollowerState {
 struct Follower {
     peer: Peer,
     last: Fetched,
-    /// It still asks for the partition, so `last` still holds.
+    /// The follower still fetches the partition, so `last` is still valid.
     is_asking: bool,
     /// When it last asked for this partition or any other.
     heard_ms: i64,
@@ -73,13 +77,13 @@ pub struct Isr {
     partition_epoch: i32,
     min: usize,
     lag_ms: i64,
-    /// Of the last review.
+    /// The time of the last review.
     now_ms: i64,
     proposal: Option<Proposal>,
 }
 
 impl Isr {
-    /// Takes over an image of the same leader epoch.
+    /// Applies an image of the same leader epoch.
     pub(super) fn follow(&mut self, view: &View, now_ms: i64) {
         if view.partition_epoch != self.partition_epoch {
             self.proposal = None;
@@ -103,7 +107,7 @@ impl Isr {
         }
     }
 
-    /// True for a replica of the partition, unless a later start of its broker has fetched.
+    /// True for a replica of the partition, unless a later incarnation of its broker has fetched.
     pub fn accepts(&self, id: BrokerId, broker_epoch: i64) -> bool {
         self.followers.iter().any(|f| f.peer.id == id && f.last.broker_epoch <= broker_epoch)
     }
@@ -138,13 +142,13 @@ impl Isr {
 
     fn may_join(&self, f: &Follower, ends: &Ends, epoch_start: i64) -> bool {
         let is_same_start = f.is_asking && f.peer.live_epoch == Some(f.last.broker_epoch);
-        // A new leader's high watermark can be lower than what the one before acknowledged.
+        // A new leader's high watermark can be lower than what the previous leader acknowledged.
         let has_epoch = f.last.end >= epoch_start && self.keeps_up(f);
         (is_same_start || wrong::is(Rule::JoinWithOldBrokerEpoch))
             && (has_epoch || wrong::is(Rule::JoinBeforeEpochStart))
             && f.last.end >= ends.high_watermark
             && self.now_ms.saturating_sub(f.heard_ms) <= HEARD_MS
-            // While it was alone with `write.caching`, the leader may have shown records that it has not synced yet.
+            // As the sole replica with `write.caching`, the leader may have served records that it has not synced yet.
             && ends.durable_end >= ends.high_watermark
             && f.last.log_start >= ends.log_start
     }

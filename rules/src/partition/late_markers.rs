@@ -1,10 +1,11 @@
-//! Tells a marker that was held up on its way from one that is due.
+//! Rejects transaction markers that were delayed on their way.
 //!
-//! A coordinator sends a marker again when it gets no answer, and after each load. If the producer's epoch does not move with
-//! its transactions, nothing in the first copy says that it is not meant for the next transaction, which it would end in this
-//! partition alone. So coordinators number what they send, and a leader takes no marker after one with a higher number. It
-//! remembers numbers only for its own epoch, and therefore takes only markers that were sent to that epoch.
-//! Invariant: a refusal is one that the coordinator tries again after, so a marker that is due is never lost.
+//! A coordinator sends a marker again when it gets no response, and after each load. If the producer's epoch does not move with
+//! its transactions, the delayed first copy looks like a marker for the next transaction, which it would end in this partition
+//! alone. So coordinators number their markers, and a leader refuses a marker after one with a higher number. A leader remembers
+//! numbers only for its own epoch, and therefore takes only markers that were sent to that epoch.
+//!
+//! Invariant: the coordinator retries after every refusal from here, so a marker that is due is never lost.
 
 use super::Refuse;
 use crate::partition::producer::{MarkerOf, Sent};

@@ -1,10 +1,16 @@
-//! One partition's replica: epochs, log ends, high watermark, who waits for what.
+//! One replica of a partition: its epochs, log ends, high watermark and waiting requests.
 //!
-//! Invariants: the high watermark goes back only with a cut after an unclean election; it is the least durable end of
-//! the in-sync replicas, or with `write.caching` and no other replica the log end;
-//! an ack of acks=all, a refusal and a duplicate's old answer leave only when what they
-//! rest on is below it; the last stable offset never exceeds it, nor the first record of a transaction that is open or
-//! whose marker is not below it yet. `plan` changes nothing, `commit` follows a successful append in the same lock hold. `A` and `F` are the tokens of waiting producers and fetchers.
+//! Invariants:
+//! - The high watermark decreases only by truncation after an unclean election.
+//! - The high watermark is the lowest durable end of the in-sync replicas, or the log end for a sole replica with
+//!   `write.caching`.
+//! - An ack of acks=all, a refusal and a duplicate's old response are sent only when the records that they depend on are below
+//!   the high watermark.
+//! - The last stable offset never exceeds the high watermark, nor the first record of a transaction that is open or whose marker
+//!   is not below the high watermark yet.
+//! - `plan` changes nothing; `commit` follows a successful append in the same lock hold.
+//!
+//! `A` and `F` are the tokens of waiting producers and fetchers.
 
 mod follower;
 mod isr;
@@ -50,7 +56,7 @@ pub enum Refuse {
     UnknownEpoch { asked: i32, current: i32 },
     #[error("{0}")]
     Sequence(#[from] SequenceError),
-    /// It may be sent again as it is: see `refusals`.
+    /// The batch may be sent again as it is: see `refusals`.
     #[error("the batch before this one was refused, and must be stored first")]
     BehindRefused,
     /// The transaction coordinator refuses the batch, or was not asked.
@@ -62,25 +68,25 @@ pub enum Refuse {
     Offline,
 }
 
-/// What a producer hears once `target` is below the high watermark.
+/// The response that a producer gets once `target` is below the high watermark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ack {
     Stored {
         base_offset: i64,
     },
     Refused(Refuse),
-    /// The dir failed before the data was durable: the outcome is unknown.
+    /// The log dir failed before the data was durable: the outcome is unknown.
     Lost,
     /// The leader epoch ended, or the leader was cut off, before the data was committed: the outcome is unknown.
     Moved,
 }
 
-/// What an answer waits for.
+/// What a response waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Until {
-    /// What it rests on is below the high watermark.
+    /// The records that it depends on are below the high watermark.
     Readable,
-    /// And on disk, also where `write.caching` does not ask for that.
+    /// The records are also on disk, even with `write.caching`.
     Durable,
 }
 
@@ -91,7 +97,7 @@ struct AckWaiter<A> {
     token: A,
 }
 
-/// Where a replica stands; what fetch and list-offsets read.
+/// A replica's offsets, as Fetch and ListOffsets read them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Ends {
     pub log_start: i64,
@@ -110,10 +116,13 @@ pub struct PartitionMachine<A, F> {
     /// The log's end and the monotonic time when the role began.
     epoch_start: i64,
     epoch_ms: i64,
+    /// Set only on a leader: see `check_contact`.
     is_cut_off: bool,
+    /// `Some` while the log is unverified.
     doubt: Option<unverified_log::Doubt>,
-    /// When it last proposed to step aside because its disk ails.
+    /// When this replica last proposed to step aside because its disk is unhealthy.
     resigned_ms: Option<i64>,
+    /// The log is being truncated or reset. This flag, `is_writing` and `offline` each make `check_epoch` refuse.
     is_repairing: bool,
     /// The log's last records wait for a direct write, and whoever touches their file may wait with them.
     is_writing: bool,
@@ -127,7 +136,7 @@ pub struct PartitionMachine<A, F> {
     /// Transactions whose marker is not below the high watermark yet: first offset -> the marker's.
     undecided: BTreeMap<i64, i64>,
     acks: VecDeque<AckWaiter<A>>,
-    /// Those that wait for the disk, whatever readers can see.
+    /// Responses that wait for the disk, whatever readers can see.
     durable_acks: VecDeque<AckWaiter<A>>,
     fetchers: slab::Slab<F>,
 }
@@ -179,18 +188,18 @@ impl<A, F> PartitionMachine<A, F> {
     pub fn is_repairing(&self) -> bool {
         self.is_repairing
     }
-    /// With other replicas it is off: a leader that lost committed records in a power cut could be elected again.
+    /// Write caching is off with other replicas, because a leader that lost committed records in a power cut could be re-elected.
     pub fn write_caching(&self) -> bool {
         self.write_caching && self.view.others.is_empty()
     }
 
-    /// A request's leader epoch (-1: not given) against ours. Who passes may read and write the log.
+    /// Checks a request's leader epoch (-1: not given) against ours. A request that passes may read and write the log.
     pub fn check_epoch(&self, asked: i32) -> Result<(), Refuse> {
         self.check_lead(asked)?;
         if self.is_writing { Err(Refuse::NotLeader) } else { Ok(()) }
     }
 
-    /// The same for what a leader does without its files, so that it can step aside if a direct write hangs.
+    /// As `check_epoch`, for work that touches no files, so that a leader can step aside if a direct write hangs.
     pub fn check_lead(&self, asked: i32) -> Result<(), Refuse> {
         if self.offline {
             return Err(Refuse::Offline);
@@ -230,8 +239,8 @@ impl<A, F> PartitionMachine<A, F> {
         }
     }
 
-    /// Of a producer that is new here any sequence may be the first, but not one behind a batch that was refused, or could not
-    /// be written, and comes again: it could never be stored after it.
+    /// A producer that is new here may start with any sequence, but not after a batch that was refused or could not be written,
+    /// because the retry of that batch could never be stored afterwards.
     fn check_first(&self, h: &BatchHeader) -> Result<(), Refuse> {
         if !h.has_producer() || self.producers.is_known(h.producer_id) {
             return Ok(());
@@ -250,8 +259,8 @@ impl<A, F> PartitionMachine<A, F> {
         h.is_transactional() && !self.producers.is_open(h.producer_id, h.producer_epoch)
     }
 
-    /// Whether a batch needs the coordinator's word before it is planned. One that would be refused or repeated
-    /// anyway needs none.
+    /// Whether a batch needs the coordinator's verification before it is planned. A duplicate, or a batch that would be refused
+    /// anyway, needs none.
     pub fn verify(&mut self, h: &BatchHeader, origin: Origin, now_ms: i64) -> Verify {
         if self.check_epoch(-1).is_err()
             || !self.needs_permission(h)
@@ -262,7 +271,7 @@ impl<A, F> PartitionMachine<A, F> {
         self.verifications.begin(h.producer_id, h.producer_epoch, h.base_sequence, now_ms)
     }
 
-    /// A batch was not admitted, was behind one that was not, or could not be written. It will come again.
+    /// A batch was not admitted, followed one that was not, or could not be written. The producer will retry it.
     #[cold]
     pub fn not_appended(&mut self, h: &BatchHeader, now_ms: i64) {
         if !h.has_producer() {
@@ -276,7 +285,7 @@ impl<A, F> PartitionMachine<A, F> {
         }
     }
 
-    /// A batch was refused with the coordinator's word: the next one asks again.
+    /// A batch was refused on the coordinator's verdict, so the next batch asks again.
     pub fn forget_verdict(&mut self, producer_id: i64, epoch: i16) {
         self.verifications.used(producer_id, epoch);
     }
@@ -314,7 +323,7 @@ impl<A, F> PartitionMachine<A, F> {
         (ended, self.advance())
     }
 
-    /// What was silent for too long: producers, and permissions that nobody used.
+    /// Forgets idle producers, and permissions that were not used.
     pub fn expire(&mut self, now_ms: i64, producer_expiration_ms: i64) {
         self.producers.expire(now_ms, producer_expiration_ms);
         self.verifications.expire(now_ms);
@@ -322,7 +331,7 @@ impl<A, F> PartitionMachine<A, F> {
         self.late_markers.retain(|id| self.producers.is_known(id));
     }
 
-    /// The append succeeded: make it true. Returns whether readers can see more than before.
+    /// Applies a successful append. Returns whether readers can see more than before.
     pub fn commit(&mut self, h: &BatchHeader, base_offset: i64, end_offset: i64, now_ms: i64) -> bool {
         if !wrong::is(Rule::ProducerBeforeAppend) {
             self.producers.record(h, base_offset, now_ms);
@@ -346,7 +355,8 @@ impl<A, F> PartitionMachine<A, F> {
         self.advance()
     }
 
-    /// Returns whether readers can see more than before: what is gone holds nobody back.
+    /// Raises the log start. Returns whether readers can see more, because deleted records no longer hold the last stable offset
+    /// back.
     pub fn set_log_start(&mut self, offset: i64) -> bool {
         self.ends.log_start = self.ends.log_start.max(offset);
         self.advance()
@@ -355,7 +365,7 @@ impl<A, F> PartitionMachine<A, F> {
     /// Moves the high watermark as far as this replica and the others allow, and the last stable offset behind it.
     fn advance(&mut self) -> bool {
         if self.is_repairing {
-            // It may have been elected meanwhile, and the records that it would show are being cut off.
+            // The replica may have been elected meanwhile, and the records that it would serve are being truncated.
             return false;
         }
         let caching = self.write_caching() || wrong::is(Rule::HighWatermarkFromLogEnd);
@@ -386,7 +396,7 @@ impl<A, F> PartitionMachine<A, F> {
         }
     }
 
-    /// True if an answer that rests on everything below `target` may leave now.
+    /// True if a response that depends on everything below `target` may be sent now.
     pub fn is_settled(&self, target: i64, until: Until) -> bool {
         target <= self.reached(until)
     }
@@ -398,7 +408,7 @@ impl<A, F> PartitionMachine<A, F> {
         }
     }
 
-    /// Registers an answer that must wait; in the same lock hold as the decision.
+    /// Registers a response that must wait; call it in the same lock hold as the decision.
     pub fn wait_for_ack(&mut self, target: i64, until: Until, ack: Ack, token: A) {
         let acks = match until {
             Until::Readable => &mut self.acks,
@@ -408,7 +418,7 @@ impl<A, F> PartitionMachine<A, F> {
         acks.insert(at, AckWaiter { target, ack, token });
     }
 
-    /// Answers that may leave now, in order.
+    /// Gives out the responses that may be sent now, in order.
     pub fn released(&mut self, mut give: impl FnMut(A, Ack)) {
         let (readable, durable) = (self.reached(Until::Readable), self.reached(Until::Durable));
         for (acks, reached) in [(&mut self.acks, readable), (&mut self.durable_acks, durable)] {
@@ -420,7 +430,7 @@ impl<A, F> PartitionMachine<A, F> {
         }
     }
 
-    /// The dir failed: whoever waits hears that the outcome is unknown.
+    /// The log dir failed: all waiting producers are told that the outcome is unknown.
     pub fn go_offline(&mut self, mut give: impl FnMut(A, Ack)) {
         self.offline = true;
         for w in self.acks.drain(..).chain(self.durable_acks.drain(..)) {

@@ -1,7 +1,9 @@
-//! Consumers that read from a follower in their rack (KIP-392): whom a leader sends them to, and what a follower serves.
+//! Fetching from a follower in the consumer's rack (KIP-392): which follower a leader names, and what a follower serves.
 //!
-//! Invariants: a leader names only a follower that would serve the offset, so nobody is sent to and fro for longer than
-//! their images differ; a follower never judges an offset, because its ends are not the partition's.
+//! Invariants:
+//! - A leader names only a follower that would serve the offset, so a consumer bounces between them only while their images
+//!   differ.
+//! - A follower never declares an offset out of range, because its log ends are not the partition's.
 
 use super::{PartitionMachine, Role};
 use protocol::ids::BrokerId;

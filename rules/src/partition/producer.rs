@@ -1,13 +1,20 @@
-//! Producers of one partition: which batch is next, which is a repeat, whose transaction is open.
+//! The producers of one partition: which batch is next, which is a duplicate, whose transaction is open.
 //!
-//! Kafka's rules: the last five batches of a producer are remembered; a repeat of one of them answers with its
-//! first offset; a sequence that is not the next one is refused; an unknown producer may start anywhere, since its
-//! state may have expired (one whose epoch moves with every transaction (KIP-890) may not). A transaction is open from its
-//! first batch to its marker; a marker ends only a transaction of an older epoch where epochs move with it (KIP-1228).
-//! Unlike in Kafka, no batch before an abort marker has a repeat: librdkafka gives its sequence to the next transaction's first batch,
-//! which would be acknowledged and committed without being stored.
-//! Invariants: `check` and `check_marker` change nothing; `record` and `end` are called only after the append
-//! succeeded; a producer with an open transaction is never forgotten.
+//! Kafka's rules:
+//! - The last five batches of a producer are remembered, and a duplicate of one is answered with its first offset.
+//! - Any other sequence than the next is refused.
+//! - An unknown producer may start anywhere, because its state may have expired, unless its epoch moves with every transaction
+//!   (KIP-890).
+//! - A transaction is open from its first batch to its marker.
+//! - Where epochs move with each transaction, a marker ends only a transaction of an older epoch (KIP-1228).
+//!
+//! Unlike in Kafka, a batch before an abort marker has no duplicates, because librdkafka reuses its sequence for the next
+//! transaction's first batch, which would be acknowledged and committed without being stored.
+//!
+//! Invariants:
+//! - `check` and `check_marker` change nothing.
+//! - `record` and `end` are called only after the append succeeded.
+//! - A producer with an open transaction is never forgotten.
 
 use crate::limits::{PRODUCER_IDLE_MS, PRODUCERS_MAX};
 use bytes::{Buf, BufMut, Bytes};
@@ -31,7 +38,7 @@ pub fn crowded_max(count: usize, most: usize, partitions: usize) -> Option<usize
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Remembered {
-    /// Negative, with all bits turned over, if the batch cannot be repeated.
+    /// Stored inverted (so negative) if the batch cannot be repeated.
     pub first_sequence: i32,
     pub last_sequence: i32,
     pub base_offset: i64,
@@ -53,7 +60,7 @@ impl Remembered {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Producer {
     epoch: i16,
-    /// Of the last marker; -1 before the first.
+    /// The coordinator epoch of the last marker; -1 before the first.
     coordinator_epoch: i32,
     /// Offset of the open transaction's first batch.
     open_at: Option<i64>,
@@ -93,7 +100,7 @@ impl Producer {
         }
     }
 
-    /// A new epoch begins with sequence 0; what it did before is of no use to it.
+    /// A new epoch begins with sequence 0, so the batches of the old epoch are forgotten.
     fn move_to(&mut self, epoch: i16) {
         if epoch != self.epoch {
             self.epoch = epoch;
@@ -105,7 +112,7 @@ impl Producer {
     fn before(&self, start: i64) -> Producer {
         let mut then = Producer { open_at: None, batches: Default::default(), len: 0, ..*self };
         self.batches().iter().filter(|b| b.end_offset <= start).for_each(|b| then.push(*b));
-        // All that is remembered may yet be cut off. Then its first batch is due again, and nothing can be repeated.
+        // All remembered batches may yet be truncated. Then the first of them is due again, and nothing can be repeated.
         if let Some(next) = self.batches().first().filter(|b| then.len == 0 && b.first() > 0) {
             let (base_offset, last_sequence) = (start - 1, next.first() - 1);
             then.push(Remembered { first_sequence: -1, last_sequence, base_offset, end_offset: start });
@@ -173,9 +180,9 @@ pub struct MarkerOf {
 /// When a coordinator sent a marker: see `partition::late_markers`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sent {
-    /// From 1. Within a coordinator epoch, what is sent later has a higher one.
+    /// Counts from 1. Within a coordinator epoch, a later marker has a higher number.
     pub number: u64,
-    /// The partition's, as the coordinator knew it.
+    /// The partition's leader epoch, as the coordinator knew it.
     pub leader_epoch: i32,
 }
 
@@ -210,13 +217,13 @@ pub struct Producers {
 }
 
 impl Producers {
-    /// What the batch is to this partition. A batch without a producer id is always new.
+    /// Whether the batch is new, a duplicate, or refused. A batch without a producer id is always new.
     pub fn check(&self, h: &BatchHeader, origin: Origin) -> Result<Verdict, SequenceError> {
         if !h.has_producer() {
             return Ok(Verdict::New);
         }
         let Some(p) = self.by_id.get(&h.producer_id) else {
-            // Forgetting one that may yet repeat a batch would store it twice.
+            // No producer is evicted to make room, because its retried batch would be stored twice.
             if self.by_id.len() >= self.crowded_max.unwrap_or(PRODUCERS_MAX) {
                 return Err(SequenceError::TooMany(self.by_id.len()));
             }
@@ -255,7 +262,7 @@ impl Producers {
         if let Some(b) = repeat {
             return Ok(Verdict::Duplicate(*b));
         }
-        // Without a batch its epoch began with a marker.
+        // Without a remembered batch, the producer's epoch began with a marker.
         let expected = p.batches().last().map_or(0, |last| wrap_sequence(last.last_sequence, 1));
         if h.base_sequence == expected {
             Ok(Verdict::New)
@@ -293,7 +300,7 @@ impl Producers {
         self.open.keys().next().copied()
     }
 
-    /// Takes note of a batch that now lies in the log at `base_offset`. Of a marker: see `end`.
+    /// Records a batch that is now in the log at `base_offset`. For a marker, see `end`.
     pub fn record(&mut self, h: &BatchHeader, base_offset: i64, now_ms: i64) {
         if !h.has_producer() || h.is_control() {
             return;
@@ -325,7 +332,7 @@ impl Producers {
             return Err(SequenceError::OldEpoch { found, current });
         }
         let is_strict = m.moves_epoch && !wrong::is(Rule::MarkerEpochEqual);
-        // One that comes again after it took effect has nothing left to end.
+        // A marker that is repeated after it took effect passes, because it has nothing left to end.
         if is_strict && found == current && p.open_at.is_some() {
             return Err(SequenceError::MarkerEpoch { found, current });
         }
@@ -357,9 +364,9 @@ impl Producers {
         Some(Ended { first_offset, last_offset: offset, aborted })
     }
 
-    /// Forgets producers that were silent for `expiration_ms` (`producer.id.expiration.ms`); when there are too
-    /// many, those that no client still repeats a batch of. Times are monotonic: a jump of the wall clock must not
-    /// make a repeated batch look new.
+    /// Forgets producers that were idle for `expiration_ms` (`producer.id.expiration.ms`); when there are too many, also those
+    /// idle for longer than any client retries. Times are monotonic, because a jump of the wall clock must not make a duplicate
+    /// look new.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         let full = self.by_id.len() >= PRODUCERS_MAX;
         let expiration_ms = if full { expiration_ms.min(PRODUCER_IDLE_MS) } else { expiration_ms };
@@ -383,7 +390,7 @@ impl Producers {
         self.by_id.get_key_value(&producer_id).map(Producers::view_of)
     }
 
-    /// Those with an open transaction.
+    /// The producers with an open transaction.
     pub fn open_views(&self) -> impl Iterator<Item = ProducerView> {
         self.open.values().filter_map(|id| self.view(*id))
     }
@@ -474,7 +481,7 @@ impl Producers {
 pub struct Aborted {
     /// Entries in the file of the active segment.
     pub saved: u32,
-    /// Those that are in no file yet.
+    /// Entries that are in no file yet.
     pub unsaved: Vec<AbortedTxn>,
 }
 

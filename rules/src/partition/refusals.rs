@@ -1,9 +1,10 @@
-//! Which batch of a producer was already on its way when the one before it was refused for a passing reason.
+//! Recognises a producer's batch that was already in flight when the batch before it got a retriable refusal.
 //!
-//! Such a batch cannot be stored, and its sequence looks wrong. It must not be told so, because librdkafka then raises its epoch and
-//! sends anew what it has not heard of in *any* partition, so records that were stored are stored again.
-//! Invariant: a refusal excuses the batch right behind it, once. A producer that gave up on the refused batch hears of the gap
-//! with its next try, as in Kafka, because Java's producer waits for that answer to begin a new epoch.
+//! Such a batch cannot be stored, and its sequence looks wrong. It must not get a sequence error, because librdkafka then raises
+//! its epoch and resends all unacknowledged batches of *every* partition, so records that were stored are stored again.
+//!
+//! Invariant: a refusal excuses only the batch right after it, once. A producer that gave up on the refused batch learns of the
+//! gap with its next try, as in Kafka, because Java's producer waits for that error to begin a new epoch.
 
 use protocol::records::BatchHeader;
 use protocol::records::batch::wrap_sequence;
@@ -15,7 +16,7 @@ const FORGOTTEN_MS: i64 = 60_000;
 #[derive(Clone, Copy, Debug)]
 struct Refusal {
     epoch: i16,
-    /// The first sequence of the batch behind the refused one.
+    /// The first sequence of the batch after the refused one.
     next_sequence: i32,
     since_ms: i64,
 }

@@ -1,7 +1,9 @@
 //! The role that an image gives a replica, and what a leader does about its followers.
 //!
-//! Invariants: nothing of one leader epoch counts in the next, also if the leader is the same: followers' ends, waiting
-//! answers and the coordinator's permissions end with it; one decision rests on one image.
+//! Invariants:
+//! - Nothing carries over to the next leader epoch, even if the leader is the same: followers' ends, waiting responses and the
+//!   coordinator's permissions end with the epoch.
+//! - Each decision is based on a single image.
 
 use super::isr::{Fetched, Isr};
 use super::{Ack, Ends, PartitionMachine, Refuse};
@@ -15,7 +17,7 @@ pub enum Role {
     #[default]
     Idle,
     Leader,
-    /// Of this leader.
+    /// It follows this leader.
     Follower(BrokerId),
 }
 
@@ -48,7 +50,7 @@ pub struct View {
 }
 
 impl View {
-    /// `has_roles`: the image shows this start of broker `me`, unfenced.
+    /// `has_roles`: the image shows this incarnation of broker `me`, unfenced.
     pub fn of(
         image: &Image,
         p: &metadata::Partition,
@@ -81,7 +83,7 @@ impl View {
         }
     }
 
-    /// Of the only replica of a partition.
+    /// The view of a partition's only replica.
     pub fn alone(leader_epoch: i32) -> View {
         View { role: Role::Leader, leader_epoch, is_in_isr: true, min_isr: 1, ..View::default() }
     }
@@ -107,8 +109,8 @@ impl<A, F> PartitionMachine<A, F> {
         self.epoch_start
     }
 
-    /// Takes over what an image says; an older one changes nothing. Returns whether role or leader epoch changed: `give`
-    /// then gets all who waited.
+    /// Applies an image's view; an older view changes nothing. Returns whether the role or the leader epoch changed: `give` then
+    /// gets all waiting producers.
     pub fn follow(&mut self, view: View, now_ms: i64, give: impl FnMut(A, Ack)) -> bool {
         if view.leader_epoch < self.view.leader_epoch {
             return false;
@@ -133,7 +135,8 @@ impl<A, F> PartitionMachine<A, F> {
         is_new
     }
 
-    /// Whether a write is taken at all; `epoch` is -1 or the only one in which it may be. These refusals wait for nothing.
+    /// Whether a write is admitted at all; `epoch` is -1 or the only leader epoch in which it may happen. These refusals are sent
+    /// at once.
     #[inline]
     pub fn admit(&self, epoch: i32, wait_all: bool) -> Result<(), Refuse> {
         if self.view.is_closed { Err(Refuse::NotLeader) } else { self.admit_marker(epoch, wait_all) }
@@ -200,8 +203,8 @@ impl<A, F> PartitionMachine<A, F> {
     }
 
     /// A leader is cut off once it has heard neither the controller nor all members of its ISR since `since_ms`: nothing can be
-    /// committed then, and it may have a successor. `heard_ms` is when it last heard the one or the other. Returns whether that
-    /// begins now: `give` then gets all who waited.
+    /// committed then, and it may have a successor. `heard_ms` is when it last heard either. Returns whether the leader is newly
+    /// cut off: `give` then gets all waiting producers.
     pub fn check_contact(&mut self, heard_ms: Option<i64>, since_ms: i64, give: impl FnMut(A, Ack)) -> bool {
         let is_replaceable = self.isr().is_some_and(|isr| isr.members().next().is_some())
             && !wrong::is(Rule::CutOffLeaderKeepsClients);
@@ -213,7 +216,7 @@ impl<A, F> PartitionMachine<A, F> {
         begins
     }
 
-    /// It takes no writes then: see `check_contact`.
+    /// A leader that is cut off takes no writes: see `check_contact`.
     pub fn is_cut_off(&self) -> bool {
         self.is_cut_off
     }

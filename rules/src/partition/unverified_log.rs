@@ -1,14 +1,18 @@
-//! A log that a start found may have less than it had: its folder may be an older copy, or gone without a trace.
+//! After a start, a log is unverified: it may have lost records, because its folder may be an older copy, or gone without a
+//! trace.
 //!
-//! It is in doubt until it was compared with another. If it is elected before that, it takes no writes and makes no log
-//! that is ahead cut itself; a member of the ISR that is ahead gets the lead. One member that agrees ends the doubt, because
-//! one of the two is whole. Invariants: a log in doubt begins no epoch, so the lead only moves to logs that are further, and
-//! comes to rest; who hands over stays in doubt, and stays in the ISR, because a plain power cut looks the same.
+//! A log stays unverified until it has been compared with another. If its replica is elected before that, it takes no writes and
+//! makes no follower that is ahead truncate; a member of the ISR that is ahead becomes the leader. One member that agrees
+//! verifies the log, because one of the two is complete.
+//!
+//! Invariants:
+//! - An unverified log begins no epoch, so leadership only moves to logs that are further ahead, and comes to rest.
+//! - A leader that hands over stays unverified, and stays in the ISR, because a plain power cut looks the same.
 
 use super::{PartitionMachine, REPEAT_MS};
 use protocol::ids::BrokerId;
 
-/// What a leader in doubt has learned in this leader epoch.
+/// What a leader with an unverified log has learned in this leader epoch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Doubt {
     /// A member of the ISR whose log is ahead, and when it was last proposed as the leader.
@@ -22,13 +26,13 @@ fn is_ahead(theirs: (i32, i64), own: (i32, i64)) -> bool {
 }
 
 impl<A, F> PartitionMachine<A, F> {
-    /// On after a start of the broker; off once a follower has all that its leader began with.
+    /// Marks the log as unverified: on after a start of the broker; off once a follower has all that its leader began with.
     pub fn set_in_doubt(&mut self, on: bool) {
         self.doubt = on.then(Doubt::default);
     }
 
-    /// On the leader, of a follower that does not agree: true if its log must stay as it is. `theirs` is that log's last
-    /// epoch and end, `own_epoch` the last epoch of this one; -1 without a record.
+    /// On the leader, for a follower that diverges: true if that follower must not truncate. `theirs` is its log's last epoch and
+    /// end, `own_epoch` the last epoch of the leader's log; -1 without a record.
     pub fn spares(&mut self, by: BrokerId, theirs: (i32, i64), own_epoch: i32) -> bool {
         let (is_further, may_lead) = (is_ahead(theirs, (own_epoch, self.ends.log_end)), self.may_lead(by));
         let Some(doubt) = self.doubt.as_mut().filter(|_| is_further) else { return false };
@@ -57,7 +61,7 @@ impl<A, F> PartitionMachine<A, F> {
         self.doubt?.ahead.filter(|id| self.may_lead(*id))
     }
 
-    /// Ends a leader's doubt if it can. Members that stay away are waited for as long as any follower that lags.
+    /// Marks a leader's log as verified if it can. Absent members are awaited for as long as any follower that lags.
     pub(super) fn review_doubt(&mut self, now_ms: i64) {
         let Some(isr) = self.isr().filter(|_| self.doubt.is_some()) else { return };
         let is_late = now_ms.saturating_sub(self.epoch_ms) > self.view.lag_ms;

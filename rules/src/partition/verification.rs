@@ -1,21 +1,27 @@
-//! Which producers' next batch may begin a transaction in a partition (KIP-890): the coordinator was asked, or is being.
+//! Tracks which producers may begin a transaction in a partition (KIP-890): the questions to the coordinator, and its verdicts.
 //!
-//! A batch without an open transaction waits until the transaction coordinator has said that the partition is part of the
-//! producer's transaction; else a delayed batch could leave a transaction open that nobody ends. Invariants: a marker
-//! of the producer takes back what was said before it; epochs of a producer ask for themselves, so that one that was fenced
-//! and its successor do not take each other's place again and again; what was said serves once; a batch behind one that was refused waits
-//! for it, since nothing else tells their order before the first is in the log; what nobody comes back for is forgotten. Held by the partition machine.
+//! A batch without an open transaction waits until the transaction coordinator has confirmed that the partition is part of the
+//! producer's transaction. Otherwise a delayed batch could open a transaction that nobody ends.
+//!
+//! Invariants:
+//! - A producer's marker cancels all earlier verdicts.
+//! - Each epoch of a producer asks separately, so that a fenced producer and its successor do not keep displacing each other.
+//! - A verdict is used once.
+//! - A batch that follows a refused batch waits for it, because nothing else gives their order before the first is in the log.
+//! - An entry that no producer comes back for expires.
+//!
+//! Held by `PartitionMachine`.
 
 use protocol::ErrorCode;
 use std::collections::BTreeMap;
 
 /// Producers with a question or an answer at the same time; more are refused until some are done.
 const ASKED_MAX: usize = 10_000;
-/// An answer that nobody came back for.
+/// A verdict that no producer came back for expires after this time.
 const FORGOTTEN_MS: i64 = 60_000;
 /// Making room looks at every entry, so it is not tried more often.
 const SWEEP_MS: i64 = 1_000;
-/// A refusal that nobody came back for says nothing of a batch that comes later.
+/// A refusal that is older than this does not apply to a batch.
 const REFUSED_MS: i64 = 1_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +39,7 @@ struct Verification {
     number: u64,
     state: State,
     since_ms: i64,
-    /// Of the batches that wanted to begin the transaction.
+    /// The lowest sequence of the batches that wanted to begin the transaction.
     lowest_sequence: i32,
 }
 
@@ -55,7 +61,7 @@ pub struct Verifications {
     last_number: u64,
     /// When old answers were last looked for to make room.
     swept_ms: i64,
-    /// When there last was no room for a first batch that comes again.
+    /// When there last was no room to remember a first batch that will be retried.
     forgot_ms: Option<i64>,
     /// A lower bound than `ASKED_MAX`, while the broker knows too many producers.
     pub crowded_max: Option<usize>,
@@ -95,7 +101,7 @@ impl Verifications {
             self.expire(now_ms);
         }
         if self.is_full() && !self.asked.contains_key(&(producer_id, epoch)) {
-            // Without a word of the coordinator it is refused, and may try again.
+            // Without the coordinator's verdict the batch is refused, and may be retried.
             return Verify::Go;
         }
         self.last_number += 1;
@@ -105,14 +111,14 @@ impl Verifications {
         Verify::Ask(number)
     }
 
-    /// The first batch of a producer could not be written, and comes again. False if there is no room to remember that.
+    /// A producer's first batch could not be written, and will be retried. False if there is no room to remember that.
     pub fn missed(&mut self, producer_id: i64, epoch: i16, sequence: i32, now_ms: i64) -> bool {
         if let Some(v) = self.asked.get_mut(&(producer_id, epoch)) {
             v.lowest_sequence = v.lowest_sequence.min(sequence);
             return true;
         }
         if self.is_full() {
-            // Only a first batch counts, or the batches that are refused because of this would keep it up.
+            // Only a first batch sets the time, or the batches that are refused because of it would keep renewing it.
             self.forgot_ms = (sequence == 0).then_some(now_ms).or(self.forgot_ms);
             return false;
         }
@@ -127,7 +133,7 @@ impl Verifications {
         self.forgot_ms.is_some()
     }
 
-    /// The coordinator's answer to the question with this number. One that was taken back meanwhile is dropped.
+    /// The coordinator's answer to the question with this number. It is dropped if the question was cancelled meanwhile.
     pub fn answer(&mut self, producer_id: i64, number: u64, result: Result<(), ErrorCode>, now_ms: i64) {
         let mut of_producer = self.asked.range_mut((producer_id, i16::MIN)..=(producer_id, i16::MAX));
         let Some((&(_, epoch), v)) = of_producer.find(|(_, v)| v.number == number) else { return };
@@ -141,7 +147,7 @@ impl Verifications {
         }
     }
 
-    /// The coordinator's word on the producer's next batch; `NOT_ENOUGH_REPLICAS`, which is retriable, without one.
+    /// The coordinator's verdict on the producer's next batch; without one, the retriable `NOT_ENOUGH_REPLICAS`.
     pub fn permission(&self, producer_id: i64, epoch: i16) -> Result<(), ErrorCode> {
         match self.asked.get(&(producer_id, epoch)).map(|v| v.state) {
             Some(State::Allowed) => Ok(()),
@@ -155,22 +161,22 @@ impl Verifications {
         self.asked.get(&(producer_id, epoch)).map(|v| v.lowest_sequence)
     }
 
-    /// A batch was refused with the coordinator's word: the next one asks again.
+    /// A batch was refused on the coordinator's verdict, so the next batch asks again.
     pub fn used(&mut self, producer_id: i64, epoch: i16) {
         if let Some(v) = self.asked.get_mut(&(producer_id, epoch)) {
             v.state = State::Unasked;
         }
     }
 
-    /// The producer's transaction began or ended: what was said is used up.
+    /// The producer's transaction began or ended, so its verdicts are used up.
     pub fn end(&mut self, producer_id: i64) {
         while let Some(key) = self.first_of(producer_id) {
             self.asked.remove(&key);
         }
     }
 
-    /// The partition has another leader epoch: a marker may pass that this replica does not write itself. Which batches
-    /// must come first stays known.
+    /// Cancels all verdicts in a new leader epoch, because a marker may pass that this replica does not write itself. The lowest
+    /// sequences stay known.
     pub fn take_back(&mut self) {
         self.asked.values_mut().for_each(|v| (v.state, v.number) = (State::Unasked, 0));
     }

@@ -1,6 +1,6 @@
 //! What each API asks `Access` for, as Kafka's brokers ask their authorizer.
 //!
-//! Invariant: a served API without a row does not compile. tests/tidy/main.rs holds each handler against its row.
+//! Invariant: a served API without a row does not compile. tests/tidy/main.rs checks each handler against its row.
 
 pub use metadata::Kind;
 

@@ -1,6 +1,6 @@
-//! What goes into the transaction coordinator's machine and what comes out.
+//! The transaction coordinator's inputs and outputs.
 //!
-//! Plain values. The coordinator's task and the simulator make and take them.
+//! Plain values, made and consumed by the coordinator's task and by the simulator.
 
 use super::state::{Identity, Txn, TxnState};
 use crate::coordinator::{Marking, Part};
@@ -23,7 +23,7 @@ pub struct Config {
     /// How long a request may wait for the end of the transaction before it.
     pub park_ms: i64,
     pub parked_max: usize,
-    /// After what a marker or a record that could not be written is tried again.
+    /// The delay before a marker or a record that could not be written is retried.
     pub retry_ms: i64,
 }
 
@@ -34,7 +34,7 @@ pub enum Added {
     Client,
     /// With the first batch or offset (transaction.version 2).
     Implicit,
-    /// Not at all: they must be in it.
+    /// Nothing is added: the partitions must be in the transaction already.
     Verify,
 }
 
@@ -46,7 +46,7 @@ pub enum Request {
         expected: Option<Identity>,
         /// A producer id that nobody has, once the machine asked for one.
         fresh_id: Option<i64>,
-        /// Whose share of the memory the id is.
+        /// The client whose share of memory pays for the id.
         owner: Owner,
     },
     Add {
@@ -92,8 +92,7 @@ impl Request {
         self
     }
 
-    /// True for the broker's own questions, which come back when the change under way is done. Clients try again by
-    /// themselves.
+    /// True for the broker's own requests, which are parked until the change in flight is done. Clients retry by themselves.
     pub(super) fn may_wait(&self) -> bool {
         matches!(self, Request::Add { how: Added::Implicit | Added::Verify, .. })
     }
@@ -126,7 +125,7 @@ pub enum Reply {
     Described(Vec<Result<TxnView, ErrorCode>>),
     /// Without their partitions.
     Listed(Page<TxnView>),
-    /// The id's records cannot be read or written: 15 in every answer.
+    /// The id's records cannot be read or written: COORDINATOR_NOT_AVAILABLE (15) in every response.
     Unavailable,
 }
 

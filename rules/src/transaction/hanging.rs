@@ -1,7 +1,11 @@
 //! Finds transactions that are open in a partition although no coordinator will end them, and says how they are to end.
 //!
-//! Invariants: age is the leader's own monotonic time; nothing is judged unless every partition of `__transaction_state` was answered
-//! for by its leader; a verdict counts when it is given twice in a row, an interval apart. Driven by the server's `hanging`.
+//! Invariants:
+//! - Age is measured on the leader's own monotonic clock.
+//! - Nothing is judged unless the leader of every partition of `__transaction_state` has answered.
+//! - A verdict is carried out only when it is given twice in a row, an interval apart.
+//!
+//! Driven by the broker's `transactions::hanging`.
 
 use super::state::TxnState;
 use crate::coordinator::route::TRANSACTIONS_TOPIC;
@@ -40,7 +44,7 @@ pub enum Verdict {
     Runs,
     /// It was committed, and its marker is lost.
     Commit,
-    /// It runs without this partition. Its coordinator must abort it first, or the other half could be committed.
+    /// The transaction runs without this partition. Its coordinator must abort it first, or the other half could be committed.
     FenceAndAbort {
         start_ms: i64,
     },
@@ -65,7 +69,7 @@ impl Verdict {
         }
     }
 
-    /// The marker that ends the producer's open transaction so.
+    /// The marker that ends the producer's open transaction with this verdict.
     pub fn marker(self, p: &ProducerView) -> MarkerOf {
         let is_commit = self == Verdict::Commit;
         MarkerOf {
@@ -97,7 +101,7 @@ struct Watched {
 pub struct Hanging(BTreeMap<Open, Watched>);
 
 impl Hanging {
-    /// Takes all that are open now, and gives at most `most` to ask about. `heard` must be told of each.
+    /// Takes all open transactions, and returns at most `most` to ask the coordinators about. Call `heard` for each.
     pub fn look(
         &mut self,
         now_ms: i64,
@@ -126,7 +130,7 @@ impl Hanging {
         }
     }
 
-    /// Those that no coordinator was going to end when it was last asked.
+    /// The transactions that no coordinator was going to end when last asked.
     pub fn found(&self) -> impl Iterator<Item = &Open> {
         self.0.iter().filter(|(_, w)| w.verdict.is_some_and(|v| v != Verdict::Runs)).map(|(o, _)| o)
     }

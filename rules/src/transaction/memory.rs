@@ -1,7 +1,10 @@
-//! What transactional ids hold in memory, whose share that is, and when idle ones go.
+//! What transactional ids hold in memory, which client's share pays for it, and when idle ids expire.
 //!
-//! Invariants: an id is either in `ids` or, while nothing of it is open or on its way, in `resting`, where it takes half as much; its
-//! bytes count for the client that made it or that first began it anew after a load. Part of the coordinator's machine.
+//! Invariants:
+//! - An id is either in `ids` or, while nothing of it is open or in flight, in `resting`, where it takes half as much.
+//! - An id is charged to the client that created it, or that first initialised it after a load.
+//!
+//! Part of the transaction coordinator.
 
 use super::state::TxnState;
 use super::{After, Effects, Entry, Request, Transactions, Txn};
@@ -10,14 +13,16 @@ use crate::coordinator::Part;
 use crate::page::{PAGE_BYTES, Span};
 use crate::shares::Owner;
 
-/// An id at rest, beside its text.
+/// Bytes of a resting id, without its text.
 const ID_BYTES: usize = 200;
-/// What it takes more while a transaction is open, beside two more copies of its text.
+/// Extra bytes while a transaction is open, without two more copies of the id's text.
 const OPEN_BYTES: usize = 1024;
-/// A partition beside its topic's name. It stands in the transaction, in its next state, and among those that lack a marker.
+/// Bytes of a partition without its topic's name. It is in the transaction, in its next state, and among those that lack a
+/// marker.
 const PART_BYTES: usize = 64;
 const PART_COPIES: usize = 3;
-/// A transaction of up to this size may use some of the memory that is left to small owners, so that producers which run go on.
+/// A transaction of up to this size may use some of the memory that is reserved for small owners, so that running producers go
+/// on.
 const SMALL_TXN_BYTES: usize = 256 * 1024;
 /// Ids whose tombstones are on their way at the same time.
 const EXPIRING_MAX: usize = 1_000;
@@ -53,7 +58,7 @@ impl<T> Transactions<T> {
         self.within(Span::after(None))
     }
 
-    /// Those of one page.
+    /// The ids of one page.
     pub(super) fn within<'a>(&'a self, span: Span<'a>) -> impl Iterator<Item = (&'a String, &'a Txn)> {
         let awake = span.of(&self.ids).map(|(id, e)| (id, &e.txn));
         awake.chain(span.of(&self.resting).map(|(id, r)| (id, &r.txn)))
@@ -115,7 +120,7 @@ impl<T> Transactions<T> {
         }
     }
 
-    /// About the bytes that the reply to a question would take; 0 for a request whose reply is small.
+    /// About the bytes that the reply to a read-only request would take; 0 for a request whose reply is small.
     pub fn reply_bytes(&self, request: &Request) -> usize {
         match request {
             Request::Describe { ids } => ids.iter().filter_map(|id| self.ids.get(id)).map(|e| e.bytes).sum(),
@@ -128,7 +133,7 @@ impl<T> Transactions<T> {
         now.mono_ms.saturating_sub(r.changed_ms) >= self.config.expiration_ms
     }
 
-    /// Forgets ids that were idle for `transactional.id.expiration.ms`. If they are many, each that is gone lets the next one follow.
+    /// Forgets ids that were idle for `transactional.id.expiration.ms`. If there are many, each stored tombstone starts the next.
     pub fn expire(&mut self, now: Now, out: &mut Effects<T>) {
         let idle = self.resting.iter().rev().filter(|(_, r)| self.is_expired(now, r));
         self.expired = idle.map(|(id, _)| id.clone()).collect();

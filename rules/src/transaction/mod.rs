@@ -1,11 +1,13 @@
 //! The transaction coordinator's decisions: requests, timers, finished appends and markers in; answers, records and
 //! markers to write out.
 //!
-//! Invariants: a change is answered and acted upon only once its record is below the high watermark of
-//! `__transaction_state`; one record of a transactional id is on its way at a time; an append whose fate is unknown
-//! makes its whole partition unavailable until it was read back; a transaction that is decided on gets its marker
-//! into every partition before it is complete, whatever fails meanwhile. `T` is the token of a request. Driven by
-//! its `runtime` and by the simulator.
+//! Invariants:
+//! - A change is answered and acted upon only once its record is below the high watermark of `__transaction_state`.
+//! - A transactional id has at most one record in flight.
+//! - An append whose outcome is unknown makes its whole partition unavailable until it is read back.
+//! - A decided transaction gets its marker into every partition before it is complete, whatever fails meanwhile.
+//!
+//! `T` is the token of a request. Driven by its `runtime` and by the simulator.
 
 pub mod calls;
 pub mod hanging;
@@ -33,7 +35,7 @@ enum After<T> {
     Added(T, usize),
     /// A client ended the transaction; its markers follow.
     Ended(T),
-    /// The coordinator ended it; whoever asked must try again.
+    /// The coordinator ended the transaction; the client that asked, if any, must retry.
     Fenced(Option<T>),
     Completed,
     Expired,
@@ -66,13 +68,13 @@ struct Entry<T> {
     /// How often markers of this transaction were asked for.
     attempts: u32,
     retry_ms: Option<i64>,
-    /// When the open transaction is over time, on the monotonic clock.
+    /// When the open transaction times out, on the monotonic clock.
     deadline_ms: Option<i64>,
     /// Last change, on the monotonic clock.
     changed_ms: i64,
     parked: VecDeque<Parked<T>>,
     owner: Owner,
-    /// What it counts for in its owner's share.
+    /// The bytes that are charged to its owner's share.
     bytes: usize,
 }
 
@@ -93,8 +95,8 @@ impl<T> Entry<T> {
         }
     }
 
-    /// Whether one of the broker's own questions must wait for the change under way. Partitions that come into the open
-    /// transaction take nothing from those that are in it.
+    /// Whether one of the broker's own requests must wait for the change in flight. A verification need not wait for partitions
+    /// that are being added, because those in the open transaction stay in it.
     fn must_park(&self, request: &Request) -> bool {
         let is_growing = self.pending.as_ref().is_some_and(|p| matches!(p.after, After::Added(..)));
         let asks_only = matches!(request, Request::Add { how: Added::Verify, .. });
@@ -120,7 +122,7 @@ pub struct Transactions<T> {
     config: Config,
     ids: BTreeMap<String, Entry<T>>,
     resting: BTreeMap<String, Box<memory::Resting>>,
-    /// Resting ids whose time was over at the last check, the next one last.
+    /// Resting ids that had expired at the last check; the next to remove is last.
     expired: Vec<String>,
     shares: Shares,
     timers: BTreeSet<(i64, String)>,
@@ -318,8 +320,8 @@ impl<T> Transactions<T> {
                 out.push(Effect::Reply(token, request.refused(ErrorCode::POLICY_VIOLATION)))
             }
             Ok(Next::Write(next)) => self.append(id, Some(next), After::Added(token, count), out),
-            // A client names a partition once a transaction. So this may be its next one, begun at a coordinator that replaced
-            // this one, and only an append can tell.
+            // A client adds a partition once per transaction. So this may be its next transaction, begun at a coordinator that
+            // replaced this one, and only an append can tell.
             Ok(_) if *how == Added::Client => {
                 let same = e.txn.clone();
                 self.append(id, Some(same), After::Added(token, count), out)
@@ -407,11 +409,12 @@ impl<T> Transactions<T> {
         self.entered(now, id, out);
     }
 
-    /// The id is in a new state, or was loaded in it: what follows from that.
+    /// Starts what the id's new or loaded state needs: the timeout of an open transaction, or the markers of a decided one.
     fn entered(&mut self, now: Now, id: &str, out: &mut Effects<T>) {
         let Some(e) = self.ids.get_mut(id) else { return };
         if e.txn.state == TxnState::Ongoing {
-            // By the wall clock only as far as a restart needs it: a clock that jumps must not end what is young.
+            // The wall clock is used only to carry the age over a restart, because a clock that jumps must not end a young
+            // transaction.
             if e.deadline_ms.is_none() {
                 let timeout = i64::from(e.txn.timeout_ms);
                 let passed = now.wall_ms.saturating_sub(e.txn.start_ms).clamp(0, timeout);
@@ -443,7 +446,7 @@ impl<T> Transactions<T> {
     pub fn marked(&mut self, now: Now, m: &Marking, part: &Part, is_done: bool, out: &mut Effects<T>) {
         let retry_ms = now.mono_ms + self.config.retry_ms;
         let Some(e) = self.ids.get_mut(&m.id) else { return };
-        // What an earlier decision asked for says nothing of this one.
+        // A marker of an earlier decision says nothing about this one.
         if !e.txn.state.is_prepare() || e.txn.identity() != (m.producer_id, m.producer_epoch) {
             return;
         }
@@ -462,7 +465,7 @@ impl<T> Transactions<T> {
         self.set_timer(&m.id);
     }
 
-    /// What was parked and may go on now.
+    /// Resumes the parked requests that may go on now.
     fn wake_parked(&mut self, now: Now, id: &str, out: &mut Effects<T>) {
         loop {
             let Some(e) = self.ids.get_mut(id) else { return };
@@ -525,7 +528,7 @@ impl<T> Transactions<T> {
 
     fn list(&self, now: Now, f: &TxnFilter, after: Option<&str>) -> Reply {
         let is_wanted = |t: &Txn| {
-            // One that never began is as old as can be, as in Kafka.
+            // An id that never began a transaction counts as infinitely old, as in Kafka.
             let age = now.wall_ms.saturating_sub(t.start_ms);
             t.epoch >= 0
                 && (f.states.is_empty() || f.states.contains(&t.state))

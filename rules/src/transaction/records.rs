@@ -1,8 +1,8 @@
 //! Records of `__transaction_state` in Kafka's formats: key and value start with an int16 version.
 //!
-//! Written: key 0, value 1 (transaction.version 1 and above). Read: values 0 and 1; a tombstone forgets the id.
-//! Kafka's value has no room for the epoch before the last bump, so a header keeps it. Without it, a producer whose answer was lost
-//! with its coordinator would be fenced by the next one.
+//! Written: key 0, value 1 (transaction.version 1 and above). Read: values 0 and 1; a tombstone forgets the id. Kafka's value has
+//! no room for the epoch before the last bump, so a header keeps it. Without it, a producer whose response was lost with its
+//! coordinator would be fenced by the next coordinator.
 
 use super::state::{Txn, TxnState};
 use bytes::{BufMut, Bytes, BytesMut};

@@ -1,4 +1,4 @@
-//! The transaction coordinator in its runtime: what each input of the runtime means for transactional ids. Part of its machine.
+//! Connects the transaction coordinator to its runtime: what each input of the runtime means for transactional ids.
 
 use super::{Effect, Reply, Request, Transactions, Txn, records};
 use crate::clock::Now;
@@ -24,7 +24,8 @@ impl<T> Machine<T> for Transactions<Asker<T>> {
         }
     }
 
-    /// A producer gives up when it is told that it is fenced, and takes the end of an older transaction for that of its own.
+    /// Final replies need proof, because a producer gives up when it is told that it is fenced, and mistakes the end of an older
+    /// transaction for that of its own.
     fn needs_proof(reply: &Reply) -> bool {
         let is_final =
             |code: &ErrorCode| !matches!(*code, ErrorCode::NONE | ErrorCode::CONCURRENT_TRANSACTIONS);

@@ -1,9 +1,14 @@
 //! One transactional id: what it is, and which state each request leads to (KIP-98, KIP-360, KIP-890).
 //!
-//! Pure transitions: from a `Txn` and a request to the next `Txn` or Kafka's error code. Invariants: a producer id's
-//! epoch never goes back and never passes 32,767; only `Ongoing` has partitions that nobody has decided on; what ended
-//! once ends the same way when it is asked again. Where epochs move with every end (transaction.version 2) a request
-//! that comes late has an old epoch and is fenced. Called by the coordinator's machine.
+//! Pure transitions: from a `Txn` and a request to the next `Txn` or Kafka's error code.
+//!
+//! Invariants:
+//! - A producer id's epoch never decreases and never passes 32,767.
+//! - Only `Ongoing` has undecided partitions.
+//! - A transaction that has ended ends the same way when the request is repeated.
+//! - Where epochs move with every end (transaction.version 2), a late request has an old epoch and is fenced.
+//!
+//! Called by the transaction coordinator.
 
 use crate::coordinator::Part;
 use protocol::ErrorCode;
@@ -76,12 +81,12 @@ const EPOCH_LAST: i16 = i16::MAX - 1;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Txn {
     pub producer_id: i64,
-    /// Before the last change of the producer id; -1 if there was none.
+    /// The producer id before its last change; -1 if there was none.
     pub previous_producer_id: i64,
     /// Takes over when the transaction is complete, since the epochs of this one are used up; -1 otherwise.
     pub next_producer_id: i64,
     pub epoch: i16,
-    /// Before the last bump; -1 if unknown. A header of the record has it.
+    /// The epoch before the last bump; -1 if unknown. It is stored in a header of the record.
     pub last_epoch: i16,
     pub timeout_ms: i32,
     pub state: TxnState,
@@ -145,7 +150,7 @@ impl Txn {
         (self.producer_id, self.epoch, self.last_epoch) = (producer_id, 0, last_epoch);
     }
 
-    /// InitProducerId. `expected` is what the producer believes to be, if it says so (KIP-360).
+    /// InitProducerId. `expected` is the id and epoch that the producer believes it has, if it sends them (KIP-360).
     pub fn init(
         &self,
         timeout_ms: i32,
@@ -154,7 +159,7 @@ impl Txn {
         now_ms: i64,
     ) -> Result<Next, ErrorCode> {
         if let Some((id, epoch)) = expected {
-            // A producer whose ids were used up by a bump that it did not hear of may ask again.
+            // A producer that missed the response to the bump that used up its epochs may ask again.
             let is_retry = id == self.previous_producer_id && epoch >= EPOCH_LAST;
             if self.epoch != -1 && id != self.producer_id && !is_retry {
                 return Err(ErrorCode::PRODUCER_FENCED);
@@ -190,7 +195,7 @@ impl Txn {
                 (next.epoch, next.last_epoch) = match expected.map(|(_, e)| e) {
                     None => (self.epoch + 1, -1),
                     Some(e) if self.epoch == -1 || e == self.epoch => (self.epoch + 1, self.epoch),
-                    // The answer to the bump was lost.
+                    // The response to the bump was lost.
                     Some(e) if e == self.last_epoch => (self.epoch, self.last_epoch),
                     Some(_) => return Err(ErrorCode::PRODUCER_FENCED),
                 };
@@ -304,7 +309,8 @@ impl Txn {
         fresh_id: Option<i64>,
         now_ms: i64,
     ) -> Result<Next, ErrorCode> {
-        // An old client's end left the epoch as it was: who has the one before was fenced, and would be given its successor's.
+        // An old client's EndTxn leaves the epoch as it was. A producer with the previous epoch was then fenced, and must not be
+        // given its successor's epoch.
         let moved = self.client_version >= MOVES_EPOCH;
         let is_repeat_of_last_id =
             moved && id == self.previous_producer_id && epoch == EPOCH_LAST && self.epoch == 0;
@@ -341,14 +347,14 @@ impl Txn {
                 Ok(Next::Write(next))
             }
             s if (s.is_complete() && !is_repeat || s == TxnState::Empty) && !is_commit => decide(),
-            // Its transaction ran out of time while the commit was on its way. Who is fenced can begin anew; after the other
-            // code it gives up (KAFKA-20785).
+            // The transaction timed out while the commit was on its way. A fenced producer can start again, whereas it gives up
+            // after INVALID_TXN_STATE (KAFKA-20785).
             TxnState::CompleteAbort if is_repeat => Err(ErrorCode::PRODUCER_FENCED),
             _ => Err(ErrorCode::INVALID_TXN_STATE),
         }
     }
 
-    /// What an EndTxn is answered: the identity that the client goes on with.
+    /// The identity that the client continues with, as the EndTxn response has it.
     pub fn identity_after(&self) -> Identity {
         if self.next_producer_id >= 0 { (self.next_producer_id, 0) } else { self.identity() }
     }

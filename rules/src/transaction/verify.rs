@@ -1,8 +1,8 @@
-//! What a client hears when the coordinator is asked about a partition of its transaction (KIP-890).
+//! The error code that a client gets when the coordinator is asked about a partition of its transaction (KIP-890).
 
 use protocol::ErrorCode;
 
-/// How a request's API version wants to be told, and what it may do.
+/// What a request's API version understands, and what it may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Generation {
     /// The partition is taken into the transaction (transaction.version 2); else it must be in it.
@@ -34,7 +34,7 @@ impl Generation {
         Generation { adds: version >= 5, knows_abortable: version >= 4, is_produce: false }
     }
 
-    /// What the client hears for the coordinator's code.
+    /// The code that the client gets for the coordinator's code.
     pub fn told(self, code: ErrorCode) -> Result<(), ErrorCode> {
         let is_transient = code == ErrorCode::CONCURRENT_TRANSACTIONS || is_unanswered(code);
         match code {

@@ -1,14 +1,15 @@
-//! Preferred leaders return to their partitions.
+//! Returns the leadership of partitions to their preferred leaders.
 //!
-//! Invariant: a leadership moves only if its partition did not change between two looks, so a broker that comes and goes gets
-//! none. Called by the controller.
+//! Invariant: a leadership moves only if its partition did not change between two checks, so a flapping broker gets none.
+//!
+//! Called by the controller.
 
 use metadata::machine::candidate;
 use metadata::{Command, Image};
 use protocol::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
 use std::collections::BTreeSet;
 
-/// Leaderships that move in one entry.
+/// Most leaderships that move in one Raft entry.
 const MOVES_MAX: usize = 500;
 
 #[derive(Default)]
@@ -20,7 +21,7 @@ pub(super) struct Balance {
 }
 
 impl Balance {
-    /// The brokers `aside` get no lead.
+    /// The brokers in `aside` get no leadership.
     pub(super) fn tick(
         &mut self,
         now_ms: i64,

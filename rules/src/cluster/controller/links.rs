@@ -1,8 +1,13 @@
-//! Of two live brokers that cannot reach each other, one leads nothing that a third can lead.
+//! Moves leaderships away from one of two live brokers that cannot reach each other.
 //!
-//! Otherwise each would have partitions and coordinators that the other needs. It is not fenced, so it keeps the partitions that only
-//! it has, and follows the leaders that it reaches. Invariants: a link counts only while the controller hears both ends, so a broker
-//! that is dying costs no other its lead; the choice lasts as long as the fault. Called by the controller.
+//! Otherwise each would have partitions and coordinators that the other needs. The broker that is set aside leads nothing that a
+//! third can lead. It is not fenced, so it keeps the partitions that only it has, and follows the leaders that it reaches.
+//!
+//! Invariants:
+//! - A link is judged only while the controller hears both ends, so a dying broker costs no other broker its leaderships.
+//! - The same broker stays aside as long as the fault lasts.
+//!
+//! Called by the controller.
 
 use super::REPEAT_MS;
 use metadata::{Command, Image, IsrChange, Partition};
@@ -12,7 +17,8 @@ use wrong::Rule;
 
 /// A link is broken once it was reported for so long. A broker that was frozen reports all of its links for a moment.
 const BROKEN_MS: i64 = 1_500;
-/// For so long after that, followers leave the ISRs of the leaders at its other end. One that joins again can evidently copy.
+/// For this long after a link broke, followers are removed from the ISRs of the leaders at its other end. A follower that rejoins
+/// later stays, because it can evidently replicate.
 const DROPPING_MS: i64 = 2_000;
 /// Partitions in one command.
 const CHANGES_MAX: usize = 500;
@@ -37,7 +43,7 @@ impl Links {
         &self.aside
     }
 
-    /// `reported` has the links of which one end says that they fail, while the controller `me` hears both.
+    /// `reported` has the links that one end reports as failing, while the controller `me` hears both ends.
     pub(super) fn tick(
         &mut self,
         now_ms: i64,
@@ -60,7 +66,7 @@ impl Links {
         self.commands(image, &broken)
     }
 
-    /// As few brokers as it takes to have one end of each link.
+    /// Sets aside as few brokers as it takes to cover one end of each link.
     fn choose(&mut self, me: BrokerId, image: &Image, mut left: Vec<Link>) {
         let before = std::mem::take(&mut self.aside);
         loop {
@@ -74,7 +80,7 @@ impl Links {
         }
     }
 
-    /// `broken` says for how long each link has been so.
+    /// `broken` says for how long each link has been broken.
     fn commands(&self, image: &Image, broken: &BTreeMap<Link, i64>) -> Vec<Command> {
         let mut by_leader = BTreeMap::<BrokerId, Vec<IsrChange>>::new();
         for topic in image.topics.values() {
@@ -117,7 +123,7 @@ impl Links {
             let broken_ms = broken.get(&link(*id, leader)).filter(|_| self.aside.contains(id));
             broken_ms.is_some_and(|ms| successor.is_some() || *ms < DROPPING_MS)
         };
-        // Broker epochs count only for those who join.
+        // Broker epochs are checked only for replicas that join the ISR.
         let isr: Vec<(BrokerId, i64)> = p.isr.iter().filter(|id| !leaves(id)).map(|id| (*id, -1)).collect();
         let shrinks = (min_isr..p.isr.len()).contains(&isr.len());
         let (leader_epoch, partition_epoch) = (p.leader_epoch, p.partition_epoch);

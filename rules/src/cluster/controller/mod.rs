@@ -1,8 +1,11 @@
-//! The controller: judges by clocks and connections which brokers are alive, takes the lead from one end of a broken link, sets a
-//! slow broker aside, and gives leaderships back to preferred leaders.
+//! The controller: fences dead brokers, sets aside a slow broker or one end of a broken link, and restores preferred leaders.
 //!
-//! Invariants: silence counts only while this controller watched, so a lease from its predecessor ends before a broker is fenced
-//! for it; a broker is unfenced only when this very start of it is heard; every command names the epoch that was judged.
+//! Invariants:
+//! - A broker's silence counts only while this controller watched, so a lease from the previous controller ends before the broker
+//!   is fenced.
+//! - A broker is unfenced only when its current incarnation is heard.
+//! - Every command names the epoch that was judged.
+//!
 //! Elections themselves are in `metadata::machine`. Ticked on the Raft leader, which must not forward these commands.
 
 mod balance;
@@ -19,13 +22,13 @@ use slow::Slow;
 use std::collections::BTreeMap;
 use wrong::Rule;
 
-/// After such a gap between two ticks it was this process that did not listen.
+/// A longer gap between two ticks means that this process stalled, so it blames no broker for the silence.
 const GAP_MS: i64 = 1_000;
 /// A command that the image does not show after this time is given again.
 const REPEAT_MS: i64 = 500;
 /// A broker that lacks entries of the metadata and applies none for so long is fenced.
 const STUCK_MS: i64 = 10_000;
-/// What a broker says of its links counts while it was heard within this time: two heartbeats.
+/// A broker's report on its links is used only if the broker was heard within this time: two heartbeats.
 const FRESH_MS: i64 = 1_100;
 
 /// The controller's times.
@@ -33,7 +36,7 @@ const FRESH_MS: i64 = 1_100;
 pub struct Settings {
     /// A broker that is silent for so long is fenced.
     pub session_timeout_ms: i64,
-    /// So is one that refuses connections for so long.
+    /// A broker that refuses connections for so long is fenced.
     pub refused_ms: i64,
     /// How often preferred leaders return; `None`: never.
     pub balance_ms: Option<i64>,
@@ -57,16 +60,16 @@ impl Default for Settings {
 pub struct Contact {
     /// The incarnation that was heard last, and when.
     pub heard: Option<(Uuid, i64)>,
-    /// There is no connection with it, and new ones are refused since then.
+    /// Since when the broker refuses new connections, if none is open.
     pub refused_since_ms: Option<i64>,
-    /// How many entries of the metadata it has applied, if the controller has more.
+    /// How many metadata entries the broker has applied, if the controller has more.
     pub behind_at: Option<u64>,
     /// The brokers that it says it cannot reach.
     pub unreached: Vec<BrokerId>,
     pub pace: Latencies,
 }
 
-/// One state of one start of a broker, from when this controller first saw it.
+/// One state of one incarnation of a broker, and when this controller first saw it.
 #[derive(Clone, Copy)]
 struct Watched {
     epoch: i64,
@@ -75,13 +78,13 @@ struct Watched {
     asked_ms: Option<i64>,
 }
 
-/// See the file's head.
+/// The controller's state; its invariants are in the module's head.
 pub struct Controller {
     me: (BrokerId, Uuid),
     settings: Settings,
     ticked_ms: i64,
     watched: BTreeMap<BrokerId, Watched>,
-    /// `Contact::behind_at`, and since when it is that.
+    /// Each broker's `Contact::behind_at`, and since when it has had that value.
     behind: BTreeMap<BrokerId, (u64, i64)>,
     balance: Balance,
     links: Links,
@@ -89,7 +92,7 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// The controller of one start of a broker, which always hears itself.
+    /// The controller on one incarnation of a broker, which always hears itself.
     pub fn new(me: BrokerId, incarnation: Uuid, settings: Settings) -> Controller {
         Controller {
             me: (me, incarnation),
@@ -110,7 +113,7 @@ impl Controller {
         (self.balance, self.links, self.slow) = Default::default();
     }
 
-    /// The broker that is to step aside because it is slow. This controller's reports tell it.
+    /// The broker that is to step aside because it is slow. It learns that from this controller's reports.
     pub fn too_slow(&self) -> Option<BrokerId> {
         self.slow.aside()
     }
@@ -172,7 +175,8 @@ impl Controller {
             *w = new;
         }
         let heard_ms = contact.heard.filter(|(who, _)| *who == incarnation).map(|(_, ms)| ms);
-        // Refusals from before the last message, or from before this start was seen, say nothing about it.
+        // Refused connections from before the last message, or from before this incarnation was seen, say nothing about the
+        // broker.
         let refused_ms =
             contact.refused_since_ms.map(|ms| now_ms.saturating_sub(ms.max(heard_ms.unwrap_or(w.since_ms))));
         let silent_ms = now_ms.saturating_sub(heard_ms.unwrap_or(w.since_ms).max(w.since_ms));

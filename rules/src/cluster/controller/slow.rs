@@ -1,7 +1,11 @@
 //! Finds the one broker that is much slower than the others, and says when it may return.
 //!
-//! Invariants: at most one broker is aside; it is measured against the others, so when all are slow none is; one that is slow again
-//! stays aside twice as long. Times are monotonic. Called by the controller; `partition::ailing` has the consequences.
+//! Invariants:
+//! - At most one broker is set aside.
+//! - A broker is measured against the others, so when all are slow none is set aside.
+//! - A broker that is slow again stays aside twice as long.
+//!
+//! Times are monotonic. Called by the controller; `partition::unhealthy_disk` has the consequences.
 
 use metadata::Latencies;
 use protocol::ids::BrokerId;
@@ -10,13 +14,13 @@ use wrong::Rule;
 
 /// A median up to this is never slow.
 const SLOW_MS: u32 = 100;
-/// A slow one is so many times the others'.
+/// A broker is slow if its median is more than this many times that of the others.
 const TIMES: u32 = 10;
 /// The wait doubles so often at most.
 const DOUBLINGS_MAX: u32 = 6;
 /// A broker that was well for so long has a clean record.
 const FORGIVEN_MS: i64 = 86_400_000;
-/// Medians are of this time.
+/// Medians cover this window.
 const RECENT_MS: i64 = 10_000;
 
 /// A broker's samples of one kind.
@@ -24,7 +28,7 @@ const RECENT_MS: i64 = 10_000;
 pub struct Recent(VecDeque<(i64, u32)>);
 
 impl Recent {
-    /// Something took `ms`. Call it a few times a second at most.
+    /// Adds a sample of `ms`. Call it a few times a second at most.
     pub fn add(&mut self, now_ms: i64, ms: u64) {
         self.0.retain(|(at_ms, _)| now_ms - at_ms < RECENT_MS);
         self.0.push_back((now_ms, ms.try_into().unwrap_or(u32::MAX)));
@@ -35,7 +39,7 @@ impl Recent {
     }
 }
 
-/// Of an even number, the upper one.
+/// For an even number of values, the upper median.
 fn median(all: impl Iterator<Item = u32>) -> Option<u32> {
     let mut all: Vec<u32> = all.collect();
     all.sort_unstable();
@@ -55,10 +59,10 @@ fn is_slow(id: BrokerId, paces: &BTreeMap<BrokerId, Latencies>) -> bool {
 
 #[derive(Default)]
 pub(super) struct Slow {
-    /// Since when each has been slow without a break.
+    /// Since when each broker has been slow without a break.
     since_ms: BTreeMap<BrokerId, i64>,
     aside: Option<BrokerId>,
-    /// Of each that was aside: how often before, and when it was last slow.
+    /// For each broker that was set aside: how many times before, and when it was last slow.
     records: BTreeMap<BrokerId, (u32, i64)>,
 }
 
@@ -67,7 +71,8 @@ impl Slow {
         self.aside
     }
 
-    /// `paces` are those of the live brokers that are heard. One steps aside after `patience_ms`, and returns after half as long.
+    /// `paces` has the latencies of the live brokers that are heard. A slow broker steps aside after `patience_ms`, and returns
+    /// after half as long.
     pub(super) fn tick(&mut self, now_ms: i64, patience_ms: i64, paces: &BTreeMap<BrokerId, Latencies>) {
         let since = |id: &BrokerId| (*id, self.since_ms.get(id).copied().unwrap_or(now_ms));
         self.since_ms = paces.keys().filter(|id| is_slow(**id, paces)).map(since).collect();
@@ -82,7 +87,7 @@ impl Slow {
                 return;
             }
         }
-        // An earlier controller has set it aside.
+        // A broker that an earlier controller has set aside.
         let inherited = paces.iter().find(|(id, p)| p.is_aside && !self.records.contains_key(id));
         let due = || self.since_ms.iter().find(|(_, ms)| now_ms - **ms >= patience_ms).map(|(id, _)| *id);
         self.aside = inherited.map(|(id, _)| *id).or_else(due);

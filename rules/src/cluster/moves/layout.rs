@@ -1,7 +1,11 @@
-//! The replicas of all partitions as they will be, changed step by step until a plan is complete.
+//! The planned replicas of all partitions, changed step by step until a plan is complete.
 //!
-//! Invariants: only live brokers that are not drained get a replica; no step leaves a partition on fewer racks, or takes it from
-//! the lake's home; a partition that moves counts with its target. Used by `moves`.
+//! Invariants:
+//! - Only live brokers that are not being drained get a replica.
+//! - No step leaves a partition on fewer racks, or takes it from the lake's sole writer.
+//! - A partition that is moving is counted with its target replicas.
+//!
+//! Used by `moves`.
 
 use super::HasTable;
 use metadata::lake::owners;
@@ -38,15 +42,15 @@ impl Counts {
 /// One topic.
 struct Planned<'a> {
     topic: &'a Topic,
-    /// The broker that each partition needs.
+    /// The broker that must have a replica of each partition: the lake's sole writer.
     pinned: Option<BrokerId>,
     partitions: Vec<Vec<BrokerId>>,
 }
 
-/// All brokers.
+/// The load of all brokers.
 struct Loads<'a> {
     image: &'a Image,
-    /// Those that can get a replica.
+    /// The brokers that can get a replica.
     open: Vec<BrokerId>,
     replicas: Counts,
     leaders: Counts,
@@ -59,7 +63,7 @@ impl Loads<'_> {
         replicas.iter().filter(|r| Some(**r) != but && rack(r).is_some() && rack(r) == rack(&id)).count()
     }
 
-    /// The best broker for one more replica, or for that of `but`.
+    /// The best broker for one more replica, or to take over the replica on `but`.
     fn best(&self, replicas: &[BrokerId], but: Option<BrokerId>, in_topic: &Counts) -> Option<BrokerId> {
         let free = self.open.iter().copied().filter(|id| !replicas.contains(id));
         free.min_by_key(|id| (self.in_rack(replicas, but, *id), self.replicas.get(*id), in_topic.get(*id)))
@@ -94,7 +98,7 @@ impl Loads<'_> {
 
 pub(super) struct Layout<'a> {
     loads: Loads<'a>,
-    /// By name, so that a plan reads well and the coordinators' topics come early.
+    /// Sorted by name, so that a plan reads well and the coordinators' topics come early.
     topics: Vec<Planned<'a>>,
 }
 
@@ -179,7 +183,8 @@ impl<'a> Layout<'a> {
         self.spread_leaders_of(|t| t.grows);
     }
 
-    /// Gives the lake's home what it lacks, spreads partitions over racks, and evens out the replicas of the live brokers.
+    /// Gives the lake's sole writer the replicas it lacks, spreads partitions over racks, and evens out the live brokers'
+    /// replicas.
     pub fn spread_replicas(&mut self) {
         for t in &mut self.topics {
             let Some(home) = t.pinned.filter(|id| self.loads.open.contains(id)) else { continue };
@@ -199,7 +204,7 @@ impl<'a> Layout<'a> {
         }) {}
         let total: i64 = self.loads.open.iter().map(|id| self.loads.replicas.get(*id)).sum();
         let mean = total.checked_div(self.loads.open.len() as i64).unwrap_or(0);
-        // First what spreads a topic, too, and comes from a broker that has too many; the last round takes any.
+        // First the moves that also spread a topic and relieve a broker above the mean; the last round takes any move.
         for (topic_gap, least) in [(2, mean), (1, mean), (i64::MIN, mean), (i64::MIN, 0)] {
             while self.offer(|l, in_topic, replicas, from, to| {
                 l.open.contains(&from)

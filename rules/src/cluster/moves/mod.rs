@@ -1,8 +1,11 @@
 //! Which replicas move where: topics that grow, brokers that are drained, and a cluster that is rebalanced.
 //!
-//! Invariants: everything follows from the image, so a new controller goes on where the last one stopped; every command names the
-//! partition epochs that it was planned for, so a late or repeated one changes nothing. How a move runs is in `metadata::machine`,
-//! how fast in `pace`. Called by the controller's broker, by the operator's commands and by the simulator.
+//! Invariants:
+//! - Everything follows from the image, so a new controller continues where the last one stopped.
+//! - Every command names the partition epochs that it was planned for, so a late or repeated command changes nothing.
+//!
+//! How a move runs is in `metadata::machine`, how fast in `throttle`. Called by the controller's broker, by the operator's
+//! commands and by the simulator.
 
 mod layout;
 pub mod throttle;
@@ -74,7 +77,7 @@ fn may_grow(image: &Image) -> bool {
         && image.registered().all(|(_, b)| b.raises.is_some() || !b.is_live())
 }
 
-/// Whether `due` can have anything. It costs nothing for each partition.
+/// Whether `due` can return anything. The cost does not grow with the number of partitions.
 pub fn has_work(image: &Image) -> bool {
     let is_busy = |(id, b): (&BrokerId, &metadata::Broker)| match b.duty {
         Duty::Serving => false,
@@ -102,7 +105,8 @@ pub fn due(image: &Image, has_table: HasTable<'_>) -> Vec<Command> {
     out
 }
 
-/// No default for other topics may let a coordinator's topic take back a commit or a transaction's outcome.
+/// Turns unclean elections off for a coordinator's topic, because a default meant for other topics must not undo a commit or a
+/// transaction's outcome.
 fn keep_clean(image: &Image, t: &Topic) -> Option<Command> {
     use crate::coordinator::route::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
     let is_set = image.topic_configs(&t.name).is_some_and(|set| set.contains_key(Policy::UNCLEAN));
@@ -162,8 +166,8 @@ pub fn growing(image: &Image, create: Command) -> Command {
     }
 }
 
-/// How many other brokers share the default pace with `me`: those on its machine that copy new replicas now, because their disk and
-/// processors are its own. None while one of its copies adds to a partition's safety, which counts more than the producers' latency.
+/// How many other brokers share the default throttle with `me`: those on its machine that are copying new replicas, because they
+/// use the same disk and CPUs. It is 0 while `me` restores or adds a replica, because safety matters more than produce latency.
 pub fn copying_beside(image: &Image, me: BrokerId, is_here: impl Fn(&Broker) -> bool) -> u32 {
     let is_here = |id: &BrokerId| image.brokers.get(id).is_some_and(|b| b.is_live() && is_here(b));
     if image.sums.moving == 0 || !is_here(&me) {

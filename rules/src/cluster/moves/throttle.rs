@@ -1,16 +1,19 @@
-//! How fast a replica outside the ISR is copied: Kafka's throttles, and the pace of moves.
+//! How fast a replica outside the ISR is copied: Kafka's replication throttles, and the throttle of moves.
 //!
-//! Invariants: bytes are counted after they were sent, so a batch of any size passes and the pause follows it; members of the ISR
-//! are never held back. Times are monotonic. Held by a broker's replicas, for all its connections together.
+//! Invariants:
+//! - Bytes are counted after they were sent, so a batch of any size passes and the pause follows it.
+//! - Members of the ISR are never throttled.
+//!
+//! Times are monotonic. Held by a broker's replicas, for all its connections together.
 
 use protocol::ids::BrokerId;
 use std::collections::BTreeSet;
 
-/// What was not used counts for so long, so that the time of a sync is made up for, but a pause brings no flood.
+/// Unused rate is saved for this long: enough to make up for the time of a sync, too little for a burst after a pause.
 const SAVED_MS: i64 = 100;
-/// One fetch takes the bytes of the first time, and up to those of the second to make up for a delay. Acknowledgements of other
-/// partitions wait for the disk while such a piece is synced, so it is small. At the default pace it is twice the journal's
-/// `RUN_MAX`, because a piece below that would be written twice and stay in the page cache.
+/// One fetch takes the bytes that the rate gives in the first time, and up to those of the second to make up for a delay.
+/// Acknowledgements of other partitions wait for the disk while such a piece is synced, so it is small. At the default rate it is
+/// twice the journal's `RUN_MAX`, because a smaller piece would be written twice and stay in the page cache.
 const FETCH_MS: (i128, i128) = (8, 20);
 /// A partition that got nothing for so much longer than its pieces need has waited for others.
 const STANDING_MS: i64 = 1_000;
@@ -20,7 +23,7 @@ const SCATTER: u64 = 0x9E37_79B9_7F4A_7C15;
 /// A bound on bytes per second.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Throttle {
-    /// `None`: there is none.
+    /// `None`: no limit.
     rate: Option<i64>,
     /// Thousandths of bytes that were sent ahead of their time at `at_ms`; negative if some were not used.
     ahead: i128,
@@ -32,7 +35,7 @@ pub struct Throttle {
 }
 
 impl Throttle {
-    /// 0 holds everything back. What was sent ahead is made up for at the new rate.
+    /// Sets the rate; 0 holds everything back. Bytes that were sent ahead are made up for at the new rate.
     pub fn set(&mut self, rate: Option<i64>, now_ms: i64) {
         if self.rate.is_none() {
             (self.ahead, self.at_ms) = (0, now_ms);
@@ -103,14 +106,14 @@ impl Throttle {
         i64::try_from(ms).unwrap_or(i64::MAX)
     }
 
-    /// A follower has asked one leader for up to so many bytes. Its other leaders are not asked before the answer is counted or
-    /// overdue, because pieces that come together hold acknowledgements up for as long as one large piece.
+    /// A follower has asked one leader for up to `bytes_max`. Its other leaders are not asked before the response is counted or
+    /// overdue, because pieces that arrive together delay acknowledgements as long as one large piece.
     pub fn begin_turn(&mut self, bytes_max: u64, now_ms: i64) {
         self.closed_ms = Some(now_ms + self.time_of(bytes_max).min(FETCH_MS.1 as i64));
     }
 
-    /// Counts what a follower got. Its next turn comes a little late, by a time that differs from broker to broker and is made
-    /// up for, because all followers of a plan begin at the same moment and would stay in step.
+    /// Counts what a follower got. Its next turn is delayed by a jitter, which differs between brokers and is made up for later,
+    /// because all followers of a plan begin at the same moment and would stay in step.
     pub fn end_turn(&mut self, bytes: u64, me: BrokerId, now_ms: i64) {
         self.count(bytes, now_ms);
         let due_ms = self.time_of(u64::try_from(self.ahead / 1_000).unwrap_or(0));
@@ -121,20 +124,20 @@ impl Throttle {
     }
 }
 
-/// What a leader's answer says of the bytes that it has appended: their lowest 31 bits.
+/// How a leader's response reports the bytes that it has appended: their lowest 31 bits.
 pub fn counter(appended: u64) -> i32 {
     appended as i32 & i32::MAX
 }
 
-/// What was produced to a partition while a new replica copied it. Only bytes beyond that count for the pace of moves, because a
-/// partition that is written faster than the pace must move, too.
+/// What was produced to a partition while a new replica copied it. The throttle of moves applies only to bytes beyond that,
+/// because a partition that is written faster than the throttle allows must move, too.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Produced {
     /// Bytes by which the lag has grown, and which are copied without waiting for a turn.
     owed: u64,
-    /// Bytes that were produced between the last two answers.
+    /// Bytes that were produced between the last two responses.
     lately: u32,
-    /// The leader's `counter` in the last answer, and the time until which the next one is no surprise.
+    /// The leader's `counter` in the last response, and the time by which the next response is expected.
     last: Option<(i32, i64)>,
 }
 
@@ -143,19 +146,19 @@ impl Produced {
         self.owed > 0
     }
 
-    /// The bytes to ask for beyond the pace: what is owed, and twice what was produced lately, because only whole batches arrive,
-    /// and a turn must bring more than was produced since the last.
+    /// The bytes to ask for beyond the throttle: what is owed, and twice what was produced lately, because only whole batches
+    /// arrive, and a turn must bring more than was produced since the last.
     pub fn extra(&self) -> i64 {
         i64::try_from(self.owed.saturating_add(2 * u64::from(self.lately))).unwrap_or(i64::MAX)
     }
 
-    /// The part that counts of the bytes that were `copied` from an answer. Its `counter` is negative if it has none.
+    /// How many of the bytes `copied` from a response the throttle applies to. `counter` is negative if the response has none.
     pub fn backlog(&mut self, pace: &Throttle, copied: u64, counter: i32, now_ms: i64) -> u64 {
         if counter < 0 {
             return copied;
         }
         let until_ms = pace.time_of(pace.cost(copied)).saturating_mul(2).saturating_add(now_ms + STANDING_MS);
-        // What came while it waited for other partitions is backlog, or hours of it would be copied at full speed.
+        // What was produced while this partition waited for others is backlog, or hours of it would be copied at full speed.
         let before = self.last.replace((counter, until_ms)).filter(|(_, until_ms)| now_ms <= *until_ms);
         self.lately = before.map_or(0, |(before, _)| (counter - before) & i32::MAX) as u32;
         let owed = before.map_or(0, |_| self.owed + u64::from(self.lately));

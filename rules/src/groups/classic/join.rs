@@ -231,8 +231,8 @@ impl<T> Group<T> {
         }
     }
 
-    /// The rebalance deadline passed. While a new group gathers, a window in which somebody joined is followed by
-    /// another one.
+    /// The rebalance deadline passed. During a new group's initial delay, a window in which a member joined is followed by
+    /// another.
     pub(super) fn end_of_wait(&mut self, now: Now, out: &mut Vec<Action<T>>) {
         let delay = i64::from(self.config.initial_rebalance_delay_ms);
         match &mut self.gathering {

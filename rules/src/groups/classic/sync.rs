@@ -1,7 +1,8 @@
 //! Handing out a generation's assignments: the leader's are stored first, then every member gets its own.
 //!
-//! Invariant: nobody hears of an assignment whose record is not stored. Members that do not ask for theirs within
-//! the rebalance timeout are out, also after the group became stable.
+//! Invariants:
+//! - No member receives an assignment whose record is not stored.
+//! - A member that does not ask for its assignment within the rebalance timeout is removed, even after the group became stable.
 
 use super::{Action, Group, GroupState, Pending, Persist, SyncAnswer};
 use crate::clock::Now;

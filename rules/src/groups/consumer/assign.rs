@@ -1,9 +1,13 @@
-//! The server-side assignors of consumer groups (KIP-848): who is to have which partitions.
+//! The server-side assignors of consumer groups (KIP-848): pure functions of subscriptions, topics and the previous assignment.
 //!
-//! Pure functions of subscriptions, topics and what was assigned before. Invariants: every partition of a subscribed topic has
-//! exactly one owner, who subscribes to it; `uniform` gives members that may have the same the same number, give or take one, and moves
-//! as little as that needs; `range` gives each member one run of partitions per topic, the same run in topics of the
-//! same size and subscribers, so that they can be joined. Called by `target`.
+//! Invariants:
+//! - Every partition of a subscribed topic has exactly one owner, which subscribes to it.
+//! - `uniform` gives members with the same subscription the same number of partitions, give or take one, and moves as few as that
+//!   needs.
+//! - `range` gives each member one run of partitions per topic, the same run in topics of the same size and subscribers, so that
+//!   they can be joined.
+//!
+//! Called by `target`.
 
 use super::parts::Parts;
 use protocol::Uuid;
@@ -49,7 +53,7 @@ pub fn assign<'a>(assignor: Assignor, w: &Wanted<'a>) -> Assigned<'a> {
 }
 
 fn range<'a>(w: &Wanted<'a>) -> Assigned<'a> {
-    // By where a member's run began: who joins comes last, and nobody else's run moves further than it must.
+    // Sorted by where each member's run began, so that a new member comes last and no other run moves further than it must.
     let first = |m: &str| w.before.get(m).and_then(|p| p.all().map(|(_, p)| p).min()).unwrap_or(i32::MAX);
     let mut order: Vec<&str> = w.members.keys().copied().collect();
     order.sort_by_key(|m| (first(m), *m));
@@ -95,7 +99,7 @@ fn uniform<'a>(w: &Wanted<'a>) -> Assigned<'a> {
     out
 }
 
-/// All members may have everything: each gets its share, those that had more give up the rest.
+/// For equal subscriptions: each member gets its share, and members that had more give up the rest.
 fn even(out: &mut Assigned<'_>, mut free: Vec<(Uuid, i32)>) {
     let total = free.len() + out.values().map(Parts::len).sum::<usize>();
     let Some(each) = total.checked_div(out.len()) else { return };
@@ -131,9 +135,10 @@ fn even(out: &mut Assigned<'_>, mut free: Vec<(Uuid, i32)>) {
     }
 }
 
-/// Members subscribe to different topics: partitions go where there are fewest, then from who has more than one more.
+/// For different subscriptions: free partitions go to the member with the fewest, then partitions move from members that have at
+/// least two more than another subscriber.
 fn fair<'a>(w: &Wanted<'a>, out: &mut Assigned<'a>, free: &mut Vec<(Uuid, i32)>) {
-    // By number: each partition looks at all who could have it.
+    // Members are addressed by index, because each partition looks at all members that could have it.
     let members: Vec<&str> = out.keys().copied().collect();
     let mut parts: Vec<Parts> = std::mem::take(out).into_values().collect();
     let mut sizes: Vec<usize> = parts.iter().map(Parts::len).collect();
@@ -143,7 +148,7 @@ fn fair<'a>(w: &Wanted<'a>, out: &mut Assigned<'a>, free: &mut Vec<(Uuid, i32)>)
     }
     let of = |t: &Uuid| subscribers.get(t).map_or(&[][..], Vec::as_slice);
     let least = |sizes: &[usize], t: &Uuid| of(t).iter().filter_map(|i| Some((*sizes.get(*i)?, *i))).min();
-    // Where there is little choice first.
+    // Partitions with the fewest subscribers first.
     free.sort_by_key(|(t, p)| (of(t).len(), *t, *p));
     for p in free.drain(..) {
         if let Some((size, to)) = least(&sizes, &p.0) {

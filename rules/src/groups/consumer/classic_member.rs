@@ -1,7 +1,7 @@
-//! Members that speak the classic protocol in a group that has moved on to the new one.
+//! Members that speak the classic protocol in a group of the consumer protocol.
 //!
-//! Their generation is their epoch; they join to say what they own, sync to hear what they have, and hear of a rebalance
-//! with their heartbeats. Nobody waits for anybody. Part of `ConsumerGroup`.
+//! Their generation is their member epoch. They report what they own with JoinGroup, get their assignment with SyncGroup, and
+//! learn of a rebalance with Heartbeat. No request waits for another member. Part of `ConsumerGroup`.
 
 use super::embedded::{self, PROTOCOL_TYPE};
 use super::heartbeat::Refused;
@@ -114,7 +114,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// The member must join again: to hear of a new epoch, to say that it let go, or to get what is free now.
+    /// Whether the member must rejoin: to learn a new epoch, to confirm a revocation, or to get partitions that are free now.
     fn must_join(&self, member: &str) -> bool {
         let current = self.current_of(member);
         match current.state {
@@ -155,7 +155,7 @@ impl ConsumerGroup {
         if is_other {
             return fail(ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
         }
-        // One that has yet to let go has joined for this epoch: it needs what is left to it first.
+        // A member that must still revoke has joined for this epoch: it first needs the assignment that it keeps.
         if current.epoch < self.group_epoch() && current.state != MemberState::Unrevoked {
             self.expect_join(now, member);
             return fail(ErrorCode::REBALANCE_IN_PROGRESS);
@@ -193,7 +193,7 @@ impl ConsumerGroup {
         ErrorCode::NONE
     }
 
-    /// Members of the classic protocol leave, or are put out by an administrator with their instance ids.
+    /// Members of the classic protocol leave, or an administrator removes them by instance id.
     pub fn classic_leave(&mut self, leavers: &[(String, Option<String>)]) -> Vec<ErrorCode> {
         let mut is_changed = false;
         let one = |(id, instance): &(String, Option<String>)| {
@@ -233,7 +233,7 @@ impl ConsumerGroup {
         self.check_same_epoch(member, epoch)
     }
 
-    /// A member that says who it is asks for offsets.
+    /// Checks an OffsetFetch that names a member.
     pub fn check_fetch(&self, member: &str, epoch: i32) -> GroupResult<()> {
         if !self.facts.contains_key(member) {
             return Err(ErrorCode::UNKNOWN_MEMBER_ID);

@@ -1,7 +1,7 @@
-//! The "consumer" protocol that members put inside the classic one: what they subscribe to, what they are given.
+//! The "consumer" protocol that members embed in the classic protocol: subscriptions and assignments.
 //!
-//! A version, then the message in that version; newer versions only add fields. Called where members of the classic protocol
-//! and groups of the new one meet, and by whoever must know a classic group's topics.
+//! Each is a version, then the message in that version; newer versions only add fields. Used for classic members in groups of the
+//! consumer protocol, and to find a classic group's topics.
 
 use super::{Parts, Topics};
 use bytes::{BufMut, Bytes, BytesMut};

@@ -1,7 +1,7 @@
-//! ConsumerGroupHeartbeat: joins, stays, leaves, all in one request.
+//! ConsumerGroupHeartbeat: the one request with which a member joins, stays and leaves.
 //!
-//! Several heartbeats that came at once are taken in first, and get one target together: a group that many join at the
-//! same moment is not assigned anew for each. Part of `ConsumerGroup`.
+//! Heartbeats that arrive together are all applied first and get one target assignment, so a group that many members join at once
+//! is not reassigned for each. Part of `ConsumerGroup`.
 
 use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Current, Facts, Parts, Sight, Topics};
 use crate::clock::Now;
@@ -9,7 +9,7 @@ use crate::pattern::Pattern;
 use protocol::ErrorCode;
 use wrong::Rule;
 
-/// Member epochs with a meaning of their own.
+/// The member epoch of a member that leaves.
 pub const LEAVES: i32 = -1;
 /// A static member that will be back.
 pub const LEAVES_FOR_NOW: i32 = -2;
@@ -39,14 +39,14 @@ pub struct HeartbeatAnswer {
     pub member_id: String,
     pub member_epoch: i32,
     pub heartbeat_interval_ms: i32,
-    /// `None`: as before.
+    /// `None`: unchanged.
     pub assignment: Option<Parts>,
 }
 
-/// Patterns of one group: each is held against all topics when these change.
+/// Most patterns in one group, because each is matched against all topics when these change.
 const PATTERNS_MAX: usize = 100;
 
-/// A refusal with words for the client.
+/// An error code with a message for the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refused {
     pub code: ErrorCode,
@@ -58,7 +58,7 @@ pub(super) fn refused<T>(code: ErrorCode, message: impl Into<String>) -> Result<
 }
 
 impl ConsumerGroup {
-    /// Takes heartbeats in, in order; one answer for each.
+    /// Applies heartbeats in order, and returns one answer for each.
     pub fn heartbeats(
         &mut self,
         now: Now,
@@ -84,7 +84,7 @@ impl ConsumerGroup {
                     member_epoch: r.member_epoch,
                     ..HeartbeatAnswer::default()
                 }),
-                // It left in the same breath, on another connection.
+                // The member left in the same batch of heartbeats, on another connection.
                 _ if self.current_of(&r.member_id).epoch < 0 || !self.facts.contains_key(&r.member_id) => {
                     refused(
                         ErrorCode::UNKNOWN_MEMBER_ID,
@@ -102,11 +102,11 @@ impl ConsumerGroup {
         let current = self.current_of(&r.member_id);
         self.touch(now, config, &r.member_id);
         self.watch_revocation(now, &r.member_id, &current);
-        // A member that says everything may have missed the last answer.
+        // A member that sends all fields may have missed the last response.
         let is_full = r.rebalance_timeout_ms.is_some()
             && (r.topics.is_some() || r.regex.is_some())
             && r.owned.is_some();
-        // The last answer may have gone to a late heartbeat on a connection that the member had given up.
+        // The last response may have gone to a late heartbeat on a connection that the member had given up.
         let last = self.timers.get_mut(&r.member_id).and_then(|t| t.connection.replace(r.connection));
         let has_moved = last.is_some_and(|c| c != r.connection);
         HeartbeatAnswer {
@@ -117,7 +117,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// A member joins, or says that it is there and what it wants now.
+    /// A member joins, or keeps its session alive and updates its subscription.
     fn take_in(
         &mut self,
         now: Now,
@@ -204,7 +204,7 @@ impl ConsumerGroup {
         Ok(())
     }
 
-    /// A static member is back under another id: it has what the old one had.
+    /// A static member is back under another member id, and inherits the state of the old id.
     pub(super) fn take_place(&mut self, old: &str, new: &str) {
         let (facts, target, current) =
             (self.facts.get(old).cloned(), self.targets.get(old).cloned(), self.current_of(old));
@@ -228,7 +228,7 @@ impl ConsumerGroup {
 
     fn check_epoch(&self, member: &str, epoch: i32, owned: Option<&Parts>) -> Result<(), Refused> {
         let current = self.current_of(member);
-        // Who joins again gives up what it had; a member that missed an answer still has the epoch before.
+        // A member that rejoins gives up what it had; a member that missed a response still has the previous epoch.
         let missed_one =
             epoch == current.previous_epoch && owned.is_some_and(|o| o.is_subset_of(&current.assigned));
         if epoch == 0 || epoch == current.epoch || missed_one || wrong::is(Rule::MemberEpochIgnored) {
@@ -252,7 +252,7 @@ impl ConsumerGroup {
             None => {}
         }
         if r.member_epoch == LEAVES_FOR_NOW && r.instance_id.is_some() {
-            // Its partitions wait for it, until its session ends.
+            // The member's partitions are kept for it until its session ends.
             let current = self.current_of(&r.member_id);
             let current = Current {
                 epoch: LEAVES_FOR_NOW,
@@ -261,7 +261,7 @@ impl ConsumerGroup {
                 ..current
             };
             self.change(Change::Current(r.member_id.clone(), Some(current)));
-            // Only its session can end now.
+            // Only the session timeout applies from now on.
             if let Some(t) = self.timers.get_mut(&r.member_id) {
                 t.revoke = None;
             }
@@ -276,7 +276,7 @@ fn is_served(config: &ConsumerConfig, name: &str) -> bool {
     Assignor::of_name(name).is_some_and(|a| config.assignors.contains(&Some(a)))
 }
 
-/// What the request says takes the place of what was known.
+/// Overwrites the member's facts with the fields that the request has.
 fn update(f: &mut Facts, r: &HeartbeatRequest) {
     f.client_id.clone_from(&r.client_id);
     f.client_host.clone_from(&r.client_host);
@@ -299,7 +299,7 @@ fn update(f: &mut Facts, r: &HeartbeatRequest) {
         f.topics.dedup();
     }
     if let Some(pattern) = &r.regex {
-        // An empty one takes the pattern back.
+        // An empty pattern removes the pattern.
         f.regex = Some(pattern.clone()).filter(|p| !p.is_empty());
     }
 }

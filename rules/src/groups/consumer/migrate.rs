@@ -1,7 +1,8 @@
-//! A group that works goes from one protocol to the other: with the first member of the new one, and with its last.
+//! Converts a running group to the consumer protocol when the first such member joins, and back when the last one leaves.
 //!
-//! Invariant: nobody loses a partition by the change alone: everybody keeps what it was given, and the next rebalance
-//! goes on from there. Called by the coordinator's machine.
+//! Invariant: the conversion alone takes no partition from any member, and the next rebalance continues from there.
+//!
+//! Called by the group coordinator.
 
 use super::embedded::{self, PROTOCOL_TYPE};
 use super::{
@@ -10,7 +11,7 @@ use super::{
 use crate::clock::Now;
 use crate::groups::classic::{Group, Persist, PersistedMember};
 
-/// What a classic group is made of; `None` if a member's own part of it cannot be read.
+/// The members of a classic group: id, facts and assigned partitions.
 type Members = Vec<(String, Facts, Parts)>;
 
 fn members<T>(g: &Group<T>, topics: &Topics) -> Option<Members> {
@@ -48,7 +49,7 @@ pub fn can_upgrade<T>(g: &Group<T>, topics: &Topics, config: &ConsumerConfig) ->
 }
 
 impl ConsumerGroup {
-    /// Takes over a classic group's members with what they have.
+    /// Takes over a classic group's members with their assignments.
     pub fn upgrade<T>(&mut self, now: Now, topics: &Topics, config: &ConsumerConfig, from: &Group<T>) {
         let epoch = from.generation();
         for (id, facts, assigned) in members(from, topics).unwrap_or_default() {
@@ -68,7 +69,7 @@ impl ConsumerGroup {
         self.change(Change::Epoch(Some((epoch, 0))));
     }
 
-    /// Nobody of the new protocol is left, but members of the classic one are.
+    /// Whether only members of the classic protocol are left, and the policy allows the downgrade.
     pub fn must_downgrade(&self, config: &ConsumerConfig) -> bool {
         config.migration.downgrade && !self.is_empty() && !self.has_new_members()
     }
@@ -77,7 +78,7 @@ impl ConsumerGroup {
         self.facts.values().any(|f| f.classic.is_none())
     }
 
-    /// The group as a classic one: the record that takes the place of all of this group's.
+    /// The group as a classic group: the one record that replaces all records of this group.
     pub fn downgraded(&self, now: Now, topics: &Topics) -> Persist {
         let supported = |name: &String| {
             let knows =
@@ -105,7 +106,7 @@ impl ConsumerGroup {
         };
         Persist {
             number: 0,
-            // What the members have: who left last has moved the group's epoch, but nobody came to that.
+            // The epoch that the members have: the last member to leave raised the group epoch, but no member reached that.
             generation: self.target_epoch(),
             protocol_type: PROTOCOL_TYPE.to_string(),
             leader: self.facts.keys().next().cloned(),

@@ -1,10 +1,15 @@
-//! One group of the consumer protocol (KIP-848): its members, what each is to have, what each has.
+//! One group of the consumer protocol (KIP-848): its members, their target assignments and their current assignments.
 //!
-//! The state is what its records in the offsets topic say, and nothing else but timers: every event makes `Change`s, which
-//! take effect here at once and are taken back if they cannot be stored. Invariants: a partition is given out only after
-//! its owner has let go of it; a member hears of an assignment only once that is stored (the coordinator's machine holds
-//! the answer back); epochs never go back. Members of the classic protocol may be in it, too (`classic_member`), and a group can go
-//! from one protocol to the other while it works (`migrate`). Owned by the coordinator's machine.
+//! Apart from timers, the state is exactly what its records in the offsets topic say. Every event makes `Change`s, which take
+//! effect here at once and are rolled back if they cannot be stored.
+//!
+//! Invariants:
+//! - A partition is assigned only after its previous owner has revoked it.
+//! - A member receives an assignment only once it is stored (the group coordinator holds the response back).
+//! - Epochs never decrease.
+//!
+//! The group may also have members of the classic protocol (`classic_member`), and can change its protocol while it runs
+//! (`migrate`). Owned by the group coordinator.
 
 pub mod assign;
 mod classic_member;
@@ -62,7 +67,7 @@ impl Default for ConsumerConfig {
     }
 }
 
-/// Who a member is and what it wants.
+/// A member's identity and subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facts {
     pub instance_id: Option<String>,
@@ -79,7 +84,7 @@ pub struct Facts {
 }
 
 impl Facts {
-    /// A member's id stands in six maps.
+    /// The member's bytes in memory; its id is a key in six maps.
     fn bytes(&self, id: &str) -> usize {
         self.size().bytes() + 6 * id.len()
     }
@@ -98,12 +103,12 @@ pub struct ClassicFacts {
     pub protocols: Vec<(String, Bytes)>,
 }
 
-/// Kafka's numbers for them are in `__consumer_offsets`.
+/// A member's reconciliation state. `__consumer_offsets` stores Kafka's numbers for these.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
     #[default]
     Stable,
-    /// It must let go of partitions before it comes to the next epoch.
+    /// The member must revoke partitions before it reaches the next epoch.
     Unrevoked,
     /// It is at the target's epoch and waits for partitions that others still hold.
     Unreleased,
@@ -121,14 +126,14 @@ impl MemberState {
     }
 }
 
-/// What a member has.
+/// A member's current assignment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Current {
     pub epoch: i32,
     pub previous_epoch: i32,
     pub state: MemberState,
     pub assigned: Parts,
-    /// What it was told to let go of and still has.
+    /// Partitions that the member was told to revoke and still has.
     pub revoking: Parts,
 }
 
@@ -136,7 +141,7 @@ pub struct Current {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Resolved {
     pub topics: Vec<String>,
-    /// Of the metadata.
+    /// The version of the metadata that the topics were found in.
     pub version: i64,
     pub timestamp_ms: i64,
 }
@@ -159,15 +164,15 @@ pub enum Change {
     Current(String, Option<Current>),
 }
 
-/// When a member is given up, and where it was heard last. Not stored: a start begins anew.
+/// A member's deadlines and last connection. They are not stored, and start again after a load.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Timers {
     session: i64,
-    /// What a session takes.
+    /// The session timeout.
     session_ms: i32,
-    /// To let go of partitions, and the epoch in which.
+    /// The epoch of a pending revocation, and its deadline.
     revoke: Option<(i32, i64)>,
-    /// Of the classic protocol: to join again, and to ask for its assignment.
+    /// For a classic member: the deadlines for JoinGroup and for SyncGroup.
     join: Option<i64>,
     sync: Option<i64>,
     /// The connection that its last heartbeat was answered on.
@@ -225,22 +230,22 @@ pub struct ConsumerGroup {
     sights: visible_topics::Sights,
     /// Member of each instance id.
     static_ids: BTreeMap<String, String>,
-    /// Who holds a partition, or has yet to let go of it.
+    /// The member that holds each partition, or has yet to revoke it.
     owners: BTreeMap<(Uuid, i32), Arc<str>>,
-    /// The epoch from which on its owner has held a partition. It is not stored, so after a start or a change that was taken back
-    /// it may be later than the truth, which only refuses a late commit.
+    /// The epoch since which each partition's owner has held it. It is not stored, so after a load or a rollback it may be too
+    /// high, which only refuses a late commit.
     held_since: BTreeMap<(Uuid, i32), i32>,
     timers: BTreeMap<String, Timers>,
-    /// Of members that left since the last change was stored, and the time of the last event: if they have not left after
-    /// all, they are watched again.
+    /// The timers of members that left since the last stored change, and the time of the last event. A rollback that restores
+    /// such a member restarts its session from these.
     unwatched: BTreeMap<String, Timers>,
     now_ms: i64,
     /// Bytes of the members' facts and of the topics that patterns stand for.
     held: usize,
-    /// The metadata that subscriptions were last held against, and when.
+    /// The metadata version that subscriptions were last resolved against, and when.
     seen_version: Option<u64>,
     seen_ms: i64,
-    /// What was changed since the last `take_changes`, and what takes it back.
+    /// The changes since the last `take_changes`, and the changes that undo them.
     changes: Vec<Change>,
     undo: Vec<Change>,
 }
@@ -254,7 +259,7 @@ impl ConsumerGroup {
         self.facts.len()
     }
 
-    /// Nothing of it is on record.
+    /// Whether the group has no records left.
     pub fn is_gone(&self) -> bool {
         self.epoch.is_none() && self.facts.is_empty() && self.current.is_empty() && self.targets.is_empty()
     }
@@ -289,13 +294,13 @@ impl ConsumerGroup {
         self.held + 96 * self.owners.len()
     }
 
-    /// What a member holds already, or the one whose instance it is.
+    /// The current size of a member, found by member id or else by instance id.
     pub fn size_of(&self, member: &str, instance: Option<&str>) -> Option<MemberSize> {
         let of_instance = || self.facts.get(self.static_ids.get(instance?)?);
         self.facts.get(member).or_else(of_instance).map(Facts::size)
     }
 
-    /// Makes a change true and remembers it for the log.
+    /// Applies a change and queues it for the log.
     fn change(&mut self, c: Change) {
         self.changes.push(c.clone());
         let back = self.swap(c);
@@ -364,7 +369,7 @@ impl ConsumerGroup {
     }
 
     /// Whether a member that has gone on from `epoch` has held `partition` ever since. Nobody else can have read it meanwhile, so
-    /// a commit that the member's own heartbeat overtook is as good as one of its newest epoch (KIP-1251).
+    /// a commit that the member's own heartbeat overtook is as good as a commit in its newest epoch (KIP-1251).
     pub fn has_held_since(&self, member: &str, epoch: i32, partition: (Uuid, i32)) -> bool {
         epoch > 0
             && self.current.get(member).is_some_and(|c| epoch < c.epoch)
@@ -372,7 +377,7 @@ impl ConsumerGroup {
             && self.held_since.get(&partition).is_some_and(|since| *since <= epoch)
     }
 
-    /// What is to be stored now; of several changes of one thing the last.
+    /// The changes to store now: the last one for each record key.
     pub fn take_changes(&mut self) -> Vec<Change> {
         let all = std::mem::take(&mut self.changes);
         let mut seen = BTreeSet::new();
@@ -381,13 +386,13 @@ impl ConsumerGroup {
         last
     }
 
-    /// What was taken is stored.
+    /// The changes from `take_changes` are stored.
     pub fn settled(&mut self) {
         self.undo.clear();
         self.unwatched.clear();
     }
 
-    /// It could not be stored: all is as it was.
+    /// Undoes the changes that could not be stored.
     pub fn roll_back(&mut self) {
         self.roll_back_to(0);
         self.changes.clear();
@@ -401,9 +406,9 @@ impl ConsumerGroup {
         for back in undo.into_iter().rev() {
             self.swap(back);
         }
-        // What was found out about topics may be among it.
+        // The undone changes may include resolved topics.
         self.seen_version = None;
-        // Not the old deadline: whoever was put out for it would be at once again.
+        // A new deadline, because a member that was removed for missing the old one would be removed again at once.
         let back: Vec<String> =
             self.unwatched.keys().filter(|id| self.facts.contains_key(*id)).cloned().collect();
         for id in back {
@@ -417,7 +422,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Runs an event that changes all that it wants to, or nothing.
+    /// Runs an event atomically: if it fails, its changes are undone.
     fn whole<R, E>(&mut self, event: impl FnOnce(&mut Self) -> Result<R, E>) -> Result<R, E> {
         let (made, undo) = (self.changes.len(), self.undo.len());
         let result = event(self);
@@ -447,7 +452,7 @@ impl ConsumerGroup {
         (t.session, t.session_ms) = (now.mono_ms + i64::from(session_ms), session_ms);
     }
 
-    /// A member that must let go of partitions has its rebalance timeout for that.
+    /// Starts or clears the revocation deadline: a member has its rebalance timeout to revoke partitions.
     fn watch_revocation(&mut self, now: Now, member: &str, current: &Current) {
         let facts = self.facts.get(member);
         let timeout = facts.filter(|f| f.classic.is_none()).map(|f| i64::from(f.rebalance_timeout_ms));
@@ -468,7 +473,7 @@ impl ConsumerGroup {
         self.timers.values().filter_map(of).min()
     }
 
-    /// Puts out who was silent, or did not let go in time.
+    /// Removes the members that were silent or missed a deadline.
     pub fn tick(&mut self, now: Now) {
         let is_late = |t: &Timers| {
             let others = [t.revoke.map(|(_, at)| at), t.join, t.sync];
@@ -485,14 +490,14 @@ impl ConsumerGroup {
         }
     }
 
-    /// The member is out: its partitions are free, and the next heartbeat of anybody makes a new target.
+    /// Removes a member: its partitions are free, and the next heartbeat of any member computes a new target.
     fn expel(&mut self, member: &str) {
         self.remove(member);
         self.forget_regexes();
         self.bump();
     }
 
-    /// In Kafka's order.
+    /// Writes a member's tombstones, in Kafka's order.
     fn remove(&mut self, member: &str) {
         self.change(Change::Current(member.to_string(), None));
         self.change(Change::Target(member.to_string(), None));
@@ -500,7 +505,7 @@ impl ConsumerGroup {
         self.unwatched.extend(self.timers.remove_entry(member));
     }
 
-    /// All of it goes: the group is deleted, or goes on with the other protocol.
+    /// Removes all records of the group, because it is deleted or converts to the classic protocol.
     pub fn dissolve(&mut self) {
         let members: Vec<String> = self.facts.keys().chain(self.current.keys()).cloned().collect();
         members.iter().for_each(|m| self.remove(m));
@@ -513,7 +518,7 @@ impl ConsumerGroup {
     pub fn view(&self, config: &ConsumerConfig) -> ConsumerGroupView {
         let member = |(id, facts): (&String, &Facts)| {
             let current = self.current_of(id);
-            // What it was told to let go of is still its own.
+            // A member still owns the partitions that it was told to revoke.
             let mut assigned = current.assigned;
             current.revoking.all().for_each(|p| assigned.add(p));
             ConsumerMemberView {
@@ -541,7 +546,7 @@ fn replace<V>(map: &mut BTreeMap<String, V>, key: &str, new: Option<V>) -> Optio
     }
 }
 
-/// What tells a change's record from others of the group.
+/// The key of a change's record within the group.
 fn record_of(c: &Change) -> (u8, &str) {
     match c {
         Change::Epoch(_) => (0, ""),

@@ -1,6 +1,10 @@
 //! Partitions by topic id, as members of a consumer group own them.
 //!
-//! Invariants: partitions of a topic ascend, each once; no topic is without any. Used by everything in this folder.
+//! Invariants:
+//! - A topic's partitions are ascending, without duplicates.
+//! - Every topic has at least one partition.
+//!
+//! Used by everything in this folder.
 
 use protocol::Uuid;
 use std::collections::BTreeMap;

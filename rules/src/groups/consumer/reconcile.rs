@@ -1,14 +1,16 @@
-//! Brings a member from what it has to what it is to have, a step with each heartbeat.
+//! Moves a member from its current assignment to its target assignment, one step per heartbeat.
 //!
-//! `Stable -> Unrevoked` (it must let go first) `-> Stable`, or `Unreleased` while others still hold what it is to get.
-//! Invariant: a partition is added only when nobody holds it. Part of `ConsumerGroup`.
+//! `Stable -> Unrevoked` (it must revoke first) `-> Stable`, or `Unreleased` while other members still hold its new partitions.
+//!
+//! Invariant: a partition is added only when no other member holds it.
+//!
+//! Part of `ConsumerGroup`.
 
 use super::{Change, ConsumerGroup, Current, MemberState, Parts};
 use wrong::Rule;
 
 impl ConsumerGroup {
-    /// One step of the member towards the target; `owned` is what it says to have, if it says so. Returns whether what it
-    /// may use is another than before.
+    /// One step of the member towards its target; `owned` is what it reports to own, if it does. True if its assignment changed.
     pub(super) fn reconcile(&mut self, member: &str, owned: Option<&Parts>) -> bool {
         let before = self.current_of(member);
         let target_epoch = self.target_epoch();
@@ -60,7 +62,7 @@ impl ConsumerGroup {
     }
 }
 
-/// A member that does not say what it has may have all of it.
+/// A member that does not report its partitions may still own all of them.
 fn has_let_go(owned: Option<&Parts>, revoking: &Parts) -> bool {
     owned.is_some_and(|o| !o.overlaps(revoking))
 }

@@ -1,7 +1,10 @@
-//! What the members of a consumer group are to have: topics of their subscriptions, the group's epoch, the target assignment.
+//! A consumer group's subscribed topics, group epoch and target assignment.
 //!
-//! Invariants: a target is made for the group's epoch and for the topics as they are then; a new one is made with the first
-//! heartbeat after the epoch has moved. Part of `ConsumerGroup`.
+//! Invariants:
+//! - A target is computed for the group's epoch and for the topics as they are at that time.
+//! - The first heartbeat after the epoch has changed computes a new target.
+//!
+//! Part of `ConsumerGroup`.
 
 use super::assign::{Wanted, assign};
 use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Resolved};
@@ -15,7 +18,7 @@ use std::sync::Arc;
 
 /// A new group's epoch before anybody has joined: its first assignment is of epoch 2, as in Kafka 4.3.
 const EPOCH_BEFORE: i32 = 1;
-/// Patterns are held against changed metadata no more often.
+/// The shortest time between two matches of the patterns against changed metadata.
 const REGEX_AGAIN_MS: i64 = 1_000;
 
 /// The topics that there are, as the group coordinator sees them.
@@ -76,7 +79,7 @@ impl ConsumerGroup {
         self.facts.values().flat_map(|f| self.subscription(f)).cloned().collect()
     }
 
-    /// A number for the topics that members subscribe to: their ids and sizes.
+    /// A hash of the ids and partition counts of the subscribed topics.
     fn metadata_hash(&self, topics: &Topics) -> i64 {
         let names: BTreeSet<&String> = self.facts.values().flat_map(|f| self.subscription(f)).collect();
         let mut hash = 0xcbf2_9ce4_8422_2325u64;
@@ -90,8 +93,7 @@ impl ConsumerGroup {
         hash as i64
     }
 
-    /// The next epoch of the group, unless nobody has come to the present one yet: the next target is for all that
-    /// happened until then.
+    /// Raises the group epoch, unless the current epoch has no target yet: the next target covers all changes until then.
     pub(super) fn bump(&mut self) {
         let (epoch, hash) = self.epoch.unwrap_or((EPOCH_BEFORE, 0));
         if self.epoch.is_none() || epoch <= self.target_epoch() {
@@ -99,7 +101,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes note of what topics have become; a change that members subscribe to makes a new epoch.
+    /// Applies changes of the topics; a change of a subscribed topic raises the group epoch.
     pub(super) fn follow_metadata(&mut self, now: Now, topics: &Topics, config: &ConsumerConfig) {
         let is_seen = self.seen_version == Some(topics.version());
         let is_old = now.mono_ms.saturating_sub(self.seen_ms) >= config.regex_refresh_ms;
@@ -118,7 +120,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Finds the topics that a pattern matches, if they are others than before.
+    /// Finds the topics that a pattern matches, and stores them if they changed.
     pub(super) fn resolve(&mut self, now: Now, topics: &Topics, pattern: &str) {
         let Ok(regex) = Pattern::new(pattern) else { return };
         let mut found: Vec<String> = topics.names().filter(|n| regex.matches(n)).cloned().collect();
@@ -130,7 +132,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Patterns that nobody has any more.
+    /// Removes the patterns that no member uses any more.
     pub(super) fn forget_regexes(&mut self) {
         self.forget_sights();
         let used: BTreeSet<&String> = self.facts.values().filter_map(|f| f.regex.as_ref()).collect();
@@ -138,7 +140,7 @@ impl ConsumerGroup {
         gone.into_iter().for_each(|r| self.change(Change::Regex(r, None)));
     }
 
-    /// Makes a target for the group's epoch, if the one that there is is older.
+    /// Computes a target for the group's epoch, if the current target is older.
     pub(super) fn update_target(&mut self, topics: &Topics, config: &ConsumerConfig) {
         if self.group_epoch() <= self.target_epoch() {
             return;

@@ -1,7 +1,8 @@
 //! Which topics the patterns of a group may stand for under ACLs: those that all members with the pattern may describe.
 //!
-//! Kafka asks for whichever member sent the last heartbeat, so members with different rights would change the assignment back
-//! and forth. Nothing of this is stored: a new coordinator learns it from the next heartbeats. Part of `ConsumerGroup`.
+//! Kafka checks the rights of whichever member sent the last heartbeat, so members with different rights would change the
+//! assignment back and forth. Nothing here is stored: a new coordinator learns it from the next heartbeats. Part of
+//! `ConsumerGroup`.
 
 use super::ConsumerGroup;
 use crate::security::access::Rules;
@@ -10,7 +11,7 @@ use metadata::{Kind, Op};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Who sent a heartbeat, and the rules at that moment.
+/// The sender of a heartbeat, and the ACLs at that moment.
 #[derive(Clone, Debug)]
 pub struct Sight {
     pub rules: Arc<Rules>,
@@ -34,7 +35,7 @@ pub(super) struct Sights {
 }
 
 impl ConsumerGroup {
-    /// Takes note of a member with a pattern. After any news, the patterns are resolved again before the answer.
+    /// Records a member with a pattern. After any change, the patterns are resolved again before the response.
     pub(super) fn note_sight(&mut self, member: &str, sight: Option<&Sight>, subscribes_anew: bool) {
         let Some(sight) = sight else {
             if std::mem::take(&mut self.sights).rules.is_some() {
@@ -64,7 +65,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Leaves out what a member with `pattern` may not describe. While none of them is known, the pattern gains no topic.
+    /// Removes the topics that some member with `pattern` may not describe. While no such member is known, the pattern gains no
+    /// topic.
     pub(super) fn keep_visible(&self, pattern: &str, has_acls: bool, topics: &mut Vec<String>) {
         let has_it = |m: &String| self.facts.get(m).is_some_and(|f| f.regex.as_deref() == Some(pattern));
         let all: BTreeSet<_> =

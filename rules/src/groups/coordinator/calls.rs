@@ -1,6 +1,6 @@
-//! What goes into the coordinator's machine and what comes out: requests, replies, records, appends.
+//! The group coordinator's inputs and outputs: requests, replies, records, appends.
 //!
-//! Plain values. The coordinator's task and the simulator make and take them.
+//! Plain values, made and consumed by the coordinator's task and by the simulator.
 
 use super::txn::EndedTxn;
 use crate::groups::consumer::{Change, ConsumerGroupView, HeartbeatAnswer, HeartbeatRequest};
@@ -60,7 +60,7 @@ pub type OffsetList = Vec<(String, i32, CommittedOffset)>;
 
 #[derive(Debug)]
 pub enum Request {
-    /// A request that may leave something behind, with whose share of the memory that is (`shares`).
+    /// A request that may allocate lasting state, with the client whose share of memory pays for it (`shares`).
     By(Arc<str>, Box<Request>),
     Join {
         group: String,
@@ -78,7 +78,7 @@ pub enum Request {
     DescribeConsumer {
         group: String,
     },
-    /// One code for each.
+    /// Answered with one code for each key.
     DeleteOffsets {
         group: String,
         keys: Vec<Key>,
@@ -98,7 +98,7 @@ pub enum Request {
         group: String,
         request: CommitRequest,
     },
-    /// Of a transaction, by its producer id and epoch.
+    /// A commit within a transaction, with the producer's id and epoch.
     TxnCommit {
         group: String,
         request: CommitRequest,
@@ -108,7 +108,7 @@ pub enum Request {
     TxnEnded(EndedTxn),
     Offsets {
         group: String,
-        /// A member of the consumer protocol says who it is, and its epoch.
+        /// Member id and epoch, if a member of the consumer protocol sends them.
         member: Option<(String, i32)>,
     },
     Describe {
@@ -129,19 +129,19 @@ pub enum Request {
 pub enum Reply {
     Join(JoinAnswer),
     Sync(SyncAnswer),
-    /// A refusal has words for the client.
+    /// An error has a message for the client.
     Heartbeat(Result<HeartbeatAnswer, (ErrorCode, String)>),
     Consumer(Option<Box<ConsumerGroupView>>),
     /// One code for each offset, or one for all.
     Deleted(Result<Vec<ErrorCode>, ErrorCode>),
     Code(ErrorCode),
     Codes(Vec<ErrorCode>),
-    /// With those that an open transaction may still change.
+    /// The offsets, and the keys that an open transaction may still change.
     Offsets(Result<(OffsetList, BTreeSet<Key>), ErrorCode>),
     Described(Option<GroupView>),
     Listed(Page<GroupView>),
     AllOffsets(Vec<(String, OffsetList)>),
-    /// The group's records cannot be read or written: 15 in every answer.
+    /// The group's records cannot be read or written: COORDINATOR_NOT_AVAILABLE (15) in every response.
     Unavailable,
 }
 
@@ -157,7 +157,7 @@ impl Reply {
         matches!(code, ErrorCode::GROUP_MAX_SIZE_REACHED | ErrorCode::INVALID_COMMIT_OFFSET_SIZE)
     }
 
-    /// The same kind of answer, for what could not be done.
+    /// The same kind of reply, with the error `code`.
     pub(super) fn refused(&self, code: ErrorCode) -> Reply {
         match self {
             Reply::Deleted(_) => Reply::Deleted(Err(code)),
@@ -171,7 +171,7 @@ impl Request {
         Request::By(owner, Box::new(self))
     }
 
-    /// Without its owner.
+    /// The request without its `By` wrapper.
     pub fn bare(&self) -> &Request {
         match self {
             Request::By(_, request) => request,
@@ -192,7 +192,7 @@ impl Request {
         }
     }
 
-    /// What a member that joins, or subscribes anew, brings along to be kept.
+    /// The size of what the group must keep for a member that joins or changes its subscription.
     pub(super) fn size(&self) -> Option<MemberSize> {
         match self {
             Request::Join { request, .. } => Some(request.size()),

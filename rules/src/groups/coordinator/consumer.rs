@@ -1,8 +1,11 @@
-//! Groups of the consumer protocol (KIP-848) within the coordinator: what they decide is stored before anybody hears of it.
+//! Groups of the consumer protocol (KIP-848) within the coordinator: every decision is stored before a member learns of it.
 //!
-//! Invariants: a group has one append of its own under way; what comes meanwhile waits, and is then decided on together; an append
-//! that is refused takes back everything that it would have stored; committed offsets stay with the group when it changes
-//! its protocol. Part of the coordinator's machine.
+//! Invariants:
+//! - A group has at most one append of its own in flight; requests that arrive meanwhile wait, and are then decided together.
+//! - A refused append rolls back everything that it would have stored.
+//! - Committed offsets stay with the group when it changes its protocol.
+//!
+//! Part of the group coordinator.
 
 use super::{After, CommitItem, CommitRequest, Coordinator, Effect, Effects, Entry, Reply, Request};
 use crate::clock::Now;
@@ -16,21 +19,21 @@ use protocol::ErrorCode;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// Requests that are decided on together, and what they may bring along: it becomes one batch.
+/// Most requests that are decided together, and most bytes that they may add, because they become one batch.
 const TOGETHER_MAX: usize = 500;
 const TOGETHER_BYTES_MAX: usize = 4 << 20;
 
-/// A group of the consumer protocol, and who waits for it.
+/// A group of the consumer protocol, and the requests that wait for it.
 #[derive(Debug)]
 pub(super) struct Modern<T> {
     pub group: ConsumerGroup,
-    /// An append is under way; these hear when it is stored.
+    /// An append is in flight. Until it ends, `answers` are held back and new requests queue in `waiting`.
     pub is_busy: bool,
     answers: Vec<(T, Reply)>,
     waiting: VecDeque<(Request, T)>,
-    /// The classic group that it was made of, until that is stored.
+    /// The classic group that this one replaces, until the conversion is stored.
     before: Option<Group<T>>,
-    /// The classic group that it becomes when that is stored.
+    /// The classic group that this one becomes once the conversion is stored.
     becomes: Option<Box<Persist>>,
 }
 
@@ -52,12 +55,12 @@ impl<T> Modern<T> {
         self.group.is_empty() && !self.is_busy && self.waiting.is_empty()
     }
 
-    /// It is about to be a classic group: nobody can say yet whose members its are.
+    /// Whether the group is converting to a classic group, so that it is not yet known which of the two has the members.
     pub fn is_in_between(&self) -> bool {
         self.becomes.is_some()
     }
 
-    /// Whether a commit may be written. One of an earlier epoch may, if its member has held all its partitions since.
+    /// Whether a commit may be written. A commit of an earlier epoch may, if its member has held all its partitions since.
     pub fn check_commit(&self, topics: &Topics, r: &CommitRequest, is_txn: bool) -> Result<(), ErrorCode> {
         if self.is_in_between() {
             return Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
@@ -74,14 +77,14 @@ impl<T> Modern<T> {
         }
     }
 
-    /// Everybody who waits for something.
+    /// The tokens of all waiting requests.
     pub fn into_tokens(self) -> impl Iterator<Item = T> {
         self.answers.into_iter().map(|(t, _)| t).chain(self.waiting.into_iter().map(|(_, t)| t))
     }
 }
 
 impl<T> Coordinator<T> {
-    /// The topics as they are now; to be told before the next event.
+    /// Applies the newest image; call it before the next event.
     pub fn follow(&mut self, image: &Arc<Image>) {
         if !self.topics.is(image) {
             self.topics = Topics::new(image.clone());
@@ -141,7 +144,7 @@ impl<T> Coordinator<T> {
         self.modern_request(now, name, request, token, out);
     }
 
-    /// The group speaks the new protocol from now on, if the first request is taken.
+    /// Converts the group to the consumer protocol; the conversion holds only if the first request is accepted.
     fn begin_modern(&mut self, now: Now, name: &str) {
         let mut m = Modern::default();
         let config = self.consumer_config(name);
@@ -149,7 +152,7 @@ impl<T> Coordinator<T> {
             if old.member_count() > 0 {
                 m.group.upgrade(now, &self.topics, &config, &old);
             }
-            // What it has committed stays in its place.
+            // The committed offsets stay in `groups`.
             let mut host = Group::new(self.config, now);
             host.offsets = old.offsets.clone();
             self.groups.insert(name.to_string(), host);
@@ -201,7 +204,7 @@ impl<T> Coordinator<T> {
         self.drive(now, name, out);
     }
 
-    /// Decides on what waits, unless an append is under way.
+    /// Decides the waiting requests, unless an append is in flight.
     pub(super) fn drive(&mut self, now: Now, name: &str, out: &mut Effects<T>) {
         let Some(mut m) = self.modern.remove(name) else { return };
         if m.is_busy {
@@ -258,7 +261,7 @@ impl<T> Coordinator<T> {
             self.append(name, entries, After::Consumer, out);
         }
         self.settle(name);
-        // More than are decided on together have waited, and these changed nothing.
+        // More requests waited than are decided together, and those decided so far changed nothing.
         if self.modern.get(name).is_some_and(|m| !m.is_busy && !m.waiting.is_empty()) {
             self.drive(now, name, out);
         }
@@ -276,7 +279,7 @@ impl<T> Coordinator<T> {
         let group = name.to_string();
         if let Some(before) = &mut m.before {
             if !m.group.has_new_members() {
-                // Nobody of the new protocol was let in: all is as it was.
+                // No member of the consumer protocol was admitted, so the classic group stays.
                 m.group.roll_back();
                 return Vec::new();
             }
@@ -294,7 +297,7 @@ impl<T> Coordinator<T> {
         Vec::new()
     }
 
-    /// A classic member's request, or a question.
+    /// Handles a classic member's request, or a describe request.
     fn classic_request(
         &self,
         now: Now,
@@ -340,7 +343,8 @@ impl<T> Coordinator<T> {
                 m.group.roll_back();
                 m.becomes = None;
                 out.extend(answers.into_iter().map(|(t, _)| Effect::Reply(t, Reply::Unavailable)));
-                // Who waits for the empty group to make room tries again by itself; we would do so at once, for ever.
+                // Joins that wait for the empty group's removal fail and are retried by their clients; a retry here would loop
+                // forever.
                 while m.group.is_empty()
                     && !m.group.is_gone()
                     && matches!(m.waiting.front(), Some((Request::Join { .. }, _)))
@@ -359,13 +363,13 @@ impl<T> Coordinator<T> {
             self.feed(now, name, out, |g, actions| g.prepare_rebalance(now, actions));
         }
         self.keep_modern(now, name, m, out);
-        // Only for who waits: a change of the protocol that was refused would be tried again at once, for ever.
+        // Only if requests wait, because a refused conversion would be retried at once, forever.
         if self.modern.get(name).is_some_and(|m| !m.waiting.is_empty()) {
             self.drive(now, name, out);
         }
     }
 
-    /// Keeps the group as long as anything of it is there; what waits for one that is not goes where it belongs now.
+    /// Keeps the group as long as it has records. Otherwise its waiting requests are dispatched again.
     fn keep_modern(&mut self, now: Now, name: &str, mut m: Modern<T>, out: &mut Effects<T>) {
         if !m.group.is_gone() {
             self.modern.insert(name.to_string(), m);
@@ -391,7 +395,7 @@ impl<T> Coordinator<T> {
         self.modern.iter().filter(is_over).map(|(name, _)| name.clone()).collect()
     }
 
-    /// Writes a group of the consumer protocol out of the log.
+    /// Writes the tombstones of an empty group of the consumer protocol.
     pub(super) fn dissolve(&mut self, now: Now, name: &str, out: &mut Effects<T>) {
         if let Some(m) = self.modern.get_mut(name).filter(|m| m.is_empty()) {
             m.group.dissolve();

@@ -1,7 +1,7 @@
 //! Records of `__consumer_offsets` for groups of the consumer protocol (KIP-848), in Kafka's formats.
 //!
-//! Keys: 3 the group's epoch, 5 a member, 6 the target's epoch, 7 a member's target, 8 what a member has, 16 a pattern's topics. Key
-//! 4, which older brokers of Kafka wrote, says nothing that the others do not. Part of `records`.
+//! Keys: 3 the group's epoch, 5 a member, 6 the target's epoch, 7 a member's target, 8 a member's current assignment, 16 a
+//! pattern's topics. Key 4, which older Kafka brokers wrote, is redundant. Part of `records`.
 
 use super::records::{KeyValue, decode, versioned};
 use crate::groups::consumer::{Change, ClassicFacts, Current, Facts, MemberState, Parts, Resolved};
@@ -123,7 +123,7 @@ fn current(c: &Current) -> ConsumerGroupCurrentMemberAssignmentValue {
     }
 }
 
-/// Reads a record whose key begins with `kind`; `None` for one that says nothing to us.
+/// Reads a record whose key begins with `kind`; `None` for a kind that is ignored.
 pub fn parse(
     kind: i16,
     key: &mut Reader<'_>,

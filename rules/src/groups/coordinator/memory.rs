@@ -1,8 +1,11 @@
-//! What groups hold in memory, and whose share that is.
+//! What groups hold in memory, and which client's share pays for it.
 //!
-//! Invariants: members, offsets and the groups themselves count; what needs no more memory is never refused, so who is in can always
-//! join again, and an offset that is there can always move. A group belongs to the first client that this coordinator saw use it.
-//! Part of the coordinator's machine.
+//! Invariants:
+//! - Members, offsets and the groups themselves are counted.
+//! - A request that needs no more memory is never refused, so a member can always rejoin and an existing offset can always move.
+//! - A group is charged to the first client that this coordinator saw use it.
+//!
+//! Part of the group coordinator.
 
 use super::{CommitItem, Coordinator, Request};
 use crate::groups::Group;
@@ -12,7 +15,7 @@ use crate::page::{ITEM_BYTES, Span};
 use crate::shares::Owner;
 use std::collections::BTreeSet;
 
-/// A group without members and offsets, beside its name, which the coordinator has in several maps.
+/// Bytes of a group without members and offsets, and without its name, which the coordinator has in several maps.
 const GROUP_BYTES: usize = 1024;
 const NAMES: usize = 4;
 
@@ -20,7 +23,7 @@ const NAMES: usize = 4;
 #[derive(Debug, Default)]
 pub(super) struct Held {
     members: usize,
-    /// With the members.
+    /// All bytes, including `members`.
     all: usize,
     owner: Owner,
 }
@@ -90,7 +93,7 @@ impl<T> Coordinator<T> {
                 && self.admits(group, more + topics.len() * TOPIC_BYTES))
     }
 
-    /// About the bytes that the reply to a question would take; 0 for a request whose reply is small.
+    /// About the bytes that the reply to a read-only request would take; 0 for a request whose reply is small.
     pub fn reply_bytes(&self, request: &Request) -> usize {
         match request {
             Request::Offsets { group, .. } => 2 * self.offset_bytes(group),
@@ -106,13 +109,13 @@ impl<T> Coordinator<T> {
         }
     }
 
-    /// The groups of one page of their list.
+    /// The range of groups on one page of ListGroups.
     pub(super) fn span<'a>(&'a self, after: Option<&'a str>) -> Span<'a> {
         Span::after(after).fit(&self.groups, listed_bytes).fit(&self.modern, |_| 0)
     }
 }
 
-/// The texts that a list has of a classic group beside its name.
+/// Bytes of a classic group's protocol type and protocol in a list.
 fn listed_bytes<T>(g: &Group<T>) -> usize {
     g.protocol_type().map_or(0, str::len) + g.protocol().map_or(0, str::len)
 }

@@ -1,10 +1,13 @@
 //! The group coordinator's decisions: requests, timers and finished appends in, answers and appends out.
 //!
-//! Invariants: a change is answered and visible only once its record is below the high watermark of the offsets
-//! topic; a failed append changes nothing, and after an append nothing is rolled back: if its fate is unknown, all
-//! groups of its partition are given up and answered "not available" until they were read back. Appends of
-//! one group take effect in the order in which they were asked for, whatever order their outcomes come in. Driven by
-//! the broker's its `runtime` and by the simulator; `T` is the token of a request.
+//! Invariants:
+//! - A change is answered and visible only once its record is below the high watermark of the offsets topic.
+//! - A failed append changes nothing.
+//! - Nothing is rolled back after an append: if its outcome is unknown, all groups of its partition are unloaded and answered
+//!   "not available" until they are read back.
+//! - Appends of one group take effect in the order in which they were requested, whatever order their outcomes come in.
+//!
+//! Driven by the broker and by the simulator, through `runtime`; `T` is the token of a request.
 
 pub mod calls;
 mod consumer;
@@ -60,7 +63,7 @@ enum After<T> {
 struct Append<T> {
     number: u64,
     after: After<T>,
-    /// How it ended, while an older append of the group has not.
+    /// The outcome, kept while an older append of the group has not ended.
     result: Option<Result<i64, ErrorCode>>,
 }
 
@@ -163,8 +166,8 @@ impl<T> Coordinator<T> {
         }
     }
 
-    /// The broker stops: whoever waits for other members is sent away, and nobody is taken any more. Commits on their
-    /// way still get their answers.
+    /// The broker is stopping: requests that wait for other members are refused, and so are new ones. Commits in flight still get
+    /// their responses.
     pub fn drain(&mut self, out: &mut Effects<T>) {
         self.lost.extend(0..self.partitions as i32);
         let names: Vec<String> = self.groups.keys().cloned().collect();
@@ -203,7 +206,7 @@ impl<T> Coordinator<T> {
         self.groups.entry(name.to_string()).or_insert_with(|| Group::new(config, now))
     }
 
-    /// After every event of a group: its timer, and whether it still has to be remembered.
+    /// Runs after every event of a group: drops the group if it is blank, and updates its timer and its memory count.
     fn settle(&mut self, name: &str) {
         let blank = self.groups.get(name).is_some_and(|g| g.is_blank());
         if blank && !self.appends.contains_key(name) {

@@ -203,7 +203,7 @@ pub fn batch(
     Ok((batch, h))
 }
 
-/// A batch that changes nothing, also for Kafka's tools: the tombstone of an offset that nobody can commit.
+/// A batch that changes nothing, even for Kafka's tools: the tombstone of an offset that nobody can commit.
 pub fn proof(now_ms: i64) -> Result<(Bytes, BatchHeader), ErrorCode> {
     let (group, topic) = (String::new(), String::new());
     batch(&[Entry::Offset { group, topic, partition: PROOF_PARTITION, offset: None }], None, now_ms)

@@ -1,7 +1,10 @@
-//! What a coordinator forgets: groups and offsets that somebody deletes, whose time is over, or whose topic is gone.
+//! Removes groups and offsets that are deleted, have expired, or whose topic is gone.
 //!
-//! Invariant: it is forgotten once its tombstones are below the high watermark; a commit that is on its way is not overtaken.
-//! Part of the coordinator's machine.
+//! Invariants:
+//! - A group or offset is removed once its tombstones are below the high watermark.
+//! - A removal does not overtake a commit in flight.
+//!
+//! Part of the group coordinator.
 
 use super::{After, Coordinator, Effect, Effects, Entry, Reply, code};
 use crate::clock::Now;
@@ -35,7 +38,7 @@ impl<T> Coordinator<T> {
         self.forget(group, gone, true, Some((token, Reply::Code(ErrorCode::NONE))), out);
     }
 
-    /// OffsetDelete: not of topics that members of the group subscribe to.
+    /// OffsetDelete. It refuses topics that members of the group subscribe to.
     pub(super) fn delete_offsets(&mut self, group: &str, keys: Vec<Key>, token: T, out: &mut Effects<T>) {
         let refuse = |token, e| Effect::Reply(token, Reply::Deleted(Err(e)));
         if self.is_lost(group) {
@@ -45,14 +48,14 @@ impl<T> Coordinator<T> {
         if g.is_none() && modern.is_none() {
             return out.push(refuse(token, ErrorCode::GROUP_ID_NOT_FOUND));
         }
-        // Without the consumers' own protocol nobody can tell what the members read.
+        // Without the embedded consumer protocol, the members' topics are unknown.
         let is_foreign = |g: &&Group<T>| {
             g.state() != GroupState::Empty && g.protocol_type() != Some(embedded::PROTOCOL_TYPE)
         };
         if g.filter(is_foreign).is_some() {
             return out.push(refuse(token, ErrorCode::NON_EMPTY_GROUP));
         }
-        // `None`: nobody can tell, and what is in use must not go.
+        // `None`: the topics are unknown, so all count as in use.
         let read = match modern {
             Some(m) if m.is_in_between() => None,
             Some(m) => Some(m.group.subscribed()),
@@ -99,7 +102,7 @@ impl<T> Coordinator<T> {
         self.append(group, entries, After::Forget { gone, reply }, out);
     }
 
-    /// Forgets offsets and empty groups whose time is over; called now and then.
+    /// Removes expired offsets and empty groups; called periodically.
     pub fn expire(&mut self, now: Now, out: &mut Effects<T>) {
         for name in self.deserted() {
             self.dissolve(now, &name, out);
@@ -142,8 +145,8 @@ impl<T> Coordinator<T> {
         shown.into_iter().map(str::to_string).chain(pending).collect()
     }
 
-    /// The offsets of a deleted topic go, also those on their way and those of open transactions: a topic of the same name
-    /// must not take them over.
+    /// Removes the offsets of a deleted topic, including those in flight and those of open transactions, because a new topic of
+    /// the same name must not inherit them.
     pub fn topic_deleted(&mut self, topic: &str, out: &mut Effects<T>) {
         let of_topic = |k: &Key| k.0 == topic;
         let names: BTreeSet<&String> = self.groups.keys().chain(self.pending.groups()).collect();
@@ -163,8 +166,8 @@ impl<T> Coordinator<T> {
     }
 }
 
-/// Topics that the members of a classic group of consumers read, also while it rebalances; `None` if one does not say it in a way
-/// that is known.
+/// Topics that the members of a classic consumer group read, even during a rebalance; `None` if a member's subscription cannot be
+/// decoded.
 fn subscribed<T>(g: &Group<T>) -> Option<BTreeSet<String>> {
     if g.protocol_type() != Some(embedded::PROTOCOL_TYPE) {
         return None;

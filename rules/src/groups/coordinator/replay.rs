@@ -1,4 +1,4 @@
-//! The groups of one partition of the offsets topic, from its records. Part of the coordinator's machine.
+//! Rebuilds the groups of one partition of the offsets topic from its records. Part of the group coordinator.
 
 use super::{Coordinator, EndedTxn, Entry, Loaded};
 use crate::clock::Now;
@@ -12,8 +12,8 @@ impl<T> Coordinator<T> {
     pub fn load(&mut self, now: Now, partition: i32, records: Vec<Loaded>) {
         self.lost.remove(&partition);
         let mut names = BTreeSet::new();
-        // Groups that went back to the classic protocol and have stored no generation since. What the last member of the new
-        // protocol had is nobody's until they rebalance.
+        // Groups that went back to the classic protocol and have stored no generation since. The partitions of the last member of
+        // the consumer protocol have no owner until these groups rebalance.
         let mut returned = BTreeSet::new();
         for r in records {
             match r {

@@ -1,4 +1,4 @@
-//! The group coordinator in its runtime: what each input of the runtime means for groups. Part of the coordinator's machine.
+//! Connects the group coordinator to its runtime: what each input of the runtime means for groups.
 
 use super::{Coordinator, Effect, Effects, Entry, Loaded, Reply, Request, records};
 use crate::clock::Now;
@@ -8,14 +8,14 @@ use metadata::Image;
 use protocol::ids::BrokerId;
 
 impl<T> Coordinator<T> {
-    /// Offsets of topics that were deleted while their tombstones could not be written.
+    /// Removes the offsets of topics that were deleted while their tombstones could not be written.
     fn forget_gone(&mut self, me: BrokerId, image: &Image, out: &mut Effects<T>) {
         for topic in self.topics().iter().filter(|t| is_deleted(image, me, t)) {
             self.topic_deleted(topic, out);
         }
     }
 
-    /// By id: the newer image may have another topic of the same name already.
+    /// Finds deleted topics by id, because the newer image may already have another topic of the same name.
     fn forget_deleted(&mut self, before: &Image, image: &Image, out: &mut Effects<T>) {
         let since = image.deleted.iter().rev().take_while(|id| Some(*id) != before.deleted.last());
         for topic in since.filter_map(|id| before.topics.get(id)) {
@@ -51,7 +51,7 @@ impl<T> Machine<T> for Coordinator<Asker<T>> {
         }
     }
 
-    /// A consumer that is told old offsets works on records a second time.
+    /// Offsets need proof, because a consumer that gets stale offsets processes records twice.
     fn needs_proof(reply: &Reply) -> bool {
         matches!(reply, Reply::Offsets(Ok(_)))
     }

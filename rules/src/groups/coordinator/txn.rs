@@ -1,7 +1,10 @@
 //! Offsets that are committed within transactions (KIP-447): pending until the marker in the group's partition.
 //!
-//! Invariants: an offset of an open or aborted transaction is never shown; a marker takes effect only when every record
-//! before it has, whatever order their outcomes come in. Part of the coordinator's machine.
+//! Invariants:
+//! - An offset of an open or aborted transaction is never visible.
+//! - A marker takes effect only when every record before it has, whatever order their outcomes come in.
+//!
+//! Part of the group coordinator.
 
 use super::{After, CommitRequest, Coordinator, Effect, Effects, Entry, OffsetList, Reply, code, committed};
 use crate::clock::Now;
@@ -28,7 +31,7 @@ pub enum Loaded {
     Record {
         /// Log offset of its batch.
         at: i64,
-        /// Of the transaction that it is part of; -1 for none.
+        /// The producer of the record's transaction; -1 for none.
         producer_id: i64,
         entry: Entry,
     },
@@ -65,7 +68,7 @@ impl<T> Coordinator<T> {
             (None, Some(g)) if has_member => {
                 g.check_txn_commit(now, &r.member_id, r.instance_id.as_deref(), r.generation)
             }
-            // Nothing but offsets of an open transaction: it has no members.
+            // The group has only offsets of an open transaction, and no members.
             (None, None) if r.generation >= 0 => Err(ErrorCode::UNKNOWN_MEMBER_ID),
             _ => Ok(()),
         };
@@ -116,8 +119,8 @@ impl<T> Coordinator<T> {
         self.pending.add(producer_id, group, key, at, offset);
     }
 
-    /// A marker is below the high watermark. It waits for records before it whose outcome was not heard of yet;
-    /// `token` hears when it took effect.
+    /// A marker is below the high watermark. It waits for earlier records whose outcome is not known yet; `token` is answered
+    /// once the marker took effect.
     pub fn txn_ended(&mut self, now: Now, ended: EndedTxn, token: T, out: &mut Effects<T>) {
         self.ended_txns.push((ended, token));
         self.settle_txns(now, out);
@@ -155,7 +158,7 @@ impl<T> Coordinator<T> {
         self.group_mut(group, now).offsets.apply(&key.0, key.1, offset);
     }
 
-    /// Offsets that an open transaction may still change, those included whose record is on its way.
+    /// Offsets that an open transaction may still change, including those whose record is in flight.
     pub(super) fn unstable(&self, group: &str) -> BTreeSet<Key> {
         let mut keys = self.pending.keys(group);
         let on_their_way = self.appends.get(group).into_iter().flatten().filter_map(|a| match &a.after {
@@ -166,7 +169,7 @@ impl<T> Coordinator<T> {
         keys
     }
 
-    /// A partition is gone: so is what was known of its transactions.
+    /// Forgets the transactions of an unloaded partition.
     pub(super) fn lose_txns(&mut self, partition: i32, out: &mut Effects<T>) {
         self.txns_in_flight.retain(|(p, _), _| *p != partition);
         let (gone, rest) =

@@ -11,7 +11,7 @@ const LITERAL: i8 = 3;
 const PREFIXED: i8 = 4;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
-/// Of `Acl::bytes`.
+/// The limit for `Acl::bytes`.
 const BYTES_MAX: usize = 4096;
 
 /// Kafka's number of the ACL's pattern type.

@@ -1,7 +1,9 @@
 //! The ACLs of one epoch, by principal and name.
 //!
-//! Invariants: a decision looks only at the lines of its principal and of `User:*` that name the resource, and allocates
-//! nothing; the rules of the next epoch share all that did not change.
+//! Invariants:
+//! - A decision looks only at the lines of its principal and of `User:*` that name the resource.
+//! - A decision allocates nothing.
+//! - The rules of the next epoch share everything that did not change.
 
 use core::net::IpAddr;
 use metadata::map::Map;
@@ -18,7 +20,7 @@ pub(super) const WILDCARD: &str = "*";
 enum Host {
     Any,
     At(IpAddr),
-    /// Kafka takes any text, and one that is no address never matches.
+    /// Kafka accepts any text as a host; a text that is no address never matches.
     Nowhere,
 }
 
@@ -129,7 +131,7 @@ pub struct Rules {
     settings: AclSettings,
     by_principal: Map<String, Table>,
     everybody: Table,
-    /// Of all principals: it says whether any ACL names a resource.
+    /// The ACLs of all principals, which tell whether any ACL names a resource.
     all: Table,
 }
 
@@ -179,7 +181,7 @@ impl Rules {
         !self.is_off
     }
 
-    /// What the rules deny is to be recorded, but not refused.
+    /// Whether denials are only recorded, not enforced.
     pub fn is_dry_run(&self) -> bool {
         self.settings.is_dry_run
     }

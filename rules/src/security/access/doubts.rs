@@ -1,6 +1,7 @@
-//! ACLs that are valid, and most likely do not match what their author meant. Pure.
+//! Finds ACLs that are valid, but most likely do not match what their author meant.
 //!
-//! Invariant: this only gives words for a warning, because Kafka stores such ACLs, and a group or a user may have any name.
+//! Invariant: this only words a warning and refuses nothing, because Kafka stores such ACLs, and a group or user may have any
+//! name.
 
 use metadata::{Acl, Kind, Op};
 

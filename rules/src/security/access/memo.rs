@@ -1,8 +1,9 @@
-//! What one connection was last allowed to do with topics, so that a produce or fetch request costs one comparison.
+//! Caches one connection's allowed operations on topics, so that a produce or fetch request costs one comparison.
 //!
 //! ```text
 //!  slot:  | epoch of the rules: 30 bits | serial of the topic: 30 bits | operation: 4 bits |
 //! ```
+//!
 //! Invariant: a slot holds the whole question, so it needs no lock and no clearing. Larger numbers are not remembered.
 
 use metadata::Op;
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use wrong::Rule;
 
 const SLOTS: usize = 32;
-/// Above this, all that lost their slots are forgotten.
+/// Above this many displaced questions, all of them are forgotten.
 const DISPLACED_MAX: usize = 4096;
 
 /// A topic's serial must stand for one name as long as the process lives.
@@ -28,7 +29,7 @@ impl Memo {
     #[inline]
     fn slot(&self, epoch: u64, serial: u64, op: Op) -> Option<(&AtomicU64, u64)> {
         let epoch = if wrong::is(Rule::DecisionOutlivesEpoch) { 0 } else { epoch };
-        // The operations on one topic lie apart, and so do topics that were made one after the other.
+        // Different operations on one topic get different slots, and so do topics that were created one after the other.
         let slot = self.slots.get((serial as usize).wrapping_add(op as usize * 15) % SLOTS)?;
         ((epoch | serial) >> 30 == 0).then_some((slot, (epoch << 34) | (serial << 4) | op as u64))
     }

@@ -1,7 +1,7 @@
 //! Who may do what, as Kafka's `StandardAuthorizer` decides it.
 //!
-//! Super users may do all. Otherwise any DENY that matches wins, then any ALLOW; the rest is denied, unless no ACL at all
-//! names the resource and `allow.everyone.if.no.acl.found` is set. The broker's `Access` asks.
+//! Super users may do everything. Otherwise any DENY that matches wins, then any ALLOW; the rest is denied, unless no ACL at all
+//! names the resource and `allow.everyone.if.no.acl.found` is set. Called by the broker's `Access`.
 
 mod binding;
 mod compiled;

@@ -1,7 +1,8 @@
 //! What a starting broker tells the cluster about ACLs, and what it then tells its operator.
 //!
-//! Invariant: a broker without such configs proposes nothing in a cluster that never had them. Called by the start, after the
-//! registration and before any client is served.
+//! Invariant: a broker without ACL configs proposes nothing in a cluster that never had them.
+//!
+//! Called at startup, after the registration and before any client is served.
 
 use metadata::{AclWish, Command, Image, Refusal, Security, SecurityChange};
 use protocol::ids::BrokerId;
@@ -9,7 +10,7 @@ use protocol::ids::BrokerId;
 const SWITCH_ON: &str =
     "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users";
 
-/// The command to propose; `None` once the image has this broker's word. An error while an older broker is registered.
+/// The command to propose; `None` once the image has this broker's ACL configs. An error while an older broker is registered.
 pub fn wish(image: &Image, id: BrokerId, epoch: i64, wish: &AclWish) -> Result<Option<Command>, Refusal> {
     let mut heard = (*image.security).clone();
     heard.hear(id, wish);

@@ -1,7 +1,8 @@
 //! The audit log's decisions: what an event is, which events become rows (`queue`, `share`), and where the rows go (`place`).
 //!
-//! Invariant: a row is never larger than `Kept::bytes` says, whatever a client puts into its texts. Used by the broker's
-//! `security::audit`.
+//! Invariant: a row is never larger than `Kept::bytes` says, whatever a client puts into its texts.
+//!
+//! Used by the broker's `security::audit`.
 
 pub mod place;
 mod queue;
@@ -14,9 +15,9 @@ use std::sync::Arc;
 
 /// The topic of the audit log, and the name of its table.
 pub const TOPIC: &str = "_lipno_audit";
-/// Of each text of a row, as JSON writes it.
+/// Most bytes of each text of a row, as JSON writes it.
 const TEXT_BYTES_MAX: usize = 1_024;
-/// Of a row without its texts: the names of the columns, time, address and numbers.
+/// Most bytes of a row without its texts: the names of the columns, time, address and numbers.
 const FRAME_BYTES_MAX: usize = 300;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +28,7 @@ pub enum Kind {
     Access,
     /// Something that an administrator did.
     Change,
-    /// Of certificates.
+    /// A reload of certificates.
     Reload,
     /// Events that are only counted, because there was no room for them or their sender had used up its share.
     Dropped,
@@ -76,9 +77,10 @@ pub enum Weight {
     /// Beyond its sender's share, it is only counted.
     #[default]
     Usual,
-    /// A connection's first read or write of a topic. It gets a row with principal and topic, or must not be served.
+    /// A connection's first read or write of a topic. It gets a row with principal and topic, or the request must be refused.
     Use,
-    /// Its sender may alter the cluster, and so gain any right. Its changes have no share, because it could hide one behind a flood.
+    /// The sender may alter the cluster, and so gain any right. Its changes are not limited by a share, because it could hide one
+    /// behind a flood.
     Administrator,
 }
 
@@ -169,7 +171,7 @@ pub struct Row {
     pub count: u64,
 }
 
-/// What stands for events of `principal` that are missing for this reason.
+/// The `dropped` event that stands for events of `principal` that are missing; `detail` is the reason.
 pub fn dropped(principal: &str, detail: &str) -> Arc<Kept> {
     let (kind, outcome) = (Kind::Dropped, Outcome::Unknown);
     Arc::new(Kept::of(&Event { kind, outcome, principal, detail, ..Event::default() }))

@@ -1,7 +1,7 @@
 //! Where the audit log's rows go: to the last partition of its topic.
 //!
-//! The first event often comes before other brokers have joined. The topic grows to three replicas like others; until then, or
-//! if that is switched off, it gets a new partition whenever the cluster can give it more copies.
+//! The first event often comes before other brokers have joined. The topic grows to three replicas like others; until then, or if
+//! growth is switched off, it gets a new partition whenever the cluster can give that more replicas.
 
 use super::TOPIC;
 use crate::cluster::placement::{self, Unplaced};
@@ -9,7 +9,7 @@ use metadata::{Command, Image, Resource};
 use protocol::ids::TopicId;
 
 const NINETY_DAYS_MS: &str = "7776000000";
-/// Of each partition. One sender needs weeks to write this much within its shares.
+/// The retention of each partition. One sender needs weeks to write this much within its shares.
 const RETENTION_BYTES: &str = "4294967296";
 /// The table has all of these from its first row on, also those that are seldom set.
 pub const COLUMNS: &str = "time timestamptz, broker long, kind string, principal string, address string, listener string, \
@@ -28,8 +28,9 @@ const CONFIGS: [(&str, &str); 9] = [
     ("lake.retention.ms", NINETY_DAYS_MS),
 ];
 
-/// The command that makes the topic with this `id`, or a better partition; `None` if the last one is good. `voters` of the
-/// configs count before they have joined. Of brokers that propose it at once, all but one are refused.
+/// The command that creates the topic with this `id`, or adds a partition with more replicas; `None` if the last partition is
+/// good. The configured `voters` are counted before they have joined. If several brokers propose it at once, all but one are
+/// refused.
 pub fn missing(image: &Image, voters: usize, id: TopicId) -> Result<Option<Command>, Unplaced> {
     let factor = placement::usual_factor(image, voters);
     let topic = image.topic(TOPIC);

@@ -1,7 +1,10 @@
 //! Events on their way to the writer: which become rows, which are folded into one, and which are only counted.
 //!
-//! Invariants: the counts of all rows add up to the number of events; a use is in a row with its principal and topic, or is
-//! refused; changes that were made are never folded; memory is bounded in bytes, and one sender gets a quarter of a lane.
+//! Invariants:
+//! - The counts of all rows add up to the number of events.
+//! - A use of a topic is in a row with its principal and topic, or is refused.
+//! - Changes that were made are never folded.
+//! - Memory is bounded in bytes, and one sender gets a quarter of a lane.
 
 use super::share::{ANONYMOUS, Lane, Sender, Shares};
 use super::{Event, Kept, Kind, Outcome, Row, Weight, dropped};
@@ -14,14 +17,14 @@ pub(super) const FOLD_MS: i64 = 10_000;
 /// The same for counts and for brief uses. A flood keeps both coming, so they must be rare.
 pub(super) const COUNT_FOLD_MS: i64 = 60_000;
 pub(super) const BRIEF_FOLD_MS: i64 = 86_400_000;
-/// Of the events whose repeats are counted, for each of these times. Above it the oldest end early.
+/// Most bytes of events whose repeats are counted, for each of these fold times. Above it, the oldest folds end early.
 pub(super) const FOLDS_BYTES_MAX: usize = 8 << 20;
 /// Above this many bytes of waiting changes, the senders of further ones wait.
 pub(super) const CHANGES_BYTES_USUAL: usize = 2 << 20;
 /// Between two looks for senders that can be forgotten.
 const FORGET_MS: i64 = 1_000;
 
-/// Of the rows of a lane that wait to be written.
+/// Most bytes of a lane's rows that wait to be written.
 pub(super) fn bytes_max(lane: Lane) -> usize {
     match lane {
         Lane::Count => 2 << 20,
@@ -97,7 +100,7 @@ impl Folds {
         self.bytes += what.bytes();
     }
 
-    /// Ends those that are due, and those for which there is no room.
+    /// Ends the folds that are due, and those for which there is no room.
     fn end(&mut self, mono_ms: i64, rows: &mut Vec<Row>) {
         while let Some((_, what)) =
             self.ends.pop_front_if(|(end_ms, _)| *end_ms <= mono_ms || self.bytes > FOLDS_BYTES_MAX)

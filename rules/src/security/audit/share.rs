@@ -1,7 +1,11 @@
 //! How many bytes of rows each sender may add to the audit log, so that no flood pushes the history out of the files.
 //!
-//! Invariants: one sender's events never spend another principal's share, and a flood in one lane spends nothing of another
-//! lane; a sender that has all of its share takes no memory. Used by `queue`.
+//! Invariants:
+//! - One sender's events never spend another principal's share.
+//! - A flood in one lane spends nothing of another lane.
+//! - A sender that has all of its share takes no memory.
+//!
+//! Used by `queue`.
 
 use super::{Event, Kind, Outcome};
 use core::net::{IpAddr, Ipv6Addr};
@@ -13,7 +17,7 @@ const DAY_US: i64 = 86_400_000_000;
 const FILE_BYTES_MIN: u64 = 256 << 10;
 /// Brief rows of one principal, at once and in a day. Beyond this its reads are refused, so it does not shrink with the files.
 const BRIEF_BYTES_MIN: u64 = 64 << 20;
-/// Accounts that are kept apart. Addresses get only half of them, because they cost nothing.
+/// Most accounts that are tracked separately. Addresses get only half of them, because a new address costs a sender nothing.
 const ACCOUNTS_MAX: usize = 16 * 1024;
 
 /// Whose share an event spends.
@@ -49,7 +53,7 @@ pub enum Lane {
     Brief,
     /// Changes that were made, or may have been.
     Change,
-    /// The same by an administrator.
+    /// Changes by an administrator.
     Administration,
     /// Counts of what found no room in other lanes.
     Count,

@@ -1,7 +1,8 @@
-//! How long the answer to a failed login waits.
+//! How long the response to a failed login is delayed.
 //!
-//! Invariants: nobody is locked out, because that would be a way to lock others out; memory is bounded without evictions, so
-//! no flood of other failures makes it forget a guesser.
+//! Invariants:
+//! - Nobody is locked out, because an attacker could use that to lock others out.
+//! - Memory is bounded without evictions, so no flood of other failures makes it forget a guesser.
 
 use std::collections::BTreeMap;
 

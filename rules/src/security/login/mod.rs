@@ -3,8 +3,13 @@
 //! ```text
 //! ApiVersions ─► SaslHandshake ─► one token (PLAIN) or two (SCRAM) ─► open ─► SaslHandshake, while the old session holds ─► ..
 //! ```
-//! Invariants: without a session nothing but ApiVersions passes; a connection never changes its user or its mechanism; after
-//! a failure nothing passes. Nonces, time and the verdict on a password come in as values.
+//!
+//! Invariants:
+//! - Without a session, nothing but ApiVersions passes.
+//! - A connection never changes its user or its mechanism.
+//! - After a failure, nothing passes.
+//!
+//! Nonces, time and the verdict on a password come in as values.
 
 pub mod guesses;
 mod plain;
@@ -146,7 +151,7 @@ enum Exchange {
 struct Session {
     user: Arc<str>,
     stamp: u64,
-    /// Monotonic.
+    /// When the session ends, on the monotonic clock.
     ends_ms: Option<i64>,
     is_revoked: bool,
 }
@@ -177,7 +182,7 @@ impl Login {
         &self.offers
     }
 
-    /// The one that the client chose in its handshake.
+    /// The mechanism that the client chose in its handshake.
     pub fn mechanism(&self) -> Option<Mechanism> {
         self.chosen.map(|o| o.mechanism)
     }
@@ -217,7 +222,7 @@ impl Login {
                 self.versions_asked += 1;
                 Ok(Route::Pass)
             }
-            // Also after the session's end: an idle client logs in again only when it has something to send.
+            // Allowed even after the session's end, because an idle client re-authenticates only when it has something to send.
             (None | Some(Session { ends_ms: Some(_), .. }), Exchange::None, SASL_HANDSHAKE) => {
                 Ok(Route::Handshake)
             }

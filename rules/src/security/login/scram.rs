@@ -1,7 +1,10 @@
 //! The server's side of SCRAM (RFC 5802), and the keys that it keeps of a password.
 //!
-//! Invariants: an unknown user gets the same messages as a known one, until the proof fails; keys are compared in constant
-//! time. As in Kafka, passwords are not normalised and there is no channel binding.
+//! Invariants:
+//! - An unknown user gets the same messages as a known one, until the proof fails.
+//! - Keys are compared in constant time.
+//!
+//! As in Kafka, passwords are not normalised and there is no channel binding.
 
 use super::{Cause, Failure, NAME_BYTES_MAX};
 use base64::Engine;
@@ -15,7 +18,7 @@ use wrong::Rule;
 /// Also what Kafka's tools choose, and so what unknown users are told.
 pub const ITERATIONS_MIN: u32 = 4096;
 pub const ITERATIONS_MAX: u32 = 16_384;
-/// Of a client's message. The first one is kept until the second one comes.
+/// Most bytes of a client's message. The first message is kept until the second comes.
 const MESSAGE_BYTES_MAX: usize = 4096;
 
 fn algorithm(hash: Hash) -> hmac::Algorithm {
