@@ -2,7 +2,7 @@
 //! [raw|typed|raw+typed] [none|gzip|snappy|lz4|zstd]`.
 //!
 //! Makes batches of JSON like flights (about 1,000 records of 300 bytes each), converts them on one
-//! thread, and prints megabytes of log per second of processor time, and how much smaller the files are.
+//! thread, and prints megabytes of log per second of CPU time, and how much smaller the files are.
 
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition, Uuid};
 use protocol::records::{BatchBuilder, BatchHeader, Codec, NewRecord};
@@ -79,7 +79,7 @@ fn log(bytes: usize, codec: Codec) -> Result<(Vec<(i64, Chunk)>, i64, usize), Bo
     Ok((chunks, next, total))
 }
 
-/// Processor time of all threads of this process, in user and kernel mode.
+/// CPU time of all threads of this process, in user and kernel mode.
 fn processor_seconds() -> std::io::Result<f64> {
     let stat = std::fs::read_to_string("/proc/self/stat")?;
     // After the name in brackets; fields 14 and 15 of the line, in hundredths of a second.

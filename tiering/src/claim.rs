@@ -1,19 +1,24 @@
-//! Whose a namespace of the lake is: an object in it names the cluster that writes there.
+//! Records which cluster owns a namespace of the lake, in a marker object inside that namespace.
 //!
 //! ```text
 //! <lake.url>/<namespace>/_lipno-cluster.json   {"cluster.id":"…"}
 //! ```
-//! Invariants: the object is there before the first table is; a namespace that has rows of this cluster according to
-//! Raft but no such object is not the one that they are in (a file system that is not mounted, a mistyped folder),
-//! and nothing is written to it; two clusters never write into one namespace. Its name can be no table's. Called by
-//! the broker's tier link before it touches a table.
+//!
+//! Invariants:
+//! - The marker exists before the first table does.
+//! - If Raft says that this cluster has rows in a namespace but the marker is missing, nothing is written there, because it is
+//!   the wrong place (an unmounted file system, a mistyped folder).
+//! - Two clusters never write into one namespace.
+//! - No table can have the marker's name.
+//!
+//! Called by the crate `lake` before it touches a table.
 
 use crate::store::{PutError, Store, StoreError};
 use bytes::Bytes;
 use std::sync::Arc;
 
 pub(crate) const NAME: &str = "_lipno-cluster.json";
-/// No object of ours is larger.
+/// Size limit of the marker object.
 const BYTES_MAX: u64 = 4096;
 
 #[derive(Debug, thiserror::Error)]
@@ -52,7 +57,7 @@ pub async fn is_claimed(store: &Store, namespace: &str) -> Result<bool, StoreErr
     Ok(store.get(&format!("{namespace}/{NAME}"), BYTES_MAX).await?.is_some())
 }
 
-/// Makes sure that the namespace is this cluster's; marks it if it is nobody's and has no rows of ours.
+/// Checks that this cluster owns the namespace. Claims it if it has no marker and this cluster has no rows in it.
 pub async fn claim(
     store: &Arc<Store>,
     namespace: &str,
@@ -71,7 +76,7 @@ pub async fn claim(
             }
             None => return Err(ClaimError::Unreadable(path)),
         }
-        // Whoever wrote it may have been killed before the sync.
+        // Sync it, because its writer may have been killed before the sync.
         return store.settle(&[&object]).await.map_err(|e| ClaimError::Put(path, e));
     }
     let content = content(cluster_id);
@@ -79,7 +84,7 @@ pub async fn claim(
         return Err(ClaimError::Missing { path, content });
     }
     let Err(e) = store.put(&object, vec![Bytes::from(content)]).await else { return Ok(()) };
-    // Another table of this cluster was quicker, or it is unknown whether this object is there: what is there tells.
+    // Another table of this cluster was quicker, or the put's outcome is unknown: read the marker to find out.
     match store.get(&object, BYTES_MAX).await? {
         Some(found) if read(&found).as_deref() == Some(cluster_id) => {
             store.settle(&[&object]).await.map_err(|e| ClaimError::Put(path, e))

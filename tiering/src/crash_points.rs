@@ -1,20 +1,22 @@
-//! The named steps on a range's way into the lake, and the order to die at one of them.
+//! Crash points for tests: named steps on a range's way into the lake, at which the process can be told to kill itself.
 //!
-//! Invariants: without an order a step costs one load; with one the process kills itself, as hard as `kill -9`, when it
-//! comes to that step for the nth time. Tests give the order, by the environment; nobody else should. Called at each
-//! step, and by `main`.
+//! Invariants:
+//! - Without a crash order, a step costs one load.
+//! - With one, the process kills itself like `kill -9` when it reaches that step for the nth time.
+//!
+//! Only tests should give the order, through the environment. Called at each step, and when the program starts.
 
 use rustix::process::{Signal, getpid, kill_process};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-/// A range is cut.
+/// A range of offsets has been chosen.
 pub const CUT: &str = "cut";
 /// Its rows are encoded, in memory.
 pub const ENCODE: &str = "encode";
 /// A data file is about to be stored.
 pub const PUT: &str = "put";
-/// It is stored, and nobody knows.
+/// The data file is stored, but the caller has not learned it.
 pub const PUT_REPLY: &str = "put-reply";
 /// The manifest, the list, the metadata file of a commit are stored.
 pub const MANIFEST: &str = "manifest";
@@ -22,9 +24,9 @@ pub const LIST: &str = "list";
 pub const METADATA: &str = "metadata";
 /// A commit is about to be proposed.
 pub const PROPOSED: &str = "cas-proposed";
-/// It is applied, and nobody has been told.
+/// The commit is applied, but its result has not been reported.
 pub const APPLIED: &str = "cas-applied";
-/// The metadata's copy is there, the hint is the old one.
+/// The metadata's copy is stored, but the version hint is still the old one.
 pub const COPY: &str = "copy";
 /// Segments that the lake has are removed from the log.
 pub const RELEASE: &str = "local-release";
@@ -42,7 +44,7 @@ struct Order {
 
 static ORDERED: OnceLock<Order> = OnceLock::new();
 
-/// Takes the order. To be called before anything starts, at most once.
+/// Sets the crash order. Call it at most once, before anything starts.
 pub fn crash_at(order: &str) -> Result<(), String> {
     let (step, n) = order.split_once(':').unwrap_or((order, "1"));
     let step = STEPS.iter().find(|s| **s == step);
@@ -59,11 +61,11 @@ pub fn crash_at(order: &str) -> Result<(), String> {
 pub fn reached(step: &'static str) {
     let Some(order) = ORDERED.get() else { return };
     if order.step == step && order.left.fetch_sub(1, Relaxed) == 1 {
-        // Not even the log is flushed.
+        // SIGKILL, so that nothing is flushed.
         if kill_process(getpid(), Signal::KILL).is_err() {
             std::process::abort();
         }
-        // The signal comes before anything else happens.
+        // Do nothing more until the signal arrives.
         std::thread::park();
     }
 }

@@ -1,44 +1,47 @@
-//! How the values of a data file became its typed columns, as the file's footer says it.
+//! The Parquet footer keys that record how a data file's values were decoded into its typed columns.
 //!
-//! Invariant: whoever decodes the values again with what `Made` gives comes to the same columns; what a footer of format
-//! version 1 says is told apart, since values went into the first column that they fitted then. Written by the conversion,
-//! kept by merges, read by proofs and by whoever adds columns to a file.
+//! Invariants:
+//! - Decoding the values again with what `Made` gives yields the same columns.
+//! - Footers of format version 1 are recognised, because that version put a value only into the first column that it fitted.
+//!
+//! Written by the conversion, kept by merges, read by `verify` and by the code that adds columns to a file.
 
 use crate::columns::{Column, Columns, CsvFormat, Decoder, HeaderError, ValueFormat};
 use parquet::basic::ConvertedType;
 use parquet::file::metadata::ParquetMetaData;
 use std::collections::BTreeSet;
 
-/// Keys of the footer. The rules by which values go into columns; a file without this key has those of format version 1.
+/// Footer key: the version of the rules by which values go into columns. A file without it follows format version 1.
 const RULES: &str = "lipno.value.rules";
 const TODAY: &str = "3";
-/// Ids, with commas, of the columns that were filled by the rules before 3.
+/// Comma-separated ids of the columns that were filled by the rules before version 3.
 const EARLIER: &str = "lipno.columns.earlier";
-/// `json`, or `csv` with what belongs to it.
+/// `json` or `csv`. The `CSV_` keys go with the latter.
 const FORMAT: &str = "lipno.value.format";
 const CSV_HEADER: &str = "lipno.csv.header";
 const CSV_DELIMITER: &str = "lipno.csv.delimiter";
 const CSV_DECIMAL: &str = "lipno.csv.decimal";
-/// Ids, with commas, of the columns that converted values to their type, and of those that were made of others.
+/// Comma-separated ids of the columns that cast values to a type the user named; `DERIVED` lists `Made::derived`.
 const ASKED: &str = "lipno.columns.asked";
 const DERIVED: &str = "lipno.columns.derived";
 
 /// How a file's rows were made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Made {
-    /// None: the values were not looked at.
+    /// `None`: the values were not decoded.
     pub format: Option<ValueFormat>,
     asked: BTreeSet<i32>,
-    /// Columns that were made of others, since the file has no values: text in them may be another form of the same.
+    /// Columns computed from other columns because the file has no raw values. Their text may be formatted differently.
     pub derived: BTreeSet<i32>,
     /// By the rules of format version 1.
     pub is_old: bool,
-    /// Columns by the rules before 3: a time with escapes is none, any number in a string counts from 1970, and a double
-    /// takes only whole numbers of 64 bits that it holds exactly.
+    /// Columns filled by the rules before version 3: a time with escapes is not a time, any number in a string counts from 1970,
+    /// and a double takes only 64-bit integers that it holds exactly.
     pub earlier: BTreeSet<i32>,
 }
 
-/// The file's typed columns for which the rules before 3 differ. Only these, so that other files still merge with new ones.
+/// The file's typed columns for which the rules before version 3 differ. Only these are marked, so that other files still merge
+/// with new ones.
 fn ruled(file: &ParquetMetaData, asked: &BTreeSet<i32>) -> BTreeSet<i32> {
     let is_time = |t| matches!(t, ConvertedType::DATE | ConvertedType::TIMESTAMP_MICROS);
     let fields = file.file_metadata().schema_descr().root_schema().get_fields();
@@ -47,7 +50,7 @@ fn ruled(file: &ParquetMetaData, asked: &BTreeSet<i32>) -> BTreeSet<i32> {
 }
 
 impl Made {
-    /// Of rows that are shaped in a format, with these columns.
+    /// Describes rows that are decoded in this format into these columns.
     pub fn by(format: &ValueFormat, columns: &Columns) -> Made {
         let asked = columns.list().iter().filter(|c| c.is_asked).map(|c| c.id).collect();
         Made {
@@ -68,7 +71,7 @@ impl Made {
         let format = match (pair(FORMAT).as_deref(), pair(CSV_HEADER)) {
             (None, _) => None,
             (Some("csv"), Some(header)) => {
-                // There was one delimiter.
+                // Format version 1 defaults to a comma.
                 let delimiter = one(CSV_DELIMITER).or(is_old.then_some(','));
                 Some(ValueFormat::Csv(CsvFormat { header, delimiter, decimal: one(CSV_DECIMAL) }))
             }
@@ -81,18 +84,18 @@ impl Made {
         Made { format, asked, derived: ids(DERIVED), is_old, earlier }
     }
 
-    /// Whether a key of a footer says something that `pairs` does.
+    /// Whether `key` is one of the footer keys that `pairs` writes.
     pub fn has_key(key: &str) -> bool {
         [RULES, FORMAT, CSV_HEADER, CSV_DELIMITER, CSV_DECIMAL, ASKED, DERIVED, EARLIER].contains(&key)
     }
 
-    /// Columns are added; `format` is how values are read if nobody looked at them yet.
+    /// Notes added columns. `format` applies if the file's values were not decoded before.
     pub fn add(&mut self, columns: &[Column], format: &ValueFormat) {
         self.asked.extend(columns.iter().filter(|c| c.is_asked).map(|c| c.id));
         self.format.get_or_insert_with(|| format.clone());
     }
 
-    /// The pairs that say it.
+    /// The footer's key-value pairs.
     pub fn pairs(&self) -> Vec<(&'static str, String)> {
         let mut out = Vec::new();
         let Some(format) = &self.format else { return out };
@@ -110,7 +113,7 @@ impl Made {
             }
         }
         let lists = [(ASKED, &self.asked), (DERIVED, &self.derived), (EARLIER, &self.earlier)];
-        // A footer without rules must also say that no column is an earlier one.
+        // A footer without `RULES` needs `EARLIER` even if it is empty, because `of` would otherwise derive the list.
         for (key, ids) in
             lists.into_iter().filter(|(key, ids)| !ids.is_empty() || (self.is_old && *key == EARLIER))
         {
@@ -125,7 +128,7 @@ impl Made {
         Columns::new(columns.map(one).collect())
     }
 
-    /// Decodes values into these columns once more; `None` if nobody did.
+    /// A decoder that fills these columns as the file did; `None` if its values were never decoded.
     pub fn decoder(&self, columns: &Columns) -> Option<Result<Decoder, HeaderError>> {
         let rest = columns.rest().is_some();
         let decoder = match self.format.as_ref()? {

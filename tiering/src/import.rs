@@ -1,6 +1,9 @@
-//! Data files of a table that has no metadata yet: its rows were committed before tables had any.
+//! Finds the data files of a table whose rows were committed without Iceberg metadata.
 //!
-//! Invariants: only files whose names say that all their offsets are committed; each is described by its own footer.
+//! Invariants:
+//! - A file is taken only if its name shows that all of its offsets are committed.
+//! - Each file is described from its own footer.
+//!
 //! Called once per such table, before its first commit.
 
 use crate::iceberg::manifest::DataFile;

@@ -1,7 +1,7 @@
 //! The jobs that touch every row, as plain functions that return boxed futures.
 //!
-//! Generic and async functions are compiled in the crate that calls them, and the server's is hardly optimised. Invariant: no
-//! job here is generic, async or inlined, so all that it does is compiled in this crate. Called by the server's lake.
+//! Generic and async functions are compiled in the crate that calls them, which may be hardly optimised. No job here is generic,
+//! async or inlined, so all of its work is compiled in this crate. Called by the crate `lake`.
 
 use crate::columns::{AnyColumns, Columns, Observed, Shaper};
 use crate::iceberg::manifest::DataFile;

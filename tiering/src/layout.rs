@@ -1,11 +1,15 @@
-//! Names of tables and of objects in the lake: built here and read back here, nowhere else.
+//! The only place that builds and parses the names of tables and objects in the lake.
 //!
 //! ```text
 //! <lake.url>/<namespace>/<table>/data/dt=2026-03-09/kp=00003/<base>-<end>-<leader epoch>-<8 hex>.parquet
 //! ```
-//! Base and end (exclusive) have 20 digits, so that names sort by offset. A file with rows of several partitions is in
-//! `kp=many`, see `shared`. Only the exact form that `FileName` writes is read back: what somebody else put into the folder is never taken for ours. Pure; called by the
-//! conversion, the clean-up at start and tests.
+//!
+//! Invariants:
+//! - Base and end (exclusive) have 20 digits, so that names sort by offset.
+//! - A file with rows of several partitions is in `kp=many`, see `write::shared`.
+//! - Only the exact form that `FileName` writes is parsed, so a foreign file in the folder is never taken for ours.
+//!
+//! Pure; called by the conversion, the clean-up at start and tests.
 
 use chrono::NaiveDate;
 use std::fmt;
@@ -49,12 +53,12 @@ pub struct FileName {
     /// Day of the rows' append time.
     pub day: Day,
     pub partition: i32,
-    /// Offsets [base, end). Of a shared file when its rows were converted, in milliseconds since 1970.
+    /// Offsets [base, end). For a shared file, the time span in which its rows were converted, in milliseconds since 1970.
     pub base: i64,
     pub end: i64,
     /// Leader epoch of the last batch.
     pub leader_epoch: i32,
-    /// Makes a second attempt another object.
+    /// Gives each attempt a different object name.
     pub random: u32,
 }
 
@@ -134,7 +138,7 @@ fn is_uuid(text: &str) -> bool {
     text.len() == 36 && text.bytes().all(|b| b == b'-' || b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
 }
 
-/// Its copy for readers without a catalog, and the object that names the newest of these.
+/// The copy of a metadata file for readers without a catalog. `version_hint` names the newest copy.
 pub fn metadata_copy(location: &str, version: u64) -> String {
     format!("{}/v{version}.metadata.json", metadata_prefix(location))
 }
@@ -152,7 +156,7 @@ pub fn manifest(location: &str, number: usize, uuid: &str) -> String {
     format!("{}/{uuid}-m{number}.avro", metadata_prefix(location))
 }
 
-/// Marks a manifest that had no room for the next entry. Its length does not tell: entries are packed.
+/// Marks a manifest that had no room for the next entry. Its size cannot show that, because entries are compressed.
 const FULL: &str = "-full";
 
 /// A commit's manifest that no merge would make fuller.
@@ -165,7 +169,7 @@ pub fn is_full_manifest(path: &str) -> bool {
     path.strip_suffix(".avro").is_some_and(|name| name.ends_with(FULL))
 }
 
-/// Characters of a table's name in its folder's: file systems take 255, and what tells folders apart comes behind it.
+/// Characters of a table's name that go into its folder name. File systems allow 255, and a suffix may follow.
 const PLACE_MAX: usize = 200;
 
 /// Where a table lives, below the lake's root.
@@ -178,14 +182,14 @@ pub fn namespace(location: &str) -> &str {
     location.split_once('/').map_or(location, |(namespace, _)| namespace)
 }
 
-/// A location that no other topic had: for a place where something lies already.
+/// A location that is unique to this topic id, for when the usual one is occupied.
 pub fn location_apart(location: &str, topic: &str) -> String {
     let short: String = topic.chars().filter(char::is_ascii_hexdigit).take(8).collect();
     format!("{location}__{short}")
 }
 
-/// Where the dead letters of a table live: beside it, for what is below a table is the table's. With a part of the topic's
-/// id, which no other place has.
+/// The location of a table's dead letters: beside the table, because everything below it belongs to the table. Part of the topic
+/// id makes it unique.
 pub fn dead_letters(location: &str, topic: &str) -> String {
     let short: String = topic.chars().filter(char::is_ascii_hexdigit).take(8).collect();
     format!("{location}__dlq_{short}")

@@ -1,10 +1,10 @@
-//! What is done to a table's files. This crate knows no broker and no cluster: the crate `lake` decides when, and commits.
+//! Operations on a table's files. This crate knows no broker and no cluster: the crate `lake` decides when, and commits.
 //!
 //! - `write` turns ranges of a log into Parquet files, with the typed columns of `columns` beside the fixed ones of `schema`.
 //! - `rewrite` merges files and changes their columns, and `orphans` removes those that no snapshot needs.
 //! - `read` loads manifests, and `verify` compares a table with its log.
 //! - `iceberg` is the table format, `layout` has the names of objects, and `store` is the object store.
-//! - `machine` decides when a range is cut and when a file counts.
+//! - `machine` decides when a range is cut and when a file is committed.
 //! - `pool` has the threads that do the work, and `jobs` is how other crates start it.
 
 pub mod claim;

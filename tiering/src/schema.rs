@@ -1,7 +1,11 @@
-//! The frozen columns of every topic table, with their field ids. Adding is allowed, changing never.
+//! The frozen columns of every topic table, with their field ids.
 //!
-//! Typed columns, from 100 on, are a table's own and stand before the blobs. Ids below 100 are ours; required are 1, 2, 4 and 6. Small columns come first and blobs last, so that a reader
-//! of a few columns touches neighbouring bytes. Called by `rows` and `parquet`.
+//! Invariants:
+//! - Columns may be added, but never changed.
+//! - Ids below 100 are ours; 1, 2, 4 and 6 are required. A table's own typed columns have ids from 100 on.
+//! - Small columns come first, then typed columns, then blobs, so that a reader of a few columns touches neighbouring bytes.
+//!
+//! Used by `write::rows` and `write::parquet`.
 
 use crate::columns::Columns;
 use arrow_schema::{DataType, Field, Fields, Schema, TimeUnit};

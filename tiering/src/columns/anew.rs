@@ -1,7 +1,10 @@
-//! Types found anew, for columns that got theirs under another setting.
+//! Infers types again for columns that got their type under other settings.
 //!
-//! Invariants: a column gets another type only if that holds every value of the table; named types stay. Called by the
-//! rebuild.
+//! Invariants:
+//! - A column changes its type only if the new type holds every value in the table.
+//! - Types that the user named stay.
+//!
+//! Called by the rebuild of a table.
 
 use super::decode::json::CsvFormat;
 use super::format::{Format, ValueFormat};
@@ -34,7 +37,7 @@ fn is_unwanted_date(format: &Format, c: &Column) -> bool {
     !format.dates && matches!(c.kind, Kind::Date | Kind::Timestamptz)
 }
 
-/// Paths whose columns a data file filled by other settings than those of `format`.
+/// Paths whose columns this data file filled under settings that differ from `format`.
 pub fn doubted(format: &Format, all: &Columns, file: Bytes) -> Result<Paths, ParquetError> {
     let made = Made::of(ParquetRecordBatchReaderBuilder::try_new(file)?.metadata());
     let is_other = match (&made.format, &format.value) {
@@ -72,17 +75,17 @@ pub fn sorts(format: &Format, paths: &Paths, file: Bytes) -> Result<Observed, Pa
     Ok(out)
 }
 
-/// Columns that take the names of those whose values, all of which were `seen`, ask for another type.
+/// Replacement columns for those that need another type. `seen` covers all of their values.
 pub fn retyped(format: &Format, all: &Columns, seen: &Observed) -> Vec<NewColumn> {
     let mut names = Names::new(all.list().iter().map(|c| c.name.as_str()));
     let options = Options { dates: format.dates, columns_max: format.columns_max };
     let one = |c: &Column| {
         let counts = &seen.seen.iter().find(|s| s.path == c.path)?.counts;
         let (kind, has_text) = first_kinds(counts, options);
-        // Only text holds these.
+        // Only a string column can hold these values.
         let kind = if has_text || counts.sum(&[Sort::Object, Sort::Word]) > 0 { Kind::String } else { kind };
         let is_wrong = match c.kind {
-            // Somebody may sum the numbers that it has.
+            // Keep a numeric column that has any numbers, because queries may sum them.
             Kind::Long | Kind::Double => counts.sum(&NUMBERS) == 0,
             Kind::String => true,
             Kind::Boolean | Kind::Date | Kind::Timestamptz => is_unwanted_date(format, c),

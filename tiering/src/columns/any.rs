@@ -1,4 +1,4 @@
-//! One type for all sources of columns, so that `jobs` need not be generic.
+//! A type-erased `ColumnSource`, so that `jobs` need not be generic.
 
 use super::{ColumnSource, Columns, NewColumn, Passed, Tally};
 use futures::future::LocalBoxFuture;

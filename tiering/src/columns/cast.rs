@@ -1,8 +1,13 @@
-//! Values in the type that a user asked for: `lake.columns=amount double` over `"12.50"`.
+//! Casts values to the type that a user asked for, such as `"12.50"` under `lake.columns=amount double`.
 //!
-//! Invariants: pure; gives exactly the value that was written or nothing, and whoever asked is told why. Numbers are
-//! milliseconds since 1970 for `timestamptz` and days since 1970 for `date`, as Debezium and most programs write them; a
-//! time without a zone is one in UTC. Called by `slots` when a value does not fit a column as it is.
+//! Invariants:
+//! - The functions are pure.
+//! - A cast gives exactly the value that was written, or nothing; then the row says why.
+//! - Numbers are milliseconds since 1970 for `timestamptz` and days since 1970 for `date`, as Debezium and most programs write
+//!   them.
+//! - A time without a zone is in UTC.
+//!
+//! Called by `slots` when a value does not fit a column as it is.
 
 use super::decode::scan::{EXACT_MAX, Number, Scanner};
 use super::list::Kind;
@@ -18,15 +23,15 @@ pub enum Cell {
     Date(i32),
 }
 
-/// Microseconds of 0001-01-01 and of the last one of 9999: what all readers can show.
+/// From 0001-01-01 to the end of 9999 in microseconds: the range that all readers can show.
 const TIMES: std::ops::RangeInclusive<i64> = -62_135_596_800_000_000..=253_402_300_799_999_999;
 /// Days of 0001-01-01 and 9999-12-31.
 const DAYS: std::ops::RangeInclusive<i32> = -719_162..=2_932_896;
 const DAY_US: i64 = 86_400_000_000;
-/// Characters of a number with marks, without those between groups.
+/// Maximum length of a formatted number, without its group separators.
 const MARKED_MAX: usize = 64;
 
-/// The whole number that `text` stands for, if it does, which was read as the double `v`.
+/// The integer that `text` stands for, if it is one. `v` is `text` parsed as a double.
 #[inline]
 pub fn whole(v: f64, text: &[u8]) -> Option<i64> {
     match v.fract() == 0.0 {
@@ -37,7 +42,7 @@ pub fn whole(v: f64, text: &[u8]) -> Option<i64> {
     }
 }
 
-/// The same by the digits themselves: `9007199254740993.0` is not what its double is. Whatever marks are among them.
+/// Like `whole`, but from the digits, because a double rounds `9007199254740993.0`. Separators are ignored.
 #[cold]
 fn whole_of_digits(v: f64, text: &[u8]) -> Option<i64> {
     let size = v.abs();
@@ -55,7 +60,7 @@ fn whole_of_digits(v: f64, text: &[u8]) -> Option<i64> {
     if v < 0.0 { 0i64.checked_sub_unsigned(n) } else { i64::try_from(n).ok() }
 }
 
-/// A number in a column of this kind, with the text that it was written as.
+/// Casts a number to `kind`. `written` is its original text.
 pub fn number(kind: Kind, n: Number, written: &[u8]) -> Option<Cell> {
     match (kind, n) {
         (Kind::Boolean, Number::Int(v @ (0 | 1))) => Some(Cell::Bool(v == 1)),
@@ -84,7 +89,7 @@ fn day(days: i32) -> Option<Cell> {
     DAYS.contains(&days).then_some(Cell::Date(days))
 }
 
-/// Text in a column of this kind.
+/// Casts text to `kind`.
 pub fn text(kind: Kind, text: &str) -> Option<Cell> {
     let text = text.trim();
     match kind {
@@ -126,26 +131,26 @@ pub fn is_doubtful(kind: Kind, text: &str) -> bool {
     looks_so && text.bytes().all(|b| b.is_ascii_digit())
 }
 
-/// A large whole number as the double that is shown with the same digits, if there is one.
+/// Casts a large integer to a double, if that double prints with the same digits.
 pub fn large(text: &str) -> Option<Cell> {
     let text = text.trim();
     let v = text.parse::<f64>().ok().filter(|v| v.is_finite())?;
     (v.abs().to_string() == text.trim_start_matches(['+', '-', '0'])).then_some(Cell::Double(v))
 }
 
-/// A number as JSON has it.
+/// Parses a number by JSON's grammar.
 pub fn strict(text: &str) -> Option<Number> {
     let mut s = Scanner::new(text);
     s.number().ok().filter(|_| s.at == text.len())
 }
 
-/// What people put between groups of three digits, or before a fraction.
+/// Whether `c` can be a group separator or a decimal mark.
 pub fn is_mark(c: char) -> bool {
     matches!(c, '.' | ',' | ' ' | '\u{a0}' | '\u{202f}' | '\'' | '\u{2019}')
 }
 
-/// A number that may have marks: one kind of them between groups, which must be right, and `decimal` before the fraction.
-/// `read` gets its text without the former and with a point for the latter.
+/// Parses a number with the decimal mark `decimal` and at most one kind of group separator, which must be placed correctly.
+/// `read` gets the text without separators and with a decimal point.
 pub fn marked(text: &str, decimal: char, read: fn(&str) -> Option<Number>) -> Option<Number> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let end = unsigned.find(decimal).or_else(|| unsigned.find(['e', 'E'])).unwrap_or(unsigned.len());
@@ -169,7 +174,7 @@ pub fn marked(text: &str, decimal: char, read: fn(&str) -> Option<Number>) -> Op
     read(std::str::from_utf8(plain.get(..len)?).ok()?)
 }
 
-/// A number as people write it in text: with a plus sign, leading zeros or without a digit before the point, too.
+/// Parses a number leniently: also with a plus sign, leading zeros or no digit before the point.
 pub fn parse(text: &str) -> Option<Number> {
     if let Some(n) = strict(text) {
         return Some(n);

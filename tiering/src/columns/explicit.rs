@@ -1,19 +1,24 @@
-//! Columns that people name: `id long, "a.b" double as ab, user.name string, *`.
+//! Parses the columns that a user names in `lake.columns`: `id long, "a.b" double as ab, user.name string, *`.
 //!
-//! Invariants: what is refused is refused with the words that are wrong; at most `COLUMNS_MAX` columns of at most
-//! `DEPTH_MAX` keys. A key is a word, or anything in double quotes (a quote in it twice); `*` as the last key is the
-//! whole object as JSON text; `*` alone stands for all other columns, which are found out. Called where a topic's properties are checked and used.
+//! A key is a word, or anything in double quotes (a quote inside is doubled). `*` as the last key is the whole object as JSON
+//! text. `*` alone stands for all other columns, which are inferred.
+//!
+//! Invariants:
+//! - An error quotes the words that are wrong.
+//! - There are at most `COLUMNS_MAX` columns of at most `DEPTH_MAX` keys.
+//!
+//! Called where a topic's configs are validated and used.
 
 use super::list::{COLUMNS_MAX, DEPTH_MAX, EVERY_KEY, Kind, NewColumn, Role};
 use super::names::{NAME_MAX, Names, is_reserved};
 
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
-/// What a text names.
+/// A parsed `lake.columns`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pinned {
     pub columns: Vec<NewColumn>,
-    /// Columns for other keys are found out, as without any that are named.
+    /// Columns for other keys are inferred, as if none were named.
     pub others: bool,
 }
 

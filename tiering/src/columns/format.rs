@@ -1,7 +1,6 @@
-//! What a topic's rows look like: `lake.format`, `lake.value.format`, `lake.columns`, `lake.bad.records`.
+//! The configs that shape a topic's rows: `lake.format`, `lake.value.format`, `lake.columns`, `lake.bad.records`.
 //!
-//! Invariant: plain data, checked when it was made. Made of a topic's configs, used by the conversion and by whoever
-//! proves tables equal to logs.
+//! A `Format` is plain data, validated when it is built from a topic's configs. Used by the conversion and by `verify`.
 
 use super::decode::json::{CsvFormat, Decoder};
 use super::explicit::Pinned;
@@ -15,21 +14,21 @@ pub enum ValueFormat {
     #[default]
     Auto,
     Json,
-    /// Without a header nothing can be named, and values stay as they are.
+    /// Without a header the fields have no names, so values are not decoded.
     Csv(CsvFormat),
 }
 
 /// `lake.bad.records`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BadRecords {
-    /// The row is there, with the value, without typed columns, with an error.
+    /// The row keeps its raw value and gets an error instead of typed columns.
     #[default]
     Raw,
-    /// The row is in the table's dead letters instead.
+    /// The row goes to the dead-letter table instead.
     Dlq,
-    /// There is no row; how many are missing is counted.
+    /// The row is dropped and counted.
     Drop,
-    /// Nothing more of the partition is converted until somebody has decided.
+    /// Conversion of the partition stops until an operator intervenes.
     Suspend,
 }
 
@@ -41,11 +40,11 @@ pub struct Format {
     pub typed: bool,
     pub value: ValueFormat,
     pub bad: BadRecords,
-    /// Strings that are dates or times become columns of these.
+    /// Strings that are dates or times get date or timestamp columns.
     pub dates: bool,
     /// `lake.columns`.
     pub pinned: Option<Pinned>,
-    /// `lake.columns.max`: columns that a table gets by itself.
+    /// `lake.columns.max`: the limit on inferred columns.
     pub columns_max: usize,
 }
 
@@ -64,7 +63,7 @@ impl Default for Format {
 }
 
 impl Format {
-    /// Rows as they were before there were typed columns.
+    /// A format without typed columns.
     pub fn raw() -> Format {
         Format { typed: false, ..Format::default() }
     }
@@ -76,11 +75,11 @@ impl Format {
             ValueFormat::Csv(format) => Decoder::csv(columns, rest, format).ok()?,
             ValueFormat::Auto | ValueFormat::Json => Decoder::json(columns, rest),
         };
-        // Nobody asks what found no column, unless it is kept.
+        // Keys without a column matter only for inference and for `value_rest`.
         Some(if self.infers() || rest { decoder } else { decoder.closed() })
     }
 
-    /// Whether values are read at all: a header of CSV may be missing, or wrong.
+    /// Whether values are decoded at all: a CSV header may be missing or invalid.
     fn reads(&self) -> bool {
         self.decoder(&Columns::default()).is_some()
     }
@@ -90,13 +89,12 @@ impl Format {
         self.infers() && self.reads()
     }
 
-    /// Whether columns are found out.
+    /// Whether columns are inferred.
     pub fn infers(&self) -> bool {
         self.pinned.as_ref().is_none_or(|p| p.others)
     }
 
-    /// The columns that the user named, by the keys that they have in the table: `price` may be the name that it shows for
-    /// the key `Price`.
+    /// The columns that the user named, resolved to the table's keys: `price` may be the column name of the key `Price`.
     fn pinned(&self, all: &Columns) -> Vec<NewColumn> {
         let of = |p: &NewColumn| {
             let p =
@@ -105,7 +103,7 @@ impl Format {
                 c.role == Role::Plain && c.name == p.name && sanitise(&c.path) == sanitise(&p.path)
             };
             let shown = all.living().find(is_shown);
-            // Once such a column has the type that was asked for, or will have it, a record with the very key changes nothing.
+            // Once that column has or will get the requested type, it stays the match even if a record has the exact key.
             let is_made = |s: &Column| {
                 let is_it = |c: &Column| c.path == s.path && c.kind == p.kind;
                 all.living().any(|c| is_it(c) && (c.id == s.id || (c.takes_name && c.after == Some(s.id))))
@@ -134,14 +132,14 @@ impl Format {
         (p.role == Role::Plain && !is_named && !all.list().iter().any(is_in_the_way)).then_some(name)
     }
 
-    /// A table's columns, those marked whose types the user named.
+    /// The table's columns, with `is_asked` set on those whose type the user named.
     pub fn marked(&self, all: &Columns) -> Columns {
         let pinned = self.pinned(all);
         let is_asked = |c: &Column| names(&pinned, c);
         Columns::new(all.list().iter().map(|c| Column { is_asked: is_asked(c), ..c.clone() }).collect())
     }
 
-    /// Of a table's columns those that this format fills.
+    /// The table's columns that this format fills.
     pub fn active(&self, all: &Columns) -> Columns {
         let pinned = self.pinned(all);
         let is_wanted = |c: &&Column| match c.path.is_empty() {
@@ -160,7 +158,7 @@ impl Format {
 
     /// Pinned columns that the table does not have.
     pub fn missing(&self, all: &Columns) -> Vec<NewColumn> {
-        // Files may still have the columns that retired.
+        // Retired columns keep their names reserved, because files may still have them.
         let mut names = Names::new(all.list().iter().map(|c| c.name.as_str()));
         let open: Vec<i32> = all.living().filter(|c| c.is_open).map(|c| c.id).collect();
         let then = all.settled(&open);
@@ -168,7 +166,7 @@ impl Format {
     }
 }
 
-/// A named column with the header's spelling of its field. JSON has no such list: its very key may still come.
+/// Gives a named column the CSV header's spelling of its field. JSON has no header, so there the exact key may still arrive.
 fn as_in_header(p: NewColumn, header: &[String]) -> NewColumn {
     if header.iter().any(|field| matches!(&p.path[..], [key] if key.trim() == field)) {
         return p;
@@ -180,12 +178,12 @@ fn as_in_header(p: NewColumn, header: &[String]) -> NewColumn {
     }
 }
 
-/// A column that is about to get another's name: further ones may wait for that.
+/// Whether the column is about to take another's name. Further columns may be waiting for that.
 fn is_heir(c: &Column) -> bool {
     c.is_open && c.takes_name
 }
 
-/// Whether a column is filled although none are found out. Text beside a named column is said to have all values.
+/// Whether a column is filled even without inference. The text column beside a named one is, because it promises all values.
 fn is_kept(pinned: &[NewColumn], c: &Column) -> bool {
     names(pinned, c) || is_heir(c) || (c.role == Role::Text && pinned.iter().any(|p| p.path == c.path))
 }
@@ -194,15 +192,15 @@ fn names(pinned: &[NewColumn], c: &Column) -> bool {
     pinned.iter().any(|p| p.path == c.path && p.kind == c.kind)
 }
 
-/// A named column as the table needs it, unless it is there. One that has its name, but another type or key, gives it to the
-/// new one once that has the values of all rows. `all`: the columns as they will be when no file lacks any.
+/// The column to add for the named column `p`, unless the table has it. An existing column with that name but another type or key
+/// hands the name over once the new one is filled for all rows. `all`: the columns as they will be when no file lacks any.
 fn missing(p: &NewColumn, all: &Columns, names: &mut Names) -> Option<NewColumn> {
     let Some(o) = all.living().find(|c| c.name.eq_ignore_ascii_case(&p.name)) else {
         let last = all.living().filter(|c| c.path == p.path).last().map(|c| c.id);
         return names.take(&p.name).then(|| NewColumn { after: last, ..p.clone() });
     };
-    // Text beside a column has values that nobody converted, so the column is made anew even if its type stays. That it is
-    // late and younger than the text tells the new one from any that was found out.
+    // A text column beside it holds values that were never cast, so the column is recreated even if its type stays. The recreated
+    // one differs from an inferred one by being late and newer than the text column.
     let converts = o.role == Role::Plain && p.kind != Kind::String;
     let text = all.living().find(|t| converts && t.role == Role::Text && t.path == p.path);
     if o.path == p.path && o.kind == p.kind && text.is_none_or(|t| o.is_late && o.id > t.id) {
@@ -211,7 +209,7 @@ fn missing(p: &NewColumn, all: &Columns, names: &mut Names) -> Option<NewColumn>
     let heir = NewColumn { after: Some(o.id), takes_name: true, ..p.clone() };
     Some(match o.path == p.path {
         true => NewColumn { name: names.conflict(&p.name, 2), role: o.role, is_late: text.is_some(), ..heir },
-        // The name of the other key's column until they swap, and that one's from then on. No file has its values yet.
+        // Start with the name that the other key's column gets when the two swap names. No file has this key's values yet.
         false => NewColumn { name: names.primary(&o.path), is_late: true, ..heir },
     })
 }

@@ -1,11 +1,15 @@
-//! New columns for what found none.
+//! Infers new columns for values that no column took.
 //!
-//! Invariants: a pure function of the columns there are and of what was seen; only adds; the same input gives the same
-//! columns in the same order. A path gets its column when at least one row in `SHARE` has it; its type holds every value
-//! seen, or most of them are numbers, and a column of text beside it has them all. When a type turns out too narrow the
-//! path gets a wider column, which takes the name of the one before. Objects whose keys are ids, or that have more than
-//! `MAP_KEYS` keys of one sort of values, are one column of JSON text. A path that gets no column is named, so that older
-//! rows can be looked at should it get one later. Called for each batch that is written.
+//! Invariants:
+//! - The result is a pure function of the existing columns and the observed values, including its order.
+//! - Columns are only added.
+//! - A path gets a column when at least one row in `SHARE` has it.
+//! - The column's type holds every value seen, or most values are numbers and a text column beside it holds them all.
+//! - When a type turns out too narrow, the path gets a wider column, which takes over the name.
+//! - An object whose keys are ids, or that has more than `MAP_KEYS` keys with one sort of value, is one column of JSON text.
+//! - A path that gets no column is reported, so that older rows can be filled in if it gets one later.
+//!
+//! Called for each batch that is written.
 
 use super::list::{COLUMNS_MAX, Column, Columns, EVERY_KEY, Kind, NewColumn, Role};
 use super::names::{Names, VALUE_REST};
@@ -16,30 +20,30 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A path that fewer than one in so many rows have gets no column.
 const SHARE: u64 = 100;
-/// Keys of one object above which it is a map and no record.
+/// An object with more keys than this, all of one sort, is a map rather than a struct.
 const MAP_KEYS: usize = 64;
-/// The same for keys that are ids, if there are others beside them; if there are none, one is enough.
+/// An object with this many keys that are ids is a map. If all of its keys are ids, one is enough.
 const MAP_IDS: usize = 8;
-/// A table may have so many times its usual columns, for keys that at least half of all rows have.
+/// Keys that at least half of all rows have may exceed the column limit by this factor.
 const FREQUENT_ROOM: usize = 4;
-/// Rows by which a table's keys can be told frequent.
+/// Rows needed before a key can be judged frequent.
 const JUDGED_ROWS: u64 = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Whether strings that are dates or times become columns of dates and times.
     pub dates: bool,
-    /// Columns that the table gets by itself.
+    /// The limit on inferred columns.
     pub columns_max: usize,
 }
 
-/// What a batch asks of its table.
+/// The changes that a batch needs in its table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inferred {
     pub new: Vec<NewColumn>,
     /// Paths that got no column.
     pub passed: Vec<Vec<String>>,
-    /// There was no room for so many of them.
+    /// How many of `passed` got no column only because of the column limit.
     pub crowded: usize,
 }
 
@@ -57,7 +61,7 @@ const VALUES: [Sort; 9] = [
     Sort::Code,
 ];
 
-/// The types of a path's columns: the plain one, and whether text stands beside it.
+/// The type of a path's plain column, and whether it needs a text column beside it.
 pub(super) fn first_kinds(c: &Counts, o: Options) -> (Kind, bool) {
     let (bools, numbers, texts, codes) =
         (c.get(Sort::Bool), c.sum(&NUMBERS), c.sum(&TEXTS), c.get(Sort::Code));
@@ -70,7 +74,7 @@ pub(super) fn first_kinds(c: &Counts, o: Options) -> (Kind, bool) {
     match number {
         _ if bools == all => (Kind::Boolean, false),
         Some(kind) if numbers == all => (kind, false),
-        // Codes are digits, too: a sum over the rest of them means nothing.
+        // Codes are digits too, so a numeric column of only the other values would give meaningless sums.
         Some(kind) if codes == 0 && numbers > texts + bools => (kind, true),
         _ if o.dates && c.get(Sort::Date) == all => (Kind::Date, false),
         _ if o.dates && c.get(Sort::Time) == all => (Kind::Timestamptz, false),
@@ -78,7 +82,7 @@ pub(super) fn first_kinds(c: &Counts, o: Options) -> (Kind, bool) {
     }
 }
 
-/// What the columns of one path are.
+/// The columns of one path.
 #[derive(Default)]
 struct Path<'a> {
     plain: Option<&'a Column>,
@@ -95,8 +99,8 @@ impl<'a> Path<'a> {
     }
 }
 
-/// A wider column than `plain`, and whether a column of text is needed, for values that did not fit. `is_exact`: a double
-/// holds all whole numbers that a column of `long` has.
+/// For values that did not fit `plain`: a wider type, and whether a text column is needed. `is_exact`: a double holds every
+/// integer in the `long` column exactly.
 fn wider(plain: &Column, has_text: bool, c: &Counts, is_exact: bool) -> (Option<Kind>, bool) {
     let others = c.sum(&TEXTS) + c.get(Sort::Bool) + c.get(Sort::Code);
     match plain.kind {
@@ -111,7 +115,7 @@ fn wider(plain: &Column, has_text: bool, c: &Counts, is_exact: bool) -> (Option<
     }
 }
 
-/// Rows that have an id as a key, for it to be one that comes back.
+/// An id key that this many rows have is recurring.
 const BACK_ROWS: u64 = 3;
 
 /// Whether a key is made by a machine: a UUID, a hash, a long number, a date, a random id.
@@ -119,7 +123,7 @@ fn is_id(key: &str) -> bool {
     let digits = key.bytes().filter(u8::is_ascii_digit).count();
     let is_hex = key.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-');
     let b = key.as_bytes();
-    // Changes between letters and digits, in one word: `co2_h2o` is made by people.
+    // Count switches between letters and digits per word, so that `co2_h2o` is not an id.
     let turns = |word: &[u8]| {
         word.windows(2).filter(|w| w.iter().filter(|b| b.is_ascii_digit()).count() == 1).count()
     };
@@ -134,7 +138,7 @@ fn is_id(key: &str) -> bool {
     }
 }
 
-/// The coarse sort by which the keys of a map are alike.
+/// A bit set of coarse value types, used to tell whether an object's values are alike.
 fn class(c: &Counts) -> u8 {
     let bits = [c.get(Sort::Bool), c.sum(&NUMBERS), c.sum(&TEXTS) + c.get(Sort::Code), c.get(Sort::Object)];
     bits.iter().enumerate().fold(0, |all, (i, n)| all | u8::from(*n > 0) << i)
@@ -172,7 +176,7 @@ fn maps<'a>(have: &'a Columns, tally: &'a Tally, unfit: &'a Observed) -> BTreeSe
         let mut add = |path: &'a [String], class: u8| {
             let Some((key, rest)) = path.get(parent.len()..).and_then(<[_]>::split_first) else { return };
             of.names.insert(key);
-            // What lies deeper makes the key an object.
+            // A deeper path means that this key holds an object.
             of.classes |= if rest.is_empty() { class } else { 8 };
         };
         tally.below(parent).for_each(|(path, counts)| add(path, class(counts)));
@@ -190,10 +194,10 @@ fn maps<'a>(have: &'a Columns, tally: &'a Tally, unfit: &'a Observed) -> BTreeSe
     out
 }
 
-/// What new columns are made of.
+/// The input of inference.
 pub struct Evidence<'a> {
     pub have: &'a Columns,
-    /// What found no column in this batch, of so many rows that were objects.
+    /// Values of this batch that no column took. `objects` counts the batch's rows that decoded.
     pub unfit: &'a Observed,
     pub objects: u64,
     /// The same over the batches so far, this one included.
@@ -206,15 +210,15 @@ impl<'a> Evidence<'a> {
     /// Whether enough rows have a path for a column of its own.
     fn is_wanted(&self, s: &Seen) -> bool {
         let (here, ever) = (s.counts.sum(&VALUES), self.tally.of(&s.path).sum(&VALUES));
-        // Ids as keys: every record may have others, and some hundred records would fill the table. In the outermost object, which
-        // cannot become a map, those that come back are like other keys: they may be devices.
+        // If keys are ids, every record may have different ones, and a few hundred records would fill the table. The outermost
+        // object cannot become a map, so there recurring ids are treated as ordinary keys: they may name devices.
         if s.path.iter().any(|key| is_id(key)) && !(s.path.len() == 1 && ever >= BACK_ROWS) {
             return ever * 2 >= self.tally.objects;
         }
         here * SHARE >= self.objects || ever * SHARE >= self.tally.objects
     }
 
-    /// Of new paths those for which there is room, the most frequent ones first; beside `had` columns.
+    /// The new paths that fit beside `had` existing columns, the most frequent first.
     fn admitted(
         &self,
         new: impl Iterator<Item = &'a Seen>,
@@ -253,7 +257,7 @@ fn widen(
     text.into_iter().chain(kind.map(|kind| after(plain, kind, names)))
 }
 
-/// The columns to add for older values that did not fit one which newer values had asked for. `is_exact` as in `infer`.
+/// The columns to add when older values do not fit a column that was inferred from newer ones. `is_exact` as in `infer`.
 pub fn widened(have: &Columns, unfit: &Observed, is_exact: impl Fn(i32) -> bool) -> Vec<NewColumn> {
     let (paths, mut out) = (paths(have), Vec::new());
     let mut names = Names::new(have.list().iter().map(|c| c.name.as_str()));
@@ -265,7 +269,7 @@ pub fn widened(have: &Columns, unfit: &Observed, is_exact: impl Fn(i32) -> bool)
     out
 }
 
-/// The columns to add for what found none. `is_exact`: a double holds all that the column with this id has.
+/// The columns to add for values that no column took. `is_exact`: a double holds all values of the column with this id.
 pub fn infer(e: &Evidence<'_>, o: Options, is_exact: impl Fn(i32) -> bool) -> Inferred {
     let paths = paths(e.have);
     let maps = maps(e.have, e.tally, e.unfit);
@@ -295,7 +299,7 @@ pub fn infer(e: &Evidence<'_>, o: Options, is_exact: impl Fn(i32) -> bool) -> In
             found if admitted.contains(s.path.as_slice()) => {
                 let named = found.and_then(|_| e.have.living().filter(|c| c.path == s.path).last());
                 let is_late = e.passed.has(&s.path);
-                // What older rows have counts, too, as far as it is remembered.
+                // Include the values of older rows, as far as the tally remembers them.
                 let ever = if is_late { s.counts.plus(&e.tally.of(&s.path)) } else { s.counts };
                 let is_late = is_late || had_objects(&s.path, e.have, e.passed);
                 out.new.extend(first(s, &ever, named, is_late, &mut names, o));
@@ -309,14 +313,14 @@ pub fn infer(e: &Evidence<'_>, o: Options, is_exact: impl Fn(i32) -> bool) -> In
     out
 }
 
-/// Whether older rows may have objects at a path, which a column of text holds, too.
+/// Whether older rows may have objects at this path, which a string column would also hold.
 pub(super) fn had_objects(path: &[String], have: &Columns, passed: &Passed) -> bool {
     let keys = path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(path);
     let whole: Vec<String> = keys.iter().cloned().chain([EVERY_KEY.to_string()]).collect();
     passed.has(&whole) || have.living().any(|c| c.path.len() > keys.len() && c.path.starts_with(keys))
 }
 
-/// The first columns of a path. `named`: a user has one of it under another name.
+/// The first columns of a path. `named`: a column that the user named for this path under another name.
 fn first(
     s: &Seen,
     ever: &Counts,
@@ -351,13 +355,13 @@ pub(super) fn after(plain: &Column, kind: Kind, names: &mut Names) -> NewColumn 
     }
 }
 
-/// A column that has as text whatever the path has.
+/// A text column beside `plain`, which holds every value of the path.
 fn beside(plain: &Column, names: &mut Names) -> NewColumn {
     NewColumn { kind: Kind::String, role: Role::Text, takes_name: false, ..after(plain, Kind::String, names) }
 }
 
-/// The columns that a table of format version 1 needs to be whole: it put what did not fit a path's first column into
-/// further ones, and none has it all.
+/// The columns that a table of format version 1 needs to be complete. That version put values that did not fit a path's first
+/// column into further columns, so no column has them all.
 pub fn overdue(have: &Columns, is_exact: impl Fn(i32) -> bool) -> Vec<NewColumn> {
     let mut names = Names::new(have.list().iter().map(|c| c.name.as_str()));
     let (paths, mut out) = (paths(have), Vec::new());
@@ -384,7 +388,7 @@ pub fn overdue(have: &Columns, is_exact: impl Fn(i32) -> bool) -> Vec<NewColumn>
     out
 }
 
-/// The column for all that found no column, in a table without the values themselves.
+/// The `value_rest` column: it holds what no other column took, in a table without raw values.
 pub fn rest_column() -> NewColumn {
     NewColumn { name: VALUE_REST.to_string(), kind: Kind::String, ..NewColumn::default() }
 }

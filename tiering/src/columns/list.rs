@@ -1,9 +1,13 @@
-//! The typed columns of a table: name, kind, and the keys that lead to the value.
+//! The typed columns of a table: their names, types, and the paths of keys that lead to their values.
 //!
-//! Invariants: a set of columns never changes, another one is made from it; the order is that of the ids. Several columns
-//! may have the same path: a value goes into every one whose type can hold it, and the plain one, which has the path's
-//! name, holds all of them, or all numbers if there is a column of text beside it. A path longer than `DEPTH_MAX` finds
-//! nothing. Called by the decoders, `infer` and whoever keeps the columns.
+//! Invariants:
+//! - A set of columns is immutable; a change makes a new set.
+//! - Columns are ordered by id.
+//! - Several columns may share a path; a value goes into each one whose type can hold it.
+//! - The plain column has the path's name and holds all of its values, or all numbers if a text column is beside it.
+//! - A path longer than `DEPTH_MAX` matches nothing.
+//!
+//! Used by the decoders, `infer` and the code that stores the columns.
 
 use super::names::sanitise;
 use super::tree::Tree;
@@ -11,11 +15,11 @@ use arrow_schema::{DataType, Field};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-/// Typed columns that a table gets by itself, unless `lake.columns.max` says otherwise.
+/// Default of `lake.columns.max`, the limit on inferred columns.
 pub const COLUMNS_USUAL: usize = 256;
-/// Most typed columns of one table, whatever its configs say: each is named several times in a metadata file.
+/// Hard limit on the typed columns of a table, because each is named several times in a metadata file.
 pub const COLUMNS_MAX: usize = 2_000;
-/// Keys on the longest path that is taken apart; what lies deeper stays JSON text.
+/// Maximum keys in a flattened path; deeper values stay JSON text.
 pub const DEPTH_MAX: usize = 5;
 /// Last key of the path of a column that takes a whole object.
 pub const EVERY_KEY: &str = "*";
@@ -63,7 +67,7 @@ impl Kind {
     }
 }
 
-/// What a column is to its path.
+/// The role of a column among the columns of its path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
     /// Has the path's name, or will get it: the last one of a path holds every value, or every number.
@@ -71,8 +75,7 @@ pub enum Role {
     Plain,
     /// Beside a column of numbers: holds every value as text.
     Text,
-    /// Something that a user named beside the plain column, or that a table of format version 1 had for what did not fit
-    /// the first column.
+    /// A further column that a user named, or one that format version 1 used for values that did not fit the first column.
     Extra,
 }
 
@@ -84,16 +87,16 @@ pub struct Column {
     pub path: Vec<String>,
     pub kind: Kind,
     pub role: Role,
-    /// The column that it goes on from, of the same path unless it only takes the name: a file that has that one and not
-    /// this lacks values.
+    /// The predecessor: a file that has that column but not this one lacks values. It has the same path, unless this column only
+    /// takes over its name.
     pub after: Option<i32>,
-    /// It gets the name of `after` once all files that should have it do.
+    /// The column takes the name of `after` when it settles, that is, once every file that needs it has it.
     pub takes_name: bool,
-    /// Any file may lack values for it: the path had been passed over, or a setting left the column out.
+    /// Any file may lack its values, because the path had been passed over or a setting left the column out.
     pub is_late: bool,
-    /// Some of the table's files may still lack it.
+    /// Some files may still lack it. Set with `after` or `is_late`; cleared with `takes_name` when the column settles.
     pub is_open: bool,
-    /// Another column has its name and its values: no schema shows it and no new file has it.
+    /// Another column took over its name and values: no schema shows it and no new file has it.
     pub is_retired: bool,
     /// The user named its type, so values are converted to it.
     pub is_asked: bool,
@@ -154,7 +157,7 @@ impl std::fmt::Debug for Columns {
     }
 }
 
-/// A key whose columns were all called something else has a plain one as soon as one of them has the key's own name.
+/// If a path has no plain column, an `Extra` column that has the path's own name becomes the plain one.
 fn find_plain(list: &mut [Column]) {
     let has_name = |c: &Column| c.role == Role::Extra && !c.is_retired && c.name == sanitise(&c.path);
     let named: Vec<usize> = (0..).zip(&*list).filter(|(_, c)| has_name(c)).map(|(at, _)| at).collect();
@@ -174,13 +177,13 @@ impl Columns {
         Columns { list: list.into(), tree: Arc::new(tree) }
     }
 
-    /// These and more, whose ids count from `first_id`.
+    /// These columns plus `new`, whose ids count from `first_id`.
     pub fn with(&self, new: &[NewColumn], first_id: i32) -> Columns {
         let more = new.iter().zip(first_id..).map(|(c, id)| c.with_id(id));
         Columns::new(self.list.iter().cloned().chain(more).collect())
     }
 
-    /// These, of which some are left out of new files although the rows there may have values for them.
+    /// These columns, with `ids` marked late and open, because new files omit them although their rows may have such values.
     pub fn left_out(&self, ids: &[i32]) -> Columns {
         let one = |c: &Column| match ids.contains(&c.id) {
             true => Column { is_late: true, is_open: true, ..c.clone() },
@@ -206,7 +209,7 @@ impl Columns {
         self.list.iter().map(Column::field).collect()
     }
 
-    /// Those that new files have.
+    /// The columns that are not retired.
     pub fn living(&self) -> impl Iterator<Item = &Column> {
         self.list.iter().filter(|c| !c.is_retired)
     }
@@ -215,10 +218,10 @@ impl Columns {
         self.list.iter().find(|c| c.id == id)
     }
 
-    /// Columns that a file with the ids `has` should have and has not: rows of it have values for them.
+    /// The columns that a file lacks although its rows may have values for them. `has` tells which ids the file has.
     pub fn lacking(&self, has: impl Fn(i32) -> bool) -> Vec<&Column> {
         let mut out: Vec<&Column> = Vec::new();
-        // Of a chain of columns each follows from the one before.
+        // Follow chains: a column is also lacking if its predecessor is.
         for c in self.list.iter().filter(|c| !has(c.id)) {
             let follows = |id: i32| has(id) || out.iter().any(|c| c.id == id);
             if c.is_late || c.after.is_some_and(follows) {
@@ -229,8 +232,8 @@ impl Columns {
         out
     }
 
-    /// Of the columns `full`, which no file lacks any more, those that can settle: one that takes a name waits for those that
-    /// came before and will give that name to the column that it takes it from.
+    /// The columns of `full` (no file lacks them any more) that can settle now. One that takes a name waits for earlier columns
+    /// that take the same name first.
     pub fn in_turn(&self, full: &[i32]) -> Vec<i32> {
         let mut out: Vec<i32> = Vec::new();
         for c in self.living().filter(|c| c.is_open && full.contains(&c.id)) {
@@ -244,8 +247,8 @@ impl Columns {
         out
     }
 
-    /// These as they are once the columns `full` settle, in their order: each takes the name that it waits for, and a
-    /// column of the same path that had it retires. Raft does the same with its record.
+    /// These columns after `full` have settled, in that order: each takes the name that it waits for, and the previous holder
+    /// retires if it has the same path. The table's Raft record makes the same change.
     pub fn settled(&self, full: &[i32]) -> Columns {
         let mut list = self.list.to_vec();
         for id in full {
@@ -260,8 +263,7 @@ impl Columns {
         Columns::new(list)
     }
 
-    /// What is to be known of columns and does not show in their names, by their ids: where their values come from, and
-    /// what they do not have.
+    /// Column docs for the schema, by id: the source path if the name does not show it, and which values the column lacks.
     pub fn notes(&self) -> BTreeMap<i32, String> {
         let one = |c: &Column| {
             let mut note = String::new();
@@ -303,7 +305,7 @@ impl Columns {
         self.list.iter().map(shape).eq(other.list.iter().map(shape))
     }
 
-    /// Place of the column for all that found no other, if there is one.
+    /// Index of the `value_rest` column, if there is one.
     pub fn rest(&self) -> Option<usize> {
         self.list.iter().position(|c| c.path.is_empty())
     }

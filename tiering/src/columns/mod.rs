@@ -1,11 +1,16 @@
-//! Typed columns: values that are JSON objects or CSV records become columns of a topic's table.
+//! Typed columns: record values that are JSON objects or CSV records become columns of a topic's table.
 //!
-//! `columns` says which columns there are and where in a value they are found, `json` and `csv` decode values into
-//! Arrow arrays and count what found no column, `infer` makes new columns of that (over many batches: `tally`, `passed`),
-//! `explicit` of a text that people write, `names` gives them their names. Invariants: pure, no IO, clock or randomness; a
-//! column's kind and path never change; no value makes a batch fail: a row that cannot be decoded is null in all typed
-//! columns and has a problem in words; whatever a value can make us remember is bounded. A path whose last key is `*` stands for all keys of the
-//! object above: a string column with that path takes the whole object as JSON text. Called by whoever writes tables.
+//! `list` defines the columns and their paths in a value. `decode` turns values into Arrow arrays and counts those that no column
+//! took. `infer` makes new columns from these counts (`tally` and `passed` carry them across batches), `explicit` from
+//! `lake.columns`, and `names` names them. A string column whose path ends in `*` takes the whole object as JSON text.
+//!
+//! Invariants:
+//! - The code is pure: no IO, clock or randomness.
+//! - A column's kind and path never change.
+//! - No value fails a batch: a row that cannot be decoded is null in all typed columns and has an error text.
+//! - The memory that a value can make us keep is bounded.
+//!
+//! Called by the writers of tables.
 
 pub mod anew;
 mod any;

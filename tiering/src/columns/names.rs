@@ -1,14 +1,19 @@
-//! Names of typed columns, made from the keys that lead to them.
+//! Derives the names of typed columns from their paths.
 //!
-//! Invariants: `[a-z0-9_]`, since not every engine takes more: letters of other scripts are written in Latin ones; 1 to 100 bytes, no digit first; never a name of ours; never ending in `__` and a number,
-//! which means "what did not fit the column without it"; unique without regard to case. Called by `infer` and
-//! `explicit`.
+//! Invariants:
+//! - A name uses only `[a-z0-9_]`, because not every engine accepts more; other scripts are transliterated.
+//! - It has 1 to 100 bytes and does not start with a digit.
+//! - It is never a reserved name.
+//! - It never ends in `__` and a number, because that suffix marks a further column of the same path.
+//! - Names are unique, ignoring case.
+//!
+//! Called by `infer` and `explicit`.
 
 use any_ascii::any_ascii_char;
 use std::collections::BTreeSet;
 
 pub const NAME_MAX: usize = 100;
-/// The column of all that found no column.
+/// The column that holds what no other column took.
 pub const VALUE_REST: &str = "value_rest";
 const OURS: &str = "kafka_";
 /// Names of Iceberg's metadata columns: Spark reads no table that has one of them.
@@ -42,7 +47,7 @@ fn cut(name: &mut String, len: usize) {
     name.truncate(len);
 }
 
-/// Appends a character as a name has it.
+/// Appends a character, transliterated and in lower case.
 fn push(name: &mut String, c: char) {
     if c.is_ascii() {
         name.push(if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '_' });
@@ -55,7 +60,7 @@ fn push(name: &mut String, c: char) {
     latin.chars().for_each(|c| push(name, c));
 }
 
-/// The name that a path asks for.
+/// The preferred name for a path.
 pub fn sanitise(path: &[String]) -> String {
     let mut name = String::new();
     for (i, key) in path.iter().enumerate() {
@@ -112,7 +117,7 @@ impl Names {
         if self.take(&name) {
             return name;
         }
-        // Without what would make it look like a conflict.
+        // Trim underscores, so that the name does not end in `__` and a number.
         let base = name.trim_end_matches('_');
         self.first_free(2, |n| with_suffix(base, &format!("_{n}")))
     }
@@ -129,7 +134,7 @@ impl Names {
         let mut n = from;
         loop {
             let name = name(n);
-            // Ends: there are fewer names than numbers.
+            // The loop ends, because only finitely many names are taken.
             if self.take(&name) {
                 return name;
             }

@@ -1,14 +1,18 @@
-//! What a batch held that found no column: which paths, how often, of which sorts.
+//! Counts of the values in a batch that no column took, by path and sort.
 //!
-//! Invariants: paths in the order in which they were first seen; at most `tree::NODES_MAX` of them, what came after
-//! is only counted; only rows that decode are counted. Made by the decoders, read by `infer`.
+//! Invariants:
+//! - Paths are in the order in which they were first seen.
+//! - At most `tree::NODES_MAX` paths are kept; values of further ones are only counted.
+//! - Only rows that decode are counted.
+//!
+//! Built by the decoders, read by `infer`.
 
 use arrow_array::ArrayRef;
 
-/// What the values of a batch came to.
+/// The result of decoding a batch.
 pub struct Decoded {
     pub rows: usize,
-    /// Rows that decoded: what shares of rows are counted by.
+    /// Rows that decoded: the denominator for how frequent a key is.
     pub objects: u64,
     /// In the order of the columns.
     pub columns: Vec<ArrayRef>,
@@ -16,7 +20,7 @@ pub struct Decoded {
     pub rest: Option<ArrayRef>,
     /// Rows that could not be decoded, and why, in order.
     pub problems: Vec<(usize, String)>,
-    /// Rows that decoded, and why some column of theirs has not what was written, in order.
+    /// Rows that decoded but have a column that lacks the written value, with the reason, in order.
     pub notes: Vec<(usize, String)>,
     /// Ids of schemas that a registry's serializer put before values, by row.
     pub schema_ids: Vec<(usize, u32)>,

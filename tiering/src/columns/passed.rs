@@ -1,16 +1,19 @@
-//! Paths that values had and that got no column: should one come later, older rows have values for it.
+//! A Bloom filter of the paths that had values but got no column: if one gets a column later, older rows need filling.
 //!
-//! Invariants: a path that was added is found for ever; some that were not are found, too, which costs a look at older
-//! rows and nothing else; of a fixed size, whatever keys there are. Kept in a table's record, asked by `infer`.
+//! Invariants:
+//! - A path that was added is always found.
+//! - A false positive costs only a scan of older rows.
+//! - The size is fixed, whatever the keys.
+//!
+//! Stored in the table's Raft record, queried by `infer`.
 
 const WORDS: usize = 128;
-/// The word that stands for all paths, behind those of their bits: a setting kept them from being seen. It goes when the table is
-/// rebuilt.
+/// Index of the word after the filter that means "all paths", set when paths went unobserved. A rebuild can clear it.
 pub const ALL: usize = WORDS;
 /// Bits of one path.
 const BITS: u64 = 3;
 
-/// FNV-1a: records keep what it gives, so it must be the same in every build.
+/// FNV-1a. It must be the same in every build, because the filter is stored in Raft records.
 fn hash(path: &[String]) -> u64 {
     let bytes = path.iter().flat_map(|key| key.bytes().chain([0xff]));
     bytes.fold(0xcbf2_9ce4_8422_2325, |h, b| (h ^ u64::from(b)).wrapping_mul(0x0100_0000_01b3))
@@ -67,7 +70,7 @@ impl Passed {
         Passed((0..self.0.len().max(other.0.len())).map(word).collect())
     }
 
-    /// Paths that nobody remembers: every path may have been among them.
+    /// Marks every path as passed, for when paths went unrecorded.
     pub fn add_all(&mut self) {
         self.0.resize(ALL + 1, 0);
         self.0.iter_mut().skip(ALL).for_each(|w| *w = 1);

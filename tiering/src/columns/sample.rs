@@ -1,6 +1,10 @@
-//! A second look at some rows of a batch, for keys that the first one did not remember.
+//! Samples a batch that has more keys than the decoder tracks, to find the frequent ones.
 //!
-//! Invariant: the same rows give the same keys; a decoder is left without rows. Called by `shape`.
+//! Invariants:
+//! - The same rows give the same keys.
+//! - The decoder is left empty.
+//!
+//! Called by `shape`.
 
 use super::decode::json::{Decoded, Decoder};
 use super::observed::Sort;
@@ -10,10 +14,10 @@ use arrow_array::Array;
 use arrow_schema::ArrowError;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Places in a batch that are looked at, and neighbours at each: kinds of records may take turns.
+/// Positions sampled in a batch. `NEIGHBOURS` rows are read at each, because kinds of records may alternate.
 const PLACES: usize = 16;
 const NEIGHBOURS: usize = 16;
-/// Rows of these that have a key, for it to be worth decoding the batch again.
+/// Sampled rows that must have a key to make decoding the batch again worthwhile.
 const FREQUENT: u64 = 3;
 
 /// Paths without a column in rows from all over the batch, and how many of these have them.
@@ -29,7 +33,7 @@ fn paths(decoder: &mut Decoder, rows: &Rows) -> Result<BTreeMap<Vec<String>, u64
     Ok(out)
 }
 
-/// Decodes a batch. `infers`: if it has more keys than a decoder remembers, the frequent ones count and not the first.
+/// Decodes a batch. With `infers`, if it has more keys than the decoder tracks, the frequent ones are kept instead of the first.
 pub fn decode(decoder: &mut Decoder, rows: &Rows, infers: bool) -> Result<Decoded, ArrowError> {
     decoder.decode(rows.values(), |row| rows.is_record(row));
     let decoded = decoder.finish()?;

@@ -1,8 +1,12 @@
-//! Gives rows their typed columns: decodes, finds out which columns are missing, has them added, decodes again.
+//! Gives rows their typed columns: decodes them, infers missing columns, has those added, and decodes again.
 //!
-//! Invariants: a column exists in the table's record before a file has it; a file's columns are those of its first
-//! rows. With `lake.value.format=auto` a table has no typed columns until most values of a batch are JSON objects, and
-//! until then nothing is wrong with values that are none. Called by the conversion for every batch of rows.
+//! Invariants:
+//! - A column is in the table's Raft record before any file has it.
+//! - A file's columns are those of its first rows.
+//! - With `lake.value.format=auto`, a table has no typed columns until most values of a batch are JSON objects; until then other
+//!   values are not errors.
+//!
+//! Called by the conversion for every batch of rows.
 
 use super::decode::json::{Decoded, Decoder};
 use super::format::{BadRecords, Format, ValueFormat};
@@ -18,20 +22,20 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Times that a batch is decoded again because somebody else added columns, too.
+/// Limit on retries when other writers add columns at the same time.
 const TRIES: usize = 32;
 
 /// Where a table's columns are kept.
 pub trait ColumnSource {
     /// All typed columns of the table, and the paths that got none.
     fn columns(&self) -> (Columns, Passed);
-    /// What the table's values had without a column, over all batches.
+    /// Counts of the table's values that had no column, over all batches.
     fn tally(&self) -> Arc<Mutex<Tally>>;
     /// Whether rows were committed to the table.
     fn has_rows(&self) -> bool;
-    /// Whether a double holds all whole numbers that a column has by now.
+    /// Whether a double holds exactly every integer that the column has so far.
     fn is_exact(&self, id: i32) -> impl Future<Output = Result<bool, String>>;
-    /// Adds columns, and paths that get none, if there still are `have`; returns all there are then, by whomever.
+    /// Adds columns and passed paths, if the table still has `have` columns. Returns the current state, whoever changed it.
     /// `left_out`: ids of columns that files lack from now on, although their rows may have values for them.
     fn add(
         &self,
@@ -40,7 +44,7 @@ pub trait ColumnSource {
         passed: &Passed,
         left_out: Vec<i32>,
     ) -> impl Future<Output = Result<(Columns, Passed), String>>;
-    /// So many keys that should have columns have none, since there is no room.
+    /// Reports how many keys got no column because of the column limit.
     fn crowded(&self, keys: usize);
 }
 
@@ -50,7 +54,7 @@ pub enum ShapeError {
     Arrow(#[from] ArrowError),
     #[error("adding columns to the table: {0}")]
     Columns(String),
-    /// A file without them would lack values for ever.
+    /// The columns could not be added, and a file without them would lack values for ever.
     #[error("other writers changed the table's columns during each attempt to add some")]
     Busy,
     #[error(
@@ -67,9 +71,9 @@ pub struct Shaper<S> {
     /// Those that this format fills.
     active: Columns,
     decoder: Option<Decoder>,
-    /// Columns of `long` by their ids: whether a double would hold them.
+    /// By id of a `long` column: whether a double would hold its values exactly.
     exact: BTreeMap<i32, bool>,
-    /// The table has what one of format version 1 lacks.
+    /// The check for columns that a table of format version 1 lacks has run.
     is_repaired: bool,
 }
 
@@ -92,7 +96,7 @@ impl<S: ColumnSource> Shaper<S> {
         &self.format
     }
 
-    /// Decodes the rows' values. Afterwards `columns` may be others.
+    /// Decodes the rows' values. This may change `columns`.
     pub async fn shape(&mut self, rows: &Rows) -> Result<Option<Typed>, ShapeError> {
         self.leave_out().await?;
         let Some(mut decoder) = self.decoder.take() else { return Ok(None) };
@@ -111,7 +115,7 @@ impl<S: ColumnSource> Shaper<S> {
             };
             let (has_new, had) = (!wanted.new.is_empty(), self.all.len());
             self.add(wanted, &decoded.unfit).await?;
-            // Columns that somebody else added meanwhile may be for these values, too.
+            // Decode again also if another writer added columns, because those may take these values.
             if !has_new && self.all.len() == had {
                 if is_no_format_yet {
                     self.decoder = Some(decoder);
@@ -136,10 +140,10 @@ impl<S: ColumnSource> Shaper<S> {
         self.typed(rows, decoded).map(Some)
     }
 
-    /// Has it on record what the format does not look at: should it be wanted later, these rows have values for it.
+    /// Records the columns and paths that the format skips, so that these rows are filled in if they are wanted later.
     async fn leave_out(&mut self) -> Result<(), ShapeError> {
         let sees_all = self.format.sees_all();
-        // Rows from before the topic was said to be CSV have fields that nobody saw.
+        // Rows from before the topic was set to CSV have fields that were never decoded.
         let is_csv = matches!(self.format.value, ValueFormat::Csv(_));
         let has_unread = is_csv && self.all.is_empty() && self.source.has_rows();
         for _ in 0..TRIES {
@@ -158,7 +162,7 @@ impl<S: ColumnSource> Shaper<S> {
         Err(ShapeError::Busy)
     }
 
-    /// With `auto`: values that are mostly no objects are no trouble as long as no column is there.
+    /// With `auto`: true while the table has no typed columns and at most half of the values are objects. That is not an error.
     fn is_no_format_yet(&self, d: &Decoded) -> bool {
         // `value_rest` counts, too: a file of rows that are not shaped must have no typed column at all.
         let has_columns = !self.active.list().is_empty();
@@ -167,7 +171,7 @@ impl<S: ColumnSource> Shaper<S> {
     }
 
     async fn wanted(&mut self, d: &Decoded) -> Result<Inferred, ShapeError> {
-        // What was named comes first, and by itself: its names are the user's, and nothing is inferred of its paths.
+        // Named columns are added first and alone, so that they get the user's names and nothing is inferred for their paths.
         let mut out = Inferred { new: self.named(), ..Inferred::default() };
         if out.new.is_empty() && !std::mem::replace(&mut self.is_repaired, true) {
             out.new = self.repairs().await?;
@@ -224,7 +228,7 @@ impl<S: ColumnSource> Shaper<S> {
         Ok(())
     }
 
-    /// Makes it last before a file has it: new columns, and paths that got none.
+    /// Stores new columns and passed paths in the table's record, before any file depends on them.
     async fn add(&mut self, found: Inferred, unfit: &Observed) -> Result<(), ShapeError> {
         let mut passed = self.passed.clone();
         if unfit.untracked > 0 && self.format.infers() {
@@ -232,7 +236,7 @@ impl<S: ColumnSource> Shaper<S> {
         }
         for path in &found.passed {
             passed.add(path);
-            // Should an object above become one column: it has values, too.
+            // Also add the enclosing objects, in case one of them later becomes a single column.
             for n in 1..path.len() {
                 let above = path.iter().take(n).cloned().chain([super::EVERY_KEY.to_string()]);
                 passed.add(&above.collect::<Vec<_>>());
@@ -240,7 +244,7 @@ impl<S: ColumnSource> Shaper<S> {
         }
         let mut new = found.new;
         let mut tries = 0;
-        // Others may add columns meanwhile. What is new to them is found out anew by the caller, the paths are told again.
+        // Other writers may add columns meanwhile. Then the caller infers again, and only the paths are sent again here.
         while !new.is_empty() || !self.passed.covers(&passed) {
             let added = self.source.add(self.all.len(), std::mem::take(&mut new), &passed, Vec::new()).await;
             (self.all, self.passed) = added.map_err(ShapeError::Columns)?;
@@ -249,7 +253,7 @@ impl<S: ColumnSource> Shaper<S> {
                 return Err(ShapeError::Busy);
             }
         }
-        // Behind the columns that there was room for.
+        // Report this only after the columns that fit were added.
         if found.crowded > 0 {
             self.source.crowded(found.crowded);
         }
@@ -271,7 +275,7 @@ impl<S: ColumnSource> Shaper<S> {
     }
 }
 
-/// A table that nobody else has: for tests and measurements.
+/// A `ColumnSource` with a single writer, for tests and benchmarks.
 #[derive(Default)]
 pub struct OwnColumns {
     columns: Mutex<(Columns, Passed)>,
@@ -279,7 +283,7 @@ pub struct OwnColumns {
 }
 
 impl OwnColumns {
-    /// What becomes of the columns once no file lacks them.
+    /// Settles all open columns, as happens once no file lacks them.
     pub fn settle(&self) {
         let mut columns = self.columns.lock();
         let open: Vec<i32> = columns.0.list().iter().filter(|c| c.is_open).map(|c| c.id).collect();

@@ -1,7 +1,11 @@
-//! Columns under construction: Arrow arrays whose nulls are filled in when the next value comes.
+//! Column builders: Arrow arrays whose nulls are filled in only when the next value comes.
 //!
-//! Invariants: a row without a value costs nothing; the value of the row at hand can be taken back; at most 2 GB of
-//! text, which the decoder sees to. Called by the decoders.
+//! Invariants:
+//! - A row without a value costs nothing.
+//! - The current row's value can be undone.
+//! - A column holds at most 2 GB of text, which the decoder enforces.
+//!
+//! Called by the decoders.
 
 use super::cast::{self, Cell};
 use super::decode::json::Decoder;
@@ -36,8 +40,7 @@ pub enum Value<'a> {
     Plain(&'a str),
     /// A date or a time with blanks around it.
     Padded(&'a str),
-    /// Digits with marks among them that could be something else than a number, for whoever asks for one; and the decimal
-    /// mark, unless nobody can tell.
+    /// Digits with separators, which count as a number only in a column declared numeric; and the decimal mark, if it is known.
     Marked(&'a str, Option<char>),
     /// The inside of a JSON string with escapes.
     Escaped(&'a str),
@@ -91,7 +94,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// Why no column has it, or not the one of the kind that was asked for.
+    /// The reason why no column, or no column of the requested kind, takes the value.
     pub fn refusal(&self, asked: Option<Kind>) -> String {
         let shown = self.shown();
         match (asked, self) {
@@ -103,7 +106,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// The beginning of the text, for people.
+    /// The beginning of the text, for error messages.
     fn shown(&self) -> String {
         let mut text = Vec::new();
         self.write(&mut text);
@@ -142,7 +145,7 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// A column of doubles holds less of it than was written: more digits than fit, or a form that is lost.
+    /// Whether a double column loses something of the text: digits that do not fit, or its form.
     #[inline]
     pub fn is_rounded(&self) -> bool {
         match self {
@@ -276,12 +279,12 @@ pub struct Slot {
     is_asked: bool,
     is_used: bool,
     id: i32,
-    /// Values are read by the rules before 3, as a file has them.
+    /// Values are read by the rules before version 3, to match an existing file (`Made::earlier`).
     is_earlier: bool,
 }
 
 impl Decoder {
-    /// Fills the columns with these ids by the rules before 3.
+    /// Fills the columns with these ids by the rules before version 3 (`Made::earlier`).
     pub(crate) fn with_earlier(mut self, ids: &BTreeSet<i32>) -> Decoder {
         for slot in &mut self.slots {
             slot.is_earlier = ids.contains(&slot.id);
@@ -318,7 +321,7 @@ impl Slot {
             (Cells::Text(c), value) => c.set(row, |out| value.write(out)),
             (Cells::Bool(c), Value::Bool(v, _)) => c.set(row, v),
             (Cells::Double(c), Value::Int(v, _)) if v.unsigned_abs() <= EXACT_MAX => c.set(row, v as f64),
-            // Beyond these, what is written with a point is left to a column of doubles.
+            // Above `EXACT_MAX`, a number written with a point is left to a double column.
             (Cells::Long(c), Value::Float(v, t)) => {
                 cast::whole(v, t).filter(|v| v.unsigned_abs() <= EXACT_MAX).is_some_and(|v| c.set(row, v))
             }

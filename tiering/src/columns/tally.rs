@@ -1,7 +1,10 @@
-//! What a table's values had without a column, over many batches.
+//! Counts of a table's values that had no column, over many batches.
 //!
-//! Invariants: counts rows since the broker started, the older ones for less and less; at most `PATHS_MAX` paths, of which
-//! the rarest go first. Kept in memory by whoever converts, asked by `infer`, which judges keys over the whole table.
+//! Invariants:
+//! - It counts rows since the broker started, older ones with less and less weight.
+//! - It keeps at most `PATHS_MAX` paths and drops the rarest first.
+//!
+//! Kept in memory by the broker that converts. `infer` uses it to judge keys over the whole table.
 
 use super::observed::{Counts, Observed};
 use std::collections::BTreeMap;

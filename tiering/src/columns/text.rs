@@ -1,12 +1,16 @@
-//! The text of a value, whatever a program put around it.
+//! Extracts the text of a record value from its framing and encoding.
 //!
-//! Invariants: a byte order mark is no part of the text; the five bytes that a schema registry's serializer puts before a
-//! JSON object are taken off and their id is kept; bytes that are no UTF-8 cost what they stand for and no more, and the
-//! row says where. Nothing is copied but text in another encoding. Called by the decoders.
+//! Invariants:
+//! - A byte order mark is not part of the text.
+//! - A schema registry's five-byte prefix before a JSON object is removed, and its schema id is kept.
+//! - Invalid UTF-8 loses only the affected characters, and the row says where.
+//! - Only text that is not valid UTF-8 is copied.
+//!
+//! Called by the decoders.
 
 use std::borrow::Cow;
 
-/// What a serializer of a schema registry begins with: a zero, and the id in four bytes.
+/// Length of a schema registry's prefix: a zero byte and a four-byte id.
 const REGISTRY_LEN: usize = 5;
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
@@ -14,7 +18,7 @@ pub struct Text<'a> {
     pub text: Cow<'a, str>,
     /// Id of the schema in a registry.
     pub schema_id: Option<u32>,
-    /// What is to be said of the text in `kafka_error`, though it can be read.
+    /// A warning for `kafka_error` about text that could still be read.
     pub note: Option<String>,
 }
 
@@ -34,7 +38,7 @@ fn utf16(value: &[u8], unit: impl Fn([u8; 2]) -> u16) -> String {
     char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
 }
 
-/// `may_be_framed`: a registry's bytes are looked for.
+/// Reads a value's text. `may_be_framed`: look for a schema registry's prefix.
 #[inline]
 pub fn read(value: &[u8], may_be_framed: bool) -> Text<'_> {
     let plain = match value.first() {

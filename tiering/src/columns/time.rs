@@ -1,9 +1,12 @@
-//! Dates and times in strings: `YYYY-MM-DD`, and date-times of RFC 3339 with their zone, or `+0100` and `+01` for it; seconds
-//! may be missing.
+//! Parses dates (`YYYY-MM-DD`) and RFC 3339 timestamps; the zone may also be `+0100` or `+01`, and seconds may be missing.
 //!
-//! Invariants: dates are those of the proleptic Gregorian calendar, years 0001 to 9999, also of times once they are in UTC:
-//! some readers know no others, and fail on the whole column; no leap seconds; a fraction has 1 to 9 digits, as Rust, Go,
-//! Java and .NET write it, and is cut to microseconds. Called by `slots`, `cast` and the decoders.
+//! Invariants:
+//! - Dates are proleptic Gregorian, in the years 0001 to 9999, also after conversion to UTC, because some readers fail on the
+//!   whole column otherwise.
+//! - There are no leap seconds.
+//! - A fraction has 1 to 9 digits, as Rust, Go, Java and .NET write it, and is truncated to microseconds.
+//!
+//! Called by `slots`, `cast` and the decoders.
 
 fn number(text: &[u8]) -> Option<i64> {
     text.iter().try_fold(0i64, |n, b| b.is_ascii_digit().then(|| n * 10 + i64::from(b - b'0')))
@@ -61,7 +64,7 @@ fn in_utc(us: i64, zoned: &[u8]) -> Option<i64> {
     SECONDS.contains(&us.div_euclid(1_000_000)).then_some(us)
 }
 
-/// What a clock showed where the time was written, as if that were UTC.
+/// The local time as written, ignoring the zone, in microseconds since 1970.
 pub fn local(text: &[u8]) -> Option<i64> {
     let (us, rest) = clock(text)?;
     (rest.is_empty() || zone(rest).is_some()).then_some(us)
@@ -74,7 +77,7 @@ fn clock(text: &[u8]) -> Option<(i64, &[u8])> {
     let (&[b'T' | b't' | b' ', h0, h1, b':', m0, m1], mut rest) = rest.split_first_chunk::<6>()? else {
         return None;
     };
-    // Java leaves seconds out that are none.
+    // Java omits the seconds when they are zero.
     let (mut s0, mut s1) = (b'0', b'0');
     if let Some((&[b':', t0, t1], more)) = rest.split_first_chunk::<3>() {
         (s0, s1, rest) = (t0, t1, more);

@@ -1,8 +1,13 @@
-//! Keys by nesting level: the paths of columns, and during a batch the paths seen without one.
+//! A tree of keys: the paths of the columns and, during a batch, the paths seen without a column.
 //!
-//! Invariants: node 0 is the object itself; the children of a node are sorted by key; at most `CHILDREN_MAX` new keys
-//! at one node, `NODES_MAX` in all and `KEY_MAX` bytes in a key, so that no value can make it large. Each node
-//! remembers which key followed it last, which is nearly always the next one too. Called by the decoders.
+//! Invariants:
+//! - Node 0 is the outermost object.
+//! - The children of a node are sorted by key.
+//! - New keys are bounded, so that no value can make the tree large: a node has at most `CHILDREN_MAX` + `COLUMNS_MAX` children,
+//!   a batch adds at most `NODES_MAX` nodes, and a key has at most `KEY_MAX` bytes.
+//! - Each node remembers the key that followed it last, which nearly always follows it again.
+//!
+//! Called by the decoders.
 
 use super::list::{COLUMNS_MAX, Column, DEPTH_MAX, EVERY_KEY, Kind, Role};
 use super::observed::{Counts, Observed, Seen, Sort};
@@ -22,14 +27,14 @@ pub struct Node {
     parent: u32,
     /// Columns of this path, in order.
     pub slots: Vec<u32>,
-    /// Of these the one that has, or will have, the path's name; the one that has all values as text; or `NONE`.
+    /// The slot of the column that has, or will have, the path's name, or `NONE`. `text` is the same for the text column.
     pub plain: u32,
     /// The plain one, if it is the only one.
     pub only: u32,
     pub text: u32,
     /// Some column here is a string: it takes objects, too.
     pub has_string: bool,
-    /// The user named the plain column's type, or there is none but what was named: nothing is inferred of the values.
+    /// The user named the plain column's type, or the path has only named columns: nothing is inferred from its values.
     pub is_asked: bool,
     /// The column that takes the whole object, or `NONE`.
     pub whole: u32,
@@ -42,7 +47,7 @@ pub struct Node {
     pub next: u32,
     /// The row that had this key last.
     pub row: u64,
-    /// What that row's log says about it.
+    /// The range of that row's undo log that belongs to this key.
     pub log: (u32, u32),
     /// Its place among that row's values without a column, or `NONE`.
     pub kept: u32,
@@ -78,14 +83,14 @@ impl Node {
 #[derive(Clone)]
 pub struct Tree {
     nodes: Vec<Node>,
-    /// How many there were before the first batch.
+    /// The number of nodes before the first batch.
     fixed: usize,
     /// Keys without a column are not remembered.
     is_closed: bool,
 }
 
 impl Tree {
-    /// Of columns, whose places in the list are their slots.
+    /// Builds the tree of these columns. A column's slot is its index in the list.
     pub fn new(columns: &[Column]) -> Tree {
         let mut tree = Tree { nodes: vec![Node::new("", NONE, 0)], fixed: 1, is_closed: false };
         for (slot, c) in (0..).zip(columns) {
@@ -122,7 +127,7 @@ impl Tree {
                 n.slots.push(slot);
                 n.has_string |= kind == Kind::String;
                 match column.role {
-                    // What a user named beside the plain column leaves that one's type open.
+                    // An extra column that the user named does not fix the plain column's type.
                     Role::Plain => (n.plain, n.is_asked) = (slot, column.is_asked),
                     _ if n.plain == NONE => n.is_asked |= column.is_asked,
                     Role::Text | Role::Extra => {}
@@ -184,7 +189,7 @@ impl Tree {
         }
     }
 
-    /// Makes what is there the tree before the first batch.
+    /// Makes the current nodes the baseline for `has_grown` and `NODES_MAX`.
     pub fn fix(&mut self) {
         self.fixed = self.nodes.len();
     }

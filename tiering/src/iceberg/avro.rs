@@ -1,9 +1,14 @@
-//! Avro object container files, as far as Iceberg's manifests need them: values are written and read by hand, in the
-//! order of a fixed schema.
+//! Avro object container files, as far as Iceberg's manifests need them.
 //!
-//! Follows Avro 1.11, "Object Container Files", codecs `null` and `deflate`. Invariants: what `write_file` wrote
-//! `read_file` reads; nothing is allocated from a length before it was checked against the bytes that remain; a
-//! decompressed block is bounded. Called by `manifest`.
+//! Follows Avro 1.11, "Object Container Files", codecs `null` and `deflate`. Values are written and read by hand, in the order of
+//! a fixed schema.
+//!
+//! Invariants:
+//! - `read_file` reads what `write_file` wrote.
+//! - A length is checked against the remaining bytes before anything is allocated for it.
+//! - A decompressed block is bounded.
+//!
+//! Called by `manifest`.
 
 use flate2::Compression;
 use flate2::read::{DeflateDecoder, DeflateEncoder};
@@ -12,7 +17,7 @@ use std::io::Read;
 
 const MAGIC: &[u8; 4] = b"Obj\x01";
 const SYNC_LEN: usize = 16;
-/// Bytes of one decompressed block that are taken.
+/// Limit on decompressed bytes.
 const BLOCK_BYTES_MAX: u64 = 256 << 20;
 /// Entries of a file's metadata.
 const META_MAX: usize = 64;
@@ -166,8 +171,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
-/// A file of `count` records, which `records` holds one after the other. `sync` marks its blocks: something that no
-/// other file has.
+/// Writes a file of `count` records, concatenated in `records`. `sync` is Avro's sync marker and must be unique to the file.
 pub fn write_file(meta: &[(&str, &str)], sync: [u8; SYNC_LEN], count: usize, records: &[u8]) -> Vec<u8> {
     let mut out = Encoder(MAGIC.to_vec());
     out.array([("avro.codec", "deflate")].iter().chain(meta).collect::<Vec<_>>().into_iter(), |e, (k, v)| {

@@ -1,8 +1,12 @@
-//! What a commit makes of a table, an append or one that takes whole files out: the objects to store and the state after them.
+//! Builds a commit that adds or removes whole data files: the objects to store and the table's next state.
 //!
-//! Invariants: a pure function of the base and of what is added; every object has a name that no other attempt uses; a
-//! commit's files are in manifests of their own; when `MERGE_AT` small manifests have gathered they are merged, so
-//! that a planner opens few. Called by the broker's committer, which stores the objects and proposes the result.
+//! Invariants:
+//! - A commit is a pure function of the base and the addition.
+//! - Every object has a name that no other attempt uses.
+//! - A commit's new files are in manifests of their own.
+//! - Once there are `MERGE_AT` small manifests they are merged, so that a query planner opens few.
+//!
+//! Called by the committer of the crate `lake`, which stores the objects and proposes the result.
 
 use super::expire::{Cut, Retention};
 use super::manifest::{self, DataFile, Entry, ManifestFile, Status};
@@ -17,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub const MERGE_AT: usize = 32;
 /// A manifest of this size is left as it is.
 const MANIFEST_BYTES_FULL: i64 = 8 << 20;
-/// Unpacked bytes of one manifest's entries: far below what readers refuse.
+/// Limit on the uncompressed entries of one manifest, far below what readers refuse.
 const ENTRIES_BYTES_MAX: usize = 8 << 20;
 
 /// A table as it stands.
@@ -44,9 +48,9 @@ pub struct Addition {
     pub snapshot_id: i64,
     pub now_ms: i64,
     pub files: Vec<DataFile>,
-    /// URIs of data files that are no more part of the table; `merged` has every manifest that names one.
+    /// URIs of data files that leave the table; `merged` has every manifest that names one.
     pub removed: BTreeSet<String>,
-    /// First offsets that the table still has, of partitions that lost older ones by this commit.
+    /// New start offsets of the partitions that lose older rows in this commit.
     pub starts: BTreeMap<i32, i64>,
     /// Next offset of every partition, after the commit.
     pub offsets: BTreeMap<i32, i64>,
@@ -55,9 +59,9 @@ pub struct Addition {
     pub columns: Columns,
     /// Entries of the manifests that `to_merge` named.
     pub merged: BTreeMap<String, Vec<Entry>>,
-    /// Files come for others that said something else.
+    /// The added files replace files with different content, so the operation is `overwrite`, not `replace`.
     pub is_overwrite: bool,
-    /// Older rows have values in their columns from now on that their former files lack.
+    /// From this commit on, older rows have column values that their former files lack.
     pub completes: bool,
     /// What `Prepared::cut` asked for.
     pub root: Option<Root>,
@@ -90,7 +94,7 @@ pub fn to_merge(manifests: &[ManifestFile]) -> Vec<String> {
     if small.clone().count() < MERGE_AT { Vec::new() } else { small.map(|m| m.path.clone()).collect() }
 }
 
-/// An entry as it stands in a merged manifest: with the numbers that it inherited; `None` if its file is gone.
+/// An entry as a merged manifest has it, with its inherited numbers made explicit; `None` if it was already deleted.
 fn carried(mut e: Entry, from: &ManifestFile, a: &Addition) -> Option<Entry> {
     if e.status == Status::Deleted {
         return None;
@@ -105,7 +109,7 @@ fn carried(mut e: Entry, from: &ManifestFile, a: &Addition) -> Option<Entry> {
     Some(e)
 }
 
-/// Bytes that separate blocks of one Avro file: of this commit and object alone.
+/// An Avro sync marker that is unique to this commit and object.
 fn sync_of(uuid: &str, number: usize) -> [u8; 16] {
     let mut out = [0; 16];
     for (o, b) in out.iter_mut().zip(uuid.bytes().filter(u8::is_ascii_alphanumeric)) {
@@ -130,12 +134,12 @@ impl Building<'_> {
         format!("{}{below}", self.a.location_uri)
     }
 
-    /// Bytes that separate the blocks of the next object.
+    /// The Avro sync marker of the next object.
     pub(super) fn sync(&self) -> [u8; 16] {
         sync_of(&self.a.uuid, self.objects.len())
     }
 
-    /// Adds an object; its URI.
+    /// Adds an object and returns its URI.
     pub(super) fn store(&mut self, path: String, bytes: Vec<u8>) -> String {
         let uri = self.uri(&path);
         self.objects.push(Object { path, bytes: bytes.into() });
@@ -158,7 +162,7 @@ impl Building<'_> {
     }
 }
 
-/// What the entries that a commit marks as deleted come to.
+/// Totals of the entries that a commit marks as deleted.
 fn removed_of(entries: &[Entry]) -> Removed {
     let mut out = Removed::default();
     for e in entries.iter().filter(|e| e.status == Status::Deleted) {
@@ -223,7 +227,7 @@ pub fn append(base: &Base, a: &Addition) -> Result<Prepared, serde_json::Error> 
     Ok(Prepared { objects: b.objects, metadata, next: Base { table, at, manifests }, cut })
 }
 
-/// What the manifest list says of offsets.
+/// The offset keys for the manifest list's header.
 fn says(table: &TableMetadata, a: &Addition) -> BTreeMap<String, String> {
     let mut starts = table.starts();
     starts.extend(&a.starts);

@@ -1,39 +1,45 @@
-//! Which snapshots of a table stay, and what goes with those that do not.
+//! Snapshot expiry: which snapshots a table keeps, and what goes with the others.
 //!
-//! The current snapshot and its ancestors are a chain: whoever reads changes goes along it, from the snapshot that it
-//! read last. A chain that were simply cut off would hide all earlier rows from a reader that starts anew, since such a
-//! reader takes what its oldest snapshot *added*. So a chain is cut at a snapshot only together with a root that stands in
-//! for it: a snapshot of its own, without a parent, that adds every file which the table had then.
+//! The current snapshot and its ancestors form a chain, which incremental readers follow from the snapshot they read last. A new
+//! reader starts with what the oldest snapshot *added*, so simply cutting the chain would hide all earlier rows from it. The
+//! chain is therefore cut only together with a root: a new snapshot without a parent that replaces the one at the cut and adds
+//! every file that the table had then.
 //!
-//! Such a reader takes files as they were added, so that it would miss what older rows got later: values of a column that
-//! became wider, or that came late. When a table's files are complete again the chain begins anew:
+//! Incremental readers take files as they were added, so they would miss values that older rows got later, from a widened or late
+//! column. When a table's files are complete again, the chain restarts:
+//!
 //! ```text
 //!  a1 <- a2 <- a3 <- fill            a1 <- a2   root <- a3 <- fill <- a4     root: the rows of a1 and a2
 //! ```
-//! Root and a3 have the files as they are now. A reader that has read a3, or a part of it, goes on; one that starts anew gets
-//! complete rows; one that is behind is told that its snapshot is gone. If a3 cannot have them, since they were merged or rows
-//! were changed or left since, the root stands for all and everybody is told. What left the chain stays for time travel as
-//! long as it would have in it.
 //!
-//! Invariants: the current snapshot always stays; the log of snapshots names exactly those that there are and that were
-//! current once, so that a look-up by time finds the newest at or before that time; a metadata file is at most
-//! `Retention::bytes` long as long as one snapshot alone fits, whatever the intervals of commits and the number of
-//! partitions. Called by every commit.
+//! The root and a3 list the files as they are now. A reader that has read a3, or part of it, continues; a new reader gets
+//! complete rows; a reader further behind is told that its snapshot is gone. If a3 cannot list its files, because they were
+//! merged or rows were changed or removed since, the root covers everything and every reader is told. Snapshots that left the
+//! chain stay for time travel as long as they would have stayed in it.
+//!
+//! Invariants:
+//! - The current snapshot always stays.
+//! - The snapshot log names exactly the existing snapshots that were once current, so that a look-up by time finds the newest at
+//!   or before that time.
+//! - A metadata file has at most `Retention::bytes` as long as a single snapshot fits, whatever the commit interval and the
+//!   number of partitions.
+//!
+//! Called by every commit.
 
 use super::metadata::{BEFORE, COMPLETED, Snapshot, SnapshotLog, TableMetadata};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A metadata file of more bytes than this is not written: every commit writes one and every reader reads one.
 pub const METADATA_BYTES_MAX: usize = 1_000_000;
-/// Bytes that the metadata files of all tables together may come to: each is written with each commit of its table.
+/// Budget for the metadata files of all tables together, because every commit of a table rewrites its file.
 const ALL_METADATA_BYTES_MAX: usize = 64 * METADATA_BYTES_MAX;
-/// What a table has room for, however many there are: the snapshots of some hours.
+/// Minimum budget per table, however many tables there are: enough for some hours of snapshots.
 const METADATA_BYTES_MIN: usize = 100_000;
 
 /// Which snapshots stay (`lake.snapshot.retention.ms`, `lake.snapshots.min`, `lake.snapshot.hourly.days`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retention {
-    /// Age up to which the chain stays. 0: there is none, and no root.
+    /// Age up to which the chain is kept. 0: no chain is kept and no root is made.
     pub all_ms: i64,
     pub min: usize,
     pub hourly_ms: i64,
@@ -50,7 +56,7 @@ impl Default for Retention {
 }
 
 impl Retention {
-    /// The same for one of many tables.
+    /// The retention for one of `tables` tables that share the metadata budget.
     pub fn of_one(self, tables: usize) -> Retention {
         let share = ALL_METADATA_BYTES_MAX / tables.max(1);
         Retention { bytes: share.clamp(METADATA_BYTES_MIN, METADATA_BYTES_MAX), ..self }
@@ -64,9 +70,9 @@ pub struct Cut {
     pub at: i64,
     /// Snapshots outside the chain go if they are older.
     pub before_ms: i64,
-    /// The table's files are complete there, and those before are not.
+    /// The table's files are complete at that snapshot, but not before it.
     pub is_complete: bool,
-    /// The snapshot that added rows last, which stays in the chain then.
+    /// With `is_complete`: the last snapshot that added rows, which stays in the chain.
     pub last: Option<i64>,
 }
 
@@ -107,7 +113,7 @@ impl TableMetadata {
         std::iter::successors(first, before).skip(1).take(self.snapshots.len()).collect()
     }
 
-    /// Forgets what need not stay. With a cut the chain begins with its root, or unfounded without one.
+    /// Drops the snapshots that need not stay. With a cut, the chain begins at its root, or at a missing parent if there is none.
     pub fn expire(&mut self, now_ms: i64, keep: &Retention, cut: Option<(&Cut, Option<&Begin>)>) {
         if let Some((cut, begin)) = cut {
             self.begin_chain(cut, begin);
@@ -122,7 +128,7 @@ impl TableMetadata {
         let age_ms = |s: &Snapshot| now_ms.saturating_sub(s.timestamp_ms);
         let before = self.before_root().into_iter().filter(|s| s.timestamp_ms >= before_ms);
         stay.extend(before.take_while(|s| age_ms(s) <= keep.all_ms).map(|s| s.snapshot_id));
-        // The last of each hour: whoever asks for a whole hour gets what was there then.
+        // Keep the last snapshot of each hour, so that time travel to a full hour is exact.
         let hour = |s: &Snapshot| s.timestamp_ms.div_euclid(HOUR_MS);
         let were_current: Vec<&Snapshot> = self.snapshots.iter().filter(|s| !s.is_root()).collect();
         let last = were_current.chunk_by(|a, b| hour(a) == hour(b)).filter_map(|c| c.last());
@@ -130,13 +136,13 @@ impl TableMetadata {
         let hourly_ms = if keep.hourly_ms == 0 { 0 } else { keep.hourly_ms.saturating_add(HOUR_MS) };
         let is_young = |s: &&&Snapshot| age_ms(s) <= hourly_ms && s.timestamp_ms >= before_ms;
         stay.extend(last.filter(is_young).map(|s| s.snapshot_id));
-        // What was there when such a time begins is what the last one before it had, however old that is.
+        // The state at the start of a window is that of the last snapshot before it, however old that is.
         for window_ms in [keep.all_ms, hourly_ms].into_iter().filter(|ms| *ms > 0) {
             let at_begin = were_current.iter().rfind(|s| age_ms(s) >= window_ms);
             stay.extend(at_begin.filter(|s| s.timestamp_ms >= before_ms).map(|s| s.snapshot_id));
         }
         self.snapshots.retain(|s| stay.contains(&s.snapshot_id));
-        // A schema that no snapshot was written with is of no use to anybody.
+        // Drop the schemas that no snapshot uses.
         let used: BTreeSet<i64> = self
             .snapshots
             .iter()
@@ -165,7 +171,7 @@ impl TableMetadata {
     fn begin_chain(&mut self, cut: &Cut, begin: Option<&Begin>) {
         let Some(at) = self.snapshots.iter().position(|s| s.snapshot_id == cut.at) else { return };
         let Some(Begin { root, last }) = begin.cloned() else {
-            // What comes next names a parent that is gone: readers of changes are told so, and the next commit makes a root.
+            // The next snapshot now names a missing parent: incremental readers notice, and the next commit makes a root.
             self.snapshots.remove(at);
             return;
         };
@@ -205,7 +211,7 @@ impl TableMetadata {
         self.snapshots.insert(place, root);
     }
 
-    /// Forgets more of what lies before the chain, as much as it takes to be clearly smaller; false if that does not do.
+    /// Expires more snapshots before the chain, until the metadata is clearly below its limit; false if that is not enough.
     fn forget_before(&mut self, now_ms: i64, keep: &Retention) -> bool {
         if self.before_root().is_empty() {
             return false;
@@ -222,8 +228,8 @@ impl TableMetadata {
         false
     }
 
-    /// The metadata file's bytes, and where the chain is to be cut first, if it is time. Without a chain, what may be
-    /// forgotten goes at once if the bytes are too many.
+    /// Serialises the metadata, and returns where to cut the chain first if a cut is due. If no chain is kept (`all_ms` is 0),
+    /// oversized metadata is trimmed at once.
     pub fn to_bytes_within(&mut self, keep: &Retention) -> Result<(Vec<u8>, Option<Cut>), serde_json::Error> {
         let (mut bytes, now_ms) = (serde_json::to_vec(self)?, self.last_updated_ms);
         if bytes.len() > keep.bytes && keep.all_ms > 0 && self.forget_before(now_ms, keep) {
@@ -238,7 +244,7 @@ impl TableMetadata {
         }
     }
 
-    /// Where the chain is to be cut, if it is time. `bytes`: what the metadata comes to.
+    /// Where to cut the chain, if a cut is due. `bytes`: the size of the metadata.
     fn cut_due(&self, now_ms: i64, keep: &Retention, bytes: usize) -> Option<Cut> {
         let chain = self.chain();
         if bytes > keep.bytes {
@@ -253,7 +259,7 @@ impl TableMetadata {
         let may_go = chain.len().saturating_sub(keep.min.max(1));
         let is_old = |s: &&&Snapshot| now_ms.saturating_sub(s.timestamp_ms) > keep.all_ms;
         let old = chain.iter().take(may_go).take_while(is_old).count();
-        // A root takes the place of one, and costs an entry for every file of the table: not for a few snapshots.
+        // A root replaces one snapshot and costs an entry for every file of the table, so do not cut for only a few.
         let is_founded = chain.first()?.parent_snapshot_id.is_none();
         let is_worth_it = old.saturating_sub(1) > chain.len().saturating_sub(old) / 8;
         // The newest has not been stored yet.
@@ -261,7 +267,7 @@ impl TableMetadata {
         (is_worth_it || !is_founded).then_some(Cut::new(at, i64::MIN))
     }
 
-    /// The longest chain with which the metadata is clearly smaller than it may be, so that not every commit cuts.
+    /// The cut that keeps the longest chain with the metadata clearly below its limit, so that not every commit cuts.
     fn cut_for_size(&self, now_ms: i64, keep: &Retention, chain: &[&Snapshot]) -> Option<Cut> {
         let (len, least) = (chain.len(), keep.min.max(1));
         let shorter = [len * 3 / 4, len / 2, len / 4, len / 8, len / 16].into_iter().filter(|n| *n > least);
@@ -290,7 +296,7 @@ fn completed(chain: &[&Snapshot]) -> Option<Cut> {
     let (_, stored) = chain.split_last()?;
     let by = stored.iter().rposition(|s| s.summary.contains_key(COMPLETED))?;
     let says = |s: &Snapshot, key: &str, value: &str| s.summary.get(key).is_some_and(|v| v == value);
-    // One that adds rows found the others complete.
+    // If the marked snapshot is an append, the files were already complete at its parent.
     let at = if stored.get(by).is_some_and(|s| s.is_append()) { by.checked_sub(1)? } else { by };
     let until = stored.get(..=at)?;
     let same_rows = until.iter().rev().take_while(|s| s.is_append() || says(s, "operation", "replace"));

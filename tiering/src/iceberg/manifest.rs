@@ -1,8 +1,13 @@
-//! Manifests and manifest lists: which data files a snapshot has, in Avro, format version 2.
+//! Manifests and manifest lists of format version 2: the Avro files that list a snapshot's data files.
 //!
-//! Invariants: what is written is read back the same; an added entry carries no sequence number, so that it inherits
-//! that of the commit which wins and a manifest is written once however often a commit is tried; existing and deleted
-//! ones carry theirs. Only data files, no delete files. Called by the committer and the upkeep.
+//! Invariants:
+//! - What is written is read back unchanged.
+//! - An added entry has no sequence number and inherits that of the commit that wins, so a manifest is written once however often
+//!   the commit is tried.
+//! - Existing and deleted entries carry their sequence numbers.
+//! - There are only data files, no delete files.
+//!
+//! Called by commits and by table maintenance.
 
 use super::avro::{AvroError, Decoder, Encoder, read_file, write_file};
 use super::schema;
@@ -213,7 +218,7 @@ pub(super) fn split(entries: &[Entry], bytes_max: usize) -> (&[Entry], &[Entry])
     over.and_then(|at| entries.split_at_checked(at.max(1))).unwrap_or((entries, &[]))
 }
 
-/// A manifest's bytes. `schema` is the table's at this time, in JSON; `sync` is of this file alone.
+/// Encodes a manifest. `table_schema` is the table's current schema in JSON; `sync` must be unique to this file.
 pub fn write(entries: &[Entry], table_schema: &Value, sync: [u8; 16]) -> Vec<u8> {
     let mut e = Encoder::default();
     entries.iter().for_each(|x| put_entry(&mut e, x));
@@ -289,7 +294,7 @@ impl ManifestFile {
     }
 }
 
-/// A manifest list's bytes. `says`: what else its head is to say.
+/// Encodes a manifest list. `says`: extra keys for its Avro header.
 pub fn write_list(
     manifests: &[ManifestFile],
     snapshot_id: i64,
@@ -330,7 +335,7 @@ pub fn write_list(
     write_file(&meta, sync, manifests.len(), &e.0)
 }
 
-/// What the head of a list says: Iceberg's own keys, and those that `write_list` was given.
+/// The keys in a manifest list's header: Iceberg's own, and those that `write_list` was given.
 pub fn list_says(bytes: &[u8]) -> Result<BTreeMap<String, String>, AvroError> {
     let text = |(key, value)| Some((key, String::from_utf8(value).ok()?));
     Ok(read_file(bytes)?.meta.into_iter().filter_map(text).collect())

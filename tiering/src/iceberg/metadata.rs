@@ -1,9 +1,13 @@
-//! A table's metadata JSON: schemas, spec, snapshots, and what a commit makes of it.
+//! A table's metadata JSON (schemas, partition spec, snapshots), and how a commit changes it.
 //!
-//! Invariants: a commit is a pure function of the metadata before it; sequence numbers and times never go back; the
-//! committed offsets are in the snapshot's summary and in a table property of the same commit, so that a foreign
-//! expiry of snapshots cannot take them; snapshots thin out instead of piling up, the current one always stays.
-//! Called by the committer and the upkeep.
+//! Invariants:
+//! - A commit is a pure function of the previous metadata.
+//! - Sequence numbers and times never go back, except that times from a clock that was ahead are corrected.
+//! - The committed offsets are in the snapshot's summary and in a table property of the same commit, so that another engine's
+//!   snapshot expiry cannot lose them.
+//! - Old snapshots are thinned out; the current one always stays.
+//!
+//! Called by commits and by table maintenance.
 
 use super::expire::{Begin, Cut, Retention};
 use super::schema;
@@ -15,15 +19,15 @@ use std::collections::BTreeMap;
 /// Key of the committed offsets, `partition:next offset` with commas: in the properties, in the summary of the current
 /// snapshot and in every manifest list.
 pub const OFFSETS: &str = "lipno.offsets";
-/// Key of the first offsets of partitions that lost older rows to `lake.retention.ms`, at the same places since then.
+/// Key of the start offsets of partitions that lost rows to `lake.retention.ms`. Stored like `OFFSETS`, once there are any.
 pub const STARTS: &str = "lipno.offsets.start";
-/// Key of the sequence number from which on manifest lists have both.
+/// Key of the first sequence number whose manifest list has `OFFSETS` and `STARTS`.
 const LISTED: &str = "lipno.offsets.listed";
 /// Marks the summary of a root, see `expire`.
 pub const ROOT: &str = "lipno.root";
 /// Marks a snapshot whose files have values that those before them lack, until the chain begins with a root of them.
 pub const COMPLETED: &str = "lipno.completed";
-/// In the summary of such a root: the snapshot before the one that follows on it.
+/// In the summary of such a root: the former parent of the root's child.
 pub const BEFORE: &str = "lipno.before";
 pub const TOPIC: &str = "lipno.topic";
 pub const TOPIC_ID: &str = "lipno.topic.id";
@@ -76,14 +80,14 @@ pub struct Snapshot {
     pub schema_id: i32,
 }
 
-/// Longer texts of offsets are only in the manifest lists once a snapshot is no more the current one.
+/// Longer offset texts are dropped from the summary of a snapshot that is no longer current; its manifest list keeps them.
 const OFFSETS_BYTES_MAX: usize = 48;
-/// What else the summary of an older snapshot says: readers of changes count files by it, planners rows.
+/// The other summary keys that an older snapshot keeps: incremental readers need the file count, planners the row counts.
 const SAID_OF_OLD: [&str; 7] =
     ["operation", "added-data-files", "added-records", "total-records", ROOT, COMPLETED, BEFORE];
-/// A table's time may be ahead of the clock by this much: for so long DuckDB does not show a commit.
+/// How far a table's time may be ahead of the clock. DuckDB hides a commit for that long.
 const AHEAD_MS: i64 = 1_000;
-/// 2026-01-01: a clock that says less was not set yet, and what it says of other times is worth nothing.
+/// 2026-01-01. A clock that shows an earlier time has not been set, so it is not used to correct other times.
 const CLOCK_MIN_MS: i64 = 1_767_225_600_000;
 
 impl Snapshot {
@@ -92,7 +96,7 @@ impl Snapshot {
         self.summary.contains_key(ROOT)
     }
 
-    /// True if readers of changes look at it.
+    /// True for an append, the only operation that incremental readers read.
     pub(super) fn is_append(&self) -> bool {
         self.summary.get("operation").is_some_and(|o| o == "append")
     }
@@ -140,9 +144,9 @@ pub struct Append {
     pub removed: Removed,
     /// First offsets that the table still has, of partitions that lose older ones.
     pub starts: BTreeMap<i32, i64>,
-    /// The files that are added say something else than those that are taken out.
+    /// The added files differ in content from the removed ones, so the operation is `overwrite`, not `replace`.
     pub is_overwrite: bool,
-    /// Older rows have values in their columns from now on that their former files lack.
+    /// From this commit on, older rows have column values that their former files lack.
     pub completes: bool,
     /// Where the chain of snapshots ends from now on, and the root there unless it could not be made.
     pub cut: Option<(Cut, Option<Begin>)>,
@@ -262,8 +266,8 @@ impl TableMetadata {
         self.current().and_then(|s| s.summary.get(key)?.parse().ok()).unwrap_or(0)
     }
 
-    /// Times that are still to come are those of a clock that was ahead. Readers who ask for what is there now would see
-    /// nothing of what comes until then.
+    /// Corrects future timestamps, which come from a clock that was ahead. Otherwise readers that ask for the current time would
+    /// see no new commit until then.
     fn come_back(&mut self, now_ms: i64) {
         if now_ms < CLOCK_MIN_MS || self.last_updated_ms <= now_ms.saturating_add(AHEAD_MS) {
             return;
@@ -277,14 +281,14 @@ impl TableMetadata {
         let logged = self.snapshot_log.iter_mut().map(|l| &mut l.timestamp_ms);
         let files = self.metadata_log.iter_mut().map(|l| &mut l.timestamp_ms);
         let all = snapshots.chain(logged).chain(files).chain([&mut self.last_updated_ms]);
-        // The present is for the commit that follows.
+        // Leave `now_ms` itself to the commit that follows.
         all.for_each(|ms| *ms = (now_ms - 1).min(*ms));
     }
 
     /// The table after an append. `at` is where this metadata was read from.
     pub fn append(mut self, a: &Append, at: Option<&str>, keep: &Retention) -> TableMetadata {
         self.come_back(a.now_ms);
-        // Clocks of brokers differ, the table's goes on with each snapshot.
+        // Brokers' clocks differ, but the table's time must advance with each snapshot.
         let now_ms = a.now_ms.max(self.last_updated_ms.saturating_add(i64::from(self.current().is_some())));
         let sequence_number = self.next_sequence();
         let gone = a.removed;
@@ -345,7 +349,7 @@ impl TableMetadata {
         if let Some(at) = at {
             let former = MetadataLog { metadata_file: at.to_string(), timestamp_ms: former_ms };
             next.metadata_log.push(former);
-            // Kept as long as nobody can hold them for current; readers need none of them.
+            // Keep only the newest entries; readers need none of them.
             let many = next.metadata_log.len().saturating_sub(METADATA_LOG_MAX);
             next.metadata_log.drain(..many);
         }

@@ -1,7 +1,10 @@
-//! Iceberg's format, version 2, as far as topic tables need it: pure, no IO, no clock, no randomness.
+//! The Iceberg table format, version 2, as far as topic tables need it.
 //!
-//! Follows the Iceberg table spec. `schema` says the columns, `manifest` lists data files in Avro, `stats` what is known of each, `metadata` the
-//! table's JSON with its snapshots, `commit` what an append makes of all that, `expire` and `root` what becomes of old snapshots, `avro` the container. Who writes a commit hands in ids, times and places.
+//! `schema` has the columns and `metadata` the table's JSON with its snapshots. `manifest` lists data files in the container
+//! format of `avro`, with statistics from `stats`. `commit` builds the next version, and `expire` and `root` deal with old
+//! snapshots.
+//!
+//! The code follows the Iceberg table spec and is pure: no IO, clock or randomness. The caller supplies ids, times and locations.
 
 pub mod avro;
 pub mod commit;

@@ -1,9 +1,14 @@
-//! The root of a chain of snapshots: it stands in for an old one, and adds every file that the table had then.
+//! The root of a snapshot chain: it replaces an old snapshot and adds every file that the table had then.
 //!
-//! Whoever reads changes and starts anew begins with the oldest snapshot and takes what that one added: with a root these
-//! are all rows. Invariants: a root has an id of its own, so that nobody who has read the old snapshot takes its files for new
-//! ones; it holds the same files; the lists of the chain's appends never name two manifests in which one of them adds the same
-//! rows, because an incremental scan reads both. Pure; called by `commit` with what the committer has read.
+//! A new incremental reader starts with what the oldest snapshot added. With a root, that is all rows.
+//!
+//! Invariants:
+//! - A root has its own id, so that a reader that has read the old snapshot does not take its files for new ones.
+//! - It holds the same files as the old snapshot.
+//! - The manifest lists of the chain's appends never name two manifests in which one append adds the same rows, because an
+//!   incremental scan would read both.
+//!
+//! Pure; called by `commit` with what the committer has read.
 
 use super::commit::{Base, Building};
 use super::expire::{Begin, Cut};
@@ -16,17 +21,17 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq)]
 pub struct Root {
     pub cut: Cut,
-    /// `None`: it cannot be read any more. Then the chain ends without a root, and the next commit makes one.
+    /// `None`: the old snapshot is unreadable. The chain then ends without a root, and the next commit makes one.
     pub then: Option<Then>,
 }
 
-/// A table as it was.
+/// The table's state at the cut.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Then {
     pub files: Vec<DataFile>,
     /// What its manifest list says of offsets.
     pub offsets: BTreeMap<String, String>,
-    /// None if the rows of `Cut::last` are in files with others by now.
+    /// `None` if the rows of `Cut::last` have been merged with other rows since.
     pub last: Option<Last>,
 }
 
@@ -89,7 +94,7 @@ impl Building<'_> {
         self.store(path, list)
     }
 
-    /// Adds a root's manifests and list to the objects, and those of the snapshot behind it if it gets other files.
+    /// Adds a root's manifests and manifest list to the objects, and those of its child snapshot if that gets other files.
     pub(super) fn root(&mut self, root: &Root, base: &Base) -> Option<Begin> {
         let then = root.then.as_ref()?;
         let find = |id: i64| base.table.snapshots.iter().find(|s| s.snapshot_id == id).cloned();
@@ -105,7 +110,7 @@ impl Building<'_> {
             ("total-records", rows.to_string()),
             (ROOT, root.cut.at.to_string()),
         ];
-        // With a later time than that of its rows, a stream that begins in between would take them all for new ones.
+        // Give the root the time of its rows. With a later one, a stream that starts in between would take them all for new.
         let rows_of = last.as_ref().map_or(root.cut.last, |(_, last)| last.parent_snapshot_id);
         // Times and numbers never go back along the chain.
         let like = last.as_ref().map_or(old, |(_, last)| last.clone());
@@ -117,7 +122,7 @@ impl Building<'_> {
             ..like
         };
         let manifests = self.added(&files, id, new.sequence_number);
-        // Rows of the snapshot behind it are not in it.
+        // The root's offsets exclude the rows of its child snapshot.
         let says = last.as_ref().map_or(&then.offsets, |(l, _)| &l.before);
         new.manifest_list = self.list(&manifests, &new, says);
         let last = last.map(|(l, mut last)| {
@@ -134,7 +139,7 @@ impl Building<'_> {
     }
 }
 
-/// What a manifest list says of offsets, or what an older one leaves to its snapshot's summary.
+/// The offsets in a manifest list's header or, for an older list without them, in its snapshot's summary.
 pub fn offsets_of(list: &[u8], s: &Snapshot) -> Result<BTreeMap<String, String>, super::avro::AvroError> {
     let mut said = manifest::list_says(list)?;
     said.retain(|key, _| key == OFFSETS || key == STARTS);

@@ -1,7 +1,9 @@
 //! A topic table's columns, partition spec and sort order in Iceberg's JSON.
 //!
-//! Invariants: derived from the frozen columns of `crate::schema`, so that ids, names and nullability cannot differ
-//! from the data files'; one partition field, `day(kafka_append_time)`; sorted by (partition, offset).
+//! Invariants:
+//! - The schema is derived from the frozen columns of `crate::schema`, so ids, names and nullability match the data files.
+//! - There is one partition field, `day(kafka_append_time)`.
+//! - The sort order is (partition, offset).
 
 use crate::columns::Columns;
 use crate::schema;
@@ -62,7 +64,7 @@ fn all(columns: &Columns) -> Fields {
     schema::TABLE.fields().iter().cloned().chain(typed).collect()
 }
 
-/// The schema of a table with these typed columns, and with what is to be known of them.
+/// The schema of a table with these typed columns, including their docs.
 pub fn table(id: i32, columns: &Columns) -> Value {
     let mut fields = fields_of(&all(columns));
     let notes = columns.notes();

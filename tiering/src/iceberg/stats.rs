@@ -1,7 +1,12 @@
-//! What a manifest says of a data file, from the footer that its writer just made.
+//! Builds a data file's manifest entry from its Parquet footer.
 //!
-//! Invariants: numbers are by field id and summed over row groups; bounds only where every row group with values has
-//! them, of texts only their first characters; keys, values and headers have none. Called when a file is finished.
+//! Invariants:
+//! - Counts and sizes are by field id, summed over row groups.
+//! - A column has bounds only if every row group with values has them.
+//! - String bounds are truncated.
+//! - Record keys, values and headers have no bounds.
+//!
+//! Called when a file is finished.
 
 use super::manifest::DataFile;
 use parquet::basic::LogicalType;
@@ -39,7 +44,7 @@ impl Bound {
             Statistics::Int64(s) => Some(Bound::Int(*s.min_opt()?, *s.max_opt()?, 8)),
             Statistics::Double(s) => {
                 let (min, max) = (*s.min_opt()?, *s.max_opt()?);
-                // Zeros of both signs are one value and compare as two: each bound has the one further out.
+                // -0.0 equals 0.0 but sorts before it, so each bound takes the outer one.
                 let (min, max) = (if min == 0.0 { -0.0 } else { min }, if max == 0.0 { 0.0 } else { max });
                 (!min.is_nan() && !max.is_nan()).then_some(Bound::Double(min, max))
             }
@@ -51,7 +56,7 @@ impl Bound {
         }
     }
 
-    /// Of two chunks of one column.
+    /// Combines the bounds of two chunks of one column.
     fn with(self, other: Bound) -> Option<Bound> {
         match (self, other) {
             (Bound::Int(a, b, width), Bound::Int(c, d, _)) => Some(Bound::Int(a.min(c), b.max(d), width)),
@@ -61,7 +66,7 @@ impl Bound {
         }
     }
 
-    /// As Iceberg writes single values.
+    /// The lower bound, in Iceberg's single-value serialisation.
     fn lower(&self) -> Vec<u8> {
         match self {
             Bound::Int(min, _, width) => min.to_le_bytes().into_iter().take(*width).collect(),
@@ -70,7 +75,7 @@ impl Bound {
         }
     }
 
-    /// `None`: there is no short text above the largest one.
+    /// The upper bound; `None` if no truncated string is above the maximum.
     fn upper(&self) -> Option<Vec<u8>> {
         match self {
             Bound::Int(_, max, width) => Some(max.to_le_bytes().into_iter().take(*width).collect()),

@@ -1,11 +1,14 @@
-//! One table's commits: converted ranges of its partitions become new versions of the table, one at a time.
+//! The state machine that commits converted ranges of a table's partitions as new table versions, one at a time.
 //!
-//! Invariants: a version is proposed only on top of the one that it was built on; the next is not built before the
-//! outcome of the last is known; an unknown outcome is resolved by reading the record: it names the proposed metadata
-//! (it counts), or still the base (the very same proposal is repeated), or something else (it never will count, and
-//! what the record does not have is built anew); a range is answered once, `Done` only after the record has it. What
-//! was stored for a version that lost stays where it is: a sweep removes what nothing refers to. Time comes as
-//! milliseconds. Driven by the broker's committer; one instance per table that has something to do.
+//! Invariants:
+//! - A version is proposed only on top of the one that it was built on.
+//! - The next version is not built until the outcome of the last is known.
+//! - An unknown outcome is resolved by reading the Raft record. If it names the proposed metadata, the commit succeeded. If it
+//!   still names the base, the same proposal is repeated. Otherwise the ranges that it lacks are built again.
+//! - Each range is answered once, and with `Done` only after the record has it.
+//! - The objects of a version that lost are left to the removal of orphan files.
+//!
+//! Times are in milliseconds. Driven by the committer of the crate `lake`; one instance per table that has work to do.
 
 use super::upload::Proposal;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +26,7 @@ pub struct Piece {
     /// First offset of the range.
     pub start: i64,
     pub to: i64,
-    /// Ranges with the same number have a file in common, and count together or not at all: the partition that holds it.
+    /// The partition that holds the range's file. Ranges with the same value share a file and commit together or not at all.
     pub with: i32,
 }
 
@@ -35,7 +38,7 @@ pub struct Record {
     pub offsets: BTreeMap<i32, i64>,
 }
 
-/// What came of a proposal.
+/// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     Done,
@@ -64,7 +67,7 @@ pub enum Event {
     Record(Option<Record>),
     /// Some time has passed.
     Tick,
-    /// The table has begun again since some of the ranges were converted, so no version with them can be stored.
+    /// The table was restarted after some of the ranges were converted, so no version with them can be stored.
     Replaced,
 }
 
@@ -108,7 +111,7 @@ enum State {
     Reading(Option<Version>),
 }
 
-/// See the file's head.
+/// The commit state of one table. The module doc has its invariants.
 #[derive(Clone, Debug)]
 pub struct CommitMachine {
     state: State,
@@ -116,7 +119,7 @@ pub struct CommitMachine {
     pieces: Vec<Piece>,
     /// Ranges that came meanwhile.
     queue: Vec<Piece>,
-    /// A proposal of `pieces` had an unknown outcome: it may count, although later ones of them were refused.
+    /// A proposal of `pieces` had an unknown outcome, so it may be committed even though later proposals were refused.
     is_unsure: bool,
     failures: u32,
 }
@@ -186,7 +189,7 @@ impl CommitMachine {
                 State::Reading(Some(version))
             }
             (State::Reading(version), Event::Record(record)) => self.compare(version, record, out),
-            // Time that passes meanwhile, a table that is being made, and answers to what was given up.
+            // Ignore ticks while busy, `Create` while a version is under way, and answers to abandoned actions.
             (state, _) => state,
         };
     }
@@ -230,7 +233,7 @@ impl CommitMachine {
             Some(v) if v.metadata == record.metadata => self.done(out),
             Some(v) if v.base == record.version => self.propose(v, out),
             _ => {
-                // What the record no longer waits for is answered, the rest is built anew.
+                // Answer the ranges whose offset in the record has moved, and build the rest again.
                 let at = |p: &Piece| record.offsets.get(&p.partition).copied();
                 let pieces = std::mem::take(&mut self.pieces);
                 let moved: BTreeSet<i32> =
@@ -240,7 +243,7 @@ impl CommitMachine {
                     if !moved.contains(&piece.with) {
                         self.pieces.push(piece);
                     } else if self.is_unsure && committed == Some(piece.to) {
-                        // The proposal counted, and another version has followed it since.
+                        // The proposal was committed, and another version has followed it since.
                         out.push(Action::Answer { piece, outcome: Proposal::Done });
                     } else {
                         out.push(Action::Answer { piece, outcome: Proposal::Conflict(committed) });

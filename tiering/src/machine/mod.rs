@@ -1,4 +1,4 @@
-//! Decisions of the lake, pure: events and time in, actions out.
+//! The lake's pure state machines: events and time in, actions out.
 
 pub mod commit;
 #[cfg(test)]

@@ -1,7 +1,10 @@
-//! How much of the processor the lake's jobs ask for: nothing that anybody else wants, until that makes them wait.
+//! Chooses the CPU priority of the lake's jobs: they use only idle time, until that makes them wait.
 //!
-//! Invariants: the priority rises at once with the time that a job has waited for a processor, and falls one step at a time; before
-//! any job has shown that there is idle time, none relies on it. Driven by `pool`.
+//! Invariants:
+//! - The priority rises as soon as a job has waited too long for a CPU, and falls one step at a time.
+//! - No job relies on idle time until an earlier job has shown that there is some.
+//!
+//! Driven by `pool`.
 
 /// A thread's priority, the lowest first. Beside one busy thread of ordinary priority it gets about 0.3, 10, 25 and 50 %.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,7 +46,7 @@ impl Priority {
 
 /// A job that waited for so long needs a higher priority, and one that waited a tenth of it keeps its own.
 const LATE_MS: u64 = 500;
-/// Jobs in a row that did not need their priority. A short one may have been lucky.
+/// The priority falls after this many consecutive jobs did not need it. A single short job may have been lucky.
 const CALM_JOBS: u32 = 10;
 
 #[derive(Debug, Default)]
@@ -53,14 +56,14 @@ pub struct Share {
 }
 
 impl Share {
-    /// For a job that begins now.
+    /// The priority for a job that starts now.
     pub fn priority(&self) -> Priority {
         self.priority
     }
 
-    /// A job of priority `had` has run and waited for a processor for so long.
+    /// Records that a job of priority `had` ran for `ran_ms` and waited `waited_ms` for a CPU.
     pub fn ran(&mut self, had: Priority, ran_ms: u64, waited_ms: u64) {
-        // Of the idle class, a job that waits half of its time at a higher priority would hardly run at all.
+        // A job that waits over half its run time at a higher priority would hardly run at all in the idle class.
         let is_crowded =
             waited_ms > ran_ms / 2 && waited_ms >= if had > Priority::Low { LATE_MS / 10 } else { 5 };
         if is_crowded {
@@ -79,15 +82,15 @@ impl Share {
     }
 }
 
-/// Watches a job of the idle class that cannot be given a higher priority, because only root may do that.
+/// Detects starvation of a job in the idle class, whose priority only root could raise.
 #[derive(Debug, Default)]
 pub struct Hunger {
-    /// Since when the job has wanted to run at each look, and how long it had run by then.
+    /// Since when the job has been runnable at every check, and its CPU time at that moment.
     since: Option<(i64, u64)>,
 }
 
 impl Hunger {
-    /// `ran_ms` is the job's time on a processor so far. Returns for how long it has waited, if it starves.
+    /// `ran_ms` is the job's CPU time so far. Returns how long it has waited, if it starves.
     pub fn look(&mut self, now_ms: i64, is_runnable: bool, ran_ms: u64) -> Option<u64> {
         let is_fed = |(ms, ran): (i64, u64)| ran_ms.saturating_sub(ran) * 10 > now_ms.abs_diff(ms);
         self.since =

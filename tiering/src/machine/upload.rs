@@ -1,11 +1,13 @@
-//! One partition's way into the lake: pending -> uploaded -> proposed -> committed.
+//! The state machine that moves one partition into the lake: pending -> uploaded -> proposed -> committed.
 //!
-//! Invariants: a range starts where the Raft record ends (or at the log start, if that is later) and never passes
-//! the high watermark, the last stable offset or the durable end; there is one range at a time; no new one is cut
-//! while a file of the last may exist that the record does not count; files of a range are removed only when its
-//! proposal can no longer be committed: refused, or never made. An unknown outcome is resolved by reading the record
-//! again and proposing the same compare-and-set until one of them is definite. Time comes as milliseconds.
-//! Driven by the broker's tier link; one instance per partition that has something to do.
+//! Invariants:
+//! - A range starts where the Raft record ends, or at the log start if that is later.
+//! - A range never passes the high watermark, the last stable offset or the durable end.
+//! - There is one range at a time, and no new one is cut while an uncommitted file of the last may exist.
+//! - A range's files are removed only when its proposal can no longer be committed: it was refused, or never made.
+//! - An unknown outcome is resolved by reading the record and repeating the same compare-and-set until one result is definite.
+//!
+//! Times are in milliseconds. Driven by the lake write task; one instance per partition that has work to do.
 
 /// First and longest wait after a failure.
 const RETRY_MS_MIN: i64 = 500;
@@ -39,11 +41,11 @@ pub struct Uploaded {
     pub rows: u64,
 }
 
-/// What came of a proposal.
+/// The outcome of a proposal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proposal {
     Done,
-    /// The record was not where the proposal said, but here.
+    /// The record had this offset, not the one that the proposal expected.
     Conflict(Option<i64>),
     /// It can never be accepted: the table does not exist.
     Refused,
@@ -82,7 +84,7 @@ pub enum Action {
     },
     ReadRecord,
     Discard(Vec<String>),
-    /// These rows and files count from now on.
+    /// These rows and files are committed.
     Committed {
         rows: u64,
         files: usize,
@@ -92,7 +94,7 @@ pub enum Action {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
     Idle,
-    /// A sync was asked for; the range is cut when it has come this far.
+    /// A sync was requested; the range is cut when the durable end reaches `to`.
     Syncing {
         to: i64,
     },
@@ -121,7 +123,7 @@ enum State {
     },
 }
 
-/// See the file's head.
+/// The upload state of one partition. The module doc has its invariants.
 #[derive(Clone, Debug)]
 pub struct UploadMachine {
     committed: Option<i64>,
@@ -196,7 +198,7 @@ impl UploadMachine {
             (State::Discarding { files }, Event::Discarded(false)) => {
                 State::Undiscarded { files, again_ms: self.retry_ms(now_ms) }
             }
-            // Observations in between, and answers to what was given up.
+            // Ignore observations while busy, and answers to abandoned actions.
             (state, _) => state,
         };
     }
@@ -277,7 +279,7 @@ impl UploadMachine {
         State::Idle
     }
 
-    /// The record went elsewhere: these files will never count.
+    /// The record moved to another offset, so these files will never be committed.
     fn lost(&mut self, now_ms: i64, range: Uploaded, now_at: Option<i64>, out: &mut Vec<Action>) -> State {
         self.committed = now_at;
         self.not_before_ms = self.retry_ms(now_ms);

@@ -1,9 +1,13 @@
-//! What the snapshots of a table refer to, remembered from one sweep to the next.
+//! A cache of the objects that a table's snapshots refer to, kept from one sweep to the next.
 //!
-//! A table has thousands of snapshots, and each is written once: a sweep reads only what is new. Invariants: a manifest is
-//! listed by snapshots one after the other, never again after one that left it out; names are kept as hashes, so that two
-//! with the same hash keep an object that could go, and never remove one that is needed; what could not be read is an error
-//! and not remembered. Called by `sweep`.
+//! A table has thousands of snapshots and each is written once, so a sweep reads only the new ones.
+//!
+//! Invariants:
+//! - A manifest is listed by consecutive snapshots, and never again after one that omits it.
+//! - Names are kept as hashes, so a collision can keep an orphan file but never removes a needed one.
+//! - A failed read is an error and is not cached.
+//!
+//! Called by `sweep`.
 
 use crate::iceberg::manifest::{self, Status};
 use crate::iceberg::metadata::{Snapshot, TableMetadata};
@@ -34,7 +38,7 @@ struct Listed {
 #[derive(Default)]
 pub struct Seen {
     table: String,
-    /// Lists of snapshots. A snapshot may get another one: its id says nothing.
+    /// Hashes of the manifest lists already read. Not snapshot ids, because a snapshot may get another list.
     lists: BTreeSet<u64>,
     manifests: BTreeMap<u64, Listed>,
 }
@@ -87,7 +91,7 @@ impl Seen {
         Ok(Live { named, files, manifests: &self.manifests })
     }
 
-    /// Takes a snapshot's manifests in, and the files of those that no other had.
+    /// Records a snapshot's manifests, and reads the files of those not seen before.
     async fn add(
         &mut self,
         store: &Store,

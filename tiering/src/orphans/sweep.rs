@@ -1,10 +1,16 @@
-//! Removes what no version of a table that anybody may still read refers to: leftovers of attempts that lost or were
-//! cut off, manifests and lists of expired snapshots, data files that were replaced, metadata files of old versions.
+//! Removes orphan files: objects that no readable version of a table refers to.
 //!
-//! Invariants: objects are listed, and who holds some is asked, before the table's current version is read, so that what
-//! a commit names meanwhile is seen; nothing young is removed, whoever may be about to commit it; nothing that the
-//! current version or one of its snapshots refers to is; nothing whose name is not of the form that this crate writes;
-//! if any part of the table cannot be read, nothing at all. Called by the broker's upkeep on a thread of the pool.
+//! These are leftovers of lost or interrupted attempts, manifests and lists of expired snapshots, replaced data files, and old
+//! metadata files.
+//!
+//! Invariants:
+//! - The objects are listed and the held ones collected before the current version is read, so that a concurrent commit is seen.
+//! - No young object is removed, because some writer may be about to commit it.
+//! - Nothing is removed that the current version or one of its snapshots refers to.
+//! - Only names of the form that this crate writes are removed.
+//! - If any part of the table cannot be read, nothing is removed.
+//!
+//! Called by table maintenance on a thread of the pool.
 
 use crate::iceberg::metadata::TableMetadata;
 use crate::layout::{self, FileName};
@@ -26,7 +32,7 @@ pub enum SweepError {
     Stopped,
 }
 
-/// Ages from which objects may go.
+/// Minimum ages of the objects that may be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ages {
     /// `lake.orphan.age.ms`: what nothing refers to.
@@ -57,8 +63,8 @@ pub(crate) async fn read(store: &Store, uri: &str) -> Result<bytes::Bytes, Sweep
     store.get(&path, OBJECT_BYTES_MAX).await?.ok_or_else(|| missing("is missing"))
 }
 
-/// Sweeps one table that nobody else writes. `current` gives the version and the path of its metadata file, as the record has
-/// them when asked; `held` are paths that somebody in this process is about to commit; `seen` is what former sweeps read of it.
+/// Sweeps a table that has a sole writer. `current` reads the version and its metadata path from the Raft record. `held` gives
+/// the paths that this process is about to commit. `seen` caches what earlier sweeps read.
 pub async fn sweep(
     store: &Store,
     location: &str,
@@ -69,14 +75,14 @@ pub async fn sweep(
     (seen, stop): (&mut Seen, &StopFlag),
 ) -> Result<Swept, SweepError> {
     let found = store.list_all(location).await?;
-    // Before the version is read: what is let go later was committed before, so that a version read now names it.
+    // Ask before reading the version: a path that is no longer held was committed earlier, so that version names it.
     let held = held();
     let unused = unused(store, found, &held, current(), (now_ms, ages), (seen, stop)).await?;
     remove(store, unused, stop).await
 }
 
-/// Those of a table's objects that are old enough, not held, and not needed by its version `current`. The caller must have listed
-/// them first, asked who holds some next, and read the version last.
+/// The `candidates` that are old enough, not held, and not needed by the version `current`. The caller must list them first,
+/// collect `held` next, and read the version last.
 pub async fn unused(
     store: &Store,
     mut candidates: Vec<Found>,

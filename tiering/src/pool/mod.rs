@@ -1,10 +1,14 @@
-//! The few threads on which ranges are converted and tables are looked after. They take idle time where there is
-//! some, and otherwise the share that `machine::share` gives them.
+//! The threads that convert ranges and maintain tables.
 //!
-//! Invariants: at most `size` conversions and one job of upkeep run at once, so that a merge of minutes keeps no row from
-//! its table; each runs on a thread of its own that ends with the job, so that an idle broker has none; `stop` returns
-//! when no job runs any more, soon: one that waits for a store that does not answer is cut short, which is no worse than
-//! a crash. Called by the broker's tier link and upkeep.
+//! They use idle CPU time where there is some, and otherwise the share that `machine::share` gives them.
+//!
+//! Invariants:
+//! - At most `size` conversions and one maintenance job run at once, so a merge that takes minutes delays no new rows.
+//! - Each job has its own thread, which ends with it, so an idle broker has none.
+//! - `stop` returns soon, once no job runs. A job that waits for an unresponsive store is cancelled, which is no worse than a
+//!   crash.
+//!
+//! Called by the lake write task and by table maintenance.
 
 mod scheduler;
 
@@ -22,14 +26,14 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 /// How long a job may take to end once it was told to.
 const END: Duration = Duration::from_secs(3);
 
-/// Says to a running job that its broker stops, or that it is to be begun again.
+/// Tells a running job to stop, because the broker is stopping or the job is to be restarted.
 #[derive(Clone, Debug, Default)]
 pub struct StopFlag(Arc<(AtomicBool, Notify)>, Option<Arc<Job>>);
 
-/// One job, as those who watch it see it.
+/// The state of one job for starvation checks.
 #[derive(Debug, Default)]
 struct Job {
-    /// Only if it is of the idle class.
+    /// Set only if the job is in the idle scheduling class.
     thread: OnceLock<Thread>,
     hunger: Mutex<Hunger>,
     is_starved: AtomicBool,
@@ -50,7 +54,7 @@ impl StopFlag {
     async fn wait(&self) {
         let told = self.0.1.notified();
         tokio::pin!(told);
-        // Before the look: a flag that is set in between tells.
+        // Register before the check, so that a flag set in between still wakes us.
         told.as_mut().enable();
         if !self.is_set() {
             told.await;
@@ -116,18 +120,18 @@ impl Pool {
         }
     }
 
-    /// A pool for one job at a time that knows of the processor what this one knows.
+    /// A pool for one job at a time that shares this pool's CPU priority state.
     pub fn beside(&self) -> Pool {
         Pool { share: self.share.clone(), ..Pool::new(1) }
     }
 
-    /// A pool for one job at a time that a table's rows wait for. Such a job cannot be begun again when it starves, so it has the
+    /// A pool for one job at a time that a table's rows wait for. Such a job cannot be restarted when it starves, so it has the
     /// priority of the thread that calls `run`.
     pub fn awaited() -> Pool {
         Pool { floor: Priority::Ordinary, ..Pool::new(1) }
     }
 
-    /// As `stop_flag`, and also set if the slot's job starves. For a job that is begun again after it was stopped.
+    /// Like `stop_flag`, but also set if the slot's job starves. For a job that is restarted after it was stopped.
     pub fn stop_flag_of(&self, slot: &Slot) -> StopFlag {
         let mut jobs = self.jobs.lock();
         jobs.retain(|job| job.strong_count() > 0);
@@ -135,7 +139,7 @@ impl Pool {
         StopFlag(self.stop.0.clone(), Some(slot.1.clone()))
     }
 
-    /// Stops such jobs if they starve, so that they get a higher priority the next time. Call it once a second or more often.
+    /// Stops starving jobs that use `stop_flag_of`, so that they restart at a higher priority. Call it at least once a second.
     pub fn stop_starved(&self, now_ms: i64) {
         let jobs: Vec<Arc<Job>> = self.jobs.lock().iter().filter_map(Weak::upgrade).collect();
         for job in jobs {
@@ -161,7 +165,7 @@ impl Pool {
         self.free.clone().try_acquire_owned().ok().map(|permit| Slot(permit, Arc::default()))
     }
 
-    /// The slot of upkeep, once its last job is over; `None` if the pool is stopping.
+    /// Waits for the maintenance slot; `None` if the pool is stopping.
     pub async fn upkeep_slot(&self) -> Option<Slot> {
         // The semaphore is never closed.
         let slot = self.upkeep.clone().acquire_owned().await.ok();

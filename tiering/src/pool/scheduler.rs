@@ -1,15 +1,14 @@
-//! What the operating system's scheduler is told of a lake thread, and what it knows of one.
+//! Sets the scheduling priority of a lake thread and reads its scheduler statistics.
 //!
-//! Invariant: where it tells nothing, as outside Linux, the priority stays what it is at first.
+//! Where there are no statistics, as outside Linux, the priority stays at its initial value.
 
 use crate::machine::share::Priority;
 use std::path::{Path, PathBuf};
 
-/// Gives this thread, and on Linux the threads that it starts, a priority that is no higher than it has.
+/// Sets the priority of this thread and, on Linux, of the threads that it starts. It never raises the priority.
 ///
-/// Nice alone is not enough: a thread that wakes up for a client may have to wait until the slice of a nice one is
-/// over, and does not take its processor for a free one. Of the idle class it does both. One of the batch class at least
-/// never takes a processor away when it wakes up.
+/// Nice alone is not enough: a thread that wakes up for a client may have to wait out a nice thread's time slice, and does not
+/// treat that CPU as idle. `SCHED_IDLE` fixes both. A `SCHED_BATCH` thread at least never preempts another when it wakes up.
 pub(super) fn take(priority: Priority) {
     let nice = |own: i32| rustix::process::setpriority_process(None, own.max(priority.nice()));
     if let Err(e) = rustix::process::getpriority_process(None).and_then(nice) {
@@ -36,14 +35,14 @@ impl Thread {
         std::fs::read_link("/proc/thread-self").ok().map(|folder| Thread(Path::new("/proc").join(folder)))
     }
 
-    /// The milliseconds for which it has run, and waited for a processor.
+    /// Milliseconds that the thread has run, and has waited for a CPU.
     pub fn times(&self) -> Option<(u64, u64)> {
         let text = std::fs::read_to_string(self.0.join("schedstat")).ok()?;
         let mut ms = text.split(' ').map(|ns| ns.parse::<u64>().ok().map(|ns| ns / 1_000_000));
         ms.next()?.zip(ms.next()?)
     }
 
-    /// Whether it runs or waits for a processor.
+    /// Whether the thread runs or waits for a CPU.
     pub fn is_runnable(&self) -> bool {
         let stat = std::fs::read_to_string(self.0.join("stat")).unwrap_or_default();
         stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with('R'))

@@ -1,9 +1,12 @@
-//! Small data files become large ones: which, and how.
+//! Chooses small data files and merges them into large ones.
 //!
-//! Invariants: files are merged only with their neighbours in offset order, of the same partition, day and typed columns,
-//! so that the rows, their order and what each file says of itself stay the same; the choice is a pure function of the
-//! table's files; a file is rewritten once for every size class that it grows through. Called by the broker's upkeep on
-//! a thread of the pool.
+//! Invariants:
+//! - Only neighbours in offset order with the same partition, day and typed columns are merged, so that the rows, their order and
+//!   the footer's facts stay the same.
+//! - The choice is a pure function of the table's files.
+//! - A file is rewritten once for every size class that it grows through.
+//!
+//! Called by table maintenance on a thread of the pool.
 
 use crate::columns::Columns;
 use crate::footer::Made;
@@ -24,7 +27,7 @@ use std::sync::Arc;
 
 /// A file of this size is left as it is, and a new one ends above it.
 pub const FULL_BYTES: i64 = 128 << 20;
-/// So many neighbours of one size class are merged; of a day that is over, any two.
+/// This many neighbours of one size class are merged. For a past day, any two are.
 pub const MERGE_AT: usize = 8;
 /// Files below this are one size class; each further class is `MERGE_AT` times as large.
 const SMALLEST_CLASS: i64 = 256 << 10;
@@ -44,7 +47,7 @@ pub enum CompactError {
     Arrow(String, ArrowError),
     #[error("storing {0}: {1}")]
     Put(String, PutError),
-    /// The footers of two inputs say different things of how values were read.
+    /// The footers of two inputs disagree on how values were decoded.
     #[error("{0} was written with other settings than the file before it")]
     Mixed(String),
     #[error("{0} has too many rows to be merged")]
@@ -54,7 +57,7 @@ pub enum CompactError {
 }
 
 impl CompactError {
-    /// The input that cannot be merged, if it is one of them that is to blame.
+    /// The input file that caused the error, if one did.
     pub fn input(&self) -> Option<&str> {
         match self {
             Self::Gone(path)
@@ -79,14 +82,14 @@ pub(crate) fn class(bytes: i64) -> u32 {
 /// A data file with what its name says.
 pub type Named = (FileName, DataFile);
 
-/// Files that the next merge makes one of, in offset order; none if all is well. `today` is the day that still grows;
-/// what is in `apart`, by its URI, is merged with nothing.
+/// The files for the next merge, in offset order; `None` if none is due. `today` is the day that still grows. Files whose URI is
+/// in `apart` are never merged.
 pub fn plan(files: &[Named], today: Day, apart: &BTreeSet<String>) -> Option<Vec<Named>> {
     choose(files, today, apart, |x, y| !x.is_shared() && x.end == y.base)
 }
 
-/// The same for dead letters, of which most ranges have none: those are neighbours that lie in the range of one file of
-/// the table, or between the same two, so that they never reach further than the table's own files do.
+/// Like `plan`, for dead letters, which most ranges do not have. They are neighbours if they lie within the range of one data
+/// file, or between the same two, so that a merged file never crosses the boundary of a data file.
 pub fn plan_dead(
     dead: &[Named],
     files: &[Named],
@@ -162,7 +165,7 @@ pub async fn merge(
     let (Some((first, file)), Some((last, _))) = (inputs.first(), inputs.last()) else {
         return Err(CompactError::Gone(location.to_string()));
     };
-    // The name and the footer speak of one partition.
+    // The merged file's name and footer can describe only one partition.
     if let Some((_, other)) = inputs.iter().find(|(n, _)| n.partition != first.partition || n.is_shared()) {
         return Err(CompactError::Mixed(store.path_of(&other.path).unwrap_or_default()));
     }
@@ -187,7 +190,7 @@ pub async fn merge(
             }
         };
         dropped += says.dropped;
-        // Values that were read in another way: what the footer says would be wrong for some rows.
+        // These values were decoded differently, so the merged footer would be wrong for some rows.
         if said.as_ref().is_some_and(|s| *s != says.made_of) {
             return Err(CompactError::Mixed(path));
         }

@@ -1,8 +1,11 @@
-//! Rows of a data file, written again with other typed columns: for what the log has no more.
+//! Rewrites a data file with other typed columns, for records that have left the log.
 //!
-//! Invariants: the new files have the rows of the old one in the same order, but for such as do not parse and are to be no
-//! rows; a file without the values (`lake.format=typed`) cannot be read in another way and is left as it is; nothing is
-//! committed. Called by the rebuild of a table, on a thread of its own.
+//! Invariants:
+//! - The new files have the old one's rows in the same order, except those that do not parse and that `lake.bad.records` removes.
+//! - A file without raw values (`lake.format=typed`) cannot be decoded again and is left unchanged.
+//! - Nothing is committed.
+//!
+//! Called by the rebuild of a table, on a thread of its own.
 
 use crate::columns::{ColumnSource, Columns, Shaper};
 use crate::footer::Made;
@@ -40,8 +43,8 @@ pub enum RetypeError {
     Convert(#[from] ConvertError),
 }
 
-/// Writes the rows of one file again that are in `range`, which ends where the file does, or what it has of the partition. `None`: it cannot be read in another way. `columns`
-/// are all typed columns of the table.
+/// Rewrites the file's rows that are in `range`, which ends where the file, or its part for this partition, ends. Returns `None`
+/// if the file has no raw values. `columns` are all typed columns of the table.
 pub async fn retype<S: ColumnSource>(
     range: &Range,
     path: &str,

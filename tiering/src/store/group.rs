@@ -1,8 +1,12 @@
-//! Makes what was written into a folder last: files, and every name on the way to them, many at a time.
+//! Group fsync for a local lake: makes files, and every directory entry on the way to them, durable.
 //!
-//! Invariants: `settle` returns after all that it was given is on disk; whoever comes while a group is being synced
-//! rides the next one; a large group is synced by one call for the whole file system, but only where that waits for the
-//! disk and tells failures, and never again after it told one: then each file answers for itself. Called by the store.
+//! Invariants:
+//! - `settle` returns after all of its files are on disk.
+//! - A caller that arrives while a group is being synced joins the next group.
+//! - A large group is synced with one `syncfs`, but only where that waits for the disk and reports failures.
+//! - After `syncfs` has failed once, each file is synced by itself.
+//!
+//! Called by the store.
 
 use super::{StoreError, at, blocking, sync};
 use parking_lot::Mutex;
@@ -17,16 +21,16 @@ use tokio::sync::oneshot;
 
 /// Folders remembered as synced; above this all are forgotten and synced once more.
 const SYNCED_FOLDERS_MAX: usize = 10_000;
-/// Files from which on one call for the file system costs less than one for each file and folder. It also writes what
-/// others have changed there, so that it is not for few.
+/// From this many files on, one `syncfs` costs less than an fsync per file and folder. It also writes everybody else's dirty
+/// pages, so it does not pay for a few files.
 const WHOLE_FROM: usize = 16;
 
 type Answer = oneshot::Sender<Result<(), StoreError>>;
 
-/// See the file's head.
+/// The sync state of one local lake. The module doc has its invariants.
 pub(super) struct Syncs {
     pub(super) root: PathBuf,
-    /// Open since before anything was written, so that no failure is missed; `None` where one call will not do.
+    /// Opened before anything is written, so that no failure is missed; `None` where `syncfs` cannot be trusted.
     whole: Option<Whole>,
     has_failed: AtomicBool,
     /// Folders whose own name is on disk in the folder above.
@@ -46,7 +50,7 @@ impl Whole {
     /// File systems whose sync waits for the disk: ext2 to ext4, XFS, Btrfs.
     const WAIT_FOR_DISK: [u64; 3] = [0xEF53, 0x5846_5342, 0x9123_683E];
 
-    /// The one of a folder; `None` if its sync may not wait for the disk or may hide a failure.
+    /// The file system of `root`; `None` if its sync may not wait for the disk or may hide a failure.
     fn of(root: &Path) -> Option<Whole> {
         let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").ok()?;
         let folder = File::open(root).ok()?;
@@ -72,7 +76,7 @@ impl Whole {
     }
 }
 
-/// Linux tells failures of a whole file system since 5.8.
+/// `syncfs` reports failures since Linux 5.8.
 #[cfg(target_os = "linux")]
 fn tells_failures(release: &str) -> bool {
     let mut numbers = release.split(['.', '-']).map(|n| n.parse::<u32>().ok());
@@ -91,14 +95,14 @@ impl Syncs {
         }
     }
 
-    /// Folders may have been removed.
+    /// Forgets which folders are synced, because some may have been removed.
     pub(super) fn forget_folders(&self) {
         let mut synced = self.synced.lock();
         synced.clear();
         synced.insert(self.root.clone());
     }
 
-    /// Returns when these files are safe.
+    /// Returns when these files are durable.
     pub(super) async fn settle(self: &Arc<Self>, files: Vec<PathBuf>) -> Result<(), StoreError> {
         let (answer, mut answered) = oneshot::channel();
         self.waiting.lock().push((files, answer));
@@ -108,7 +112,7 @@ impl Syncs {
             _turn = self.turn.lock() => {
                 if !self.waiting.lock().is_empty() {
                     let syncs = self.clone();
-                    // Everybody is answered there, also if this caller stops waiting.
+                    // The blocking task answers every waiter, even if this caller stops waiting.
                     blocking(move || { syncs.settle_waiting(); Ok(()) }).await?;
                 }
             }
@@ -123,7 +127,7 @@ impl Syncs {
         let mut folders = BTreeSet::new();
         for (files, answer) in group {
             let result = if is_whole { Ok(()) } else { self.sync_each(&files, &mut folders) };
-            // Who stopped waiting takes the object for one that may be there.
+            // A caller that stopped waiting treats the object as possibly stored.
             drop(answer.send(result));
         }
     }

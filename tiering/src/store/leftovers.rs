@@ -1,8 +1,10 @@
-//! Removes what no listing shows from a folder that other brokers write, too: staging files of puts that a kill cut short, and
-//! empty folders.
+//! Removes empty folders and the staging files of interrupted puts, which no listing shows, from a folder that brokers share.
 //!
-//! Invariant: no object is removed. A put that loses its staging file or its folder fails, and is made again under another name.
-//! Called by the broker's sweeps.
+//! Invariants:
+//! - No object is removed.
+//! - A put that loses its staging file or its folder fails, and is repeated under another name.
+//!
+//! Called by table maintenance.
 
 use super::{Store, StoreError, at, blocking};
 use std::io;
@@ -18,7 +20,7 @@ fn is_staging(path: &Path) -> bool {
     number.is_some_and(|(_, n)| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()))
 }
 
-/// Somebody else may have removed or filled it meanwhile.
+/// Ignores the errors of a race: another broker may have removed the entry or filled the folder.
 fn raced(done: io::Result<()>) -> io::Result<()> {
     done.or_else(|e| match e.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::DirectoryNotEmpty => Ok(()),

@@ -1,10 +1,14 @@
-//! The object store of the lake, with "unknown" as a result.
+//! The lake's object store, in which the outcome of a put can be "unknown".
 //!
-//! Invariants: a put counts when the object, and in a folder every name on the way to it, is safe; an object is never
-//! overwritten; a delete is for good when it returns, but that a bucket with versions keeps the bytes. What is neither
-//! stored for sure nor refused for sure is looked at: the same bytes under the name are the put's own. If that cannot be
-//! told either, the put is `Unknown`, and its name is never used for anything else. A local folder is served through
-//! `object_store` like any other store; only syncing and the sweep of staging files are its own.
+//! Invariants:
+//! - A put succeeds once the object is durable, in a folder also every directory entry on the way to it.
+//! - `put` never overwrites an object.
+//! - A delete is durable when it returns, though a versioned bucket keeps the bytes.
+//! - After an unclear outcome the object is read back: if it has the same bytes, the put succeeded.
+//! - If that does not decide it, the put is `Unknown`, and its name is never used for anything else.
+//!
+//! A local folder is served through `object_store` like any other store; only syncing and the removal of staging files are
+//! special.
 
 mod group;
 mod leftovers;
@@ -90,7 +94,7 @@ enum Backend {
 }
 
 struct S3 {
-    /// Of the prefix.
+    /// The URI of the prefix.
     uri: String,
     clients: s3::Clients,
     /// The bucket's policy lets nobody put an object without a condition.
@@ -176,7 +180,7 @@ impl Store {
         Ok(Store { place: Backend::Local(Local { objects, syncs: Arc::new(Syncs::new(root)) }) })
     }
 
-    /// A prefix of a bucket. Nothing is asked of it yet: see `probe`.
+    /// Opens a prefix of a bucket, without sending a request: see `probe`.
     pub fn open_s3(bucket: &Bucket, config: &S3Config) -> Result<Store, StoreError> {
         Store::open_s3_in(bucket, config, &Environment::of_process())
     }
@@ -193,7 +197,7 @@ impl Store {
         })
     }
 
-    /// Proves that the store refuses to put an object over another one. A folder does.
+    /// Checks that the store refuses to overwrite an object. A folder always does.
     pub async fn probe(&self, namespace: &str, unique: &str) -> Result<(), StoreError> {
         let Backend::S3(s3) = &self.place else { return Ok(()) };
         let view = s3.clients.view().await?;
@@ -251,7 +255,7 @@ impl Store {
         self.folder().map(|local| local.root.join(path))
     }
 
-    /// Stores or replaces an object that nothing depends on: not synced, its loss is the caller's to bear.
+    /// Stores or replaces an object that nothing depends on. It is not synced, so the caller must tolerate its loss.
     pub async fn put_over(&self, path: &str, bytes: Bytes) -> Result<(), StoreError> {
         let name = ObjectPath::parse(path).map_err(Error::from)?;
         let objects = self.objects().await?;
@@ -262,7 +266,7 @@ impl Store {
         if !s3.needs_condition.load(Ordering::Relaxed) {
             match objects.put(&name, bytes.clone().into()).await {
                 Ok(_) => return Ok(()),
-                // A policy may demand a condition of every put; if it is something else, that is said below.
+                // A bucket policy may require a condition on every put. Any other cause fails again below.
                 Err(Error::PermissionDenied { .. }) => {}
                 Err(e) => return Err(e.into()),
             }
@@ -283,7 +287,7 @@ impl Store {
         self.settle(&[path]).await
     }
 
-    /// The first half of a put: what is written counts once `settle` was told of it.
+    /// The first half of a put: the object is durable only after `settle`.
     pub async fn write(&self, path: &str, parts: Vec<Bytes>) -> Result<(), PutError> {
         let name = ObjectPath::parse(path).map_err(|e| PutError::NotStored(e.to_string()))?;
         let payload = PutPayload::from_iter(parts);
@@ -296,14 +300,14 @@ impl Store {
         }
     }
 
-    /// Returns when written objects are safe.
+    /// Returns when written objects are durable.
     pub async fn settle(&self, paths: &[&str]) -> Result<(), PutError> {
         let Some(local) = self.folder() else { return Ok(()) };
         let files = paths.iter().map(|path| local.root.join(path)).collect();
         local.settle(files).await.map_err(|e| PutError::Unknown(e.to_string()))
     }
 
-    /// An object whose bytes follow; `None` if there is none.
+    /// Starts reading an object; `None` if there is none.
     async fn open_object(&self, name: &ObjectPath) -> Result<Option<GetResult>, StoreError> {
         let found = match &self.place {
             Backend::Local(local) => local.objects.get(name).await,
@@ -357,7 +361,7 @@ impl Store {
         .await
     }
 
-    /// Removes objects in as few requests as the store can do with. Whether that lasts is not waited for.
+    /// Removes objects in as few requests as possible, without waiting until that is durable.
     pub async fn delete_all(&self, paths: Vec<String>) -> Result<(), StoreError> {
         let names: Result<Vec<ObjectPath>, _> = paths.iter().map(ObjectPath::parse).collect();
         let names = names.map_err(Error::from)?;
@@ -420,7 +424,7 @@ impl Store {
         Ok(found.len())
     }
 
-    /// Removes what puts that a crash cut short left in a folder: `<object>#<n>`, which no listing shows.
+    /// Removes the staging files (`<object>#<n>`) that a crash left in a folder. No listing shows them.
     pub async fn sweep_staging(&self, folder: &str) -> Result<usize, StoreError> {
         let Some(local) = self.folder() else { return Ok(0) };
         let folder = local.root.join(folder);
@@ -437,7 +441,7 @@ impl Store {
                 }
                 match std::fs::remove_file(&path) {
                     Ok(()) => removed += 1,
-                    // A rebuild that goes on at the start has just stored it.
+                    // A rebuild that resumed at start-up has just finished this put.
                     Err(e) if e.kind() == io::ErrorKind::NotFound => {}
                     Err(e) => return Err(at(&path)(e)),
                 }

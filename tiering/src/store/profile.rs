@@ -1,13 +1,17 @@
-//! Keys of a profile, as AWS's own tools keep them in `~/.aws`.
+//! Credentials from an AWS profile, as AWS's own tools keep them in `~/.aws`.
 //!
 //! ```text
 //! credentials            config
 //! [default]              [profile work]
 //! aws_access_key_id=…    region=eu-central-1
 //! ```
-//! Invariants: the files are read again while the lake works, and a `credential_process` in them is run again, so that keys
-//! that are made anew before they end are taken up; a file that is just being written does not lose the keys that were
-//! there; a program that hangs is ended. Read by `Clients`.
+//!
+//! Invariants:
+//! - The files are read again and a `credential_process` is run again periodically, so that rotated keys are picked up.
+//! - While a file is being rewritten, the previous keys stay in use.
+//! - A program that hangs is killed.
+//!
+//! Read by `Clients`.
 
 use super::settings::{Environment, Pair};
 use object_store::aws::AwsCredential;
@@ -21,9 +25,9 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How old what was read may be.
+/// How long keys from the files are cached.
 const FRESH: Duration = Duration::from_secs(10);
-/// The same of what a program printed. AWS's own gives no keys that end sooner.
+/// How long keys from a `credential_process` are cached. AWS's own gives none that expire sooner.
 const PROCESS_FRESH: Duration = Duration::from_secs(300);
 const PROCESS_TIME_MAX: Duration = Duration::from_secs(60);
 /// Largest file, and largest answer of a program, that is looked at.
@@ -39,11 +43,11 @@ pub(super) struct Profile {
     token: Option<String>,
     /// A program that prints keys.
     process: Option<String>,
-    /// A way to get keys that only AWS's own tools know.
+    /// A setting for a source of keys that only AWS's own tools support.
     pub foreign: Option<&'static str>,
 }
 
-/// Ways to keys that are not in the files.
+/// Settings for sources of keys outside the files.
 const FOREIGN: [&str; 4] = ["sso_session", "sso_start_url", "role_arn", "login_session"];
 
 impl Profile {
@@ -64,7 +68,7 @@ impl Profile {
         Profile::parse(name, &credentials, &config)
     }
 
-    /// What stands in `credentials` counts before what stands in `config`.
+    /// Parses a profile. `credentials` wins over `config`.
     fn parse(name: String, credentials: &str, config: &str) -> Profile {
         let mut out = Profile { name, ..Profile::default() };
         let sections = [vec![out.name.clone()], vec![format!("profile {}", out.name), out.name.clone()]];
@@ -96,7 +100,7 @@ impl Profile {
         self.process.is_some() || self.id.is_some() && self.secret.is_some()
     }
 
-    /// The keys, and how long they may be used without a new look.
+    /// The keys, and how long they may be cached.
     fn pair(self) -> Result<(Pair, Duration), String> {
         match (self.id, self.secret, self.process) {
             (Some(id), Some(secret), _) => Ok((Pair { id, secret, token: self.token }.checked()?, FRESH)),
@@ -119,7 +123,7 @@ impl Printed {
     fn of(command: &str) -> Result<Pair, String> {
         let failed = |why: String| format!("its credential_process: {why}");
         let text = printed_by(command).map_err(|e| failed(e.to_string()))?;
-        // Not the parser's own words: they may show a part of the secret.
+        // Drop the parser's message, because it may show part of the secret.
         let found: Printed =
             serde_json::from_slice(&text).map_err(|_| failed("it did not print JSON with keys".into()))?;
         Ok(Pair { id: found.access_key_id, secret: found.secret_access_key, token: found.session_token })
@@ -168,10 +172,10 @@ fn entries<'a>(text: &'a str, names: &[String]) -> impl Iterator<Item = (&'a str
     })
 }
 
-/// Signs with what the files say now.
+/// A credential provider that follows the profile's files.
 pub(super) struct ProfileKeys {
     env: Environment,
-    /// The keys, and until when they are not looked at again.
+    /// The cached keys and their deadline.
     last: tokio::sync::Mutex<Option<(Instant, Arc<AwsCredential>)>>,
     fresh_max: Duration,
 }

@@ -1,8 +1,11 @@
-//! Storing an object under a name that is not taken, in a store that may be slow, away or short of words.
+//! Creates an object under an unused name in S3, which may be slow, unreachable or unclear in its answers.
 //!
-//! Invariants: what is repeated is a conditional put, so that a first try that arrives late finds its own bytes there
-//! and is refused; after a try whose outcome is not known for sure, what is there is looked at; a store that asks for
-//! patience gets it, without further requests between. Called by `Store::put`.
+//! Invariants:
+//! - Every try is a conditional put, so a first try that arrives late is refused.
+//! - After a try with an unknown outcome, the object is read back.
+//! - When the store throttles, the put backs off and sends no other request meanwhile.
+//!
+//! Called by `Store::put`.
 
 use super::PutError;
 use super::s3::{View, explained};
@@ -17,18 +20,18 @@ use tokio::time::Instant;
 const PATIENCE: Duration = Duration::from_secs(120);
 const PAUSE_FIRST: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// A store that says "conflict" so often means that the name is taken.
+/// After this many conflicts the name is assumed to be taken.
 const CONFLICTS_MAX: u32 = 4;
 
-/// How the codes begin that come with status 400 and go by: the body arrived too slowly, or too many requests did.
+/// Prefixes of the transient error codes with status 400: the body arrived too slowly, or there were too many requests.
 const PASSING: [&str; 4] =
     ["<Code>RequestTimeout", "<Code>RequestThrottled", "<Code>Throttl", "<Code>SlowDown"];
 
-/// What came of one try.
+/// The outcome of one try.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Try {
     Stored,
-    /// Something is there.
+    /// An object with this name exists.
     Taken(String),
     /// Another request for the name is under way: 409 ConditionalRequestConflict.
     Conflict(String),
@@ -70,7 +73,7 @@ pub(super) enum Refusal {
     Other(String),
 }
 
-/// The pause before the next try. Those who wait for the same store do not come back at the same moment.
+/// The backoff before the next try, with jitter so that waiting puts do not all retry at once.
 fn pause(name: &str, tries: u32) -> Duration {
     let longest = PAUSE_FIRST.saturating_mul(1 << tries.min(10)).min(PAUSE_MAX);
     let mut hasher = DefaultHasher::new();
@@ -101,7 +104,7 @@ impl View {
             last = match self.try_put(name, text.into()).await {
                 Try::Stored => return Ok(()),
                 Try::Taken(why) => return Err(Refusal::Taken(why)),
-                // Said every time, it is how this store says that there is one.
+                // If every try conflicts, that is this store's way of saying that the object exists.
                 Try::Conflict(why) => Refusal::Taken(why),
                 Try::Busy(why) => Refusal::Other(why),
                 Try::Refused(why) | Try::Unclear(why) | Try::NotSent(why) => return Err(Refusal::Other(why)),
@@ -111,11 +114,11 @@ impl View {
         Err(last)
     }
 
-    /// Puts until it is known what is there, or patience ends.
+    /// Retries the put until its outcome is known or `PATIENCE` runs out.
     pub async fn put(&self, name: &ObjectPath, payload: PutPayload) -> Result<(), PutError> {
         let mut failed_first = None;
         let mut conflicts = 0;
-        // A try before this one may have stored it.
+        // False once an earlier try may have stored the object.
         let mut is_clear = true;
         for tries in 0.. {
             let mut why = match self.try_put(name, payload.clone()).await {
@@ -126,7 +129,7 @@ impl View {
                     continue;
                 }
                 Try::Busy(why) => {
-                    // Somebody between here and the store may have said so after it was done.
+                    // A proxy may have answered "busy" after the store took the object.
                     is_clear = false;
                     self.rest(name, tries, &mut failed_first, why, false).await?;
                     continue;
@@ -171,7 +174,7 @@ impl View {
 
     /// Whether an object has exactly these bytes; `None` if there is none.
     async fn holds(&self, name: &ObjectPath, payload: &PutPayload) -> Result<Option<bool>, Error> {
-        // By the client that does not repeat by itself: whoever looks has patience of its own.
+        // Use the client without retries, because the caller retries.
         let found = match self.puts.get(name).await {
             Ok(found) => found,
             Err(Error::NotFound { .. }) => return Ok(None),

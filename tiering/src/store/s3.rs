@@ -1,8 +1,11 @@
-//! S3 and compatibles: where the bucket is, and the clients for it.
+//! The bucket address and the clients for S3 and compatible stores.
 //!
-//! Invariants: reads, lists and deletes are repeated while the store asks for patience, a conditional put never is: who
-//! repeats it must look at what is there first (`put`). Objects lie under the names that table metadata has for them.
-//! Connections live on a thread of their own, of which the lake's short-lived threads and the broker's only borrow.
+//! Invariants:
+//! - Reads, lists and deletes are retried while the store throttles.
+//! - The client never retries a conditional put, because a retry must first check what is stored (see `put`).
+//! - Objects lie under the names that table metadata has for them.
+//! - Connections live on their own thread; the lake's short-lived threads and the broker's only borrow them.
+//!
 //! Called by `Store::open_s3`.
 
 use super::StoreError;
@@ -30,7 +33,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// For requests that carry large objects; `wire` gives each the time that its size needs.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3_600);
 
-/// How long a store that is slow, or away, is asked again. Whoever answers a client ends the wait before.
+/// Retries for a slow or unreachable store. A caller that serves a client gives up sooner.
 fn patience() -> RetryConfig {
     RetryConfig {
         // Each pause is between the first and four times the one before: twice as long, on average.
@@ -44,7 +47,7 @@ fn patience() -> RetryConfig {
     }
 }
 
-/// Of a put.
+/// No retries, for conditional puts.
 fn once() -> RetryConfig {
     RetryConfig { max_retries: 0, ..patience() }
 }
@@ -74,7 +77,7 @@ impl std::fmt::Debug for S3Config {
     }
 }
 
-/// What a failure says, and what helps if the store's answer does not say that.
+/// An error's text, with advice where the store's response gives none.
 pub(super) fn explained(e: &Error) -> String {
     let text = e.to_string();
     let help = if text.contains("<Code>ExpiredToken") {
@@ -169,7 +172,7 @@ impl View {
 pub(super) struct Clients {
     bucket: Bucket,
     view: View,
-    /// For a prefix with letters that versions up to 0.1.0 wrote as %-escapes: the objects under those names.
+    /// The view under the %-escaped prefix, if that differs: versions up to 0.1.0 wrote objects there.
     escaped: Option<(ObjectPath, View)>,
     is_escaped: OnceCell<bool>,
     io: Option<Runtime>,
@@ -247,7 +250,7 @@ impl Clients {
     }
 }
 
-/// What somebody should know of keys that end.
+/// Logs which keys are used, and warns of temporary keys and of a profile that cannot be used.
 fn tell_of_keys(keys: &Keys, env: &Environment, profile: &Profile) {
     match keys {
         Keys::Fixed(Pair { token: Some(_), .. }) => {
@@ -273,7 +276,7 @@ fn tell_of_keys(keys: &Keys, env: &Environment, profile: &Profile) {
     }
 }
 
-/// Says with each request why there is no key, so that the broker itself can serve.
+/// Fails each request with the reason why there is no key, so that the broker itself can still serve.
 #[derive(Debug)]
 struct NoKeys(&'static str);
 
@@ -292,7 +295,7 @@ impl CredentialProvider for NoKeys {
     }
 }
 
-/// Who signs; `None` leaves it to the client, which knows the roles.
+/// The credential provider; `None` leaves it to the client, which handles IAM roles.
 fn provider(keys: &Keys, env: &Environment) -> Option<AwsCredentialProvider> {
     match keys.clone() {
         Keys::Fixed(Pair { id: key_id, secret: secret_key, token }) => {
@@ -316,7 +319,7 @@ fn fits(key: AmazonS3ConfigKey, value: &str) -> Result<(), Error> {
     any.with_config(key, value).build().map(|_| ())
 }
 
-/// The client of a bucket. The environment's other variables count as the client knows them; those of a proxy, too.
+/// The client builder for a bucket. Other variables of the environment, including proxy settings, are passed to the client.
 fn builder(bucket: &Bucket, settings: &Settings, env: &Environment) -> AmazonS3Builder {
     use AmazonS3ConfigKey as Key;
     let is_ours = |key: &Key| {
@@ -354,7 +357,7 @@ fn builder(bucket: &Bucket, settings: &Settings, env: &Environment) -> AmazonS3B
         .with_virtual_hosted_style_request(settings.path_style == Some(false))
         .with_conditional_put(S3ConditionalPut::ETagMatch);
     if let Some(url) = settings.url_of(bucket) {
-        // Whoever names a plain endpoint wants one.
+        // An http:// endpoint implies that plain HTTP is allowed.
         if url.starts_with("http://") {
             b = b.with_allow_http(true);
         }

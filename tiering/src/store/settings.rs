@@ -1,16 +1,20 @@
-//! Where a bucket is and who signs for it, told from `lake.s3.*` and the environment.
+//! Resolves a bucket's endpoint, region and credentials from `lake.s3.*` and the environment.
 //!
-//! Invariants: what is configured wins over the environment; a key is never joined with the secret or the session token
-//! of another one; an empty variable counts as one that is not set; an endpoint, a region or a key that no request could
-//! carry is refused here, because the client would panic at it. Nothing here asks anybody. Called by `Clients::new`, and
-//! by whoever tells clients of the catalog about the store.
+//! Invariants:
+//! - The config wins over the environment.
+//! - A key is never combined with the secret or session token of another key.
+//! - An empty variable counts as unset.
+//! - An endpoint, region or key that no request could carry is refused here, because the client would panic on it.
+//! - Nothing here sends a request.
+//!
+//! Called by `Clients::new`, and by the catalog to tell its clients about the store.
 
 use super::StoreError;
 use super::profile::Profile;
 use super::s3::{Bucket, S3Config};
 use std::collections::BTreeMap;
 
-/// What the broker signs with if nobody names a region.
+/// The default region.
 const REGION: &str = "us-east-1";
 
 /// The variables that say something about S3: `AWS_*` and `HOME`, those that are empty left out.
@@ -65,7 +69,7 @@ impl std::fmt::Debug for Pair {
 }
 
 impl Pair {
-    /// A header takes only some characters, and the client would panic at the others.
+    /// Refuses characters that an HTTP header cannot carry, because the client would panic on them.
     pub fn checked(self) -> Result<Pair, String> {
         let fits = |text: &str| text.bytes().all(|b| b.is_ascii_graphic());
         let token = self.token.as_deref().unwrap_or_default();
@@ -76,16 +80,16 @@ impl Pair {
     }
 }
 
-/// Who signs.
+/// The source of the credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Keys {
-    /// As long as this process lives.
+    /// Fixed for the life of the process.
     Fixed(Pair),
-    /// What the files say of this profile, read again and again.
+    /// Read periodically from this profile's files.
     Profile(String),
     /// Temporary keys of a role, which the client fetches and renews: web identity, a container's, the instance's.
     Role,
-    /// None, and why.
+    /// There are no keys, for this reason.
     Missing(&'static str),
 }
 
@@ -130,12 +134,12 @@ impl Settings {
         let virtual_hosted = env.get("AWS_VIRTUAL_HOSTED_STYLE_REQUEST");
         let of_env = virtual_hosted.map(|_| !env.is_on("AWS_VIRTUAL_HOSTED_STYLE_REQUEST"));
         let path_style = config.path_style.or(of_env).or(endpoint.as_ref().map(|_| true));
-        // In the path's style the host is the store's, whatever it begins with.
+        // With path-style access the host never includes the bucket, whatever it begins with.
         let plain = |url: String| if path_style == Some(false) { without_bucket(&url, bucket) } else { url };
         Ok(Settings { endpoint: endpoint.map(plain), region, path_style, keys: keys(config, env, profile)? })
     }
 
-    /// The URL that the client puts keys behind, if it cannot tell by itself: with the bucket in it.
+    /// The endpoint for the client, with the bucket in the host name if virtual-hosted; `None` if the client derives it itself.
     pub fn url_of(&self, bucket: &Bucket) -> Option<String> {
         let endpoint = self.endpoint.as_ref()?;
         let Some((scheme, rest)) = endpoint.split_once("://").filter(|_| self.path_style == Some(false))
@@ -143,13 +147,13 @@ impl Settings {
             return Some(endpoint.clone());
         };
         let host = rest.split(['/', ':']).next().unwrap_or_default();
-        // A host name that is the bucket's own has no other bucket before it.
+        // If the host name is the bucket's name, do not prepend the bucket again.
         let is_bucket = host == bucket.name;
         Some(if is_bucket { endpoint.clone() } else { format!("{scheme}://{}.{rest}", bucket.name) })
     }
 }
 
-/// An endpoint that names the bucket already, as some stores' consoles show it, without it.
+/// Removes the bucket from an endpoint that includes it, as some stores' consoles show it.
 fn without_bucket(url: &str, bucket: &Bucket) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
     match rest.strip_prefix(&format!("{}.", bucket.name)) {
@@ -194,7 +198,7 @@ fn keys(config: &S3Config, env: &Environment, profile: &Profile) -> Result<Keys,
     };
     let pair = match (config.access_key_id.as_deref(), config.secret_access_key.as_deref()) {
         (Some(id), Some(secret)) => Pair { id: id.into(), secret: secret.into(), token: None },
-        // One half in the config, the other in the environment: one key, unless the environment has another whole one.
+        // One half is configured and the other is in the environment: pair them, unless the environment has a different key.
         (Some(id), None) => match secret_of_env.filter(|_| id_of_env.is_none_or(|other| other == id)) {
             Some(secret) => Pair { id: id.into(), secret: secret.into(), token },
             None => return missing("lake.s3.secret.access.key"),
@@ -214,7 +218,7 @@ fn keys(config: &S3Config, env: &Environment, profile: &Profile) -> Result<Keys,
     pair.checked().map(Keys::Fixed).map_err(StoreError::Setting)
 }
 
-/// Who signs if neither the config nor the environment has a key: in the order of AWS's own tools.
+/// The credentials if neither the config nor the environment has a key, in the order of AWS's own tools.
 fn of_nobody(env: &Environment, profile: &Profile) -> Keys {
     let has = |names: &[&str]| names.iter().all(|name| env.get(name).is_some());
     let has_role = has(&["AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"])
@@ -233,7 +237,7 @@ fn of_nobody(env: &Environment, profile: &Profile) -> Keys {
     Keys::Role
 }
 
-/// What clients of the same store are to be told, by the names that Iceberg's readers have for it.
+/// The store's settings for clients of the catalog, under Iceberg's property names.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ForClients {
     /// Where the store is. A client's own settings may differ.
@@ -243,7 +247,7 @@ pub struct ForClients {
 }
 
 impl ForClients {
-    /// Says why there is nothing to tell if the settings are wrong; then the store does not open either.
+    /// Fails if the settings are invalid; then the store does not open either.
     pub fn new(bucket: &Bucket, config: &S3Config, env: &Environment) -> Result<ForClients, StoreError> {
         let profile = Profile::read(env);
         let found = Settings::new(bucket, config, env, &profile)?;

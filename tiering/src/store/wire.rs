@@ -1,7 +1,8 @@
-//! Requests on their way to the store: each ends, and whoever asked learns the status that came back.
+//! The HTTP layer under every client of `s3`: it gives each request a deadline and reports the response's status.
 //!
-//! Invariants: a request whose answer does not begin in the time that its size allows is given up, so that it can be
-//! repeated; a status is told even where the client's error hides it. Under every client of `s3`.
+//! Invariants:
+//! - A request whose response does not begin within the time allowed for its size is abandoned, so that it can be retried.
+//! - The status is reported even where the client's error hides it.
 
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
@@ -23,7 +24,7 @@ pub(super) fn time_for(bytes: u64) -> Duration {
     REQUEST_TIMEOUT + Duration::from_secs(bytes / BYTES_PER_SECOND_MIN)
 }
 
-/// Reads a body of so many bytes, no longer than that may take.
+/// Reads a body of `bytes` bytes within the time allowed for that size.
 pub(super) async fn in_time<T>(
     bytes: u64,
     request: impl Future<Output = Result<T, Error>>,
@@ -35,11 +36,11 @@ pub(super) async fn in_time<T>(
     })
 }
 
-/// Goes along with a request, and has the status of its last answer.
+/// Attached to a request; records the status of its last response.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Told(Arc<AtomicU16>);
 
-/// What a request's way ended with.
+/// How a request ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     /// It was never sent: there was no key to sign it with, or no connection.

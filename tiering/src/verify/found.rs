@@ -1,8 +1,11 @@
-//! The rows of one data file, and what its footer says of how they were made.
+//! Reads the rows of one data file, and what its footer says about how they were made.
 //!
-//! Invariants: a file in a local folder is read in place; from a store it is fetched whole, at most `FILE_BYTES_MAX`, and
-//! small ones a few at once, at most `AHEAD_BYTES` of them; what is no file of ours is an error in words. Called by
-//! `verify`.
+//! Invariants:
+//! - A file in a local folder is read in place.
+//! - A file in a bucket is fetched whole, up to `FILE_BYTES_MAX`; small ones a few at once, up to `AHEAD_BYTES`.
+//! - A file that is not in our format gives a readable error.
+//!
+//! Called by `verify`.
 
 use crate::columns::{Columns, Decoder};
 use crate::footer::Made;
@@ -44,19 +47,19 @@ pub struct DataFileRows {
     pub dropped: u64,
     /// It has the columns of format version 1.
     pub is_old: bool,
-    /// Columns that were made of others.
+    /// Columns that were computed from other columns.
     pub derived: BTreeSet<i32>,
 }
 
 /// Why a file cannot be compared.
 pub enum Unreadable {
-    /// The store did not answer: nobody knows.
+    /// The store did not answer, so there is no verdict.
     Store(StoreError),
     /// It is gone, or broken: its rows are not in the table.
     Lost(String),
 }
 
-/// Cuts files, each with its size, where the next ones are fetched.
+/// Splits files, each with its size, into groups that are fetched together.
 pub fn at_once<T>(files: Vec<(T, i64)>) -> Vec<Vec<T>> {
     let mut out: Vec<Vec<T>> = Vec::new();
     let mut bytes = 0_i64;
@@ -182,7 +185,7 @@ impl Facts {
     pub fn rows(&self, reader: Reader) -> Result<DataFileRows, String> {
         let Facts { columns, made, dropped } = self;
         let decoder = || made.decoder(columns).transpose().map_err(|e| e.to_string());
-        // One of format version 1 without typed columns says only how the values were read that have no row.
+        // A file of format version 1 without typed columns records only how its dropped values were decoded.
         let (decoder, parser) = match made.is_old && columns.is_empty() {
             true => (None, decoder()?),
             false => (decoder()?, decoder()?),

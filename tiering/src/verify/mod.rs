@@ -1,9 +1,13 @@
-//! Proves that a table has each offset of a partition's log once, and equal.
+//! Verifies that a table has each offset of a partition's log exactly once, with equal content.
 //!
-//! Invariants: changes nothing; reads the log and the files by other code than wrote them (typed columns are decoded
-//! again by the same decoder, whose own tests hold it against another); every record is counted in exactly one of row,
-//! dropped, undecodable batch, missing, different; whatever the store did not answer is an error and no verdict. Called
-//! by `lipno lake verify` and the sampling in the background, on a thread of low priority.
+//! Invariants:
+//! - It changes nothing.
+//! - It reads the log and the files with other code than wrote them. Only typed columns use the same decoder, which its own tests
+//!   compare with another.
+//! - Every record is counted in exactly one of: row, dropped, undecodable batch, missing, different.
+//! - If the store does not answer, the result is an error and not a verdict.
+//!
+//! Called by `lipno lake verify` and by the background sampling, on a thread of low priority.
 
 mod found;
 mod shared;
@@ -26,7 +30,7 @@ use storage::machine::roll::append_time;
 pub use wanted::Source;
 use wanted::{Log, Wanted};
 
-/// Findings that are told in words.
+/// Limit on the findings that a report describes.
 const EXAMPLES_MAX: usize = 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -69,7 +73,7 @@ pub struct Report {
     pub end: i64,
     /// Rows in the table.
     pub rows: u64,
-    /// Of these, rows of records that the log has no more: only that each is there once could be told.
+    /// Of these, rows whose records have left the log. They are checked only for duplicates.
     pub before_log: u64,
     /// Rows that stand for a batch that cannot be decoded.
     pub undecodable: u64,
@@ -116,7 +120,7 @@ struct Comparison<'a, S> {
     drops: bool,
     /// Offsets of dead letters in order, with a hash of what they say, and whether a record was found for them.
     dead: Vec<(i64, u64, bool)>,
-    /// For records that have no row: whether they parse.
+    /// Tells whether a record without a row parses.
     parser: Option<Decoder>,
 }
 
@@ -262,7 +266,7 @@ impl<S: Source> Comparison<'_, S> {
     ) -> Result<(), VerifyError> {
         if rows.dropped > 0 {
             self.drops = true;
-            // Whatever the topic's format is by now.
+            // Use the file's format, because the topic's may have changed since.
             if let Some(parser) = rows.parser.take() {
                 self.parser = Some(parser);
             }
@@ -284,7 +288,7 @@ impl<S: Source> Comparison<'_, S> {
         }
     }
 
-    /// Nothing from here on is compared.
+    /// Whether the batch starts past the compared range.
     fn is_behind(&self, b: &Batch) -> bool {
         self.of.is_part && b.offset.first().is_some_and(|o| *o >= self.of.end)
     }
@@ -375,11 +379,11 @@ impl<S: Source> Comparison<'_, S> {
         }
     }
 
-    /// The log's next record has no row.
+    /// Accounts for the log's next record, which has no row.
     fn without_row(&mut self) {
         let Some(want) = self.log.take() else { return };
         let offset = want.offset;
-        // A batch may reach into the part, or out of it; one that cannot be decoded has its row where it begins.
+        // A batch may straddle the compared range. An undecodable one has its row at its base offset.
         let at = if want.undecodable_to.is_some() { want.base_offset } else { offset };
         if self.of.is_part && !(self.of.start..self.of.end).contains(&at) {
             return;
@@ -418,7 +422,7 @@ impl<S: Source> Comparison<'_, S> {
         while self.log.peek()?.is_some() {
             self.without_row();
         }
-        // Dead letters that no record was found for: there twice, in the table as well, or of nothing.
+        // A dead letter without a matching record is a duplicate, is also in the table, or has no record in the log.
         for (offset, ..) in std::mem::take(&mut self.dead).into_iter().filter(|(.., is_found)| !is_found) {
             if offset >= self.of.start && !self.log.has_lost(offset) {
                 self.report.different += 1;
@@ -432,13 +436,13 @@ impl<S: Source> Comparison<'_, S> {
 /// Typed columns as the log's values give them.
 struct Derived {
     columns: Vec<ArrayRef>,
-    /// Rows whose values do not parse, and rows of which a column has not what was written.
+    /// `problems`: rows whose values do not parse. `notes`: rows in which a column lacks the written value.
     problems: BTreeSet<usize>,
     notes: BTreeSet<usize>,
     schema_ids: BTreeMap<usize, u32>,
 }
 
-/// What a value came to.
+/// The result of decoding one value.
 #[derive(Clone, Copy, Default)]
 struct Verdict {
     is_problem: bool,
@@ -507,13 +511,13 @@ fn difference(b: &Batch, row: usize, want: &Wanted, v: Verdict, replaces: bool) 
     }
 }
 
-/// Typed columns of the file, each beside what the log gives, that are not equal as a whole.
+/// Pairs of a file's typed column and its expected values, for the columns that are not entirely equal.
 fn suspects(b: &Batch, d: &Derived, file: &DataFileRows) -> Vec<(ArrayRef, ArrayRef)> {
     let mut out = Vec::new();
     for (column, want) in file.columns.list().iter().zip(&d.columns) {
         let Some(found) = b.typed(column.id) else { continue };
-        // Text that was made of numbers or times may be another form of what was written, and what no column took at first
-        // stays where it was.
+        // Skip text derived from numbers or times, which may be formatted differently, and `value_rest`, which is not updated
+        // when columns are added.
         let is_rest = column.path.is_empty() && !file.derived.is_empty();
         if is_rest || (file.derived.contains(&column.id) && column.kind == Kind::String) {
             continue;

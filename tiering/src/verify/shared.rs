@@ -1,7 +1,10 @@
-//! Rows of shared files, partition by partition.
+//! Reads the rows of shared files, partition by partition.
 //!
-//! Invariants: a shared file is read once for as many partitions as fit into memory, and not once for each; what cannot be
-//! read is told to every partition, since nobody knows whose rows it had. Called by `verify`.
+//! Invariants:
+//! - A shared file is read once for as many partitions as fit into memory, not once per partition.
+//! - An unreadable file is reported for every partition, because it is unknown whose rows it had.
+//!
+//! Called by `verify`.
 
 use super::VerifyError;
 use super::found::{DataFileRows, Facts, open};
@@ -30,7 +33,7 @@ pub struct SharedFiles {
 /// The rows of some neighbouring partitions.
 #[derive(Default)]
 struct Shelf {
-    /// Of each file; none if it cannot be read.
+    /// The ranges of each file, once read; empty for an unreadable file.
     spans: Option<Vec<Vec<Span>>>,
     partitions: Range<i32>,
     parts: BTreeMap<i32, Vec<Arc<Part>>>,

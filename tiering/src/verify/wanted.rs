@@ -1,7 +1,11 @@
-//! The rows that a log says a table must have, one after the other.
+//! Derives from a log, one by one, the rows that its table must have.
 //!
-//! Invariants: made of the batches alone, by other code than the conversion's; a batch that cannot be decoded is one row
-//! that stands for all of it; control batches are none. Memory is that of one chunk of the log. Called by `verify`.
+//! Invariants:
+//! - The rows come from the batches alone, by other code than the conversion's.
+//! - An undecodable batch gives one row that stands for all of it; a control batch gives none.
+//! - Memory use is that of one chunk of the log.
+//!
+//! Called by `verify`.
 
 use super::VerifyError;
 use protocol::records::codec::DECOMPRESSED_MAX;
@@ -15,7 +19,7 @@ pub struct Wanted {
     pub offset: i64,
     /// Last offset of the batch, if the row stands for a batch that cannot be decoded.
     pub undecodable_to: Option<i64>,
-    /// Microseconds; `Err` if they do not hold it.
+    /// In microseconds; `Err` on overflow.
     pub timestamp: Option<Result<i64, ()>>,
     pub leader_epoch: i32,
     pub attributes: i32,
@@ -67,7 +71,7 @@ impl<S: Source> Log<S> {
         while self.ready.is_empty() && self.at < self.to {
             let chunk = match self.source.read(self.at) {
                 Ok(Some(chunk)) => chunk,
-                // Taken between two reads, or during this one: what is left starts further on.
+                // Retention deleted the offset before or during this read: continue at the new log start.
                 Ok(None) | Err(_) if self.has_lost(self.at) => {
                     self.at = self.source.start().min(self.to);
                     continue;
@@ -80,7 +84,7 @@ impl<S: Source> Log<S> {
                 let Some(h) = BatchHeader::read(rest) else { break };
                 let Some(batch) = h.total_len().and_then(|n| rest.get(..n)) else { break };
                 if h.base_offset >= self.to {
-                    // Nothing is left before it.
+                    // No record is left before `to`.
                     self.at = self.to;
                     break;
                 }

@@ -1,8 +1,8 @@
-//! Arrays in the types of a table's columns, whatever form a file's reader gives them in.
+//! Converts Arrow arrays read from a file to the types of the table's columns.
 //!
-//! A column's type in the table never changes. What differs is the form: another engine's file has wider integers, dictionaries or
-//! times in nanoseconds. `arrow-cast` converts any type to any other, which takes longer to compile than all that is
-//! left of arrow. Called where rows are read back from files.
+//! A column's type in the table never changes, but its representation may differ: another engine's file has wider integers,
+//! dictionaries or times in nanoseconds. `arrow-cast` is not used, because it takes longer to compile than the rest of arrow.
+//! Called where rows are read back from files.
 
 use arrow_array::cast::AsArray;
 use arrow_array::temporal_conversions::{date32_to_datetime, timestamp_us_to_datetime};
@@ -22,7 +22,7 @@ fn unfit(from: &DataType, to: &DataType) -> ArrowError {
     ArrowError::CastError(format!("a column of {from} where one of {to} should be"))
 }
 
-/// The array in another form of its type. An error if the types differ in more than their form, or a value has no room.
+/// Converts an array to another representation of its type. Fails if the types really differ or a value does not fit.
 pub fn as_type(from: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError> {
     if from.data_type() == to {
         return Ok(from.clone());
@@ -87,7 +87,7 @@ fn integers(from: &ArrayRef) -> Option<Int64Array> {
         .or_else(|| widened::<Int8Type>(from))
 }
 
-/// Times of any unit; finer ones are cut to whole microseconds before them.
+/// Converts times of any unit to microseconds, rounding down.
 fn microseconds(from: &ArrayRef) -> Result<Option<TimestampMicrosecondArray>, ArrowError> {
     fn times<T: ArrowPrimitiveType<Native = i64>>(
         from: &PrimitiveArray<T>,

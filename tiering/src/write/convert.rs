@@ -1,11 +1,13 @@
-//! One range of one partition: read from the log, given typed columns, written as Parquet, put into the store; nothing is
-//! committed.
+//! Converts one range of one partition: reads the log, decodes typed columns, writes Parquet and stores it.
 //!
-//! Invariants: the files of a range tile it in offset order, one per day of append time and set of typed columns, none
-//! without rows; append
-//! times never go back; a name is in `attempts` before its object can exist, so that whatever happens here the
-//! caller knows what to remove. Memory is bounded: the log is read in chunks, a file ends at `FILE_BYTES_MAX`, and
-//! so does the range then. Runs on a thread of the pool.
+//! Invariants:
+//! - Nothing is committed.
+//! - The files of a range tile it in offset order, one per day of append time and set of typed columns; none is empty.
+//! - Append times never go back.
+//! - A name is in `attempts` before its object can exist, so the caller always knows what to remove.
+//! - Memory is bounded: the log is read in chunks, and a file, and with it the range, ends at `FILE_BYTES_MAX`.
+//!
+//! Runs on a thread of the pool.
 
 use crate::columns::{BadRecords, ColumnSource, Columns, ShapeError, Shaper};
 use crate::crash_points;
@@ -32,7 +34,7 @@ use storage::read::Chunk;
 pub const CHUNK_BYTES: u32 = 256 << 10;
 /// Bytes of log after which a range ends early.
 const LOG_BYTES_MAX: u64 = 128 << 20;
-/// Rows that are given typed columns at once: each of them may have 256, and a batch a million records.
+/// Rows that are decoded at once. Bounded, because a row may have 256 columns and a batch a million records.
 const SHAPED_ROWS_MAX: usize = 32_768;
 /// Bytes of Parquet after which a file, and with it the range, ends early.
 const FILE_BYTES_MAX: usize = 64 << 20;
@@ -70,7 +72,7 @@ pub struct Range {
     pub random: u32,
 }
 
-/// What is in the store now.
+/// The stored result of a conversion.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Converted {
     pub start: i64,
@@ -101,11 +103,11 @@ pub(crate) struct Conversion<'a, S> {
     /// Rows that are not in a file yet, and the day of these and of the file's.
     rows: RowBuilder,
     day: Day,
-    /// The file, its typed columns, and whether its values were looked at.
+    /// The open file's typed columns, whether its values were decoded, and its builder.
     file: Option<(Columns, bool, FileBuilder)>,
-    /// Records without a row in what the file covers.
+    /// Records dropped in the range that the open file covers.
     file_dropped: u64,
-    /// How these were read, if rows are not read at all.
+    /// How the dropped records were decoded, for the footer of a file whose rows are not decoded.
     dropped_as: Option<Made>,
     /// Records that did not parse, as rows of the table of dead letters.
     dead: Option<FileBuilder>,
@@ -168,7 +170,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
         }
     }
 
-    /// Stores what is under construction: the range ends here.
+    /// Stores the open files and ends the range.
     pub(crate) async fn finish(mut self) -> Result<Converted, ConvertError> {
         self.end_file().await?;
         self.done.dropped += self.file_dropped;
@@ -176,8 +178,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
         Ok(self.done)
     }
 
-    /// Rows of `day` from another file follow; for the file as a whole, this many records had no row, since they were read
-    /// as it `made` them.
+    /// Announces rows of `day` from an existing file, which dropped `dropped` records when it was decoded as `made` says.
     pub(crate) fn begin_file(&mut self, day: Day, dropped: u64, made: Made) {
         (self.day, self.file_dropped, self.dropped_as) = (day, dropped, (dropped > 0).then_some(made));
     }
@@ -190,7 +191,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
         self.encode_rows(rows).await
     }
 
-    /// Everything below is converted.
+    /// Marks all offsets below `end` as converted.
     pub(crate) fn cover(&mut self, end: i64) {
         self.at = self.at.max(end);
     }
@@ -206,7 +207,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
             let rest = chunk.bytes.get(position..).unwrap_or_default();
             let Some(h) = BatchHeader::read(rest) else { break };
             let Some(batch) = h.total_len().and_then(|n| rest.get(..n)) else { break };
-            // The log's order is the only thing that is taken on trust from a header without a CRC.
+            // The header's CRC is not checked yet, so trust it only for the order of offsets.
             if h.last_offset() < self.at || h.base_offset >= self.range.to {
                 let why = format!("batch {}..{} at {}", h.base_offset, h.last_offset(), self.at);
                 return Err(LogError::Corrupt(why).into());
@@ -218,7 +219,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
             self.add_batch(&h, batch, append_ms, chunk.is_aborted(&h)).await?;
             position += batch.len();
         }
-        // Whoever reads on from the same place would do so for ever.
+        // Fail if there was no progress, because reading on from the same offset would loop for ever.
         if self.at == before {
             return Err(ConvertError::Missing { at: self.at, to: self.range.to });
         }
@@ -247,7 +248,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
         if self.rows.bytes() >= ENCODE_BYTES { self.encode().await } else { Ok(()) }
     }
 
-    /// Moves the rows so far into the file; the one before ends if they have other typed columns.
+    /// Moves the buffered rows into the open file, or into a new one if their typed columns differ.
     async fn encode(&mut self) -> Result<(), ConvertError> {
         if self.rows.rows() == 0 {
             return Ok(());
@@ -279,7 +280,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
             none => {
                 let id = &self.range.id;
                 let mut file = FileBuilder::new(id.topic, id.partition.0, self.file_start, &columns)?;
-                // Rows that did not parse were looked at, too, whether there are columns or not.
+                // Record the format whenever values were decoded, even if there are no typed columns.
                 let made = match typed.is_some() {
                     true => Some(Made::by(&self.shaper.format().value, &columns)),
                     false => self.dropped_as.clone(),
@@ -293,7 +294,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
         Ok(())
     }
 
-    /// Sees to rows that did not parse and are to be no rows of the table; returns which these are.
+    /// Drops or dead-letters the rows that did not parse, as `lake.bad.records` says. Returns the rows to leave out.
     fn set_aside(&mut self, rows: &Rows, typed: Option<&Typed>) -> Result<Vec<usize>, ConvertError> {
         let bad: Vec<usize> = typed.iter().flat_map(|t| &t.problems).map(|(row, _)| *row).collect();
         match self.shaper.format().bad {
@@ -359,7 +360,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
 
     /// Puts the file that is under construction, if it has rows; it covers everything up to `end`.
     async fn close(&mut self, end: i64) -> Result<(), ConvertError> {
-        // Without a file that could name them they count for the next one.
+        // If no file is stored, the count of dropped records carries over to the next one.
         let Some((.., mut file)) = self.file.take().filter(|(.., f)| f.rows() > 0) else { return Ok(()) };
         let dropped = std::mem::take(&mut self.file_dropped);
         self.done.dropped += dropped;

@@ -1,8 +1,13 @@
 //! One Parquet file of a topic table, built in memory row group by row group.
 //!
-//! Invariants: rows are sorted by (partition, offset); values are plain or in dictionaries, which every reader knows; zstd level 1; pages of at most 2,048 rows; row groups of at
-//! most 256k rows or about 32 MB; keys, values and headers have neither dictionary nor statistics and come last; the
-//! footer names topic id, partition, the offsets [start, end), the leader epochs and the writer. Called by `convert`.
+//! Invariants:
+//! - Rows are sorted by (partition, offset).
+//! - Values use plain or dictionary encoding, which every reader knows, and zstd level 1.
+//! - A page has at most 2,048 rows, and a row group at most 256k rows or about 32 MB.
+//! - Record keys, values and headers come last and have neither dictionary nor statistics.
+//! - The footer names the topic id, the partition, the offsets [start, end), the leader epochs and the writer.
+//!
+//! Called by `convert`.
 
 use crate::columns::Columns;
 use crate::iceberg::schema::id_of;
@@ -34,8 +39,8 @@ use std::sync::{Arc, LazyLock};
 const PAGE_ROWS_MAX: usize = 2_048;
 const ROW_GROUP_ROWS_MAX: usize = 256 * 1024;
 const ROW_GROUP_BYTES_MAX: usize = 32 << 20;
-/// A column whose distinct values come to more is written plainly. Large values that repeat would take a few bytes a row in
-/// the file and all of their own in whoever reads a batch of rows.
+/// A column with a larger dictionary falls back to plain encoding. Otherwise large repeated values would take a few bytes a row
+/// in the file, but their full size in a reader's batch.
 const DICTIONARY_BYTES_MAX: usize = 128 << 10;
 /// Bytes of rows that are encoded at once; also what a page of large rows comes to.
 pub const ENCODE_BYTES: usize = 2 << 20;
@@ -43,7 +48,7 @@ pub const ENCODE_BYTES: usize = 2 << 20;
 /// Bytes of rows that are read at once.
 const READ_BYTES: i64 = 8 << 20;
 
-/// Keys of the footer's key-value pairs; `made` has those that say how values became columns.
+/// Keys of the footer's key-value pairs; `crate::footer` has those that say how values became columns.
 pub const TOPIC_ID: &str = "lipno.topic.id";
 pub const PARTITION: &str = "lipno.partition";
 pub const OFFSET_START: &str = "lipno.offset.start";
@@ -61,7 +66,7 @@ fn properties() -> WriterProperties {
     let header =
         |name: &str| ColumnPath::from(["kafka_headers", "list", "element", name].map(String::from).to_vec());
     let mut p = WriterProperties::builder()
-        // In the form that readers know: for one that they cannot parse, some trust no statistics of strings.
+        // Use the usual form, because some readers distrust string statistics if they cannot parse this.
         .set_created_by(concat!("lipno version ", env!("CARGO_PKG_VERSION"), " (build release)").to_string())
         .set_compression(Compression::ZSTD(ZstdLevel::default()))
         .set_data_page_row_count_limit(PAGE_ROWS_MAX)
@@ -76,7 +81,8 @@ fn properties() -> WriterProperties {
     for name in [schema::PARTITION, schema::OFFSET, schema::TIMESTAMP, schema::APPEND_TIME] {
         p = p.set_column_statistics_enabled(column(name), EnabledStatistics::Page);
     }
-    // No two are the same, and Iceberg's readers of columns take nothing but plain values and dictionaries before 1.10.
+    // Offsets are unique, so a dictionary is useless, and before 1.10 Iceberg's vectorised readers know no other encoding than
+    // these.
     p = p.set_column_dictionary_enabled(column(schema::OFFSET), false);
     for path in [column(schema::KEY), column(schema::VALUE), header("key"), header("value")] {
         p = p
@@ -87,13 +93,12 @@ fn properties() -> WriterProperties {
     p.build()
 }
 
-/// Size of the pieces in which a file is held, and so of the writes to a local lake. Larger ones, once freed, make the
-/// allocator keep as much for ever, and a kernel that does not preempt itself stays in a write of a megabyte for
-/// milliseconds, while who waits for a client waits for the processor.
+/// Size of the pieces in which a file is held, and so of the writes to a local lake. The allocator would keep larger ones for
+/// ever once freed, and a non-preemptive kernel stays in a 1 MB write for milliseconds while a client's thread waits for the CPU.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// Rows to read at once: at most `most`, and fewer where rows are large, so that a batch stays in the megabytes and far
-/// from what the offsets of a column of bytes can count.
+/// Rows to read at once: at most `most`, and fewer if rows are large, so that a batch stays in the megabytes, far below the limit
+/// of Arrow's 32-bit offsets.
 pub fn batch_rows(file: &ParquetMetaData, most: usize) -> usize {
     let row_bytes = |g: &parquet::file::metadata::RowGroupMetaData| g.total_byte_size() / g.num_rows().max(1);
     let largest = file.row_groups().iter().map(row_bytes).max().unwrap_or(0).max(1);
@@ -187,7 +192,7 @@ impl FileBuilder {
         self.start
     }
 
-    /// Something that the footer is to say, too.
+    /// Adds a key-value pair to the footer.
     pub fn say(&mut self, key: &'static str, value: String) {
         self.pairs.push((key, value));
     }
@@ -199,7 +204,7 @@ impl FileBuilder {
         self.write(rows.take()?, None, &[])
     }
 
-    /// Adds rows, with the typed columns that the file has, but for those that are `dropped`.
+    /// Adds rows with their typed columns, except the rows in `dropped`.
     pub fn write(&mut self, rows: Rows, typed: Option<Typed>, dropped: &[usize]) -> Result<(), ParquetError> {
         for (epoch, at) in rows.epochs() {
             self.begin_epoch(epoch, at);
@@ -251,7 +256,7 @@ impl FileBuilder {
         self.append(&take_record_batch(&all, &UInt32Array::from(order))?)
     }
 
-    /// The rows with the file's columns.
+    /// Reorders and casts a batch's columns to this file's schema, and notes its leader epochs.
     fn arranged(&mut self, batch: &RecordBatch) -> Result<RecordBatch, ParquetError> {
         let column = |name: &str| batch.column_by_name(name);
         let epochs = column(schema::LEADER_EPOCH).and_then(|a| a.as_primitive_opt::<Int32Type>());
@@ -304,7 +309,7 @@ impl FileBuilder {
             (TOPIC_ID, self.topic.to_string()),
             (WRITER_VERSION, concat!("lipno ", env!("CARGO_PKG_VERSION")).to_string()),
         ];
-        // A shared one has said which ranges of which partitions it covers.
+        // A shared file lists its partitions and ranges in `shared::RANGES` instead.
         if self.partition != SHARED {
             pairs.extend([
                 (PARTITION, self.partition.to_string()),

@@ -1,11 +1,15 @@
-//! Record batches to Arrow arrays: one row per record, in offset order.
+//! Turns record batches into Arrow arrays: one row per record, in offset order.
 //!
-//! Invariants: a batch gives all its rows or, if it cannot be decoded, exactly one row that stands for all of it:
-//! `kafka_offset` is the batch's base offset (the first wanted one, if the range starts inside it), `kafka_error`
-//! names the offsets base..last and why, `kafka_value` holds the batch's own bytes, so that nothing is lost with
-//! the log. Control batches give no rows. Where typed columns stand for the values, `kafka_value` holds only what did not
-//! decode. Null and empty stay apart. A timestamp that microseconds cannot hold is
-//! null with `kafka_error`; -1 (none) is null without. Header lists are never null. No allocation per record.
+//! Invariants:
+//! - A batch gives all of its rows or, if it cannot be decoded, exactly one row that stands for all of it.
+//! - In that row, `kafka_offset` is the base offset (or the range's start, if later), `kafka_error` names the offsets and the
+//!   reason, and `kafka_value` holds the batch's bytes, so that nothing is lost with the log.
+//! - Control batches give no rows.
+//! - Where typed columns replace the values, `kafka_value` holds only those that did not decode.
+//! - Null and empty stay distinct. Header lists are never null.
+//! - A timestamp that overflows microseconds is null with a `kafka_error`; -1 (none) is null without one.
+//! - Nothing is allocated per record.
+//!
 //! Called by `convert`.
 
 use crate::schema;
@@ -24,10 +28,9 @@ use protocol::records::{BatchHeader, Codec, HEADER_LEN, Record, RecordIter};
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// Bits of a batch that say nothing of a record: transactional, and the horizon that compaction adds later.
+/// Batch attribute bits that do not describe a record: transactional, and the delete horizon that compaction adds later.
 const OF_THE_BATCH: i16 = 0x50;
-/// How `kafka_error` begins in a row that stands for a batch, and in one with a timestamp that does not fit; and what is
-/// between two texts of one row.
+/// Prefixes of `kafka_error` for an undecodable batch and for a bad timestamp, and the separator between two errors.
 pub(crate) const UNDECODABLE: &str = "batch at offsets ";
 const BAD_TIMESTAMP: &str = "timestamp ";
 const AND: &str = "; ";
@@ -89,7 +92,7 @@ impl Blobs {
         if let Some(v) = v {
             self.data.extend_from_slice(v);
         }
-        // Bounded by what one `RowBuilder` holds, see `fits`.
+        // Bounded by what one `RowBuilder` holds: callers empty it at `ENCODE_BYTES`.
         self.ends.push(self.data.len() as i32);
         self.nulls.append(v.is_some());
     }
@@ -117,7 +120,7 @@ fn take_sized<T>(v: &mut Vec<T>) -> Vec<T> {
 /// Columns under construction.
 pub struct RowBuilder {
     partition: i32,
-    /// Partitions of the rows before this one's.
+    /// The partition of each row that was added before the last `begin`.
     before: Vec<i32>,
     /// Records below are not wanted: the range starts inside a batch.
     from: i64,
@@ -289,7 +292,7 @@ impl RowBuilder {
         self.header_ends.push(self.header_key.len() as i32);
     }
 
-    /// The rows so far; the builder starts again, with as much room.
+    /// Returns the rows so far and resets the builder, keeping its capacity.
     pub fn take(&mut self) -> Result<Rows, ArrowError> {
         let n = self.rows();
         let time = |values: Vec<i64>, nulls: Option<NullBuffer>| -> Result<ArrayRef, ArrowError> {
@@ -434,8 +437,8 @@ impl Rows {
         out
     }
 
-    /// Rows of a file that keeps the values, to be given other typed columns; `None` if a column is not what it should
-    /// be. What was wrong with a value is found out anew.
+    /// Reads rows back from a file with raw values, to give them other typed columns; `None` if a column is missing or has the
+    /// wrong type. Errors about values are dropped, because decoding finds them again.
     pub fn of_file(batch: &RecordBatch) -> Option<Rows> {
         let column = |name: &str, t: &DataType| as_type(batch.column_by_name(name)?, t).ok();
         let ints = |name: &str| Some(column(name, &DataType::Int32)?.as_primitive::<Int32Type>().clone());
@@ -513,16 +516,16 @@ impl Rows {
     }
 }
 
-/// What became of values that were decoded.
+/// The result of decoding values into typed columns.
 pub struct Typed {
     pub columns: Vec<ArrayRef>,
     /// Rows that could not be decoded, and why, in order.
     pub problems: Vec<(usize, String)>,
-    /// Rows of which some column has not what was written, and why, in order.
+    /// Rows in which a column lacks the written value, with the reason, in order.
     pub notes: Vec<(usize, String)>,
     /// Ids of schemas in a registry, by row.
     pub schema_ids: Vec<(usize, u32)>,
-    /// `kafka_value` has them all.
+    /// `kafka_value` keeps every value, not only those that did not decode.
     pub keeps_values: bool,
 }
 
@@ -538,7 +541,7 @@ impl Default for Typed {
     }
 }
 
-/// Both lists by row; two texts of one row become one.
+/// Merges two lists by row, joining the texts of the same row.
 pub(crate) fn merged(mut a: Vec<(usize, String)>, b: Vec<(usize, String)>) -> Vec<(usize, String)> {
     if a.is_empty() {
         return b;

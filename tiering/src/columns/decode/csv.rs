@@ -1,10 +1,14 @@
-//! Values that are one CSV record each, as RFC 4180 has it and as spreadsheets save it, with the names from a header line.
+//! Decodes values that hold one CSV record each (RFC 4180, or as spreadsheets save it), with field names from a header line.
 //!
-//! Invariants: double quotes; one record with or without a line end; the fields have the header's names in their order, and
-//! the last ones may be missing: the header may have grown since. What is between the fields the header tells, or
-//! `lake.csv.delimiter`. A field is null if empty, else text that columns of numbers, dates and booleans read as such; quotes
-//! and blanks make no difference to them. A number may have either decimal mark and groups of three digits, unless it
-//! could as well be something else. A header line is a row without values. Called by `json`.
+//! Invariants:
+//! - A value is one record, with or without a line end, and uses double quotes.
+//! - Fields take the header's names in order. Trailing fields may be missing, because the header may have grown since.
+//! - The delimiter is `lake.csv.delimiter`, or else is detected from the header.
+//! - An empty field is null. Number, date and boolean columns parse any other field, ignoring quotes and blanks.
+//! - A number may have either decimal mark and groups of three digits, unless that makes it ambiguous.
+//! - A header line becomes a row without values.
+//!
+//! Called by `json`.
 
 use super::json::Decoder;
 use super::scan::{self, Number};
@@ -15,7 +19,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 const HEADER_BYTES_MAX: usize = 64 << 10;
-/// What people put between fields; the first that a header has outside of quotes is it.
+/// Candidate delimiters. The first of them that a header has outside quotes is used.
 const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
 
 /// How records are written.
@@ -23,9 +27,9 @@ const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];
 pub struct CsvFormat {
     /// The names of the fields, as a record.
     pub header: String,
-    /// `None`: the header tells.
+    /// `None`: detected from the header.
     pub delimiter: Option<char>,
-    /// `None`: both marks, as long as they cannot be mistaken.
+    /// The decimal mark. `None`: point or comma, where that is unambiguous.
     pub decimal: Option<char>,
 }
 
@@ -59,7 +63,7 @@ pub enum HeaderError {
 pub struct Csv {
     /// Of each field: its node, and its name as a JSON string with the colon.
     fields: Vec<(u32, Vec<u8>)>,
-    /// Where among them each name is.
+    /// Index into `fields` by name.
     places: BTreeMap<String, usize>,
     members: Vec<u8>,
     header: String,
@@ -71,7 +75,7 @@ fn is_time(text: &str) -> bool {
     time::date(text.as_bytes()).is_some() || time::timestamp(text.as_bytes()).is_some()
 }
 
-/// What is between the fields of a header.
+/// Detects a header's delimiter.
 fn delimiter(header: &str) -> char {
     let has = |d: char| {
         let mut is_quoted = false;
@@ -97,7 +101,7 @@ impl Csv {
         if header.trim().is_empty() {
             return Err(HeaderError::Empty);
         }
-        // Names may be listed with another mark than the records have.
+        // The header may use another delimiter than the records.
         let own = delimiter(header);
         let of_names = format.delimiter.filter(|d| header.contains(*d)).unwrap_or(own);
         let delimiter = format.delimiter.unwrap_or(own);
@@ -105,7 +109,7 @@ impl Csv {
         let mut fields = Vec::new();
         for name in Fields::new(header, of_names) {
             let whole = name.map_err(HeaderError::Broken)?;
-            // Blanks around a name are no part of it, unless the table has had such a column for long.
+            // Trim the name, unless the table already has a column for the untrimmed one.
             let name = if tree.known(ROOT, &whole).is_some() { &*whole } else { whole.trim() };
             let mut member = Vec::new();
             scan::quote(name.as_bytes(), &mut member);
@@ -119,18 +123,18 @@ impl Csv {
         Ok(Csv { fields, places, members: Vec::new(), header, delimiter, decimal: format.decimal })
     }
 
-    /// Whether a record is a header, and has the names in their order. It may be an older one with fewer of them.
+    /// `None` if the record is not a header; else whether its names are in order. An older header may have fewer names.
     fn is_in_order(&self, record: &str) -> Option<bool> {
         let (mut is_in_order, mut seen) = (true, BTreeSet::new());
         for (at, field) in Fields::new(record, self.delimiter).enumerate() {
-            // Most records are known to be none by now.
+            // Most records are ruled out here.
             let place = *self.places.get(field.ok()?.trim())?;
             if !seen.insert(place) {
                 return None;
             }
             is_in_order &= place == at;
         }
-        // One word alone may be anything.
+        // A single field that equals a name may be data.
         (seen.len() > 1 || self.fields.len() == 1).then_some(is_in_order)
     }
 
@@ -146,7 +150,7 @@ impl Csv {
         })
     }
 
-    /// What a field stands for that begins like a number.
+    /// The value of a field that begins like a number.
     fn number<'a>(&self, field: &'a str, trimmed: &str) -> Value<'a> {
         let of = |n| match n {
             Number::Int(v) => Value::Int(v, field.as_bytes()),
@@ -174,12 +178,12 @@ impl Csv {
         }
     }
 
-    /// Whether a point is always the decimal mark. Where fields end with semicolons people write 12,5, elsewhere 12.5.
+    /// Whether a point is always the decimal mark. CSV with semicolons usually has 12,5, other CSV has 12.5.
     fn has_points(&self) -> bool {
         self.decimal.map_or(self.delimiter != ';', |d| d == '.')
     }
 
-    /// The decimal mark of a number without its sign. None if it has one mark, which could as well make it a thousand.
+    /// The decimal mark of an unsigned number. `None` if its only mark could also be a thousands separator.
     fn decimal(&self, number: &str) -> Option<char> {
         if self.decimal.is_some() {
             return self.decimal;
@@ -189,10 +193,10 @@ impl Csv {
         };
         let (mark, other) = if after.starts_with('.') { ('.', ',') } else { (',', '.') };
         match () {
-            // What is there twice is between groups.
+            // A mark that occurs twice is a group separator.
             () if whole.contains(mark) => Some(other),
             () if whole.contains(cast::is_mark) => Some(mark),
-            // No group is before it, or none after.
+            // The digits before or after the mark cannot be a group.
             () if after.len() != 4 || whole.is_empty() || whole.len() > 3 || whole.starts_with('0') => {
                 Some(mark)
             }
@@ -202,8 +206,8 @@ impl Csv {
         }
     }
 
-    /// Whether digits in groups can only be a number. If not, it is one for whoever asks for numbers: `602 123 456` may be a
-    /// telephone's, `100,200,300` a list and `192.168.100.101` an address.
+    /// Whether grouped digits can only be a number. If not, they are a number only in a column that the user declared numeric:
+    /// `602 123 456` may be a phone number, `100,200,300` a list and `192.168.100.101` an address.
     fn is_number(&self, unsigned: &str, decimal: char) -> bool {
         let is_byte = |part: &str| part.parse::<u8>().is_ok();
         match unsigned.chars().find(|c| cast::is_mark(*c) && *c != decimal) {
@@ -242,7 +246,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// A field whose opening quote was just before.
+    /// Reads a field from just after its opening quote.
     fn quoted(&mut self, mut text: &'a str) -> Result<Cow<'a, str>, &'static str> {
         let mut field = Cow::Borrowed("");
         loop {
@@ -279,7 +283,7 @@ impl<'a> Iterator for Fields<'a> {
     }
 }
 
-/// Whether a column of numbers would show another text than the field's.
+/// Whether a numeric column would print the value differently from the field's text.
 fn loses_form(v: &Value<'_>) -> bool {
     match v {
         Value::Int(v, text) => v.to_string().as_bytes() != *text,
@@ -334,7 +338,7 @@ impl Decoder {
                     "it has one field, not {all}: the separator may be another one than {between:?}"
                 ));
             }
-            // Before the reasons of single columns, of which only the first few are told.
+            // Put this before the reasons of single columns, because only the first few are reported.
             all => self.reasons.insert(0, format!("value has {n} fields, not {all}")),
         }
         Ok(())

@@ -1,11 +1,15 @@
-//! The decoder: values in, one Arrow array per column out, in one pass over each value.
+//! The decoder: turns record values into one Arrow array per column, in one pass over each value.
 //!
-//! Invariants: a row whose braces and quotes are in order decodes, and what is odd in it costs the columns that it is in;
-//! what a broken value had set is taken back. A value goes into every column of its path whose type can hold it. The last
-//! of equal keys counts, with all below it. Null and a missing key are the same. Objects are taken apart to `DEPTH_MAX`
-//! keys, deeper ones and arrays are JSON text; a column of text has the whole object, too. A string that has escapes is
-//! never a date. No allocation per record but for what a record adds to the columns. Memory of a batch is its rows times
-//! its used columns: decode a few thousand rows at a time. Called by whoever writes tables.
+//! Invariants:
+//! - A row with correct braces and quotes decodes; a malformed part affects only its own columns.
+//! - If a value does not decode, the cells that it had set are undone.
+//! - A value goes into every column of its path whose type can hold it.
+//! - Of duplicate keys the last wins, with everything below it. Null equals a missing key.
+//! - Objects are flattened to `DEPTH_MAX` keys; deeper ones and arrays are JSON text. A string column also takes a whole object.
+//! - A string with escapes can be a date or time, except by the rules before version 3 (`Made::earlier`).
+//! - A record allocates nothing but what it adds to the columns.
+//!
+//! A batch takes memory for rows times used columns, so decode a few thousand rows at a time. Called by the writers of tables.
 
 use super::csv::Csv;
 use super::scan::{self, Fault, Number, Scanner, Span};
@@ -17,22 +21,22 @@ use crate::columns::tree::{NONE, ROOT, Tree};
 use arrow_array::{Array, BinaryArray};
 use arrow_schema::ArrowError;
 
-/// Bytes of values in one batch: what a column of text can address.
+/// Maximum bytes of values in one batch: the most that an Arrow string array can address.
 const BATCH_BYTES_MAX: usize = i32::MAX as usize;
-/// How the reason of a row begins that could not be decoded.
+/// Prefix of the error of a row that could not be decoded.
 pub(crate) const NO_RECORD: &str = "value is not a ";
-/// Reasons that one row tells; further ones are counted.
+/// Reasons that one row reports; further ones are only counted.
 const NOTES_MAX: usize = 3;
 
 pub use super::csv::{CsvFormat, HeaderError};
 pub use crate::columns::observed::Decoded;
 
-/// What the row at hand has done so far.
+/// An entry in the undo log of the current row.
 #[derive(Clone, Copy)]
 enum Event {
     Set(u32),
     Unfit(u32, Sort),
-    /// Place of a reason among the row's.
+    /// Index into the row's `reasons`.
     Noted(u32),
     /// Taken back.
     Undone,
@@ -46,7 +50,7 @@ struct Kept {
     is_undone: bool,
 }
 
-/// The value here as JSON text.
+/// Reads the next value as JSON text.
 fn json_text<'a>(s: &mut Scanner<'a>, depth: u32) -> Result<Value<'a>, Fault> {
     let (span, form) = s.skip(depth)?;
     Ok(Value::json(s.text(span), form))
@@ -65,7 +69,7 @@ pub struct Decoder {
     pub(super) csv: Option<Csv>,
     pub(crate) slots: Vec<Slot>,
     row: usize,
-    /// Tells rows apart for longer than a batch.
+    /// Numbers rows across batches.
     stamp: u64,
     log: Vec<Event>,
     has_unfit: bool,
@@ -77,12 +81,12 @@ pub struct Decoder {
     untracked: u64,
     problems: Vec<(usize, String)>,
     notes: Vec<(usize, String)>,
-    /// Reasons of the row at hand; those that are taken back are empty.
+    /// Error reasons of the current row; undone ones are empty.
     pub(super) reasons: Vec<String>,
     schema_ids: Vec<(usize, u32)>,
 }
 
-/// What a value came to.
+/// The result of decoding a value.
 enum Found {
     Record,
     /// Nothing at all, such as the empty line at the end of a file.
@@ -115,7 +119,7 @@ impl Decoder {
         }
     }
 
-    /// Looks only at what has a column: for whoever does not ask what found none.
+    /// Ignores keys that have no column, for callers that do not need to know them.
     pub fn closed(mut self) -> Decoder {
         self.tree.close();
         self.base = Some(self.tree.clone());
@@ -159,7 +163,7 @@ impl Decoder {
         self.row += 1;
     }
 
-    /// The rows so far; the decoder starts again.
+    /// Returns the rows so far and resets the decoder.
     pub fn finish(&mut self) -> Result<Decoded, ArrowError> {
         let rows = std::mem::take(&mut self.row);
         let columns = self.slots.iter_mut().map(|s| s.finish(rows)).collect::<Result<_, _>>()?;
@@ -228,7 +232,7 @@ impl Decoder {
         Ok(is_set)
     }
 
-    /// The members of an object whose brace was just before. True if columns have all there is in it.
+    /// Decodes an object's members, from just after its opening brace. True if columns took all of it.
     fn object(
         &mut self,
         s: &mut Scanner<'_>,
@@ -272,7 +276,7 @@ impl Decoder {
         Ok(all_taken)
     }
 
-    /// The node of the key here, after `last` in the same object, and the key as it is written.
+    /// Reads the next key, which follows `last` in its object. Returns its node and its raw text.
     #[inline]
     fn key(&mut self, s: &mut Scanner<'_>, node: u32, last: u32) -> Result<(u32, Span), Fault> {
         let from = s.at;
@@ -306,7 +310,7 @@ impl Decoder {
         Ok((child, quoted.span))
     }
 
-    /// The value of a key. True if columns have all there is in it.
+    /// Decodes the value of a key. True if columns took all of it.
     #[inline]
     fn member(
         &mut self,
@@ -386,14 +390,14 @@ impl Decoder {
         if is_covered && !carries && !has_string && s.at > start {
             return Ok(true);
         }
-        // A column of text holds an object as well as anything.
+        // A string column can also hold an object.
         let mut is_text = false;
         if has_string {
             s.at = start;
             let value = json_text(s, depth)?;
             is_text = self.set_all(node, value).0;
         }
-        // Who asked for the object as text asked for nothing in it.
+        // If the user declared the object a string, its keys need no columns.
         let is_covered = is_covered || (is_asked && is_text);
         if is_covered && !carries && is_text {
             return Ok(true);
@@ -406,7 +410,7 @@ impl Decoder {
         let is_taken = self.object(s, node, depth, is_covered)? || is_text;
         if columns > 0 && !has_string && !is_covered {
             let log = self.log.get(log_from..).unwrap_or_default();
-            // Columns below may have what the user's own cannot.
+            // Columns of nested keys may have taken what the user's own column cannot.
             if !(carries && (is_taken || log.iter().any(|e| matches!(e, Event::Set(_))))) {
                 self.set_all(node, Value::OddJson(s.text(Span { from: start, to: s.at })));
             }
@@ -437,11 +441,11 @@ impl Decoder {
         self.place_apart(node, value, is_covered)
     }
 
-    /// The same for a path with several columns or none, and for a value that its one column does not hold.
+    /// Like `place`, for a path with several columns or none, and for a value that its only column cannot hold.
     #[inline(never)]
     fn place_apart(&mut self, node: u32, value: Value<'_>, is_covered: bool) -> bool {
         let has_plain = self.tree.get(node).is_some_and(|n| n.plain != NONE);
-        // A column stays complete although one above it has the whole object by now.
+        // Keep the column complete, even though a column above it now has the whole object.
         let (is_taken, is_whole) = self.set_all(node, value);
         if !is_whole && (!is_covered || has_plain) {
             self.note(node, value.sort());
@@ -449,7 +453,7 @@ impl Decoder {
         is_covered || (is_taken && (self.rest.is_none() || !value.is_rounded()))
     }
 
-    /// Whether some column of the path took the value, and whether the one did that is to have all such values.
+    /// Returns whether any column of the path took the value, and whether the column that must hold all such values did.
     fn set_all(&mut self, node: u32, value: Value<'_>) -> (bool, bool) {
         let Some(n) = self.tree.get(node) else { return (false, false) };
         let (mut is_taken, mut is_whole, mut refused) = (false, n.is_asked, NONE);
@@ -458,7 +462,7 @@ impl Decoder {
             if s.set(self.row, value) {
                 self.log.push(Event::Set(*slot));
                 is_taken = true;
-                // Beside a column of whole numbers a fraction asks for one of all numbers.
+                // A fraction needs a double column, even if the text column beside an integer column took it.
                 is_whole |= *slot == n.plain || (*slot == n.text && !matches!(value, Value::Float(..)));
             } else if s.is_asked() || matches!(value, Value::Word(_)) {
                 refused = *slot;
@@ -474,11 +478,11 @@ impl Decoder {
         (is_taken, is_whole)
     }
 
-    /// Says why a column has no value, or a key without one no value that could ever be in it.
+    /// Records why a column refused the value, or, for a key without a column, why no column could take it.
     #[cold]
     fn refuse(&mut self, slot: u32, node: u32, value: Value<'_>) {
         let column = self.columns.list().get(slot as usize);
-        // A column that waits for its name has another one by the time somebody reads this.
+        // Use the path for a column that is about to be renamed, because its name will be stale when this is read.
         let name = match column.filter(|c| !c.takes_name) {
             Some(c) => c.name.clone(),
             None => self.tree.path(node).join("."),
@@ -488,7 +492,7 @@ impl Decoder {
         self.reasons.push(format!("{name}: {why}"));
     }
 
-    /// Takes back what a part of the row's log says.
+    /// Undoes a range of the row's undo log.
     fn undo(&mut self, log: std::ops::Range<usize>) {
         for event in self.log.get_mut(log).unwrap_or_default() {
             match *event {
@@ -508,7 +512,7 @@ impl Decoder {
         }
     }
 
-    /// The row at hand is whole.
+    /// Accepts the current row, which decoded.
     fn accept(&mut self) {
         self.objects += 1;
         if !self.reasons.is_empty() {
@@ -523,7 +527,7 @@ impl Decoder {
         }
     }
 
-    /// What the row's columns do not have, in one text.
+    /// Joins the row's reasons into one note.
     #[cold]
     fn tell(&mut self) {
         self.reasons.retain(|why| !why.is_empty());
@@ -569,7 +573,7 @@ impl Decoder {
         });
     }
 
-    /// Writes what no column took, of a record; false if there is no room.
+    /// Writes the fields of a CSV record that no column took; false if there is no room.
     pub(super) fn keep_members(&mut self, members: &[u8]) -> bool {
         let Some(rest) = self.rest.as_mut().filter(|_| !members.is_empty()) else { return true };
         if rest.bytes() + members.len() + 2 > BATCH_BYTES_MAX {

@@ -1,12 +1,16 @@
-//! A scanner of JSON text: tokens in place, no tree, no allocation.
+//! A JSON tokenizer that works in place, without a tree or allocation.
 //!
-//! Invariants: accepts what RFC 8259 does, to a nesting of `NESTING_MAX`, and what programs write all the same: a bare word
-//! where a value belongs (Python's `NaN`, `None`, `007`); in a string half a surrogate pair (a cut emoji), control characters
-//! as they are, `\x22` for a character (web servers' logs) and backslashes that begin no escape (`C:\Users`). All of that is
-//! counted in `odd`, so that whoever copies text can mend it. Skipping needs no stack but 128 bits. Called by `json`; the
-//! grammar of numbers by `csv` too.
+//! Invariants:
+//! - It accepts RFC 8259, up to a nesting of `NESTING_MAX`.
+//! - It also accepts a bare word as a value (Python's `NaN`, `None`, `007`).
+//! - In strings it also accepts half a surrogate pair (a truncated emoji), raw control characters, `\x22` for a character (web
+//!   servers' logs) and backslashes that begin no escape (`C:\Users`).
+//! - Each such deviation is counted in `odd`, so that a caller that copies the text can repair it.
+//! - Skipping a value needs only 128 bits of stack.
+//!
+//! Called by `json`; `csv` uses the grammar of numbers.
 
-/// Objects and arrays in one another.
+/// Maximum nesting of objects and arrays.
 pub const NESTING_MAX: u32 = 128;
 
 pub type Fault = &'static str;
@@ -27,7 +31,7 @@ pub const EXACT_MAX: u64 = 1 << 53;
 pub enum Number {
     Int(i64),
     Float(f64),
-    /// Beyond all doubles.
+    /// Out of range: an integer beyond 64 bits, or a number beyond all doubles.
     Huge,
 }
 
@@ -45,14 +49,14 @@ pub struct Quoted {
     pub is_escaped: bool,
 }
 
-/// How a value is written that was skipped.
+/// How a skipped value is formatted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Form {
     /// As short as it can be.
     Tight,
     /// With spaces between its tokens.
     Spaced,
-    /// With something that JSON does not know.
+    /// Not valid JSON; see `mend`.
     Odd,
 }
 
@@ -60,7 +64,7 @@ pub struct Scanner<'a> {
     text: &'a str,
     bytes: &'a [u8],
     pub at: usize,
-    /// How much was passed so far that JSON does not know.
+    /// Deviations from JSON seen so far.
     odd: u32,
 }
 
@@ -76,7 +80,7 @@ const WORD: u128 = {
     bits
 };
 
-/// What follows a value right away makes it a bare word.
+/// Whether the byte can be part of a bare word. Directly after a value, it makes that value a bare word.
 #[inline]
 fn is_word(b: u8) -> bool {
     b >= 128 || WORD >> b & 1 == 1
@@ -87,7 +91,7 @@ const POWERS: [f64; 23] = [
     1e19, 1e20, 1e21, 1e22,
 ];
 
-/// Where from `at` on the first byte is that a string of JSON cannot hold as it is.
+/// Position of the first quote, backslash or control character from `at` on.
 #[inline]
 fn run_end(bytes: &[u8], mut at: usize) -> usize {
     const ONES: u64 = 0x0101_0101_0101_0101;
@@ -131,7 +135,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Whether something was passed that JSON does not know.
+    /// Whether any deviation from JSON was seen.
     pub fn is_odd(&self) -> bool {
         self.odd > 0
     }
@@ -160,7 +164,7 @@ impl<'a> Scanner<'a> {
         is_key
     }
 
-    /// The string whose opening quote was just before.
+    /// Reads a string from just after its opening quote.
     #[inline]
     pub fn string(&mut self) -> Result<Quoted, Fault> {
         let from = self.at;
@@ -182,7 +186,7 @@ impl<'a> Scanner<'a> {
         Ok(Quoted { span: Span { from, to: self.at - 1 }, is_escaped })
     }
 
-    /// Goes past a backslash and what it makes of the next character.
+    /// Skips an escape sequence.
     #[inline(never)]
     fn escape(&mut self) {
         self.at += 2;
@@ -232,7 +236,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Digits, as a number that wraps, and how many.
+    /// Appends the next digits to `n`, wrapping on overflow. Returns the result and the number of digits.
     #[inline]
     fn digits(&mut self, mut n: u64) -> (u64, usize) {
         let from = self.at;
@@ -272,7 +276,7 @@ impl<'a> Scanner<'a> {
         if matches!(self.peek(), b'e' | b'E') {
             power = power.saturating_add(self.exponent()?);
         }
-        // Both are exact as doubles, so is the result as good as it can be.
+        // Both operands are exact as doubles, so the result is correctly rounded.
         if count <= 19
             && n <= EXACT_MAX
             && let Some(by) = POWERS.get(power.unsigned_abs() as usize)
@@ -295,7 +299,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// An integer of more than 18 digits. Beyond 64 bits it is none: as a double it would be rounded.
+    /// Parses an integer of more than 18 digits. Beyond 64 bits it is `Huge`, because a double would round it.
     fn parse(&self, from: usize) -> Number {
         let text = self.text.get(from..self.at).unwrap_or_default();
         text.parse().map_or(Number::Huge, Number::Int)
@@ -312,7 +316,7 @@ impl<'a> Scanner<'a> {
     /// Goes past the value that starts here, which is inside `depth` others.
     pub fn skip(&mut self, depth: u32) -> Result<(Span, Form), Fault> {
         let (from, odd) = (self.at, self.odd);
-        // One bit each of the open ones, the innermost lowest: 1 is an object.
+        // One bit per open container, the innermost lowest: 1 is an object.
         let (mut open, mut n) = (0u128, 0u32);
         let mut spaces = 0;
         loop {
@@ -325,7 +329,7 @@ impl<'a> Scanner<'a> {
                     self.at += 1;
                     (open, n) = ((open << 1) | u128::from(b == b'{'), n + 1);
                     spaces += self.space();
-                    // The closing one is two after in ASCII.
+                    // In ASCII the closing bracket is the opening one plus 2.
                     self.peek() != b + 2
                 }
                 b => {
@@ -389,7 +393,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// A key and its colon; how many spaces are between them.
+    /// Skips a key and its colon. Returns the number of spaces between them.
     fn key(&mut self) -> Result<usize, Fault> {
         if self.peek() != b'"' {
             return Err(NO_KEY);
@@ -416,7 +420,7 @@ fn low_half(bytes: &[u8], at: usize) -> Option<u32> {
     (0xdc00..=0xdfff).contains(&unit).then_some(unit)
 }
 
-/// The character that `raw` begins with as `\u00e9`, and the length of that; half a surrogate pair is U+FFFD.
+/// Decodes a leading escape like `\u00e9` to its character and length. Half a surrogate pair is U+FFFD.
 fn unit(raw: &[u8]) -> Option<(char, usize)> {
     let unit = hex(raw, 2, 4)?;
     if (0xd800..0xdc00).contains(&unit)
@@ -427,8 +431,7 @@ fn unit(raw: &[u8]) -> Option<(char, usize)> {
     Some((char::from_u32(unit).unwrap_or(char::REPLACEMENT_CHARACTER), 6))
 }
 
-/// The character that `raw` begins with as `\xe9`, or as `\xc3\xa9`, its bytes in UTF-8: nginx writes all bytes so that are
-/// not ASCII.
+/// Decodes a leading `\xe9`, or UTF-8 bytes like `\xc3\xa9`, to its character and length. nginx escapes non-ASCII bytes so.
 fn bytes_in_hex(raw: &[u8]) -> Option<(char, usize)> {
     let byte = |at: usize| (raw.get(at..at + 2) == Some(b"\\x")).then(|| hex(raw, at + 2, 2))?;
     let first = byte(0)?;
@@ -446,7 +449,7 @@ fn bytes_in_hex(raw: &[u8]) -> Option<(char, usize)> {
     Some(whole.map_or((char::from_u32(first)?, 4), |c| (c, 4 * len)))
 }
 
-/// Appends what a string that `Scanner::string` accepted stands for. A backslash that begins no escape is one.
+/// Unescapes a string that `Scanner::string` accepted and appends it. A backslash that begins no escape is kept.
 pub fn unescape(mut raw: &[u8], out: &mut Vec<u8>) {
     while let Some(at) = raw.iter().position(|b| *b == b'\\') {
         let (plain, rest) = raw.split_at(at);
@@ -491,7 +494,7 @@ pub fn compact(mut raw: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(raw);
 }
 
-/// Appends what `Form::Odd` says of as valid JSON: as short as it can be, bare words as strings, in strings what was meant.
+/// Appends `Form::Odd` text as valid, compact JSON: bare words become strings, and strings are escaped correctly.
 pub fn mend(raw: &str, out: &mut Vec<u8>) {
     let mut s = Scanner::new(raw);
     loop {
@@ -530,7 +533,7 @@ pub fn quote(text: &[u8], out: &mut Vec<u8>) {
     for b in text {
         match b {
             b'"' | b'\\' => out.extend_from_slice(&[b'\\', *b]),
-            // The short form: text that is mended hardly grows.
+            // Use the short escapes, so that repaired text hardly grows.
             b'\n' => out.extend_from_slice(b"\\n"),
             b'\r' => out.extend_from_slice(b"\\r"),
             b'\t' => out.extend_from_slice(b"\\t"),

@@ -1,9 +1,12 @@
-//! Gives a data file the columns that it lacks: the same rows in the same order, with more about them.
+//! Rewrites a data file with the columns that it lacks, keeping its rows and their order.
 //!
-//! Invariants: what the file has is copied as it is, page by page, so that only the new columns cost anything; their values
-//! are decoded as the conversion would, from the values that the file keeps, or, where it keeps none, from what its other
-//! columns say of them; nothing is committed. A column that retired is left out. Called by the broker when a column of a table
-//! gets a wider type, on a thread of the pool.
+//! Invariants:
+//! - Existing columns are copied page by page, so only the new columns cost work.
+//! - New columns are decoded as the conversion would: from the raw values or, in a file without them, from its other columns.
+//! - Retired columns are left out.
+//! - Nothing is committed.
+//!
+//! Called by table maintenance when a column gets a wider type, on a thread of the pool.
 
 mod splice;
 mod written;
@@ -61,8 +64,8 @@ pub struct Wanted<'a> {
     pub format: &'a ValueFormat,
 }
 
-/// Stores `file` again at `path`, with the columns that it lacks; also tells which of its values these do not hold. The result
-/// is in no snapshot.
+/// Stores `file` again at `path`, with the columns that it lacks, and reports the values that these cannot hold. The new file is
+/// in no snapshot.
 pub async fn fill(
     file: &DataFile,
     path: &str,
@@ -109,11 +112,11 @@ impl Filling<'_> {
         let broken = |e: ParquetError| FillError::Parquet(self.path.to_string(), e);
         let file = splice::metadata(source).map_err(broken)?;
         let mut made = Made::of(&file);
-        // Nobody has said yet which values do not parse.
+        // The values were never decoded, so `kafka_error` does not yet say which of them fail to parse.
         let is_unread = made.format.is_none();
         made.add(&self.wanted.lacking, self.wanted.format);
         if splice::ids(&file).any(|id| self.wanted.table.by_id(id).is_some_and(|c| c.path.is_empty())) {
-            // Without the values nobody can tell 2026 from "2026", so both must come to the same.
+            // Without raw values, 2026 and "2026" look the same, so use the earlier rules, which treat them alike.
             let is_time = |c: &&Column| c.is_asked && matches!(c.kind, Kind::Timestamptz | Kind::Date);
             made.earlier.extend(self.wanted.lacking.iter().filter(is_time).map(|c| c.id));
         }
@@ -149,7 +152,7 @@ impl Filling<'_> {
         made.derived.extend(values.derived());
         let retired = |id: i32| self.wanted.table.by_id(id).is_some_and(|c| c.is_retired);
         let new = splice::join(source, &file, out, retired, &made).map_err(broken)?;
-        // What a second column of a key does not hold says nothing of its plain one, which the file has already.
+        // Report only new plain columns: a value that an extra column cannot hold says nothing about the existing plain one.
         let mut unfit = values.unfit;
         let is_plain = |c: &Column, path: &[String]| c.role == Role::Plain && c.path == path;
         unfit.seen.retain(|s| columns.list().iter().any(|c| is_plain(c, &s.path)));
@@ -157,15 +160,15 @@ impl Filling<'_> {
     }
 }
 
-/// Whether `kafka_error` is written anew: a value that cannot be converted to a type that was asked for has its reason there, and
-/// the reasons of a column that retired go with it.
+/// Whether `kafka_error` must be rewritten: a new column of a type that the user named may add reasons, and those of a retired
+/// column must go.
 fn has_news(added: &Columns, file: &ParquetMetaData, table: &Columns) -> bool {
     let is_retired = |id: i32| table.by_id(id).is_some_and(|c| c.is_retired);
     added.list().iter().any(|c| c.is_asked)
         || (splice::ids(file).any(is_retired) && splice::has_values(file, schema::ERROR))
 }
 
-/// All typed columns that the file will have, whose reasons `kafka_error` tells.
+/// All typed columns that the file will have. `kafka_error` reports the reasons of these.
 fn told(made: &Made, added: &Columns, file: &ParquetMetaData, table: &Columns) -> Columns {
     let has: BTreeSet<i32> = splice::ids(file).collect();
     let stays = |c: &&Column| has.contains(&c.id) && !c.is_retired && !c.path.is_empty();
@@ -177,10 +180,10 @@ fn told(made: &Made, added: &Columns, file: &ParquetMetaData, table: &Columns) -
 /// Where the new columns' values come from.
 struct Values<'a> {
     decoder: Option<Decoder>,
-    /// What values are decoded into, the new columns among them.
+    /// The columns that values are decoded into, including the new ones.
     all: &'a Columns,
     columns: &'a Columns,
-    /// In a file without values: the column of what no column took, and what the others say.
+    /// For a file without raw values: the id of `value_rest`, and the values rebuilt from the other columns.
     others: Option<(i32, Written)>,
     /// `kafka_error` is written anew.
     has_news: bool,
@@ -201,7 +204,7 @@ impl<'a> Values<'a> {
             table.rest().and_then(|at| table.list().get(at)).map(|c| c.id).filter(|id| has.contains(id));
         let others = rest.map(|id| (id, Written::new(all, table, &has, made.is_old)));
         let decoder = match others {
-            // Both are JSON, whatever the values were.
+            // Both sources are JSON, whatever the original format.
             Some(_) => Some(Decoder::json(all, false).with_earlier(&made.earlier)),
             None => made.decoder(all).and_then(Result::ok),
         };
@@ -217,13 +220,13 @@ impl<'a> Values<'a> {
         }
     }
 
-    /// The new columns that were made of others.
+    /// The new columns that are computed from other columns.
     fn derived(&self) -> Vec<i32> {
         let all = self.columns.list().iter().map(|c| c.id);
         if self.others.is_some() { all.collect() } else { Vec::new() }
     }
 
-    /// The new columns' values, and why some column has not what was written.
+    /// Decodes the new columns. Also returns, by row, why a column lacks the written value.
     fn decode(
         &mut self,
         values: Option<BinaryArray>,
@@ -239,7 +242,7 @@ impl<'a> Values<'a> {
         self.unfit.add(unfit);
         let is_new = |id: i32| self.columns.by_id(id).is_some();
         let new = self.all.list().iter().zip(columns).filter(|(c, _)| is_new(c.id)).map(|(_, array)| array);
-        // In a file without values, what does not parse has its reason already.
+        // In a file without raw values, rows that do not parse have their reason already.
         Ok((new.collect(), if self.others.is_none() { merged(problems, notes) } else { notes }))
     }
 
@@ -270,7 +273,7 @@ impl<'a> Values<'a> {
         };
         if self.has_news {
             let had = |row| errors.as_ref().filter(|e| e.is_valid(row)).map(|e| (row, e.value(row)));
-            // The others are told anew.
+            // Keep only the reasons that decoding cannot produce again.
             let stays = |e: &str| match self.others {
                 _ if e.starts_with(UNDECODABLE) => Some(e.to_string()),
                 Some(_) => of_whole_value(e),
@@ -283,7 +286,7 @@ impl<'a> Values<'a> {
     }
 }
 
-/// What `error` says of a value as a whole, among its reasons of single columns: only the value itself could tell it again.
+/// The parts of `error` that are about the value as a whole. They cannot be recomputed without the raw value.
 fn of_whole_value(error: &str) -> Option<String> {
     if error.starts_with(NO_RECORD) {
         return Some(error.to_string());

@@ -1,7 +1,11 @@
-//! Puts columns of two Parquet files side by side: one file has the rows, the other what is added to them.
+//! Joins the columns of two Parquet files: the original, and one with the columns to add.
 //!
-//! Invariants: pages are copied as they are; both files have the same rows in the same row groups; the new columns stand
-//! before the blobs, as the conversion puts them. Called by `fill`.
+//! Invariants:
+//! - Pages are copied unchanged.
+//! - Both files have the same rows in the same row groups.
+//! - The new columns come before the blobs, as in a converted file.
+//!
+//! Called by `fill`.
 
 use crate::columns::Columns;
 use crate::footer::Made;
@@ -24,7 +28,7 @@ use parquet::schema::types::{Type, TypePtr};
 use std::io::Write;
 use std::sync::Arc;
 
-/// A file's metadata with the places of its pages.
+/// Reads a file's metadata with its page index.
 pub fn metadata<T: ChunkReader>(file: &T) -> Result<ParquetMetaData, ParquetError> {
     ParquetMetaDataReader::new().with_page_index_policy(PageIndexPolicy::Optional).parse_and_finish(file)
 }
@@ -53,7 +57,7 @@ pub struct Added {
 }
 
 impl Added {
-    /// `has_errors`: `kafka_error` is among them, instead of the file's own.
+    /// With `has_errors`, a new `kafka_error` is included and replaces the file's own.
     pub fn new(columns: &Columns, has_errors: bool) -> Result<Added, ParquetError> {
         let errors = schema::TABLE.fields().iter().filter(|f| has_errors && f.name() == schema::ERROR);
         let fields = columns.fields().into_iter().map(Arc::new).chain(errors.cloned());
@@ -96,7 +100,7 @@ fn copy<T: ChunkReader, W: Write + Send>(
     to.append_column(from, close)
 }
 
-/// A place where a column comes from: the first leaf and their number.
+/// Which file an output column comes from, and its leaf columns there.
 struct ColumnOrigin {
     is_new: bool,
     leaves: std::ops::Range<usize>,

@@ -1,8 +1,11 @@
-//! The values of a file that keeps none, written again: a JSON object a row, of the columns that it has.
+//! Rebuilds one JSON object per row from the typed columns of a file that has no raw values.
 //!
-//! Invariants: only what the wanted columns can be made of is written; numbers are written as numbers, text, times and dates
-//! as strings, so that a decoder treats them like values that have just come. Text that looks like a number is one only
-//! where no column of numbers would have held it. Called by `fill`.
+//! Invariants:
+//! - Only the keys that the wanted columns need are written.
+//! - Numbers are written as numbers, and text, times and dates as strings, so that a decoder treats them like new values.
+//! - Text that looks like a number is written as one only if a numeric column has it too, or none could have held it.
+//!
+//! Called by `fill`.
 
 use crate::columns::{Column, Columns, EVERY_KEY, EXACT_MAX, Kind, Number, strict_number};
 use crate::write::cast::as_text;
@@ -17,7 +20,7 @@ struct Key {
     /// In quotes.
     text: String,
     below: Vec<usize>,
-    /// Columns with its values, the one that has them as they were written first.
+    /// The columns that hold this key's values, the most faithful one first.
     sources: Vec<Source>,
 }
 
@@ -63,7 +66,7 @@ impl Written {
             }
         }
         for key in &mut out.keys {
-            // Text keeps what was written; of the others the later one holds more.
+            // String columns first, because they keep the original text; then the newest, because it holds the most.
             let order = |s: &Source| if s.kind == Kind::String { (false, s.id) } else { (true, -s.id) };
             key.sources.sort_by_key(order);
         }
@@ -121,7 +124,7 @@ impl Written {
         let is_bare = match source.kind {
             Kind::Boolean | Kind::Long | Kind::Double => true,
             Kind::Timestamptz | Kind::Date => false,
-            // A column of text has a whole object as well as anything.
+            // A string column can also hold a whole object.
             Kind::String => {
                 (text.starts_with('{') && (source.is_map || !key.below.is_empty()))
                     || self.is_number(source.id, text, row, all)
@@ -167,7 +170,7 @@ impl Written {
         let would_be_held = match n {
             Number::Int(v) => has(Kind::Long) || (has(Kind::Double) && v.unsigned_abs() <= EXACT_MAX),
             Number::Float(_) if self.is_old => has(Kind::Double),
-            // A fraction beside whole numbers alone makes a column of all numbers before its rows are written.
+            // A fraction in a `long` column's path gets a double column before its rows are written.
             Number::Float(_) => has(Kind::Long) || has(Kind::Double),
             Number::Huge => false,
         };

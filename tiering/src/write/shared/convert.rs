@@ -1,8 +1,11 @@
-//! Small ranges of many partitions become one file.
+//! Converts small ranges of many partitions into one shared file.
 //!
-//! Invariants: a range that cannot go with the others (another day, a log that does not read) is left to a conversion of
-//! its own, which says why; all rows are decoded at once, so that they have the same typed columns; memory is bounded by
-//! what one encoding takes and one range more. Runs on a thread of the pool.
+//! Invariants:
+//! - A range that cannot join the others (another day, an unreadable log) is left to its own conversion, which reports any error.
+//! - All rows are decoded at once, so they have the same typed columns.
+//! - Memory is bounded by one encoding plus one range.
+//!
+//! Runs on a thread of the pool.
 
 use super::{RANGES, Span, text};
 use crate::columns::{ColumnSource, Shaper};
@@ -21,18 +24,17 @@ use storage::LogError;
 use storage::machine::roll::append_time;
 use storage::read::Chunk;
 
-/// Bytes of log up to which a range goes with others, and so many ranges at least make a file: fewer have one each, which
-/// readers of one partition like better.
+/// A range with up to this many log bytes may go into a shared file, which needs at least `RANGES_MIN` ranges. Fewer ranges get a
+/// file each, which suits readers of one partition better.
 pub const RANGE_BYTES_MAX: u64 = 256 << 10;
 pub const RANGES_MIN: usize = 8;
 /// Rows after which no further range is begun.
 const ROWS_MAX: usize = 32_768;
 
-/// What came of some ranges.
+/// The result of `convert_many`.
 #[derive(Debug, Default)]
 pub struct Many {
-    /// For each range what is converted of it, or `None` if it is left to a conversion of its own. The first one has the
-    /// file, which is everybody's.
+    /// For each range its converted part, or `None` if it is left to its own conversion. The first part holds the shared file.
     pub parts: Vec<Option<Converted>>,
 }
 
@@ -102,7 +104,7 @@ pub async fn convert_many<S: ColumnSource>(
 
 struct Gathering {
     rows: RowBuilder,
-    /// Of all rows.
+    /// The day of all rows.
     day: Option<Day>,
 }
 
@@ -111,7 +113,7 @@ impl Gathering {
         self.rows.bytes() >= ENCODE_BYTES || self.rows.rows() >= ROWS_MAX
     }
 
-    /// Adds rows of a range; the offset up to which it did, and the last append time.
+    /// Adds the rows of a range. Returns the offset that it reached and the last append time.
     fn add(
         &mut self,
         range: &Range,
@@ -120,7 +122,7 @@ impl Gathering {
         let (mut at, mut floor_ms) = (range.start, range.append_floor_ms);
         self.rows.begin(range.id.partition.0, range.start);
         while at < range.to {
-            // What is wrong with a log is said by the range's own conversion, which begins here.
+            // Leave a read error to the range's own conversion, which starts here and reports it.
             let Ok(Some(chunk)) = read(at) else { break };
             let (before, mut position) = (at, 0usize);
             while !self.is_full() {

@@ -1,9 +1,11 @@
-//! Shared files become larger ones, small files of very many partitions become shared ones, and a partition's part of a
-//! shared file becomes a file of its own.
+//! Merges shared files and small files of many partitions into larger shared files, and extracts one partition from such a file.
 //!
-//! Invariants: files of one day, with the same typed columns and made in the same way, are merged; their rows stay the same,
-//! in the order of (partition, offset); the choice is a pure function of the table's files. Called by the broker's upkeep
-//! and by rebuilds, on a thread of the pool.
+//! Invariants:
+//! - Only files of one day, with the same typed columns and decoded in the same way, are merged.
+//! - Rows stay the same, in the order of (partition, offset).
+//! - The choice is a pure function of the table's files.
+//!
+//! Called by table maintenance and by rebuilds, on a thread of the pool.
 
 use super::{FILE_BYTES_MAX, RANGES, Span, joined, of_footer, rows_of, text};
 use crate::columns::Columns;
@@ -28,14 +30,14 @@ use std::sync::Arc;
 const FULL_BYTES: i64 = 4 << 20;
 /// Bytes of rows in memory that a merge may have.
 const ROWS_BYTES_MAX: usize = 192 << 20;
-/// Files of one partition up to this size go into shared ones, if there are so many of different partitions.
+/// Single-partition files below this size go into shared ones, if at least `PARTITIONS_MIN` partitions have such files.
 const SMALL_BYTES: i64 = 64 << 10;
 const PARTITIONS_MIN: usize = 64;
 /// Files of one merge.
 const FILES_MAX: usize = 2_048;
 
-/// Files that the next merge makes one shared file of; none if all is well. See `compact::plan`. `may_share`: those of one
-/// partition may become part of one.
+/// The files for the next merge into a shared file; `None` if none is due. See `compact::plan`. `may_share`: single-partition
+/// files may be included.
 pub fn plan(files: &[Named], today: Day, apart: &BTreeSet<String>, may_share: bool) -> Option<Vec<Named>> {
     let is_small = |(n, f): &&Named| f.bytes < if n.is_shared() { FULL_BYTES } else { SMALL_BYTES };
     let ids = |f: &DataFile| f.value_counts.keys().copied().collect::<Vec<i32>>();
@@ -55,7 +57,7 @@ pub fn plan(files: &[Named], today: Day, apart: &BTreeSet<String>, may_share: bo
         let may: Vec<&Named> =
             alike.iter().map(|(.., f)| *f).filter(|f| takes_own || f.0.is_shared()).collect();
         let classes: BTreeSet<u32> = may.iter().map(|f| class(f.1.bytes)).collect();
-        // Of a day that is over all sizes go together; else a file is written once for each size that it grows through.
+        // For a past day all sizes merge together; otherwise a file is rewritten once per size class.
         let groups = match is_over {
             true => vec![may],
             false => {
@@ -81,8 +83,8 @@ pub fn plan(files: &[Named], today: Day, apart: &BTreeSet<String>, may_share: bo
     None
 }
 
-/// Merges files of any partitions into one shared file, which is stored and not committed, and names those that it stands for:
-/// others were made in another way than the first. `columns` are all typed columns of the table.
+/// Merges files of any partitions into one shared file, which is stored but not committed. Also returns the URIs that it
+/// replaces: inputs that were made differently from the first are skipped. `columns` are all typed columns of the table.
 pub async fn merge(
     store: &Arc<Store>,
     topic: TopicId,
@@ -208,7 +210,7 @@ fn read_from<T: ChunkReader + 'static>(
     let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(broken)?;
     let says_dropped = |p: &::parquet::file::metadata::KeyValue| p.key == DROPPED;
     let mut pairs = builder.metadata().file_metadata().key_value_metadata().into_iter().flatten();
-    // What was dropped is counted for a partition's file as a whole.
+    // Refuse a file with dropped records, because their count applies to a single partition's file as a whole.
     let spans = of_footer(builder.metadata()).filter(|_| !pairs.any(says_dropped));
     let spans = spans.ok_or_else(|| CompactError::Mixed(path.to_string()))?;
     let made = Made::of(builder.metadata());

@@ -1,10 +1,12 @@
-//! Files with rows of several partitions: what quiet partitions have goes into one file, so that the number of files grows
-//! with what is written and not with the number of partitions.
+//! Shared files hold rows of several quiet partitions, so that the file count grows with the data and not with the partitions.
 //!
-//! Invariants: the footer names every range of offsets that the file covers, with its rows; rows are in the order of
-//! (partition, offset), so that those of one partition are found without reading the others; a shared file counts for all
-//! of its ranges or for none. Whoever works on one partition takes its part of such a file. Called by the conversion, by
-//! upkeep, by proofs and by rebuilds.
+//! Invariants:
+//! - The footer names every offset range that the file covers, with its row count.
+//! - Rows are in the order of (partition, offset), so one partition's rows are found without reading the others.
+//! - A shared file is committed for all of its ranges or for none.
+//!
+//! Code that works on one partition takes only its part of such a file. Called by the conversion, table maintenance, `verify` and
+//! rebuilds.
 
 mod convert;
 mod merge;
@@ -36,7 +38,7 @@ pub enum SharedError {
     Ranges(String),
 }
 
-/// Offsets [base, end) of one partition, of which a file has the rows that there are.
+/// Offsets [base, end) of one partition that a file covers, and the number of rows in them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
     pub partition: i32,
@@ -110,7 +112,7 @@ pub fn rows_of(spans: &[Span], wanted: impl Fn(&Span) -> bool) -> RowSelection {
     spans.iter().map(one).collect::<Vec<_>>().into()
 }
 
-/// Ranges of several files as those of one: neighbours become one range.
+/// Sorts ranges and joins adjacent ones.
 fn joined(mut spans: Vec<Span>) -> Vec<Span> {
     spans.sort_unstable();
     let mut out: Vec<Span> = Vec::with_capacity(spans.len());
