@@ -1,7 +1,8 @@
-//! Tells the C library's allocator to give memory back. It is in this crate because all unsafe code is.
+//! Tells the C library's allocator to return freed memory to the kernel.
 //!
-//! Only glibc needs to be told: it keeps what was freed between blocks that are in use, and reserves 64 MiB of addresses for each of
-//! up to eight arenas a core. Called by the broker's `memory` and `freed`.
+//! Only glibc needs this: it keeps freed memory between blocks that are in use, and reserves 64 MiB of address space for each of
+//! up to eight arenas per core. The module is in this crate because all unsafe code is. Called by the broker's `memory` and
+//! `freed`.
 
 /// Returns free pages to the kernel, except those at the end of a thread's arena: see `shorten_arena`.
 /// Other threads wait meanwhile if they allocate, for some milliseconds.
@@ -22,7 +23,7 @@ pub fn shorten_arena() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     {
         const MAPPED_FROM_BYTES: i32 = 32 << 20;
-        // A smaller block does not make it look.
+        // Freeing a smaller block does not make glibc trim the arena.
         const BLOCK_BYTES: usize = 64 << 10;
         static ALONE: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
         let _alone = ALONE.lock();

@@ -8,9 +8,14 @@
 //!  tail point: base i64 | generation u32 | position u32 | index entries u32 | first, last append ms i64
 //!        | newest timestamp i64 | its batch i64
 //! ```
-//! Invariants: a record is written only after what it speaks of was synced; a torn last group is dropped, a damaged
-//! one before it is skipped and reported, and older records of its logs count again; a log that is listed but
-//! missing on disk is offline, never empty; blocks are reserved ahead, so that a full disk still takes records.
+//!
+//! Invariants:
+//! - A record is written only after the data that it describes was synced.
+//! - A torn last group is dropped.
+//! - A damaged earlier group is skipped and reported, and the older records of its logs apply again.
+//! - A log that is listed but missing on disk is offline, never empty.
+//! - Blocks are reserved ahead, so that records can still be written on a full disk.
+//!
 //! Written by `dir`.
 
 use crate::disk::{Disk, DiskFile, read_exact_at, read_file, write_all_at};
@@ -30,7 +35,7 @@ const RESERVE_MIN: u64 = 1 << 20;
 /// A file smaller than this is not worth compacting.
 const COMPACT_MIN: u64 = 4096;
 
-/// Where the active segment stood.
+/// The state of a segment up to a position: the active segment's end at a checkpoint, or the end that a truncation left.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TailPoint {
     pub base: i64,
@@ -70,7 +75,7 @@ impl TailPoint {
     }
 }
 
-/// What is known of a log to be on disk for certain.
+/// The checkpoint record of a log: what is known to be durable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LogCheckpoint {
     /// Everything below is synced.
@@ -251,7 +256,7 @@ impl<D: Disk> Checkpoints<D> {
         if at < content.len() {
             file.set_len(out.len)?;
         }
-        // What is served from it must not go back with a power cut: the last run may have failed to sync it.
+        // Sync before serving from the file, because the last run may have failed to, and a power cut would then undo records.
         file.sync_data().map_err(LogError::Sync)?;
         disk.sync_dir(dir).map_err(LogError::Sync)?;
         out.file = Some(file);
@@ -352,7 +357,7 @@ impl<D: Disk> Checkpoints<D> {
         for (tp, c) in &changes {
             records.extend(encode(tp, c.as_ref()));
         }
-        // After a failed write the next one takes its place: a group counts only at its own position.
+        // The write after a failed one overwrites it. That is safe because a group is valid only at its own position.
         let bytes = group(self.len, &records);
         write_all_at(file, &[&bytes], self.len).map_err(LogError::of_write)?;
         file.sync_data().map_err(LogError::Sync)?;

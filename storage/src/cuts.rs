@@ -1,13 +1,17 @@
-//! Where a log was truncated: which files count, and how far.
+//! The record of a log's truncations: which segment files are still part of the log, and where they end.
 //!
 //! ```text
 //!  | "cuts" | n u32 | n x cut | crc32c u32 |            one small file in the log's folder, replaced whole
 //!  cut: generation u32 | offset i64 | has point u8 | point (checkpoint.rs)
 //! ```
-//! Invariants: a file of generation g counts only if its base is below the offset of every cut of a later
-//! generation; the point of a cut bounds the file that held its offset, until compaction has made the file end there;
-//! generations only grow. A damaged
-//! file is never taken for an empty one. Written by `truncate`, `reset` and `clean`, read by `open`.
+//!
+//! Invariants:
+//! - A file of generation g is live only if its base is below the offset of every cut of a later generation.
+//! - A cut's point is the logical end of the file that held its offset, until compaction has made the file end there.
+//! - Generations only grow.
+//! - A damaged `cuts` file is never treated as an empty one.
+//!
+//! Written by `log::truncate`, `log::reset` and `clean`; read by `open`.
 
 use crate::checkpoint::TailPoint;
 use crate::disk::{Disk, read_file, replace_file};
@@ -38,7 +42,7 @@ pub struct Cut {
 pub struct Cuts(Vec<Cut>);
 
 impl Cuts {
-    /// Of a log that begins anew with this generation.
+    /// The cuts of a log that was reset and restarts with this generation.
     pub fn of_reset(generation: u32) -> Cuts {
         Cuts(vec![Cut { generation, offset: RESET, point: None }])
     }
@@ -48,7 +52,7 @@ impl Cuts {
         self.lowest_since(generation) == Some(RESET)
     }
 
-    /// The file has no bytes behind its logical end any more.
+    /// Forgets the file's logical end, because the file now really ends there.
     pub fn forget_end(&mut self, base: i64, generation: u32) {
         for c in &mut self.0 {
             c.point = c.point.filter(|p| (p.base, p.generation) != (base, generation));
@@ -79,8 +83,8 @@ impl Cuts {
         self.0.iter().filter(|c| c.generation > generation).map(|c| c.offset).min()
     }
 
-    /// With one more cut, without those that tell nothing any more: no file on disk depends on them, and a later one
-    /// cut as deep (a checkpoint of a generation before both must still learn the deepest).
+    /// Adds `cut` and drops obsolete cuts: those that no file on disk depends on and that are no lower than `cut`. A lower cut
+    /// stays, because a checkpoint record older than both must still learn the lowest offset.
     pub fn with(&self, cut: Cut, is_there: impl Fn(i64, u32) -> bool) -> Cuts {
         let kept = self.0.iter().filter(|c| {
             let needed = c.point.is_some_and(|p| p.base < cut.offset && is_there(p.base, p.generation));
@@ -140,7 +144,7 @@ impl Cuts {
         }
     }
 
-    /// Replaces the file on disk. On any doubt about which one a crash would leave, the error is fatal.
+    /// Replaces the file on disk. The error is fatal unless it is certain that a crash would leave the old file.
     pub fn write<D: Disk>(&self, disk: &D, dir: &Path) -> Result<(), LogError> {
         let Err(e) = replace_file(disk, dir, FILE, &self.encode()) else { return Ok(()) };
         match Cuts::read(disk, dir) {

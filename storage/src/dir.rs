@@ -1,8 +1,14 @@
-//! One log dir: lock file, identity, checkpoint, the logs in it and the threads that serve them.
+//! One log dir: its lock file, identity, checkpoint, logs and the threads that serve them.
 //!
-//! Invariants: a second process is refused with the first one's pid; a dir that belongs to another cluster or node
-//! is refused; after the first failed sync nothing in the dir is acknowledged until a restart; a full disk never
-//! poisons. The dir's own thread runs calls and checkpoints, helpers sync (`flush`). Owned by the broker.
+//! The log dir's own thread runs calls and checkpoints; helper threads sync (`flush`).
+//!
+//! Invariants:
+//! - A second process is refused, with the first one's pid.
+//! - A log dir of another cluster or node is refused.
+//! - After the first failed sync, nothing in the log dir is acknowledged until a restart.
+//! - A full disk never fails the log dir.
+//!
+//! Owned by the broker.
 
 mod health;
 mod threads;
@@ -67,7 +73,7 @@ fn parent_of(dir: &Path) -> &Path {
     dir.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Makes a folder and its parents, and their names last: no power cut takes a folder from under synced files.
+/// Creates a folder and its parents durably, so that a power cut cannot remove the folder of synced files.
 fn make_dir(dir: &Path) -> io::Result<()> {
     let missing: Vec<&Path> =
         dir.ancestors().take_while(|a| !a.as_os_str().is_empty() && !a.exists()).collect();
@@ -104,7 +110,7 @@ pub fn lock(dir: &Path) -> Result<DirLock, DirError> {
     Ok(DirLock(file))
 }
 
-/// Who a dir belongs to.
+/// The cluster and node that own a log dir (`meta.properties`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Meta {
     pub cluster_id: String,
@@ -202,7 +208,7 @@ pub struct LogDir<D: Disk> {
     placed: AtomicUsize,
     /// Bytes appended since the last checkpoint.
     appended: AtomicU64,
-    /// Held from the taking of records to their writing: an older one must not follow a newer.
+    /// Held from capturing checkpoint records until they are written, so that an older record never follows a newer one.
     capturing: Mutex<()>,
     failed: AtomicBool,
     on_failure: Box<dyn Fn(&str) + Send + Sync>,
@@ -210,7 +216,7 @@ pub struct LogDir<D: Disk> {
 }
 
 impl<D: Disk> LogDir<D> {
-    /// `on_failure` hears why the dir went offline; `on_round` how long each sync of a log took.
+    /// `on_failure` is called with the reason when the log dir goes offline; `on_round` with the duration of each sync.
     pub fn open(
         disk: Arc<D>,
         path: &Path,
@@ -218,7 +224,7 @@ impl<D: Disk> LogDir<D> {
         on_round: impl Fn(Duration) + Send + Sync + 'static,
     ) -> Result<LogDir<D>, DirError> {
         let made = disk.create_dir(path).and_then(|()| match disk.sync_dir(parent_of(path)) {
-            // Made by somebody else then, before us.
+            // If the parent is not accessible, someone else created the folder earlier.
             Err(e) if e.kind() == io::ErrorKind::PermissionDenied => Ok(()),
             r => r,
         });
@@ -246,7 +252,7 @@ impl<D: Disk> LogDir<D> {
         })
     }
 
-    /// Others than the defaults; before the dir's thread runs.
+    /// Overrides the journal's default settings. Call it before the log dir's thread starts.
     pub fn set_journal(&self, settings: Settings) {
         self.journal.lock().set(settings);
     }
@@ -272,7 +278,7 @@ impl<D: Disk> LogDir<D> {
         Ok(opened)
     }
 
-    /// What an earlier run left of a log. Once this one writes there is nothing, and nobody waits for its rounds.
+    /// What an earlier run left in the journal for a log. Empty once this run writes the journal, without waiting for its lock.
     fn journal_of(&self, tp: &TopicPartition) -> Runs<D> {
         if self.writes_journal.load(Ordering::Acquire) {
             return Runs::none();
@@ -342,7 +348,7 @@ impl<D: Disk> LogDir<D> {
         self.failed.load(Ordering::Acquire)
     }
 
-    /// Poisons the dir if the error says so.
+    /// Takes the log dir offline if the error is fatal.
     pub fn fail_if_fatal<T>(&self, r: Result<T, LogError>) -> Result<T, LogError> {
         let Err(e) = &r else { return r };
         self.health.note(e);
@@ -368,7 +374,7 @@ impl<D: Disk> LogDir<D> {
         for t in targets {
             let record = {
                 let _alone = t.marks().serve_alone();
-                // In the same hold: after a truncation this end would speak for other records.
+                // Under the same lock, because after a truncation this offset would refer to other records.
                 t.checkpoint().inspect(|record| t.durable(record.recovery_point))
             };
             match record {
@@ -382,7 +388,7 @@ impl<D: Disk> LogDir<D> {
             }
         }
         if self.is_failed() {
-            // Some log's sync failed meanwhile: another one of the same file may seem to work.
+            // Another log's sync failed meanwhile, and a second sync of that file may have falsely succeeded.
             return Err(LogError::Offline(self.why_failed()));
         }
         let written = self.checkpoints.lock().write(&*self.disk, records);
@@ -392,10 +398,10 @@ impl<D: Disk> LogDir<D> {
         written.and(refused.map_or(Ok(()), Err))
     }
 
-    /// A checkpoint of every log that was appended to since its last record. All are synced then: the journal needs what
-    /// it had before no more.
+    /// Checkpoints every log that was appended to since its last record. That syncs them, so the journal's older file is
+    /// released.
     pub fn checkpoint(&self) -> Result<(), LogError> {
-        // A log that somebody else is at seems clean, and is not before that is done.
+        // Wait for other checkpoints, because their logs look clean before they are synced.
         let _one_at_a_time = self.capturing.lock();
         self.appended.store(0, Ordering::Relaxed);
         let file = self.journal.lock().release_begins();
@@ -416,7 +422,7 @@ impl<D: Disk> LogDir<D> {
         self.remove_served(tp)
     }
 
-    /// The same for a caller that serves the log alone.
+    /// Like `remove`, for a caller that already holds `serve_alone`.
     pub fn remove_served(&self, tp: &TopicPartition) -> Result<(), LogError> {
         self.logs.lock().remove(tp);
         let folder = self.folder(tp);
@@ -437,7 +443,7 @@ impl<D: Disk> LogDir<D> {
             checkpoints.write(&*self.disk, vec![(*tp, None)])?;
         }
         drop(checkpoints);
-        // After the checkpoint, which must not speak of a log that is half gone.
+        // After the checkpoint write, because the checkpoint must not list a half-removed log.
         if stays {
             self.disk.remove_dir(&folder)?;
         }
@@ -447,7 +453,7 @@ impl<D: Disk> LogDir<D> {
         Ok(())
     }
 
-    /// Lets go of all logs and queued work, which hold the dir in turn: what the end of a process does, for the simulator.
+    /// Drops all logs and queued work, which hold references to the log dir. The simulator calls it in place of a process exit.
     pub fn abandon(&self) {
         self.logs.lock().clear();
         drop(self.queue.take());
@@ -468,7 +474,7 @@ impl<D: Disk> LogDir<D> {
         Ok(())
     }
 
-    /// Runs `f` on the dir's thread; an error that says so poisons the dir. `done` hears how it went.
+    /// Runs `f` on the log dir's thread and passes the result to `done`. A fatal error takes the log dir offline.
     pub fn submit(
         self: &Arc<Self>,
         f: impl FnOnce(&LogDir<D>) -> Result<(), LogError> + Send + 'static,

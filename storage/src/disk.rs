@@ -1,8 +1,11 @@
-//! The seam to the file system: `Disk`, `DiskFile`, and the real ones. The faulty ones live in tests/.
+//! The file system interface (`Disk`, `DiskFile`) and its real implementation; the faulty ones are in tests/.
 //!
-//! Invariants: a write may be short and the caller loops; a failed sync is never retried; bytes of a mapped file
-//! are only handed to system calls, where the kernel answers with an error instead of SIGBUS. Called by `log`, `dir` and
-//! the Raft log.
+//! Invariants:
+//! - A write may be short, and the caller loops.
+//! - A failed sync is never retried.
+//! - Bytes of a mapped file are only passed to system calls, where a bad page gives an error instead of SIGBUS.
+//!
+//! Called by `log`, `dir` and the Raft log.
 
 mod addresses;
 pub mod direct;
@@ -69,8 +72,9 @@ pub trait DiskFile: Send + Sync + 'static {
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize>;
     /// Writes at an offset; may be short.
     fn write_at(&self, parts: &[IoSlice<'_>], at: u64) -> io::Result<usize>;
-    /// Takes bytes of a `direct::Buffer` for the file's end, so that `write_held` writes them past the page cache, in these
-    /// steps. They count as written, but until then they end with the process or this handle. False if they must be written as usual.
+    /// Holds bytes of a `direct::Buffer` for the file's end, so that `write_held` writes them with direct I/O in these steps.
+    /// They count as written, but until then are lost with the process or this handle. False if the caller must write them as
+    /// usual.
     fn hold(&self, _bytes: Bytes, _at: u64, _steps: Steps) -> bool {
         false
     }
@@ -161,7 +165,7 @@ pub fn replace_file<D: Disk>(disk: &D, dir: &Path, name: &str, content: &[u8]) -
     Ok(f)
 }
 
-/// True for what goes by when others give something back: disk space, open files.
+/// True if the error is a temporary lack of disk space or file descriptors.
 pub fn is_scarcity(e: &io::Error) -> bool {
     e.kind() == io::ErrorKind::StorageFull || matches!(e.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }
@@ -186,7 +190,7 @@ pub fn read_file<D: Disk>(disk: &D, path: &Path, max: u64) -> io::Result<Option<
 /// A read-only map of a whole file.
 pub struct Map {
     map: memmap2::Mmap,
-    /// Weak, or answers that wait for their clients would keep more files open than the process may have.
+    /// Weak, because responses that wait for slow clients could otherwise exceed the open file limit.
     file: Weak<File>,
     _addresses: addresses::Addresses,
 }
@@ -270,7 +274,7 @@ impl Slice {
         self.len() == 0
     }
 
-    /// These of its bytes, as far as it has them.
+    /// The sub-slice for `range`, clamped to the slice's length.
     pub fn part(&self, range: std::ops::Range<usize>) -> Slice {
         let end = range.end.min(self.len());
         let start = range.start.min(end);
@@ -318,7 +322,7 @@ impl Slice {
         {
             match sys::sendfile(socket, &*file, Some(&mut ((at + skip) as u64)), len - skip) {
                 Ok(0) => return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "a log's file was cut")),
-                // Some file systems and sandboxes do not have it.
+                // Some file systems and sandboxes do not support `sendfile`.
                 Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {}
                 sent => return Ok(sent?),
             }
@@ -476,7 +480,7 @@ impl DiskFile for RealFile {
     }
     fn allocate(&self, at: u64, len: u64) -> io::Result<()> {
         match sys::fallocate(&self.file, sys::FallocateFlags::KEEP_SIZE, at, len) {
-            // Blocks ahead are a speed-up; a file system that has none is fine.
+            // Preallocation is only an optimisation, so a file system without it is fine.
             Err(Errno::OPNOTSUPP) => Ok(()),
             r => Ok(r?),
         }

@@ -1,4 +1,4 @@
-//! What can go wrong with a log, by what to do about it.
+//! The errors of a log, grouped by what the caller should do next.
 
 use std::io;
 
@@ -10,13 +10,13 @@ pub enum LogError {
     /// Nothing was appended; the caller may try again once the background job has made the segment.
     #[error("the log has no segment yet")]
     NotReady,
-    /// The files contradict the checkpoint, or the dir failed: the log stays offline until a restart.
+    /// The files contradict the checkpoint, or the log dir failed: the log stays offline until a restart.
     #[error("the log is offline: {0}")]
     Offline(String),
-    /// What a sync should have saved may be gone, and a second sync would not tell: the dir is dead.
+    /// The unsynced data may be lost, and a second sync would not report that: the log dir goes offline.
     #[error("a sync failed: {0}")]
     Sync(io::Error),
-    /// The log was cut after the read was planned.
+    /// The log was truncated after the read was planned.
     #[error("the log was truncated since the read was planned")]
     Stale,
     #[error("offset {offset} is outside {start}..={end}")]
@@ -31,7 +31,7 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// True if the disk had no room: nothing is lost by trying again later, and nothing is poisoned.
+    /// True if the disk was full: the step can be retried later, and the log dir stays online.
     pub fn is_full(&self) -> bool {
         match self {
             LogError::Full => true,
@@ -50,7 +50,7 @@ impl LogError {
         }
     }
 
-    /// Of the sync of a folder: without a descriptor for it none was tried, so that it may be tried again.
+    /// Classifies the error of a folder sync. Without a descriptor no sync was attempted, so that case can be retried.
     pub fn of_dir_sync(e: io::Error) -> LogError {
         if is_shortage(&e) { LogError::Io(e) } else { LogError::Sync(e) }
     }

@@ -1,8 +1,12 @@
-//! The segment files of a dir that are open: opened on first use, closed when idle or when there are too many.
+//! The cache of a log dir's open segment files: opened on first use, closed when idle or when there are too many.
 //!
-//! Invariants: a file with bytes that no sync has covered is never closed, for only its own descriptor is sure to
-//! hear of a failed write-back; a file in use is not closed. The order is a clock: whoever was used since the hand
-//! passed stays. Called by `segment` on every open, and now and then by the dir's thread.
+//! Eviction uses the clock algorithm: a file that was used since the hand last passed stays open.
+//!
+//! Invariants:
+//! - A file with unsynced bytes is never closed, because only its own descriptor is sure to report a failed write-back.
+//! - A file in use is never closed.
+//!
+//! Called by `segment` on every open, and periodically by the log dir's thread.
 
 use crate::disk::Disk;
 use crate::error::is_shortage;
@@ -13,7 +17,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-/// Files looked at for one that is opened above the limit.
+/// The most eviction candidates checked when a file is opened above the limit.
 const STEPS: usize = 32;
 
 pub struct FileCache<D: Disk> {

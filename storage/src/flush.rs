@@ -1,12 +1,15 @@
-//! Group commit of a log dir: which logs wait for a sync or for upkeep, and the threads that serve them.
+//! Group commit of a log dir: the queue of logs that wait for a sync or for upkeep.
 //!
-//! One thread at a time writes a round: what all marked logs have that is not durable goes into the journal, with one
-//! write and one sync. A log with much to sync, or with upkeep due, gets a thread of its own after that.
+//! One thread at a time writes a round: the new bytes of all marked logs go into the journal, with one write and one sync. A log
+//! with much to sync, or with upkeep due, then gets a thread of its own.
 //!
-//! Invariants: a log is served by one thread at a time and stands in the queue once; its durable end is captured
-//! before its sync starts, so what is appended meanwhile rides the next one; a slow log holds back only itself. The
-//! first failed sync poisons the dir until the process restarts. The broker's partitions are the targets;
-//! `Queue::take` hands all to one thread, for the simulator.
+//! Invariants:
+//! - A log is served by one thread at a time and is in the queue at most once.
+//! - A log's end is captured before its sync starts, so later appends wait for the next sync.
+//! - A slow log delays only itself.
+//! - The first failed sync takes the log dir offline until the process restarts.
+//!
+//! The targets are the broker's partitions. `Queue::take` hands all work to one thread, for the simulator.
 
 use crate::checkpoint::LogCheckpoint;
 use crate::disk::Disk;
@@ -25,7 +28,7 @@ pub trait FlushTarget: Send + Sync {
     fn id(&self) -> TopicPartition;
     /// What is due for this target, and who serves it.
     fn marks(&self) -> &Marks;
-    /// Makes, names, seals and reserves what is due.
+    /// Creates, renames and seals segment files and reserves blocks, as far as that is due.
     fn upkeep(&self) -> Result<(), LogError>;
     /// Adds what is not durable yet to a round of the journal and returns how far that is; `None` if it needs a sync.
     fn journal(&self, group: &mut Group) -> Result<Option<i64>, LogError>;
@@ -33,7 +36,7 @@ pub trait FlushTarget: Send + Sync {
     fn sync(&self) -> Result<i64, LogError>;
     /// Everything below `end` is durable.
     fn durable(&self, end: i64);
-    /// Captures a checkpoint record (its end and producer state in one lock hold), then syncs what it speaks of.
+    /// Captures a checkpoint record (log end and producer state under one lock), then syncs the data that it describes.
     fn checkpoint(&self) -> Result<LogCheckpoint, LogError>;
     /// The record did not get to the disk: the next checkpoint must have one again.
     fn checkpoint_failed(&self);
@@ -74,7 +77,7 @@ impl Marks {
         self.served.lock()
     }
 
-    /// The same, unless somebody is at it.
+    /// Like `serve_alone`, but `None` if another thread serves the target.
     fn try_serve_alone(&self) -> Option<MutexGuard<'_, ()>> {
         self.served.try_lock()
     }
@@ -90,9 +93,9 @@ pub(crate) const HELPERS_MAX: usize = SINGLES_MAX + 1;
 
 #[derive(Default)]
 struct Jobs {
-    /// The next round looks at them all.
+    /// Targets for the next round.
     marked: VecDeque<Target>,
-    /// They need more than a round.
+    /// Targets that need a sync or an upkeep of their own.
     single: VecDeque<Target>,
     /// Somebody writes a round.
     is_writing: bool,
@@ -116,7 +119,7 @@ impl Jobs {
         self.serving < SINGLES_MAX && !self.single.is_empty()
     }
 
-    /// Something could be done and nobody is there for it.
+    /// Work is ready and no helper is idle.
     fn is_behind(&self) -> bool {
         self.idle_helpers == 0 && (self.is_marked() || self.is_single())
     }
@@ -190,7 +193,7 @@ impl Queue {
     fn push(&self, target: Target) {
         let mut jobs = self.jobs.lock();
         jobs.marked.push_back(target);
-        // Who writes a round looks for the next one by itself.
+        // The thread that writes a round picks up the next one itself.
         let is_due = !jobs.is_writing;
         self.wake(jobs, is_due);
     }
@@ -244,7 +247,7 @@ impl Queue {
         Round { targets: waiting.collect(), calls: std::mem::take(&mut jobs.calls), stop: jobs.stop }
     }
 
-    /// The next work for a helper; `None` once the dir stops and nothing waits that others do not do.
+    /// The next work for a helper; `None` once the log dir stops and other helpers cover whatever is left.
     pub(crate) fn next(&self) -> Option<Work> {
         let mut jobs = self.jobs.lock();
         loop {
@@ -272,14 +275,14 @@ impl Queue {
         self.jobs.lock().single.drain(..).collect()
     }
 
-    /// The round that `next` gave out is over. Who wrote it asks for the next work: others are only woken for more.
+    /// Ends the round that `next` handed out. The caller takes the next work itself, so helpers are woken only for more.
     pub(crate) fn round_over(&self) {
         let mut jobs = self.jobs.lock();
         jobs.is_writing = false;
         self.wake_others(jobs, 1);
     }
 
-    /// Wakes helpers for what waits, but for the part that the caller does.
+    /// Wakes helpers for the waiting work, except for the `mine` jobs that the caller takes.
     fn wake_others(&self, mut jobs: MutexGuard<'_, Jobs>, mine: usize) {
         let others = (usize::from(jobs.is_marked()) + jobs.single.len()).saturating_sub(mine);
         let is_behind = others > 0 && jobs.idle_helpers == 0;
@@ -294,7 +297,7 @@ impl Queue {
         }
     }
 
-    /// So is the serving of a target.
+    /// Ends the `Work::Single` that `next` handed out.
     pub(crate) fn single_over(&self) {
         self.jobs.lock().serving -= 1;
     }
@@ -320,8 +323,8 @@ impl Queue {
         later.into_iter().for_each(|t| self.push(t));
     }
 
-    /// Makes durable what the journal takes of the targets, with one write and one sync; what needs more is queued for a
-    /// thread of its own. The error is what poisons the dir. Returns whether something was synced.
+    /// Makes the targets durable through the journal, with one write and one sync, and queues those that need more for threads of
+    /// their own. An error fails the log dir. Returns whether something was synced.
     pub(crate) fn round<D: Disk>(
         &self,
         targets: &[Target],
@@ -349,7 +352,7 @@ impl Queue {
         if riders.is_empty() {
             return Ok(false);
         }
-        // Nobody waits for the journal who does not need it.
+        // Wake helpers now, so that targets outside the round do not wait for the journal's sync.
         self.wake_others(self.jobs.lock(), 0);
         let is_written = journal.write()?;
         for (t, alone, rest, end) in riders {
@@ -372,8 +375,7 @@ impl Queue {
         }
     }
 
-    /// Serves one target: a sync if it is dirty, then its upkeep. The error is what poisons the dir. Returns whether
-    /// it was synced.
+    /// Serves one target: a sync if it is dirty, then its upkeep. An error fails the log dir. Returns whether it was synced.
     pub fn serve(&self, t: &Target) -> Result<bool, LogError> {
         let due = t.marks().take();
         let result = {

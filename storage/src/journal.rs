@@ -1,9 +1,13 @@
-//! The journal of a log dir: what many logs appended becomes durable with one write and one sync.
+//! The journal of a log dir: makes the appends of many logs durable with one write and one sync.
 //!
-//! Invariants: a group is synced before the next one is written, so that a crash tears only the last; a file is used
-//! again only when every log in it was synced by itself (a checkpoint); files of an earlier run are kept until all logs
-//! were opened, and longer if one of them could not be. Blocks that were written before make a sync cheap: the file
-//! system has nothing to note. So files are kept over a restart, too, and a start makes none. The bytes are `format`'s.
+//! Overwriting existing blocks makes a sync cheap, because no file system metadata changes. So the files are reused, also after a
+//! restart. `format` defines their bytes.
+//!
+//! Invariants:
+//! - A group is synced before the next one is written, so that a crash tears only the last.
+//! - A file is reused only after a checkpoint has synced every log in it.
+//! - Files of an earlier run are kept until all logs were opened, and longer if one could not be opened.
+//!
 //! Filled by `flush`, read by `open`, released by `dir`.
 
 mod format;
@@ -34,7 +38,7 @@ pub struct Settings {
     pub file: u64,
     /// Written with zeros when a file is made.
     pub ahead: u64,
-    /// Nobody outside can guess it.
+    /// A random value for the checksums, which clients cannot guess.
     pub salt: u64,
 }
 
@@ -44,7 +48,7 @@ impl Default for Settings {
     }
 }
 
-/// Batches of one log that follow each other, in a journal of an earlier run.
+/// Consecutive batches of one log, found in the journal at startup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Run {
     /// Truncations of the log before it.
@@ -55,7 +59,7 @@ pub struct Run {
     position: u64,
     len: u32,
     crc: u32,
-    /// The process ended while it was written, or right after: it counts only if it is whole.
+    /// The run is in the last group before the process ended, so a bad checksum means a torn write, not damage.
     may_be_torn: bool,
 }
 
@@ -71,7 +75,7 @@ impl<D: Disk> Runs<D> {
         Runs { files: Arc::default(), list: Vec::new() }
     }
 
-    /// The run's batches; `None` if the crash tore it, and nobody was told that it is durable.
+    /// The run's batches; `None` if a crash tore it, in which case it was never acknowledged.
     pub fn read(&self, r: &Run) -> Result<Option<Vec<u8>>, LogError> {
         let Some(old) = self.files.get(r.file) else { return Ok(None) };
         let mut out = vec![0; r.len as usize];
@@ -95,7 +99,7 @@ impl<D: Disk> Runs<D> {
 struct Old<D: Disk> {
     name: String,
     file: D::File,
-    /// `None` if it was not made to its end.
+    /// `None` if the file's creation did not finish.
     salt: Option<u64>,
 }
 
@@ -103,7 +107,7 @@ struct Old<D: Disk> {
 struct Found<D: Disk> {
     files: Arc<Vec<Old<D>>>,
     runs: BTreeMap<TopicPartition, Vec<Run>>,
-    /// Logs that somebody wanted to open: their runs stay until that succeeds.
+    /// Logs whose opening was attempted: their runs stay until it succeeds.
     wanted: BTreeSet<TopicPartition>,
 }
 
@@ -190,16 +194,15 @@ impl<D: Disk> Journal<D> {
         Runs { files: found.files.clone(), list }
     }
 
-    /// The log has everything itself now, synced.
+    /// Drops a log's runs, because its segments now have them, synced.
     pub fn recovered(&mut self, tp: &TopicPartition) {
         if let Some(f) = &mut self.found {
             f.runs.remove(tp);
         }
     }
 
-    /// What is to be done for the files of this run, once all logs were opened. Of the earlier ones those stay that have
-    /// something of a log that was not recovered although it was wanted or `is_there`: it is offline, and must not come
-    /// back shorter. The others are used again.
+    /// Plans this run's files, once all logs were opened. An old file is kept if it has runs of an unrecovered log that is
+    /// `wanted` or `is_there`, because that log is offline and must not come back shorter. The other files are reused.
     pub fn plan_start(&mut self, is_there: impl Fn(&TopicPartition) -> bool) -> Start {
         let mut plan = Start {
             dir: self.dir.clone(),
@@ -229,7 +232,7 @@ impl<D: Disk> Journal<D> {
     /// From now on rounds are written.
     pub fn started(&mut self, files: Vec<Open<D>>) {
         self.files = files;
-        // The first one marks empty files.
+        // The first sequence number was used to mark files as empty.
         self.sequence = self.sequence.wrapping_add(1);
         self.found = None;
     }
@@ -256,7 +259,7 @@ impl<D: Disk> Journal<D> {
         let written = self.group.write(&f.file, f.salt, self.sequence, GROUPS_AT + f.len);
         match written.map_err(LogError::of_write) {
             Err(e) if !e.is_fatal() => {
-                // What was written of it must not look like one that counts. Where not even this can be written, nothing was.
+                // Invalidate the partly written group. If this write fails too, nothing of the group was written.
                 let _ = write_all_at(&f.file, &[&END], GROUPS_AT + f.len);
                 return Ok(false);
             }
@@ -297,7 +300,7 @@ impl<D: Disk> Journal<D> {
         self.files.get(older).is_some_and(|f| f.len > 0).then_some(older)
     }
 
-    /// Every log that had something in the file was synced since.
+    /// Frees the file for reuse. Every log that has runs in it must have been synced since.
     pub fn release(&mut self, file: usize) {
         if let Some(f) = self.files.get_mut(file).filter(|f| f.len > 0) {
             f.len = 0;
@@ -312,7 +315,8 @@ impl<D: Disk> Journal<D> {
     }
 }
 
-/// Spares the next start the reading. It needs no sync: what is found again is in the logs, too, and older than what follows.
+/// Marks a file as empty, so that the next start need not read it. No sync is needed, because runs that are found again are also
+/// in the logs, and older than what follows.
 fn mark_empty(file: &impl DiskFile, salt: u64, sequence: u64) {
     if let Err(e) = Group::default().write(file, salt, sequence, GROUPS_AT) {
         tracing::debug!("a journal that was released is read again at the next start: {e}");
@@ -341,7 +345,7 @@ impl Start {
     }
 
     fn prepare<D: Disk>(&self, disk: &D) -> Result<Vec<Open<D>>, LogError> {
-        // Where appends fight for the last blocks a try would take them away for a moment.
+        // Check first, because on a nearly full disk an attempt would briefly take the last blocks from appends.
         let need = self.new.len() as u64 * self.settings.ahead * 2;
         if need > 0 && disk.space(&self.dir)?.0 < need {
             return Err(LogError::Full);

@@ -1,8 +1,8 @@
 //! Logs on one disk: segments, indexes, checkpoints, group commit and recovery.
 //!
 //! - `log` is one partition's log. `open` recovers it, `read` reads it without its lock, and `clean` compacts it.
-//! - `dir` is a folder of logs with its lock, `checkpoint`, `journal` and the threads that `flush`.
-//! - `disk` is the seam to the file system, where the tests put their faulty disk.
+//! - `dir` is a log dir with its lock, `checkpoint`, `journal` and the threads that `flush`.
+//! - `disk` is the file system interface, where the tests put their faulty disk.
 //! - `machine` has the decisions as pure functions: when to roll, and what to delete or compact.
 //!
 //! docs/internals/formats.md draws the formats.

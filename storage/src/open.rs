@@ -1,11 +1,19 @@
-//! Opening a log after a restart: trust what the checkpoint covers, scan what follows, cut what is torn.
+//! Log recovery after a restart: trusts what the checkpoint covers, scans what follows, and truncates a torn tail.
 //!
-//! In order: generation and logical ends (`cuts`); the checkpoint; the files below the recovery point, which are
-//! counted and measured but not opened; a scan from the recovery point on, up to the first batch that is not valid; what
-//! the dir's journal has after that (`journal`).
-//! Invariants: the log keeps the longest valid prefix; if that ends before the recovery point, or a file below it is
-//! missing or damaged, durable data is gone: the log is offline and nothing on disk was touched. Only then is the
-//! rest cut off, and everything that is kept is synced before it is served. Called by the broker at start.
+//! The steps, in order:
+//! - Read the generation and the logical ends (`cuts`), then the checkpoint record.
+//! - Count and measure the files below the recovery point, without opening them.
+//! - Scan from the recovery point up to the first invalid batch.
+//! - Append what the log dir's journal has after that (`journal`).
+//!
+//! Invariants:
+//! - The log keeps the longest valid prefix.
+//! - If the prefix ends before the recovery point, or a file below that is missing or damaged, durable data is lost: the log is
+//!   offline and its files are untouched.
+//! - The invalid rest is truncated only after that check.
+//! - Everything that is kept is synced before it is served.
+//!
+//! Called by the broker at startup.
 
 mod journal;
 
@@ -43,7 +51,7 @@ pub struct Recovery {
 struct Found {
     base: i64,
     generation: u32,
-    /// Bytes that count.
+    /// The file's length, or its logical length if it was truncated.
     len: u64,
     /// Its logical end, if it was cut.
     cut: Option<(TailPoint, i64)>,
@@ -62,20 +70,20 @@ struct Opening<'a, D: Disk> {
     with_aborted: BTreeSet<(i64, u32)>,
     has_next: bool,
     has_deleted: bool,
-    /// Of a compaction that was cut short.
+    /// The files of an interrupted compaction.
     leftovers: Leftovers,
     journal: &'a Runs<D>,
     now_ms: i64,
     epoch: i32,
-    /// What was read.
+    /// The segments that were scanned.
     scanned: Vec<Arc<Segment<D>>>,
-    /// The segment that the checkpoint knows to its end.
+    /// The segment that needed no scan, because the checkpoint covers it to its end.
     unread: Option<Arc<Segment<D>>>,
     report: Recovery,
 }
 
-/// Opens the log in `dir`; `from` is its checkpoint record if it is listed. `replay` hears the producer state at the
-/// recovery point, then every batch after it.
+/// Opens the log in `dir`; `from` is its checkpoint record if it is listed. `replay` receives the producer state at the recovery
+/// point, then every batch after it.
 pub fn open_log<D: Disk>(
     files: Arc<FileCache<D>>,
     dir: PathBuf,
@@ -130,7 +138,7 @@ impl<D: Disk> Opening<'_, D> {
         Err(LogError::Offline(format!("{}: {why}", self.log.dir.display())))
     }
 
-    /// Which files there are, and which of them count.
+    /// Lists the folder's files and finds those that are part of the log.
     fn survey(&mut self) -> Result<(), LogError> {
         let (disk, dir) = (self.disk(), self.log.dir.clone());
         let names = disk.list(&dir)?;
@@ -171,7 +179,7 @@ impl<D: Disk> Opening<'_, D> {
         if self.files.iter().zip(self.files.iter().skip(1)).any(|(a, b)| a.base == b.base) {
             return self.offline("two files have the same base offset");
         }
-        // What lies wholly below the log start is left over from a retention that was cut short.
+        // Files wholly below the log start are left over from an interrupted retention.
         let start = self.log.log_start;
         while let (Some(f), Some(after)) = (self.files.first(), self.files.get(1))
             && self.from.is_some()
@@ -184,7 +192,7 @@ impl<D: Disk> Opening<'_, D> {
             (self.from, self.from.and_then(|c| cuts.lowest_since(c.generation)))
             && lowest < from.recovery_point
         {
-            // The record is of a longer log that was cut since.
+            // The log was truncated below the checkpoint record's recovery point.
             (self.recovery_point, self.log.aborted_saved_below) = (lowest, lowest);
             self.log.epochs.retain(|(_, start)| *start < lowest);
         }
@@ -362,7 +370,7 @@ impl<D: Disk> Opening<'_, D> {
         Ok((segment, ending))
     }
 
-    /// Where the scan starts. Nothing past the recovery point is taken from an index, except by the wrong rule.
+    /// Where the scan starts. Only the planted bug `IndexTrusted` trusts an index past the recovery point.
     fn past_index(
         &self,
         f: &Found,
@@ -386,7 +394,7 @@ impl<D: Disk> Opening<'_, D> {
         Ok((SegmentState::at_point(&point, last.offset), last.offset))
     }
 
-    /// When a batch of the file can have been appended at the latest: not after one that follows it.
+    /// An upper bound for the append times in the file: no batch was appended later than one that follows it.
     fn newest_ms(&self, f: &Found) -> i64 {
         let known = self.files.iter().filter(|g| g.base >= f.base).filter_map(|g| {
             let (p, _) = g.cut?;
@@ -509,7 +517,7 @@ impl<D: Disk> Opening<'_, D> {
         if let Some(parent) = dir.parent().filter(|_| self.from.is_none_or(|c| c.tail.is_none())) {
             disk.sync_dir(parent).map_err(LogError::Sync)?;
         }
-        // A truncation that was cut short.
+        // An interrupted truncation may have left the compaction point past the log end.
         let compacted = self.log.compacted.up_to(end);
         if compacted != self.log.compacted {
             merge::save_point(&*disk, &dir, compacted)?;
@@ -518,7 +526,7 @@ impl<D: Disk> Opening<'_, D> {
         Ok(())
     }
 
-    /// What the files of aborted transactions say of batches that are replayed is not trusted.
+    /// Recovers the transaction indexes, distrusting their entries for batches that are replayed.
     fn recover_aborted(&mut self) -> Result<(), LogError> {
         if self.with_aborted.is_empty() {
             return Ok(());
@@ -560,7 +568,7 @@ impl<D: Disk> Opening<'_, D> {
         let last = list.segments.last().cloned();
         log.active =
             last.filter(|s| s.generation == generation && log.cuts.end_of(s.base, s.generation).is_none());
-        // What is not active and was so at the checkpoint, or after it, has no seal: it gets it with the next upkeep.
+        // A segment that was closed after the checkpoint has no seal yet; the next upkeep writes it.
         log.unsealed = self
             .unread
             .iter()

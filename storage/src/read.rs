@@ -1,7 +1,8 @@
-//! Reading a log without its lock: where offsets and timestamps are, and slices for the wire.
+//! Reads a log without its lock: finds offsets and timestamps, and gives slices for the wire.
 //!
-//! Invariant: nothing at or past the bound that the caller gives (high watermark or last stable offset) is
-//! returned. Called by the fetch and list-offsets handlers and, with `copy`, by whoever must look at bytes.
+//! Invariant: nothing at or past the caller's bound (high watermark or last stable offset) is returned.
+//!
+//! Called by the Fetch and ListOffsets handlers. Callers that must look at the bytes get copies (`batch_at`, `chunk_at`).
 
 use crate::disk::{Disk, Slice, read_exact_at};
 use crate::error::LogError;
@@ -55,7 +56,7 @@ impl Chunk {
         Chunk { aborted, ..self }
     }
 
-    /// What `new` and `with_aborted` make it of again.
+    /// The arguments for `new` and `with_aborted` that rebuild this chunk.
     pub fn into_parts(self) -> (Bytes, Vec<(usize, i64)>, Vec<AbortedTxn>) {
         (self.bytes, self.appended, self.aborted)
     }
@@ -66,7 +67,7 @@ impl Chunk {
         self
     }
 
-    /// True for a batch of a transaction that was aborted: nobody who reads committed records may see it.
+    /// True for a batch of an aborted transaction, which `read_committed` consumers must not see.
     pub fn is_aborted(&self, h: &BatchHeader) -> bool {
         if self.aborted.is_empty() || !h.is_transactional() || wrong::is(Rule::AbortedRowsInLake) {
             return false;
@@ -118,7 +119,7 @@ impl<D: Disk> Reader<D> {
         Reader { list, capacity }
     }
 
-    /// To be taken before the ends that a plan rests on.
+    /// The log's generation. Read it before the offsets that a plan is based on.
     pub fn generation(&self) -> u32 {
         self.list.read().generation
     }
@@ -174,8 +175,8 @@ impl<D: Disk> Reader<D> {
         read().map_err(|e| self.failed(from, self.of_gone(&s, e)))
     }
 
-    /// Runs `read` again if segments were compacted meanwhile: records of aborted transactions leave the log together with
-    /// the knowledge that they were aborted, so both must be of one state.
+    /// Repeats `read` if compaction swapped segments meanwhile. Compaction removes aborted records together with their index
+    /// entries, so both must be read from the same state.
     pub fn steadily<T, E>(&self, mut read: impl FnMut() -> Result<T, E>) -> Result<T, E> {
         loop {
             let before = self.list.read().exchanged;
@@ -191,8 +192,8 @@ impl<D: Disk> Reader<D> {
         self.list.read().has_aborted
     }
 
-    /// Aborted transactions that overlap `from..bound`, ordered by their first offset. `Stale` if retention took what `from`
-    /// lies in: a slice that was taken before may hold aborted records that nobody can name any more.
+    /// Aborted transactions that overlap `from..bound`, ordered by their first offset. `Stale` if retention deleted the segment
+    /// of `from`, because an earlier slice may hold aborted records that can no longer be identified.
     pub fn aborted(&self, from: i64, bound: i64) -> Result<Vec<AbortedTxn>, LogError> {
         let mut out = Vec::new();
         let segments = {
@@ -215,8 +216,8 @@ impl<D: Disk> Reader<D> {
         Ok(out)
     }
 
-    /// How many offsets a reader has behind it that asked for `from` and got `len` bytes below `bound`. A batch that
-    /// came in part does not count, since it is asked for again.
+    /// How many offsets a read from `from` covered if it got `len` bytes below `bound`. A partial batch does not count, because
+    /// it is fetched again.
     pub fn offsets_in(&self, from: i64, bound: i64, len: usize) -> Result<i64, LogError> {
         let Some(s) = self.segment_for_read(from, None)? else { return Ok(0) };
         let count = || {
@@ -343,7 +344,7 @@ impl<D: Disk> Reader<D> {
             if newest < t {
                 continue;
             }
-            // Not from the beginning again when a caller goes on behind a batch whose header promised too much.
+            // Begin at `start`, because the caller may be resuming after a batch whose header overstated its newest timestamp.
             let at_start = if start > s.base { s.position_of(start)? } else { 0 };
             let from = s.position_by_time(t)?.max(at_start);
             let hit = s.walk(from, size, |l| {
@@ -374,8 +375,8 @@ impl<D: Disk> Reader<D> {
             if newest < 0 {
                 continue;
             }
-            // The summary speaks for the whole segment; one that the bound or the start cuts is walked, and one of
-            // an earlier run from where its newest timestamp can be at the earliest.
+            // The summary covers the whole segment, so a segment that `start` or `bound` splits is walked. One from an earlier
+            // run is walked too, from the earliest position where its newest timestamp can be.
             let is_whole = s.base >= start && end <= bound;
             let (newest, batch) = if batch >= start && end <= bound {
                 (newest, batch)

@@ -1,4 +1,4 @@
-//! A log in a temporary folder and the hands that a partition would lend it. Tests of this crate only.
+//! A test rig: a log in a temporary folder, driven as a partition would drive it. For this crate's tests only.
 
 use crate::checkpoint::LogCheckpoint;
 use crate::error::LogError;

@@ -8,7 +8,7 @@ use std::hash::{BuildHasherDefault, DefaultHasher, Hasher};
 /// Bytes that an entry takes at the worst moment: 33 in a table that is 7/8 full, while one of twice the size takes its place.
 pub const ENTRY_BYTES: usize = 114;
 
-/// What is a hash already needs no other.
+/// A hasher that passes its input through, because the keys are hashes already.
 #[derive(Default)]
 struct Taken(u64);
 

@@ -1,12 +1,17 @@
-//! What a compaction leaves in a log's folder while it exchanges files, and how the next start goes on from there.
+//! The files that compaction keeps in a log's folder while it swaps segments, and how a restart recovers from them.
 //!
 //! ```text
 //!  <base>-<generation>.cleaned   the new file, until it takes the old one's name
 //!  <base>-<generation>.merged    | base | generation | ... | crc32c |: segments that the new file holds, too
 //!  cleaned                       | compacted to | whole from | crc32c |
 //! ```
-//! Invariants: the list is on disk before the file is renamed and goes after the segments that it names; a list beside
-//! the new file means that nothing happened yet, so it is the first to go then. Called by `clean` and by `open`.
+//!
+//! Invariants:
+//! - The `.merged` list is on disk before the new file is renamed.
+//! - The list is removed after the segments that it names.
+//! - A list beside a `.cleaned` file means that the swap has not happened, so a rollback removes the list first.
+//!
+//! Called by `clean` and `open`.
 
 use crate::disk::{Disk, read_file, replace_file};
 use crate::error::LogError;
@@ -22,9 +27,9 @@ pub(crate) const POINT: &str = "cleaned";
 /// How far a log is compacted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Point {
-    /// Every key is there once below this: only a hint, which saves work.
+    /// Below this offset each key occurs once. Only a hint, which saves work.
     pub cleaned_to: i64,
-    /// Below this records may be missing: whoever needs all of them must know.
+    /// Below this offset compaction may have removed records. Readers that need every record must check it.
     pub whole_from: i64,
 }
 
@@ -42,7 +47,7 @@ fn without_crc(raw: &[u8]) -> Option<&[u8]> {
 }
 
 impl Point {
-    /// Of a damaged file nothing is believed: any record may be missing.
+    /// Stands for a damaged file: any record may be missing.
     pub const UNKNOWN: Point = Point { cleaned_to: 0, whole_from: i64::MAX };
 
     /// For a log that ends at `end`: what is appended there later was never compacted.
@@ -112,7 +117,8 @@ fn finish<D: Disk>(disk: &D, dir: &Path, of: Key) -> Result<(), LogError> {
     Ok(())
 }
 
-/// Takes back what was not renamed: the list first, for without the new file it would count.
+/// Rolls back a swap that has not happened. The list is removed first, because without the new file it would mean a finished
+/// swap.
 pub fn undo<D: Disk>(disk: &D, dir: &Path, of: Key) -> Result<(), LogError> {
     if remove(disk, &dir.join(file_name(of.0, of.1, LIST)))? {
         disk.sync_dir(dir).map_err(LogError::Sync)?;
@@ -120,12 +126,12 @@ pub fn undo<D: Disk>(disk: &D, dir: &Path, of: Key) -> Result<(), LogError> {
     remove(disk, &dir.join(file_name(of.0, of.1, NEW))).map(drop)
 }
 
-/// Ends what an earlier compaction of this segment began, or takes it back if the new file did not get its name.
+/// Completes an earlier compaction of this segment, or rolls it back if the new file was not renamed.
 pub fn resume<D: Disk>(disk: &D, dir: &Path, of: Key) -> Result<(), LogError> {
     if disk.exists(&new_path(dir, of))? { undo(disk, dir, of) } else { finish(disk, dir, of) }
 }
 
-/// What a start finds.
+/// The files of interrupted compactions that a restart finds.
 #[derive(Debug, Default)]
 pub(crate) struct Leftovers {
     pub new: BTreeSet<Key>,
@@ -137,7 +143,7 @@ impl Leftovers {
         self.new.is_empty() && self.lists.is_empty()
     }
 
-    /// Segments that are part of others since. Nothing on disk changes.
+    /// The segments that were merged into others. Changes nothing on disk.
     pub fn merged<D: Disk>(&self, disk: &D, dir: &Path) -> Result<BTreeSet<Key>, LogError> {
         let mut out = BTreeSet::new();
         for (base, generation) in self.lists.difference(&self.new) {
@@ -146,7 +152,7 @@ impl Leftovers {
         Ok(out)
     }
 
-    /// Ends what was begun, or takes it back.
+    /// Completes or rolls back each interrupted compaction.
     pub fn settle<D: Disk>(&self, disk: &D, dir: &Path) -> Result<(), LogError> {
         self.new.union(&self.lists).try_for_each(|key| resume(disk, dir, *key))
     }

@@ -1,10 +1,15 @@
-//! Compaction of a log: closed segments are written anew without records that later ones replaced.
+//! Log compaction: rewrites closed segments without the records that later ones replaced.
 //!
-//! Planned under the partition's lock (`plan_clean`), done outside it, segment by segment, and shown under it
-//! (`exchange`). Invariants: offsets never change, and what is gone is covered by empty batches, so that a log has no gaps;
-//! the new file is complete and on disk before it takes the old one's name, which is one rename; whoever reads the old file
-//! goes on with it; segments are exchanged from the log's start on, so that an older record never outlives a newer
-//! one. Called by the broker's partition on the cleaner's thread, after a checkpoint of the log.
+//! It is planned under the partition's lock (`plan_clean`), runs outside the lock one segment at a time, and is published under
+//! the lock (`exchange`).
+//!
+//! Invariants:
+//! - Offsets never change. Empty batches cover the removed ones, so that a log has no gaps.
+//! - The new file is complete and synced before one rename gives it the old file's name.
+//! - A reader of the old file keeps reading the old file.
+//! - Segments are swapped from the log start on, so that an older record never outlives a newer one.
+//!
+//! Called by the partition on the cleaner's thread, after a checkpoint of the log.
 
 mod keys;
 pub(crate) mod merge;
@@ -36,7 +41,7 @@ const CHUNK: u32 = 4 << 20;
 pub struct Cleaned {
     pub bytes_before: u64,
     pub bytes_after: u64,
-    /// Every key is there once below this.
+    /// Below this offset each key occurs once.
     pub to: i64,
 }
 
@@ -64,8 +69,8 @@ pub struct Exchange<D: Disk> {
 }
 
 impl<D: Disk> Log<D> {
-    /// The compaction that is due, if one is. `memory` bounds what is known of keys; `last_of_producer` are the offsets of the
-    /// last records of producers that may go on. Nothing else changes closed segments until `end_clean`.
+    /// The compaction that is due, if any. `memory` bounds the key map; `last_of_producer` gives the offset of the last record of
+    /// each active producer. Nothing else changes closed segments until `end_clean`.
     pub fn plan_clean(
         &mut self,
         i: &CleanInput,
@@ -104,7 +109,7 @@ impl<D: Disk> Log<D> {
         let groups = group(list.segments.get(..plan.segments).unwrap_or_default(), self.config.segment_bytes);
         drop(list);
         self.cleaning = true;
-        // Known before the first record goes, here and on disk.
+        // Raise `whole_from` before the first record is removed, in memory and on disk.
         self.compacted.whole_from = self.compacted.whole_from.max(plan.end);
         Some(Cleaning {
             files: self.files.clone(),
@@ -138,7 +143,7 @@ impl<D: Disk> Log<D> {
     }
 }
 
-/// Neighbours that fit into one segment become one.
+/// Groups adjacent segments that fit into one segment, to be merged.
 fn group<D: Disk>(all: &[Arc<Segment<D>>], segment_bytes: u64) -> VecDeque<Segments<D>> {
     let mut out: VecDeque<Segments<D>> = VecDeque::new();
     let mut bytes = 0;
@@ -173,14 +178,14 @@ enum Left {
     Nothing,
 }
 
-/// The records, decompressed; `None` if they cannot be: then nothing is known of them, and they stay.
+/// The decompressed records; `None` if decompression fails, in which case compaction keeps the batch.
 fn plain(f: &Found<'_>) -> Option<Vec<u8>> {
     let body = f.bytes.get(HEADER_LEN..)?;
     Codec::from_bits(f.h.codec_bits()).ok()?.decompress(body, DECOMPRESSED_MAX).ok()
 }
 
-/// What cannot be read is no reason to give up the dir: its readers are told, and it is not compacted. Without a descriptor
-/// nothing was read, and nothing is known to be damaged.
+/// Turns a read error into `Corrupt`, which does not fail the log dir: readers get the error, and the segment is not compacted. A
+/// shortage of descriptors stays as it is, because it says nothing about the data.
 fn of_read(e: LogError) -> LogError {
     match e {
         LogError::Io(e) if !is_shortage(&e) => LogError::Corrupt(e.to_string()),
@@ -188,7 +193,7 @@ fn of_read(e: LogError) -> LogError {
     }
 }
 
-/// Calls `each` with all batches from `at` up to `to`, until it says false. `NotReady` if there is to be an end.
+/// Calls `each` for the batches from `at` up to `to`, until it returns false. `NotReady` if `go_on` returns false.
 fn walk<D: Disk>(
     reader: &Reader<D>,
     (mut at, to): (i64, i64),
@@ -247,8 +252,8 @@ impl<D: Disk> Cleaning<D> {
         })
     }
 
-    /// Writes the next segments anew and gives the file their name. `None`: all is done. When `go_on` says no the work is
-    /// given up with `NotReady`, and nothing of it is left.
+    /// Rewrites the next group of segments and renames the new file into place; `None` when all are done. If `go_on` returns
+    /// false, the new file is removed and the result is `NotReady`.
     pub fn next_exchange(&mut self, go_on: &dyn Fn() -> bool) -> Result<Option<Exchange<D>>, LogError> {
         while let Some(old) = self.groups.pop_front() {
             let Some(key) = old.first().map(|s| (s.base, s.generation)) else { continue };
@@ -271,7 +276,7 @@ impl<D: Disk> Cleaning<D> {
                 }
                 Err(e) => {
                     old.iter().for_each(|s| s.unpin());
-                    // After a failed sync nobody knows what is on disk, and the dir ends here.
+                    // No rollback after a failed sync, because the state on disk is unknown and the log dir fails.
                     if !matches!(e, LogError::Sync(_)) {
                         merge::undo(&*disk, &self.dir, key)?;
                     }
@@ -282,7 +287,7 @@ impl<D: Disk> Cleaning<D> {
         Ok(None)
     }
 
-    /// What was done, when `next_exchange` has no more; remembers how far.
+    /// Saves how far the log is compacted and returns the totals. Call it once `next_exchange` returns `None`.
     pub fn finish(mut self) -> Result<Cleaned, LogError> {
         self.done.to = self.keeper.map_end;
         let point = merge::Point { cleaned_to: self.done.to, ..self.point };
@@ -299,7 +304,7 @@ impl<D: Disk> Cleaning<D> {
     ) -> Result<Option<Arc<Segment<D>>>, LogError> {
         let (Some(last), disk) = (old.last(), self.files.disk().clone()) else { return Ok(None) };
         let end = last.state.read().end_offset;
-        // Readers are told of aborted transactions until the next start: their markers must be there.
+        // Keep the markers, because fetch responses list these aborted transactions until the next restart.
         let may_go = !old.iter().any(|s| s.has_aborted());
         let file = disk.create(&merge::new_path(&self.dir, key)).map_err(LogError::of_write)?;
         let mut out = Output {
@@ -352,7 +357,7 @@ impl<D: Disk> Cleaning<D> {
         old.iter().try_for_each(|s| s.pin().map_err(of_read))?;
         let others: Vec<(i64, u32)> = old.iter().skip(1).map(|s| (s.base, s.generation)).collect();
         if !others.is_empty() {
-            // A list without the new file says that the merge is done, so the file's name must last first.
+            // Make the new file's name durable first, because a list without that file means that the merge is done.
             disk.sync_dir(dir).map_err(LogError::of_dir_sync)?;
             merge::write_list(&**disk, dir, key, &others)?;
         }
@@ -431,7 +436,7 @@ struct Output<F> {
     file: Arc<F>,
     buffer: Vec<u8>,
     written: u64,
-    /// First offset, leader epoch and append time of what is gone and not covered yet.
+    /// First offset, leader epoch and append time of the removed batches that no empty batch covers yet.
     gap: Option<(i64, i32, i64)>,
     index_interval: u32,
     is_changed: bool,
@@ -500,7 +505,7 @@ impl<D: Disk> Exchange<D> {
         merge::resume(&**disk, &self.dir, (self.new.base, self.new.generation))
     }
 
-    /// Segments that are one now.
+    /// How many segments were merged into the new one.
     pub fn segments(&self) -> usize {
         self.old.len()
     }

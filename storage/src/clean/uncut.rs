@@ -1,7 +1,10 @@
-//! Files that a truncation went through lose their dead ends before they are compacted.
+//! Before compaction, removes the bytes that a truncation left past a segment file's logical end.
 //!
-//! `cuts` names such a file's end by a position, which would be wrong for its compacted successor. Invariants: the file is
-//! replaced by a copy, because a mapped file never shrinks; the position leaves `cuts` only after that.
+//! `cuts` records that end as a file position, which would be wrong for the compacted file.
+//!
+//! Invariants:
+//! - The file is replaced by a copy, because a mapped file must never shrink.
+//! - The position is removed from `cuts` only after that.
 
 use super::{CHUNK, Cleaning, merge, of_read};
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};

@@ -1,7 +1,8 @@
-//! Finds the batches of a segment that are not as they were written.
+//! Finds the damaged batches of a segment.
 //!
-//! A CRC covers neither offset, length nor epoch, so these are held against the index and the log's epochs. Invariant: a damaged
-//! range begins and ends where batches do, so that another replica's batches fit into it.
+//! A batch's CRC does not cover its offset, length or leader epoch, so these are checked against the index and the log's epochs.
+//!
+//! Invariant: a damaged range begins and ends at batch boundaries, so that another replica's batches fit into it.
 
 use super::Damage;
 use crate::segment::Mark;
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use protocol::records::{BatchHeader, HEADER_LEN};
 use std::io;
 
-/// Neighbours are one range up to this size.
+/// Adjacent damaged ranges are joined up to this size.
 const JOINED_MAX: u32 = 4 << 20;
 
 /// In which leader epochs a log's batches were written. The default knows of none.
@@ -17,12 +18,12 @@ const JOINED_MAX: u32 = 4 << 20;
 pub struct Epochs {
     /// (leader epoch, first offset), ascending in both.
     pub(crate) starts: Vec<(i32, i64)>,
-    /// They are known below this offset.
+    /// The epochs are known below this offset.
     pub(crate) end: i64,
 }
 
 impl Epochs {
-    /// An empty batch of compaction may stand for several epochs.
+    /// Whether the batch's leader epoch is plausible. An empty batch always passes, because compaction may span epochs with one.
     fn allow(&self, h: &BatchHeader) -> bool {
         let before = self.starts.partition_point(|(_, start)| *start <= h.base_offset);
         let known = before.checked_sub(1).and_then(|i| self.starts.get(i));
@@ -30,7 +31,7 @@ impl Epochs {
     }
 }
 
-/// Gives so many bytes from a position on; `None` if the file has lost them.
+/// Reads (position, length) from the file; `None` if the file has lost those bytes.
 pub(super) type Read<'a> = &'a mut dyn FnMut(u32, u32) -> io::Result<Option<Bytes>>;
 
 /// The header at `at` and where it says that the next batch is, if both can be true.

@@ -1,7 +1,11 @@
-//! Damage in a log: suspected by readers, found by scans, kept from readers, and mended with the right bytes.
+//! Damage in a log: readers report suspicions, scans confirm them, and repair writes the right bytes back.
 //!
-//! Invariants: what is known of damage lives in its segment's memory and goes with it; no slice has bytes of a known range; mending
-//! writes only what belongs there, so a crash in it leaves nothing worse. Called by a partition for the server's `heal`.
+//! Invariants:
+//! - Known damage is kept only in its segment's memory, and is dropped with the segment.
+//! - No slice contains bytes of a range that is known to be damaged.
+//! - A repair writes only the bytes that belong there, so a crash during it makes nothing worse.
+//!
+//! Called by a partition for the server's `heal`.
 
 mod examine;
 
@@ -19,7 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// About the bytes of one step of a scan.
 const STEP: u32 = 1 << 20;
-/// Suspicions that a log keeps until somebody looks.
+/// The most suspicions that a log keeps until they are taken for a scan.
 const SUSPICIONS_MAX: usize = 8;
 /// A larger range is not mended.
 pub const MENDED_MAX: u32 = 32 << 20;
@@ -53,7 +57,7 @@ impl Damage {
     }
 }
 
-/// A reason to look at a log now.
+/// A reason to scan a log now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Suspicion {
     /// A read from this offset on failed.
@@ -66,9 +70,9 @@ pub enum Suspicion {
 /// Which bytes a scan sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Via {
-    /// Those that readers get.
+    /// The page cache's bytes, which readers get now.
     Cache,
-    /// Those that they will get later. It leaves the page cache alone.
+    /// The disk's bytes, which readers get after eviction. This leaves the page cache alone.
     Disk,
 }
 
@@ -92,7 +96,7 @@ fn read_cached(file: &impl DiskFile, position: u32, len: u32) -> io::Result<Opti
 }
 
 impl<D: Disk> Reader<D> {
-    /// Asks for a look at the log, unless that damage is known.
+    /// Requests a scan of the log, unless the damage is already known.
     pub fn suspect(&self, suspicion: Suspicion) {
         if matches!(suspicion, Suspicion::At(offset) if self.damage_at(offset).is_some()) {
             return;
@@ -132,7 +136,7 @@ impl<D: Disk> Reader<D> {
         self.damage().into_iter().find(|d| (d.from..d.to).contains(&offset))
     }
 
-    /// Those of the segment that a read of `offset` goes to.
+    /// The offset range of the segment that holds `offset`.
     pub fn offsets_of_segment(&self, offset: i64) -> Option<std::ops::Range<i64>> {
         let s = self.segment_for_read(offset, None).ok()??;
         let end = s.state.read().end_offset;
@@ -166,7 +170,7 @@ impl<D: Disk> Reader<D> {
         let Some(s) = self.segment_for_read(from, None)? else { return Ok(None) };
         let looked = match s.marks(from, STEP) {
             Ok(marks) => self.examine(&s, &marks, via, epochs).map(|found| (marks, found)),
-            // Its index is lost, and the batches do not give a new one.
+            // The segment's index is lost and cannot be rebuilt from its batches.
             Err(LogError::Corrupt(_)) => {
                 let state = s.state.read();
                 let all = Damage {
@@ -264,7 +268,8 @@ impl<D: Disk> Reader<D> {
         Ok(written.is_ok())
     }
 
-    /// Nobody has a sound copy. Returns what is lost then: a batch of which only the epoch is wrong is served again.
+    /// Marks a range as lost because no replica has a sound copy, and returns the lost parts. A batch whose only fault is its
+    /// leader epoch is served again.
     pub fn give_up(&self, d: &Damage) -> Vec<Damage> {
         let Some(s) = self.with_damage(d) else { return Vec::new() };
         let found =

@@ -1,6 +1,8 @@
-//! What a log dir shows of its disk, and what the broker has concluded from that.
+//! A log dir's disk health: the raw signals, and the broker's verdict on them.
 //!
-//! Invariant: nothing here reads a clock or decides; `rules::disk` does. Written by the dir's threads and its partitions.
+//! Invariant: nothing here reads a clock or decides; `rules::disk` does.
+//!
+//! Written by the log dir's threads and its partitions.
 
 use crate::error::LogError;
 use parking_lot::Mutex;
@@ -8,17 +10,17 @@ use smallvec::SmallVec;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// What is wrong with a disk that has lost nothing.
+/// Why a disk is unhealthy although it has lost no data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
     Full = 1,
     Slow = 2,
-    /// Its broker is much slower than the others, which may also be the fault of another disk or of the processors.
+    /// The broker is much slower than the others. The cause may also be another disk or the CPU.
     Outpaced = 3,
 }
 
 impl Trouble {
-    /// As messages say it.
+    /// The word for it in messages.
     pub fn word(self) -> &'static str {
         match self {
             Trouble::Full => "full",
@@ -27,12 +29,12 @@ impl Trouble {
     }
 }
 
-/// A dir at one moment.
+/// A snapshot of a log dir's health signals.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Signs {
     /// Writes since the start that found no space.
     pub refusals: u64,
-    /// The number of the oldest round, or work on one log, that has not ended.
+    /// The number of the oldest round, or work on a single log, that is still running.
     pub oldest_sync: Option<u64>,
 }
 

@@ -1,7 +1,10 @@
-//! The threads of a log dir: one that runs calls and writes checkpoints, and its helpers, which sync.
+//! The threads of a log dir: one runs calls and writes checkpoints, and its helpers sync.
 //!
-//! Invariants: a failed dir is served no more, whoever waits is told; what is due at a stop is done before the last
-//! checkpoint. `run` is production's way, `step` does the same in one thread for the simulator.
+//! Production uses `run`; `step` does the same on one thread for the simulator.
+//!
+//! Invariants:
+//! - A failed log dir is no longer served, and every waiter is told.
+//! - Work that is due at shutdown is done before the last checkpoint.
 
 use super::{CHECKPOINT_BYTES, CheckpointTimer, LogDir};
 use crate::disk::Disk;
@@ -11,12 +14,12 @@ use protocol::ids::TopicPartition;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// How long after a refusal a full disk is asked again.
+/// The delay before work that failed on a full disk is retried.
 const RETRY: Duration = Duration::from_millis(200);
 /// How long after a helper was started the backlog is looked at again.
 const GROWTH: Duration = Duration::from_millis(1);
 
-/// The dir thread's clock: it times rounds and checkpoints, nothing that is decided by a machine.
+/// The log dir thread's clock. It times rounds and checkpoints; no state machine depends on it.
 #[expect(clippy::disallowed_methods, reason = "the storage crate's one reader of a clock")]
 fn monotonic() -> Instant {
     Instant::now()
@@ -52,7 +55,7 @@ impl<D: Disk> LogDir<D> {
         let began = monotonic();
         let mut journal = self.journal.lock();
         let done = self.health.watch(|| self.queue.round(targets, &mut journal));
-        // Segments that wait for their sync stay open.
+        // Too many open files also force a checkpoint, because segments stay open until they are synced.
         let is_crowded = journal.take_crowded() || self.files.is_crowded();
         drop(journal);
         if is_crowded && self.appended.fetch_max(CHECKPOINT_BYTES, Ordering::Relaxed) < CHECKPOINT_BYTES {
@@ -117,7 +120,7 @@ impl<D: Disk> LogDir<D> {
     pub fn run(&self) {
         self.prepare_checkpoints();
         std::thread::scope(|scope| {
-            // While this thread writes a checkpoint it starts no others: one for a slow log, one for all the rest.
+            // Two helpers up front, because none can be started during a checkpoint: one for a slow log, one for the rest.
             let mut helpers = vec![scope.spawn(|| self.help()), scope.spawn(|| self.help())];
             self.prepare_journal();
             let started = monotonic();
@@ -198,7 +201,7 @@ impl<D: Disk> LogDir<D> {
         if self.is_failed() {
             return false;
         }
-        // A disk that was full at the start has room for it now, maybe.
+        // A disk that was full at startup may have room for the journal now.
         self.prepare_journal();
         let done = self.checkpoint();
         if let Err(e) = &self.fail_if_fatal(done) {

@@ -1,7 +1,10 @@
-//! The addresses that maps of segments take in a process whose addresses are limited (`ulimit -v`).
+//! Budgets the address space of segment maps when the process has a limit on it (`ulimit -v`).
 //!
-//! Invariant: maps take at most a quarter of them, because an allocation that finds none ends the process. Beyond an eighth, a map
-//! lasts only as long as its slices, so that maps of idle files leave room for those that are being read. Called by `RealFile`.
+//! Invariants:
+//! - Maps take at most a quarter of the limit, because a failed allocation ends the process.
+//! - Beyond an eighth, a map lives only as long as its slices, so that idle files leave room for those being read.
+//!
+//! Called by `RealFile`.
 
 use rustix::process::{Resource, getrlimit};
 use std::io;
@@ -11,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 static LIMIT: LazyLock<u64> = LazyLock::new(|| getrlimit(Resource::As).current.unwrap_or(u64::MAX));
 static TAKEN: AtomicU64 = AtomicU64::new(0);
 
-/// So many bytes of addresses, until it is dropped.
+/// A reservation of this many bytes of address space, released on drop.
 pub(super) struct Addresses(u64);
 
 impl Addresses {

@@ -1,10 +1,14 @@
-//! Writes that go past the page cache (`O_DIRECT`), for records that nobody will read soon.
+//! Direct writes (`O_DIRECT`) for records that nobody will read soon.
 //!
-//! Such a write waits for the disk, which an append must not. So a file holds on to the buffer into which the records were
-//! received, and whoever syncs it writes them. The page cache would have to clear, fill, write and free its pages one by one.
+//! They spare the page cache from clearing, filling, writing and freeing each page. A direct write waits for the disk, which an
+//! append must not do, so the file holds the receive buffer and the thread that syncs the file writes it.
 //!
-//! Invariants: only bytes whose blocks are reserved are held, so a full disk shows at the append; whatever depends on held bytes
-//! writes them first; after a failed write they stay held; they end with the process, as unsynced bytes do with the power.
+//! Invariants:
+//! - Bytes are held only if their blocks are reserved, so a full disk fails the append itself.
+//! - An operation that depends on held bytes writes them first.
+//! - After a failed write the bytes stay held.
+//! - Held bytes are lost when the process ends, as unsynced bytes are in a power cut.
+//!
 //! Called by `RealFile`.
 
 use super::{Steps, page};
@@ -36,7 +40,7 @@ struct Pool {
     state: Mutex<(Vec<MmapMut>, usize)>,
 }
 
-/// Memory from which a file can be written directly: its bytes lie as far behind the start of a page as they will in the file.
+/// Memory for a direct write: its bytes have the same offset within a page as they will have in the file.
 pub struct Buffer {
     map: Option<MmapMut>,
     range: Range<usize>,
@@ -98,7 +102,7 @@ impl Drop for Buffer {
     }
 }
 
-/// A descriptor of its own for direct reads or writes, because the flag would count for the file's other users, too.
+/// Opens a separate descriptor for direct I/O, because `O_DIRECT` on a shared one would affect the file's other users.
 pub(super) fn reopen(file: &File, options: &mut OpenOptions) -> Option<File> {
     options.custom_flags(libc::O_DIRECT).open(format!("/proc/self/fd/{}", file.as_raw_fd())).ok()
 }
@@ -135,7 +139,7 @@ impl Piece {
     }
 }
 
-/// What one file has taken and not written yet.
+/// The bytes that one file holds and has not written yet.
 pub(super) struct Held {
     piece: Mutex<Option<Piece>>,
     /// Where the piece begins, so that readers of older bytes take no lock.

@@ -1,7 +1,9 @@
-//! Reads for the only reader of a log that is not in the page cache: a follower that catches up.
+//! Reads that avoid the page cache, for the only reader of cold data: a follower that catches up.
 //!
-//! Invariant: the page cache keeps little more than the place where the next read begins, because a network thread looks at the
-//! batch headers there. Called for a leader's session, on a bounded blocking pool.
+//! Invariant: the page cache keeps little more than the place where the next read begins, where a network thread reads batch
+//! headers.
+//!
+//! Called for a leader's fetch session, on a bounded blocking pool.
 
 use super::direct::{self, Buffer};
 use super::{CACHE_UNIT, Map, Slice, Steps, page};
@@ -14,7 +16,7 @@ use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
-/// So much before and behind a batch's start has the headers from the nearest index entry on.
+/// This many bytes around a batch's start cover the headers from the nearest index entry on.
 const NEAR: u64 = 16 << 10;
 
 impl Slice {
@@ -49,8 +51,8 @@ fn copy(map: &Map, range: &Range<u64>) -> io::Result<Slice> {
     Ok(Slice::Bytes(bytes.into()))
 }
 
-/// Past the page cache, whose readahead asks the disk for megabytes at once. `None` if there is no buffer of that size, or the file
-/// takes no direct reads.
+/// Reads with direct I/O, because the page cache's readahead asks the disk for megabytes at once. `None` if there is no buffer of
+/// that size, or the file does not support direct reads.
 fn read_direct(file: &File, range: &Range<u64>, steps: Steps) -> io::Result<Option<Bytes>> {
     let pages = range.start / page() * page()..range.end.next_multiple_of(page());
     let Some(mut buffer) = Buffer::new(0, (pages.end - pages.start) as usize) else { return Ok(None) };
@@ -64,7 +66,7 @@ fn read_direct(file: &File, range: &Range<u64>, steps: Steps) -> io::Result<Opti
     });
     match read {
         Ok(()) => Ok(Some(Bytes::from_owner(buffer).slice(place(range)))),
-        // The usual way goes on after a short read, and tells what is wrong with the file.
+        // Fall back to a buffered read, which continues after a short read and reports what is wrong with the file.
         Err(e) if e.raw_os_error().is_none_or(|code| [libc::EINVAL, libc::EINTR].contains(&code)) => Ok(None),
         Err(e) => Err(e),
     }

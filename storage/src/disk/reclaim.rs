@@ -1,8 +1,13 @@
-//! Gives the blocks of a large removed file back in small steps, on a thread of its own.
+//! Frees the blocks of a large removed file in small steps, on a background thread.
 //!
-//! ext4 frees a file's blocks in one go, and where it is mounted with `discard`, every sync on that disk waits meanwhile.
-//! Invariants: the name is gone when `remove` returns; a file is shortened only if it has no other name and nobody else has it
-//! open or mapped; whatever cannot be done here is done by the kernel when the file is closed. Called by `RealDisk`.
+//! ext4 frees a file's blocks all at once, and when it is mounted with `discard`, every sync on that disk waits meanwhile.
+//!
+//! Invariants:
+//! - The file's name is gone when `remove` returns.
+//! - A file is shortened only if it has no other link and nobody else has it open or mapped.
+//! - The kernel frees whatever is left when the file is closed.
+//!
+//! Called by `RealDisk`.
 
 use super::{DiskFile, RealFile};
 use rustix::fs as sys;
@@ -20,17 +25,17 @@ use std::time::Duration;
 /// The most bytes given back at a time. It is the largest unit of the page cache where pages have 4 KiB: a cut inside of a
 /// cached unit would write zeros into pages that `sendfile` has lent to a socket.
 const UNIT: u64 = super::CACHE_UNIT;
-/// The least. A sync hardly notices so many, but waits for a millisecond behind a unit.
+/// The fewest bytes freed at a time. This hardly delays a sync, whereas a `UNIT` delays it by a millisecond.
 const STEP: u64 = UNIT / 8;
 /// Lets the syncs of others through after each cut. So about 200 MB a second are given back in steps, and 1 GB in units.
 const PAUSE: Duration = Duration::from_millis(1);
-/// While more than this is to be given back, that is done in units.
+/// While the backlog is larger than this, whole units are freed.
 const GENTLE_MAX: u64 = 1 << 30;
 /// A smaller file is freed at once.
 const BYTES_MIN: u64 = 4 * UNIT;
 /// Files that wait. More are freed at once, so that the space of a large topic does not take minutes to come back.
 const WAITING_MAX: usize = 16;
-/// Pauses in which the others must let go of a file. Most of them are readers with an answer on its way.
+/// How many pauses to wait for other holders to close a file. Most are readers whose response is being sent.
 const PATIENCE: u32 = 100;
 
 /// The sum of the weights of the files that wait.
@@ -59,7 +64,7 @@ pub fn remove(path: &Path) -> io::Result<()> {
 
 /// The same for a folder with all that is in it.
 pub fn remove_dir(dir: &Path) -> io::Result<()> {
-    // Of a link, only the link goes.
+    // For a symbolic link, remove only the link.
     if std::fs::symlink_metadata(dir)?.is_dir() {
         for entry in std::fs::read_dir(dir)? {
             let entry = entry?;
@@ -71,7 +76,8 @@ pub fn remove_dir(dir: &Path) -> io::Result<()> {
     std::fs::remove_dir_all(dir)
 }
 
-/// Other file systems free blocks in the background, or cannot remove the folder of a file that is still open (NFS).
+/// Opens only large files on ext4. Other file systems free blocks in the background, or cannot remove the folder of an open file
+/// (NFS).
 fn open_if_worthwhile(path: &Path) -> Option<File> {
     let is_large = std::fs::symlink_metadata(path).is_ok_and(|m| m.is_file() && m.len() >= BYTES_MIN);
     if !is_large || rustix::param::page_size() != 4096 {
@@ -96,7 +102,7 @@ fn run(files: &Receiver<(File, u64)>) {
 /// Empties a removed file step by step, unless somebody else can still read it. `others` tells the bytes that wait behind it.
 fn shrink(file: &File, others: impl Fn() -> u64, mut pause: impl FnMut()) -> io::Result<()> {
     let found = file.metadata()?;
-    // Another name is somebody's backup.
+    // Another hard link means that someone keeps the file as a backup.
     if found.nlink() > 0 {
         return Ok(());
     }
@@ -134,7 +140,7 @@ fn is_only_holder(file: &File) -> bool {
     #[expect(unsafe_code, reason = "leases have no safe wrapper")]
     // SAFETY: the descriptor is open, and these commands take a number and touch no memory.
     let set = |command, value: libc::c_int| unsafe { libc::fcntl(file.as_raw_fd(), command, value) } == 0;
-    // Whoever opens the file through /proc during the lease sends us a signal, and the usual one would end the process.
+    // Opening the file through /proc during the lease signals this process, and the default signal would end it.
     set(F_SETSIG, libc::SIGURG)
         && set(libc::F_SETLEASE, libc::F_WRLCK)
         && set(libc::F_SETLEASE, libc::F_UNLCK)

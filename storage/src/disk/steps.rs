@@ -1,17 +1,21 @@
-//! Large reads and writes that nobody waits for, cut into steps with pauses between them.
+//! Splits large background reads and writes into steps with pauses between them.
 //!
-//! A sync waits for whatever the disk is busy with: for a millisecond and more behind one large write, and much less behind one
-//! step. Invariants: steps are whole pages and in order; a disk that needs the whole beat for a step gets no pause. Called by
-//! `direct` and `once`.
+//! A sync waits for the disk's current work: a millisecond or more behind one large write, much less behind one step.
+//!
+//! Invariants:
+//! - Steps are whole pages, in order.
+//! - There is no pause if a step takes the whole beat (the interval between steps).
+//!
+//! Called by `direct` and `once`.
 
 use std::io;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-/// Smaller steps use up the operations a second that a cloud's disk allows.
+/// Smaller steps would use up a cloud disk's IOPS.
 const STEP_MIN: u64 = 64 << 10;
-/// The beats of a move, whose steps have the bytes of 4 ms each. Together they leave a little for the network and the sync.
-/// Writes get the most, because the next sync of anybody has to flush them.
+/// Intervals between the steps of a replica move, where one step carries 4 ms worth of bytes. Together they leave some of the 4
+/// ms for the network and the sync. Writes get the most, because the next sync of any log has to flush them.
 const WRITE_BEAT: Duration = Duration::from_micros(2_800);
 const READ_BEAT: Duration = Duration::from_micros(500);
 

@@ -1,14 +1,20 @@
-//! The bytes of a journal's files: how a group is built, and how groups are found again.
+//! The journal's file format: how a group is written, and how groups are found again.
 //!
 //! ```text
 //!  journal-<n>: | "jrnl" | salt u64 | crc32c u32 |, from byte 4096 on groups, each what one round wrote, then a zero
 //!  group: | "jrnl" | sequence u64 | table length u32 | batches' length u32 | crc32c u32 | table's crc32c u32 | table | batches |
 //!  table entry: topic id 16 | partition i32 | generation u32 | first offset i64 | end offset i64 | length u32 | crc32c u32
 //! ```
-//! Invariants: a group's checksums cover salt, head and table, and an entry's covers its batches, so that a start reads
-//! no batch that its log has; bytes that a client chose are never taken for a group, for it does not know the salt;
-//! nothing is believed, no length either, before its checksum was looked at; sequences only grow, over restarts, too: a group
-//! without runs stands where a file is empty, so that what lies behind it is known to be older. Used by `journal` only.
+//!
+//! Invariants:
+//! - A group's checksums cover salt, head and table, and an entry's covers its batches. So a restart reads no batch that its log
+//!   already has.
+//! - A client's bytes are never mistaken for a group, because the client does not know the salt.
+//! - No field, not even a length, is trusted before its checksum is verified.
+//! - Sequence numbers only grow, also across restarts.
+//! - An empty file starts with a group without runs, so that the groups behind it are known to be older.
+//!
+//! Used by `journal` only.
 
 use super::Run;
 use crate::disk::{DiskFile, read_exact_at};
@@ -25,9 +31,9 @@ const FILE_HEAD: usize = 16;
 pub(super) const GROUPS_AT: u64 = 4096;
 const GROUP_HEAD: usize = 28;
 const ENTRY: usize = 48;
-/// Where a group could begin: none does.
+/// Written after the last group to mark the end.
 pub(super) const END: [u8; 1] = [0];
-/// Most bytes of a round's batches; who comes later is synced by itself.
+/// The most bytes of batches in a round. A log that no longer fits is synced by itself.
 pub(super) const GROUP_MAX: usize = 8 << 20;
 /// Read at once: a group's head and, of most, the table.
 const CHUNK: usize = 16 << 10;
@@ -126,8 +132,8 @@ pub(super) fn file_head(salt: u64) -> [u8; FILE_HEAD] {
     out
 }
 
-/// The file's salt; `None` if it was never used. Without a good head nothing in it can be read, so that one is an error
-/// if there is something.
+/// The file's salt; `None` if the file was never used. A damaged head is an error if the file has runs, because they cannot be
+/// read without the salt.
 pub(super) fn read_head(path: &Path, file: &impl DiskFile) -> Result<Option<u64>, LogError> {
     let len = file.len()?;
     if len <= GROUPS_AT {

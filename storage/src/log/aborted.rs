@@ -1,4 +1,4 @@
-//! A log's aborted transactions, which its segments keep for readers of committed records.
+//! A log's aborted transactions, which its segments keep for `read_committed` consumers.
 
 use super::Log;
 use crate::disk::Disk;
@@ -21,8 +21,8 @@ impl<D: Disk> Log<D> {
     pub fn replay_aborted(&mut self, all: &[AbortedTxn]) -> Result<(), LogError> {
         let mut known = Vec::with_capacity(all.len());
         for a in all {
-            // Compaction takes aborted records, and what was known of them, segment by segment. Who was told of a
-            // transaction whose marker is gone would skip the producer's next one, too.
+            // Compaction removes aborted records and their index entries segment by segment. A consumer that is told of a
+            // transaction whose marker is gone would skip the producer's next transaction, too.
             if !self.is_compacted(a.last_offset) || self.has_marker(a)? {
                 known.push(a);
             }
@@ -33,10 +33,10 @@ impl<D: Disk> Log<D> {
         let mut list = self.list.write();
         for a in known {
             let i = list.segments.partition_point(|s| s.base <= a.last_offset);
-            // What retention took needs none.
+            // Retention has deleted the marker's segment, so no entry is needed.
             let Some(s) = i.checked_sub(1).and_then(|i| list.segments.get(i)) else { continue };
-            // A replay takes the file's entries from there on out of it, until they are saved again. Those below a cut must stay,
-            // because the next start may begin with the producer state at the cut and not find them.
+            // A replay removes the file's entries from this offset on until they are saved again. Entries below a truncation must
+            // stay, because the next restart may begin with the producer state at the truncation and not find them.
             let end = s.state.read().end_offset;
             if saved.range(a.last_offset..).next().is_none_or(|next| *next >= end) {
                 s.replay_aborted(*a)?;
@@ -54,8 +54,8 @@ impl<D: Disk> Log<D> {
         }))
     }
 
-    /// What a checkpoint record says of the segment that was active then: its file had so many aborted transactions. Fewer
-    /// are damage, and aborted records would be shown. At a start, before `replay_aborted`.
+    /// Checks that the segment that was active at the checkpoint still has `saved` aborted transactions in its file. Fewer mean
+    /// damage, which would expose aborted records. Called at startup, before `replay_aborted`.
     pub fn check_aborted(&self, base: i64, generation: u32, saved: usize) -> Result<(), LogError> {
         let list = self.list.read();
         let mut segments = list.segments.iter().filter(|s| !self.is_compacted(s.base));

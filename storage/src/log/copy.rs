@@ -1,7 +1,9 @@
-//! A leader's batches in a follower's log: checked, then written unchanged, many with one write.
+//! Appends a leader's batches to a follower's log: checked, then written unchanged, many with one write.
 //!
-//! Invariants: the log takes only what a scan after a restart would keep; a write never spans two segments. Batches are
-//! checked outside the partition's lock and appended under it.
+//! Invariants:
+//! - The log accepts only what recovery would keep.
+//! - A write never spans two segments.
+//! - Batches are checked outside the partition's lock and appended under it.
 
 use crate::disk::direct::Buffer;
 use crate::disk::{Disk, DiskFile, Steps};
@@ -69,9 +71,9 @@ pub struct Copied<'a> {
     /// One batch at least.
     pub taken: Batches<'a>,
     pub rest: Batches<'a>,
-    /// They begin a new segment: tell the log the producer state as it was before them.
+    /// The batches begin a new segment: pass the producer state before them to `note_base_producers`.
     pub rolled: bool,
-    /// The next sync writes them. Until it has, a read or a write of the file may wait for the disk.
+    /// The bytes are held for a direct write at the next sync. Until then, a read or write of the file may wait for the disk.
     pub is_held: bool,
 }
 
@@ -81,9 +83,9 @@ impl<D: Disk> Log<D> {
         Buffer::new(self.active.as_ref()?.state.read().size.into(), len)
     }
 
-    /// Appends as many of the batches as belong into one segment. On error nothing changed; `OutOfRange` if they do not go
-    /// on where the log ends. With `unread`, which begins with the same bytes, they may go past the page cache in its
-    /// steps, and a kill loses them before their sync.
+    /// Appends as many batches as belong in one segment. On error nothing changed; `OutOfRange` if they do not start at the log
+    /// end. With `unread`, which begins with the same bytes, they may be held for a direct write in its steps; a kill before the
+    /// sync then loses them.
     pub fn append_run<'a>(
         &mut self,
         all: Batches<'a>,
@@ -95,7 +97,7 @@ impl<D: Disk> Log<D> {
         };
         let is_gap = h.records_count == 0 && !h.has_producer();
         if is_gap && h.base_offset < self.end && self.end <= h.last_offset() {
-            // The leader's compaction covered with one empty batch what this log has a part of.
+            // The leader's compaction made one empty batch of an offset range that this log already has in part.
             let part = filler(self.end, (h.last_offset() - self.end) as i32, h.leader_epoch);
             let rolled = self.append_run(Batches(&part), None, now_ms)?.rolled;
             let (taken, rest) = all.split_at(first.len());

@@ -1,9 +1,13 @@
-//! One partition's log: segments in order, the last one active.
+//! One partition's log: its segments in order, the last one active.
 //!
-//! Invariants: `append` writes, publishes and never creates, extends or syncs a file; what a reader can see is
-//! never rewritten; a log's end moves only after its bytes are written; what a failed append left behind the end is
-//! cut off before the next one. Everything slow is planned under the partition's lock, run outside it and finished
-//! under it (`upkeep`, `truncate`). Owned by the broker's partition, which calls `append` under its lock.
+//! Invariants:
+//! - `append` writes and publishes, but never creates, preallocates or syncs a file.
+//! - Bytes that a reader can see are never rewritten.
+//! - The log end moves only after the bytes are written.
+//! - Bytes that a failed append left past the end are removed before the next append.
+//! - Slow work is planned under the partition's lock, runs outside it and is finished under it (`upkeep`, `truncate`).
+//!
+//! Owned by the partition, which calls `append` under its lock.
 
 mod aborted;
 pub mod copy;
@@ -52,7 +56,7 @@ pub type Segments<D> = Vec<Arc<Segment<D>>>;
 pub struct SegmentList<D: Disk> {
     pub generation: u32,
     pub segments: Segments<D>,
-    /// Some transaction of the log was aborted: readers of committed records must look which.
+    /// The log has an aborted transaction, so `read_committed` fetches must look up which.
     pub has_aborted: bool,
     /// Segments below this offset were taken out by retention, with what they knew of aborted transactions.
     pub(crate) gone_below: i64,
@@ -61,7 +65,7 @@ pub struct SegmentList<D: Disk> {
     pub(crate) suspicions: Vec<Suspicion>,
     /// A scan has found damage at some time.
     pub(crate) was_damaged: bool,
-    /// A batch's leader epoch is wrong on every replica. A table must not wait for that to be healed.
+    /// Some batch has a wrong leader epoch on every replica. Lake writes then ignore epochs, because no repair will come.
     pub(crate) has_lost_epochs: bool,
 }
 
@@ -74,41 +78,42 @@ pub struct Log<D: Disk> {
     pub(crate) active: Option<Arc<Segment<D>>>,
     /// Sealed in memory, not yet on disk: to be cut, indexed and synced.
     pub(crate) unsealed: Vec<Arc<Segment<D>>>,
-    /// Sealed and synced, but their index did not fit on the disk: tried again at the next roll or checkpoint.
+    /// Sealed and synced, but their index did not fit on the disk. Retried at the next roll or checkpoint.
     pub(crate) unindexed: Vec<Arc<Segment<D>>>,
     /// The producer state at the base of segments, not yet on disk.
     pub(crate) bases: Vec<(Arc<Segment<D>>, Bytes)>,
-    /// The next segment's file is there.
+    /// The next segment's file exists. A roll needs it and clears this flag, `wants_roll` and `must_roll`.
     pub(crate) has_next: bool,
-    /// The last upkeep had no space for it: the one after that leaves it out, or upkeeps would never end.
+    /// The last upkeep had no space for the next file. The following one skips it, or upkeeps would never end.
     pub(crate) next_refused: bool,
-    /// A segment is due to be closed and the next one's file is missing.
+    /// A roll was due but not possible. Makes upkeep create the next file; a later append then rolls.
     pub(crate) wants_roll: bool,
-    /// An append closed a segment and failed then: the next one that works is the new segment's first.
+    /// An append rolled and then failed, so the next successful append reports the roll.
     pub(crate) has_rolled: bool,
-    /// Close the active segment as soon as that is possible, without an append (retention).
+    /// Retention asked for a roll. Unlike with `wants_roll`, upkeep itself rolls, without waiting for an append.
     pub(crate) must_roll: bool,
-    /// The folder's own name is on disk for certain.
+    /// The folder's entry in the log dir is durable.
     pub(crate) folder_synced: bool,
     pub(crate) upkeep_running: bool,
     pub(crate) truncating: bool,
-    /// Closed segments are being compacted: none may go meanwhile.
+    /// A compaction is running, so no segment may be deleted. It starts only if neither `upkeep_running` nor `truncating` is set,
+    /// but an upkeep may start during it. A truncation or reset (`truncating`) excludes both, and appends too.
     pub(crate) cleaning: bool,
     pub(crate) compacted: Point,
-    /// Bytes of a failed append lie behind the end.
+    /// Bytes of a failed append lie past the end. They block a roll until the next append removes them.
     pub(crate) has_debris: bool,
-    /// The end at which an append failed last. The disk may have its bytes until the file is synced with a later append.
+    /// The log end at the last failed append. The disk may have its bytes until the file is synced with a later append.
     pub(crate) failed_at: Option<i64>,
-    /// The end at which the active file last took bytes to write them past the page cache.
+    /// The log end at which the active file last held bytes for a direct write.
     pub(crate) held_at: Option<i64>,
     /// Blocks reserved in the active file.
     pub(crate) reserved: u64,
     /// (leader epoch, first offset), ascending in both.
     pub(crate) epochs: Vec<(i32, i64)>,
     pub(crate) cuts: Cuts,
-    /// `cuts` is written when the folder is made.
+    /// `cuts` is not on disk yet; it is written when the folder is created.
     pub(crate) has_unsaved_cuts: bool,
-    /// A cut that is newer than the checkpoint record has synced the aborted transactions below this offset to their files.
+    /// A truncation newer than the checkpoint record has synced the aborted transactions below this offset to their files.
     pub(crate) aborted_saved_below: i64,
     pub(crate) log_start: i64,
     pub(crate) end: i64,
@@ -122,7 +127,7 @@ pub struct Appended {
     pub base_offset: i64,
     /// The log's new end.
     pub end_offset: i64,
-    /// The batch is a new segment's first: tell the log the producer state as it was before it.
+    /// The batch begins a new segment: pass the producer state before it to `note_base_producers`.
     pub rolled: bool,
 }
 
@@ -138,7 +143,7 @@ impl<D: Disk> Capture<D> {
         self.segments.iter().try_for_each(|s| s.sync())
     }
 
-    /// After `sync`: lets the page cache go of each file's new bytes, but for the last `kept` and up to 2 MiB more.
+    /// After `sync`: drops each file's new bytes from the page cache, except the last `kept` and up to 2 MiB more.
     pub fn uncache(&self, kept: u32) -> Result<(), LogError> {
         self.segments.iter().try_for_each(|s| {
             let end = s.state.read().size.saturating_sub(kept);
@@ -181,7 +186,7 @@ pub struct Checkpointing<D: Disk> {
 }
 
 impl<D: Disk> Checkpointing<D> {
-    /// Syncs what the record speaks of and returns it. Outside the lock.
+    /// Syncs the data that the record describes and returns the record. Runs outside the lock.
     pub fn run(mut self) -> Result<LogCheckpoint, LogError> {
         if wrong::is(Rule::IndexTrusted)
             && let Some(active) = &self.active
@@ -257,7 +262,7 @@ impl<D: Disk> Log<D> {
     pub fn log_start(&self) -> i64 {
         self.log_start
     }
-    /// True if compaction may have been at the record: what older notes say of it is void.
+    /// True if compaction may have removed the record, which invalidates older metadata about it.
     pub(crate) fn is_compacted(&self, offset: i64) -> bool {
         offset < self.compacted.whole_from
     }
@@ -269,7 +274,7 @@ impl<D: Disk> Log<D> {
     pub fn compacted_to(&self) -> Option<i64> {
         (self.compacted != Point::UNKNOWN).then_some(self.compacted.whole_from)
     }
-    /// The lowest offset to which the log was cut since it had `generation`; negative after a reset.
+    /// The lowest offset to which the log was truncated since it had `generation`; negative after a reset.
     pub fn cut_since(&self, generation: u32) -> Option<i64> {
         self.cuts.lowest_since(generation)
     }
@@ -282,7 +287,7 @@ impl<D: Disk> Log<D> {
     pub fn is_ready(&self) -> bool {
         self.active.is_some()
     }
-    /// The newest segment has its lasting name.
+    /// The newest segment's file has its final name.
     pub fn is_named(&self) -> bool {
         self.active.as_ref().is_none_or(|a| !a.is_unnamed())
     }
@@ -380,8 +385,8 @@ impl<D: Disk> Log<D> {
         self.epochs.last().map(|(e, _)| *e)
     }
 
-    /// What must be synced so that everything up to `end` is durable. The end is taken before any sync starts.
-    /// `None` while a segment has no lasting name yet: run the upkeep first.
+    /// What must be synced to make everything up to `end` durable. The end is taken before any sync starts. `None` during an
+    /// upkeep or a truncation, or while a segment lacks its final name: run the upkeep first.
     pub fn capture(&self) -> Option<Capture<D>> {
         if self.upkeep_running || self.truncating || self.active.as_ref().is_some_and(|a| a.is_unnamed()) {
             return None;
@@ -390,9 +395,10 @@ impl<D: Disk> Log<D> {
         Some(Capture { end: self.end, segments })
     }
 
-    /// What lies past `from`, which is durable; `None` if not all of it is in the newest segment, or that has no lasting
-    /// name yet, or it lies where an append failed: a start trusts a segment before the journal, and could find that one.
-    /// Held bytes are too many for the journal, and a look at them would bring them into the page cache.
+    /// The bytes past the durable offset `from`, for the journal. `None` if they need a sync of the log itself:
+    /// - They are not all in the newest segment, or that lacks its final name.
+    /// - An append failed there: recovery trusts a segment over the journal, and could find the failed batch.
+    /// - Some are held: these are too many for the journal, and reading them would bring them into the page cache.
     pub fn tail(&self, from: i64) -> Option<Tail<D>> {
         if self.failed_at.max(self.held_at).is_some_and(|end| from <= end) {
             return None;
@@ -403,8 +409,8 @@ impl<D: Disk> Log<D> {
         Some(Tail { segment, from, end: self.end, size })
     }
 
-    /// The checkpoint record for the log as it is now. Taken in one lock hold with the producer state, which so
-    /// never runs ahead of the log. `None` as for `capture`.
+    /// The checkpoint record for the log as it is now. Taken under one lock with the producer state, so that this is never ahead
+    /// of the log. `None` as for `capture`.
     pub fn plan_checkpoint(&mut self, high_watermark: i64, producers: Bytes) -> Option<Checkpointing<D>> {
         let capture = self.capture()?;
         self.appended_since_checkpoint = 0;
@@ -489,7 +495,7 @@ impl<D: Disk> Log<D> {
     /// Takes the first `n` sealed segments out; the caller unlinks them once the new log start is on disk.
     pub fn detach(&mut self, n: usize) -> Segments<D> {
         let mut list = self.list.write();
-        // Those that are being sealed or compacted go the next time, and what was merged since only if all of it may go.
+        // Segments being sealed or compacted wait for the next time. One merged since the plan goes only if all of it may.
         let is_busy = self.cleaning || self.upkeep_running;
         let n = if is_busy { 0 } else { n.min(list.segments.len().saturating_sub(1)) };
         let is_over = |s: &&Arc<Segment<D>>| s.state.read().end_offset <= self.log_start;

@@ -1,8 +1,9 @@
-//! Emptying a log so that it begins anew at any offset: a follower that cannot go on from what it has.
+//! Empties a log and restarts it at any offset, for a follower that cannot continue from what it has.
 //!
-//! Invariants: one replacement of `cuts` ends the former life: files, checkpoint records and runs of the journal with a
-//! lower generation count no more; until the next checkpoint a restart may find an empty log at offset 0. Planned and
-//! finished under the partition's lock, run outside it.
+//! Invariants:
+//! - One replacement of `cuts` invalidates all files, checkpoint records and journal runs of lower generations.
+//! - Until the next checkpoint, a restart may find an empty log at offset 0.
+//! - A reset is planned and finished under the partition's lock, and runs outside it.
 
 use crate::clean::merge::{Point, save_point};
 use crate::cuts::{self, Cuts};
@@ -24,13 +25,13 @@ pub struct Reset<D: Disk> {
 }
 
 impl<D: Disk> Log<D> {
-    /// For the stand-in of a log that could not be opened: the highest generation that its dir knows of it.
+    /// For the placeholder of a log that could not be opened: sets the highest generation that the log dir knows for it.
     pub fn set_former_generation(&mut self, generation: u32) {
         self.cuts = Cuts::of_reset(generation);
     }
 
-    /// For a log without files: its records will be told from those that a removed log of the partition had up to this
-    /// generation. The journal may still hold these, also where it was emptied: a torn write uncovers what lies behind it.
+    /// Starts a log without files after `generation`, to tell its records from those of a removed log of the same partition. The
+    /// journal may still hold those, even if it was marked empty, because a torn write uncovers the groups behind it.
     pub fn begin_after(&mut self, generation: u32) {
         if !wrong::is(Rule::ReturnInSameGeneration) {
             self.cuts = Cuts::of_reset(generation.saturating_add(1));
@@ -55,8 +56,8 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Plans to drop everything and to go on at `to`. What will be appended below `whole_from` is compacted already. No
-    /// append is taken until `finish_reset`. `NotReady` while other work runs in the folder.
+    /// Plans to drop everything and continue at `to`. Records that will be appended below `whole_from` are already compacted.
+    /// Appends are refused until `finish_reset`. `NotReady` while other work runs in the folder.
     pub fn plan_reset(&mut self, to: i64, whole_from: i64) -> Result<Reset<D>, LogError> {
         if self.truncating || self.cleaning || self.upkeep_running {
             return Err(LogError::NotReady);
@@ -66,7 +67,7 @@ impl<D: Disk> Log<D> {
         Ok(Reset { disk, dir, to, whole_from, generation: self.generation() })
     }
 
-    /// Makes the reset true for readers. The next append needs an upkeep, as the first one of a log does.
+    /// Publishes the reset to readers. The next append needs an upkeep first, as in a new log.
     pub fn finish_reset(&mut self, done: Result<Reset<D>, LogError>) -> Result<(), LogError> {
         self.truncating = false;
         let done = done?;
@@ -75,7 +76,7 @@ impl<D: Disk> Log<D> {
             let mut list = self.list.write();
             list.generation = done.generation;
             list.segments.clear();
-            // Who has read records of the former life must not ask this one which of them were aborted.
+            // A reader of records from before the reset must not look up their aborted transactions in the new log.
             list.exchanged += 1;
             list.gone_below = done.to;
         }

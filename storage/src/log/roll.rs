@@ -1,7 +1,10 @@
-//! From one segment to the next: when the active one is closed, and what takes its place.
+//! Segment rolls: closing the active segment and continuing in the next file.
 //!
-//! Invariants: an append goes on in a file that an upkeep made, and runs on past `segment.bytes` if that is late; a segment is
-//! closed only under a lasting name and without the rest of a failed append. Called under the partition's lock.
+//! Invariants:
+//! - A roll uses a file that an upkeep created. If that file is late, the segment grows past `segment.bytes`.
+//! - A segment is closed only once it has its final name and no bytes of a failed append.
+//!
+//! Called under the partition's lock.
 
 use crate::disk::Disk;
 use crate::error::LogError;

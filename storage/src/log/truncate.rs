@@ -1,9 +1,12 @@
-//! Cutting a log back to an offset that another replica's log leads to (divergence), without rewriting a byte.
+//! Truncates a log to the offset where it diverges from another replica's, without rewriting a byte.
 //!
-//! Invariants: the new logical end is on disk (`cuts`) before anything is appended past it, so a crash never brings
-//! a cut batch back; the cut file keeps its bytes, its length and its index file; what is kept is synced before the
-//! cut says so; whole later files are renamed and unlinked, slices of them stay valid. Planned and finished under
-//! the partition's lock, in one hold with the epoch cache, the producer state and the tail index; run outside it.
+//! Invariants:
+//! - The new logical end is on disk (`cuts`) before the next append, so a crash never brings a truncated batch back.
+//! - The truncated file keeps its bytes, its length and its index file.
+//! - The data that stays is synced before the cut is recorded.
+//! - Later files are renamed and unlinked whole; slices of them stay valid.
+//! - A truncation runs outside the partition's lock. It is planned and finished under the lock, together with the epoch cache,
+//!   the producer state and the tail index.
 
 use crate::checkpoint::{LogCheckpoint, TailPoint};
 use crate::clean::merge::{Point, save_point};
@@ -20,12 +23,12 @@ use protocol::records::BatchHeader;
 use std::path::Path;
 use std::sync::Arc;
 
-/// How producer state comes back: first a state, then the batches since.
+/// The steps that rebuild producer state: first a snapshot, then the batches after it.
 #[derive(Clone, Copy, Debug)]
 pub enum Replay<'a> {
     From(&'a Bytes),
-    /// Follows an empty `From` if only a state before compacted batches is left. The markers of its open transactions may be
-    /// gone, but it alone knows the producers whose batches lie before the log.
+    /// Follows an empty `From` if the only snapshot left precedes compacted batches. The markers of its open transactions may be
+    /// gone, but it alone knows the producers whose batches lie before the log start.
     BeforeCompacted(&'a Bytes),
     /// A batch's header, as it lies in the log, and its bytes.
     Batch(&'a BatchHeader, &'a [u8]),
@@ -48,7 +51,7 @@ pub struct Truncated<D: Disk> {
     cut: Cut,
     cuts: Cuts,
     active: Option<Arc<Segment<D>>>,
-    /// The last file that stays. While it is held, no other thread lets its index go and loads the uncut one again.
+    /// The last file that stays. Holding it keeps other threads from evicting its index and reloading the untruncated one.
     held: Option<Arc<D::File>>,
 }
 
@@ -60,8 +63,9 @@ impl<D: Disk> Truncated<D> {
 }
 
 impl<D: Disk> Log<D> {
-    /// Plans to drop every batch that ends at or past `to`. `None` if there is none; then only the epoch cache loses
-    /// what starts there. A log is not cut below its start. No append is taken until `finish_truncation`. `NotReady` while an upkeep is due.
+    /// Plans to drop every batch that ends at or past `to`. `None` if there is none; then only the epochs that start there are
+    /// dropped. A log is not truncated below its start. Appends are refused until `finish_truncation`. `NotReady` while an upkeep
+    /// is due.
     pub fn plan_truncation(&mut self, to: i64) -> Result<Option<Truncation<D>>, LogError> {
         if to >= self.end {
             self.epochs.retain(|(_, start)| *start < to);
@@ -84,7 +88,7 @@ impl<D: Disk> Log<D> {
         }))
     }
 
-    /// Makes the truncation true for readers and the next append. Returns the new end.
+    /// Publishes the truncation to readers and the next append. Returns the new end.
     pub fn finish_truncation(&mut self, done: Result<Truncated<D>, LogError>) -> Result<i64, LogError> {
         self.truncating = false;
         let Truncated { cut, cuts, active, held: _held } = done?;
@@ -100,7 +104,7 @@ impl<D: Disk> Log<D> {
             list.segments.extend(active.clone());
             let is_in = |s: &Arc<Segment<D>>| list.segments.iter().any(|l| Arc::ptr_eq(l, s));
             let is_cut = |s: &Segment<D>| cut.point.is_some_and(|p| p.base == s.base);
-            // The cut file is complete as it is: its end stands in the cuts.
+            // The truncated file needs no seal, because `cuts` records its end.
             self.unsealed.retain(|s| is_in(s) && !is_cut(s));
             self.unindexed.retain(|s| is_in(s) && !is_cut(s));
         }
@@ -120,7 +124,7 @@ impl<D: Disk> Log<D> {
 }
 
 impl<D: Disk> Truncation<D> {
-    /// With the log's checkpoint record only what follows it is read, not the whole segment: a failover waits for the cut.
+    /// Supplies the checkpoint record, so that only the batches after it are replayed. This matters because a failover waits.
     pub fn knowing(self, checkpoint: Result<Option<LogCheckpoint>, LogError>) -> Truncation<D> {
         let checkpoint = checkpoint.unwrap_or_else(|e| {
             tracing::warn!("{}: it is cut without its checkpoint record: {e}", self.dir.display());
@@ -129,13 +133,13 @@ impl<D: Disk> Truncation<D> {
         Truncation { checkpoint: checkpoint.filter(|c| c.generation == self.cuts.generation()), ..self }
     }
 
-    /// Does the work. `replay` hears the producer state at the new end: a snapshot, then the batches after it.
+    /// Does the work. `replay` receives the producer state at the new end: a snapshot, then the batches after it.
     pub fn run(self, replay: &mut dyn FnMut(Replay<'_>)) -> Result<Truncated<D>, LogError> {
         let disk = self.files.disk();
-        // Whole segments in front of the cut may end in a mere seal in memory: all that stays must be durable.
+        // Sync all that stays, because earlier segments may be sealed only in memory.
         let stays: Vec<_> = self.segments.iter().filter(|s| s.base < self.to).collect();
         stays.iter().try_for_each(|s| s.sync())?;
-        // After the cut a start does without the checkpoint record, which has those that are in no file.
+        // Save the aborted transactions, because after the truncation a restart ignores the checkpoint record's unsaved ones.
         let mut unsaved = Vec::new();
         for s in &stays {
             s.try_save_aborted()?;
@@ -165,7 +169,7 @@ impl<D: Disk> Truncation<D> {
         if self.compacted.up_to(offset) != self.compacted {
             save_point(&**disk, &self.dir, self.compacted.up_to(offset))?;
         }
-        // From here on the log is shorter, whatever happens: a step that fails leaves no doubt only after a restart.
+        // The truncation is durable now. If a later step fails, only a restart can make the log consistent again.
         let active = self.make_room(cut).map_err(|e| match e {
             e if e.is_fatal() => e,
             e => LogError::Offline(format!("a truncation of {} stopped half-way: {e}", self.dir.display())),
@@ -175,7 +179,7 @@ impl<D: Disk> Truncation<D> {
         }
         let cuts = match cuts.write(&**disk, &self.dir) {
             Err(e) if e.is_fatal() => return Err(e),
-            // What is there says the same at greater length.
+            // The file on disk is equivalent; it only has obsolete cuts as well.
             Err(_) => all,
             Ok(()) => cuts,
         };
@@ -250,7 +254,7 @@ impl<D: Disk> Truncation<D> {
         Ok((offset, Some(point)))
     }
 
-    /// From the newest state that was saved at or below `end`: what the producers had done up to there.
+    /// Replays the producer state up to `end`, from the newest snapshot at or below it.
     fn replay_to(
         &self,
         end: i64,

@@ -1,8 +1,11 @@
-//! The slow work of a log: making, naming and sealing segment files, reserving blocks.
+//! The slow work of a log: creating, renaming and sealing segment files, and reserving blocks.
 //!
-//! Invariants: planned under the partition's lock, run outside it by one thread at a time, finished under it; what a
-//! full disk refuses is left for later, as long as no append depends on it; a step that is run twice does no harm.
-//! Called by the broker's partition on a thread of the log dir.
+//! Invariants:
+//! - An upkeep is planned and finished under the partition's lock, and runs outside it on one thread at a time.
+//! - A step that fails on a full disk is postponed, unless an append depends on it.
+//! - Every step is idempotent.
+//!
+//! Called by the partition on a thread of the log dir.
 
 use crate::cuts::Cuts;
 use crate::disk::{Disk, DiskFile, write_all_at};
@@ -63,7 +66,7 @@ impl<D: Disk> Log<D> {
         // Naming comes first in an upkeep, so the next file may take the name right after it.
         let is_refused = std::mem::take(&mut self.next_refused);
         let make_next = !self.has_next && !is_refused && size.is_some_and(|s| self.wants_next(s));
-        // Not while it would be refused, or whoever runs upkeeps until there are none would never stop.
+        // Plan no roll that would be refused, because a caller that runs upkeeps until none is due would never stop.
         let roll =
             (self.has_next || make_next) && !self.has_debris && size.is_some_and(|s| self.is_roll_due(s));
         let up = Upkeep {
@@ -95,8 +98,8 @@ impl<D: Disk> Log<D> {
         self.wants_roll || self.must_roll || roll::wants_next(size, self.config.segment_bytes)
     }
 
-    /// Asked for, or the segment ran on past its size because the next file was late. It is not left open until the next
-    /// append: that may never come, and the newest segment is neither compacted nor deleted.
+    /// True if a roll was requested, or the segment outgrew its size because the next file was late. The roll does not wait for
+    /// an append, because none may come, and the active segment is neither compacted nor deleted.
     fn is_roll_due(&self, size: u64) -> bool {
         self.must_roll || size > self.config.segment_bytes
     }
@@ -112,8 +115,8 @@ impl<D: Disk> Log<D> {
             || (!self.has_next && self.wants_next(size))
     }
 
-    /// Takes the result of an upkeep; an error leaves the log as it was, to be tried again. Returns whether a segment
-    /// was closed on request: tell the log the producer state then.
+    /// Applies the result of an upkeep; an error leaves the log as it was, for a retry. Returns whether the log rolled: then pass
+    /// the producer state to `note_base_producers`.
     pub fn finish_upkeep(
         &mut self,
         done: Result<UpkeepDone<D>, Box<(LogError, Upkeep<D>)>>,

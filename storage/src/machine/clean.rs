@@ -1,9 +1,12 @@
-//! Compaction's decisions: which segments are looked at, and what of their batches stays. Kafka's rules (KIP-58, KIP-98,
-//! KIP-354, KIP-534).
+//! Compaction's decisions: which segments to clean, and which records stay (KIP-58, KIP-98, KIP-354, KIP-534).
 //!
-//! Invariants: the newest record of a key stays, a tombstone until its horizon; nothing at or above `below` is looked at;
-//! a marker stays while anything of its transaction does, and for as long as a tombstone after that; the last batch of a
-//! producer that may go on stays, if only as an empty one. Asked by `clean`, which does the reading and writing.
+//! Invariants:
+//! - The newest record of a key stays; a tombstone stays until its delete horizon.
+//! - Nothing at or above `below` is cleaned.
+//! - A marker stays while any record of its transaction does, and then as long as a tombstone.
+//! - The last batch of an active producer stays, if only as an empty batch.
+//!
+//! Called by `clean`, which does the reading and writing.
 
 use protocol::records::BatchHeader;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +42,7 @@ pub struct CleanInput {
     pub now_ms: i64,
     /// Nothing at or above this offset is cleaned: the last stable offset, what is durable, what the lake still needs.
     pub below: i64,
-    /// Below this every key is there once already.
+    /// Below this offset each key already occurs once.
     pub cleaned_to: i64,
     pub log_start: i64,
 }
@@ -86,21 +89,21 @@ pub enum MarkerFate {
 /// What becomes of a batch of which no record stays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Emptied {
-    /// A producer's next batch is checked against it.
+    /// The empty batch stays, because its producer's next batch is checked against it.
     Stays,
     Goes,
 }
 
-/// Decides in the order of the log, from its start.
+/// Decides which records and markers stay. It must see the batches in order, from the log start.
 #[derive(Debug)]
 pub struct Keeper {
     pub now_ms: i64,
     pub delete_retention_ms: i64,
     /// The newest offset of each key is known below this.
     pub map_end: i64,
-    /// Offset of the last record of each producer that may go on.
+    /// The offset of each active producer's last record.
     pub last_of_producer: BTreeMap<i64, i64>,
-    /// Producers of whose transaction something stayed, until its marker.
+    /// Producers whose current transaction has a retained batch. The transaction's marker removes the entry.
     open: BTreeSet<i64>,
 }
 
@@ -109,7 +112,7 @@ impl Keeper {
         Keeper { now_ms, delete_retention_ms, map_end: 0, last_of_producer, open: BTreeSet::new() }
     }
 
-    /// A record of a batch that was not aborted; `newest` is the newest offset of its key from the dirty part of the log.
+    /// Whether a record of a non-aborted batch stays. `newest` is its key's newest offset in the dirty part of the log.
     pub fn keeps(
         &self,
         h: &BatchHeader,
@@ -125,7 +128,7 @@ impl Keeper {
         has_key && is_newest && (has_value || !self.is_over(h))
     }
 
-    /// The time that a batch's tombstones had is over.
+    /// Whether the batch's delete horizon has passed.
     fn is_over(&self, h: &BatchHeader) -> bool {
         let is_over = h.has_delete_horizon() && h.base_timestamp <= self.now_ms;
         is_over || wrong::is(Rule::TombstoneDroppedEarly)
@@ -153,7 +156,7 @@ impl Keeper {
         Emptied::Stays
     }
 
-    /// The marker of a transaction. `may_go`: no reader is told any more that its transaction was aborted.
+    /// Decides on a transaction marker. `may_go`: fetch responses no longer list its transaction as aborted.
     pub fn marker(&mut self, h: &BatchHeader, may_go: bool) -> MarkerFate {
         if self.open.remove(&h.producer_id) {
             return MarkerFate::Stays;

@@ -1,4 +1,4 @@
-//! Decisions of the log as pure functions: sizes, ages and numbers in, a plan out.
+//! The log's decisions as pure functions: sizes, ages and offsets in, a plan out.
 
 pub mod clean;
 pub mod retention;

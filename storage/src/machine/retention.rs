@@ -1,4 +1,4 @@
-//! Which whole segments retention may delete, from the oldest on. Kafka's `retention.ms` and `retention.bytes`.
+//! Decides which of the oldest segments retention may delete, by Kafka's `retention.ms` and `retention.bytes`.
 
 /// One segment as retention sees it, oldest first; the last may be the active one.
 #[derive(Clone, Copy, Debug)]

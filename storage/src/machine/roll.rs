@@ -1,5 +1,6 @@
-//! When a log starts a new segment, when a batch counts as appended, and how far blocks are reserved ahead. Called under the
-//! partition's lock.
+//! Decides when a log rolls, which append time a batch gets, and how far blocks are reserved ahead.
+//!
+//! Called under the partition's lock.
 
 /// What the decision looks at. Times are wall-clock milliseconds.
 #[derive(Clone, Copy, Debug)]
@@ -13,7 +14,7 @@ pub struct RollInput {
     pub segment_ms: i64,
 }
 
-/// A clock that was ahead by more than this was wrong, and has been put right. By less, it may have been adjusted.
+/// If the clock steps back by more than this, it was wrong before. A smaller step may be an ordinary adjustment.
 const CLOCK_AHEAD_MS_MAX: i64 = 10 * 60_000;
 
 /// True if the clock that gave `last_ms` was wrong.
@@ -21,8 +22,8 @@ fn was_ahead(last_ms: i64, now_ms: i64) -> bool {
     last_ms.saturating_sub(now_ms) > CLOCK_AHEAD_MS_MAX
 }
 
-/// The time at which a batch counts as appended: not before the one ahead of it, unless that one's time was wrong. Else every
-/// later record would have the wrong time, too, until the clock gets there.
+/// A batch's append time: not before the previous batch's, unless that time was wrong. Otherwise every later record would inherit
+/// the wrong time until the clock catches up.
 pub fn append_time(now_ms: i64, last_ms: i64) -> i64 {
     if was_ahead(last_ms, now_ms) { now_ms } else { now_ms.max(last_ms) }
 }
@@ -32,7 +33,7 @@ pub fn must_roll(i: &RollInput) -> bool {
     let Some(first) = i.first_append_ms else { return false };
     i.size.saturating_add(i.batch_len) > i.segment_bytes
         || i.now_ms.saturating_sub(first) >= i.segment_ms
-        // Else it would have no age until the clock gets there.
+        // Otherwise the segment would not age until the clock catches up.
         || was_ahead(first, i.now_ms)
         // Positions are 32 bits.
         || i.size.saturating_add(i.batch_len) > u64::from(u32::MAX)

@@ -1,8 +1,10 @@
-//! What the dir's journal has of a log goes back into its newest segment.
+//! Replays a log's runs from the log dir's journal into its newest segment.
 //!
-//! Invariants: only runs of the log's own generation count: what a truncation left was synced by itself, what it cut off
-//! must not come back; a run that begins past the log's end proves that durable data is gone, and nothing on disk was
-//! touched by then; runs are written where their bytes had been, so a start that is cut short can be repeated.
+//! Invariants:
+//! - Only runs of the log's current generation apply, because a truncation syncs what it keeps, and what it removed must not come
+//!   back.
+//! - A run that begins past the log end proves that durable data is lost. This is detected before any file is changed.
+//! - Runs are written at their original positions, so an interrupted recovery can be repeated.
 
 use super::Opening;
 use crate::disk::{Disk, write_all_at};

@@ -13,7 +13,7 @@ impl<D: Disk> Segment<D> {
         txn_index_path(&self.dir, self.base, self.generation)
     }
 
-    /// A file of aborted transactions is there: what lies in it below `end` counts. One that is not complete is cut.
+    /// Adopts an existing transaction index file. Unless `is_complete`, its entries from `end` on are truncated.
     pub(crate) fn recover_aborted(&self, end: i64, is_complete: bool) -> Result<(), LogError> {
         let mut aborted = self.aborted.lock();
         if is_complete {
@@ -60,7 +60,7 @@ impl<D: Disk> Segment<D> {
                     return Ok(aborted.find(range, out));
                 }
             }
-            // Not under the list's own lock: who appends a marker waits for that.
+            // Read the file outside the `aborted` lock, because appending a marker needs that lock.
             let _one = self.indexing.lock();
             if self.aborted.lock().needs_file() {
                 let end = self.state.read().end_offset;
@@ -70,8 +70,8 @@ impl<D: Disk> Segment<D> {
         }
     }
 
-    /// Saves what the file of aborted transactions lacks. Without space it is tried again: until then the checkpoint
-    /// record has it.
+    /// Saves the aborted transactions that the file lacks. If the disk is full it is retried later; until then the checkpoint
+    /// record has them.
     pub(crate) fn try_save_aborted(&self) -> Result<(), LogError> {
         let _one = self.indexing.lock();
         let (count, new) = {

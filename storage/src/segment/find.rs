@@ -96,7 +96,7 @@ impl<D: Disk> Segment<D> {
     pub fn offset_below(&self, position: u32) -> Result<i64, LogError> {
         let (start, size, end) = {
             let s = self.state.read();
-            // An answer mostly ends where a batch does: nothing is read then.
+            // A response usually ends at a batch boundary, and then no read is needed.
             if let Some(base) = s.base_at(position) {
                 return Ok(base);
             }

@@ -4,8 +4,13 @@
 //!  0        8         12             20         28      32
 //!  | offset | position | max_ts_before | append_ms | crc32c |
 //! ```
-//! Invariants: entries are only appended; a reader stops at the first entry whose CRC or order is wrong; what
-//! lies past the recovery point is not read at all. Written at checkpoints and when a segment is sealed.
+//!
+//! Invariants:
+//! - Entries are only appended.
+//! - A reader stops at the first entry whose CRC or order is wrong.
+//! - Entries past the recovery point are never read.
+//!
+//! Written at checkpoints and when a segment is sealed.
 
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::error::LogError;

@@ -1,4 +1,4 @@
-//! Places in a segment that are known without reading its batches, for those who cannot trust the batches.
+//! Batch boundaries that a segment's index knows, for damage scans, which cannot trust the batches themselves.
 
 use super::Segment;
 use crate::damage::Damage;
@@ -13,7 +13,7 @@ pub(crate) struct Mark {
 }
 
 impl<D: Disk> Segment<D> {
-    /// Those of the index from the last one at or before `offset` to the first that is `bytes` further, or to the end.
+    /// The index's marks from the last one at or before `offset` to the first that is `bytes` further, or to the end.
     pub(crate) fn marks(&self, offset: i64, bytes: u32) -> Result<Vec<Mark>, LogError> {
         let state = loop {
             let state = self.state.read();

@@ -1,9 +1,13 @@
 //! One segment: a file of batches with an index in memory and, up to the recovery point, on disk.
 //!
-//! Invariants: `size` bytes are published and never change; the file may hold more (a failed append, a cut tail),
-//! which no reader sees; the index is sparse and its entries are in offset order; `tail` holds the latest batches of
-//! the active segment, so that a hot fetch walks nothing. File and index are opened on first use and let go when
-//! idle (`files`). Written under the partition's lock, read without it.
+//! Invariants:
+//! - The first `size` bytes are published and never change.
+//! - The file may be longer (a failed append, a truncated tail), but no reader sees those bytes.
+//! - The index is sparse and in offset order.
+//! - `tail` holds the active segment's latest batches, so that a fetch near the end walks no headers.
+//! - File and index are opened on first use and closed when idle (`files`).
+//!
+//! Written under the partition's lock, read without it.
 
 mod aborted;
 mod find;
@@ -51,7 +55,7 @@ pub struct Segment<D: Disk> {
     sync_failed: AtomicBool,
     /// Still under the prepared file's name.
     unnamed: AtomicBool,
-    /// Another file has its name: what is open and in memory must stay so.
+    /// Compaction gave this file's name to another, so the open file and the loaded indexes must be kept.
     pinned: AtomicBool,
     pub state: RwLock<SegmentState>,
     /// One at a time loads, saves or rebuilds the index.
@@ -135,8 +139,8 @@ impl<D: Disk> Segment<D> {
         Ok(f)
     }
 
-    /// Closes the file and lets the index go unless somebody needs them; true if the file is closed. A file that gets its lasting
-    /// name stays open: it might be looked for under the old one.
+    /// Closes the file and unloads the index unless they are in use; true if the file is closed. A file that awaits its final
+    /// name stays open, because reopening it might use the old name.
     pub(crate) fn close_if_idle(&self) -> bool {
         if self.used.swap(false, Ordering::Relaxed) || self.is_dirty() || self.is_unnamed() {
             return false;
@@ -147,7 +151,7 @@ impl<D: Disk> Segment<D> {
             return false;
         }
         *held = None;
-        // Under the file's lock: who pins the segment opens the file first and loads these after it.
+        // Unload under the file's lock, because `pin` opens the file first and loads the indexes after it.
         if let Some(_one) = self.indexing.try_lock()
             && let Some(mut s) = self.state.try_write()
         {
@@ -186,7 +190,7 @@ impl<D: Disk> Segment<D> {
         if covered == self.synced.load(Ordering::Acquire) {
             return Ok(());
         }
-        // The kernel tells a failure once; the next sync would seem to work.
+        // The kernel reports a failure only once, so the next sync would falsely succeed.
         if self.sync_failed.load(Ordering::Acquire) {
             return Err(LogError::Sync(io::Error::other("an earlier sync failed")));
         }
@@ -271,8 +275,8 @@ impl<D: Disk> Segment<D> {
         Ok(saved + new.len())
     }
 
-    /// As `save_index`. An index that cannot be written is done without: it only saves time, what it lacks is read from
-    /// the batches. A sync that failed is the disk's matter and an error.
+    /// Like `save_index`, but tolerates a failed write, because the index can be rebuilt from the batches. A failed sync is a
+    /// disk fault and stays an error.
     pub(crate) fn try_save_index(&self, seal: bool) -> Result<Option<usize>, LogError> {
         match self.save_index(seal) {
             Ok(saved) => Ok(Some(saved)),
@@ -284,7 +288,7 @@ impl<D: Disk> Segment<D> {
         }
     }
 
-    /// Has everything in memory that its readers may ask for, before its files go or change.
+    /// Opens the file and loads all that readers may need, before compaction removes or replaces the segment's files.
     pub(crate) fn pin(&self) -> Result<(), LogError> {
         self.pinned.store(true, Ordering::Release);
         self.file()?;

@@ -1,8 +1,11 @@
-//! Reads the batches of a segment after a restart and finds the longest valid prefix.
+//! Scans a segment's batches and finds the longest valid prefix.
 //!
-//! Invariants: a batch counts only if magic, length, CRC and offset continuity hold; nothing after the first bad
-//! byte counts. Zeros are the end of a preallocated file, not damage. Called by `open` and when a
-//! damaged index is made anew.
+//! Invariants:
+//! - A batch is valid only if its magic, length and CRC are right and its offset follows the previous batch.
+//! - Nothing after the first bad byte is valid.
+//! - Zeros are the end of a preallocated file, not damage.
+//!
+//! Called by `open`, by truncation, and to rebuild a damaged index.
 
 use crate::disk::{DiskFile, read_exact_at};
 use crate::error::LogError;

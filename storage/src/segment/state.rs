@@ -1,7 +1,11 @@
-//! What a segment knows of its batches: sizes, times, the sparse index and the recent tail.
+//! A segment's state in memory: sizes, times, the sparse index and the latest batches.
 //!
-//! Invariants: only `push` adds a batch; index entries are in the order of the file, and what is not in memory is in
-//! the index file (`Lazy`); append times never go down. Held by `Segment` under its lock.
+//! Invariants:
+//! - Only `push` adds a batch.
+//! - Index entries are in file order, and those that are not in memory are in the index file (`Lazy`).
+//! - Append times never decrease.
+//!
+//! Held by `Segment` under its lock.
 
 use super::index::IndexEntry;
 use crate::checkpoint::TailPoint;
@@ -47,8 +51,8 @@ pub struct SegmentState {
     pub(crate) damage: Vec<Damage>,
 }
 
-/// An entry speaks for the append times of the batches after it, so a batch so much later gets one of its own, however few
-/// bytes there were. The interval grows: what trickles in for days must not make an index of megabytes.
+/// A batch this much later than the last index entry gets its own, because an entry gives the append time of the batches after
+/// it. The interval grows, so that a trickle over days does not make an index of megabytes.
 fn timed_interval_ms(entries: usize) -> i64 {
     match entries {
         0..1_024 => 1_000,
@@ -136,7 +140,7 @@ impl SegmentState {
         let is_apart =
             append_ms < last_ms || append_ms.saturating_sub(last_ms) >= timed_interval_ms(self.index_len());
         if at >= self.index_next || is_apart {
-            // The entry speaks for the batches before it: what a search by time must skip.
+            // The entry has the newest timestamp of the batches before it, so that a search by time can skip them.
             self.index.push(IndexEntry {
                 offset: h.base_offset,
                 position: at,
@@ -175,7 +179,7 @@ impl SegmentState {
         self.tail = VecDeque::new();
     }
 
-    /// Takes the place of the ranges that it overlaps, unless one of them has all of it.
+    /// Records a damaged range, merged with those that it overlaps, unless one of them already contains it.
     pub(crate) fn note_damage(&mut self, new: Damage) {
         if new.to <= self.end_offset && !self.damage.iter().any(|d| d.from <= new.from && new.to <= d.to) {
             let mut all = new;

@@ -1,13 +1,18 @@
-//! The aborted transactions of a segment, for readers of committed records. One file, 36 bytes an entry.
+//! A segment's index of aborted transactions, for `read_committed` consumers: one file, 36 bytes an entry.
 //!
 //! ```text
 //!  0             8              16            24            32      36
 //!  | producer id | first offset | last offset | last stable | crc32c |
 //! ```
-//! An entry stands in the segment that holds its marker (the last offset). Invariants: entries ascend by last offset;
-//! every transaction that starts below an entry's last stable offset has ended before it, so a search may stop there.
-//! What the file lacks is in memory and in the log's checkpoint record; what was saved past a recovery point is cut
-//! off at the next start. Held by `Segment`; written at checkpoints and when a segment is sealed.
+//! An entry belongs to the segment that holds its marker (the last offset).
+//!
+//! Invariants:
+//! - Entries ascend by last offset.
+//! - Every transaction that starts below an entry's last stable offset ended before that entry, so a search may stop there.
+//! - Entries that the file lacks are in memory and in the log's checkpoint record.
+//! - Entries saved past the recovery point are truncated at the next start.
+//!
+//! Held by `Segment`; written at checkpoints and when a segment is sealed.
 
 use crate::disk::{Disk, DiskFile, read_file, write_all_at};
 use crate::error::LogError;
@@ -52,7 +57,7 @@ impl AbortedTxn {
 
 #[derive(Debug, Default)]
 enum Saved {
-    /// No file, or one that counts for nothing.
+    /// No file, or one without a valid entry.
     #[default]
     Nothing,
     /// In the file; read when somebody asks.
@@ -60,7 +65,7 @@ enum Saved {
     Loaded(Vec<AbortedTxn>),
 }
 
-/// The index of one segment. Its lock is never held while a file is read or written, but at a start.
+/// The index of one segment. Except at startup, its lock is never held during file I/O.
 #[derive(Debug, Default)]
 pub(crate) struct TxnIndex {
     saved: Saved,
@@ -73,7 +78,7 @@ fn damaged(path: &Path) -> LogError {
     LogError::Corrupt(format!("{} is damaged: aborted records would be shown", path.display()))
 }
 
-/// Entries of a file up to `end`, the segment's logical end: what a cut left behind it does not count.
+/// The file's entries below `end`, the segment's logical end. Those that a truncation left past it are ignored.
 pub(crate) fn read<D: Disk>(disk: &D, path: &Path, end: i64) -> Result<Vec<AbortedTxn>, LogError> {
     let gone = || LogError::Io(std::io::ErrorKind::NotFound.into());
     let raw = read_file(disk, path, 1 << 30)?.ok_or_else(gone)?;
@@ -152,7 +157,7 @@ impl TxnIndex {
         let is_valid = |a: &AbortedTxn| a.last_offset < end;
         let entries = || raw.chunks_exact(ENTRY_LEN).map(|b| decode(b).filter(is_valid));
         let all: Vec<AbortedTxn> = entries().map_while(|a| a).collect();
-        // A write that was cut short leaves nothing behind it that counts.
+        // A valid entry after an invalid one is damage, because a torn write cannot leave that.
         if entries().skip(all.len()).any(|a| a.is_some()) {
             return Err(damaged(path));
         }
@@ -172,8 +177,8 @@ impl TxnIndex {
         self.unsaved.push(a);
     }
 
-    /// The same at a start, from the checkpoint record or the log: all that follow the first one come, too, so that what the
-    /// file has from there on, whole or in part, is done without.
+    /// Like `push`, at startup, from the checkpoint record or the log. All later entries are replayed too, so the first call
+    /// drops the file's entries from there on, whole or torn.
     pub fn replay<D: Disk>(&mut self, disk: &D, path: &Path, a: AbortedTxn) -> Result<(), LogError> {
         if self.unsaved.is_empty() {
             self.recover(disk, path, a.last_offset)?;
