@@ -1,4 +1,4 @@
-//! Followers that serve consumers, and replicas whose disks ail.
+//! Followers that serve consumers, and replicas whose disks are unhealthy.
 
 use crate::cache_test::large;
 use crate::rig_test::{Cluster, ID};

@@ -1,11 +1,11 @@
-//! What a partition reads of its topic's configs.
+//! The topic configs that a partition uses.
 
 use rules::cluster::moves::throttle::Throttled;
 use std::sync::Arc;
 use storage::LogConfig;
 use storage::machine::clean::CleanConfig;
 
-/// Shared by the partitions of a topic. Who replaces it calls `configs_changed` of each.
+/// Shared by the partitions of a topic. After replacing it, call `configs_changed` on each.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionConfig {
     pub log: LogConfig,

@@ -1,8 +1,12 @@
-//! A leader's answer while it arrives: large records are received straight into buffers that the disk can write from.
+//! Receives the large records of a leader's Fetch response straight into buffers for direct writes.
 //!
-//! Invariants: what is left of the frame is the same answer without those records; nothing is judged here, so a frame that
-//! cannot be followed is left to the decoder; no byte behind the frame is touched. The frame is Fetch in version 17 or 18.
-//! Driven by whoever reads the follower's socket.
+//! Invariants:
+//! - The remaining frame is the same response without those records.
+//! - Nothing is validated here: a frame that cannot be followed is left to the decoder.
+//! - No byte after the frame is touched.
+//! - The frame is Fetch version 17 or 18.
+//!
+//! Driven by the reader of the follower's socket.
 
 use crate::session::partition_id;
 use bytes::{Buf, Bytes, BytesMut};
@@ -11,25 +15,25 @@ use protocol::ids::{TopicPartition, Uuid};
 use protocol::message::k01_fetch::FetchResponse;
 use storage::disk::direct::{Buffer, HELD_BYTES};
 
-/// So much is read behind what is known to stay in the frame. If records begin there, that part of them must be copied.
+/// Bytes read ahead of the part that is known to stay in the frame. Records that begin in them must be copied.
 const AHEAD: usize = 64 << 10;
 
 /// Where the next bytes from the socket belong.
 pub enum Room<'a> {
-    /// At most so many behind the input.
+    /// Append at most this many bytes to the input.
     Input(usize),
-    /// Here; say with `received` how many came.
+    /// Read into this buffer, then report the count with `received`.
     Apart(&'a mut [u8]),
 }
 
 /// Gives a buffer for so many bytes of a partition's records, if they are to have one.
 pub type BufferFor<'a> = &'a mut (dyn FnMut(TopicPartition, usize) -> Option<Buffer> + Send);
 
-/// For one answer.
+/// The state of receiving one response.
 pub struct Arrival<'a> {
     buffer_for: BufferFor<'a>,
     walk: Walk,
-    /// Records that were taken out: the number of their partition in the answer, their buffer, and the bytes that it has.
+    /// Records that were taken out: their partition's position in the response, their buffer, and the bytes received so far.
     apart: Vec<(usize, Buffer, usize)>,
 }
 

@@ -1,4 +1,4 @@
-//! However an answer is cut into reads, it is decoded as it was sent.
+//! However a response is cut into reads, it is decoded as it was sent.
 
 use super::*;
 use crate::fetcher::{PROMPT_VERSION, VERSION};

@@ -1,8 +1,12 @@
-//! A follower's end of its connection to one leader: fetch requests out, responses in, without sockets or clocks.
+//! The follower's end of replication from one leader: builds Fetch requests and applies responses, without sockets or clocks.
 //!
-//! Invariants: one request is in flight; each partition of a response is named again once it is ready for more; a
-//! partition that is stuck holds up no other, and is tried less often the longer that lasts; nor does one that
-//! is being moved, which waits for its turn (`pacing`). The other end is `session`.
+//! Invariants:
+//! - At most one request is in flight.
+//! - Each partition of a response is requested again once it is ready for more.
+//! - A stuck partition delays no other, and is retried less often the longer it is stuck.
+//! - A partition that is being moved delays no other either: it waits for its turn (`throttles`).
+//!
+//! The leader's end is `session`.
 
 use crate::partition::{Ask, Partition, Standing, Stuck, Wake, records_of};
 use crate::parts::{self, Gathered};
@@ -47,27 +51,27 @@ struct Slot<D: Disk, W: Wake> {
     term: Term,
     /// What the leader was told last.
     asked: Option<FetchPartition>,
-    /// Since when it has not got on, and when it is tried again.
+    /// Since when it has made no progress, and when it is retried.
     stuck_ms: Option<i64>,
     retry_ms: i64,
-    /// Its failure is in the log.
+    /// Its failure has been logged.
     is_reported: bool,
-    /// The pace that its last request kept.
+    /// The throttle that applied to its last request.
     lane: Option<Lane>,
-    /// If that was its turn: the bytes that are written at a time.
+    /// If that request was its turn: the bytes to write per step.
     step: Option<u64>,
     gathered: Gathered,
     produced: Produced,
     /// The log's bytes at its last request in a lane.
     appended: u64,
-    /// The leader's, by its last answer.
+    /// The leader's high watermark in its last response.
     high_watermark: Option<i64>,
 }
 
 /// A request in the making.
 struct Positions {
     topics: Vec<FetchTopic>,
-    /// How long the partitions that it lacks let it wait.
+    /// The longest wait that the partitions left out of it allow.
     wait_ms: i64,
 }
 
@@ -93,7 +97,7 @@ impl<D: Disk, W: Wake> Slot<D, W> {
         self.high_watermark.is_none_or(|leaders| self.partition.ends().log_end < leaders)
     }
 
-    /// An operator's throttle takes the place of the pace of moves.
+    /// The throttle that applies. An operator's throttle overrides that of moves.
     fn lane(&self, replicas: &Replicas<D, W>, standing: Standing) -> Option<Lane> {
         let is_listed = || {
             self.partition
@@ -117,7 +121,7 @@ impl<D: Disk, W: Wake> Slot<D, W> {
             .is_some_and(|lane| self.is_behind() && (lane == Lane::Throttled || !self.produced.is_owed()))
     }
 
-    /// Counts an answer for the pace of its lane.
+    /// Counts a response against its lane's throttle.
     fn count(&mut self, replicas: &Replicas<D, W>, answer: &PartitionData, now_ms: i64) {
         let Some(lane) = self.lane else { return };
         let mut bytes = records_of(answer).map_or(0, |b| b.len() as u64);
@@ -137,7 +141,7 @@ pub struct Fetcher<D: Disk, W: Wake> {
     leader: BrokerId,
     token: W::Fetch,
     watch: usize,
-    /// The number of changes of roles that `slots` shows.
+    /// The value of `Replicas::changes` that `slots` reflects.
     changes: Option<u64>,
     slots: BTreeMap<TopicPartition, Slot<D, W>>,
     /// Partitions that a request must name.
@@ -145,13 +149,13 @@ pub struct Fetcher<D: Disk, W: Wake> {
     forgotten: BTreeSet<TopicPartition>,
     /// Those that wait for their turn instead, by `Lane`.
     lines: [Line; 2],
-    /// Those of the last response that the next request waits for, and when that came.
+    /// Partitions of the last response that the next request waits for, and when that response came.
     fresh: Vec<TopicPartition>,
     applied_ms: i64,
     reviewed_ms: i64,
     is_in_flight: bool,
-    /// Large packets do not pass the link to the leader. Then no log start is told, without which nobody joins an ISR: a quiet
-    /// partition would join, and hold up its next write.
+    /// The link to the leader drops large packets. Requests then omit the log start, which keeps this broker out of ISRs:
+    /// otherwise an idle partition would join and delay its next write.
     pub loses_large: bool,
 }
 
@@ -252,8 +256,9 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
         self.forgotten.extend(old.into_keys());
     }
 
-    /// Makes partitions due whose own retention has moved the log start, since the leader sends consumers here by it, and
-    /// those that are offline or whose disk ails, since the leader would take them for caught up.
+    /// Makes partitions due that have news for the leader:
+    /// - Their own retention moved the log start, which the leader uses to send consumers here.
+    /// - They are offline or their disk is unhealthy, and the leader would otherwise consider them caught up.
     fn review(&mut self, now: Now) {
         if now.mono_ms - self.reviewed_ms < REVIEW_MS {
             return;
@@ -336,7 +341,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
         false
     }
 
-    /// For `arrival`: memory for so many bytes of a partition's records, if they are to go past the page cache.
+    /// For `direct_receive`: a buffer for this many bytes of a partition's records, if they are to bypass the page cache.
     pub fn buffer(&self, id: TopicPartition, len: usize) -> Option<Buffer> {
         self.slots.get(&id)?.partition.buffer(len)
     }
@@ -386,7 +391,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
                 }
                 let Err(stuck) = copied else {
                     (slot.stuck_ms, slot.is_reported) = (None, false);
-                    // The consent to begin anew has none, and the copy that follows must keep the pace.
+                    // The permission to reset has no high watermark, and the copy that follows must be throttled.
                     slot.high_watermark = Some(answer.high_watermark).filter(|offset| *offset >= 0);
                     // Acknowledgements wait for the next request, so that must not wait for the sync of a move.
                     if !slot.takes_turns() {

@@ -1,8 +1,10 @@
-//! A replica of a partition: the synchronous doing between `rules` and `storage`, run by the broker and by the simulator.
+//! Partition replicas: the synchronous code that connects `rules` to `storage`, run by the broker and by the simulator.
 //!
-//! `partition` wraps a log and its machine, `config` is what it reads of its topic's configs, `load` reads a
-//! coordinator's records back. `replicas` are those of one broker, as the image says; `session` and `fetcher` are the leader's
-//! and the follower's end of replication, `arrival` receives the leader's answers, and `parts` cuts up those of a move.
+//! - `partition` wraps a log and its state machine; `config` has the topic configs that it uses.
+//! - `replicas` keeps one broker's replicas in line with the metadata image.
+//! - `session` and `fetcher` are the leader's and the follower's end of replication.
+//! - `direct_receive` receives the leader's responses, `parts` splits those of a move, and `throttles` limits their rate.
+//! - `load` reads a coordinator's records back.
 
 pub mod config;
 pub mod direct_receive;

@@ -1,7 +1,8 @@
-//! Reads the records of a coordinator's partition back, when its broker begins to lead it.
+//! Loads the records of a coordinator's partition when this broker becomes its leader.
 //!
-//! Invariants: a record that does not parse is skipped and named in the log, since refusing all groups for it would
-//! be worse; a partition that cannot be read to its end is an error, since its groups would show old offsets.
+//! Invariants:
+//! - A record that does not parse is skipped and logged, because refusing all groups would be worse.
+//! - A partition that cannot be read to its end is an error, because its groups would show old offsets.
 
 use crate::partition::{Partition, Wake};
 use bytes::Bytes;
@@ -78,7 +79,7 @@ pub fn entries<D: Disk>(reader: &Reader<D>, start: i64, end: i64) -> Result<Vec<
     Ok(out)
 }
 
-/// Where a replica stands for its coordinator; `None` if it does not lead. Times are monotonic milliseconds.
+/// The replica's state as its coordinator needs it; `None` if it does not lead. Times are monotonic milliseconds.
 pub fn standing<D: Disk, W: Wake>(p: &Partition<D, W>, controller_heard_ms: Option<i64>) -> Option<Standing> {
     let l = p.leading()?;
     Some(Standing {
@@ -112,7 +113,7 @@ pub fn transactions<D: Disk, W: Wake>(
     })
 }
 
-/// Up to the log end and not to the high watermark: a new leader's may lie below what its predecessor has answered.
+/// Reads to the log end, because a new leader's high watermark may be below what the previous leader acknowledged.
 fn whole<D: Disk, W: Wake, R>(
     p: &Partition<D, W>,
     epoch: i32,
@@ -123,7 +124,7 @@ fn whole<D: Disk, W: Wake, R>(
     let failure = match ends().map(|e| (e.log_end, read(e.log_start, e.log_end))) {
         Some((end, Ok(records))) => return Ok((end, records)),
         Some((_, Err(e))) if !matches!(e, LogError::Stale) && ends().is_some() => e,
-        // A log that was cut or cleaned under the reader is not damaged.
+        // A log that was truncated or compacted during the read is not damaged.
         _ => LogError::Offline(p.why_offline().ok_or(Unread::NotYet)?),
     };
     tracing::error!("{}-{}: its {what} are not available: {failure}", p.topic, p.id.partition.0);

@@ -1,4 +1,4 @@
-//! Replicas that are moved away and back: their logs, what their leader believes of them, and their pace.
+//! Replicas that are moved away and back: their logs, what their leader believes of them, and their throttle.
 
 use crate::cache_test::{large, one_record};
 use crate::rig_test::{Cluster, ID};

@@ -1,8 +1,14 @@
-//! An answer of a move in several responses, so that records of replicas in sync wait behind a part and not behind a whole batch.
+//! Splits a moving partition's records over several responses, so that in-sync replicas wait behind a part, not a whole batch.
 //!
-//! The follower allows it in a request's `replica_directory_id`, which holds the bytes of a part. Each part has its place and the
-//! whole length in `current_leader`. Invariants: parts follow each other without a new request for the partition; only the last
-//! has the rest of the answer; whoever knows nothing of parts asks for none and sends none. Used by `fetcher` and `session`.
+//! The follower opts in by putting the part size into the request's `replica_directory_id`. Each part carries its position and
+//! the total length in `current_leader`.
+//!
+//! Invariants:
+//! - Parts follow each other without a new request for the partition.
+//! - Only the last part has the partition's other response fields.
+//! - A broker that does not know parts neither asks for nor sends them.
+//!
+//! Used by `fetcher` and `session`.
 
 use crate::partition::records_of;
 use bytes::Bytes;
@@ -12,10 +18,10 @@ use protocol::{Records, Uuid};
 use std::borrow::Cow;
 use storage::disk::direct::Buffer;
 
-/// Longer answers come whole, because the follower takes memory for all of one at its first part.
+/// Longer records are sent whole, because the follower allocates the total length at the first part.
 const WHOLE_MAX: usize = 16 << 20;
 
-/// Lets the answer come in parts of so many bytes.
+/// Lets the records come in parts of this many bytes.
 pub(crate) fn allow(asked: &mut FetchPartition, bytes: u64) {
     asked.replica_directory_id = Uuid(u128::from(bytes).to_be_bytes());
 }
@@ -25,8 +31,8 @@ pub(crate) fn allowed(asked: &FetchPartition) -> Option<u64> {
     u64::try_from(u128::from_be_bytes(asked.replica_directory_id.0)).ok().filter(|bytes| *bytes > 0)
 }
 
-/// The most bytes that one response has of an answer of `len`. A part grows with the time that the follower took to ask again, so
-/// that a slow link or a busy connection does not slow the move down.
+/// The most bytes that one response carries of records of length `len`. A part grows with the follower's round trip time, so that
+/// a slow link or a busy connection does not slow the move down.
 pub(crate) fn bytes_max(asked: &FetchPartition, len: usize, round_trip_ms: i64) -> usize {
     let bytes = allowed(asked).filter(|_| len <= WHOLE_MAX).unwrap_or(u64::MAX);
     usize::try_from(bytes.saturating_mul(round_trip_ms.max(1).unsigned_abs())).unwrap_or(usize::MAX)
@@ -47,8 +53,8 @@ enum Memory {
 pub(crate) struct Gathered(Option<Box<(Memory, usize)>>);
 
 impl Gathered {
-    /// The whole answer, or `None` until its last part. `buffer` may give memory of so many bytes. After an error the
-    /// connection must be closed.
+    /// The partition's whole response, or `None` until its last part. `buffer` may supply memory of the given size. After an
+    /// error the connection must be closed.
     pub fn add<'a>(
         &mut self,
         answer: &'a PartitionData,

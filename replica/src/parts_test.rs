@@ -1,4 +1,4 @@
-//! A move's answer in parts: what the follower makes of them, and what passes them.
+//! A move's response in parts: what the follower makes of them, and what passes them.
 
 use super::*;
 use crate::cache_test::one_record;

@@ -235,7 +235,7 @@ impl Cluster {
     pub fn deliver(&mut self, follower: i32, leader: i32, response: &FetchResponse) {
         let (now, mut response) = (self.now, response.clone());
         let fetcher = &mut self.connection(follower, leader).fetcher;
-        // As `arrival` does.
+        // As `direct_receive` does.
         for p in response.responses.iter_mut().flat_map(|t| &mut t.partitions) {
             let records = p.records.as_ref().map(Records::bytes).unwrap_or_default();
             if let Some(mut buffer) = fetcher.buffer(ID, records.len()) {

@@ -1,10 +1,15 @@
-//! A leader's end of one follower's connection: fetch requests in, responses out, without sockets or clocks.
+//! The leader's end of one follower's connection: Fetch requests in, responses out, without sockets or clocks.
 //!
-//! A request names only the partitions whose position changed, and partitions mark themselves when they have news, so a
-//! poll costs what changed. Invariants: a partition that was in a response is silent until a request names it again; a new
-//! high watermark alone ends a wait only where the follower serves consumers; what did not fit into a response comes
-//! first in the next; records that a replica outside the ISR needs from disk are read beside the responses, four
-//! partitions at a time, so that acknowledgements do not wait for a move's reads; nor for all of its answer (`parts`).
+//! A request names only the partitions whose position changed, and partitions mark themselves when they have news, so a poll
+//! costs only as much as changed.
+//!
+//! Invariants:
+//! - A partition that was in a response is left out until a request names it again.
+//! - A new high watermark alone ends a wait only if the follower serves consumers.
+//! - What did not fit into a response comes first in the next.
+//! - Disk reads for a replica outside the ISR run in the background, four partitions at a time, so that acks do not wait for
+//!   them.
+//! - Acks do not wait for all of a move's records to be sent, either (`parts`).
 
 use crate::partition::{Partition, Wake};
 use crate::parts;
@@ -30,9 +35,9 @@ const WAIT_MS_MAX: i32 = 30_000;
 const BYTES_MAX: i32 = 64 << 20;
 /// For so long after roles changed, the follower may learn that it has more to ask for.
 const HURRY_MS: i64 = 1_000;
-/// Most followers learn it within a moment, and acknowledgements wait for them, so the first waits are the shortest.
+/// The first waits are the shortest, because most followers learn of new roles quickly and acks wait for them.
 const HURRIED_WAIT_MS_MIN: i64 = 2;
-/// Reads beside the responses. Each holds its records in memory, so further ones are part of a response.
+/// The most background reads at a time, because each holds its records in memory. Further reads are part of a response.
 const LOADS_MAX: u64 = 4;
 
 pub(crate) fn partition_id(topic: Uuid, partition: i32) -> TopicPartition {
@@ -93,12 +98,12 @@ pub struct Served {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ticket(TopicPartition, u64);
 
-/// An answer that waits for its records, or leaves in parts. To the follower it is like one that the network has held up.
+/// A partition's response that waits for its disk read, or is sent in parts. To the follower it looks like network delay.
 struct Held {
     ticket: Option<Ticket>,
     data: PartitionData,
     records: Option<Slice>,
-    /// Bytes of them that have left.
+    /// Bytes of the records that were sent.
     sent: usize,
 }
 
@@ -141,7 +146,7 @@ struct Slot<D: Disk, W: Wake> {
 }
 
 impl<D: Disk, W: Wake> Slot<D, W> {
-    /// What waits for the disk still answers a request for the same position.
+    /// The held response, if the new request is for the same position.
     fn held_for(&mut self, asked: &FetchPartition) -> Option<Box<Held>> {
         let position = |q: &FetchPartition| (q.current_leader_epoch, q.fetch_offset, q.last_fetched_epoch);
         self.held.take().filter(|_| position(&self.asked) == position(asked))
@@ -170,7 +175,7 @@ pub struct Session<D: Disk, W: Wake> {
     out: Served,
     room: u32,
     answered_ms: i64,
-    /// Whether records are in memory. Tests and the simulator have their own answer.
+    /// Tells whether records are in memory. Tests and the simulator replace it.
     pub is_resident: fn(&Slice) -> bool,
     /// Reads that `next_load` has not given out yet, and how many were asked for and have ended.
     loads: Vec<(Ticket, Slice, Steps)>,
@@ -228,7 +233,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
                 }
             }
         }
-        // The request may have lain in a socket while this process was frozen, but it was made after the last response.
+        // Use the time of the last response, because the request may have waited in the socket while this process was frozen.
         self.link.heard_ms.store(self.answered_ms, Ordering::Release);
         Ok(())
     }
@@ -297,7 +302,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
         Some(std::mem::take(&mut self.out))
     }
 
-    /// After each poll: records to read from disk. `loaded` must hear of each.
+    /// The next records to read from disk; call it after each poll. Report each result to `loaded`.
     pub fn next_load(&mut self) -> Option<(Ticket, Slice, Steps)> {
         self.loads.pop()
     }
@@ -350,7 +355,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
         self.out.push(id, data, Some(part).filter(|_| len > 0));
     }
 
-    /// Adds a partition's news to the response; its high watermark alone only if that `is_leaving` anyway.
+    /// Adds a partition's news to the response. A new high watermark alone is added only if the response `is_leaving` anyway.
     fn look_at(&mut self, now: Now, id: TopicPartition, is_leaving: bool) {
         let round_trip_ms = self.round_trip_ms();
         let Some(slot) = self.slots.get_mut(&id) else { return };

@@ -1,14 +1,17 @@
-//! Whose turn it is among the replicas that are far behind one leader, and the paces of a broker.
+//! A broker's replication throttles, and the order in which replicas far behind one leader take turns.
 //!
-//! Invariants: a few partitions are copied at a time, the lowest first, so that moves end one after the other; one that waits
-//! costs a fetch nothing. Used by `fetcher` and `session`.
+//! Invariants:
+//! - Only a few partitions are copied at a time, the lowest first, so that moves finish one after the other.
+//! - A waiting partition adds no cost to a fetch.
+//!
+//! Used by `fetcher` and `session`.
 
 use parking_lot::Mutex;
 use protocol::ids::TopicPartition;
 use rules::cluster::moves::throttle::Throttle;
 use std::collections::BTreeMap;
 
-/// A replica outside the ISR gets no more at once, because acknowledgements of other partitions wait behind its records.
+/// The most bytes per fetch for a replica outside the ISR, because acks of other partitions wait behind its records.
 pub(crate) const CATCH_UP_BYTES_MAX: i32 = 1 << 20;
 /// Partitions of unknown size that are asked for at a time. Most of many are small.
 const TURNS_MAX: usize = 4;
@@ -35,7 +38,7 @@ pub(crate) struct Throttles {
     pub leader: Mutex<Throttle>,
 }
 
-/// Which pace a follower keeps.
+/// Which throttle applies to a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
     Moves,
@@ -63,7 +66,7 @@ impl Throttles {
 pub(crate) struct Line {
     /// Each with whether it is known to be behind.
     waiting: BTreeMap<TopicPartition, bool>,
-    /// They have had their turn, and no answer yet.
+    /// Partitions that have had their turn and await the response.
     asked: Vec<TopicPartition>,
     reviewed_ms: i64,
 }
@@ -81,7 +84,7 @@ impl Line {
         self.waiting.is_empty()
     }
 
-    /// Now and then: those that waited, to be judged anew.
+    /// Every `REVIEW_MS`, takes out the waiting partitions so that they are evaluated again.
     pub fn review(&mut self, now_ms: i64) -> BTreeMap<TopicPartition, bool> {
         if self.is_empty() || now_ms - self.reviewed_ms < REVIEW_MS {
             return BTreeMap::new();
@@ -94,7 +97,8 @@ impl Line {
     /// Those whose turn it is, with the bytes for each; or the milliseconds after which to ask again.
     pub fn turns(&mut self, pace: &mut Throttle, now_ms: i64) -> Result<(Vec<TopicPartition>, i64), i64> {
         let room = pace.room(now_ms)?;
-        // One piece costs one sync. And under a very low rate, only one gets the whole batch that it may always have.
+        // Fetch one partition at a time where possible, because each costs a sync. At a very low rate, too, so that only one gets
+        // the whole batch that a fetch always allows.
         let is_known = self.waiting.first_key_value().is_some_and(|(_, is_known)| *is_known);
         let most = if is_known { 1 } else { TURNS_MAX.min(usize::try_from(room).unwrap_or(TURNS_MAX)) };
         let free = most.saturating_sub(self.asked.len());

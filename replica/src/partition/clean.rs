@@ -1,7 +1,8 @@
-//! Compaction of a partition's log (`cleanup.policy=compact`): plans under the lock, works outside it.
+//! Compaction of a partition's log (`cleanup.policy=compact`): planned under the lock, run outside it.
 //!
-//! Invariant: nothing at or above the last stable offset, the durable end or what the lake still needs is touched. Called by
-//! the cleaner's thread, one partition at a time.
+//! Invariant: nothing at or above the last stable offset, the durable end or the first offset that the lake needs is touched.
+//!
+//! Called by the cleaner's thread, one partition at a time.
 
 use super::{Partition, State, Wake};
 use storage::LogError;
@@ -15,8 +16,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         self.state.lock().log.whole_from()
     }
 
-    /// Compacts what is due below `below`, with at most `memory` bytes for keys. `go_on` is asked now and then; when it says
-    /// no, what was not begun is left for the next time. `None` if nothing was due.
+    /// Compacts what is due below `below`, with at most `memory` bytes for keys. If `go_on` returns false, the rest is left for
+    /// the next time. `None` if nothing was due.
     pub fn clean(
         &self,
         now_ms: i64,
@@ -35,7 +36,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             let mut s = self.state.lock();
             let s = &mut *s;
             let ends = s.machine.ends();
-            // A follower that compaction passes must copy the log anew, so one that is on its way is waited for.
+            // Wait for a follower that is catching up, because it must copy the whole log again if compaction overtakes it.
             let copied = s.machine.isr().and_then(|isr| isr.slowest_copy()).unwrap_or(i64::MAX);
             if copied < s.compacted_to() || s.is_to_be_cut() {
                 return Ok(None);
@@ -55,14 +56,14 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             return Ok(None);
         }
         if matches!(done, Err(LogError::NotReady)) && go_on() {
-            // It made way for a cut.
+            // Compaction stopped to make way for a truncation.
             return Ok(None);
         }
         self.dir.fail_if_fatal(done)
     }
 
     fn run_clean(&self, mut c: Cleaning<D>, go_on: &dyn Fn() -> bool) -> Result<Option<Cleaned>, LogError> {
-        // The last checkpoint may speak of a segment that is closed since and changes now.
+        // Checkpoint first, because the last record may describe as active a segment that is about to be rewritten.
         if let Some(me) = self.me() {
             self.dir.checkpoint_logs(&[me])?;
         }

@@ -1,6 +1,8 @@
-//! A partition's part in finding and healing damage: what `storage::damage` needs to know of the log, and the dir's thread.
+//! A partition's part in finding and repairing damage: gives `storage::damage` the log's epochs and the log dir's thread.
 //!
-//! Invariant: the lock is held for no read or write. All but `mend` block on the disk. Called by the server's `heal`, and by the lake.
+//! Invariant: the lock is never held during a read or write.
+//!
+//! All calls but `mend` block on the disk. Called by the server's `heal`, and by the lake.
 
 use super::{Partition, Wake};
 use bytes::Bytes;
@@ -14,7 +16,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         !self.state.lock().machine.view().others.is_empty()
     }
 
-    /// None on a single replica, because nobody could put a wrong one right.
+    /// The epochs to check batches against. Empty without other replicas, because nobody could repair a wrong epoch.
     fn epochs(&self) -> Epochs {
         let s = self.state.lock();
         if s.machine.view().others.is_empty() { Epochs::default() } else { s.log.epochs() }
@@ -47,8 +49,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         self.state.lock().log.compacted_to().is_some_and(|to| to <= offset)
     }
 
-    /// The batches of the offsets [from, to) for another replica, which has `len` bytes of them. `Some(None)` if this log has the
-    /// offsets in other batches, and `None` if it lacks them or is damaged there. An error may go by.
+    /// The batches of the offsets [from, to) for another replica, where they take `len` bytes. `Some(None)` if this log has those
+    /// offsets in different batches; `None` if it lacks them or is damaged there. An error may be temporary.
     pub fn sound_bytes(&self, from: i64, to: i64, len: u32) -> Result<Option<Option<Bytes>>, LogError> {
         if self.ends().log_end < to {
             return Ok(None);
@@ -67,20 +69,20 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         Ok(Some((at == to && all.len() == len as usize && self.is_uncompacted(from)).then(|| all.into())))
     }
 
-    /// Whether another replica may give its log up on the word of this one. It must be in the ISR, and must have no truncation
-    /// ahead, because that reads batches below the log start, which no scan covers.
+    /// Whether another replica may discard its log because this one is sound. This one must be in the ISR and have no truncation
+    /// ahead, because a truncation reads batches below the log start, which no scan covers.
     pub fn may_vouch(&self) -> bool {
         let s = self.state.lock();
         s.machine.view().is_in_isr && (s.machine.isr().is_some() || s.copy.is_confirmed())
     }
 
-    /// Has the dir's thread write `bytes` over a damaged range; `done` hears whether they fitted.
+    /// Has the log dir's thread write `bytes` over a damaged range; `done` is told whether they fitted.
     pub fn mend(&self, d: Damage, bytes: Bytes, done: impl FnOnce(bool) + Send + 'static) {
         let Some(me) = self.me.upgrade() else { return };
         let work = move |_: &_| {
             let _alone = me.marks.serve_alone();
             let epochs = me.state.lock().log.epochs();
-            // A file that cannot be opened, as that of a deleted topic, is no reason to give up the dir.
+            // A file that cannot be opened, such as a deleted topic's, must not fail the log dir.
             match me.reader.mend(&d, &bytes, &epochs) {
                 Err(e @ LogError::Sync(_)) => Err(e),
                 mended => mended.map(done).or(Ok(())),

@@ -1,7 +1,10 @@
-//! What the threads of a log dir do for a partition: upkeep, syncs, checkpoints, and news of what is durable.
+//! What a log dir's threads do for a partition: upkeep, syncs, checkpoints, and reporting the durable end.
 //!
-//! Invariants: the lock is never held over a write or a sync; an end is captured before it is made durable. Called by the
-//! dir's queue, for one partition by one thread at a time.
+//! Invariants:
+//! - The lock is never held during a write or a sync.
+//! - An end offset is captured before it is made durable.
+//!
+//! Called by the log dir's queue, by one thread at a time for each partition.
 
 use super::{Partition, Readable, Released, State, Wake};
 use parking_lot::MutexGuard;
@@ -85,7 +88,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                 (capture, s.copy.cached_bytes)
             };
             let Some(capture) = capture else {
-                // The active segment has no lasting name yet.
+                // The active segment lacks its final name.
                 self.upkeep()?;
                 continue;
             };
@@ -117,7 +120,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                 let mut s = self.state.lock();
                 let s = &mut *s;
                 if s.machine.is_offline() && !s.log.is_named() {
-                    // Its file will get no name any more.
+                    // The partition is offline, so no upkeep will rename its file.
                     return Err(LogError::Stale);
                 }
                 // The next start takes it for both the high watermark and the last stable offset.

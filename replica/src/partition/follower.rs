@@ -1,8 +1,13 @@
-//! A follower's side of a partition: what it asks its leader for, and what it does with the answer.
+//! The follower's side of a partition: what it fetches from its leader, and how it applies the response.
 //!
-//! Invariants: it asks only for its durable end; an answer counts only if leader epoch and log end are still those of the
-//! request; one that says "diverging" leads to a cut and to nothing else; what a leader compacted is copied from the
-//! beginning, because a tombstone or a marker may be gone whose records this log still has. Called by `fetcher`.
+//! Invariants:
+//! - A follower fetches only from its durable end.
+//! - A response applies only if the leader epoch and the log end are still those of the request.
+//! - A response with a diverging epoch leads to a truncation and nothing else.
+//! - If the leader's compaction has passed this log's end, the log is copied from the start, because a tombstone or marker may be
+//!   gone whose records it still has.
+//!
+//! Called by `fetcher`.
 
 use super::{Partition, State, Wake, inherit};
 use bytes::Bytes;
@@ -24,11 +29,11 @@ use wrong::Rule;
 
 /// For so long after the lake had records to convert, a follower expects it to read the next ones.
 const CONVERTED_MS: i64 = 60_000;
-/// Work on the dir's thread that failed is not begun again earlier.
+/// The delay before failed work on the log dir's thread is retried.
 const RETRY_MS: i64 = 200;
 
-/// The offset by which a replica asks whether it may begin its log anew. Its own image cannot tell, because the leader may be about
-/// to take it back into the ISR for what it had before.
+/// The fetch offset with which a replica asks for permission to reset its log. Its own image cannot decide that, because the
+/// leader may be about to add it back to the ISR based on its old log.
 pub(super) const GIVES_UP: i64 = -1;
 
 /// What a replica keeps as a follower.
@@ -37,7 +42,7 @@ pub(super) struct Copying {
     pub repair: Option<Repair>,
     /// The producers with which the planned reset begins.
     pub inherited: Producers,
-    /// It is offline, and a new copy of the leader's log would cure that.
+    /// The replica is offline, and a fresh copy of the leader's log would fix that.
     pub is_damaged: bool,
     /// The dir's thread has been asked for the repair, or to save the log start.
     pub is_submitted: bool,
@@ -50,7 +55,7 @@ pub(super) struct Copying {
     pub cached_bytes: Option<u32>,
     /// The leader's log start, once it has agreed with this log in this epoch.
     leader_start: Option<i64>,
-    /// The state of the leader's compaction for which the log began anew.
+    /// The leader's compaction state for which the log was last reset.
     compaction: Option<SnapshotId>,
 }
 
@@ -64,7 +69,7 @@ impl Copying {
         self.leader_start.is_some() && self.repair.is_none()
     }
 
-    /// What an earlier leader said is void.
+    /// Forgets what the previous leader said.
     pub fn begin_epoch(&mut self, role: Role, high_watermark: i64) {
         (self.repair, self.leader_start, self.compaction, self.needs_file) = (None, None, None, false);
         (self.cached_bytes, self.inherited) = (None, Producers::default());
@@ -74,7 +79,7 @@ impl Copying {
     }
 }
 
-/// What a follower is to its partition.
+/// A follower's relation to the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Standing {
     InSync,
@@ -85,11 +90,11 @@ pub(crate) enum Standing {
 
 /// Whether a follower can ask for more.
 pub(crate) enum Ask {
-    /// With `again` it has more to tell soon: its log start is on the way to the disk.
+    /// `again`: it has more to report soon, because its log start is being checkpointed.
     Ready { position: FetchPartition, again: bool, standing: Standing },
     /// It waits for its disk; the token is woken.
     Busy,
-    /// It is offline, rests because its disk ails, or does not follow in this epoch.
+    /// It is offline, has stepped aside because its disk is unhealthy, or does not follow in this epoch.
     Away,
 }
 
@@ -105,10 +110,10 @@ impl Ask {
     }
 }
 
-/// Why an answer brought a follower no further.
+/// Why a response did not advance a follower.
 #[derive(Debug)]
 pub(crate) enum Stuck {
-    /// The two brokers have different images: that passes.
+    /// The two brokers have different metadata images, which is temporary.
     Early,
     Failed(String),
 }
@@ -118,7 +123,7 @@ impl<D: Disk, W: Wake> State<D, W> {
         matches!(self.machine.view().role, Role::Follower(_)) && self.machine.leader_epoch() == epoch
     }
 
-    /// Whether it must begin anew, and has not got the leader's consent yet.
+    /// Whether the replica must reset its log and does not have the leader's permission yet.
     fn wants_to_give_up(&self) -> bool {
         if self.machine.is_offline() {
             return self.copy.is_damaged && self.copy.repair != Some(Repair::ANEW);
@@ -160,7 +165,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         (agrees && !s.machine.is_offline()).then(|| s.machine.leader_epoch())
     }
 
-    /// What to ask the leader of `epoch` for. Sets going what must be done before.
+    /// What to fetch from the leader of `epoch`. Starts any work that must come first.
     pub(crate) fn ask(&self, now: Now, epoch: i32, token: &W::Fetch) -> Ask {
         let mut state = self.state.lock();
         let s = &mut *state;
@@ -187,10 +192,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             (s.copy.is_submitted, s.copy.retry_ms) = (true, Some(now.mono_ms + RETRY_MS));
         }
         let is_synced = ends.durable_end >= ends.log_end || wrong::is(Rule::UnsyncedReplicaCounted);
-        // Only the checkpoint keeps inherited producers: a start without it would find records, and go on without them.
+        // Wait for the checkpoint, because only it stores inherited producers: a restart would keep the records but lose them.
         let is_saved = s.copy.saved_start >= 0 || s.machine.producers.is_empty();
         let is_repaired = s.copy.repair.is_none() && !s.machine.is_repairing() && is_saved;
-        // Without a folder that has its generation, a start would take the journal's runs of its former life for lost records.
+        // Create the folder with its generation first, or a restart would take a removed log's journal runs for lost records.
         let makes_file =
             is_repaired && s.log.has_unsaved_generation() && !std::mem::replace(&mut s.copy.needs_file, true);
         let ask = if is_synced && is_repaired && !s.copy.needs_file {
@@ -235,8 +240,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         s.copy.cached_bytes.and_then(|_| s.log.buffer(len))
     }
 
-    /// Takes the leader's answer to `asked`: appends its records, or plans the cut or reset that it calls for.
-    /// If it adds itself to `unsynced`, the caller must ask for its sync, also after an error.
+    /// Applies the leader's response to `asked`: appends its records, or plans the truncation or reset that it calls for. If the
+    /// partition adds itself to `unsynced`, the caller must request its sync, also after an error.
     pub(crate) fn replicate(
         &self,
         now: Now,
@@ -279,7 +284,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             s.machine.cached_bytes(answer.high_watermark, is_read).and(records_of(answer)).zip(Some(steps));
         let copied = if needs_file { Ok(()) } else { self.copy(&mut s, now, batches, unread) };
         if is_empty && matches!(copied, Err(LogError::OutOfRange { offset, .. }) if offset < end) {
-            // It began where an earlier leader had the start of a batch, and this one has none.
+            // The empty log starts at an earlier leader's batch boundary, which is inside a batch of this leader.
             return s.plan_reset(0, compaction, Producers::default());
         }
         if let Err(LogError::OutOfRange { .. }) = copied {
@@ -288,7 +293,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         s.copy.leader_start = Some(answer.log_start_offset);
         s.copy.cached_bytes = s.machine.cached_bytes(answer.high_watermark, is_read);
         let has_epoch = batches.is_empty() || s.log.last_epoch() == Some(asked.current_leader_epoch);
-        // Who is outside the ISR gets in only by catching up.
+        // Outside the ISR the log need not stay unverified, because the replica joins only by catching up.
         if has_epoch || !s.machine.view().is_in_isr {
             s.machine.set_in_doubt(false);
         }
@@ -366,7 +371,7 @@ pub(crate) fn records_of(answer: &PartitionData) -> Option<&Bytes> {
     }
 }
 
-/// The batches of an answer that is no refusal. `suspect` is called if they are damaged.
+/// The checked batches of a response that is not a refusal. `suspect` is called if they are damaged.
 fn checked<'a>(
     asked: &FetchPartition,
     answer: &'a PartitionData,

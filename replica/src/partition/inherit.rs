@@ -1,7 +1,7 @@
-//! What a replica that begins at its leader's log start learns of the producers before that offset.
+//! Passes the producer state before the leader's log start to a replica that begins there.
 //!
-//! Without it, the replica would store their repeated batches twice when it leads. The state travels as the one record of the
-//! answer that says OFFSET_OUT_OF_RANGE, because a broker of an earlier release accepts records there and ignores them.
+//! Without it, the replica would store those producers' retried batches twice once it leads. The state travels as the only record
+//! of the OFFSET_OUT_OF_RANGE response, because brokers of earlier releases accept and ignore records there.
 
 use bytes::Bytes;
 use protocol::records::{BatchBuilder, Codec, HEADER_LEN, NewRecord, RecordIter};
@@ -13,7 +13,7 @@ pub(super) fn len_max(producers: &Producers) -> usize {
     if producers.is_empty() { 0 } else { (producers.len() + 1) * 151 }
 }
 
-/// The records of the answer; `None` if there is no producer.
+/// The records for the response; `None` if there is no producer.
 pub(super) fn pack(producers: &Producers) -> Option<Bytes> {
     if producers.is_empty() {
         return None;

@@ -1,7 +1,9 @@
-//! A partition's role, and a leader's dealings with its followers: their fetches in, records and ISR proposals out.
+//! A partition's role, and the leader's side of replication: follower fetches in, records and ISR proposals out.
 //!
-//! Invariants: only a fetch in this leader epoch, of a log that agrees, counts; records leave only if the epoch is still
-//! the same after they were read; a follower is attached in the lock hold of its fetch, so that it misses no append.
+//! Invariants:
+//! - A fetch counts only if it is in this leader epoch and the follower's log does not diverge.
+//! - Records are sent only if the epoch is still the same after they were read.
+//! - A follower is attached under the same lock that handles its fetch, so that it misses no append.
 
 use super::follower::GIVES_UP;
 use super::open::behind_lake;
@@ -30,7 +32,7 @@ use wrong::Rule;
 pub struct Leading {
     pub epoch: i32,
     pub ends: Ends,
-    /// The log's end when the lead began.
+    /// The log end when this leadership began.
     pub epoch_start: i64,
     /// The partition has other replicas.
     pub is_replicated: bool,
@@ -38,16 +40,16 @@ pub struct Leading {
     pub heard_ms: Option<i64>,
 }
 
-/// What a partition wants to be changed in the image.
+/// A metadata change that a partition proposes.
 pub(crate) enum Wish {
     /// In the name of the partition's leader, with its broker epoch.
     Isr((BrokerId, i64), IsrChange),
-    /// It is offline, and the ISR of this partition epoch has it and others.
+    /// Leave the ISR of this partition epoch: the replica is offline, and the ISR has other members.
     Leave(i32),
 }
 
 impl<D: Disk, W: Wake> Partition<D, W> {
-    /// Takes over what an image says; repeating it changes nothing. `in_lake` is how far the lake has the partition.
+    /// Applies a metadata image; idempotent. `in_lake` is the offset up to which the lake has the partition.
     pub fn follow(&self, now: Now, view: View, in_lake: Option<i64>) {
         let end = self.ends().log_end;
         let is_checked = view.role == Role::Leader || wrong::is(Rule::FollowerBehindLakeOffline);
@@ -70,7 +72,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             s.copy.begin_epoch(s.machine.view().role, before.high_watermark);
             wake.extend(s.unready.drain(..).chain(s.unverified.drain(..)));
         }
-        // Who waits for the followers' log start may have waited for a member that is none any more.
+        // On a leader, wake waiters for the low watermark, because the member that they waited for may have left the ISR.
         let is_more = is_new || is_closed || s.machine.isr().is_some() || s.machine.ends() != before;
         // It has got its first follower, so what is in the page cache must be synced.
         let sync = was_caching && !s.machine.write_caching() && before.durable_end < before.log_end;
@@ -105,7 +107,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         Ok(())
     }
 
-    /// The broker has started, and cannot know whether this log has all that it had.
+    /// Marks the log as unverified, because after a restart the broker cannot know whether it lost records.
     pub(crate) fn doubt(&self) {
         self.state.lock().machine.set_in_doubt(true);
     }
@@ -116,7 +118,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         (s.machine.view().role, s.machine.leader_epoch())
     }
 
-    /// `None` if it does not lead, is offline, or a cut or write from its time as a follower still runs.
+    /// `None` if it does not lead, is offline, or a truncation or write from its time as a follower still runs.
     pub fn leading(&self) -> Option<Leading> {
         let s = self.state.lock();
         s.machine.check_epoch(-1).ok()?;
@@ -185,7 +187,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
     }
 
-    /// Takes note of a follower's fetch. If the logs agree, `link` hears of every change from now on.
+    /// Records a follower's fetch. If the logs agree, `link` is notified of every change from now on.
     pub(crate) fn fetched(
         &self,
         now: Now,
@@ -247,8 +249,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
     }
 
-    /// The answer to a follower, and its records: `None` if it lacks none or must wait, empty if they do not fit into `max` bytes.
-    /// With OFFSET_OUT_OF_RANGE they hold the producer state at the log start.
+    /// The response to a follower, and its records: `None` if it lacks none or must wait, empty if they do not fit into `max`
+    /// bytes. With OFFSET_OUT_OF_RANGE they hold the producer state at the log start.
     pub(crate) fn offer(
         &self,
         to: BrokerId,
@@ -321,7 +323,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         ErrorCode::KAFKA_STORAGE_ERROR
     }
 
-    /// Looks at the clocks. `me` is this broker with its epoch. It adds itself to `awake` when it needs the next tick.
+    /// Runs the time-based checks. `me` is this broker with its epoch. The partition adds itself to `awake` if it needs the next
+    /// tick.
     pub(crate) fn tick(
         &self,
         now: Now,
@@ -345,7 +348,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             Wish::Isr(by, IsrChange { partition: self.id, leader_epoch, partition_epoch, isr, successor })
         };
         if s.machine.isr().is_none() {
-            // A leader that has not agreed with this log may have less.
+            // Withdraw only after the leader has agreed with this log, because otherwise the leader may have fewer records.
             self.dir.health.trouble().filter(|_| s.copy.is_confirmed())?;
             return s.machine.withdraw(now.mono_ms).map(|(leader, isr)| change(leader, isr, None));
         }
@@ -357,7 +360,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             .filter_map(|(l, _)| Some((l.follower, l.heard_ms()?)))
             .for_each(|(id, ms)| machine.follower_heard(id, ms));
         let mut sent_away: Released<W> = SmallVec::new();
-        // Fetches that wait look again, and are sent away, too.
+        // If the leader is now cut off, parked fetches are woken and refused too.
         let is_news = s.machine.check_contact(heard_ms, since_ms, |t, a| sent_away.push((t, a)));
         let is_more = s.machine.review(now.mono_ms) || is_news;
         let successor = s.machine.successor(now.mono_ms);

@@ -1,7 +1,11 @@
-//! A replica that was moved to other brokers: its log is removed, and it may come back.
+//! Removes the log of a replica that was moved to other brokers, and handles its return.
 //!
-//! Invariants: it stays the same object, so that nothing of its former life works in the folder of the next; a removal that has not
-//! begun when it comes back never does; a compaction is waited for, and stops early. Called by `replicas`.
+//! Invariants:
+//! - The replica stays the same object, so that no work for the old log runs in the new log's folder.
+//! - A removal that has not begun when the replica returns is cancelled.
+//! - A removal waits for a running compaction, which stops early.
+//!
+//! Called by `replicas`.
 
 use super::{Partition, Wake};
 use parking_lot::MutexGuard;
@@ -15,7 +19,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         self.submit_removal();
     }
 
-    /// It goes on with what it has: its former log, or an empty one.
+    /// Cancels a pending removal. The replica continues with its old log, or an empty one.
     pub(crate) fn come_back(&self) {
         self.state.lock().is_leaving = false;
     }

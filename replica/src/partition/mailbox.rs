@@ -1,9 +1,12 @@
-//! What other threads may leave for a task: mail, and the news that something can be read. One notification is enough
-//! until the task has looked.
+//! A task's mailbox, where other threads leave messages or signal that there is something to read.
 //!
-//! Invariant: a wake-up is never lost: mail is put in before `filled` is raised, and the task registers its waker
-//! before it lowers `filled` and looks. tests/loom.rs takes this very file through every interleaving of two threads,
-//! so what it needs from `super::sync` is all that it may share. Called through `wake`.
+//! One notification is enough until the task has looked.
+//!
+//! Invariant: no wake-up is lost. Mail is put in before `filled` is set, and the task registers its waker before it clears
+//! `filled` and looks.
+//!
+//! tests/loom.rs runs this very file through every interleaving of two threads, so all shared state must use the types of
+//! `super::sync`. Called through `wake`.
 
 use super::sync::{AtomicBool, Mutex, Ordering};
 use std::task::{Context, Poll, Waker};
@@ -54,7 +57,7 @@ impl<M> Mailbox<M> {
     }
 
     pub fn wake(&self) {
-        // An exchange like all others here: each side sees the other's last word.
+        // A swap, like every access here, so that each side sees the other's last write.
         self.readable.swap(true, Ordering::AcqRel);
         self.notify();
     }

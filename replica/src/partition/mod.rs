@@ -1,8 +1,11 @@
-//! The doing around the partition machine: one lock, one log, the dir's thread behind it.
+//! A partition replica: the partition state machine and its log under one lock, served by the log dir's threads.
 //!
-//! Invariants: from lock to unlock there is one synchronous function without any sync, create or await; what
-//! readers may see is published after the commit, in the same lock hold; whoever waits was registered in the lock
-//! hold of the decision. Generic over the disk and the waiters, so that the simulator runs this very code.
+//! Generic over the disk and the waiters, so that the simulator runs this very code.
+//!
+//! Invariants:
+//! - From lock to unlock there is one synchronous function, without any sync, file creation or await.
+//! - What readers may see is published after the commit, before the lock is released.
+//! - A waiter is registered under the same lock as the decision that makes it wait.
 
 mod clean;
 mod damage;
@@ -21,7 +24,7 @@ mod retention;
 mod transactions;
 pub mod wake;
 
-/// What `mailbox` shares between threads; its test brings others.
+/// The synchronisation types of `mailbox`; the loom test substitutes its own.
 mod sync {
     pub use parking_lot::Mutex;
     pub use std::sync::atomic::{AtomicBool, Ordering};
@@ -54,7 +57,7 @@ use storage::flush::{FlushTarget, Marks};
 use storage::read::Reader;
 use wrong::Rule;
 
-/// Who waits for a partition: producers for an ack, fetchers for something to read.
+/// How waiters are woken: producers wait for an ack, fetches for something to read.
 pub trait Wake: Send + Sync + 'static {
     type Ack: Send;
     type Fetch: Send + Clone;
@@ -65,7 +68,7 @@ pub trait Wake: Send + Sync + 'static {
 #[derive(Debug)]
 pub enum Produced {
     Now(Ack),
-    /// The token will hear.
+    /// The ack will be sent to the token.
     Waiting,
 }
 
@@ -74,7 +77,7 @@ struct State<D: Disk, W: Wake> {
     machine: PartitionMachine<W::Ack, W::Fetch>,
     /// Requests that wait for the first segment.
     unready: Vec<W::Fetch>,
-    /// Requests that wait for the transaction coordinator's word.
+    /// Requests that wait for the transaction coordinator's verification.
     unverified: Vec<W::Fetch>,
     /// The first segment could not be made for lack of space: requests are refused instead of waiting for it.
     no_space: bool,
@@ -84,13 +87,13 @@ struct State<D: Disk, W: Wake> {
     /// As a leader: the sessions of its followers, and how many compactions it began.
     links: Vec<(Arc<Link>, W::Fetch)>,
     cleanings: i32,
-    /// While it is not ticked: where it says that it must be again.
+    /// Set while the partition is not ticked: the set to join when it needs ticks again.
     resting: Cell<Option<Arc<Awake>>>,
     /// The followers that serve consumers, and so wait for each new high watermark.
     prompt: SmallVec<[BrokerId; 2]>,
     /// The lake has the offsets below this: none of them is given to a new record.
     in_lake: i64,
-    /// As a follower: how the copy stands, and the fetcher while that waits for this log's disk.
+    /// As a follower: the replication state, and the fetcher's token while it waits for this log's disk.
     copy: Copying,
     fetcher: Option<W::Fetch>,
     /// It was moved away, and its log is not removed yet.
@@ -186,7 +189,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         self.publish(&s.machine.ends());
     }
 
-    /// Publishes the ends, lets go of the lock and tells who waits. `is_more`: readers have something new to look at.
+    /// Publishes the ends, releases the lock and wakes waiters. `is_more`: readers have something new to look at.
     fn announce(&self, mut state: MutexGuard<'_, State<D, W>>, is_more: bool) {
         let mut readable: Readable<W> = SmallVec::new();
         let mut released: Released<W> = SmallVec::new();
@@ -266,7 +269,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
         let s = self.state.lock();
         match epoch.cmp(&s.machine.leader_epoch()) {
-            // One that is older than all that is left ends where the first of these begins.
+            // An epoch older than all remaining ones ends where the first of them begins.
             std::cmp::Ordering::Less => {
                 s.log.epoch_end(epoch).or_else(|| Some((epoch, s.log.first_epoch_start())))
             }
@@ -275,9 +278,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
     }
 
-    /// Registers a fetcher and says whether `moved` holds already, both in one lock hold, so that no wake-up is lost:
-    /// one that finds the partition moved may still have too little, and waits for the next move. `None`: it is offline,
-    /// or serves nobody.
+    /// Registers a fetch and evaluates `moved` under one lock, so that no wake-up is lost. It is registered even if `moved`
+    /// holds, because it may still have too few bytes. `None` if the partition is offline or serves no reads.
     pub fn park_fetch(&self, token: W::Fetch, moved: impl FnOnce(&Ends) -> bool) -> Option<(usize, bool)> {
         let mut s = self.state.lock();
         if s.machine.check_epoch(-1).is_err() && !s.lends() {

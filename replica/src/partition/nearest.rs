@@ -1,7 +1,9 @@
-//! Consumers that read from a follower: the lock around `rules::partition`'s decisions about them.
+//! Fetch from follower (KIP-392): takes the lock around the decisions of `rules::partition`.
 //!
-//! Invariants: a follower serves only a log that the leader of this epoch has agreed with, because an unclean election may
-//! have lost what is below its high watermark; while it has readers, it asks for each new high watermark at once.
+//! Invariants:
+//! - A follower serves only a log that this epoch's leader has agreed with, because an unclean election may have lost records
+//!   below its high watermark.
+//! - While a follower has consumers, it asks to be told of each new high watermark at once.
 
 use super::{Partition, State, Wake};
 use protocol::ids::BrokerId;
@@ -15,7 +17,7 @@ const READERS_MS: i64 = 60_000;
 #[derive(Clone, Copy, Debug)]
 pub struct Lent {
     pub ends: Ends,
-    /// What was read must be thrown away if the reader has another one afterwards: the log was cut meanwhile.
+    /// If the reader's generation differs after the read, the log was truncated and the bytes must be discarded.
     pub generation: u32,
 }
 

@@ -1,9 +1,12 @@
-//! From what a log dir holds to a replica's log and producer state. The simulator restarts through this, too.
+//! Opens a replica's log and producer state from a log dir, in the broker and in the simulator.
 //!
-//! Invariants: a log that the checkpoint lists but the disk lacks is offline, never empty; so is one whose durable
-//! data is gone, or that ends below what the lake has committed; the producer state ends exactly where the log does.
-//! Silence of producers is counted from the opening on, on the monotonic clock.
-//! Called by `replicas`, for several partitions at a time at start.
+//! Invariants:
+//! - A log that the checkpoint lists but the disk lacks is offline, never empty.
+//! - So is a log that has lost durable data, or that ends below what the lake has committed.
+//! - The producer state ends exactly where the log does.
+//! - Producer expiry counts from the opening, on the monotonic clock.
+//!
+//! Called by `replicas`, for several partitions in parallel at startup.
 
 use protocol::ids::TopicPartition;
 use protocol::records::Marker;
@@ -38,8 +41,8 @@ pub fn folders<D: Disk>(dirs: &[Arc<LogDir<D>>]) -> Result<Folders<D>, LogError>
     Ok(out)
 }
 
-/// The dir that lists the log, or has its folder, or that a new one should go to: one that works, with the fewest
-/// partitions. `None` without any dir.
+/// The log dir that lists the log or has its folder; for a new log, the working one with the fewest partitions. `None` if there
+/// is no log dir.
 pub fn place<D: Disk>(
     dirs: &[Arc<LogDir<D>>],
     folders: &Folders<D>,
@@ -105,8 +108,8 @@ pub fn open<D: Disk>(
     })
 }
 
-/// Where a replica goes that is being added: to what is left of a former life of it, or like any new one. Unlike `place`, it does
-/// not keep the journal's runs of that life.
+/// The log dir for a replica that is being added: the one with remains of its earlier log, or else as for any new log. Unlike
+/// `place`, it does not keep the earlier log's journal runs.
 pub fn place_new<D: Disk>(dirs: &[Arc<LogDir<D>>], tp: &TopicPartition) -> Option<Placement<D>> {
     // After an error the log is opened, which tells the reason.
     let has_folder = |d: &LogDir<D>| d.disk.exists(&d.folder(tp)).unwrap_or(true);
@@ -120,16 +123,16 @@ fn emptiest<D: Disk>(dirs: &[Arc<LogDir<D>>]) -> Option<&Arc<LogDir<D>>> {
     dirs.iter().min_by_key(|d| (d.is_failed(), d.placed()))
 }
 
-/// Whether the log's folder tells its generation, by a segment or by `cuts`. A kill can come before either is written, and the log
-/// would then take the journal's runs of a former life for its own.
+/// Whether the log's folder records its generation, in a segment name or in `cuts`. A kill can come before either is written, and
+/// the log would then take an earlier log's journal runs for its own.
 fn has_begun<D: Disk>(at: &Placement<D>, tp: &TopicPartition) -> bool {
     let tells = |name: &String| name == storage::cuts::FILE || storage::segment::parse_name(name).is_some();
     // After an error the log is opened, which tells the reason.
     at.has_folder && at.dir.disk.list(&at.dir.folder(tp)).map_or(true, |names| names.iter().any(tells))
 }
 
-/// The log of a replica that is being added. Until it has begun it is empty, whatever the dir knows of a former life. `former` is
-/// above all generations of such a life, if there can have been one.
+/// Opens the log of a replica that is being added. Unless `has_begun`, it is empty, whatever the log dir knows of an earlier log.
+/// `former` is above all generations of an earlier log, if there can have been one.
 pub fn open_new<D: Disk>(
     at: &Placement<D>,
     tp: &TopicPartition,
@@ -141,8 +144,8 @@ pub fn open_new<D: Disk>(
         open(at, tp, config, None, now)
     } else {
         if at.is_listed || at.dir.is_in_journal(tp) {
-            // Its folder was taken away while it was copied. What the dir knows of that must not vouch for the next files.
-            // A record that cannot be read vouches for nothing.
+            // The folder was removed during the copy. Start a higher generation, so that the old checkpoint record and journal
+            // runs do not apply to the new files. An unreadable record applies to nothing.
             let record = at.dir.checkpoint_of(tp).inspect_err(|e| tracing::warn!("{tp} is copied anew: {e}"));
             let listed = record.ok().flatten().map_or(0, |c| c.generation);
             former = former.max(Some(listed.max(at.dir.generation_in_journal(tp))));
@@ -158,8 +161,8 @@ pub fn open_new<D: Disk>(
     opened
 }
 
-/// A generation above those of all logs that a broker has had of a partition and removed. Each cut needs an election, and each
-/// election and move raises the partition epoch, so this needs no note on disk.
+/// A generation above those of all removed logs of this partition on a broker. It need not be stored, because each truncation
+/// needs an election, and each election and move raises the partition epoch.
 pub fn former_generation(p: &metadata::Partition) -> Option<u32> {
     const PER_EPOCH: u32 = 256;
     const EPOCHS: u32 = (1 << 31) / PER_EPOCH;
@@ -193,7 +196,7 @@ impl Replayed {
             }
             Replay::Batch(h, batch) => {
                 let Some(p) = &mut self.producers else { return };
-                // As if it came now: neither a client's timestamp nor a jump of the wall clock may make it expire.
+                // Use the current time, because neither a client's timestamp nor a wall clock jump may expire the producer.
                 p.record(h, h.base_offset, self.now_ms);
                 if let Some(marker) = Marker::of_batch(h, batch) {
                     let ended = p.end(h, marker, h.base_offset, self.now_ms);

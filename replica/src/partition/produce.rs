@@ -1,4 +1,4 @@
-//! Appends a producer's batch: the machine plans it, the log writes it, and the producer waits for its acknowledgement.
+//! Appends a producer's batch: the state machine plans it, the log writes it, and the producer waits for its ack.
 
 use super::transactions;
 use super::{Partition, Produced, Readable, State, Wake};
@@ -20,7 +20,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if s.log.is_ready() || s.machine.check_epoch(-1).is_err() {
             return true;
         }
-        // Each refused request has the disk looked at again.
+        // Each refused request triggers another attempt to create the segment.
         let refused = s.no_space;
         if !refused {
             s.unready.push(token.clone());
@@ -33,8 +33,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         refused
     }
 
-    /// Decides, appends and commits one validated batch. With `wait_all` the answer waits until what it rests on
-    /// is below the high watermark; `token` is then who hears it.
+    /// Decides, appends and commits one validated batch. With `wait_all`, the ack goes to `token` once the records that it
+    /// depends on are below the high watermark.
     pub fn produce(
         &self,
         now: Now,
@@ -47,7 +47,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         self.write(-1, now, batch, h, origin, wait_all, token)
     }
 
-    /// The same with `wait_all`, for a batch that rests on what was read in leader epoch `epoch`: any other refuses it.
+    /// Like `produce` with `wait_all`, for a batch based on reads in leader epoch `epoch`. It is refused in any other epoch.
     pub fn produce_in(
         &self,
         epoch: i32,
@@ -87,7 +87,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                 if let Refuse::Unverified(_) | Refuse::BehindRefused = r {
                     s.machine.not_appended(h, now.mono_ms);
                 }
-                // Its offsets are unstable until it hears this, and no lost record could give a producer its epoch back.
+                // Refuse a coordinator at once: its offsets are unstable until then, and no lost record could restore a
+                // producer's epoch.
                 if origin == Origin::Coordinator {
                     return Ok(Produced::Now(Ack::Refused(*r)));
                 }
@@ -147,8 +148,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         Ok(done)
     }
 
-    /// The log took nothing. If an upkeep can help it, as one that makes the next segment's file, it is asked for here: no
-    /// append that works may ever follow.
+    /// Handles a failed append. Requests an upkeep if one can help, for example by creating the next segment's file, because no
+    /// successful append may follow to request it.
     pub(super) fn refused(&self, state: MutexGuard<'_, State<D, W>>, why: LogError) -> LogError {
         let upkeep = state.log.wants_upkeep();
         drop(state);
@@ -157,7 +158,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         why
     }
 
-    /// Answers at once or registers who waits, in the lock hold of the decision; then asks for what follows an append.
+    /// Acks at once or registers the waiter, under the lock of the decision; then requests the sync and upkeep that are due.
     pub(super) fn conclude(
         &self,
         mut state: MutexGuard<'_, State<D, W>>,

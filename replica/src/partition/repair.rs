@@ -1,8 +1,10 @@
-//! Cutting and resetting a follower's log, and saving its log start, on the thread of its dir.
+//! Truncates or resets a follower's log and saves its log start, on the log dir's thread.
 //!
-//! Invariants: no sync, upkeep or checkpoint of the log runs meanwhile, so no durable end of the longer log is reported
-//! afterwards; a compaction is waited for, and stops early; a repair that has not begun when the leader epoch ends never
-//! does; ends and producer state change in one lock hold with the log.
+//! Invariants:
+//! - No sync, upkeep or checkpoint of the log runs meanwhile, so no durable end of the longer log is reported afterwards.
+//! - A repair waits for a running compaction, which stops early.
+//! - A repair that has not begun when the leader epoch ends is cancelled.
+//! - The ends and the producer state change together with the log, under one lock.
 
 use super::open::Replayed;
 use super::{Partition, State, Wake};
@@ -14,7 +16,7 @@ use storage::flush::FlushTarget;
 use storage::{Disk, LogError};
 
 impl<D: Disk, W: Wake> Partition<D, W> {
-    /// Takes the replica offline, unless it is. Once it follows a leader from outside the ISR, it copies that one's log.
+    /// Takes the replica offline, unless it already is. Once it follows a leader from outside the ISR, it copies the log afresh.
     pub fn set_damaged(&self, why: &str) {
         let mut s = self.state.lock();
         if !s.machine.is_offline() {
@@ -51,7 +53,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     fn repair(&self, now: Now) -> Result<(), LogError> {
         let _alone = self.marks.serve_alone();
         if matches!(self.state.lock().copy.repair, Some(Repair::Cut(_))) {
-            // Files get their names, and producer states are saved: a cut rests on both.
+            // A truncation needs final file names and saved producer states.
             self.upkeep()?;
         }
         let mut s = self.state.lock();
@@ -112,7 +114,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let producers = std::mem::take(&mut s.copy.inherited);
         let done = MutexGuard::unlocked(s, || plan.run());
         s.log.finish_reset(done)?;
-        // One whose topic or dir went meanwhile stays offline.
+        // A replica whose topic was deleted or whose log dir failed meanwhile stays offline.
         if std::mem::take(&mut s.copy.is_damaged) || !s.machine.is_offline() {
             s.machine.on_reset(to, producers);
         }

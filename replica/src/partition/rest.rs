@@ -1,7 +1,10 @@
-//! Partitions that time alone cannot change are not ticked, so an idle broker pays nothing for them.
+//! Skips ticks for partitions that time alone cannot change, so that idle ones cost nothing.
 //!
-//! Invariant: a partition with other replicas either rests, or is in `Awake`, or is being ticked; whatever changes one that rests
-//! calls `stir` in the same lock hold. Used by `Replicas::tick`.
+//! Invariants:
+//! - A partition with other replicas is resting, or in `Awake`, or being ticked.
+//! - Code that changes a resting partition calls `stir` under the same lock.
+//!
+//! Used by `Replicas::tick`.
 
 use super::{Partition, State, Wake};
 use parking_lot::Mutex;

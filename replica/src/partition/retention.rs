@@ -29,7 +29,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             return Ok(0);
         }
         if c.retention_ms >= 0 {
-            // What cannot be read is its readers' matter, and a topic may go meanwhile: no reason to give up the dir.
+            // An unreadable segment or a deleted topic must not fail the log dir; readers report the damage.
             self.reader.know_ages(now_wall_ms, c.retention_ms).map_err(|e| match e {
                 LogError::Sync(_) => e,
                 e => LogError::Corrupt(format!("ages of segments are not known: {e}")),
@@ -60,7 +60,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             self.dir.checkpoint_logs(&[me])?;
         }
         let (gone, folder) = {
-            // What an upkeep is at stays in the log, and would wait for the next time.
+            // Wait for a running upkeep, because `detach` would otherwise leave the segments for the next time.
             let _alone = self.marks.serve_alone();
             let mut s = self.state.lock();
             (s.log.detach(plan.delete), s.log.dir().to_path_buf())

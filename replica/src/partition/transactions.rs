@@ -1,6 +1,6 @@
-//! Transactions in a partition: the coordinator's word before the first batch, the marker at the end, who is in one.
+//! Transactions in a partition: verification with the coordinator before the first batch, markers, and the producers' state.
 //!
-//! Part of the partition: what holds for its appends holds here.
+//! The invariants of the partition's appends hold here too.
 
 use super::{Partition, Produced, Readable, Wake};
 use protocol::ErrorCode;
@@ -31,8 +31,8 @@ pub(super) fn count_added(before: usize, after: usize) {
 }
 
 impl<D: Disk, W: Wake> Partition<D, W> {
-    /// Whether a batch needs the transaction coordinator's word before it is produced (KIP-890). If so, `token` is woken
-    /// when the word is there.
+    /// Whether the transaction coordinator must verify a batch before it is produced (KIP-890). If so, `token` is woken when the
+    /// result arrives.
     pub fn verify(&self, now: Now, h: &BatchHeader, origin: Origin, token: &W::Fetch) -> Verify {
         let mut s = self.state.lock();
         let before = s.machine.verifications.count();
@@ -54,8 +54,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         waiting.iter().for_each(W::readable);
     }
 
-    /// Appends the marker that ends a producer's transaction. The answer waits until it is below the high watermark and on
-    /// disk, also with `write.caching`: what the coordinator does next would never write it again.
+    /// Appends the marker that ends a producer's transaction. The ack waits until the marker is below the high watermark and on
+    /// disk, even with `write.caching`, because the coordinator never writes it again afterwards.
     pub fn end_transaction(
         &self,
         now: Now,
@@ -65,7 +65,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         self.end_if_unchanged(now, m, None, token)
     }
 
-    /// The same, but refused as on a follower if the producer is no longer as it was `seen`: it may have begun anew with its coordinator.
+    /// Like `end_transaction`, but refused with `NotLeader` if the producer differs from `seen`, because it may have begun a new
+    /// transaction.
     pub fn end_if_unchanged(
         &self,
         now: Now,
@@ -99,7 +100,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                 };
                 let (ended, is_more) = s.machine.commit_marker(&h, m, done.base_offset, now.mono_ms);
                 if let Some(a) = ended.and_then(|e| e.aborted) {
-                    // Before any reader can see the end that it speaks of.
+                    // Record it before readers can see the new last stable offset.
                     s.log.note_aborted(a);
                 }
                 if is_more {
@@ -126,7 +127,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         Some((s.machine.leader_epoch(), s.machine.producers.open_views().collect()))
     }
 
-    /// With those that have only asked to begin a transaction.
+    /// The number of producers, including those that have only asked to begin a transaction.
     pub fn producer_count(&self) -> usize {
         let s = self.state.lock();
         s.machine.producers.len() + s.machine.verifications.count()

@@ -1,7 +1,9 @@
-//! How a partition reaches those who wait: connections by a shared mailbox, tasks by a channel.
+//! How a partition wakes its waiters: connections through a shared mailbox, tasks through a channel.
 //!
-//! Invariant: a wake-up is never lost: the mailbox is filled before the connection is notified, and the connection
-//! empties it after each notification (`mailbox`). Called by the partition outside its lock.
+//! Invariant: no wake-up is lost. The mailbox is filled before the connection is notified, and the connection empties it after
+//! each notification (`mailbox`).
+//!
+//! Called by the partition outside its lock.
 
 use super::Wake;
 use rules::partition::Ack;
@@ -19,7 +21,7 @@ pub struct AckMail {
 /// What other threads may touch of a connection.
 pub type Mailbox = super::mailbox::Mailbox<AckMail>;
 
-/// Who hears an ack.
+/// The receiver of an ack.
 #[derive(Debug)]
 pub enum AckToken {
     Connection { mailbox: Arc<Mailbox>, request: u64, part: u32 },

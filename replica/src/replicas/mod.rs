@@ -1,8 +1,11 @@
-//! The replicas on this broker: opened, given their roles, moved and removed as the metadata image says.
+//! The replicas on this broker: opens, assigns roles to, moves and removes them as the metadata image says.
 //!
-//! Invariants: an image gives roles only if it shows this start of the broker, unfenced; a replica stays the same object
-//! as long as its topic lives, also if it is moved away and back; what two images share is not looked at; no lock is held while a disk is used. `open` and
-//! `follow` are called by one thread.
+//! Invariants:
+//! - An image gives roles only if it shows this incarnation of the broker, unfenced.
+//! - A replica stays the same object as long as its topic exists, even if it is moved away and back.
+//! - The parts that two images share are not looked at.
+//! - No lock is held during disk I/O.
+//! - One thread calls `open` and `follow`.
 
 mod start;
 
@@ -34,16 +37,16 @@ const CHANGES_MAX: usize = 1_000;
 pub struct Settings {
     /// A follower that has not caught up for so long leaves the ISR.
     pub lag_ms: i64,
-    /// A leader that has heard neither the controller nor all of its ISR for so long sends its clients away.
+    /// A leader that has heard from neither the controller nor its whole ISR for this long refuses its clients.
     pub cut_off_ms: i64,
     /// How long a follower's fetch waits for records.
     pub fetch_wait_ms: i32,
-    /// How long a leader lets it wait just after roles changed, when the follower may have more to ask for.
+    /// The shorter wait just after roles changed, when the follower may have more partitions to fetch.
     pub hurried_wait_ms: i64,
-    /// The most bytes that it gets of one partition, and of all.
+    /// The most bytes that a fetch gets for one partition, and in total.
     pub fetch_max_bytes: i32,
     pub response_max_bytes: i32,
-    /// The fewest bytes of a part of a move's answer.
+    /// The smallest part size for a move's records (`parts`).
     pub part_min_bytes: u64,
     /// Logs that are opened at the same time at a start; with 1 no thread is made.
     pub openers: usize,
@@ -67,8 +70,8 @@ impl Default for Settings {
 /// Gives the configs of a topic of the image. Asked for new topics, and when their own or a broker's configs changed.
 pub type ConfigOf<'a> = &'a dyn Fn(&Topic) -> PartitionConfig;
 
-/// A time in which a replica has one role. A broker that is fenced for a moment has two in the same leader epoch, and its
-/// replicas forget in between what their leaders said.
+/// A period in which a replica has one role. A briefly fenced broker has two in the same leader epoch, and between them its
+/// replicas forget what their leaders said.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Term {
     /// The leader epoch.
@@ -89,16 +92,16 @@ pub struct Replicas<D: Disk, W: Wake> {
     dirs: Vec<Arc<LogDir<D>>>,
     settings: Settings,
     all: RwLock<BTreeMap<TopicPartition, Arc<Partition<D, W>>>>,
-    /// Those that were moved away since the start. They have no role and no log.
+    /// Replicas that were moved away since the start. They have no role and no log.
     left: Mutex<BTreeMap<TopicPartition, Arc<Partition<D, W>>>>,
     pub(crate) paces: Throttles,
-    /// Those that have other replicas.
+    /// Replicas of partitions that have other replicas too.
     shared: RwLock<BTreeMap<TopicPartition, (Arc<Partition<D, W>>, Role, Term)>>,
     awake: Arc<Awake>,
     /// How often `shared` changed, and when it did last.
     changes: AtomicU64,
     changed_ms: AtomicI64,
-    /// Sessions and fetchers, which are woken then.
+    /// Sessions and fetchers, which are woken when `shared` changes.
     watchers: Mutex<Slab<W::Fetch>>,
     /// When offline replicas were last reported.
     reported_ms: AtomicI64,
@@ -340,8 +343,8 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         was_shared
     }
 
-    /// Those that do not rest; all while this broker may be cut off or a dir has failed or ails, because nothing tells
-    /// them of that.
+    /// The partitions to tick: those that are awake. All of them while this broker may be cut off or a log dir is failed or
+    /// unhealthy, because nothing else tells them of that.
     fn to_tick(&self, now: Now, controller_heard_ms: Option<i64>) -> Vec<Arc<Partition<D, W>>> {
         let is_heard =
             controller_heard_ms.is_some_and(|ms| ms >= now.mono_ms.saturating_sub(self.settings.cut_off_ms));
@@ -359,8 +362,8 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         self.awake.lock().is_empty()
     }
 
-    /// Judges followers and leases by the clock, and returns what is to be proposed. Outcomes do not matter: a command comes
-    /// again until an image answers it. `controller_heard_ms` is monotonic.
+    /// Checks followers and leases against the clock, and returns the commands to propose. Their outcomes can be ignored, because
+    /// a command is repeated until an image reflects it. `controller_heard_ms` is monotonic.
     pub fn tick(&self, now: Now, controller_heard_ms: Option<i64>) -> Vec<Command> {
         let (id, epoch) = self.identity();
         let (mut changes, mut lost) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());

@@ -1,7 +1,8 @@
-//! Opening the replicas of an image, and what becomes of logs that it does not have.
+//! Opens the replicas of a metadata image, and deals with logs that the image does not place here.
 //!
-//! Invariants: logs are judged only by an image that shows this start's registration, which lies behind every entry that
-//! made a log here; only the log of a topic that is known to be deleted is removed, or of a partition that was moved away.
+//! Invariants:
+//! - Logs are judged only by an image with this start's registration, which is later than every entry that created a log here.
+//! - A log is removed only if its topic is known to be deleted or its partition was moved away.
 
 use super::{ConfigOf, Replicas};
 use crate::config::PartitionConfig;
@@ -132,14 +133,14 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             let at =
                 if is_new { open::place_new(&self.dirs, &id) } else { open::place(&self.dirs, folders, &id) };
             let Some(at) = at else { break };
-            // An operator may have elected it before it had a folder. What the journal has is then of its former life, too.
+            // An operator may have elected it before it had a folder. The journal's runs are then from its removed log, too.
             let is_new = is_new
                 || (p.removed_in.is_some() && p.unclean_epoch.is_some() && !at.is_listed && !at.has_folder);
             at.dir.place();
             let first = || (Arc::from(t.name.as_str()), Arc::new(ArcSwap::from_pointee(config_of(t))));
             let (topic, config) = shared.get_or_insert_with(first).clone();
-            // A replica that was on a lost disk is reported as gone, and must be able to lead by an unclean election.
-            // After the start that reported it, only the ISR tells of that.
+            // A replica that was on a lost disk is reported as gone, and must be able to lead after an unclean election. On later
+            // starts, only its absence from the ISR shows that.
             let is_gone = has_lost_dirs || !p.isr.contains(&self.me);
             let is_lost = is_gone && !image.is_alone() && !at.is_listed && !at.has_folder;
             let in_lake = lake
@@ -159,7 +160,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         out
     }
 
-    /// Many are opened by several threads: mostly they wait for syncs.
+    /// Opens many logs on several threads, because opening mostly waits for syncs.
     fn open_all(
         &self,
         all: Vec<Unopened<D>>,
