@@ -1,11 +1,13 @@
-//! Rules that tests switch wrong on purpose, to see that the simulator catches each of them.
+//! Planted bugs: rules that tests break on purpose, to prove that the simulator catches each of them.
 //!
-//! Invariant: in release builds every answer is a constant `false` and the compiler drops the wrong branch. In
-//! builds with debug assertions a test switches one rule wrong for its own thread, and `cargo xtask crash` one for a
-//! whole process, by its name in CRASH_TEST_WRONG; nothing else ever does. Asked by the log, the partition, the
-//! coordinators, and what decides who gets in.
+//! Invariants:
+//! - In release builds `is` is a constant `false`, and the compiler drops the wrong branch.
+//! - With debug assertions, only two things enable a bug: a test, for its own thread, and `cargo xtask crash`, for a whole
+//!   process, by its name in CRASH_TEST_WRONG.
+//!
+//! Checked by the log, the partition, the coordinators and the security code.
 
-/// A rule that can be wrong.
+/// A planted bug. Each variant describes the wrong behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
     /// acks=all answers before its records are durable.
@@ -44,7 +46,7 @@ pub enum Rule {
     AbortedOffsetShown,
     /// Records of aborted transactions become rows.
     AbortedRowsInLake,
-    /// A member of a consumer group with an epoch of its own making is taken for what it says.
+    /// A consumer group member's made-up epoch is accepted.
     MemberEpochIgnored,
     /// A partition is given to a member before the one that had it let go.
     PartitionBeforeRevoked,
@@ -62,7 +64,7 @@ pub enum Rule {
     JournalPastTruncation,
     /// A block of producer ids is given out again.
     ProducerIdsTwice,
-    /// A follower of a new leader cuts its log back to its own high watermark.
+    /// A follower of a new leader truncates its log to its own high watermark.
     TruncateToHighWatermark,
     /// A follower asks for more before it has synced what it got.
     UnsyncedReplicaCounted,
@@ -82,7 +84,7 @@ pub enum Rule {
     HighWatermarkBelowMinIsr,
     /// A fetch of a log that diverges moves the high watermark.
     DivergingMovesHighWatermark,
-    /// A follower applies the answer to a fetch of an earlier epoch.
+    /// A follower applies the response to a fetch of an earlier epoch.
     LateResponseApplied,
     /// After a start the high watermark is the log's end.
     HighWatermarkIsLogEndAtStart,
@@ -138,7 +140,7 @@ pub enum Rule {
     SlowAmongSlowStepsAside,
     /// A broker that has all of the metadata is fenced because it applies none.
     IdleBrokerIsStuck,
-    /// A follower on an ailing disk leaves the ISR although the partition needs it.
+    /// A follower on an unhealthy disk leaves the ISR although the partition needs it.
     AilingLeavesBelowMinIsr,
     /// A transaction counts as unknown to a coordinator that did not answer.
     HangingSilenceIsUnknown,
