@@ -1,8 +1,10 @@
-//! One table of the APIs that Lipno serves: key, name, versions, first flexible version.
+//! The table of the APIs that Lipno serves: key, name, versions, first flexible version.
 //!
-//! Invariants: what is advertised works; a version outside the table closes the connection (ApiVersions answers
-//! instead). Read by the broker's dispatch and its ApiVersions handler; the tidy test holds the table against the
-//! handler files.
+//! Invariants:
+//! - Every advertised version works, except Produce 0-2 (see `Api::advertised_min`).
+//! - A version outside the table closes the connection; only ApiVersions responds instead.
+//!
+//! Read by the broker's dispatch and its ApiVersions handler. The tidy test checks the table against the handler files.
 
 use crate::message::header::RequestHeader;
 use crate::message::{APIS, ApiFacts};

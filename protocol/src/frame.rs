@@ -1,7 +1,10 @@
-//! Cuts length-prefixed frames out of a byte stream, without IO.
+//! Cuts length-prefixed frames out of a byte stream, without I/O.
 //!
-//! Invariants: a size is checked against the limit before anything waits for it; bytes that look like TLS, HTTP
-//! or SSH are named, since their first bytes read as an absurd length. Called by the broker's connection.
+//! Invariants:
+//! - A frame's size is checked against the limit before its bytes are awaited.
+//! - The error names TLS, HTTP and SSH, whose first bytes would otherwise read as an absurd length.
+//!
+//! Called by the broker's connection.
 
 use bytes::{Buf, Bytes, BytesMut};
 

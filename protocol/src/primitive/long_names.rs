@@ -1,8 +1,11 @@
-//! Names in a request that are longer than any topic, group or transactional id can have.
+//! Stand-ins for names in a request that are too long for a topic, a group or a transactional id.
 //!
-//! Invariants: a handler sees a stand-in, which begins like the name and is only a few bytes too long, so it is refused as the
-//! name would be, and copying or comparing it costs no more than a valid name does; equal names have equal stand-ins, and
-//! different ones differ; the answer has the client's own name again, because clients look their results up by it.
+//! Invariants:
+//! - A handler sees a stand-in that begins like the name and is only a few bytes too long. So it is refused as the name would be,
+//!   but costs no more to copy or compare than a valid name.
+//! - Equal names have equal stand-ins, and different names have different ones.
+//! - The response has the client's own name again, because clients look up their results by it.
+//!
 //! Filled by `Reader`, read by `Writer`.
 
 use super::Str;
@@ -21,7 +24,7 @@ const _: () = assert!(TOPIC_NAME_MAX <= GROUP_ID_MAX && TOPIC_NAME_MAX <= TRANSA
 /// The long names of one request. They are copies, so they do not keep its frame alive.
 #[derive(Debug, Default)]
 pub struct LongNames {
-    /// By the name and the bound that it passes: one text can be too long for a topic and for a group.
+    /// Keyed by the name and the limit that it exceeds, because one text can be too long for both a topic and a group.
     stand_ins: BTreeMap<(Str, usize), Str>,
     names: BTreeMap<Str, Str>,
 }

@@ -1,8 +1,11 @@
 //! The only code that indexes raw bytes: readers, writers and the small value types of the wire.
 //!
-//! Invariants: a length from the wire is checked against the bytes that remain before anything is allocated;
-//! decoded memory is bounded by a budget; strings and byte fields are slices of the frame, and only text that is
-//! not UTF-8 is copied. Called by the generated messages and by `records`.
+//! Invariants:
+//! - A length from the wire is checked against the remaining bytes before anything is allocated.
+//! - Decoded memory is bounded by a budget.
+//! - Strings and byte fields are slices of the frame; only text that is not UTF-8 is copied.
+//!
+//! Called by the generated messages and by `records`.
 
 mod long_names;
 mod reader;
@@ -114,8 +117,8 @@ impl std::fmt::Display for Uuid {
     }
 }
 
-/// Record batches of one partition: bytes in hand, or a length whose bytes the write loop adds later
-/// (slot `slot` of the answer), so that a fetch copies nothing.
+/// Record batches of one partition: the bytes themselves, or a length whose bytes the write loop adds later (slot `slot` of the
+/// response), so that a fetch copies nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Records {
     Bytes(Bytes),

@@ -1,8 +1,12 @@
 //! `Reader`: a cursor over one frame.
 //!
-//! Invariants: never reads past the end, never allocates more than the budget (8 bytes of decoded memory for
-//! each byte of the frame, plus a floor, up to a ceiling), strings are at most 32,767 bytes, byte fields are slices
-//! that share the frame. Of a request it also bounds the items, and gives stand-ins for names that are too long.
+//! Invariants:
+//! - It never reads past the end.
+//! - It never allocates more than the budget: 8 bytes for each byte of the frame, plus a floor, up to a ceiling.
+//! - Strings have at most 32,767 bytes.
+//! - Byte fields are slices that share the frame.
+//! - In a request, the number of items is bounded too, and names that are too long get stand-ins.
+//!
 //! Called by generated code.
 
 use super::varint::{uvarint_decode, varint_decode};
@@ -26,14 +30,14 @@ pub struct Reader<'a> {
     pos: usize,
     end: usize,
     budget: usize,
-    /// Of all lists so far, and their bound, which only a request has.
+    /// The items of all lists so far, and their limit, which only a request has.
     items: usize,
     items_max: usize,
     long_names: Option<Box<LongNames>>,
 }
 
 impl<'a> Reader<'a> {
-    /// For answers, records and other bytes that are to be read as they are.
+    /// For responses, records and other bytes that are to be read as they are.
     pub fn new(src: &'a Bytes) -> Reader<'a> {
         Reader::of_request(src, usize::MAX)
     }
@@ -60,7 +64,7 @@ impl<'a> Reader<'a> {
         Reader::budget_of(self.src.len()) - self.budget
     }
 
-    /// The names that have stand-ins in what was read, for the `Writer` of the answer; `None` if there are none.
+    /// The names that got stand-ins, for the `Writer` of the response; `None` if there are none.
     pub fn take_long_names(&mut self) -> Option<Box<LongNames>> {
         self.long_names.take()
     }
@@ -223,7 +227,7 @@ impl<'a> Reader<'a> {
         self.list(flexible, min_size, true, item)
     }
 
-    /// The same for what only describes an item, such as its configs or replicas: the budget alone bounds these.
+    /// Like `array`, for lists that only describe an item, such as its configs or replicas. Only the budget bounds these.
     pub fn details<T>(
         &mut self,
         flexible: bool,

@@ -24,10 +24,10 @@ pub struct Encoded {
     pub bytes: u32,
 }
 
-/// What the answer to a client's request is written with.
+/// Options for writing the response to a client's request.
 #[derive(Clone, Copy, Debug)]
 pub struct Answering<'a> {
-    /// Those of the request: their stand-ins are written as the client sent them.
+    /// The request's long names, which are written in place of their stand-ins.
     pub long_names: Option<&'a LongNames>,
     /// Once the buffer has more bytes, no further item of a list is written. The caller must then throw it away.
     pub bytes_max: usize,

@@ -1,7 +1,9 @@
 //! The 61-byte header of a record batch, as a value.
 //!
-//! Invariants: `base_offset` and `leader_epoch` lie outside the CRC's range, so the broker places a batch by
-//! writing 16 fresh bytes before an untouched remainder. Called by validation, the log and the lake.
+//! Invariant: `base_offset` and `leader_epoch` lie outside the CRC's range, so the broker places a batch by writing 16 new bytes
+//! before the untouched rest.
+//!
+//! Called by validation, the log and the lake.
 
 /// Bytes before the records.
 pub const HEADER_LEN: usize = 61;

@@ -1,7 +1,10 @@
-//! The five codecs of record batches, each bounded in its output.
+//! The five codecs of record batches, each with bounded output.
 //!
-//! Invariants: decompression stops at `limit` bytes and at a ratio of 1,000:1, whatever the stream claims; legacy
-//! zstd frames are not built in. Snappy is Java's xerial framing, or raw as some clients send it.
+//! Snappy is Java's xerial framing, or raw as some clients send it.
+//!
+//! Invariants:
+//! - Decompression stops at `limit` bytes and at a ratio of 1,000:1, whatever the stream claims.
+//! - Legacy zstd frames are not supported.
 
 use bytes::BufMut;
 use std::io::{Read, Write};
@@ -94,7 +97,7 @@ impl Codec {
         self.compress_at(src, None)
     }
 
-    /// The same with a level, of gzip (1-9) and zstd; the others have one.
+    /// Like `compress`, with a level for gzip (1-9) and zstd. The other codecs have only one level.
     pub fn compress_at(self, src: &[u8], level: Option<i32>) -> Result<Vec<u8>, CodecError> {
         match self {
             Codec::None => Ok(src.to_vec()),

@@ -1,7 +1,10 @@
 //! Record batches, magic 2: a view over bytes in the form that is both on disk and on the wire.
 //!
-//! `batch` reads headers, `record` walks records, `validate` is what a produce must pass, `codec` (de)compresses
-//! under a bound, `control` reads markers, `builder` makes batches, `rewrite` makes them of others. Layout: docs/internals/formats.md.
+//! - `batch` reads headers, `record` walks records, and `control` reads markers.
+//! - `validate` checks produced batches, and `codec` (de)compresses within a bound.
+//! - `builder` makes new batches, and `rewrite` derives them from others.
+//!
+//! Layout: docs/internals/formats.md.
 
 pub mod batch;
 pub mod builder;

@@ -1,6 +1,8 @@
-//! One record inside a batch, and the walk over them.
+//! One record inside a batch, and the iterator over a batch's records.
 //!
-//! Invariants: every length is checked against the record's own end; the walk stops at the first error.
+//! Invariants:
+//! - Every length is checked against the record's own end.
+//! - Iteration stops at the first error.
 
 use crate::primitive::{DecodeError, varint_decode, varlong_decode};
 use std::borrow::Cow;

@@ -1,7 +1,10 @@
-//! Batches made of others: with fewer records (compaction), another codec or the broker's time.
+//! Rewrites batches: with fewer records (compaction), another codec or log append time.
 //!
-//! Invariants: offsets, the producer's fields and the range of offsets that a batch speaks for never change; what has no
-//! record left is an empty batch, which clients pass over (KAFKA-5443). Called by the log's cleaner and by Produce.
+//! Invariants:
+//! - Record offsets, the producer fields and the batch's offset range never change.
+//! - A batch with no record left becomes an empty batch, which clients skip (KAFKA-5443).
+//!
+//! Called by the log's cleaner and by Produce.
 
 use super::batch::{BatchHeader, CODEC_MASK, DELETE_HORIZON, LOG_APPEND_TIME};
 use super::builder::{assemble, bytes_len, put_bytes};
@@ -48,8 +51,8 @@ fn put_record(out: &mut Vec<u8>, r: &Record<'_>, timestamp_delta: i64) {
     out.put_slice(r.headers);
 }
 
-/// The batch with those of its records that `keep` says; `plain` are all, decompressed. With `horizon_ms` it carries the time
-/// from which its tombstones, or its marker, may go (KIP-534): timestamps count from there, their values stay.
+/// The batch with only the records that `keep` accepts; `plain` has all of them, decompressed. `horizon_ms` sets the delete
+/// horizon of its tombstones or marker (KIP-534). It becomes the base timestamp, and the records' timestamps keep their values.
 pub fn retain(
     h: &BatchHeader,
     plain: &[u8],

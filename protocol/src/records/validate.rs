@@ -1,8 +1,9 @@
-//! What a batch from a client must be before any state moves: size, magic, CRC, counts, producer fields.
+//! Validates a client's batch before any state changes: size, magic, CRC, counts, producer fields.
 //!
-//! Uncompressed batches are walked record by record; compressed ones are checked by header and CRC unless the
-//! depth is `Full` (`produce.validate=full`) or the header's newest timestamp cannot be right; what they decompress to
-//! is bounded then. Called by the produce handler before the partition's lock is taken.
+//! Uncompressed batches are checked record by record. Compressed ones are checked only by header and CRC, unless the depth is
+//! `Full` (`produce.validate=full`) or the header's max timestamp cannot be right; then they are decompressed within a bound.
+//!
+//! Called by the Produce handler before it takes the partition's lock.
 
 use super::batch::{BatchHeader, HEADER_LEN};
 use super::codec::{Codec, CodecError, DECOMPRESSED_MAX};
@@ -26,13 +27,13 @@ pub struct Limits {
     pub depth: Depth,
     /// Produce before version 7 may not carry zstd.
     pub zstd_allowed: bool,
-    /// Every record needs a key: those of a compacted topic without one could never go.
+    /// Every record needs a key, because compaction could never remove one without.
     pub needs_keys: bool,
-    /// Records may not be older than this; held against what is walked.
+    /// Records may not be older than this. Checked only where the records are walked.
     pub oldest_ms: i64,
 }
 
-/// Faults that are named of one batch; a client that sends the rest again is told of the next ones.
+/// The most faults reported for one batch. A client that resends the other records is told of the next ones.
 pub const FAULTS_MAX: usize = 10_000;
 
 /// A record that parses, but that the topic does not take.
