@@ -1,6 +1,6 @@
-//! What every handler can reach: configs, metadata, partitions, coordinator, clock.
+//! The state that every handler can reach: configs, metadata, partitions, coordinators and the clock.
 //!
-//! Invariant: immutable after start but for what guards itself. Made by `run`.
+//! Invariant: it is immutable after the start, except for fields with their own synchronisation. Created by the server's `run`.
 
 use crate::clock::Clock;
 use crate::config::BrokerConfig;
@@ -27,23 +27,23 @@ use rules::fetch_session::FetchSessions;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Producer ids taken from the cluster at once.
+/// Size of the block of producer ids that a broker allocates from the cluster.
 const PRODUCER_ID_BLOCK: i64 = 1_000;
-/// Between two lines that say why an internal topic cannot be made; clients ask many times a second.
+/// Minimum time between two warnings that an internal topic cannot be created, because clients retry many times a second.
 const UNMADE_TOLD_MS: i64 = 10 * 1000;
 const CHANGES_WAIT: Duration = Duration::from_secs(3);
 
 pub struct Broker {
-    /// As the broker was started.
+    /// The config that the broker was started with.
     pub config: BrokerConfig,
-    /// What of it can change since.
+    /// The configs that can change at run time.
     pub live: Arc<Live>,
     pub me: BrokerId,
-    /// Of this start, like the broker epoch.
+    /// Identifies this run of the broker, as the broker epoch does.
     pub incarnation: Uuid,
     pub epoch: i64,
     pub clock: Clock,
-    /// What the other brokers' clocks say.
+    /// The result of comparing this broker's clock with those of the others.
     confirmed: Mutex<Confirmed>,
     pub metadata: Metadata,
     pub replicas: Arc<Replicas>,
@@ -60,18 +60,20 @@ pub struct Broker {
     /// Topics that wait for their last rows to be in the lake.
     pub hurry: Hurry,
     pub pacing: crate::slowness::Pacing,
-    /// As it registered them. The image lacks them once this broker is decommissioned, and its clients still need the others.
+    /// The listeners as this broker registered them. They are kept because the image drops them on decommissioning, while its
+    /// clients still need the addresses of the other brokers.
     listeners: Vec<Listener>,
-    /// Next id and end of the block in hand.
+    /// The next producer id, and the end of the current block.
     producer_ids: tokio::sync::Mutex<(i64, i64)>,
-    /// Held while an internal topic is made: the time before which a failure is not logged again.
+    /// Held while an internal topic is created. The value is the time before which a failure is not logged again.
     internal_topics_lock: tokio::sync::Mutex<i64>,
 }
 
 /// Id, host, port and rack of a broker, as a client on one listener sees it.
 pub type Endpoint = (i32, Str, i32, Option<Str>);
 
-/// Another broker's listener for the clients of `own[index]`: of the same name, and of several with it the one at the same place.
+/// Finds the listener of another broker for the clients of `own[index]`: the one with the same name. If several have that name,
+/// the one at the same position among them.
 fn counterpart<'a>(own: &[Listener], index: usize, theirs: &'a [Listener]) -> Option<&'a Listener> {
     let name = &own.get(index).or(own.first())?.name;
     let place = own.iter().take(index).filter(|l| l.name == *name).count();
@@ -123,7 +125,7 @@ impl Broker {
         }
     }
 
-    /// The time by which things are deleted for their age: this broker's, unless no other broker's clock agrees.
+    /// The time that age-based deletion uses: this broker's, unless no other broker's clock agrees with it.
     pub fn agreed_now(&self) -> Now {
         self.confirmed.lock().correct(self.clock.now())
     }
@@ -135,10 +137,10 @@ impl Broker {
         *self.confirmed.lock() = Confirmed::of(self.clock.mono_ms(), &times);
     }
 
-    /// Waits until the image has what other brokers have confirmed so far, but at most 3 s. The voters write and sync for it, so it is
-    /// for a client that is about to hear that something does not exist.
+    /// Waits at most 3 s until the image has every change that other brokers have confirmed so far. This makes the voters write
+    /// and sync, so call it only before telling a client that something does not exist.
     pub async fn hear_all_changes(&self) {
-        // Without a quorum the answer comes from the image as it is.
+        // Without a quorum the response comes from the image as it is.
         if !self.metadata.is_alone() && self.metadata.quorum().has_quorum {
             let _ =
                 tokio::time::timeout(CHANGES_WAIT, self.metadata.propose(Command::Many(Vec::new()))).await;
@@ -149,13 +151,13 @@ impl Broker {
         Uuid(*uuid::Uuid::new_v4().as_bytes())
     }
 
-    /// An id for a fetch session: positive, and nothing that another client could work out from its own.
+    /// A positive id for a fetch session, which another client cannot guess from its own.
     pub fn fresh_session_id(&self) -> i32 {
         (u128::from_be_bytes(*uuid::Uuid::new_v4().as_bytes()) as i32 & i32::MAX).max(1)
     }
 
-    /// Addresses of the live brokers and of this one, for clients of the listener with this index. One that has handed its
-    /// partitions over no longer names itself.
+    /// Addresses of the live brokers and of this one, for clients of the listener with this index. This broker leaves itself out
+    /// once it has handed its partitions over, unless no broker is live.
     pub fn endpoints<'a>(&'a self, image: &'a Image, listener: usize) -> impl Iterator<Item = Endpoint> + 'a {
         let is_last = !image.brokers.values().any(metadata::Broker::is_live);
         let shown = image.brokers.iter().filter(move |(id, b)| {
@@ -171,7 +173,7 @@ impl Broker {
         Some((id.0, Str::from(&l.host), i32::from(l.port), b.rack.as_ref().map(Str::from)))
     }
 
-    /// Replicas of a new topic whose creator names no number.
+    /// The replication factor of a new topic whose creator gives none.
     pub fn replication_factor(&self, image: &Image) -> i16 {
         self.config.default_replication_factor.unwrap_or_else(|| self.usual_replicas(image))
     }
@@ -180,7 +182,7 @@ impl Broker {
         rules::cluster::placement::usual_factor(image, self.config.cluster.voters.len()) as i16
     }
 
-    /// The next producer id; ids of a block that was not used up are lost with the process, never given twice.
+    /// The next producer id. No id is issued twice: the unused rest of a block is lost when the process ends.
     pub async fn next_producer_id(&self) -> Result<i64, MetadataError> {
         let mut held = self.producer_ids.lock().await;
         if held.0 >= held.1 {
@@ -193,13 +195,13 @@ impl Broker {
         Ok(held.0 - 1)
     }
 
-    /// The offsets topic, made on first use.
+    /// The offsets topic, created on first use.
     pub async fn offsets_topic(&self) -> Result<Arc<TopicEntry>, ErrorCode> {
         let factor = self.config.cluster.offsets_replication_factor;
         self.internal_topic(OFFSETS_TOPIC, self.config.offsets_topic_partitions, factor, None).await
     }
 
-    /// The transaction log, made on first use.
+    /// The transaction log, created on first use.
     pub async fn transactions_topic(&self) -> Result<Arc<TopicEntry>, ErrorCode> {
         let (c, partitions) = (&self.config.cluster, self.config.transactions.topic_partitions);
         self.internal_topic(
@@ -240,7 +242,7 @@ impl Broker {
         factor: Option<i16>,
         min_isr: Option<i32>,
     ) -> Result<(), String> {
-        // Otherwise each waiting client would wait for a time-out of its own, one after the other.
+        // Fail at once, because otherwise the waiting clients would each run into a timeout, one after the other.
         if !self.metadata.quorum().has_quorum {
             return Err("the metadata quorum has no leader".into());
         }
@@ -261,7 +263,7 @@ impl Broker {
         .map(|(k, v)| (k.to_string(), v.to_string()))
         .to_vec();
         configs.extend(min_isr.map(|n| ("min.insync.replicas".into(), n.to_string())));
-        // Nor may a default for other topics take back a commit or a transaction's outcome.
+        // Override the broker's default, because an unclean election could undo a commit or a transaction's outcome.
         configs.extend((factor > 1).then(|| ("unclean.leader.election.enable".into(), "false".into())));
         let command = Command::CreateTopic {
             name: name.to_string(),

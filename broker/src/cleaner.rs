@@ -1,7 +1,7 @@
-//! The thread that compacts logs with `cleanup.policy=compact`, one after the other, on followers as on leaders.
+//! The log cleaner: a thread that compacts logs with `cleanup.policy=compact` one at a time, on leaders and followers.
 //!
-//! Kafka's `log.cleaner.*` apply. A log that is damaged is named, scanned, and left alone for a while: its records are all
-//! there. Started and stopped with the broker; a stop waits for no more than a chunk.
+//! Kafka's `log.cleaner.*` configs apply. A damaged log is reported, scanned and skipped for a while; the cleaner removes none of
+//! its records. The thread starts and stops with the broker, and a stop waits for one chunk at most.
 
 use crate::broker::Broker;
 use crate::housekeeping::needed_by_lake;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use storage::LogError;
 use storage::damage::Suspicion;
 
-/// Time enough for a scan and the healing.
+/// How long a damaged log is skipped: long enough to scan and repair it.
 const DAMAGED_MS: i64 = 600_000;
 
 pub struct Cleaner {
@@ -31,7 +31,7 @@ impl Cleaner {
         Ok(Cleaner { stop, thread })
     }
 
-    /// Waits until nothing is written any more.
+    /// Stops the thread, and waits until it no longer writes.
     pub fn stop(self) {
         drop(self.stop);
         if self.thread.join().is_err() {
@@ -70,7 +70,7 @@ fn clean_all(broker: &Broker, damaged: &mut BTreeMap<TopicPartition, i64>, go_on
                     done.bytes_after,
                     done.bytes_before
                 ),
-                // A topic may go meanwhile, with its folder.
+                // The topic was deleted meanwhile, together with its folder.
                 Err(_) if broker.topics.by_id(t.id).is_none() => {}
                 Err(e) => {
                     tracing::warn!("{}-{index} is not compacted: {e}", t.name);

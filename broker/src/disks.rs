@@ -1,7 +1,10 @@
-//! Watches the disks of the log dirs: the doing around `rules::disk`.
+//! Watches the disks of the log dirs: the I/O for `rules::disk`.
 //!
-//! Invariants: a disk is probed only while it is in trouble, by one probe at a time, and never on the caller's thread; a
-//! probe leaves no file. Called by the housekeeping; replicas, status and metrics read the verdict in the dir's `health`.
+//! Invariants:
+//! - A disk is probed only while it is unhealthy, by one probe at a time, and never on the caller's thread.
+//! - A probe leaves no file behind.
+//!
+//! Called by `housekeeping`. Replicas, status and metrics read the result in the log dir's `health`.
 
 use crate::broker::Broker;
 use crate::clock::Clock;
@@ -38,7 +41,8 @@ fn write_and_sync(folder: &Path) -> io::Result<()> {
     file.sync_data()
 }
 
-/// How many milliseconds a small write and its sync take; `None` without room for it. Free space alone says nothing of quotas.
+/// Milliseconds that a small write and its sync take; `None` if there is no room for it. The probe really writes, because free
+/// space says nothing about quotas.
 fn probe(folder: &Path, clock: Clock) -> Option<i64> {
     if space::bytes(folder).is_some_and(|(free, size)| !has_room(free, size)) {
         return None;
@@ -61,12 +65,13 @@ impl Watched {
             .collect()
     }
 
-    /// The median of its last syncs and probes.
+    /// The median duration of the disk's recent syncs and probes.
     pub fn sync_ms(&self, clock: Clock) -> Option<u32> {
         self.syncs.median(clock.mono_ms())
     }
 
-    /// Call it at least once a second. `is_outpaced`: the whole broker is to step aside.
+    /// Updates the disk's health; call it at least once a second. `is_outpaced`: the controller has found the whole broker too
+    /// slow.
     pub fn look(&mut self, clock: Clock, is_outpaced: bool) {
         let (now_ms, health, before) = (clock.mono_ms(), &self.dir.health, self.watch.trouble());
         self.watch.look(now_ms, health.signs());

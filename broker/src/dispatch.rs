@@ -1,9 +1,12 @@
-//! One match: API key -> handler.
+//! Routes each request to the handler of its API key.
 //!
-//! Invariants: key and version are checked before the body is decoded; what is not served closes the connection,
-//! as Kafka does, except that ApiVersions of an unknown version is answered. Every handler gets the bounds of `room` without asking:
-//! its request has a bounded number of items and no long names, a heavy one has claimed its memory and runs on a worker, and its
-//! answer is cut off at `ANSWER_BYTES_MAX`. Called by the connection.
+//! Invariants:
+//! - Key and version are checked before the body is decoded.
+//! - An unsupported key or version closes the connection, as in Kafka. Only ApiVersions of an unknown version gets a response.
+//! - The limits of `room` apply to every handler: a request has a bounded number of items and no long names, a heavy request has
+//!   claimed its memory and runs on a worker, and a response is limited to `ANSWER_BYTES_MAX`.
+//!
+//! Called by the connection.
 
 use crate::broker::Broker;
 use crate::handler::*;
@@ -21,7 +24,7 @@ use rules::security::apis;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Handles one frame. `out` is given when nothing waits before this request, so that it may answer in place.
+/// Handles one frame. `out` is given when nothing waits before this request, so that the handler can write its response directly.
 pub fn dispatch(
     broker: &Arc<Broker>,
     peer: &Peer,
@@ -71,7 +74,7 @@ fn dispatch_other(
     if matches!(api.key, 3 | 10 | 60) && peer.from.is_none() {
         peer.patience.may_ask(broker)?;
     }
-    // The handler's future may live long: it must not hold the buffer that the next frames are read into.
+    // Copy the frame, because the handler's future may live long and must not hold the connection's read buffer.
     let own = if frame.len() <= OWN_FRAME_MAX { Bytes::copy_from_slice(frame) } else { frame.clone() };
     let mut r = Reader::of_request(&own, limits::REQUEST_ITEMS_MAX);
     let head = head(api, version, peer, started, &mut r)?;
@@ -79,7 +82,7 @@ fn dispatch_other(
     route(Call { broker, peer, head, frame: &own, r })
 }
 
-/// Bounds the handlers that go on without their connection.
+/// Limits the number of audited handlers, which outlive their connections.
 static AUDITED: Semaphore = Semaphore::const_new(256);
 
 /// Runs a handler to its end. Otherwise a client that hangs up at once would make a change that the audit log lacks.
@@ -183,7 +186,7 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
-    /// For a handler whose answer follows from its request, or that cannot be run twice.
+    /// For a handler whose response size follows from its request, or that cannot be run twice.
     fn slow<Q: Message, A: Message, F>(self, handler: fn(Arc<Broker>, Head, Q) -> F) -> Result<Step, String>
     where
         F: Future<Output = A> + Send + 'static,
@@ -194,7 +197,7 @@ impl Call<'_> {
         })
     }
 
-    /// For a handler whose work or answer grows with what is stored: it asks for room (`Head::need`, `room::Items`).
+    /// For a handler whose work or response grows with what is stored: it asks for room (`Head::need`, `room::Items`).
     fn report<Q: Message, A: Message, F>(self, handler: fn(Arc<Broker>, Head, Q) -> F) -> Result<Step, String>
     where
         F: Future<Output = Report<A>> + Send + 'static,

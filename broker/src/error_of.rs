@@ -1,4 +1,4 @@
-//! Kafka's error codes for the errors of the rooms below. Those for what a partition refuses are in `rules::error_of`.
+//! Maps errors of the storage and metadata layers to Kafka's error codes. Refusals by a partition are in `rules::error_of`.
 
 use metadata::Refusal;
 use protocol::ErrorCode;
@@ -21,7 +21,7 @@ pub fn of_log(e: &LogError) -> ErrorCode {
 
 pub fn of_metadata(e: &MetadataError) -> ErrorCode {
     match e {
-        // Every broker forwards commands, so NOT_CONTROLLER would send the client to one that can do no better.
+        // Not NOT_CONTROLLER: every broker forwards commands, so the client would fare no better at another one.
         MetadataError::NotLeader | MetadataError::Unknown(_) => ErrorCode::REQUEST_TIMED_OUT,
         MetadataError::Open { .. }
         | MetadataError::Lost(_)

@@ -1,4 +1,4 @@
-//! Marks on the way of a request, held against docs/internals/flows.md by a test. Free in release builds.
+//! Marks the steps of a request, which a test compares with docs/internals/flows.md. The marks cost nothing in release builds.
 
 /// `flow!("produce.5")`: the code here is step 5 of the page's produce request.
 #[macro_export]

@@ -1,6 +1,6 @@
-//! When memory that was freed goes back to the kernel: after large requests, and when the broker is calm after it has grown.
+//! Decides when freed memory is returned to the kernel: after large requests, and when the broker is calm after it has grown.
 //!
-//! Invariant: ordinary work of a busy broker never causes it, because that would fetch the same pages again and again.
+//! Invariant: the ordinary work of a busy broker never triggers it, because the same pages would be faulted in again and again.
 //! Called by `housekeeping`, and by the threads that handle requests.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
@@ -9,16 +9,16 @@ use std::time::Duration;
 const CHECK: Duration = Duration::from_secs(2);
 /// Less growth is not worth giving back.
 const GROWN_BYTES: usize = 16 << 20;
-/// A broker is calm if it has used less processor time between two checks.
+/// A broker is calm if it has used less CPU time than this between two checks.
 const CALM_MS: u64 = 500;
-/// The calm checks at which memory goes back. There are several, because what the load has left behind is freed later.
+/// Memory is returned after so many calm checks in a row. It is done several times, because some memory is freed late.
 const GIVING: [u32; 3] = [1, 4, 16];
 
 static HAS_FREED: AtomicBool = AtomicBool::new(false);
 /// How often the threads were asked to shorten their arenas.
 static ASKED: AtomicUsize = AtomicUsize::new(0);
 
-/// When this is dropped, a request has freed more than a light one does.
+/// Dropping this records that a heavy request has freed memory.
 pub(crate) struct GiveBack;
 
 impl Drop for GiveBack {
@@ -27,13 +27,13 @@ impl Drop for GiveBack {
     }
 }
 
-/// So much was freed that the threads' own arenas may keep much of it, too.
+/// Records that so much was freed that the threads' own arenas should be shortened, too.
 pub(crate) fn much() {
     HAS_FREED.store(true, Relaxed);
     ASKED.fetch_add(1, Relaxed);
 }
 
-/// Shortens the allocator's arena of the thread that polls this, which no other thread can, after each `much`. It never ends.
+/// Shortens this thread's allocator arena after each `much`, because no other thread can do that. It never returns.
 pub(crate) async fn keep_arena_short() {
     let mut seen = 0;
     loop {
@@ -45,10 +45,10 @@ pub(crate) async fn keep_arena_short() {
     }
 }
 
-/// What the process has taken so far.
+/// The memory and CPU time that the process has used so far.
 #[derive(Clone, Copy, Default)]
 struct Usage {
-    /// Resident, and in no file.
+    /// Resident memory that is not backed by a file.
     bytes: usize,
     processor_ms: u64,
 }
@@ -68,14 +68,14 @@ impl Usage {
     }
 }
 
-/// Finds what many ordinary requests have freed, of which none is large enough to tell.
+/// Detects memory that many ordinary requests have freed, none of which is large enough to report it.
 #[derive(Default)]
 pub(crate) struct Watch {
     next_ms: i64,
     processor_ms: u64,
-    /// The least since it last grew.
+    /// The lowest memory use since the last growth.
     low_bytes: Option<usize>,
-    /// Calm checks since then; `None` before it first has.
+    /// Consecutive calm checks since the last growth; `None` before the first growth.
     calm: Option<u32>,
 }
 

@@ -1,7 +1,9 @@
-//! What must happen now and then: retention, `flush.ms`, expiry of silent producers, a look at the disks.
+//! Periodic work: retention, `flush.ms`, expiry of idle producers, and disk checks.
 //!
-//! Deleting runs on the dirs' threads, so that nothing here waits for a disk. Every replica deletes for itself, below its
-//! own high watermark, and keeps what the lake needs: any of them may be elected and be the only source of those rows.
+//! Invariants:
+//! - Deletion runs on the log dirs' threads, so nothing here waits for a disk.
+//! - Every replica deletes by itself, below its own high watermark.
+//! - Every replica keeps what the lake needs, because it may be elected and become the only source of those rows.
 
 use crate::broker::Broker;
 use crate::config::topic::LakeMode;
@@ -12,7 +14,7 @@ use rules::clock::Now;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often `flush.ms` and the disks are looked at.
+/// How often `flush.ms` and the disks are checked.
 const FLUSH_CHECK: Duration = Duration::from_millis(500);
 
 /// Runs until the returned task is aborted.
@@ -82,7 +84,7 @@ fn check_retention(broker: &Arc<Broker>) {
         for p in t.locals() {
             p.expire_producers(mono_ms, producer_ms);
             if is_internal(&t.name) {
-                // Every group's last commit is in there, however old.
+                // Internal topics have no retention, because they hold every group's last commit, however old.
                 continue;
             }
             let below = match full.contains(&p.dir().path) {

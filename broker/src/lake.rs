@@ -1,4 +1,4 @@
-//! What Kafka's requests and retention must know of the lake. All that writes or reads tables is in the server's `lake`.
+//! What request handlers and retention need to know about the lake. The crates `lake` and `tiering` write and read the tables.
 
 pub mod final_commit;
 pub mod space;
@@ -12,7 +12,7 @@ use metadata::{Image, Partition};
 use protocol::ids::{BrokerId, TopicId};
 use rules::partition::Role;
 
-/// Partitions that a message lists.
+/// The most partitions that an error message lists.
 const NAMED_MAX: usize = 20;
 
 /// Whether a topic is to have a table.
@@ -20,7 +20,8 @@ pub fn wants(t: &TopicEntry) -> bool {
     !crate::topics::is_internal(&t.name) && t.config.load().lake_mode == LakeMode::Copy
 }
 
-/// No record from here on was acknowledged with `acks=all`. A follower in the ISR has records before it hears that they count.
+/// An offset from which on no record was acknowledged with `acks=all`. For a follower it is the log end, because an in-sync
+/// follower has records before it learns that they are committed.
 pub fn acknowledged(p: &Replica) -> i64 {
     match p.role() {
         (Role::Follower(_), _) => p.ends().log_end,
@@ -28,13 +29,13 @@ pub fn acknowledged(p: &Replica) -> i64 {
     }
 }
 
-/// The broker that alone writes the lake, its home, if that is another one and the lake is not shared.
+/// The sole writer of the lake, if that is another broker and the lake is not shared.
 pub fn other_home(broker: &Broker) -> Option<BrokerId> {
     let image = broker.metadata.image();
     image.lake_home.filter(|home| *home != broker.me && image.shared_lake.is_none())
 }
 
-/// Why some partitions of a topic have nobody to convert them, with their numbers.
+/// Explains which partitions of a topic no broker can convert to rows, and why.
 pub fn unread(image: &Image, topic: TopicId) -> Option<String> {
     let topic = image.topics.get(&topic)?;
     let named = |is_meant: &dyn Fn(&Partition) -> bool| {

@@ -1,7 +1,7 @@
 //! Latency histograms that cost two relaxed atomic additions per observation and never grow.
 //!
-//! The exporter's own histograms queue every observation until somebody scrapes; a broker answers millions of
-//! requests between two scrapes. Rendered as Prometheus text beside the exporter's counters and gauges.
+//! The exporter's own histograms are not used, because they queue every observation until the next scrape, and a broker answers
+//! millions of requests between two scrapes. Rendered as Prometheus text beside the exporter's counters and gauges.
 
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};

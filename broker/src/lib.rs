@@ -1,7 +1,7 @@
 //! Lipno's broker: Kafka's APIs and the sockets. The crate `rules` decides, and this one carries the decisions out.
 //!
-//! It reads downwards:
-//! 1. `connection` accepts clients, reads frames and writes answers.
+//! The layers, from the top:
+//! 1. `connection` accepts clients, reads frames and writes responses.
 //! 2. `dispatch` finds the `handler` of each request, which gets a `request::Head`.
 //! 3. The handlers use the services: `topics`, `replicas`, `fetch`, `groups`, `transactions`, `security` and `peer`.
 //! 4. `net` moves bytes.

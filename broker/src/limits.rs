@@ -1,7 +1,7 @@
-//! Every bound of the broker in one place. Those that depend on the machine derive from RLIMIT_NOFILE and RAM.
+//! Every limit of the broker in one place. Those that depend on the machine derive from RLIMIT_NOFILE and RAM.
 //!
-//! Called by whoever reads from the wire, the disk or a config. Relations are checked at compile time.
-//! The few that machines keep by themselves are in `rules::limits`.
+//! Used by all code that reads from the wire, the disk or a config. Relations between limits are checked at compile time. The few
+//! that the state machines enforce themselves are in `rules::limits`.
 
 use crate::open_files::files_max;
 pub use protocol::primitive::{GROUP_ID_MAX, TOPIC_NAME_MAX, TRANSACTIONAL_ID_MAX};
@@ -10,7 +10,7 @@ use rules::request_memory::ORDINARY_BYTES_MAX;
 
 /// `socket.request.max.bytes`: largest frame of a Produce request.
 pub const REQUEST_BYTES_MAX: usize = 100 * 1024 * 1024;
-/// The config goes no further: from here on a length could be the first bytes of a TLS record.
+/// The largest value of that config, because a greater length could be the first bytes of a TLS record.
 pub const REQUEST_BYTES_CEILING: usize = 0x1600_0000;
 /// Largest frame of any other request.
 pub const SMALL_REQUEST_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -18,27 +18,28 @@ pub const SMALL_REQUEST_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const HEADER_BYTES_MAX: usize = protocol::api::REQUEST_HEADER_BYTES_MAX;
 /// A quarter of the memory is for requests that are being read or handled (`queued.max.request.bytes`).
 pub const REQUEST_MEMORY_SHARE: usize = 4;
-/// Small requests and answers have a quarter more, and at least this much. Above it connections keep no spare buffer; above twice as
-/// much of one owner, or three times as much of all, one that comes to hold more than `TINY_BYTES_MAX` is closed.
+/// The reserve for small requests and responses: an extra quarter of the request memory, and at least the minimum below. Above
+/// the reserve, connections keep no spare buffer. If one owner holds twice the reserve, or all together three times, a connection
+/// that grows beyond `TINY_BYTES_MAX` is closed.
 pub const REQUEST_RESERVE_SHARE: usize = 4;
 pub const REQUEST_RESERVE_BYTES_MIN: usize = 32 * 1024 * 1024;
 /// What a connection may always hold, and what it may hold outside its owner's share.
 pub const TINY_BYTES_MAX: usize = 8 * 1024;
 pub const SMALL_BYTES_MAX: usize = 256 * 1024;
-/// A request of this weight (`room::weight`), with an answer of this size, is handled at once and on its network thread.
+/// A request up to this weight (`room::weight`), with a response up to this size, is handled at once on its network thread.
 pub const LIGHT_BYTES_MAX: usize = 128 * 1024;
 /// What one item of a request may take while it is handled and answered.
 pub const ITEM_BYTES: usize = 320;
-/// After requests of so much weight a connection lets the others of its thread run.
+/// A connection yields to the others on its thread after requests of this total weight.
 pub const TURN_BYTES: usize = 2 * 1024 * 1024;
 /// Bytes of records that a network thread decompresses or compresses in one turn of a request.
 pub const PRODUCE_EFFORT_BYTES: usize = 8 * 1024 * 1024;
-/// What any batch counts as in that, because its append is a system call. So a turn has 1,024 at most.
+/// The fixed effort of each batch, because its append is a system call. A turn therefore has at most 1,024 batches.
 pub const BATCH_EFFORT_BYTES: usize = 8 * 1024;
-/// Answers waiting for a connection's client, and produce requests waiting for their acks; above it no further request is read.
+/// Bytes of a connection's unsent responses and of its produce requests that wait for acks. Above it no request is read.
 pub const UNSENT_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// The same for answers that take memory, which records in the log do not. Above it, those that a client does not take at all
-/// stay for `FRAME_MS_MAX` and no longer.
+/// The same limit for responses on the heap, which excludes records in the log. Above it, a client that reads nothing is
+/// disconnected after `FRAME_MS_MAX`.
 pub const UNSENT_BYTES_IDLE: usize = 64 * 1024;
 /// Produce requests of one connection that wait for their acks.
 pub const PIPELINED_MAX: usize = 1024;
@@ -48,13 +49,13 @@ pub const READ_CHUNK: usize = 64 * 1024;
 pub const READ_BUFFER_KEPT: usize = 2 * 1024 * 1024;
 /// Items (topics, partitions, groups, ..) of one request.
 pub const REQUEST_ITEMS_MAX: usize = 100_000;
-/// Of a Fetch request, which names what it wants and what it no longer wants.
+/// Items of a Fetch request, which lists both wanted and forgotten partitions.
 pub const FETCH_ITEMS_MAX: usize = 2 * REQUEST_ITEMS_MAX;
 /// Partitions of one Produce request.
 pub const PRODUCE_PARTITIONS_MAX: usize = 20_000;
-/// Partitions that one CreateTopics or CreatePartitions may make, as Kafka's controller has it.
+/// Partitions that one CreateTopics or CreatePartitions may create, as in Kafka's controller.
 pub const CREATED_PARTITIONS_MAX: usize = 10_000;
-/// Topics that one Metadata request may make; the client asks again for the rest.
+/// Topics that one Metadata request may create; the client asks again for the rest.
 pub const AUTO_CREATED_TOPICS_MAX: usize = 100;
 /// Records of one batch.
 pub const RECORDS_MAX: i32 = 1_000_000;
@@ -64,7 +65,7 @@ pub const FETCH_SESSIONS_MAX: usize = 1_000;
 pub const FETCH_SESSION_PARTITIONS_MAX: usize = 500_000;
 /// All fetch sessions may take this share of the memory.
 pub const FETCH_SESSION_MEMORY_SHARE: usize = 8;
-/// A session has at most so many more partitions than the cluster: a client may name some that were just made or deleted.
+/// A session has at most so many more partitions than the cluster: a client may name some that were just created or deleted.
 pub const FETCH_SESSION_UNKNOWN_MAX: usize = 1_000;
 /// A fetch waits no longer, whatever it asks for.
 pub const FETCH_WAIT_MS_MAX: i64 = 10 * 60 * 1000;
@@ -74,41 +75,41 @@ pub const PARTITIONS_MAX: i32 = 20_000;
 pub const CLUSTER_PARTITIONS_MAX: usize = 200_000;
 /// Transactional ids that the coordinator remembers.
 pub const TRANSACTIONAL_IDS_MAX: usize = 1_000_000;
-/// They and the partitions of their transactions may take this share of the memory.
+/// Transactional ids and the partitions of their transactions may take this share of the memory.
 pub const TRANSACTION_MEMORY_SHARE: usize = 3;
 /// Idempotent producers of all partitions may take this share.
 pub const PRODUCER_MEMORY_SHARE: usize = 8;
 /// Names and values of the configs of all topics, groups and brokers.
 pub const CONFIG_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// How long a batch waits for the end of its producer's transaction before, as in Kafka, and how many wait.
+/// How long a batch waits for its producer's previous transaction to end, as in Kafka, and how many batches may wait.
 pub const TXN_PARK_MS: i64 = 100;
 pub const TXN_PARKED_MAX: usize = 1_000;
-/// After this a marker or a record of the coordinator that could not be written is tried again.
+/// The delay before a failed write of a marker or of a coordinator's record is retried.
 pub const TXN_RETRY_MS: i64 = 500;
 /// How long a coordinator waits for another broker, and a broker for a coordinator elsewhere.
 pub const COORDINATOR_CALL_MS: u64 = 15_000;
-/// What one member tells its group: names and metadata of its protocols.
+/// The size of the names and metadata of one member's protocols.
 pub const MEMBER_METADATA_MAX: usize = 256 * 1024;
 pub const MEMBER_PROTOCOLS_MAX: usize = 64;
 /// One member's assignment.
 pub const ASSIGNMENT_BYTES_MAX: usize = 256 * 1024;
 /// The name of a static member.
 pub const INSTANCE_ID_MAX: usize = 249;
-/// Clients of the consumer protocol name themselves, with a uuid.
+/// A member id. Clients of the consumer protocol choose their own, a uuid.
 pub const MEMBER_ID_MAX: usize = 8 * 1024;
 /// All groups, with their members and offsets, may take this share of the memory.
 pub const GROUP_MEMORY_SHARE: usize = 5;
 /// The records of one commit of offsets.
 pub const COMMIT_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Any answer, without the records of a fetch.
+/// Any response, without the records of a fetch.
 pub const ANSWER_BYTES_MAX: usize = 100 * 1024 * 1024;
 /// A line of a client's text in a log or an error message.
 pub const LOGGED_TEXT_MAX: usize = 256;
 /// Lines about refused and broken connections.
 pub const LOGGED_LINES_PER_SECOND: u32 = 10;
-/// New connections (`max.connection.creation.rate`); those above it are paced, not refused.
+/// New connections (`max.connection.creation.rate`); those above it are delayed, not refused.
 pub const CONNECTIONS_PER_SECOND_MAX: u32 = 500;
-/// The TLS handshake and the login of a connection, together.
+/// The time for the TLS handshake and the login of a connection, together.
 pub const STRANGER_MS_MAX: i64 = 10 * 1000;
 /// A connection that is silent for this long is closed (`connections.max.idle.ms`).
 pub const IDLE_MS_MAX: i64 = 10 * 60 * 1000;
@@ -116,8 +117,8 @@ pub const IDLE_MS_MAX: i64 = 10 * 60 * 1000;
 /// (`socket.request.timeout.ms`, `socket.request.min.bytes.per.second`).
 pub const FRAME_MS_MAX: i64 = 30 * 1000;
 pub const FRAME_BYTES_PER_SECOND_MIN: u64 = 1024;
-/// Bytes that a socket takes before it makes its connection wait (`socket.send.buffer.bytes`). What the kernel would
-/// grow it to, some megabytes, no longer fits the processor's cache when the client reads it: sending costs half as much.
+/// The socket's send buffer (`socket.send.buffer.bytes`). The kernel would grow it to some megabytes, which no longer fit the CPU
+/// cache when the client reads them. At this size sending costs half as much.
 pub const SEND_BUFFER_BYTES: usize = 450 * 1024;
 /// Connections of the HTTP listener if the process may open enough files, and how long one of them may be silent.
 pub const HTTP_CONNECTIONS_MAX: usize = 256;
@@ -125,46 +126,46 @@ pub const HTTP_SILENCE_MS_MAX: u64 = 30 * 1000;
 /// Target and headers of an HTTP request, and the parameters in its query.
 pub const HTTP_HEAD_BYTES_MAX: usize = 64 * 1024;
 pub const HTTP_PARAMETERS_MAX: usize = 100;
-/// A report on a scan is some kilobytes; a commit, which is refused anyway, is read so far and no further.
+/// The body of an HTTP request. A scan report has some kilobytes; a commit, which is refused anyway, is read no further.
 pub const HTTP_BODY_BYTES_MAX: usize = 1024 * 1024;
-/// The body of an HTTP answer, and all that wait for their clients. /metrics leaves series out before it gets there.
+/// The body of one HTTP response, and all unsent ones together. /metrics leaves series out to stay below the limit.
 pub const HTTP_ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const HTTP_UNSENT_BYTES_MAX: usize = 2 * HTTP_ANSWER_BYTES_MAX;
 pub const METRICS_BYTES_MAX: usize = HTTP_ANSWER_BYTES_MAX - 1024 * 1024;
 /// Requests to verify a table that run or wait, and as many to rebuild one.
 pub const HTTP_JOBS_MAX: usize = 32;
-/// An answer of the HTTP listener that waits for the lake's store is a 503 after this time.
+/// An HTTP request that waits for the lake's store gets a 503 after this time.
 pub const HTTP_ANSWER_MS_MAX: u64 = 25 * 1000;
 /// Largest buffer that may be asked for a socket.
 pub const SOCKET_BUFFER_BYTES_MAX: i64 = 1 << 30;
 /// A produce request waits this long for its partition's first segment.
 pub const FIRST_SEGMENT_MS_MAX: i64 = 30 * 1000;
-/// A connection that ends because of an error may take this long to send the answers before it.
+/// The time that a connection which closes because of an error has to send its earlier responses.
 pub const CLOSE_MS_MAX: i64 = 10 * 1000;
 /// How long the client's last bytes are thrown away, so that closing does not reset what it has yet to read.
 pub const LINGER_MS: i64 = 1000;
-/// Configured intervals: longer ones would overflow the clock, and nobody would see their end.
+/// The longest configurable interval. Longer ones would overflow the clock, and never end in practice.
 pub const INTERVAL_MS_MAX: i64 = 1 << 40;
-/// Rows of a sample (`lake.verify.sample.rows`): more is a proof, which has a command of its own.
+/// Rows of a sample (`lake.verify.sample.rows`). Checking more is a full verification, which has its own command.
 pub const SAMPLE_ROWS_MAX: u64 = 100_000_000;
-/// A deletion waits no longer for the topic's last rows to be in its table.
+/// The longest that a deletion waits for the topic's last rows to reach its table.
 pub const LAST_ROWS_MS_MAX: u64 = 10 * 1000;
 /// A stop waits this long for the lake's jobs, which end at their next step; one that does not is repeated after the start.
 pub const LAKE_STOP_MS_MAX: u64 = 2 * 1000;
-/// A stop waits this long for requests in flight and for clients that read their last answers. Docker kills after 10 s, and
+/// A stop waits this long for requests in flight and for clients that read their last responses. Docker kills after 10 s, and
 /// checkpoints come after this.
 pub const DRAIN_MS_MAX: u64 = 4 * 1000;
-/// Of that time, a broker of a cluster waits this long for others to take its partitions.
+/// The part of `DRAIN_MS_MAX` for which a broker of a cluster waits for others to take over its partitions.
 pub const RETIRE_MS_MAX: u64 = 1500;
 
 const _: () = assert!(SMALL_REQUEST_BYTES_MAX < REQUEST_BYTES_MAX);
 const _: () = assert!(REQUEST_BYTES_MAX <= REQUEST_BYTES_CEILING);
-// What foreign protocols start with is larger than any frame: TLS, "GET ", "HEAD", "POST", "PUT ", "SSH-".
+// The first bytes of other protocols (TLS, "GET ", "HEAD", "POST", "PUT ", "SSH-"), read as a length, exceed any frame.
 const _: () = assert!(REQUEST_BYTES_CEILING <= 0x1603_0000 && REQUEST_BYTES_CEILING < 0x4745_5420);
 const _: () = assert!(HEADER_BYTES_MAX < READ_CHUNK && READ_CHUNK <= READ_BUFFER_KEPT);
 const _: () = assert!(UNSENT_BYTES_IDLE <= READ_CHUNK && READ_CHUNK < UNSENT_BYTES_MAX);
 const _: () = assert!(2 * LIGHT_BYTES_MAX <= SMALL_BYTES_MAX && SMALL_BYTES_MAX < ORDINARY_BYTES_MAX);
-// An answer has the client's names again, which take three bytes for each that is not UTF-8.
+// A response repeats the client's names, in which each byte that is not UTF-8 becomes three.
 const _: () =
     assert!(3 * SMALL_REQUEST_BYTES_MAX < ANSWER_BYTES_MAX && GROUP_RECORD_BYTES_MAX < ANSWER_BYTES_MAX);
 const _: () = assert!(PRODUCE_PARTITIONS_MAX <= REQUEST_ITEMS_MAX);
@@ -197,7 +198,7 @@ pub fn connection_limits(files_max: u64) -> ConnectionLimits {
     ConnectionLimits { total, per_ip: total / 2 }
 }
 
-/// The HTTP listener gets a sixteenth of the files, so that whoever opens many connections takes none from Kafka's clients.
+/// The HTTP listener gets a sixteenth of the files, so that many HTTP connections take none from Kafka's clients.
 pub fn http_connections() -> usize {
     usize::try_from(files_max() / 16).unwrap_or(usize::MAX).clamp(64, HTTP_CONNECTIONS_MAX)
 }

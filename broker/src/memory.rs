@@ -1,19 +1,19 @@
 //! How much memory the process may use: the machine's, or less in a container, a systemd service or under `ulimit -v`.
 //!
-//! Invariant: each control group above the process can have a limit, and the smallest counts. Read by `config::net` and the
+//! Invariant: each control group above the process can have a limit, and the smallest applies. Read by `config::net` and the
 //! coordinators for their bounds.
 
 use rustix::process::{Resource, getrlimit};
 use std::path::Path;
 
-/// Addresses that glibc reserves for each arena, and the part of a limit on addresses that all arenas may reserve in advance.
+/// The address space that glibc reserves for each arena, and the share of an address space limit that all arenas may reserve.
 const ARENA_BYTES: usize = 64 << 20;
 const ARENAS_SHARE: usize = 8;
 
-/// Without any word of the machine.
+/// Assumed if the machine's memory size cannot be read.
 const UNKNOWN: usize = 1 << 30;
 
-/// Bytes.
+/// The memory that the process may use, in bytes.
 pub fn memory_bytes() -> usize {
     let memory = memory_of(|path| std::fs::read_to_string(path).unwrap_or_default());
     address_space().map_or(memory, |bytes| bytes.min(memory))
@@ -23,7 +23,7 @@ fn address_space() -> Option<usize> {
     getrlimit(Resource::As).current.and_then(|bytes| usize::try_from(bytes).ok())
 }
 
-/// Under a limit on addresses, keeps the allocator from reserving them all. To be called before threads start.
+/// Under an address space limit, keeps the allocator from reserving all of it. Call it before threads start.
 pub fn fit_allocator() {
     if let Some(Ok(arenas)) = address_space().map(|bytes| u8::try_from(bytes / ARENAS_SHARE / ARENA_BYTES)) {
         storage::allocator::limit_arenas(arenas.max(1));

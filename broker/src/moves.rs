@@ -1,7 +1,7 @@
-//! What operators ask of moves, through Kafka's APIs or the HTTP port: reassignments, rebalancing, drains.
+//! Replica moves that operators request through Kafka's APIs or the HTTP port: reassignments, rebalancing and drains.
 //!
-//! Invariant: a call returns when the moves have begun; the cluster carries them out, whatever becomes of this broker. The
-//! decisions are in `rules::cluster::moves`.
+//! Invariant: a call returns when the moves have begun, and the cluster completes them even if this broker fails. The decisions
+//! are in `rules::cluster::moves`.
 
 use crate::broker::Broker;
 use crate::topic_admin::{self, Failed};
@@ -11,7 +11,7 @@ use protocol::ErrorCode;
 use protocol::ids::{BrokerId, TopicPartition};
 use rules::cluster::moves::{self, Obstacle};
 
-/// How often a reassignment is proposed. It is ignored whenever its partition's ISR or leader changes at the same moment.
+/// How often a reassignment is proposed, because the cluster ignores it if its partition's ISR or leader changes meanwhile.
 const ATTEMPTS: usize = 8;
 
 /// Whether a topic is to have a table. One that this broker does not show yet counts as having one, which is the careful guess.
@@ -19,7 +19,7 @@ pub fn has_table(broker: &Broker, topic: &Topic) -> bool {
     broker.topics.by_id(topic.id).is_none_or(|t| crate::lake::wants(&t))
 }
 
-/// What the cluster does by itself next, by this image.
+/// The commands that the cluster proposes next by itself, according to this image.
 pub fn due(broker: &Broker, image: &Image) -> Vec<Command> {
     moves::due(image, &|t| has_table(broker, t))
 }
@@ -75,7 +75,7 @@ pub async fn rebalance(broker: &Broker, planned: Vec<Reassignment>) -> Result<()
     }
 }
 
-/// Drains or decommissions a broker, or lets it serve again. Then its moves that have begun are cancelled.
+/// Drains or decommissions a broker, or lets it serve again. The latter cancels its moves that have begun.
 pub async fn set_duty(broker: &Broker, id: BrokerId, duty: Duty) -> Result<(), Failed> {
     topic_admin::catch_up(broker).await?;
     let image = broker.metadata.image();

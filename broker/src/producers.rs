@@ -1,7 +1,10 @@
-//! Bounds the idempotent producers of all partitions together. A client chooses its producer ids, and each stays for a day.
+//! Limits the idempotent producers of all partitions together, because clients choose their ids and each stays for a day.
 //!
-//! Invariant: while they are too many, those that no client still repeats a batch of are forgotten, and only partitions with fewer
-//! than their part take new ones, so the sum stays below twice the bound. Called by `housekeeping`.
+//! Invariants:
+//! - While there are too many, producers whose batches no client can still be retrying are forgotten.
+//! - Meanwhile only partitions below their share accept new producers, so the total stays below twice the limit.
+//!
+//! Called by `housekeeping`.
 
 use crate::broker::Broker;
 use crate::limits;
@@ -9,18 +12,18 @@ use replica::partition::producers_added;
 use rules::limits::PRODUCER_IDLE_MS;
 use rules::partition::producer::{PRODUCER_BYTES, crowded_max};
 
-/// While they are too many, they are counted again after so long.
+/// The interval between counts while there are too many producers.
 const RECOUNT_MS: i64 = 10_000;
-/// And otherwise after so long, because followers learn of producers without `producers_added`.
+/// The interval otherwise. It is needed because followers learn of producers without raising `producers_added`.
 const COUNT_MS: i64 = 60_000;
 
 pub struct Watch {
     most: usize,
-    /// At the last count, and what `producers_added` said then.
+    /// The number of producers at the last count, and the value of `producers_added` then.
     counted: usize,
     added: usize,
     counted_ms: i64,
-    /// While they are too many.
+    /// The time of the next count; set only while there are too many producers.
     recount_ms: Option<i64>,
 }
 
@@ -32,7 +35,7 @@ impl Watch {
         watch
     }
 
-    /// Counts them if they may be too many. Counting locks every partition, so it is not done each time.
+    /// Counts the producers if there may be too many. Counting locks every partition, so it is not done each time.
     pub fn look(&mut self, broker: &Broker) {
         let now_ms = broker.clock.mono_ms();
         let is_due = match self.recount_ms {

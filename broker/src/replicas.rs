@@ -1,7 +1,11 @@
-//! The replicas on this broker, and the order in which an image reaches rules, configs, replicas and topics.
+//! The replicas on this broker, and the order in which a new image is applied to ACLs, configs, replicas and topics.
 //!
-//! Invariants: images are taken over one at a time and never backwards; one that comes before the logs are open is kept
-//! for then; a topic is shown only after its replicas have their roles. `follow` is called on the thread `image`.
+//! Invariants:
+//! - Images are applied one at a time, and never an older one after a newer one.
+//! - An image that arrives before the logs are open is kept until then.
+//! - A topic becomes visible only after its replicas have their roles.
+//!
+//! `follow` is called on the thread `image`.
 
 mod gate;
 mod rates;
@@ -31,7 +35,7 @@ use tiering::write::convert::CHUNK_BYTES;
 
 pub type Dir = LogDir<RealDisk>;
 pub type Replica = Partition<RealDisk, Waiters>;
-/// What opens logs and gives roles; the simulator runs it over another disk.
+/// Opens logs and assigns roles. The simulator runs the same type over another disk.
 pub type ReplicaSet = replica::replicas::Replicas<RealDisk, Waiters>;
 
 // The next four are here so that the generic code behind them is compiled in this crate, not in the server's.
@@ -54,7 +58,7 @@ pub fn chunk_at(replica: &Replica, from: i64, to: i64) -> Result<Option<Chunk>, 
     replica.chunk_to_convert(from, to, CHUNK_BYTES)
 }
 
-/// The same for who holds a table against the log, or writes its rows anew. A damaged batch is always an error.
+/// Like `chunk_at`, for verifying a table against the log or rewriting its rows. A damaged batch is always an error.
 #[inline(never)]
 pub fn sound_chunk_at(replica: &Replica, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
     replica.sound_chunk_at(from, to, CHUNK_BYTES)
@@ -65,11 +69,11 @@ pub struct Replicas {
     live: Arc<Live>,
     set: Arc<ReplicaSet>,
     topics: Arc<Topics>,
-    /// The newest image that came before the logs were open. The lock is held while any image is taken over.
+    /// The newest image that came before the logs were open. The lock is held while any image is applied.
     early: Mutex<Option<Arc<Image>>>,
     /// Holds produce requests back during a clean stop.
     pub gate: Gate,
-    /// It gets each image first, so that no topic is served by rules that are older than it.
+    /// The authorizer gets each image first, so that no topic is served under ACLs that are older than the topic.
     pub authorizer: Authorizer,
     /// Brokers that stopped being live a moment ago.
     pub departures: Mutex<Departures>,
@@ -140,7 +144,7 @@ impl Replicas {
         Ok(found)
     }
 
-    /// Takes over a new image: configs, roles, and topics that came, changed or went. Images may be skipped.
+    /// Applies a new image: configs, roles, and topics that came, changed or went. Images may be skipped.
     pub fn follow(&self, image: &Arc<Image>, now: Now) {
         self.departures.lock().follow(image, now.mono_ms);
         let mut early = self.early.lock();
@@ -152,7 +156,8 @@ impl Replicas {
             return;
         }
         self.authorizer.follow(image);
-        // Before their replicas go offline: who waits there is to hear that the topic is gone, not that a disk failed.
+        // Hide deleted topics before their replicas go offline, so that waiting clients hear of the deletion, not of a disk
+        // failure.
         let former = old.topics.unshared(&image.topics).map(|(id, _)| *id);
         former.filter(|id| !image.topics.contains_key(id)).for_each(|id| self.topics.hide(id));
         let closed = image.closed.unshared(&old.closed).filter_map(|(id, _)| image.topics.get(id));
@@ -163,7 +168,8 @@ impl Replicas {
         self.show(&old, image);
     }
 
-    /// What both images share is not looked at: a change costs the same however many topics there are.
+    /// Publishes the changed topics. Parts that both images share are skipped, so the cost does not grow with the number of
+    /// topics.
     fn show(&self, old: &Image, image: &Arc<Image>) {
         let unshared = image.topics.unshared(&old.topics);
         let changed = unshared.filter(|(id, t)| !old.topics.get(id).is_some_and(|o| Arc::ptr_eq(o, t)));

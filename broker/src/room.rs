@@ -1,8 +1,11 @@
-//! The memory that one request may take: what it weighs, what must be claimed for it, and the bound on its answer.
+//! The room of a request, which is the memory that it may take: its weight, its claim, and the limit on its response.
 //!
-//! Invariants: a request's weight follows from its bytes and items alone, so it is known before a handler runs; an answer that grows
-//! with what is stored is built within the request's room, or the request is handled anew with more; no answer has more than
-//! `ANSWER_BYTES_MAX`, but for the records of a fetch and for refusals of its items. Called by `dispatch` and by handlers.
+//! Invariants:
+//! - A request's weight follows from its bytes and items alone, so it is known before a handler runs.
+//! - A response that grows with stored data is built within the request's room, or the request is handled again with more.
+//! - No response exceeds `ANSWER_BYTES_MAX`, not counting the records of a fetch and the refusals of items.
+//!
+//! Called by `dispatch` and by handlers.
 
 use crate::limits::{self, ANSWER_BYTES_MAX, ITEM_BYTES};
 use crate::request::Head;
@@ -14,10 +17,10 @@ use std::any::TypeId;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-/// The frame, what a handler copies out of it, and its names in the answer.
+/// Each byte of a request counts three times: in the frame, in a handler's copy, and as a name in the response.
 const BYTES_PER_BYTE: usize = 3;
 
-/// What a request that was decoded by `r` may take while it is handled, but for stored values in its answer.
+/// What a request that was decoded by `r` may take while it is handled, not counting stored values in its response.
 pub fn weight(frame_bytes: usize, r: &Reader<'_>) -> usize {
     BYTES_PER_BYTE * frame_bytes + r.decoded_bytes() + r.items() * ITEM_BYTES
 }
@@ -37,7 +40,7 @@ pub fn claim_for_frame(key: i16, frame_bytes: usize) -> usize {
     claim_for(BYTES_PER_BYTE * frame_bytes, BYTES_PER_BYTE * frame_bytes + most)
 }
 
-/// The answer needs at least so many bytes, which is more than the request's room. The request is handled anew with more, so a
+/// The response needs at least so many bytes, which is more than the request's room. The request is handled anew with more, so a
 /// handler returns this only before it has changed anything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoRoom(pub usize);
@@ -45,10 +48,10 @@ pub struct NoRoom(pub usize);
 /// No code of Kafka's: a coordinator's reply would take more than the request's room. See `Head::checked`.
 pub const NO_ROOM: ErrorCode = ErrorCode(i16::MIN + 1);
 
-/// What a handler returns whose answer grows with what is stored.
+/// The result of a handler whose response grows with stored data.
 pub type Report<M> = Result<Listed<M>, NoRoom>;
 
-/// An answer, of which one list may be encoded already.
+/// A response, of which one list may be encoded already.
 pub struct Listed<M> {
     pub message: M,
     pub items: Option<(Encoded, Bytes)>,
@@ -60,7 +63,7 @@ impl<M: Message> From<M> for Listed<M> {
     }
 }
 
-/// The longest list of an answer. Each item is encoded when it is made, because it takes several times as much as a struct.
+/// The longest list of a response. Each item is encoded as it is added, because its struct is several times as large.
 pub struct Items<T> {
     bytes: BytesMut,
     count: usize,
@@ -90,7 +93,7 @@ impl<T: Message + 'static> Items<T> {
         item.encode(&mut Writer::answering(&mut self.bytes, &mut Vec::new(), how), self.version);
     }
 
-    /// Adds an item if the room allows it. If no room would, the connection is closed.
+    /// Adds an item if it fits the room. If it does not fit even the largest room, the connection is closed.
     pub fn push(&mut self, item: &T) -> Result<(), NoRoom> {
         let before = self.bytes.len();
         self.encode(item, self.room);
@@ -109,7 +112,7 @@ impl<T: Message + 'static> Items<T> {
         self.count += 1;
     }
 
-    /// As `push`, but where no room would do, `refusal` takes the item's place, and the list is full.
+    /// As `push`, but if the item does not fit even the largest room, `refusal` replaces it, and the list is full.
     pub fn push_or(&mut self, item: &T, refusal: impl FnOnce() -> T) -> Result<(), NoRoom> {
         match self.push(item) {
             Err(_) if self.room >= ANSWER_BYTES_MAX => {
@@ -126,14 +129,14 @@ impl<T: Message + 'static> Items<T> {
         self.is_full
     }
 
-    /// The answer. In `message`, the list of this type must be empty.
+    /// The response. In `message`, the list of this type must be empty.
     pub fn within<M>(self, message: M) -> Listed<M> {
         let encoded = Encoded { of: TypeId::of::<T>(), count: self.count, bytes: self.bytes.len() as u32 };
         Listed { message, items: Some((encoded, exact(self.bytes))) }
     }
 }
 
-/// Without the spare capacity, which nobody would count.
+/// Frees the spare capacity, because the memory accounting would not count it.
 pub fn exact(bytes: BytesMut) -> Bytes {
     Vec::from(bytes).into_boxed_slice().into()
 }

@@ -1,7 +1,10 @@
-//! How fast this broker is, for its reports, and whether the controller has found it too slow.
+//! Measures this broker's latencies for its reports, and tracks whether the controller has found it too slow.
 //!
-//! Invariant: it stays aside through a change of the controller, and returns by itself if none says so any more. The choice is made in
-//! `rules::cluster::controller`. Network threads and the housekeeping call it.
+//! Invariants:
+//! - A broker that has stepped aside stays aside through a change of controller.
+//! - It returns by itself once no controller reports it as too slow.
+//!
+//! The decision is made in `rules::cluster::controller`. Called by the network threads and by `housekeeping`.
 
 use crate::broker::Broker;
 use metadata::Latencies;
@@ -10,11 +13,11 @@ use rules::cluster::controller::Recent;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Between two samples of a network thread.
+/// The interval between two samples of a network thread.
 const TURN_EVERY_MS: i64 = 1_000;
-/// A controller's word counts for so long. It is more than an election takes.
+/// How long a controller's verdict stays valid. It is longer than an election takes.
 const TOLD_MS: i64 = 5_000;
-/// An older report is that of a broker which is missing.
+/// Older reports are ignored, because their broker is missing.
 const FRESH_MS: u64 = 2_000;
 
 #[derive(Default)]
@@ -33,13 +36,13 @@ fn in_words(pace: Latencies) -> String {
 }
 
 impl Pacing {
-    /// Its figures, while this broker is aside.
+    /// This broker's latencies in words, while it has stepped aside.
     pub fn why_aside(&self) -> Option<String> {
         Some(self.0.lock().pace).filter(|p| p.is_aside).map(in_words)
     }
 }
 
-/// Measures how late the thread that runs it comes to a timer. It never returns.
+/// Measures how late timers fire on the thread that runs it. It never returns.
 pub async fn time_turns(broker: Arc<Broker>) {
     loop {
         let due_ms = broker.clock.mono_ms() + TURN_EVERY_MS;
@@ -49,7 +52,7 @@ pub async fn time_turns(broker: Arc<Broker>) {
     }
 }
 
-/// Reports this broker's pace; returns whether it is to step aside. `sync_ms` is the median of its slowest log dir.
+/// Reports this broker's latencies; returns whether it is to step aside. `sync_ms` is the median of its slowest log dir.
 pub fn look(broker: &Broker, sync_ms: Option<u32>) -> bool {
     let mut heard = broker.metadata.liveness().into_iter().filter(|l| l.silent_ms < FRESH_MS);
     let is_told = heard.any(|l| l.report.is_some_and(|r| r.too_slow == Some(broker.me)));

@@ -14,10 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// An error for one topic: code and text.
 pub type Failed = (ErrorCode, String);
 
-/// A partition in a list, with its part of its topic.
+/// The bytes of one partition in a listing, including its share of the topic's entry.
 pub const LISTED_BYTES: usize = 64;
 
-/// Without a quorum for so long, proposals fail at once. Otherwise a request would wait anew for each of its topics.
+/// After so long without a quorum, proposals fail at once. Otherwise a request would wait again for each of its topics.
 const NO_QUORUM_MS: u64 = 10_000;
 
 /// About the bytes that it takes to list the partitions of the cluster, or to look at each.
@@ -81,7 +81,7 @@ pub fn assignment(
     placement::place(&image, count as usize, factor, has_table).map_err(|e| bad(e.to_string()))
 }
 
-/// The brokers that a client names for one partition, if they are different ones of the cluster.
+/// The brokers that a client names for one partition, if they are distinct brokers of the cluster.
 pub fn different_brokers(image: &Image, named: &[i32]) -> Result<Vec<BrokerId>, Failed> {
     let bad = |why: String| Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, why));
     let mut replicas = Vec::new();
@@ -110,7 +110,7 @@ pub fn named_replicas(image: &Image, named: &[i32], factor: usize) -> Result<Vec
     Ok(replicas)
 }
 
-/// Counts new partitions against what one request may make (Kafka's bound) and what the cluster may have.
+/// Counts new partitions against what one request may create (Kafka's bound) and what the cluster may have.
 pub fn take_partitions(broker: &Broker, n: usize, left: &mut usize) -> Result<(), Failed> {
     *left = left.checked_sub(n).ok_or_else(|| {
         let why = format!("a request makes at most {} partitions", limits::CREATED_PARTITIONS_MAX);
@@ -124,13 +124,13 @@ pub fn take_partitions(broker: &Broker, n: usize, left: &mut usize) -> Result<()
     Ok(())
 }
 
-/// Names that stand more than once in a request.
+/// Names that appear more than once in a request.
 pub fn repeated<'a>(names: impl Iterator<Item = &'a Str>) -> BTreeSet<&'a Str> {
     let mut seen = BTreeSet::new();
     names.filter(|n| !seen.insert(*n)).collect()
 }
 
-/// Waits until this broker knows every change that another one has confirmed. Kafka's controller judges admin requests, so
+/// Waits until this broker knows every change that another one has confirmed. In Kafka the controller handles admin requests, so
 /// clients expect that a topic which they created through one broker can be changed through the next.
 pub async fn catch_up(broker: &Broker) -> Result<(), Failed> {
     match broker.metadata.is_alone() {
@@ -139,7 +139,8 @@ pub async fn catch_up(broker: &Broker) -> Result<(), Failed> {
     }
 }
 
-/// The same, unless `is_allowed` says that the client may do nothing of what it asks for: the voters must not write and sync for that.
+/// Like `catch_up`, but skipped if `is_allowed` is false, because an unauthorized request must not make the voters write and
+/// sync.
 pub async fn catch_up_if(broker: &Broker, is_allowed: impl Fn() -> bool) -> Result<(), Failed> {
     if !is_allowed() {
         // The right may just have been given through another broker.
@@ -151,7 +152,7 @@ pub async fn catch_up_if(broker: &Broker, is_allowed: impl Fn() -> bool) -> Resu
     catch_up(broker).await
 }
 
-/// Refuses a command that sets configs while those of the cluster are too many. Deleting some is always possible.
+/// Refuses a command that would take the cluster's configs above their size limit. Deleting configs is always allowed.
 fn check_config_bytes(image: &Image, command: &Command) -> Result<(), Failed> {
     let more: usize = match command {
         Command::Many(all) => return all.iter().try_for_each(|command| check_config_bytes(image, command)),
@@ -191,7 +192,7 @@ pub async fn propose(broker: &Broker, command: Command) -> Result<Outcome, Faile
     }
 }
 
-/// What a command would come to, tried on `image`, which then holds it for those that follow.
+/// A dry run: applies the command to `image`, a copy, so that the following commands see its effect.
 pub fn rehearse(image: &mut Image, command: &Command) -> Result<(), Failed> {
     match metadata::machine::apply(image, command) {
         Outcome::Refused(r) => Err((of_refusal(&r), r.to_string())),

@@ -1,7 +1,10 @@
-//! The topics that exist in the cluster, by name and id, and for each partition whether a replica of it is here.
+//! The cluster's topics by name and id, with the local replica of each partition if there is one.
 //!
-//! Invariants: a topic is missing only if the image lacks it, never because it lives on other brokers; an entry shows
-//! an image only after the replicas have taken it over. Written by `replicas`; handlers read through `Access`.
+//! Invariants:
+//! - A topic is missing only if the image lacks it, never because its replicas are on other brokers.
+//! - An entry reflects an image only after the replicas have applied it.
+//!
+//! Written by `replicas`; handlers read through `Access`.
 
 use crate::config::TopicConfig;
 use crate::metrics::TopicCounters;
@@ -30,7 +33,7 @@ pub fn is_internal(topic: &str) -> bool {
 pub enum Place {
     /// A replica is here, in any role.
     Here(Arc<Replica>),
-    /// No replica is here. This broker leads it, if any does.
+    /// No replica is here. The value is the leader, if there is one.
     At(Option<BrokerId>),
 }
 
@@ -46,7 +49,7 @@ impl Place {
 /// A topic as one image shows it. The entries of later images share its config, counters and replicas.
 pub struct TopicEntry {
     pub id: TopicId,
-    /// No other topic has had this number in this process. Connections remember their rights by it.
+    /// Unique among all topics that this process has seen. Connections cache their rights under it.
     pub serial: u64,
     pub name: Arc<str>,
     /// See `metadata::Topic::is_closed`. `Access` shows no such topic.
@@ -172,7 +175,7 @@ impl Topics {
         self.tables.read().by_id.values().cloned().collect()
     }
 
-    /// The newest image that all entries and their configs have taken over; `None` until the logs are open.
+    /// The newest image that all entries and their configs reflect; `None` until the logs are open.
     pub fn shown(&self) -> Option<Arc<Image>> {
         self.shown.load_full()
     }

@@ -1,5 +1,4 @@
-//! Two threads for requests that take long, so that network threads go on serving the others: one for ordinary requests, one for
-//! huge ones.
+//! Two worker threads for slow requests, so that the network threads stay responsive: one for ordinary, one for huge requests.
 //!
 //! Invariant: a thread starts with its first request and ends with the broker. Called by `dispatch` and by Produce.
 
@@ -18,7 +17,7 @@ struct Worker {
 
 fn start(name: &str) -> io::Result<Worker> {
     let ((stop, stopped), (tell, told)) = (oneshot::channel(), std::sync::mpsc::channel());
-    // The runtime is made on its own thread: if that cannot start, dropping it here would panic.
+    // Build the runtime on its own thread, because dropping it here would panic if the thread cannot start.
     std::thread::Builder::new().name(name.into()).spawn(move || {
         match Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => {
@@ -62,7 +61,7 @@ impl Workers {
     }
 }
 
-/// A handler that runs by itself.
+/// A handler that runs as a separate task.
 pub struct Task<T>(pub JoinHandle<T>);
 
 struct Cancel(tokio::task::AbortHandle);
@@ -74,7 +73,7 @@ impl Drop for Cancel {
 }
 
 impl<T> Task<T> {
-    /// Its result. It runs to its end even if nobody waits for that any more.
+    /// Waits for the result. The task runs to its end even if this future is dropped.
     pub async fn finished(self) -> T {
         match self.0.await {
             Ok(result) => result,
@@ -84,7 +83,7 @@ impl<T> Task<T> {
         }
     }
 
-    /// The same, but it is cancelled when nobody waits for it.
+    /// Like `finished`, but the task is cancelled if this future is dropped.
     pub fn awaited(self) -> impl Future<Output = T> {
         let cancel = Cancel(self.0.abort_handle());
         async move {

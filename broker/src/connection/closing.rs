@@ -1,6 +1,6 @@
-//! Why and how a connection ends.
+//! Why and how a connection closes. Part of `Connection`.
 //!
-//! Invariant: answers that are owed leave first, within a bounded time. Part of `Connection`.
+//! Invariant: outstanding responses are sent first, within a bounded time.
 
 use super::{Connection, Current};
 use crate::limits;
@@ -9,8 +9,8 @@ use protocol::frame::FrameError;
 use std::io;
 use std::task::{Context, Poll};
 
-/// How long a client whose login was refused may take to close first. kafka-python throws away an answer that it reads together with
-/// the end of the stream, and would not learn of its wrong password.
+/// How long a client whose login was refused gets to close first. kafka-python discards a response that it reads together with
+/// the end of the stream, so it would not report the wrong password.
 const REFUSED_MS: i64 = 500;
 
 /// Why a connection ends.
@@ -50,34 +50,34 @@ pub enum Closed {
     Crowded,
 }
 
-/// A connection that takes no more requests: what it owes still leaves, then it ends.
+/// A connection that accepts no more requests: it sends its outstanding responses, then closes.
 pub(super) struct Closing {
     pub why: Closed,
     pub by_ms: i64,
-    /// Closing with unread bytes resets the connection, which could cost the client answers that it has yet to
-    /// read: its last bytes are read and thrown away first.
+    /// The client's last bytes are read and discarded before closing, because closing with unread bytes resets the connection,
+    /// and the client could lose responses. `discards` is set when this phase begins, and only if `lingers` is.
     lingers: bool,
     pub discards: bool,
 }
 
 impl Connection {
-    /// The broker stops: no more requests, those that wait for records are answered with what there is.
+    /// The broker is stopping: accepts no more requests, and answers a waiting fetch with the records that are available.
     pub(super) fn drain_now(&mut self) {
         if matches!(self.current, Current::Retry(_)) {
-            // Requests that were held for the handover of leaderships are told the new leaders.
+            // Requests that were held for the handover of leaderships get a response that names the new leaders.
             self.take_mail();
             self.process().unwrap_or_else(|e| self.end(e));
         }
         self.end(Closed::Draining);
         match std::mem::replace(&mut self.current, Current::None) {
             Current::Fetch(f) => self.try_fetch(f, true),
-            // Nothing of it was appended.
+            // The request can be dropped, because none of its batches was appended.
             Current::Retry(_) => {}
             other => self.current = other,
         }
     }
 
-    /// Takes no more requests; the first reason counts.
+    /// Stops accepting requests. If it is called again, the first reason is kept.
     pub(super) fn end(&mut self, why: Closed) {
         if self.closing.is_some() {
             return;
@@ -101,7 +101,7 @@ impl Connection {
         !self.slots.is_empty() || self.has_unsent() || matches!(self.current, Current::Appending(_))
     }
 
-    /// Why it ends, once all that is owed has left.
+    /// The reason for closing, once all outstanding responses are sent.
     pub(super) fn ended(&mut self, cx: &mut Context<'_>) -> Option<Closed> {
         if self.closing.as_ref()?.discards || self.owes() {
             return None;
@@ -110,7 +110,7 @@ impl Connection {
         let wait_ms = match closing.why {
             _ if !closing.lingers => None,
             Closed::Login(_) => Some(REFUSED_MS),
-            // The client sees the end of the stream behind its last answer.
+            // The client sees the end of the stream behind its last response.
             _ => match self.stream.poll_shutdown(cx) {
                 Poll::Ready(shut) => shut.is_ok().then_some(limits::LINGER_MS),
                 Poll::Pending => return None,

@@ -1,7 +1,11 @@
-//! The times of one connection: idle, a frame that does not get further, answers that are not read.
+//! The timeouts of one connection: for idleness, for a frame that arrives too slowly, and for unread responses.
 //!
-//! Invariants: one timer, which is set only when something is due earlier than it rings; a request that is handled
-//! at once neither sets it nor reads a clock. What has passed is looked at when it rings. Owned by the connection.
+//! Invariants:
+//! - There is one timer, and it is reset only for a deadline earlier than its current one.
+//! - A request that is handled at once neither sets the timer nor reads a clock.
+//! - Deadlines are checked when the timer fires.
+//!
+//! Owned by the connection.
 
 use super::Closed;
 use crate::clock::Clock;
@@ -11,11 +15,11 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::time::Sleep;
 
-/// Idle time is counted in quarters: that is as late as an idle connection is noticed.
+/// The idle timeout is counted in quarters, so an idle connection is noticed at most a quarter late.
 const IDLE_TICKS: u8 = 4;
 const NEVER: i64 = i64::MAX;
 
-/// A frame that is not complete: since when, and what came since then.
+/// The progress of an incomplete frame: when the measurement began, and the bytes received since.
 struct Window {
     since_ms: i64,
     bytes: u64,
@@ -49,8 +53,7 @@ impl Deadlines {
         }
     }
 
-    /// Has the timer ring at `at_ms` or before. One that rings early is cheap, one that is reset for each request
-    /// is not.
+    /// Makes the timer fire at `at_ms` or earlier. Firing early is cheap; a reset for each request is not.
     pub fn arm(&mut self, clock: &Clock, at_ms: i64) {
         if at_ms < self.rings_ms {
             self.rings_ms = at_ms;
@@ -65,7 +68,7 @@ impl Deadlines {
         self.timer.as_mut().poll(cx)
     }
 
-    /// The timer rang: it is set anew once everything was looked at.
+    /// Records that the timer fired. The caller arms it again after checking all deadlines.
     pub fn rang(&mut self) {
         self.rings_ms = NEVER;
     }
@@ -78,7 +81,7 @@ impl Deadlines {
         }
     }
 
-    /// Bytes left to the client.
+    /// Bytes were sent to the client.
     pub fn left(&mut self) {
         self.quiet_ticks = 0;
         self.stalled_since_ms = NEVER;
@@ -96,7 +99,7 @@ impl Deadlines {
         self.frame = None;
     }
 
-    /// Answers that hold memory are not taken by the client.
+    /// Records that the client is not reading responses that hold memory.
     pub fn stalled(&mut self, clock: &Clock, config: &NetConfig) {
         if self.stalled_since_ms == NEVER {
             self.stalled_since_ms = clock.mono_ms();
@@ -116,18 +119,18 @@ impl Deadlines {
         self.retry_since_ms = NEVER;
     }
 
-    /// `busy`: the client waits for us, so its silence says nothing.
+    /// Fails if the connection was idle for too long. `busy`: the client waits for the broker, so it does not count as idle.
     pub fn check_idle(&mut self, now_ms: i64, config: &NetConfig, busy: bool) -> Result<(), Closed> {
         if now_ms < self.idle_tick_ms {
             return Ok(());
         }
         self.idle_tick_ms = now_ms.saturating_add(tick_ms(config));
         self.quiet_ticks = if busy { 0 } else { self.quiet_ticks + 1 };
-        // The first tick came somewhere in a quarter.
+        // One more tick is needed, because the last activity fell somewhere inside the first quarter.
         if self.quiet_ticks > IDLE_TICKS { Err(Closed::Idle) } else { Ok(()) }
     }
 
-    /// `paused`: we do not read, so what is missing is not the client's fault.
+    /// Fails if a frame arrives too slowly. `paused`: the broker is not reading, so the delay is not the client's fault.
     pub fn check_frame(&mut self, now_ms: i64, config: &NetConfig, paused: bool) -> Result<(), Closed> {
         let Some(w) = &self.frame else { return Ok(()) };
         if now_ms < w.since_ms.saturating_add(config.frame_ms) {
@@ -141,7 +144,7 @@ impl Deadlines {
         Ok(())
     }
 
-    /// Answers that are not read, and requests whose segment does not come.
+    /// Fails if responses were unread for too long, or a request has waited too long for a log's first segment.
     pub fn check_rest(&self, now_ms: i64, config: &NetConfig) -> Result<(), Closed> {
         if now_ms >= self.stalled_since_ms.saturating_add(config.frame_ms) {
             return Err(Closed::Unread);
@@ -152,7 +155,7 @@ impl Deadlines {
         Ok(())
     }
 
-    /// When the next of these times is due.
+    /// The earliest of these deadlines.
     pub fn next(&self, config: &NetConfig) -> i64 {
         let frame = self.frame.as_ref().map_or(NEVER, |w| w.since_ms.saturating_add(config.frame_ms));
         let stalled = self.stalled_since_ms.saturating_add(config.frame_ms);

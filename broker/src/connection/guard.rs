@@ -1,7 +1,10 @@
-//! What a connection with a login or a client certificate asks before it serves.
+//! The checks that a connection with a SASL login or a client certificate makes before it serves a request.
 //!
-//! Invariants: no frame reaches dispatch, and no parked fetch gets records, unless certificate and login still hold; a stranger's
-//! frames, answers and time are bounded. Other connections have no guard. Part of `Connection`.
+//! Invariants:
+//! - No frame reaches dispatch, and no parked fetch gets records, unless the certificate and the login are still valid.
+//! - The frames, responses and time of a `Stranger` (a client that has not logged in yet) are bounded.
+//!
+//! Part of `Connection`. Other connections have no guard.
 
 use super::{Closed, Connection, Current};
 use crate::broker::Broker;
@@ -20,12 +23,12 @@ pub(super) struct Guard {
     listener_config: Arc<ListenerConfig>,
     certified: Option<Certified>,
     login: Option<Login>,
-    /// Until the first login.
+    /// Set until the first login succeeds.
     stranger: Option<Stranger>,
 }
 
 impl Guard {
-    /// `None` if there is nothing to ask.
+    /// `None` if the connection has neither a login nor a client certificate to check.
     pub(super) fn of(arrival: &mut Arrival) -> Option<Box<Guard>> {
         let listener_config = &arrival.listener_config;
         let login = listener_config
@@ -38,7 +41,7 @@ impl Guard {
             .then(|| Box::new(Guard { listener_config: listener_config.clone(), certified, login, stranger }))
     }
 
-    /// The next frame; `max` is the bound for a known client.
+    /// Cuts the next frame off `input`. `max` is the size limit for an authenticated client.
     pub(super) fn cut(&self, input: &mut BytesMut, max: usize) -> Result<Cut, Closed> {
         let is_bare = self.login.as_ref().is_some_and(Login::wants_bare_token);
         let Some(sasl) = self.listener_config.sasl.as_ref().filter(|_| is_bare || self.stranger.is_some())
@@ -61,7 +64,7 @@ impl Guard {
         tls.recheck(certified, broker.clock.now().wall_ms).map_err(Closed::Request)
     }
 
-    /// Fails if the client has lost its certificate or its user since its last request.
+    /// Fails if the client's certificate or login has become invalid since its last request.
     pub(super) fn check_session(&mut self, broker: &Broker) -> Result<(), Closed> {
         if self.login.as_mut().is_some_and(|login| login.is_revoked(broker)) {
             return Err(Closed::Request("its user was deleted or has a new password".into()));
@@ -75,7 +78,7 @@ impl Connection {
         self.guard.as_ref()?.stranger.as_ref()
     }
 
-    /// Fails if the client is a stranger who may stay no longer.
+    /// Fails if the client has not logged in yet and was evicted, has run out of time, or does not read its responses.
     pub(super) fn check_stranger(&self) -> Result<(), Closed> {
         match self.stranger() {
             Some(stranger) if stranger.must_go() => Err(Closed::Crowded),

@@ -1,7 +1,9 @@
 //! The TLS handshake of a client, after which its `Connection` begins.
 //!
-//! Invariants: it ends by the stranger's time, when room is needed, and when the broker stops; only a few handshakes compute between two
-//! looks at the thread's other sockets, and one that waits for its client holds none of them up.
+//! Invariants:
+//! - A handshake ends at the `Stranger`'s deadline, when it is evicted to make room, and when the broker stops.
+//! - Only a few handshakes compute between two polls of the thread's other sockets.
+//! - A handshake that waits for its client delays no other handshake.
 
 use super::listener::Arrival;
 use super::{Closed, Connection};
@@ -21,18 +23,18 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
-/// A step with an RSA key takes a millisecond or more.
+/// Handshake steps that may run at once on a thread. A step with an RSA key takes a millisecond or more.
 const STEPS_AT_ONCE: usize = 4;
-/// What a session holds before it has read anything.
+/// The memory of a TLS session before it has read anything.
 const SESSION_BYTES: usize = 8 * 1024;
-/// What a client may send: rustls takes 64 KiB in one message.
+/// The most bytes that a client may send in a handshake. rustls accepts 64 KiB in one message.
 const BYTES_MAX: usize = 128 * 1024;
 
 thread_local! {
     static STEPS: Arc<Semaphore> = Arc::new(Semaphore::new(STEPS_AT_ONCE));
 }
 
-/// The connection gets a task of its own, so that it does not keep the memory of this one.
+/// Runs the handshake, then spawns the connection as a new task, so that it does not keep this task's memory.
 pub async fn serve(broker: Arc<Broker>, tls: Arc<Tls>, socket: TcpStream, mut arrival: Arrival) {
     let loaded = tls.current();
     let mut stream = match rustls::ServerConnection::new(loaded.server.clone()) {
@@ -88,7 +90,7 @@ async fn shake(stream: &mut Encrypted, arrival: &Arrival) -> io::Result<()> {
         poll_fn(|cx| stream.poll_readable(cx)).await?;
         let _step = steps.acquire().await.map_err(io::Error::other)?;
         tokio::task::yield_now().await;
-        // A socket that seemed readable may have nothing, and nobody may wait for it here.
+        // Poll only once, because a socket that seemed readable may be empty, and the permit must not be held while waiting.
         if let Poll::Ready(read) = poll_fn(|cx| Poll::Ready(stream.poll_handshake(cx))).await {
             bytes += read?;
         }
@@ -96,7 +98,7 @@ async fn shake(stream: &mut Encrypted, arrival: &Arrival) -> io::Result<()> {
     Ok(())
 }
 
-/// The client's certificate, and whom it names unless SASL does that.
+/// The client's certificate, and the principal that it names. On a SASL listener the login names the principal instead.
 fn identify(
     tls: &Tls,
     loaded: &Loaded,
@@ -112,7 +114,8 @@ fn identify(
     Ok((certified, name.map(|name| Who::user(&name, arrival.who.address, &arrival.listener_config.name))))
 }
 
-/// Closing with unread bytes would reset the connection before the client has read why it was refused.
+/// Discards the client's bytes, because closing with unread ones would reset the connection before the client has read why it was
+/// refused.
 async fn linger(stream: &mut Encrypted) -> io::Result<u64> {
     poll_fn(|cx| stream.poll_shutdown(cx)).await?;
     tokio::io::copy(stream.socket(), &mut tokio::io::sink()).await

@@ -1,8 +1,10 @@
-//! What a connection holds in memory: what it must claim first, what it is charged afterwards, and when it must give way.
+//! Memory accounting for one connection: what it must claim in advance, what it is charged afterwards, and when it must free
+//! memory for others. Part of `Connection`.
 //!
-//! Invariants: a large frame is not read, and a request of large weight not handled, without a claim; a request asks at most once in
-//! each class, the ordinary one first, so requests never wait for each other in a circle; memory that others wait for is not held at
-//! a pace at which its client's request would time out anyway. Part of `Connection`.
+//! Invariants:
+//! - A large frame is not read, and a request of large weight is not handled, without a claim.
+//! - A request claims at most once in each size class, the ordinary class first, so requests cannot deadlock.
+//! - A client cannot hold memory that others wait for if it is so slow that its request would time out anyway.
 
 use super::{Closed, Connection, Current};
 use crate::limits;
@@ -13,27 +15,28 @@ use crate::room;
 use bytes::{Bytes, BytesMut};
 use std::sync::Arc;
 
-/// The pace of a large frame or answer is measured over this time.
+/// The transfer rate of a large frame or response is measured over this window.
 const WINDOW_MS: i64 = 2_000;
 /// Windows in the 30 s after which clients give a request up (`request.timeout.ms`).
 const WINDOWS_MAX: usize = 15;
-/// Requests that wait for their acks are counted in such steps, so that each does not touch what all connections share.
+/// The memory of requests that wait for acks is counted in steps of this size, so that few of them touch the shared counters.
 const PENDING_STEP: usize = 16 * 1024;
 const NEVER: i64 = i64::MAX;
 
 pub(super) struct Holding {
     account: Arc<Account>,
-    /// What is held without a claim, as it was last counted. Above `SMALL_BYTES_MAX` it is in `kept`.
+    /// The bytes held without a claim, as last counted. Above `SMALL_BYTES_MAX` they are charged to `kept`.
     bytes: usize,
     kept: Option<Claim>,
     /// A claim that is not granted yet.
     wanted: Option<Claim>,
-    /// Its owner holds too much: no further request is taken before the answers have left.
+    /// The account's owner holds too much memory, so no further request is handled until the responses are sent.
     pub is_paused: bool,
     window_ends_ms: i64,
-    /// Bytes that came or left in this window.
+    /// Bytes received or sent in this window.
     pub moved: usize,
-    /// The most that was to come or leave since the frame or answer began. Measured by what is left, it could take for ever.
+    /// The most bytes that were outstanding since the frame or response began. The rate is compared with this, because compared
+    /// with the shrinking remainder a transfer could take forever.
     owed: usize,
 }
 
@@ -75,7 +78,8 @@ impl Holding {
         self.account.change_small(small, self.small());
     }
 
-    /// Whether growing to `bytes` passes what its owner may hold without asking; and if so, whether by too large a step.
+    /// `Some` if growing to `bytes` exceeds what the owner may hold without a claim: `true` if the connection must close, `false`
+    /// if pausing it is enough.
     fn overdraws(&self, bytes: usize) -> Option<bool> {
         match bytes {
             _ if bytes <= self.bytes.max(limits::TINY_BYTES_MAX) => None,
@@ -101,14 +105,14 @@ impl Connection {
         self.peer.claim.is_some()
     }
 
-    /// The request at the front needs `bytes`, and is handled anew when it has them.
+    /// Claims `bytes` for the request at the front, which is handled again once the claim is granted.
     pub(super) fn wait_for_room(&mut self, frame: Bytes, bytes: usize) -> Result<(), Closed> {
         let frame = match &self.peer.claim {
             Some(claim) => {
                 claim.shrink(frame.len());
                 frame
             }
-            // It must not keep a larger buffer alive than it is charged for.
+            // Copy the frame, because it must not keep a larger buffer alive than it is charged for.
             None => Bytes::copy_from_slice(&frame),
         };
         if self.ask(bytes) {
@@ -132,11 +136,11 @@ impl Connection {
         true
     }
 
-    /// The request at the front is done with, or will never be handled.
+    /// Releases the claim, because the request at the front is finished or will never be handled.
     pub(super) fn end_claim(&mut self) {
         self.holding.wanted = None;
         if let Some(claim) = self.peer.claim.take() {
-            // What it leaves is counted first, or the next request would be given that memory. `park` judges what is above the claim.
+            // Count what the request leaves behind first, or the next request would get that memory. `park` checks any excess.
             self.count((self.answers() + self.current_bytes).min(self.holding.bytes + claim.bytes()));
         }
     }
@@ -158,7 +162,7 @@ impl Connection {
         let held = self.answers();
         match (&self.peer.claim, &self.current) {
             (None, _) => held + self.current_bytes + self.input.capacity(),
-            // The buffer is the claimed frame's.
+            // The claim already covers the read buffer.
             (Some(_), Current::None) => held,
             (Some(_), _) => held + self.input.capacity().min(2 * limits::READ_CHUNK),
         }
@@ -190,7 +194,7 @@ impl Connection {
         self.is_large_buffer = false;
     }
 
-    /// Before it waits: buffers that are not needed go back, and the memory that stays is counted.
+    /// Called before the connection waits: returns unneeded buffers, and counts the memory that remains.
     pub(super) fn park(&mut self) -> Result<(), Closed> {
         self.compact_input();
         self.out.park();
@@ -208,15 +212,16 @@ impl Connection {
         Ok(())
     }
 
-    /// A window that has begun ends unjudged, because the time that a client waited for the broker is not its slowness.
+    /// Starts a new window. The current one is discarded, because time spent waiting for the broker must not count against the
+    /// client.
     fn begin_window(&mut self) {
         (self.holding.window_ends_ms, self.holding.moved, self.holding.owed) =
             (self.now_ms() + WINDOW_MS, 0, 0);
         self.times.arm(&self.broker.clock, self.holding.window_ends_ms);
     }
 
-    /// The timer rang. If others wait for the memory that this connection holds, a fetch that waits is answered, and a client that
-    /// is too slow loses its connection.
+    /// Called when the timer fires. If others wait for this connection's memory, a client that is too slow is disconnected, and a
+    /// parked fetch is answered.
     pub(super) fn check_pace(&mut self, now_ms: i64) -> Result<(), Closed> {
         if now_ms < self.holding.window_ends_ms {
             return Ok(());

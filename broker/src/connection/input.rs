@@ -10,7 +10,7 @@ use std::io;
 use std::task::{Context, Poll, ready};
 
 impl Connection {
-    /// While a request is held back one chunk is read ahead: so the end of a client is noticed.
+    /// Reads if the limits allow it. While a request blocks the connection, one chunk is read ahead to notice a disconnect.
     pub(super) fn poll_input(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
         let ahead = !matches!(self.current, Current::None) && self.input.len() < limits::READ_CHUNK;
         let wanted = !self.read_all && (ahead || self.may_take_more());
@@ -19,7 +19,7 @@ impl Connection {
         }
         let is_large = !ahead && self.input.len() + self.need > limits::READ_CHUNK;
         if is_large && self.stranger().is_none() && !self.has_room_for_frame() {
-            // The wait is not the client's fault: its frame's time starts anew after it.
+            // The wait is not the client's fault, so the frame's timeout restarts afterwards.
             self.times.frame_done();
             return Poll::Pending;
         }
@@ -37,7 +37,7 @@ impl Connection {
         }
         self.make_room();
         if self.is_large_buffer || self.need > limits::READ_CHUNK {
-            // Up to a large frame's end: what followed it would have to be moved out of the buffer, and has no claim.
+            // Stop at the end of a large frame, because later bytes have no claim and would have to be moved out of the buffer.
             let mut rest = (&mut self.input).limit(self.need.max(limits::READ_CHUNK));
             return self.stream.poll_read(cx, &mut rest);
         }
@@ -50,7 +50,7 @@ impl Connection {
         if spare >= self.need.clamp(limits::READ_CHUNK / 4, limits::READ_CHUNK) {
             return;
         }
-        // The buffer of the frame before, if nothing points into it any more: large frames follow each other.
+        // Reuse the previous frame's buffer if nothing points into it, because large frames tend to follow each other.
         if self.need > limits::READ_CHUNK && self.input.try_reclaim(self.need) {
             self.is_large_buffer = true;
             return;
@@ -70,7 +70,7 @@ impl Connection {
         self.is_large_buffer = self.input.capacity() > 2 * limits::READ_CHUNK;
     }
 
-    /// Reads and throws away; ready when the client's end is seen.
+    /// Reads and discards input. Ready when the client has closed its end.
     pub(super) fn poll_discard(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
         if !self.closing.as_ref().is_some_and(|c| c.discards) {
             return Poll::Pending;

@@ -1,7 +1,9 @@
 //! Accepts connections and spreads them over the network threads.
 //!
-//! Invariants: what is above the bounds is closed at once, what comes too fast waits in the kernel's queue; running
-//! out of files pauses accepting instead of ending it.
+//! Invariants:
+//! - A connection above the limits is closed at once.
+//! - Connections that arrive too fast wait in the kernel's queue.
+//! - Running out of file descriptors pauses accepting, and does not end it.
 
 use super::{Connection, handshake};
 use crate::broker::Broker;
@@ -23,10 +25,10 @@ const RETRY: Duration = Duration::from_millis(100);
 /// How often a network thread looks for buffers that nobody needs.
 const TRIM_EVERY: Duration = Duration::from_secs(30);
 
-/// A listener, and what it asks of its clients.
+/// A listener, and the TLS and SASL that it requires of clients.
 #[derive(Default)]
 pub struct ListenerConfig {
-    /// Its place in `listeners`.
+    /// Its index in `listeners`.
     pub index: usize,
     pub name: String,
     pub tls: Option<Arc<Tls>>,
@@ -46,7 +48,7 @@ pub struct Arrival {
 /// A socket on its way to a network thread.
 type Accepted = (std::net::TcpStream, Arrival);
 
-/// The way to a network thread, which ends when the last of these is dropped.
+/// A handle on a network thread. The thread ends when the last handle is dropped.
 #[derive(Clone)]
 pub struct NetworkThread {
     clients: mpsc::Sender<Accepted>,
@@ -126,7 +128,7 @@ async fn hand_over(stream: TcpStream, arrival: Arrival, thread: &NetworkThread) 
     thread.clients.send(accepted).await.map_err(|_| io::Error::other("the network thread is gone"))
 }
 
-/// One network thread: a runtime of its own, so that a connection never moves.
+/// Starts a network thread. Each has its own tokio runtime, so that a connection never changes threads.
 pub fn network_thread(broker: Arc<Broker>, index: usize) -> io::Result<NetworkThread> {
     let (tx, mut rx) = mpsc::channel::<Accepted>(128);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -1,10 +1,14 @@
-//! One client's connection: reads frames, hands them to dispatch, writes answers in the order of the requests.
+//! One client's connection: it reads frames, hands them to dispatch, and writes the responses in request order.
 //!
-//! Invariants: requests are decided in arrival order; produce requests may wait for acks while later ones are
-//! decided, everything else holds back what follows until it is answered; bytes and requests in flight are
-//! bounded (`holding`); a connection that waits for its client holds no buffer. One task, no
-//! hop: acks and wake-ups come through the mailbox. It is a hand-written future, so that an idle one is small.
-//! Its times are in `deadline`. A produce request that arrived whole is handled even if its client is gone.
+//! Invariants:
+//! - Requests are handled in arrival order.
+//! - A produce request may wait for acks while later requests are handled; any other blocks them until it is answered.
+//! - A produce request that arrived completely is handled even if its client is gone.
+//! - The bytes and requests in flight are bounded (`holding`).
+//! - A connection that waits for its client holds no buffer.
+//!
+//! A connection is a single task: acks and wake-ups reach it through its mailbox. It is a hand-written future, so that an idle
+//! connection is small. Its timeouts are in `deadline`.
 
 mod closing;
 pub mod deadline;
@@ -40,26 +44,26 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// A request whose answer is not written yet.
+/// A request whose response is not written yet.
 enum Slot {
     Produce(Box<PendingProduce>),
-    /// The current request's; always the last.
+    /// The slot of the current request; always the last one.
     Current,
     Ready(Box<Answer>),
 }
 
-/// The request that holds back those behind it.
+/// The request that blocks those behind it.
 enum Current {
     None,
-    /// Waits for a log's first segment, a coordinator's word, a handover or metadata; handled from the start again then.
+    /// Waits for a log's first segment, a coordinator's reply, a handover or metadata, and is then handled from the start.
     Retry(Bytes),
-    /// Waits for memory; handled from the start again then.
+    /// Waits for memory, and is then handled from the start.
     Waiting(Bytes),
-    /// A produce request that a task of its own goes on with.
+    /// A produce request whose remaining batches a separate task appends.
     Appending(Box<Appending>),
     Fetch(Box<ParkedFetch>),
     Slow(Later, Started),
-    /// A step of SASL, which the guard has.
+    /// A SASL step, which the guard handles.
     Login,
 }
 
@@ -69,7 +73,7 @@ enum Event {
     Wrote(usize),
     /// The client is gone, but what it sent can still be read.
     Reset,
-    /// The current request has got further.
+    /// The current request has made progress.
     Handled,
     Timer,
 }
@@ -84,11 +88,11 @@ pub struct Connection {
     is_large_buffer: bool,
     out: Out,
     slots: VecDeque<Slot>,
-    /// Bytes of answers in slots.
+    /// Bytes of responses in slots.
     queued: usize,
-    /// Of those, the ones that take memory.
+    /// The part of `queued` that is on the heap.
     queued_heap: usize,
-    /// What the produce requests in slots hold.
+    /// The memory held by the produce requests in slots.
     pending: usize,
     /// Number of the first slot's request.
     first: u64,
@@ -97,14 +101,15 @@ pub struct Connection {
     current_bytes: usize,
     mail: Vec<AckMail>,
     holding: Holding,
-    /// The client has closed: nobody waits for answers.
+    /// The client has closed, so responses are dropped. What it sent may still be unread: see `read_all`.
     client_left: bool,
-    /// The end of the stream was read.
+    /// The end of the stream was read. Implies `client_left`.
     read_all: bool,
     times: Deadlines,
     closing: Option<Box<Closing>>,
     guard: Option<Box<Guard>>,
-    /// These two are dropped last: the connection is counted until its memory is given back, and no longer when its client sees the end.
+    /// `ticket` and `stream` are dropped last and in this order: the connection is counted until its memory is freed, and is no
+    /// longer counted when its client sees it close.
     ticket: Ticket,
     stream: Transport,
 }
@@ -184,10 +189,10 @@ impl Connection {
         }
     }
 
-    /// The runtime's own way to yield also looks at the sockets before this task runs again, which waking it would not.
+    /// Uses tokio's `yield_now`, because that polls the sockets before this task runs again. Waking the task would not.
     #[cold]
     fn let_others_run(&mut self, cx: &mut Context<'_>) -> Poll<Closed> {
-        // What is answered already leaves now; an error shows again at the next write.
+        // Send the finished responses now. An error shows again at the next write.
         if self.has_unsent()
             && let Poll::Ready(Ok(n)) = self.stream.poll_write(cx, &mut self.out)
         {
@@ -205,7 +210,7 @@ impl Connection {
         self.holding.moved = self.holding.moved.wrapping_add(bytes);
     }
 
-    /// Gives up what only the client that left was waiting for; true if there was any, so that more can be handled.
+    /// Drops the responses and the waiting request of a client that left. True if there were any, so that more can be handled.
     fn drop_answers(&mut self) -> bool {
         if let Current::Fetch(f) = &mut self.current {
             f.leave();
@@ -214,7 +219,7 @@ impl Connection {
             self.current,
             Current::Fetch(_) | Current::Slow(..) | Current::Login | Current::Waiting(_)
         );
-        // Taken first, so that it is not counted as answered.
+        // Take the request out first, so that the metrics do not count it as answered.
         match parked.then(|| std::mem::replace(&mut self.current, Current::None)) {
             Some(Current::Waiting(_)) => self.end_current(),
             Some(_) => self.answer_current(Answer::default()),
@@ -233,7 +238,8 @@ impl Connection {
             Event::Read(0) => {
                 self.client_left = true;
                 self.read_all = true;
-                // With acks=0 the client takes its batches for delivered; nothing else is worth staying for.
+                // Keep the input up to the last produce request, because with acks=0 the client considers those batches
+                // delivered.
                 let end = frame::end_of_last_produce(&self.input);
                 self.input.truncate(end);
                 self.need = 0;
@@ -286,7 +292,7 @@ impl Connection {
                     }
                 }
                 Cut::Need(n) => {
-                    // What a frame may take depends on its API key.
+                    // Read up to the API key first, because the frame's size limit depends on it.
                     self.need = if self.input.len() < 6 { n.min(6) } else { n };
                     if self.input.is_empty() {
                         self.times.frame_done();
@@ -300,7 +306,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Only Produce may be large: the API key behind the length decides.
+    /// The size limit of the frame at the front, by its API key. Only Produce may be large.
     fn frame_max(&self) -> Result<usize, Closed> {
         let max = self.net().config.request_bytes_max;
         match self.input.first_chunk::<6>() {
@@ -348,14 +354,14 @@ impl Connection {
         Ok(())
     }
 
-    /// Looked at when the timer rings, not for each request: until then the timer may ring too early, never late.
+    /// Computed when the timer fires, not for each request. The timer may therefore fire early, but never late.
     fn next_deadline(&self) -> i64 {
         let fetch = match &self.current {
             Current::Fetch(f) => Some(f.deadline_ms()),
             _ => None,
         };
         let produce = self.slots.iter().filter_map(|s| match s {
-            // One that is done may wait behind another for long, and its time would ring without end.
+            // Skip finished requests: one may wait behind another for long, and its past deadline would fire the timer endlessly.
             Slot::Produce(p) if !p.is_done() => Some(p.deadline_ms()),
             _ => None,
         });
@@ -406,7 +412,7 @@ impl Connection {
 }
 
 impl Closed {
-    /// One line in the log; ordinary ends only for debugging.
+    /// Logs one line. Ordinary closes are logged only at debug level.
     pub fn report(&self, address: SocketAddr, net: &Net, now_ms: i64) {
         let is_ordinary = matches!(self, Closed::ByClient | Closed::Io(_) | Closed::Idle | Closed::Draining);
         let hint = match self {
@@ -423,7 +429,7 @@ impl Closed {
     }
 }
 
-/// How a socket says that its client closed without reading all answers.
+/// Whether the error means that the client closed without reading all responses.
 fn is_reset(e: &io::Error) -> bool {
     matches!(e.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
 }

@@ -1,7 +1,7 @@
-//! A connection's requests from their frame to their answer: which one holds the others back, and in which order answers leave.
+//! Takes a connection's requests from frame to response: which one blocks the others, and in which order responses are sent.
 //!
-//! Invariant: the current request has the last slot, except while it is to be handled again or another task appends its batches.
-//! Part of `Connection`.
+//! Invariant: the current request has the last slot, except while it waits to be handled again or another task appends its
+//! batches. Part of `Connection`.
 
 use super::{Closed, Connection, Current, Slot};
 use crate::fetch::parked::ParkedFetch;
@@ -12,7 +12,7 @@ use crate::{dispatch, flow, limits};
 use bytes::Bytes;
 use std::task::{Context, Poll, ready};
 
-/// What any request costs, in the bytes of `Peer::worked`.
+/// The fixed cost of any request, in the unit of `Peer::worked` (bytes).
 const REQUEST_WORK: usize = 1024;
 
 impl Connection {
@@ -34,7 +34,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Takes a request over that is done with its frame.
+    /// Acts on the step that a handler returned, once the request no longer needs its frame.
     #[inline]
     fn follow(&mut self, step: Step, frame_bytes: usize) {
         match step {
@@ -61,13 +61,13 @@ impl Connection {
         }
     }
 
-    /// `bytes`: what the request holds meanwhile.
+    /// Makes a request the current one. `bytes` is the memory that it holds meanwhile.
     pub(super) fn hold(&mut self, current: Current, bytes: usize) {
         self.slots.push_back(Slot::Current);
         (self.current, self.current_bytes) = (current, bytes);
     }
 
-    /// An answer without a slot of its own.
+    /// Queues the response to a request that has no slot yet.
     fn finish(&mut self, a: Answer) {
         if self.slots.is_empty() {
             self.out.append(a);
@@ -96,7 +96,7 @@ impl Connection {
         self.end_claim();
     }
 
-    /// Moves finished answers from the front into the stream.
+    /// Moves finished responses from the front into the stream.
     pub(super) fn drain(&mut self) {
         flow!("produce.8");
         loop {
@@ -124,7 +124,7 @@ impl Connection {
         }
     }
 
-    /// Ready when a handler that runs by itself has ended.
+    /// Ready when the asynchronous handler of the current request has finished.
     pub(super) fn poll_current(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let result = match &mut self.current {
             Current::Login => return self.poll_login(cx),
@@ -190,7 +190,8 @@ impl Connection {
                     self.current_bytes = 0;
                     self.check_session().and_then(|()| self.handle(frame))
                 }
-                // A fetch of many partitions may have mail at every turn, so that its timer is never looked at.
+                // Check the deadline here too, because a fetch of many partitions may have mail at every poll, which starves its
+                // timer.
                 Current::Fetch(f) => {
                     let is_due = f.deadline_ms() <= self.now_ms();
                     return self.try_fetch(f, is_due);
@@ -201,7 +202,7 @@ impl Connection {
         }
     }
 
-    /// A request that has waited is served only if certificate and login still hold.
+    /// A request that has waited is served only if the certificate and the login are still valid.
     fn check_session(&mut self) -> Result<(), Closed> {
         self.guard.as_mut().map_or(Ok(()), |guard| guard.check_session(&self.broker))
     }
@@ -220,7 +221,7 @@ impl Connection {
         }
     }
 
-    /// Who may write no topic needs no frame above the bound of the other requests.
+    /// Refuses a large produce frame from a client that may write to no topic.
     #[cold]
     pub(super) fn check_writer(&self, frame_bytes: usize) -> Result<(), Closed> {
         match self.stranger().is_some() || dispatch::may_produce(&self.broker, &self.peer) {

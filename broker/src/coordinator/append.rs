@@ -1,4 +1,4 @@
-//! An append by one of the broker's own tasks: a coordinator's records, or a marker.
+//! Appends by the broker's own tasks: a coordinator's records, or a transaction marker.
 
 use crate::replicas::Replica;
 use replica::partition::Produced;
@@ -25,20 +25,20 @@ pub async fn ready(replica: &Replica) {
     let _ = tokio::time::timeout(READY_WAIT, waiting).await;
 }
 
-/// An append that the partition has decided on.
+/// An append that the partition has accepted or refused; its ack may still be pending.
 pub struct Begun {
     produced: Produced,
     later: oneshot::Receiver<Ack>,
 }
 
 impl Begun {
-    /// Calls `append` with the token that hears its end. After an error nothing was written.
+    /// Calls `append` with the token that receives the ack. After an error nothing was written.
     pub fn new(append: impl FnOnce(AckToken) -> Result<Produced, LogError>) -> Result<Begun, LogError> {
         let (tx, later) = oneshot::channel();
         Ok(Begun { produced: append(AckToken::Task(tx))?, later })
     }
 
-    /// Waits as long as the high watermark stands and this broker leads.
+    /// Waits for the ack, without a timeout: until the high watermark passes the batch or this broker stops leading.
     pub async fn ack(self) -> Ack {
         match self.produced {
             Produced::Now(ack) => ack,

@@ -1,7 +1,10 @@
-//! What the two coordinators share: their thread, their loop, and the reading and writing of their partitions.
+//! What the group and transaction coordinators share: their thread, their loop, and the I/O on their partitions.
 //!
-//! What they decide is in `rules::coordinator`. Invariant: the records of a partition are appended in the order in which they were
-//! decided, and only in the leader epoch in which the partition was loaded. `task` is the loop, `append` the writing.
+//! Invariants:
+//! - The records of a partition are appended in the order in which they were decided.
+//! - They are appended only in the leader epoch in which the partition was loaded.
+//!
+//! The decisions are in `rules::coordinator`. `task` is the loop, and `append` does the writing.
 
 pub mod append;
 mod task;
@@ -24,14 +27,15 @@ pub use task::Twin;
 use tokio::runtime::Builder;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-/// Calls that wait for the loop; more callers wait at the listener_config.
+/// Capacity of the loop's queue. Further callers wait until it has room.
 const CALLS_MAX: usize = 4096;
 /// Partitions that are read at the same time.
 const READERS: usize = 2;
-/// How long a request waits for a topic that its client may know from a broker with a newer image, before the controller is asked.
+/// How long a request waits for an unknown topic to appear in the image before the controller is asked. The client may know the
+/// topic from a broker with a newer image.
 const IMAGE_WAIT: Duration = Duration::from_millis(500);
 
-/// Who waits for an answer `A`.
+/// The channel to a caller that waits for a reply `A`.
 pub type Caller<A> = oneshot::Sender<Result<A, ErrorCode>>;
 
 struct Call<Q, A> {
@@ -50,7 +54,7 @@ pub struct Handle<Q, A> {
     loaded: Arc<Mutex<LoadedPartitions>>,
 }
 
-/// The loop's end.
+/// The loop's end of a `Handle`.
 pub struct Inbox<Q, A> {
     calls: mpsc::Receiver<Call<Q, A>>,
     drain: Arc<Notify>,
@@ -78,18 +82,18 @@ impl<Q, A> Handle<Q, A> {
         (handle, inbox)
     }
 
-    /// Asks and waits, also while the partition loads. Clients try again on each error, and none of them says whether the
-    /// request took effect.
+    /// Sends a request and waits for the reply, also while the partition loads. Clients retry after each of the errors, and no
+    /// error says whether the request took effect.
     pub async fn ask(&self, request: Q) -> Result<A, ErrorCode> {
         self.ask_within(request, usize::MAX).await
     }
 
-    /// The same for a question whose reply may take `room` bytes. If it would take more, the error is `room::NO_ROOM`.
+    /// Like `ask`, but fails with `room::NO_ROOM` if the reply would take more than `room` bytes.
     pub async fn ask_within(&self, request: Q, room: usize) -> Result<A, ErrorCode> {
         self.call(request, room, Escort::new(false)).await
     }
 
-    /// The same with the caller's own escort.
+    /// Like `ask_within`, with the caller's own `Escort`.
     pub async fn call(&self, request: Q, room: usize, escort: Escort) -> Result<A, ErrorCode> {
         let (reply, answer) = oneshot::channel();
         let gone = ErrorCode::COORDINATOR_NOT_AVAILABLE;
@@ -104,29 +108,29 @@ impl<Q, A> Handle<Q, A> {
         }
     }
 
-    /// What the coordinator answers for. No answer is newer than this.
+    /// The partitions that the coordinator has loaded. No reply comes from a newer state than this.
     pub fn loaded(&self) -> LoadedPartitions {
         self.loaded.lock().clone()
     }
 
-    /// The broker stops: who waits for others is sent away. This does not wait.
+    /// The broker is stopping: callers that wait for other clients get an error. Returns at once.
     pub fn drain(&self) {
         self.drain.notify_one();
     }
 }
 
-/// What a client hears if a coordinator gave an answer of the wrong kind, which is a mistake of ours.
+/// The error that a client gets if a coordinator's reply is of the wrong kind, which is a bug in the broker.
 pub fn mismatch<V>(reply: impl std::fmt::Debug) -> Result<V, ErrorCode> {
     tracing::error!("a coordinator gave the answer to another request: {reply:?}");
     Err(ErrorCode::UNKNOWN_SERVER_ERROR)
 }
 
-/// The topic of a coordinator, made on first use.
+/// The topic of a coordinator, created on first use.
 pub async fn topic(broker: &Broker, name: &str) -> Result<Arc<TopicEntry>, ErrorCode> {
     if name == OFFSETS_TOPIC { broker.offsets_topic().await } else { broker.transactions_topic().await }
 }
 
-/// True if this broker leads a partition of a coordinator's topic, but may have a successor.
+/// True if this broker leads a partition of a coordinator's topic, but may have been replaced as its leader.
 pub fn is_cut_off(broker: &Broker, topic: &str, partition: i32) -> bool {
     broker.replicas.local(topic, partition).is_some_and(|r| r.is_cut_off())
 }
@@ -136,15 +140,15 @@ pub async fn until(broker: &Broker, holds: impl Fn(&Image) -> bool) {
     let mut images = broker.metadata.images();
     loop {
         let image = images.borrow_and_update().clone();
-        // Without a sender the broker stops.
+        // The sender is dropped when the broker stops.
         if holds(&image) || images.changed().await.is_err() {
             return;
         }
     }
 }
 
-/// Gives the image time to learn of topics that were just made through another broker. The caller looks for itself, and refuses what
-/// is still unknown.
+/// Gives the image time to learn of topics that were just created through another broker. The caller must check again afterwards,
+/// and refuse what is still unknown.
 pub async fn catch_up(broker: &Broker, knows_all: impl Fn(&Image) -> bool) {
     // The wait comes first, so that a client of a deleted topic makes the voters write at most twice a second.
     if !broker.metadata.is_alone()
@@ -154,7 +158,7 @@ pub async fn catch_up(broker: &Broker, knows_all: impl Fn(&Image) -> bool) {
     }
 }
 
-/// The thread of both coordinators: nothing else delays the heartbeats of groups.
+/// The thread of both coordinators. They have their own, so that no other work delays group heartbeats.
 pub struct Coordinators {
     stop: oneshot::Sender<()>,
     thread: JoinHandle<()>,
@@ -175,7 +179,7 @@ impl Coordinators {
         let run = move || {
             runtime.spawn(task::run::<groups::Machine, _, _>(broker.clone(), of_groups));
             runtime.spawn(task::run::<transactions::Machine, _, _>(broker, of_txns));
-            // Whoever stops it only lets go of its end.
+            // `stop` only drops the sender, so the error is expected.
             let _ = runtime.block_on(stopped);
             runtime.shutdown_background();
         };
@@ -183,7 +187,7 @@ impl Coordinators {
         Ok(Coordinators { stop, thread })
     }
 
-    /// Blocks until the coordinators append nothing any more.
+    /// Blocks until the coordinators no longer append.
     pub fn stop(self) {
         drop(self.stop);
         if self.thread.join().is_err() {

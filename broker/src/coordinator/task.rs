@@ -1,4 +1,4 @@
-//! A coordinator's loop: calls, images, timers and finished work go into its runtime, and the effects are done.
+//! A coordinator's loop: it feeds calls, images, timers and finished work into the runtime, and carries out the effects.
 
 use super::append::{Begun, ready};
 use super::turn::Turn;
@@ -16,31 +16,31 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// What the loop must know of a coordinator with requests `Q` and answers `A`, beside its rules.
+/// What the loop needs from a coordinator with requests `Q` and replies `A`, besides its rules.
 pub trait Twin<Q, A>:
     Machine<Caller<A>, Request = Q, Reply = A, Records: Send + 'static> + Send + 'static
 {
-    /// The coordinator, and how often it looks for what has expired.
+    /// Creates the coordinator, and returns it with the interval of its expiry checks.
     fn make(broker: &Broker) -> (Self, Duration);
 
     /// Reads a partition. This blocks.
     fn read(replica: &Replica, epoch: i32) -> Result<(i64, Self::Records), Unread>;
 
-    /// About the bytes that the reply to a request would take.
+    /// The approximate size of the reply to a request, in bytes.
     fn reply_bytes(&self, request: &Q) -> usize;
 
-    /// Whether a request does harm once its client has gone away.
+    /// Whether a request must be dropped once its client has disconnected, because it would do harm.
     fn needs_client(_request: &Q) -> bool {
         false
     }
 
-    /// The request as it comes again after it asked for a producer id.
+    /// Adds the producer id that the request asked for, so that it can be submitted again.
     fn with_id(request: Q, _producer_id: i64) -> Q {
         request
     }
 }
 
-/// Where work that the loop began tells of its end. Sending fails only when the broker stops.
+/// The channel on which work that the loop started reports its result. Sending fails only when the broker stops.
 type Events<M, A> = mpsc::UnboundedSender<Event<M, Caller<A>>>;
 
 /// Runs until the handles are gone.
@@ -65,7 +65,7 @@ pub async fn run<M: Twin<Q, A>, Q: Send + 'static, A: Send + 'static>(
             *inbox.loaded.lock() = loaded;
         }
         for effect in effects {
-            // The same event may have given the partition up after it asked for this.
+            // Skip an append if the same event unloaded its partition after requesting it.
             if !matches!(&effect, Effect::Append { number, .. } if !runtime.awaits(*number)) {
                 act(&broker, &events, effect).await;
             }
@@ -102,7 +102,7 @@ pub async fn run<M: Twin<Q, A>, Q: Send + 'static, A: Send + 'static>(
     }
 }
 
-/// Forever without a deadline.
+/// Sleeps forever if there is no deadline.
 async fn sleep_until(deadline: Option<tokio::time::Instant>) {
     match deadline {
         Some(d) => tokio::time::sleep_until(d).await,

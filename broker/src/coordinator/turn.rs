@@ -1,22 +1,24 @@
-//! Whose turn it is in a coordinator's loop when a timer is due and calls wait.
+//! Decides whether a due timer or a waiting call goes first in a coordinator's loop.
 //!
-//! Invariants: who called before the timer was due is heard before it, or a stall of ours would put members out whose heartbeats
-//! have long been here; who calls later is heard after it, or timers would wait as long as calls keep coming.
+//! Invariants:
+//! - A call that arrived before the timer was due goes first. Otherwise a stall of the broker would expel members whose
+//!   heartbeats are already queued.
+//! - A call that arrives later goes after the timer. Otherwise a stream of calls would starve the timers.
 
 #[derive(Debug, Default)]
 pub struct Turn {
-    /// Calls that are still to be heard before the timer that is due.
+    /// The number of calls to handle before the timer that is due.
     ahead: Option<usize>,
 }
 
 impl Turn {
-    /// Whether timers may come before the next call; `waiting` calls are here. Begins anew when they have.
+    /// Whether timers may run before the next call. `waiting` is the number of queued calls. Reset the `Turn` once they have run.
     pub fn may_tick(&mut self, is_due: bool, waiting: usize) -> bool {
         self.ahead = is_due.then(|| self.ahead.unwrap_or(waiting));
         self.ahead.is_none_or(|n| n == 0)
     }
 
-    /// A call was heard.
+    /// Records that a call was handled.
     pub fn heard(&mut self) {
         self.ahead = self.ahead.map(|n| n.saturating_sub(1));
     }

@@ -8,11 +8,11 @@ use storage::Slice;
 use storage::disk::Steps;
 use tokio::sync::Semaphore;
 
-/// Reads from disk at the same time: more would only make each slower.
+/// Limits concurrent reads from disk, because more would only make each slower.
 static COLD_READS: Semaphore = Semaphore::const_new(8);
 
-/// Brings what left memory back before it goes to the socket, so that a network thread, which serves many, does not
-/// wait for the disk with it (finding the place in an old segment still may).
+/// Loads slices into the page cache before they are sent, so that the network thread and its other clients do not wait for the
+/// disk. Finding the position in an old segment may still block that thread.
 pub async fn warm(slices: &Slices) -> Loaded {
     let slices = slices.clone();
     let _one_of_few = COLD_READS.acquire().await;
@@ -20,18 +20,18 @@ pub async fn warm(slices: &Slices) -> Loaded {
     Loaded(tokio::task::spawn_blocking(load).await.unwrap_or_default())
 }
 
-/// The same for records that only one follower needs: a copy of them, or why there is none.
+/// Like `warm`, for records that only one follower needs. Returns a copy of them, or the error.
 pub async fn read_once(slice: Slice, steps: Steps) -> Result<Slice, String> {
     let _one_of_few = COLD_READS.acquire().await;
     let read = tokio::task::spawn_blocking(move || slice.read_once(steps)).await;
     read.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
 }
 
-/// How `warm` went for each slice.
+/// The result of `warm` for each slice.
 pub struct Loaded(Vec<Result<(), String>>);
 
 impl Loaded {
-    /// Makes what could not be read an error of its partition.
+    /// Gives each partition whose records could not be read an error.
     pub fn refuse_unread(&self, partitions: &mut [PartitionData]) {
         for p in partitions {
             let Some(Records::External { slot, .. }) = &p.records else { continue };

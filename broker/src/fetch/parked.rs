@@ -1,4 +1,4 @@
-//! A fetch that waits in its partitions' lists until they have enough records, or until its deadline.
+//! A parked fetch: it waits in its partitions' lists until they have enough records, or until its deadline.
 
 use super::plan::{Plan, Topics};
 use crate::broker::Broker;
@@ -8,7 +8,7 @@ use crate::replicas::Replica;
 use crate::request::{Head, Peer};
 use std::sync::Arc;
 
-/// What a fetch holds for each partition while it waits.
+/// The memory that a parked fetch holds for each partition.
 pub(crate) const PARKED_BYTES: usize = 192;
 
 /// A fetch that waits for records.
@@ -24,7 +24,7 @@ impl ParkedFetch {
         self.deadline_ms
     }
 
-    /// About what it holds in memory.
+    /// Its approximate memory use.
     pub fn bytes(&self) -> usize {
         size_of::<ParkedFetch>() + self.plan.wanted.len() * PARKED_BYTES
     }
@@ -49,7 +49,7 @@ impl ParkedFetch {
     }
 }
 
-/// Registers the fetch with each of its partitions; what became readable since the reading wakes it at once.
+/// Registers the fetch with each of its partitions; records that became readable since the last read wake it at once.
 pub(crate) fn park(
     broker: &Broker,
     peer: &Peer,

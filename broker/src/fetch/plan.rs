@@ -30,7 +30,7 @@ pub(crate) struct Plan {
     pub min_bytes: u64,
     pub read_committed: bool,
     pub rack: Option<Rack>,
-    /// Also a leader that is cut off answers at the end of its log.
+    /// Lets a leader that is cut off serve a fetch at the end of its log, which it otherwise refuses.
     pub sees_end: bool,
 }
 
@@ -123,7 +123,7 @@ impl Plan {
             };
             if !slice.is_empty() {
                 r.bytes += slice.len() as u64;
-                // What is behind the end of an older segment is there already: nothing to wait for.
+                // Do not wait at the end of an older segment, because the next segment has more records already.
                 r.urgent |=
                     r.bytes < self.min_bytes && reader.active_base().is_some_and(|b| w.fetch_offset < b);
                 data.records =
@@ -160,7 +160,8 @@ impl Plan {
         r.urgent || r.bytes >= self.min_bytes
     }
 
-    /// A fetch may wait for long: it must not hold on to the frame that it came in. A session's names are copies already.
+    /// Copies the topic names, because a fetch may wait for long and must not hold its frame. A session's names are copies
+    /// already.
     pub fn own_names(&mut self) {
         let mut last = Str::default();
         for (key, _) in self.wanted.iter_mut().filter(|_| self.mode == Mode::Sessionless) {
@@ -171,13 +172,14 @@ impl Plan {
         }
     }
 
-    /// A key of the topic that all partitions belong to, if that is one.
+    /// The first key, if all partitions belong to one topic.
     fn only_topic(&self) -> Option<&Key> {
         let (key, _) = self.wanted.first()?;
         self.wanted.iter().all(|(k, _)| k.is_of_same_topic(key)).then_some(key)
     }
 
-    /// Adds what leaves to its topic's counters. A reading that is thrown away, since the fetch waits on, is not seen.
+    /// Adds the records that are sent to their topics' counters. A read that is discarded because the fetch waits on is not
+    /// counted.
     fn count(&self, access: Access<'_>, r: &Reading) {
         let mut topics = Topics::new(access);
         for ((key, w), data) in self.wanted.iter().zip(&r.partitions) {
@@ -194,7 +196,7 @@ impl Plan {
         }
     }
 
-    /// The answer's message. An incremental one leaves out partitions without news.
+    /// Builds the response. An incremental one leaves out unchanged partitions.
     pub fn respond(&self, broker: &Broker, head: &Head, r: &mut Reading) -> FetchResponse {
         self.count(head.access(broker).quiet(), r);
         let session = match self.mode {
@@ -207,7 +209,7 @@ impl Plan {
         if sessions.is_none()
             && let Some(key) = self.only_topic()
         {
-            // The common case of small clients takes the list as it is.
+            // One topic and no session, the common case of small clients: move the list as it is.
             let (topic, topic_id) = (key.name.clone(), key.id);
             let partitions = std::mem::take(&mut r.partitions);
             responses.push(FetchableTopicResponse { topic, topic_id, partitions });
@@ -244,14 +246,14 @@ impl Plan {
     }
 }
 
-/// One reading of all partitions.
+/// The result of reading all partitions once.
 pub(crate) struct Reading {
     pub partitions: Vec<PartitionData>,
     pub slices: Slices,
     bytes: u64,
-    /// Something that must be answered now: an error, a diverging epoch or another replica.
+    /// The response must be sent now, for example because of an error, a diverging epoch or a preferred read replica.
     urgent: bool,
-    /// A leader that is cut off has refused.
+    /// A leader that is cut off has refused a partition.
     pub is_sent_away: bool,
 }
 
@@ -263,7 +265,7 @@ pub(crate) fn topic_of(access: Access<'_>, name: &Str, id: Uuid) -> Result<Arc<T
     access.topic(Op::Read, name)
 }
 
-/// The topics of a list of partitions. One is judged once for all its partitions that follow each other.
+/// Looks up the topics of a list of partitions. A topic is authorized once for each run of consecutive partitions.
 pub(crate) struct Topics<'a> {
     access: Access<'a>,
     last: Option<(&'a Key, Result<Arc<TopicEntry>, ErrorCode>)>,
@@ -282,7 +284,7 @@ impl<'a> Topics<'a> {
     }
 }
 
-/// Adds the leader to each partition of which the client knows an old one.
+/// Adds the current leader to each partition for which the client's leader or epoch is out of date.
 #[cold]
 fn name_leaders(broker: &Broker, head: &Head, response: &mut FetchResponse) {
     let mut hints = Hints::new(broker);
@@ -301,14 +303,14 @@ fn name_leaders(broker: &Broker, head: &Head, response: &mut FetchResponse) {
     response.node_endpoints = hints.endpoints(broker, head.listener).map(endpoint).collect();
 }
 
-/// Where the client's log leaves this one, if it does (KIP-595). An offset behind the log's end is then no error: the
-/// client read records that an unclean election has lost, and is told from where on.
+/// Where the client's log diverges from this one, if it does (KIP-595). An offset beyond the log end is then no error: the client
+/// has read records that an unclean election lost, and is told where they begin.
 fn diverging(replica: &Replica, w: &Wanted, ends: &Ends) -> Result<Option<EpochEndOffset>, ErrorCode> {
     if w.fetch_offset < ends.log_start {
         return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
     }
     if w.last_fetched_epoch >= 0 {
-        // An epoch that nobody here knows says nothing about where the logs part.
+        // An epoch that this replica does not know cannot show where the logs diverge.
         let known = replica.epoch_end(w.last_fetched_epoch);
         let (epoch, end_offset) = known.ok_or(ErrorCode::OFFSET_OUT_OF_RANGE)?;
         if epoch < w.last_fetched_epoch || end_offset < w.fetch_offset {
@@ -349,7 +351,7 @@ fn aborted(
     if !reader.has_aborted() {
         return Ok(Vec::new());
     }
-    // Those that begin behind what is sent only cost bytes; a batch that is sent in part is asked for again.
+    // Leave out transactions that begin after the records sent, to save bytes. A partly sent batch is fetched again.
     let end = from + reader.offsets_in(from, ends.last_stable, len).map_err(|e| of_log(&e))?;
     let all = reader.aborted(from, end.max(from + 1)).map_err(|e| of_log(&e))?;
     let of = |a: &AbortedTxn| AbortedTransaction { producer_id: a.producer_id, first_offset: a.first_offset };

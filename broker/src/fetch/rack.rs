@@ -1,8 +1,9 @@
-//! Which replica serves a consumer that names its rack (KIP-392). Called by Fetch.
+//! Chooses the replica that serves a consumer which names its rack (KIP-392). Called by Fetch.
 //!
-//! A follower that cannot serve names the leader as the preferred replica and gives no error. Every client follows that,
-//! whereas after an error franz-go and older librdkafka stay with the follower, or give their position up.
-//! Invariant: a broker that does not hear the controller neither serves as a follower nor sends anybody to one.
+//! A follower that cannot serve names the leader as the preferred replica and returns no error. Every client follows that,
+//! whereas after an error franz-go and older librdkafka stay with the follower, or give up their position.
+//!
+//! Invariant: a broker that is out of contact with the controller neither serves as a follower nor sends a consumer to one.
 
 use crate::broker::Broker;
 use crate::replicas::Replica;
@@ -20,21 +21,21 @@ pub enum Rack {
     Other(SmallVec<[BrokerId; 4]>),
 }
 
-/// Who serves a partition, unless that is left to its leader.
+/// The replica that serves a partition instead of the usual read from the leader.
 pub enum Source {
     /// This broker, as a follower.
     Follower(Lent),
     Broker(BrokerId),
 }
 
-/// False if the consumer says that it has read records which this log lacks. What follows from that is for the leader to say.
+/// False if the consumer has read records which this log lacks. Only the leader may decide what follows from that.
 fn agrees(replica: &Replica, w: &Wanted) -> bool {
     let fits = |(epoch, end)| epoch == w.last_fetched_epoch && end >= w.fetch_offset;
     w.last_fetched_epoch < 0 || replica.epoch_end(w.last_fetched_epoch).is_some_and(fits)
 }
 
 impl Rack {
-    /// Of a consumer with this `client.rack`, on the listener with this index. `None`: leaders serve it.
+    /// The rack of a consumer with this `client.rack`, on the listener with this index. `None`: leaders serve the consumer.
     pub fn of(broker: &Broker, listener: usize, name: &str, now_ms: i64) -> Option<Rack> {
         if name.is_empty() {
             return None;
@@ -44,7 +45,7 @@ impl Rack {
             return Some(Rack::Own { me: broker.me, is_current, now_ms });
         }
         let image = (is_current && broker.config.cluster.selects_by_rack).then(|| broker.metadata.image())?;
-        // Followers of the last release serve nobody.
+        // Followers below `MOVES_LEVEL` do not serve consumers.
         let all = image.registered().filter(|_| image.level >= metadata::MOVES_LEVEL);
         let near = all.filter(|(_, b)| b.rack.as_deref() == Some(name)).map(|(id, _)| id);
         let near: SmallVec<_> = near.filter(|id| broker.endpoint(&image, *id, listener).is_some()).collect();

@@ -1,7 +1,10 @@
 //! The partitions that a fetch wants: those that it names, each once, and those of its session.
 //!
-//! Invariants: of a partition that stands twice, the first place and the last wish count, as in Kafka; a session is kept only for a
-//! client that may read something of it, has no name that a topic cannot have, and is not much larger than the cluster.
+//! Invariants:
+//! - A partition that is named twice keeps its first position and its last parameters, as in Kafka.
+//! - A session is kept only if the client may read at least one of its topics.
+//! - A session holds no name that is too long for a topic, and not many more partitions than the cluster has.
+//!
 //! Called by `k01_fetch`.
 
 use super::plan::topic_of;
@@ -44,7 +47,7 @@ pub(crate) enum Unwanted {
     Refused(ErrorCode),
 }
 
-/// False if no partition stands twice. This is much cheaper than finding out which do.
+/// False if no partition is named twice. This is much cheaper than finding the duplicates.
 fn may_repeat(topics: &[FetchTopic]) -> bool {
     let mut all: SmallVec<[u64; 64]> = SmallVec::new();
     for t in topics {
@@ -56,7 +59,7 @@ fn may_repeat(topics: &[FetchTopic]) -> bool {
     !all.is_sorted_by(|a, b| a < b)
 }
 
-/// What is asked for. Only a session needs names that outlive the request's frame.
+/// The partitions that the request names. Names are copied only for a session, which outlives the request's frame.
 #[inline]
 fn named(topics: &[FetchTopic], has_session: bool) -> AllWanted<Key> {
     let count = topics.iter().map(|t| t.partitions.len()).sum();
@@ -105,12 +108,12 @@ fn may_read_some(broker: &Broker, head: &Head, q: &FetchRequest) -> bool {
     let is_allowed = |t: &FetchTopic| {
         topic_of(access, &t.topic, t.topic_id).err() != Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
     };
-    // An id that no topic has is unknown to everybody.
+    // An unknown topic id is never an authorization error, so also require the right to read some topic.
     q.topics.iter().any(is_allowed) && access.may_some_topic(Op::Read)
 }
 
-/// Finds or makes the session, and returns the partitions to answer in their order. `room`: the bytes that the fetch may take beside
-/// the weight of its request; `None` if not even that fits.
+/// Finds or creates the session, and returns the partitions to answer in their order. `room`: the bytes that the fetch may take
+/// beside the weight of its request; `None` if not even that fits.
 #[inline]
 pub(crate) fn begin(
     broker: &Broker,

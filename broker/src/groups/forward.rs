@@ -1,4 +1,4 @@
-//! Commits offsets for a caller that is no Kafka client, and so cannot look for the group's coordinator by itself.
+//! Commits offsets for a caller that is not a Kafka client, and so cannot find the group's coordinator by itself.
 
 use super::{CommitItem, CommitRequest, Request};
 use crate::broker::Broker;

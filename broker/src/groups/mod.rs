@@ -1,6 +1,6 @@
-//! The group coordinator: one task owns the groups of the partitions that this broker leads; others hold a handle.
+//! The group coordinator: one task owns the groups of the partitions that this broker leads, and other tasks hold a handle.
 //!
-//! What it decides is in `rules::groups::coordinator`, its loop is `coordinator`, and `transactions` is its twin.
+//! Its decisions are in `rules::groups::coordinator`. It shares the loop in `coordinator` with `transactions`.
 
 mod forward;
 
@@ -42,14 +42,14 @@ impl Twin<Request, Reply> for Machine {
         Coordinator::reply_bytes(self, request)
     }
 
-    /// Its group would wait for a member that nobody is.
+    /// After a join by a disconnected client, the group would wait for a member that does not exist.
     fn needs_client(request: &Request) -> bool {
         matches!(request.bare(), Request::Join { .. })
     }
 }
 
 impl Groups {
-    /// The committed offsets of all groups that this broker answers for.
+    /// The committed offsets of all groups that this broker coordinates.
     pub async fn all_offsets(&self) -> Result<Vec<(String, OffsetList)>, ErrorCode> {
         match self.ask(Request::AllOffsets).await? {
             Reply::AllOffsets(all) => Ok(all),
@@ -58,20 +58,20 @@ impl Groups {
     }
 }
 
-/// Asks about one group. The offsets topic is made first if there is none: until then nobody is the group's coordinator.
+/// Sends a request about one group. It first creates the offsets topic if needed, because without it no group has a coordinator.
 pub async fn ask(broker: &Broker, request: Request) -> Result<Reply, ErrorCode> {
     ask_within(broker, request, usize::MAX).await
 }
 
-/// As `ask`, for a question whose reply may take `room` bytes.
+/// As `ask`, for a request whose reply may take `room` bytes.
 pub async fn ask_within(broker: &Broker, request: Request, room: usize) -> Result<Reply, ErrorCode> {
     call(broker, request, room, Escort::new(false)).await
 }
 
-/// As `ask`, for a request that may wait for the other members for minutes. The caller has dropped all of its frame but `head`.
-/// Its claim ends when the coordinator has it, or the members that it waits for might find no memory.
+/// As `ask`, for a request that may wait minutes for the other members. The caller has dropped all of its frame except `head`.
+/// The memory claim ends when the coordinator has the request, because otherwise the other members might find no memory.
 pub async fn ask_as_member(broker: &Broker, head: Head, request: Request) -> Result<Reply, ErrorCode> {
-    // Long names are slices of the frame.
+    // Keep the claim if there are long names, because they are slices of the frame.
     let escort = Escort::new(!head.has_long_names());
     call(broker, request.by(head.who.owner()), usize::MAX, escort).await
 }
@@ -85,7 +85,7 @@ async fn call(broker: &Broker, request: Request, room: usize, escort: Escort) ->
     Ok(reply)
 }
 
-/// As `ask`, for a request whose answer is one code.
+/// As `ask`, for a request whose reply is one code.
 pub async fn code(broker: &Broker, request: Request) -> ErrorCode {
     let answer = ask(broker, request).await.and_then(|reply| match reply {
         Reply::Code(code) => Ok(code),

@@ -1,8 +1,7 @@
-//! Changes of a broker's configs while it runs, for IncrementalAlterConfigs (44) and AlterConfigs (33).
+//! Changes a broker's configs at run time, for IncrementalAlterConfigs (44) and AlterConfigs (33).
 //!
-//! Like in Kafka a value that cannot be taken answers INVALID_REQUEST (42), not INVALID_CONFIG, and the resource with the empty
-//! name stands for all brokers.
-//! Differs: a name that nobody knows is refused, where Kafka keeps it.
+//! Like Kafka: an invalid value gets INVALID_REQUEST (42), not INVALID_CONFIG, and the empty resource name means all brokers.
+//! Differs: an unknown config name is refused, where Kafka stores it.
 
 use super::k44_incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT, changed_list};
 use crate::broker::Broker;
@@ -19,7 +18,7 @@ fn refused(why: impl ToString) -> Failed {
     (ErrorCode::INVALID_REQUEST, why.to_string())
 }
 
-/// The value that a change leaves; `None` if it changes nothing.
+/// The config's value after a change; `None` if the change has no effect.
 fn value(broker: &Broker, layer: &Layer, c: &AlterableConfig) -> Result<Option<String>, Failed> {
     let name = c.name.as_str();
     let text = c.value.as_ref().ok_or_else(|| refused(format!("{name}: a value is needed")))?.trim();

@@ -1,5 +1,5 @@
-//! What a client may do with a resource, as a bit set of Kafka's ACL operations (KIP-430). Called by the APIs that can be
-//! asked for it.
+//! What a client may do with a resource, as a bit set of Kafka's ACL operations (KIP-430). Called by the APIs that report
+//! authorized operations.
 
 use crate::security::{Access, Kind, Op};
 use Op::*;

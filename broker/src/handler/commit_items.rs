@@ -1,7 +1,8 @@
-//! The offsets of one commit, for OffsetCommit (8) and TxnOffsetCommit (28).
+//! Collects the offsets of one commit, for OffsetCommit (8) and TxnOffsetCommit (28).
 //!
-//! Invariants: of a partition that stands twice, the last counts, as in Kafka; each offset's record has the group's name, so the
-//! records are bounded here, before the coordinator makes them.
+//! Invariants:
+//! - If a partition is named twice, the last entry wins, as in Kafka.
+//! - The total size is limited here, before the coordinator builds the records, because each of them repeats the group's name.
 
 use crate::groups::CommitItem;
 use crate::limits;
@@ -11,7 +12,7 @@ use crate::room::NoRoom;
 use protocol::{ErrorCode, Str, Uuid};
 use rules::groups::offsets::record_bytes;
 
-/// The coordinator holds an offset as an item, as an entry, in a batch, and as one that is on its way.
+/// The coordinator holds four copies of an offset: as an item, as an entry, in a batch, and as an in-flight commit.
 const COPIES: usize = 4;
 
 pub struct CommitItems<'a> {
@@ -42,7 +43,7 @@ impl<'a> CommitItems<'a> {
         }
     }
 
-    /// The items, or INVALID_COMMIT_OFFSET_SIZE, which is Kafka's answer when their batch is too large.
+    /// The items, or INVALID_COMMIT_OFFSET_SIZE, which is Kafka's error when their batch is too large.
     pub fn finish(self, head: &Head) -> Result<Result<Vec<CommitItem>, ErrorCode>, NoRoom> {
         if self.bytes > limits::COMMIT_BYTES_MAX {
             return Ok(Err(ErrorCode::INVALID_COMMIT_OFFSET_SIZE));

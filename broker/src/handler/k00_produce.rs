@@ -1,11 +1,16 @@
 //! Produce (0), versions 3-13. Appends one record batch for each partition.
 //!
-//! Like Kafka 4: acks -1, 0 and 1; exactly one batch of magic 2 per partition; idempotent producers; acks=0 has no
-//! answer and an error closes the connection. The first batch of a transaction in a partition waits until the
-//! transaction coordinator has been asked (`transactional`). Differs: compressed batches are checked by header and
-//! CRC unless `produce.validate=full`; a durable topic's acks=all waits for a sync on every in-sync replica.
-//! A request with very many batches takes turns with others; one whose batches decompress to much is finished by a worker.
-//! A batch that waits when its broker stops leading gets NOT_LEADER_OR_FOLLOWER, as in Kafka, and may be stored or not.
+//! Like Kafka 4:
+//! - acks is -1, 0 or 1. With acks=0 there is no response, and an error closes the connection.
+//! - Each partition has exactly one batch of magic 2. Idempotent producers are supported.
+//! - A transaction's first batch in a partition waits until the transaction coordinator has been asked (`transactional`).
+//! - A batch that is waiting when its broker stops leading gets NOT_LEADER_OR_FOLLOWER, and may or may not be stored.
+//!
+//! Differs:
+//! - Compressed batches are checked only by header and CRC, unless `produce.validate=full`.
+//! - On a durable topic, acks=all waits for a sync on every in-sync replica.
+//!
+//! A request with very many batches yields to others. A worker finishes a request whose batches decompress to a large size.
 
 use super::pending_produce::{Appending, PendingProduce, WAITING, fill, part_number, refuse};
 use super::stored_batch;
@@ -46,7 +51,7 @@ use std::sync::Arc;
 /// A topic of a request, or why the client cannot write it.
 type Found = Result<Arc<TopicEntry>, ErrorCode>;
 
-/// Names the records that a batch is refused for (KIP-467): clients send the others again.
+/// Names the records that caused a batch to be refused (KIP-467), so that clients can resend the others.
 fn refuse_invalid(a: &mut PartitionProduceResponse, e: &Invalid) -> Result<(), Postponed> {
     if *e == Invalid::Effort {
         return Err(Postponed::Heavy);
@@ -94,7 +99,7 @@ pub(super) fn topic_of(
     find(access, version, &t.name, t.topic_id)
 }
 
-/// Adds the leader to each partition that this broker does not lead. Versions before 10 have no place for it.
+/// Adds the leader to each partition that this broker does not lead. Versions before 10 have no field for it.
 #[cold]
 pub(super) fn name_leaders(broker: &Broker, head: &Head, response: &mut ProduceResponse) {
     let mut hints = Hints::new(broker);
@@ -144,28 +149,28 @@ const EFFORT_OF_ONE: Effort = Effort(3 * DECOMPRESSED_MAX + limits::BATCH_EFFORT
 /// Why a batch was neither appended nor refused.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Postponed {
-    /// The batches before it have used the request's turn up.
+    /// The earlier batches have used up the effort of the request's turn.
     TurnIsOver,
-    /// It takes more effort than is left.
+    /// The batch needs more effort than is left.
     Heavy,
 }
 
-/// What became of a request's batches so far.
+/// The results of a request's batches so far.
 #[derive(Default)]
 pub(super) struct Done {
     pub response: ProduceResponse,
-    /// Of the topic that is not finished.
+    /// The partition responses of the topic that is not finished yet.
     parts: Vec<PartitionProduceResponse>,
-    /// Parts whose answer waits for its ack.
+    /// The number of partitions that wait for their acks.
     pub waiting: u32,
-    /// Some part was refused.
+    /// At least one partition was refused.
     pub failed: bool,
-    /// Records that the answer names as refused.
+    /// The number of records that the response names as refused.
     pub faults: usize,
 }
 
 impl Done {
-    /// An answer names so many records, and beyond that one of each batch.
+    /// Counts a refused batch. A response names up to `FAULTS_MAX` records, and beyond that one for each batch.
     #[cold]
     fn refused(&mut self, a: &mut PartitionProduceResponse) {
         self.failed = true;
@@ -179,7 +184,7 @@ impl Done {
 }
 
 impl Request<'_> {
-    /// Every batch that is not done yet, in the order of the request.
+    /// Appends every batch that is not done yet, in request order.
     #[inline]
     fn append_all(
         &self,
@@ -223,7 +228,7 @@ impl Request<'_> {
                     done.refused(&mut a);
                     let comes_again = match topic {
                         Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => false,
-                        // The audit log has no room, which it may have for the next batch.
+                        // The audit log has no room now, but may have room for the next batch.
                         Err(ErrorCode::KAFKA_STORAGE_ERROR) => true,
                         _ => {
                             !(self.broker.metadata.is_alone() || topic.as_ref().is_ok_and(|t| t.has(p.index)))
@@ -245,7 +250,7 @@ impl Request<'_> {
         Ok(())
     }
 
-    /// What a batch of the topic must keep to.
+    /// The limits that a batch of the topic must meet.
     fn bounds(&self, config: &TopicConfig, now: Now) -> Limits {
         Limits {
             batch_bytes_max: config.max_message_bytes,
@@ -260,7 +265,7 @@ impl Request<'_> {
         }
     }
 
-    /// Validates and appends one partition's batch; true if the answer waits.
+    /// Validates and appends one partition's batch; true if the response waits.
     fn append(
         &self,
         topic: &TopicEntry,
@@ -277,7 +282,7 @@ impl Request<'_> {
             refuse(a, ErrorCode::INVALID_TOPIC_EXCEPTION, "clients may not write to internal topics");
             return Ok(false);
         }
-        // A follower gets the batch, too: it must know what it refused, should it lead when the next one comes.
+        // A follower gets the batch too, because it must know what it refused in case it leads when the next batch arrives.
         let replica = match topic.replica(p.index) {
             Ok(replica) => replica,
             Err(code) => {
@@ -303,7 +308,7 @@ impl Request<'_> {
         flow!("produce.5");
         let newest_ms = now.wall_ms.saturating_add(config.timestamp_after_max_ms);
         if !config.log_append_time && h.max_timestamp > newest_ms {
-            // The header says that one is too new, not which.
+            // The header shows that some record is too new, but not which.
             let faults = validate::too_new(&records, &h, newest_ms, effort).map_err(|_| Postponed::Heavy)?;
             refuse_invalid(a, &Invalid::Records(faults))?;
             let why = format!(
@@ -344,7 +349,7 @@ impl Request<'_> {
         match replica.produce(now, records, h, self.origin, self.acks == -1, token) {
             Ok(Produced::Now(ack)) => {
                 fill(a, ack);
-                // A refusal by the log itself says where that starts; what a transaction's coordinator says does not.
+                // A refusal by the log itself carries the log start offset. A refusal by the transaction coordinator does not.
                 let by_log = match a.error_code {
                     code if code == ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER.0 => true,
                     // Without the log start, Java sends the batch again until it times out.
@@ -439,8 +444,8 @@ pub fn handle(
     }
 }
 
-/// Appends the other batches so that this thread's other clients do not wait for them: in turns here, and on a worker from the first
-/// heavy one on.
+/// Appends the remaining batches without delaying this thread's other clients: in turns on this thread, and on a worker from the
+/// first heavy batch on.
 #[cold]
 fn go_on(
     broker: &Arc<Broker>,
@@ -480,7 +485,7 @@ fn go_on(
     Step::Appending(Box::new(Appending { rest, acks: Vec::new() }))
 }
 
-/// Every batch is appended or refused.
+/// Builds the next step, once every batch is appended or refused.
 #[inline]
 fn answer(
     broker: &Broker,
@@ -491,7 +496,7 @@ fn answer(
 ) -> Result<Step, String> {
     if request.acks == 0 {
         head.started.done(broker);
-        // There is no answer that could carry the error: closing tells the client.
+        // With acks=0 no response could carry the error, so closing the connection tells the client.
         return if done.failed { Err("a produce with acks=0 failed".into()) } else { Ok(Step::Nothing) };
     }
     if done.waiting > 0 {

@@ -1,10 +1,13 @@
-//! Fetch (1), versions 4-18. Slices of the log, straight from the map to the socket.
+//! Fetch (1), versions 4-18. Sends slices of the memory-mapped log straight to the socket.
 //!
-//! Like Kafka 4: partitions in the order asked, at least one whole batch, long poll until min bytes, incremental
-//! sessions (KIP-227), leader epochs and diverging epochs, records empty and never null, the nearest replica (`rack`).
-//! Differs: answers end at a batch where that is known cheaply; a follower serves only consumers of its own rack; a fetch
-//! with a replica id closes the connection, because followers fetch on the peer port (`peer::leader`); a leader that is cut off
-//! refuses a fetch that it has no records for (`old_metadata`).
+//! Like Kafka 4: partitions in the order asked, at least one whole batch, long poll until min bytes, incremental sessions
+//! (KIP-227), leader epochs and diverging epochs, records empty and never null, the nearest replica (`fetch::rack`).
+//!
+//! Differs:
+//! - A response ends at a batch boundary where that is cheap to find.
+//! - A follower serves only consumers of its own rack.
+//! - A fetch with a replica id closes the connection, because followers fetch on the peer port (`peer::leader`).
+//! - A leader that is cut off refuses a fetch that it has no records for (`request::old_metadata`).
 
 use crate::broker::Broker;
 use crate::fetch::cold::warm;
@@ -89,7 +92,7 @@ fn answer_cold(broker: &Arc<Broker>, head: &Head, mut plan: Plan, mut reading: R
     Step::Slow(Box::pin(later), head.started, bytes)
 }
 
-/// Answers with what was read, in place if nothing waits before it.
+/// Responds with what was read, directly into `out` if no earlier response is pending.
 fn answer(
     broker: &Arc<Broker>,
     head: &Head,

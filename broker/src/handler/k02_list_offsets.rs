@@ -1,9 +1,13 @@
-//! ListOffsets (2), versions 1-11. Offsets by timestamp, or by a special one.
+//! ListOffsets (2), versions 1-11. Finds offsets by timestamp.
 //!
-//! Special timestamps as Kafka 4: -1 latest, -2 earliest, -3 largest timestamp, -4 earliest local, -5 highest tiered
-//! (none), -6 earliest pending upload (none). Differs: "latest" waits up to a second while this broker's own sync
-//! round holds the high watermark back, so that a client with acks=1 reads its own write; a leader that may have been
-//! replaced without knowing it answers "latest" with OFFSET_NOT_AVAILABLE, as a new leader does until it has caught up.
+//! Special timestamps as in Kafka 4: -1 latest, -2 earliest, -3 largest timestamp, -4 earliest local, -5 highest tiered (none),
+//! -6 earliest pending upload (none).
+//!
+//! Differs:
+//! - "Latest" waits up to a second while this broker's own sync round holds the high watermark back, so that a client with acks=1
+//!   reads its own write.
+//! - A leader that may have been replaced without knowing it answers "latest" with OFFSET_NOT_AVAILABLE, as a new leader does
+//!   until it has caught up.
 
 use crate::broker::Broker;
 use crate::error_of::of_log;
@@ -29,10 +33,10 @@ use tokio::time::Instant;
 
 /// How long a request for "latest" waits for the syncs in flight, whatever the number of its partitions.
 const LATEST_WAIT: Duration = Duration::from_secs(1);
-/// Searches by timestamp read from disk and decompress a batch: off the network threads, and only so many at once,
-/// since each may hold what one batch decompresses to.
+/// Limits concurrent searches by timestamp, because each may hold a decompressed batch. They run off the network threads, because
+/// they read from disk.
 static SEARCHES: Semaphore = Semaphore::const_new(4);
-/// Of those, one at a time has a batch that decompresses to more than this.
+/// Only one search at a time may hold a batch that decompresses to more than this.
 const ORDINARY_BYTES: usize = 8 << 20;
 static LARGE: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
@@ -44,7 +48,7 @@ struct Found {
 
 const NONE: Found = Found { offset: -1, timestamp: -1 };
 
-/// Shows `each` the records of a batch from offset `from` on, until it says false.
+/// Calls `each` for the records of a batch from offset `from` on, until it returns false.
 fn walk(batch: &FoundBatch, from: i64, mut each: impl FnMut(Found) -> bool) -> Result<(), ErrorCode> {
     let h = &batch.header;
     let corrupt = |_| ErrorCode::CORRUPT_MESSAGE;
@@ -129,7 +133,7 @@ fn by_max_timestamp(replica: &Replica, start: i64, bound: i64) -> Result<Found, 
     if h.base_offset >= start || newest.timestamp == h.max_timestamp {
         return Ok(newest);
     }
-    // The log starts within the batch, and its newest record is deleted: a later batch may have a newer one than is left here.
+    // The log starts within the batch, and the batch's newest record is deleted, so a later batch may have a newer one.
     let later = by_max_timestamp(replica, h.next_offset(), bound)?;
     Ok(if later.timestamp > newest.timestamp { later } else { newest })
 }
@@ -144,7 +148,7 @@ async fn search(
     tokio::task::spawn_blocking(move || look(&replica)).await.map_err(gone)?
 }
 
-/// A place among those that wait for the partition to move; given back also when the client goes away.
+/// An entry in the partition's list of waiters. Dropping removes it, so it also goes when the client disconnects.
 struct Parked<'a> {
     replica: &'a Replica,
     key: usize,
@@ -186,16 +190,16 @@ fn epoch_of(replica: &Replica, offset: i64, current: i32) -> i32 {
     low
 }
 
-/// True if neither the followers (since `heard_ms`) nor the controller were heard for as long as it takes to fence a
-/// broker. It is asked at the answer, because a process that was frozen reads its requests before any timer rings. The followers
-/// count for less, because the controller's count may have begun a heartbeat before they were last heard.
+/// True if neither the followers (since `heard_ms`) nor the controller were heard for as long as it takes to fence a broker. It
+/// is checked when responding, because a process that was frozen reads its requests before any timer fires. The limit for
+/// followers is shorter, because the controller's timeout may have begun a heartbeat before they were last heard.
 fn may_be_replaced(broker: &Broker, heard_ms: Option<i64>, controller_silent_ms: u64) -> bool {
     let most_ms = broker.config.cluster.session_timeout_ms;
     heard_ms.is_none_or(|ms| ms <= broker.clock.mono_ms() - most_ms as i64 * 2 / 3)
         && controller_silent_ms >= most_ms
 }
 
-/// What is found, and its leader epoch.
+/// Returns the offset that was found, and its leader epoch.
 async fn look_up(
     broker: &Broker,
     head: &Head,
@@ -220,7 +224,7 @@ async fn look_up(
         settle(replica, until).await;
         replica.check_epoch(p.current_leader_epoch).map_err(|e| of_refuse(&e))?;
     }
-    // Before the role is read: a later word of the controller may be the one that ends it.
+    // Read this before the role, because a later message from the controller may be the one that ends the leadership.
     let silent_ms = broker.metadata.controller_silent_ms();
     let leading = replica.leading().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
     let ends = leading.ends;
@@ -233,7 +237,7 @@ async fn look_up(
         -5 | -6 => return Ok((NONE, -1)),
         t => search(replica, move |r| by_time(r, t, bound)).await?,
     };
-    // These answers rest on where the committed records end, and a client may have seen a later end (KIP-207).
+    // These results depend on where the committed records end, and a client may have seen a later end (KIP-207).
     if (matches!(p.timestamp, -1 | -3) || found.offset < 0)
         && leading.is_replicated
         && (ends.high_watermark < leading.epoch_start || may_be_replaced(broker, leading.heard_ms, silent_ms))
@@ -271,7 +275,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: ListOffsetsRequest) -> L
             (answered.topic(&t.name, Uuid::ZERO), head.access(&broker).topic(Op::Describe, &t.name));
         let mut partitions = Vec::with_capacity(t.partitions.len());
         for p in &t.partitions {
-            // One answer for those that stand twice.
+            // A partition that is named twice gets one result.
             let Ok(number) = answered.partition(topic, p.partition_index) else { continue };
             let mut a =
                 ListOffsetsPartitionResponse { partition_index: p.partition_index, ..Default::default() };

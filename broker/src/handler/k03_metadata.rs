@@ -1,8 +1,9 @@
-//! Metadata (3), versions 0-13. Brokers, topics, partitions, leaders; creates topics that are asked for.
+//! Metadata (3), versions 0-13. Lists brokers, topics, partitions and leaders, and auto-creates topics.
 //!
-//! Like Kafka 4: null (or in version 0 an empty list) means all topics; ids from version 12; a missing topic is
-//! created if both the broker and the request allow it. Differs: the created topic is in the same answer; a broker that
-//! just left may still be listed (`rules::cluster::departures`).
+//! Like Kafka 4: null (or in version 0 an empty list) means all topics; ids from version 12; a missing topic is created if both
+//! the broker and the request allow it.
+//! Differs: the created topic is in the same response; a broker that just left may still be listed
+//! (`rules::cluster::departures`).
 
 use super::authorized;
 use super::shown_partition::Sight;
@@ -79,29 +80,29 @@ async fn named(
         Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {}
         found => return found,
     }
-    // A reader of the audit log waits for the broker to make it.
+    // The audit topic is not auto-created: its readers wait until the broker creates it.
     let is_due = name == audit::TOPIC && broker.audit.is_on();
     if *may_make > 0 && !is_due {
         access.or_cluster(Op::Create).topic_name(Op::Create, name)?;
     }
     topic_admin::check_name(name).map_err(|(e, _)| e)?;
-    // A request makes only so many; the client asks again for the rest.
+    // A request creates a limited number of topics; the client asks again for the rest.
     if *may_make == 0 || is_due || is_internal(name) || name == METADATA_TOPIC {
         return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
-    // The leaders of the other topics must not wait for a quorum.
+    // Fail at once without a quorum, so that the client gets the leaders of the other topics without delay.
     if !broker.metadata.is_alone() && !broker.metadata.quorum().has_quorum {
         return Err(ErrorCode::LEADER_NOT_AVAILABLE);
     }
     *may_make -= 1;
     let made = create(broker, name).await;
     access.changed(Op::Create, Kind::Topic, name, "", topic_admin::code_of(&made));
-    // Another client may have created it meanwhile: what counts is that it is there.
+    // Look the topic up even after a failure, because another client may have created it meanwhile.
     access.topic(Op::Describe, name).map_err(|_| match made {
         Ok(_) | Err((ErrorCode::REQUEST_TIMED_OUT, _)) => ErrorCode::LEADER_NOT_AVAILABLE,
         Err((e, why)) => {
             tracing::info!("topic {} could not be created: {why}", log_text::logged(name));
-            // The default counts brokers that the config names and that are still to come, so the client should ask again.
+            // The default replication factor counts configured brokers that have not joined yet, so the client should retry.
             let is_early = e == ErrorCode::INVALID_REPLICATION_FACTOR
                 && broker.config.default_replication_factor.is_none();
             if is_early { ErrorCode::LEADER_NOT_AVAILABLE } else { e }
@@ -120,8 +121,8 @@ pub fn controller(broker: &Broker, image: &Image, listener: usize) -> i32 {
     broker.metadata.controller().filter(is_listed).or_else(other).unwrap_or(broker.me).0
 }
 
-/// The live brokers, and for producers and consumers that ask as librdkafka 2.10 does, those that just left. Admin clients
-/// ask for no topic or for all, and would wait for a listed broker that is gone.
+/// The live brokers, plus those that just left if a producer or consumer asks as librdkafka 2.10 does. Admin clients, which ask
+/// for no topic or for all, do not get the latter, because they would wait for a listed broker that is gone.
 fn brokers(broker: &Broker, image: &Image, head: &Head, q: &MetadataRequest) -> Vec<MetadataResponseBroker> {
     let mut listed: Vec<_> = broker.endpoints(image, head.listener).collect();
     if head.version >= 13 && q.topics.as_ref().is_some_and(|t| !t.is_empty()) {
@@ -135,7 +136,8 @@ fn brokers(broker: &Broker, image: &Image, head: &Head, q: &MetadataRequest) -> 
     listed.into_iter().map(shown).collect()
 }
 
-/// Each run of the handler creates up to the bound, so a request that may create more gets all its room at once.
+/// Asks for the largest room up front if a request may exceed the auto-creation limit, because each rerun of the handler would
+/// create that many topics again.
 fn ask_room_to_create(broker: &Broker, head: &Head, q: &MetadataRequest) -> Result<(), crate::room::NoRoom> {
     let (access, asked) = (head.access(broker).quiet(), q.topics.as_deref().unwrap_or_default());
     let may_create = broker.config.auto_create_topics && q.allow_auto_topic_creation;
@@ -158,7 +160,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> Repo
     let by_id = asked.iter().any(|t| !t.topic_id.is_zero());
     let may_create = broker.config.auto_create_topics && q.allow_auto_topic_creation;
     ask_room_to_create(&broker, &head, &q)?;
-    // Each topic once, by what it is looked up by.
+    // Deduplicate the topics by their lookup key: name or id.
     let mut seen = HashSet::new();
     let mut may_make = if may_create { limits::AUTO_CREATED_TOPICS_MAX } else { 0 };
     for t in asked
@@ -176,7 +178,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> Repo
         });
     }
     head.need(found.iter().flatten().map(|t| t.count() as usize * topic_admin::LISTED_BYTES).sum())?;
-    // After the topics, so that it knows every broker that they name.
+    // Read the image after the topics, so that it has every broker that they name.
     let image = broker.metadata.image();
     let brokers = brokers(&broker, &image, &head, &q);
     let (listed, is_outvoted) =

@@ -1,4 +1,4 @@
-//! OffsetCommit (8), versions 2-10. Stores a group's positions; answered once they are durable.
+//! OffsetCommit (8), versions 2-10. Stores a group's offsets, and responds once they are durable.
 
 use super::commit_items::CommitItems;
 use crate::broker::Broker;
@@ -19,16 +19,16 @@ use rules::coordinator::route::{exists, exists_by_id};
 use rules::groups::coordinator::records::is_too_long;
 use std::sync::Arc;
 
-/// The audit log has no room for the first use of a topic.
+/// The error for a topic whose first use the audit log has no room to record.
 const UNRECORDED: ErrorCode = ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
 
-/// A topic comes with its name or with its id.
+/// Whether the image has every partition of the request. A topic is given by name or by id.
 fn knows_all(broker: &Broker, image: &Image, q: &OffsetCommitRequest) -> bool {
     let mut all = q.topics.iter().flat_map(|t| t.partitions.iter().map(move |p| (t, p.partition_index)));
     all.all(|(t, p)| exists(image, broker.me, &t.name, p) || exists_by_id(image, TopicId(t.topic_id), p))
 }
 
-/// Then nothing is stored, because librdkafka repeats a commit only if all of it was refused.
+/// If true, nothing is stored, because librdkafka retries a commit only if all of it was refused.
 fn has_unrecorded(topics: &[OffsetCommitResponseTopic]) -> bool {
     topics.iter().flat_map(|t| &t.partitions).any(|p| p.error_code == UNRECORDED.0)
 }

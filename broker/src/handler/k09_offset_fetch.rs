@@ -1,7 +1,7 @@
-//! OffsetFetch (9), versions 1-10. A group's committed positions; several groups at once from version 8.
+//! OffsetFetch (9), versions 1-10. Returns a group's committed offsets; for several groups at once from version 8.
 //!
-//! Like Kafka: no commit is offset -1 without an error; null topics mean all. With "require stable" (KIP-447) an offset
-//! that an open transaction may still change is 88.
+//! Like Kafka: a partition without a commit gets offset -1 and no error; null topics mean all. With "require stable" (KIP-447),
+//! an offset that an open transaction may still change gets UNSTABLE_OFFSET_COMMIT (88).
 
 use crate::broker::Broker;
 use crate::coordinator::{catch_up, mismatch};
@@ -33,8 +33,8 @@ fn without_offset(index: i32, code: ErrorCode) -> OffsetFetchResponsePartitions 
     }
 }
 
-/// Version 1 has no place for an error but the partitions: without one, a client would take the group for one without offsets and
-/// read everything again, or nothing.
+/// Version 1 has error codes only for partitions, so each gets the error. Otherwise a client would assume that the group has no
+/// offsets, and read everything again, or nothing.
 fn failed(version: i16, g: &OffsetFetchRequestGroup, code: ErrorCode) -> OffsetFetchResponseGroup {
     let mut a = OffsetFetchResponseGroup { group_id: g.group_id.clone(), ..Default::default() };
     if version >= 2 {
@@ -101,7 +101,7 @@ async fn offsets(
         })
         .await;
     }
-    // A member of the consumer protocol is told only what its epoch may know.
+    // A member of the consumer protocol gets the offsets only if its member epoch is valid.
     let id = g.member_id.as_ref().map(|m| m.to_string());
     let member = id.filter(|id| !id.is_empty() || g.member_epoch >= 0).map(|id| (id, g.member_epoch));
     match groups::ask_within(
@@ -133,7 +133,7 @@ async fn group(
     a.topics = match &g.topics {
         None => all(access.quiet(), &list)
             .into_iter()
-            // Version 10 names topics by id: one that is gone has none.
+            // Version 10 names topics by id, and a deleted topic has none.
             .filter(|(_, id, _)| version < 10 || !id.is_zero())
             .map(|(name, id, ps)| OffsetFetchResponseTopics {
                 partitions: ps.iter().map(|p| partition(&known, &unstable, &name, *p)).collect(),
@@ -148,7 +148,7 @@ async fn group(
                     true => access.topic_by_id(Op::Describe, TopicId(t.topic_id)).map(|e| e.name.to_string()),
                     false => access.topic_name(Op::Describe, &t.name).map(|()| t.name.to_string()),
                 };
-                // Each partition once: its metadata may be long, its number is not.
+                // Return each partition once, because a short index in the request can yield long metadata in the response.
                 let topic = seen.topic(&t.name, t.topic_id);
                 let fresh = t.partition_indexes.iter().filter(|p| seen.is_first(topic, **p));
                 let partitions = fresh.map(|p| match &name {

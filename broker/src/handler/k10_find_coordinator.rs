@@ -1,6 +1,6 @@
 //! FindCoordinator (10), versions 0-6. The leader of the partition that keeps a group or a transactional id.
 //!
-//! Differs: share groups (key type 2) answer 42.
+//! Differs: share groups (key type 2) get INVALID_REQUEST (42).
 
 use crate::broker::Broker;
 use crate::coordinator;
@@ -17,7 +17,7 @@ const TRANSACTION: i8 = 1;
 
 type Failure = (ErrorCode, &'static str);
 
-/// The topic that keeps the key, if the client may know of the key.
+/// The coordinator's topic for the key, if the client may describe the key.
 fn topic_of(access: Access<'_>, kind: i8, key: &str) -> Result<&'static str, Failure> {
     let allowed = match kind {
         GROUP => access.group(Op::Describe, key).map(|()| OFFSETS_TOPIC),

@@ -24,7 +24,7 @@ fn failed(e: ErrorCode, member_id: &Str) -> JoinGroupResponse {
 pub async fn handle(broker: Arc<Broker>, head: Head, q: JoinGroupRequest) -> JoinGroupResponse {
     let version = head.version;
     let mut a = join(broker, head, q).await;
-    // Null since version 7, where it can be.
+    // On an error the protocol name is null from version 7, where the field is nullable.
     if a.error_code != 0 && version >= 7 {
         a.protocol_name = None;
     }
@@ -38,7 +38,7 @@ async fn join(broker: Arc<Broker>, head: Head, q: JoinGroupRequest) -> JoinGroup
     if q.group_id.is_empty() || q.group_id.len() > limits::GROUP_ID_MAX {
         return failed(ErrorCode::INVALID_GROUP_ID, &q.member_id);
     }
-    // What the group would keep of this member, and compare with what the others know.
+    // Limit what the group would store for this member and compare with the other members' protocols.
     let kept =
         q.protocols.iter().map(|p| p.name.len() + p.metadata.len()).sum::<usize>() + q.protocol_type.len();
     let instance = q.group_instance_id.as_ref().map_or(0, |i| i.len());
@@ -62,7 +62,7 @@ async fn join(broker: Arc<Broker>, head: Head, q: JoinGroupRequest) -> JoinGroup
             q.rebalance_timeout_ms
         },
         protocol_type: q.protocol_type.to_string(),
-        // Copies: what a group keeps must not hold whole frames in memory.
+        // Copy the bytes, because what a group stores must not keep whole frames in memory.
         protocols: q
             .protocols
             .iter()

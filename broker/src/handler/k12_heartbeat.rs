@@ -1,4 +1,4 @@
-//! Heartbeat (12), versions 0-4. Keeps a member's session and tells it of rebalances.
+//! Heartbeat (12), versions 0-4. Keeps a member's session alive and tells it of rebalances.
 
 use crate::broker::Broker;
 use crate::groups::{self, Request};

@@ -1,4 +1,4 @@
-//! LeaveGroup (13), versions 0-5. One member, or from version 3 a batch, also by instance id.
+//! LeaveGroup (13), versions 0-5. Removes one member, or from version 3 several, also by instance id.
 
 use crate::broker::Broker;
 use crate::coordinator::mismatch;

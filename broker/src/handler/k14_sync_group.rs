@@ -1,4 +1,4 @@
-//! SyncGroup (14), versions 0-5. The leader hands in the assignment, everybody gets theirs once it is stored.
+//! SyncGroup (14), versions 0-5. The leader submits the assignment, and each member gets its part once it is stored.
 
 use crate::broker::Broker;
 use crate::coordinator::mismatch;
@@ -17,7 +17,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: SyncGroupRequest) -> Syn
     if q.group_id.is_empty() {
         return SyncGroupResponse { error_code: ErrorCode::INVALID_GROUP_ID.0, ..Default::default() };
     }
-    // From version 5 a client must name what it joined with.
+    // From version 5 a client must name the protocol that it joined with.
     if head.version >= 5 && (q.protocol_type.is_none() || q.protocol_name.is_none()) {
         let error_code = ErrorCode::INCONSISTENT_GROUP_PROTOCOL.0;
         return SyncGroupResponse { error_code, ..Default::default() };

@@ -1,6 +1,7 @@
-//! SaslHandshake (17), versions 0-1. Only one that is out of turn comes here: `security::login` answers the others.
+//! SaslHandshake (17), versions 0-1. Handles only unexpected handshakes; `security::login` handles the others.
 //!
-//! The listener has no SASL, or the client has a session without an end. It is told at once, as by Kafka.
+//! A handshake is unexpected if the listener has no SASL, or the client's session never expires. It gets ILLEGAL_SASL_STATE at
+//! once, as in Kafka.
 
 use crate::broker::Broker;
 use crate::request::Head;

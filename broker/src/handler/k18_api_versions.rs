@@ -1,8 +1,8 @@
-//! ApiVersions (18), versions 0-4. What this broker serves.
+//! ApiVersions (18), versions 0-4. Lists the APIs and features that this broker supports.
 //!
-//! The response header is version 0 in every version; an unknown version is answered with error 35 in the form of
-//! version 0, never by closing. `transaction.version` 2 is finalized: clients that know it use the flow of KIP-890; so is
-//! `group.version` 1, the consumer protocol of KIP-848.
+//! The response header is always version 0. An unknown version gets UNSUPPORTED_VERSION (35) in a version 0 response, and the
+//! connection stays open. Finalized are `transaction.version` 2 (the flow of KIP-890, for clients that know it) and
+//! `group.version` 1 (the consumer protocol of KIP-848).
 
 use crate::broker::Broker;
 use crate::net::out::{Answer, Slices};
@@ -23,18 +23,18 @@ struct Feature {
 }
 
 const FEATURES: &[Feature] = &[
-    // The metadata is our own. Admin tools tell the version of Kafka by this level, and it is that of 4.3.
+    // Lipno's metadata is not Kafka's, but admin tools infer the Kafka version from this level. 30 is that of 4.3.
     Feature { name: "metadata.version", min: 7, max: 30, level: 30 },
     Feature { name: "group.version", min: 0, max: 1, level: 1 },
     Feature { name: "transaction.version", min: 0, max: 2, level: 2 },
 ];
 
-/// The finalized level of a feature that there is.
+/// The finalized level of a feature; `None` if it is unknown.
 pub fn level_of(name: &str) -> Option<i16> {
     FEATURES.iter().find(|f| f.name == name).map(|f| f.level)
 }
 
-/// Clients before version 4 refuse a feature that begins at level 0: it is left out of their answers.
+/// Clients before version 4 refuse a feature that begins at level 0: it is left out of their responses.
 fn supported(f: &Feature) -> SupportedFeatureKey {
     SupportedFeatureKey { name: Str::from_static(f.name), min_version: f.min, max_version: f.max }
 }
@@ -52,7 +52,7 @@ fn entry(key: i16) -> Option<ApiVersion> {
     Some(ApiVersion { api_key: key, min_version: a.advertised_min, max_version: a.max })
 }
 
-/// The answer to a version that does not exist. The body is not read.
+/// The response to a version that does not exist. The body is not read.
 pub fn unsupported(frame: &Bytes) -> Answer {
     let correlation = frame.get(4..8).and_then(|b| b.first_chunk()).map_or(0, |b| i32::from_be_bytes(*b));
     let response = ApiVersionsResponse {

@@ -1,7 +1,7 @@
 //! CreateTopics (19), versions 2-7.
 //!
-//! Like Kafka 4: -1 for partitions or replication is the broker's default; configs are checked before anything is
-//! created and a value without effect is refused with 40; a name that stands twice in a request is refused.
+//! Like Kafka 4: -1 for partitions or replication means the broker's default; configs are checked before anything is created, and
+//! a value without effect gets INVALID_CONFIG (40); a name that appears twice in a request is refused.
 
 use super::k32_describe_configs::default_sources;
 use crate::broker::Broker;
@@ -22,7 +22,7 @@ use protocol::{ErrorCode, Str};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The configs in the answer for one topic.
+/// The approximate size of one topic's configs in the response.
 const DESCRIBED_BYTES: usize = 3 * 1024;
 
 struct Plan {
@@ -30,7 +30,7 @@ struct Plan {
     configs: Vec<(String, String)>,
 }
 
-/// `admit` is asked for the number of partitions once all else is right, because placing them is the costly part.
+/// Calls `admit` with the number of partitions after all other checks and before placement, which is the costly part.
 fn plan(
     broker: &Broker,
     t: &CreatableTopic,
@@ -92,7 +92,7 @@ fn manual(image: &Image, t: &CreatableTopic) -> Result<Vec<Vec<BrokerId>>, Faile
     Ok(out)
 }
 
-/// Effective configs for the answer (version 5 and later).
+/// Effective configs for the response (version 5 and later).
 fn described(broker: &Broker, set: &[(String, String)], replicas: usize) -> Vec<CreatableTopicConfigs> {
     let (live, image) = (broker.live.load(), broker.metadata.image());
     topic::DEFINITIONS
@@ -151,7 +151,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: CreateTopicsRequest) -> 
     let mut partitions_left = limits::CREATED_PARTITIONS_MAX;
     let mut rehearsal = q.validate_only.then(|| (*broker.metadata.image()).clone());
     let mut answered = BTreeSet::new();
-    // One answer for those that stand twice.
+    // A topic that is named twice gets one result.
     for t in q.topics.iter().filter(|t| answered.insert(&t.name)) {
         let mut a =
             CreatableTopicResult { name: t.name.clone(), configs: Some(Vec::new()), ..Default::default() };

@@ -1,7 +1,8 @@
-//! DeleteTopics (20), versions 1-6. By name, or from version 6 by id. A topic whose table stays is closed, and keeps its logs for it.
+//! DeleteTopics (20), versions 1-6. Deletes topics by name, or from version 6 by id.
 //!
-//! While a broker is too old for that, the request waits for the last rows instead. Unless the lake is shared only its home can write
-//! those, so other brokers hand such topics to it.
+//! A topic whose table is kept is closed first: its logs stay until the table has their rows. While a broker is too old to close
+//! topics, the request waits for the last rows instead. Unless the lake is shared, only its sole writer can write those, so other
+//! brokers forward such deletions to it.
 
 use crate::broker::Broker;
 use crate::lake::{self, final_commit};
@@ -26,14 +27,14 @@ use std::time::Duration;
 /// This API's key, and its first version with ids.
 const KEY: i16 = 20;
 const BY_ID: i16 = 6;
-/// How long the home may take beyond its wait for the last rows.
+/// How long the sole writer may take beyond its wait for the last rows.
 const HOME_WAIT: Duration = Duration::from_secs(15);
 
 type Outcomes = BTreeMap<TopicId, Result<(), Failed>>;
 
 fn find(access: Access<'_>, name: Option<&Str>, id: Uuid) -> Result<Arc<TopicEntry>, Failed> {
     let found = match name {
-        // As in Kafka, who may describe a name is told that it does not exist.
+        // As in Kafka, a client that may describe the name is told that the topic does not exist.
         Some(name) if id.is_zero() => match access.quiet().topic(Op::Describe, name) {
             Err(e @ ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => Err(e),
             _ => access.topic_name(Op::Delete, name).and_then(|()| access.topic(Op::Describe, name)),
@@ -49,7 +50,7 @@ fn find(access: Access<'_>, name: Option<&Str>, id: Uuid) -> Result<Arc<TopicEnt
     }
 }
 
-/// Has the home delete these topics. Those without an outcome did not reach it.
+/// Asks the sole writer to delete these topics. A topic without an outcome did not reach it.
 async fn delete_at(
     broker: &Broker,
     home: BrokerId,
@@ -86,7 +87,7 @@ fn keeps_table(t: &TopicEntry) -> bool {
     lake::wants(t) && !t.config.load().lake_drop_on_delete
 }
 
-/// Brings the last rows of these topics into their tables, if they stay. Returns the deletions that the home did with that.
+/// Writes the last rows of the topics whose tables are kept. Returns the outcomes of the deletions that the sole writer did.
 async fn last_rows(
     broker: &Broker,
     head: &Head,
@@ -125,7 +126,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteTopicsRequest) -> 
     for one in &asked {
         *times.entry(*one).or_insert(0) += 1;
     }
-    // Half of what the client waits is for the deletions themselves.
+    // Leave half of the client's timeout for the deletions themselves.
     let ms = u64::try_from(q.timeout_ms).unwrap_or(0) / 2;
     let patience = Duration::from_millis(ms.min(limits::LAST_ROWS_MS_MAX));
     let is_allowed = || {
@@ -143,12 +144,12 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteTopicsRequest) -> 
     };
     let caught_up = topic_admin::catch_up_if(&broker, is_allowed).await;
     let access = head.access(&broker).or_cluster(Op::Delete);
-    // All are looked up first: a topic that takes a name while the request waits is not meant.
+    // Look all topics up first, because a topic that is created under the same name while the request waits must not be deleted.
     let mut found = Vec::with_capacity(times.len());
     for ((name, id), n) in &times {
         found.push(match n {
             1 => caught_up.clone().and_then(|()| find(access, *name, *id)),
-            // It is refused once, like in Kafka.
+            // A topic that is named twice gets one error, as in Kafka.
             _ => Err((ErrorCode::INVALID_REQUEST, "the topic stands twice in the request".to_string())),
         });
     }

@@ -1,7 +1,7 @@
 //! DeleteRecords (21), versions 0-2. Moves a partition's log start up.
 //!
-//! The answer waits until the new start is on disk here and on every in-sync follower, so that no election brings the
-//! records back. After REQUEST_TIMED_OUT or NOT_LEADER_OR_FOLLOWER they may be deleted or not.
+//! The response waits until the new start is on disk here and on every in-sync follower, so that no election brings the records
+//! back. After REQUEST_TIMED_OUT or NOT_LEADER_OR_FOLLOWER they may be deleted or not.
 
 use crate::broker::Broker;
 use crate::error_of::of_log;
@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// How often the followers' log starts are looked at while a request waits for them.
+/// How often the followers' log start offsets are checked while a request waits for them.
 const FOLLOWERS_CHECK: Duration = Duration::from_millis(10);
 
 /// A log whose start was moved in memory.
@@ -42,7 +42,7 @@ fn advance(topic: &TopicEntry, p: &DeleteRecordsPartition) -> Result<Moved, Erro
     if config.clean.is_some() && !config.deletes {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
-    // A new leader's high watermark may be below what the client has read. Admin clients repeat after this error.
+    // A new leader's high watermark may be below what the client has read. Admin clients retry after this error.
     if !replica.is_latest_known() && (p.offset == -1 || p.offset > replica.ends().high_watermark) {
         return Err(ErrorCode::LEADER_NOT_AVAILABLE);
     }
@@ -53,8 +53,7 @@ fn advance(topic: &TopicEntry, p: &DeleteRecordsPartition) -> Result<Moved, Erro
     }
 }
 
-/// Writes the new log starts of one dir, all in one record. What could not be saved did not happen, as far as the
-/// client may know.
+/// Writes the new log start offsets of one log dir in a single record. If that fails, the client gets an error for them all.
 async fn save(dir: &Arc<Dir>, all: &mut [Result<Moved, ErrorCode>]) {
     let is_here = |m: &Moved| Arc::ptr_eq(m.replica.dir(), dir);
     let here = all.iter().flatten().filter(|m| is_here(m));

@@ -1,8 +1,8 @@
-//! InitProducerId (22), versions 0-5. An id for an idempotent producer, or the identity of a transactional one.
+//! InitProducerId (22), versions 0-5. Issues an id to an idempotent producer, or an id and epoch to a transactional one.
 //!
-//! Ids come from blocks of 1,000 that the cluster hands out once. With a transactional id (KIP-98) the producer before
-//! is fenced and its open transaction aborted, which answers 51 until it is done; with an id and epoch (KIP-360) the
-//! epoch is bumped.
+//! Ids come from blocks of 1,000 that the cluster allocates once. With a transactional id (KIP-98) the previous producer is
+//! fenced and its open transaction aborted; until then the response is CONCURRENT_TRANSACTIONS (51). With an id and epoch
+//! (KIP-360) the epoch is bumped.
 
 use crate::broker::Broker;
 use crate::log_text;
@@ -38,7 +38,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: InitProducerIdRequest) -
             Err(e) => failed(e),
         };
     };
-    // The answer has no room for a text: the log has it.
+    // The response has no field for a message, so the reason is logged.
     let refused = |e: ErrorCode, why: &str| {
         tracing::info!("transactional id {} is refused: {why}", log_text::logged(id));
         failed(e)
@@ -59,7 +59,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: InitProducerIdRequest) -
         Ok((producer_id, producer_epoch)) => {
             InitProducerIdResponse { producer_id, producer_epoch, ..Default::default() }
         }
-        // Clients before KIP-588 know the older name.
+        // Clients before KIP-588 know only the older error code.
         Err(ErrorCode::PRODUCER_FENCED) if head.version < 4 => failed(ErrorCode::INVALID_PRODUCER_EPOCH),
         Err(e) => failed(e),
     }

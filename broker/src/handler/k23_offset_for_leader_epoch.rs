@@ -13,14 +13,15 @@ use protocol::message::k23_offset_for_leader_epoch::{
 use rules::error_of::of_refuse;
 use std::sync::Arc;
 
-/// The largest epoch that is not above the one asked for, and its end; both are -1 if that one is yet to come.
+/// The largest epoch that is not above the requested one, and its end offset. Both are -1 if the requested epoch is in the
+/// future.
 fn end_of(topic: &TopicEntry, p: &OffsetForLeaderPartition) -> Result<(i32, i64), ErrorCode> {
     let replica = topic.replica(p.partition)?;
     replica.check_epoch(p.current_leader_epoch).map_err(|e| of_refuse(&e))?;
     let (epoch, end) = replica.epoch_end(p.leader_epoch).unwrap_or((-1, -1));
     let leading = replica.leading().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-    // Of this leader's own records, none above the high watermark is promised. Those of former leaders all count: a
-    // consumer that has read further than the new high watermark would take them for lost, and read them twice.
+    // This leader's own records count only up to the high watermark. Those of former leaders all count, because a consumer that
+    // has read beyond the new high watermark would otherwise consider them lost, and read them twice.
     Ok((epoch, end.min(leading.ends.high_watermark.max(leading.epoch_start))))
 }
 

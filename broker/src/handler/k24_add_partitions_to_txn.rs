@@ -1,7 +1,7 @@
-//! AddPartitionsToTxn (24), versions 0-5. Partitions that a transaction will write to.
+//! AddPartitionsToTxn (24), versions 0-5. Adds the partitions that a transaction will write to.
 //!
-//! Versions 0-3 are clients' (before transaction.version 2); 4 and 5 are brokers', which may only verify. Like Kafka:
-//! one partition that does not exist refuses all, the others with 55.
+//! Clients send versions 0-3 (before transaction.version 2). Brokers send 4 and 5, and can ask for verification only.
+//! Like Kafka: if one partition does not exist, none is added, and the others get OPERATION_NOT_ATTEMPTED (55).
 
 use crate::broker::Broker;
 use crate::coordinator::catch_up;
@@ -47,7 +47,7 @@ async fn add(
     fenced: ErrorCode,
 ) -> Topics {
     let access = head.access(broker);
-    // A broker has asked for its client's rights already.
+    // A broker that sends this request has already authorized its client.
     let is_client = how == Added::Client;
     if is_client && let Err(e) = access.transactional_id(Op::Write, id) {
         return results(topics, |_, _| e);
@@ -57,7 +57,7 @@ async fn add(
     }
     if how != Added::Verify {
         let denied = |t: &AddPartitionsToTxnTopic| match is_client {
-            // A right on all topics does not stand in for the right on a group.
+            // Refuse internal topics, because a right on all topics must not replace the right on a group.
             true if is_internal(&t.name) && broker.replicas.authorizer.is_on() => {
                 Some(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
             }
@@ -77,7 +77,7 @@ async fn add(
         };
         catch_up(broker, |image| !refusals(image).contains(&Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)))
             .await;
-        // A partition that this image lacks must not come in: its topic would pass for deleted, and it would get no marker.
+        // Do not add a partition that this image lacks, because its topic would be taken for deleted, and it would get no marker.
         let refusals = refusals(&broker.metadata.image());
         if refusals.iter().any(Option::is_some) {
             let mut refusals = refusals.into_iter();
@@ -102,7 +102,7 @@ pub async fn handle(
     q: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
     if head.version < 4 {
-        // Clients before KIP-588 know the older name.
+        // Clients before KIP-588 know only the older error code.
         let fenced =
             if head.version < 2 { ErrorCode::INVALID_PRODUCER_EPOCH } else { ErrorCode::PRODUCER_FENCED };
         let who = (q.v3_and_below_producer_id, q.v3_and_below_producer_epoch);

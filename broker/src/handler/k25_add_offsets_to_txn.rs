@@ -37,7 +37,7 @@ async fn add(broker: &Broker, head: &Head, q: &AddOffsetsToTxnRequest) -> Result
 pub async fn handle(broker: Arc<Broker>, head: Head, q: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
     let code = match add(&broker, &head, &q).await {
         Ok(()) => ErrorCode::NONE,
-        // Clients before KIP-588 know the older name.
+        // Clients before KIP-588 know only the older error code.
         Err(ErrorCode::PRODUCER_FENCED) if head.version < 2 => ErrorCode::INVALID_PRODUCER_EPOCH,
         Err(e) => e,
     };

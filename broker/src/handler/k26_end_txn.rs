@@ -1,6 +1,6 @@
-//! EndTxn (26), versions 0-5. Commits or aborts a transaction; answered once the decision is durable.
+//! EndTxn (26), versions 0-5. Commits or aborts a transaction, and responds once the decision is durable.
 //!
-//! From version 5 on (transaction.version 2) every end moves the producer's epoch, and the answer carries it (KIP-890).
+//! From version 5 (transaction.version 2) each commit or abort bumps the producer's epoch, and the response carries it (KIP-890).
 
 use crate::broker::Broker;
 use crate::request::Head;
@@ -30,7 +30,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: EndTxnRequest) -> EndTxn
         Ok((producer_id, producer_epoch)) => {
             EndTxnResponse { producer_id, producer_epoch, ..Default::default() }
         }
-        // Clients before KIP-588 know the older name.
+        // Clients before KIP-588 know only the older error code.
         Err(ErrorCode::PRODUCER_FENCED) if head.version < 2 => failed(ErrorCode::INVALID_PRODUCER_EPOCH),
         Err(e) => failed(e),
     }

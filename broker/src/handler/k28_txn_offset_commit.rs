@@ -1,6 +1,6 @@
-//! TxnOffsetCommit (28), versions 0-5. A group's positions that count when the transaction commits (KIP-447).
+//! TxnOffsetCommit (28), versions 0-5. Stores a group's offsets, which take effect when the transaction commits (KIP-447).
 //!
-//! The group's partition of the offsets topic must be part of the transaction; from version 5 on it joins by itself.
+//! The group's partition of the offsets topic must be part of the transaction. From version 5 it is added automatically.
 
 use super::commit_items::CommitItems;
 use crate::broker::Broker;
@@ -29,14 +29,14 @@ use rules::transaction::verify::Generation;
 use std::future::poll_fn;
 use std::sync::Arc;
 
-/// The header of a batch in the producer's transaction, to ask with.
+/// The header of a dummy batch in the producer's transaction, for `Replica::verify`.
 fn header_of(q: &TxnOffsetCommitRequest) -> Option<BatchHeader> {
     let mut b = BatchBuilder::new(Codec::None).producer(q.producer_id, q.producer_epoch, -1).transactional();
     b.push(NewRecord::default());
     BatchHeader::read(&b.finish().ok()?)
 }
 
-/// Waits until the group's partition is part of the transaction, or is known not to be: the append says which.
+/// Waits until the group's partition is part of the transaction, or is known not to be. The later append reports which.
 async fn join(broker: &Arc<Broker>, version: i16, q: &TxnOffsetCommitRequest) -> Result<(), ErrorCode> {
     let topic = broker.offsets_topic().await?;
     let index = partition_of(&q.group_id, topic.count() as usize);

@@ -1,6 +1,7 @@
 //! DescribeAcls (29), versions 1-3. The ACLs that a filter matches, by resource.
 //!
-//! Like Kafka: 54 while ACLs are off. Differs: a filter with unknown numbers gets 42, where Kafka closes the connection.
+//! Like Kafka: 54 while ACLs are off.
+//! Differs: a filter with unknown numbers gets INVALID_REQUEST (42), where Kafka closes the connection.
 
 use crate::broker::Broker;
 use crate::request::Head;
@@ -14,12 +15,12 @@ use protocol::{ErrorCode, Str};
 use rules::security::access::{Filter, pattern_code, permission_code};
 use std::sync::Arc;
 
-/// About the bytes that it takes to look at each ACL.
+/// The approximate cost of scanning all ACLs, in bytes.
 pub fn scan_bytes(broker: &Broker) -> usize {
     broker.replicas.authorizer.security().acls.len() * 64
 }
 
-/// Whether a request about ACLs is served.
+/// Fails unless the client has the right and ACLs are enabled.
 pub fn admit(broker: &Broker, right: Result<(), ErrorCode>) -> Result<(), Failed> {
     right.map_err(topic_admin::refused)?;
     match broker.replicas.authorizer.is_on() {
@@ -47,7 +48,7 @@ fn resource(acls: &[&Acl]) -> Option<DescribeAclsResource> {
 async fn prepare(broker: &Broker, head: &Head, filter: &Filter<'_>) -> Result<(), Failed> {
     admit(broker, head.access(broker).cluster(Op::Describe))?;
     filter.check().map_err(|why| (ErrorCode::INVALID_REQUEST, why))?;
-    // Tools list what they have just changed through another broker. Without a quorum they see what this one serves by.
+    // Catch up, because tools list what they just changed through another broker. Without a quorum, list the ACLs in force here.
     if broker.metadata.quorum().has_quorum {
         topic_admin::catch_up(broker).await?;
     }

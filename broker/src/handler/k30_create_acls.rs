@@ -1,6 +1,7 @@
-//! CreateAcls (30), versions 1-3. The valid ACLs of a request take effect together, on this broker before the answer.
+//! CreateAcls (30), versions 1-3. The valid ACLs of a request take effect together, on this broker before the response.
 //!
-//! Like Kafka: one that exists already is no error. Differs: one with an unknown number or ANY gets 42 by itself.
+//! Like Kafka: an ACL that exists already is no error.
+//! Differs: an ACL with an unknown number or ANY gets INVALID_REQUEST (42), and the others are unaffected.
 
 use super::k29_describe_acls::admit;
 use crate::broker::Broker;

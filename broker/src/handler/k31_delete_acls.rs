@@ -1,6 +1,7 @@
-//! DeleteAcls (31), versions 1-3. All that the filters match goes together, on this broker before the answer.
+//! DeleteAcls (31), versions 1-3. Deletes all matching ACLs together, on this broker before the response.
 //!
-//! Like Kafka: an ACL is listed under each filter that matches it. Differs: a filter with unknown numbers gets 42 for all.
+//! Like Kafka: an ACL is listed under each filter that matches it.
+//! Differs: if one filter has unknown numbers, all filters get INVALID_REQUEST (42).
 
 use super::k29_describe_acls::{admit, scan_bytes};
 use crate::broker::Broker;
@@ -46,7 +47,7 @@ fn result(found: Vec<&Acl>) -> DeleteAclsFilterResult {
     DeleteAclsFilterResult { error_code: 0, error_message: None, matching_acls: matching.collect() }
 }
 
-/// The ACLs that the filters match, and the answer if they go.
+/// The ACLs that the filters match, and the results to send once they are deleted.
 type Found = (Vec<Acl>, Items<DeleteAclsFilterResult>);
 
 async fn find(broker: &Broker, head: &Head, filters: &[Filter<'_>]) -> Result<Found, NoRoom> {
@@ -65,7 +66,7 @@ async fn find(broker: &Broker, head: &Head, filters: &[Filter<'_>]) -> Result<Fo
         head.need(found.iter().map(|acl| acl.bytes()).sum())?;
         gone.extend(found.iter().copied());
         results.push(&result(found))?;
-        // A filter may walk all ACLs, and this thread serves other clients, too.
+        // Yield, because a filter may scan all ACLs and this thread serves other clients too.
         tokio::task::yield_now().await;
     }
     Ok((gone.into_iter().cloned().collect(), results))

@@ -29,19 +29,19 @@ const SOURCE_STATIC_BROKER: i8 = Source::Static as i8;
 const SOURCE_DEFAULT: i8 = Source::Default as i8;
 const SOURCE_GROUP: i8 = 8;
 
-/// One value with where it could also come from, nearest first.
+/// A config with all sources of its value, in order of precedence.
 struct Entry<'a> {
     name: &'a str,
     kind: i8,
     doc: &'static str,
     read_only: bool,
-    /// An empty value is none.
+    /// An empty value is reported as null.
     may_be_null: bool,
     sources: Vec<(i8, &'a str, String)>,
 }
 
-/// The defaults of a config for a topic with so many replicas, the nearest first. Those that decide elections are the cluster's,
-/// whatever this broker's own configs say.
+/// The defaults of a config for a topic with so many replicas, in order of precedence. For configs that decide elections, the
+/// cluster's default wins over this broker's own.
 pub fn default_sources(
     live: &Dynamic,
     image: &Image,
@@ -115,7 +115,7 @@ fn group_entries(broker: &Broker, name: &str) -> Vec<Entry<'static>> {
     GROUP_DEFINITIONS.iter().map(entry).collect()
 }
 
-/// The broker's own configs, the topic configs' defaults, and what is merely kept if it is set.
+/// The broker's own configs, the defaults of topic configs, and the configs that are only stored if set.
 fn broker_entries(broker: &Broker) -> Vec<Entry<'_>> {
     let image = broker.metadata.image();
     let layer = |name: String| image.configs.get(&Resource::Broker(name));
@@ -230,7 +230,7 @@ fn describe(
     a
 }
 
-/// What is secret is never told, as in Kafka: its value is null.
+/// A secret is never returned, as in Kafka: its value is null.
 const PASSWORD: i8 = Kind::Password as i8;
 
 fn entry(e: Entry<'_>, q: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
@@ -267,10 +267,10 @@ pub async fn handle(
         r.resource_type == TOPIC && found().err() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
     };
     if q.resources.iter().any(is_unknown) {
-        // It may just have been created through another broker.
+        // The topic may just have been created through another broker.
         broker.hear_all_changes().await;
     }
-    // Each once, however often it is asked for: an answer is some hundred times as long as its question.
+    // Describe each resource only once, because a result is some hundred times as long as its entry in the request.
     let mut seen = BTreeSet::new();
     let mut results = Items::new(&head);
     for r in q.resources.iter().filter(|r| seen.insert((r.resource_type, &r.resource_name))) {

@@ -1,5 +1,6 @@
-//! AlterConfigs (33), versions 0-2. Sets all configs of a topic, group or broker at once: those that it does not name go back to their
-//! defaults. Clients since 2.3 send IncrementalAlterConfigs (44) instead, which does the work here, too.
+//! AlterConfigs (33), versions 0-2. Replaces all configs of a topic, group or broker: unnamed ones return to their defaults.
+//!
+//! Clients since 2.3 send IncrementalAlterConfigs (44) instead, whose handler also does the work for this API.
 
 use super::k44_incremental_alter_configs::{BROKER, DELETE, GROUP, SET, TOPIC, alter_all};
 use crate::broker::Broker;
@@ -27,7 +28,8 @@ fn changes(r: &AlterConfigsResource) -> incremental::AlterConfigsResource {
     incremental::AlterConfigsResource { resource_type, resource_name, configs: set.collect() }
 }
 
-/// With a deletion of each config that is not named. That is many times the request, so it is made for one resource at a time.
+/// Adds a deletion for each config that is not named. The result is many times the request's size, so it is built for one
+/// resource at a time.
 fn completed(r: &incremental::AlterConfigsResource) -> Cow<'_, incremental::AlterConfigsResource> {
     let names: Vec<&'static str> = match r.resource_type {
         TOPIC => DEFINITIONS.iter().map(|d| d.name).collect(),

@@ -17,7 +17,7 @@ use protocol::message::k34_alter_replica_log_dirs::{
 use std::path::Path;
 use std::sync::Arc;
 
-/// The dir and the topic, if the client may ask for them.
+/// The log dir and the topic, if the client may ask for them.
 fn find<'a>(
     broker: &'a Broker,
     access: Access<'_>,

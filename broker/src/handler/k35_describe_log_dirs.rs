@@ -23,7 +23,7 @@ fn partition(p: &Arc<Replica>) -> DescribeLogDirsPartition {
     DescribeLogDirsPartition {
         partition_index: p.id.partition.0,
         partition_size: p.reader().size() as i64,
-        // Kafka counts how far a log ends below its own high watermark, which no log here does.
+        // Kafka reports how far a log ends below its own high watermark, which never happens here.
         offset_lag: 0,
         is_future_key: false,
     }

@@ -1,4 +1,4 @@
-//! SaslAuthenticate (36), versions 0-2. Only one that is out of turn comes here, see SaslHandshake (17).
+//! SaslAuthenticate (36), versions 0-2. Handles only unexpected requests; see SaslHandshake (17).
 
 use crate::broker::Broker;
 use crate::request::Head;

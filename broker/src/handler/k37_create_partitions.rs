@@ -1,4 +1,4 @@
-//! CreatePartitions (37), versions 0-3. Only ever more partitions.
+//! CreatePartitions (37), versions 0-3. Adds partitions to a topic; their number never shrinks.
 
 use crate::broker::Broker;
 use crate::limits;
@@ -59,7 +59,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: CreatePartitionsRequest)
     let access = head.access(&broker);
     let is_allowed = || q.topics.iter().any(|t| access.may(Op::Alter, Kind::Topic, &t.name));
     let caught_up = topic_admin::catch_up_if(&broker, is_allowed).await;
-    // A request waits between its topics, and one that takes a name meanwhile is not meant.
+    // Look all topics up first, because a topic that is created under the same name while the request waits is not meant.
     let found: Vec<_> = q.topics.iter().map(|t| access.topic(Op::Alter, &t.name)).collect();
     for (t, found) in q.topics.iter().zip(found) {
         let result = match caught_up.clone().and(found.map_err(topic_admin::refused)) {

@@ -1,4 +1,4 @@
-//! DeleteGroups (42), versions 0-2. Only groups without members; their offsets go with them.
+//! DeleteGroups (42), versions 0-2. Deletes groups that have no members, together with their offsets.
 
 use crate::broker::Broker;
 use crate::groups::{self, Request};

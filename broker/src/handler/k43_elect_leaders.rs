@@ -1,6 +1,6 @@
 //! ElectLeaders (43), versions 0-2. Preferred leaders lead again, or partitions without a leader get one from outside the ISR.
 //!
-//! Like Kafka 4: if all partitions are meant, those that need no election are left out of the answer.
+//! Like Kafka 4: if all partitions are meant, those that need no election are left out of the response.
 
 use crate::broker::Broker;
 use crate::request::Head;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
-/// Elections of one entry of the Raft log.
+/// The most elections in one entry of the Raft log.
 const ELECTIONS_MAX: usize = 500;
 
 type Election = (TopicPartition, LeaderEpoch);
@@ -43,7 +43,7 @@ fn plan(image: &Image, id: TopicPartition, unclean: bool) -> Result<Election, Er
     }
 }
 
-/// The image has the outcome: an election that is no longer needed has taken place.
+/// Reads the outcome from the image: an election that is no longer needed has taken place.
 fn outcome(image: &Image, id: TopicPartition, unclean: bool) -> ErrorCode {
     match plan(image, id, unclean) {
         Err(ErrorCode::ELECTION_NOT_NEEDED) => ErrorCode::NONE,

@@ -1,8 +1,6 @@
-//! IncrementalAlterConfigs (44), versions 0-1. Sets and deletes configs of topics, consumer groups and
-//! brokers (`alter_broker`).
+//! IncrementalAlterConfigs (44), versions 0-1. Sets and deletes configs of topics, consumer groups and brokers (`alter_broker`).
 //!
-//! A resource that stands twice is refused (42), like in
-//! Kafka. AlterConfigs (33) comes here, too.
+//! A resource that is named twice gets INVALID_REQUEST (42), as in Kafka. AlterConfigs (33) comes here, too.
 
 use super::alter_broker;
 use super::k32_describe_configs::right;
@@ -35,7 +33,7 @@ pub const DELETE: i8 = 1;
 pub const APPEND: i8 = 2;
 pub const SUBTRACT: i8 = 3;
 
-/// What the broker's configs make of a topic config that is not set.
+/// The default that the broker's configs give a topic config.
 fn defaults(broker: &Broker, name: &str) -> String {
     let live = broker.live.load();
     topic::definition(name).map_or_else(String::new, |d| live.topic_defaults.value(d).0.to_string())
@@ -81,7 +79,7 @@ async fn alter(
             return Err((ErrorCode::INVALID_REQUEST, format!("{} stands twice", log_text::logged(&c.name))));
         }
         let change = match c.config_operation {
-            // What is not set need not be deleted, whatever its name is: tools that copy configs of an older Kafka do that.
+            // Ignore the deletion of an unknown config, because tools that copy the configs of an older Kafka send those.
             DELETE if topic::definition(&c.name).is_none() => continue,
             DELETE => None,
             SET | APPEND | SUBTRACT => {
@@ -97,7 +95,7 @@ async fn alter(
                     SET => Some(v.trim().to_string()),
                     operation => changed_list(&now(), v, operation == APPEND),
                 };
-                // What is there need not be added, and what is not there need not be taken away.
+                // Appending an entry that is present, or subtracting one that is absent, changes nothing.
                 let Some(value) = value else { continue };
                 topic::check(&c.name, &value).map_err(|e| (ErrorCode::INVALID_CONFIG, e.to_string()))?;
                 Some(value)
@@ -138,7 +136,7 @@ async fn alter_group(broker: &Broker, r: &AlterConfigsResource, validate_only: b
     Ok(())
 }
 
-/// Tells the audit log the names of the configs. A value may be a secret.
+/// Records only the names of the configs in the audit log, because a value may be a secret.
 fn record(access: Access<'_>, r: &AlterConfigsResource, code: ErrorCode) {
     let names = r.configs.iter().map(|c| c.name.as_str()).collect::<Vec<_>>().join(", ");
     let (kind, name, detail) = match (r.resource_type, r.resource_name.as_str()) {
@@ -150,7 +148,7 @@ fn record(access: Access<'_>, r: &AlterConfigsResource, code: ErrorCode) {
     access.changed(Op::AlterConfigs, kind, name, &detail, code);
 }
 
-/// What became of each resource. The client needs `op` on it. `complete` gives all that is to be done with one.
+/// Alters each resource and returns its outcome. The client needs `op` on it. `complete` expands it to its full list of changes.
 pub async fn alter_all(
     broker: &Broker,
     (access, op): (Access<'_>, Op),
@@ -165,7 +163,7 @@ pub async fn alter_all(
     let is_allowed =
         || resources.iter().any(|r| right(access.quiet(), op, r.resource_type, &r.resource_name).is_ok());
     let caught_up = topic_admin::catch_up_if(broker, is_allowed).await;
-    // A request waits between its topics, and one that takes a name meanwhile is not meant.
+    // Look all topics up first, because a topic that is created under the same name while the request waits is not meant.
     let found: Vec<_> =
         resources.iter().map(|r| access.quiet().topic(op, &r.resource_name).map(|t| t.id)).collect();
     let mut out = Vec::with_capacity(resources.len());

@@ -21,7 +21,7 @@ use protocol::{ErrorCode, Str};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Different brokers of the cluster. They need not be live: the move waits for them.
+/// Checks the target replicas: distinct brokers of the cluster. They need not be live, because the move waits for them.
 fn target(image: &Image, now: &metadata::Partition, named: &[i32]) -> Result<Vec<BrokerId>, Failed> {
     let bad = |why: String| (ErrorCode::INVALID_REPLICA_ASSIGNMENT, why);
     let to = topic_admin::different_brokers(image, named)?;
@@ -33,7 +33,7 @@ fn target(image: &Image, now: &metadata::Partition, named: &[i32]) -> Result<Vec
     }
 }
 
-/// `None` if the partition is as it should be.
+/// `None` if the partition already has the requested target.
 fn plan(
     image: &Image,
     access: Access<'_>,
@@ -74,7 +74,7 @@ async fn reassign(
     let asked = q.topics.iter().flat_map(|t| t.partitions.iter().map(|p| (&*t.name, p)));
     let plans: Vec<_> =
         asked.map(|one| plan(&image, access, one, q.allow_replication_factor_change)).collect();
-    // Of a partition that stands twice, the last counts.
+    // If a partition is named twice, the last entry wins.
     let due: BTreeMap<_, _> = plans.iter().flatten().flatten().map(|m| (m.partition, m.clone())).collect();
     let mut missed = BTreeSet::new();
     if !due.is_empty() {

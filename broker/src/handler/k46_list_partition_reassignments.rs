@@ -38,7 +38,7 @@ pub async fn handle(
         return Ok(ListPartitionReassignmentsResponse { error_code: e.0, ..Default::default() }.into());
     }
     head.need(topic_admin::listing_bytes(&broker))?;
-    // Tools take a move that is not listed for done, and remove its throttle. Without a quorum, this is the newest there is.
+    // Catch up, because tools consider an unlisted move done and remove its throttle. Without a quorum no newer image exists.
     if broker.metadata.quorum().has_quorum
         && let Err((code, why)) = topic_admin::catch_up(&broker).await
     {

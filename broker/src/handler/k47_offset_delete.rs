@@ -1,4 +1,4 @@
-//! OffsetDelete (47), version 0. Forgets positions of a group in topics that none of its members reads.
+//! OffsetDelete (47), version 0. Deletes a group's offsets in topics that none of its members reads.
 
 use crate::broker::Broker;
 use crate::coordinator::mismatch;
@@ -20,7 +20,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: OffsetDeleteRequest) -> 
         return OffsetDeleteResponse { error_code: e.0, ..Default::default() };
     }
     let image = broker.metadata.image();
-    // Each topic and partition once. Those without an error are the keys, in the same order.
+    // List each topic and partition once. Those without an error become the keys to delete, in the same order.
     let (mut seen, mut topics) = (Seen::default(), Vec::<OffsetDeleteResponseTopic>::new());
     for t in &q.topics {
         let (topic, name) = (seen.topic(&t.name, Uuid::ZERO), t.name.as_str());

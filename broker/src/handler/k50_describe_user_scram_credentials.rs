@@ -33,7 +33,7 @@ pub async fn handle(
         .into())
     };
     let mut allowed = head.access(&broker).cluster(Op::Describe);
-    // Tools list what they have just changed through another broker. Without a quorum they see whom this one lets in.
+    // Catch up, because tools list what they just changed through another broker. Without a quorum, list the users known here.
     if allowed.is_ok() && broker.metadata.quorum().has_quorum {
         allowed = catch_up(&broker).await.map_err(|(code, _)| code);
     }

@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials (51), version 0. Sets and deletes credentials; of one user's changes, all count or none.
+//! AlterUserScramCredentials (51), version 0. Sets and deletes credentials; one user's changes apply together or not at all.
 //!
 //! Unlike Kafka with KRaft, and as KIP-554 says, one request may set both mechanisms of a user, or delete both.
 
@@ -20,9 +20,9 @@ use rules::security::login::scram::{self, ITERATIONS_MAX, ITERATIONS_MIN};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Of a salt, and of a salted password.
+/// The size limit of a salt, and of a salted password.
 const BYTES_MAX: usize = 256;
-/// The changes of a request share one entry of the metadata's log.
+/// Limits the changes of a request, because they share one entry of the metadata log.
 const CHANGES_MAX: usize = 10_000;
 
 type Refusal = (ErrorCode, String);

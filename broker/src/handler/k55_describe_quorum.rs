@@ -18,7 +18,7 @@ fn member(quorum: &QuorumView, node: u64) -> Option<&MemberView> {
     quorum.members.iter().find(|m| m.raft_node == node)
 }
 
-/// What is not known is -1.
+/// Unknown values are -1.
 fn replica_state(quorum: &QuorumView, node: u64, now_ms: i64) -> ReplicaState {
     let member = member(quorum, node);
     let heard = member.filter(|m| m.applied_index >= 0);
@@ -47,7 +47,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DescribeQuorumRequest) -
     let broker_of = |node: u64| member(&quorum, node).map_or(-1, |m| m.broker.0);
     let now = broker.clock.now().wall_ms;
     let state = |node: &u64| replica_state(&quorum, *node, now);
-    // The one partition that there is has a long answer, so it gets that once.
+    // Describe the single partition only once, because its result is long.
     let mut is_told = false;
     let topics = q
         .topics

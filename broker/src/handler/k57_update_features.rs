@@ -1,4 +1,4 @@
-//! UpdateFeatures (57), versions 0-2. Each feature stays at its level: asking for that level is no change, and another is refused.
+//! UpdateFeatures (57), versions 0-2. Feature levels are fixed: a request for the current level succeeds, any other is refused.
 
 use super::k18_api_versions::level_of;
 use crate::broker::Broker;
@@ -26,7 +26,7 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: UpdateFeaturesRequest) -
     }
     let all: Vec<(Str, Option<String>)> =
         q.feature_updates.iter().map(|u| (u.feature.clone(), refusal(u))).collect();
-    // All updates succeed or fail together. Before version 2 success is told of each.
+    // All updates succeed or fail together. Before version 2 success is reported for each.
     let failed = all.iter().find_map(|(_, why)| why.clone());
     let is_each_told = head.version < 2 && failed.is_none();
     let result = |(feature, _): (Str, _)| UpdatableFeatureResult {

@@ -25,10 +25,10 @@ fn state(v: ProducerView) -> ProducerState {
     }
 }
 
-/// A producer as a struct and in the answer.
+/// The memory of one producer, as a struct plus in the response.
 const PRODUCER_BYTES: usize = 2 * size_of::<ProducerState>();
 
-/// `bytes`: what the producers in the answer take so far.
+/// `bytes`: what the producers in the response take so far.
 fn partition(
     head: &Head,
     (topic, found): (&Str, &Result<Arc<TopicEntry>, ErrorCode>),

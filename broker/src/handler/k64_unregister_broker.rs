@@ -1,7 +1,7 @@
 //! UnregisterBroker (64), version 0. It decommissions the broker, as `lipno cluster decommission` does.
 //!
 //! Differs: Kafka forgets the broker at once and leaves its partitions with a replica that does not exist. Here they move to
-//! others first. If that takes long the answer is REQUEST_TIMED_OUT, and the moves go on.
+//! others first. If that takes long the response is REQUEST_TIMED_OUT, and the moves go on.
 
 use crate::broker::Broker;
 use crate::coordinator::until;

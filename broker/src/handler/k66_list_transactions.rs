@@ -1,6 +1,6 @@
 //! ListTransactions (66), versions 0-2. Transactional ids by state, producer id, age (KIP-994) and pattern (KIP-1152).
 //!
-//! Like Kafka: states that it does not know come back as such. The pattern must match the whole id.
+//! Like Kafka: unknown states are returned as unknown. The pattern must match the whole id.
 
 use crate::broker::Broker;
 use crate::limits;
@@ -14,7 +14,7 @@ use protocol::{ErrorCode, Str};
 use rules::pattern::Pattern;
 use std::sync::Arc;
 
-/// Bytes of ids that are held against a pattern before other requests have their turn.
+/// Bytes of ids that are matched against a pattern before the handler yields.
 const TURN_BYTES: usize = 4096;
 
 fn pattern(text: Option<&Str>) -> Result<Option<Pattern>, ErrorCode> {
@@ -34,13 +34,13 @@ pub async fn handle(
     let unknown_state_filters: Vec<Str> =
         q.state_filters.iter().filter(|n| state_of(n).is_none()).cloned().collect();
     let response = ListTransactionsResponse { unknown_state_filters, ..Default::default() };
-    // Only unknown states: nothing is in one.
+    // The filter has only unknown states, so nothing matches.
     if known.is_empty() && !q.state_filters.is_empty() {
         return Ok(response.into());
     }
     let text = q.transactional_id_pattern.as_ref().filter(|t| !t.is_empty());
     if text.is_some() {
-        // For what it compiles to, and because a network thread must not do the matching.
+        // Ask for room for the compiled pattern. That also moves the matching off the network thread.
         head.need(rules::pattern::COMPILED_BYTES_MAX)?;
     }
     let id_pattern = match pattern(text) {

@@ -29,7 +29,7 @@ fn allowed(broker: &Broker, head: &Head, q: &ConsumerGroupHeartbeatRequest) -> R
     q.subscribed_topic_names.iter().flatten().try_for_each(|t| access.topic_name(Op::Describe, t))
 }
 
-/// What Kafka refuses before it looks at the group.
+/// The checks that Kafka makes before it looks at the group.
 fn check(version: i16, q: &ConsumerGroupHeartbeatRequest) -> Result<(), &'static str> {
     let is_empty = |t: &Option<Str>| t.as_ref().is_some_and(|t| t.trim().is_empty());
     let names_itself = version >= 1 || q.member_epoch > 0 || q.member_epoch == -1;

@@ -1,4 +1,5 @@
-//! ConsumerGroupDescribe (69), versions 0-1. Members of groups of the consumer protocol, with what they have and are to have.
+//! ConsumerGroupDescribe (69), versions 0-1. Members of groups of the consumer protocol, with their current and target
+//! assignments.
 
 use super::authorized;
 use crate::broker::Broker;

@@ -45,7 +45,7 @@ fn described(
     t.state.partitions.iter().zip(0..).skip(skip).take(most).map(one).collect()
 }
 
-/// Kafka tells the operations of topics that are not there, too.
+/// Kafka also reports authorized operations for topics that do not exist.
 fn missing(access: Access<'_>, name: &str, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
     let mut a = DescribeTopicPartitionsResponseTopic {
         name: Some(Str::from(name)),
@@ -80,7 +80,7 @@ pub async fn handle(
     };
     names.sort_unstable();
     names.dedup();
-    // Who names topics must name the cursor's, too.
+    // A request that names topics must include the cursor's topic.
     let is_foreign = |name: &Str| !q.topics.is_empty() && !q.topics.iter().any(|t| t.name == *name);
     if q.cursor.as_ref().is_some_and(|c| c.partition_index < 0 || is_foreign(&c.topic_name)) {
         let refused = names.iter().map(|name| DescribeTopicPartitionsResponseTopic {
@@ -113,7 +113,7 @@ pub async fn handle(
             break;
         }
         a.topic_id = t.id.0;
-        // There is no flag for it.
+        // Always included, because the request has no flag for it.
         a.topic_authorized_operations = super::authorized::topic(access, &name, true);
         a.is_internal = is_internal(&name);
         a.partitions = described(&sight, &t, skip, left);

@@ -1,7 +1,7 @@
-//! AddRaftVoter (80), versions 0-1. A learner gets the vote of a voter that is down or behind.
+//! AddRaftVoter (80), versions 0-1. A learner replaces a voter that is down or behind.
 //!
-//! Differs: the number of voters stays odd, so it is refused while all are well. The cluster knows the learner's address, so the
-//! listeners are not read, and the answer always waits for the commit.
+//! Differs: the number of voters stays odd, so the request is refused while all are healthy. The listeners are ignored, because
+//! the cluster knows the learner's address. The response always waits for the commit.
 
 use super::voters::{self, Named};
 use crate::broker::Broker;

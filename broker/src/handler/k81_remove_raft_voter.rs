@@ -1,4 +1,4 @@
-//! RemoveRaftVoter (81), version 0. A voter leaves its vote to a learner, and goes on as a broker.
+//! RemoveRaftVoter (81), version 0. A learner replaces the voter, which continues as a broker.
 //!
 //! Differs: the number of voters stays odd, so it is refused without a learner that is ready.
 

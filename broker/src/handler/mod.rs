@@ -1,4 +1,6 @@
-//! One file for each Kafka API, numbered by its key. Kafka's error codes are chosen here and nowhere else.
+//! The request handlers: one file for each Kafka API, numbered by its key.
+//!
+//! Kafka's error codes are chosen here; `error_of` maps the errors of lower layers to them.
 
 pub mod alter_broker;
 pub mod authorized;

@@ -1,6 +1,6 @@
 //! A produce request that is not answered at once: it waits for acks, or its batches are still being appended.
 //!
-//! Invariant: each part gets its first outcome and no other. Made by `k00_produce`, held by the connection.
+//! Invariant: each part (one partition of the request) keeps its first outcome. Created by `k00_produce`, held by the connection.
 
 use super::k00_produce::{Done, name_leaders};
 use crate::broker::Broker;
@@ -28,11 +28,11 @@ pub struct PendingProduce {
     bytes: usize,
 }
 
-/// What a part holds while it waits: its answer and its waiter. And what a refused record holds.
+/// The memory of a waiting part (its response and its waiter), and of a refused record.
 const PART_BYTES: usize = 256;
 const FAULT_BYTES: usize = 64;
 
-/// The number of a part in acks: where its topic stands in the request, and where it stands in that.
+/// Identifies a part in acks: the index of its topic in the request, and its index within that topic.
 pub(super) fn part_number(topic: usize, partition: usize) -> u32 {
     const _: () = assert!(limits::PRODUCE_PARTITIONS_MAX <= 1 << 16);
     (topic << 16 | partition) as u32
@@ -43,14 +43,14 @@ impl PendingProduce {
         let Done { mut response, waiting, failed, faults, .. } = done;
         let mut bytes = faults * FAULT_BYTES + head.long_names.as_ref().map_or(0, |names| names.bytes());
         for t in &mut response.responses {
-            // What waits must not hold the frame, or its buffer could not be read into again.
+            // Copy the name, because a waiting request that holds the frame would prevent reuse of the read buffer.
             t.name = t.name.to_owned_str();
             bytes += (1 + t.partition_responses.len()) * PART_BYTES;
         }
         PendingProduce { head: head.kept(), response, waiting, failed, deadline_ms, bytes }
     }
 
-    /// About what it holds in memory. This does not change.
+    /// Its approximate memory use. This does not change.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -71,7 +71,7 @@ impl PendingProduce {
             .get_mut(part as usize & 0xffff)
     }
 
-    /// Part `part` has its outcome.
+    /// Records the outcome of part `part`.
     pub fn ack(&mut self, part: u32, ack: Ack) {
         if let Some(p) = self.part(part)
             && p.error_code == WAITING
@@ -82,7 +82,7 @@ impl PendingProduce {
         }
     }
 
-    /// After the request's timeout the rest answers 7: the data is in the log, its fate is open.
+    /// After the request's timeout, waiting parts get REQUEST_TIMED_OUT (7). Their batches are in the log, and may still commit.
     pub fn expire(&mut self, now_ms: i64) {
         if now_ms < self.deadline_ms || self.waiting == 0 {
             return;
@@ -105,7 +105,7 @@ impl PendingProduce {
     }
 }
 
-/// Not a code of Kafka's: marks a part of the answer that still waits.
+/// Not a code of Kafka's: marks a part of the response that still waits.
 pub(super) const WAITING: i16 = i16::MIN;
 
 pub(super) fn fill(p: &mut PartitionProduceResponse, ack: Ack) {
@@ -139,7 +139,7 @@ pub(super) fn refuse(p: &mut PartitionProduceResponse, code: ErrorCode, why: &st
     p.error_message = Some(Str::from(why));
 }
 
-/// A produce request that a task of its own goes on with. It does so to the end, also if the connection does not last.
+/// A produce request whose remaining batches a separate task appends. The task finishes even if the connection closes.
 pub struct Appending {
     /// Gives the connection's early batches back.
     pub(super) rest: BoxFuture<'static, (Result<Step, String>, EarlyBatches)>,
@@ -147,7 +147,7 @@ pub struct Appending {
 }
 
 impl Appending {
-    /// Part `part` has its outcome before the last one is appended.
+    /// Stores an ack that arrives before the last batch is appended.
     pub fn ack(&mut self, part: u32, ack: Ack) {
         self.acks.push((part, ack));
     }

@@ -10,7 +10,7 @@ use protocol::ids::BrokerId;
 /// Broker ids as they go on the wire.
 pub struct Shown {
     pub error: ErrorCode,
-    /// -1 if there is none that the client can reach.
+    /// -1 if there is no leader that the client can reach.
     pub leader: i32,
     pub replicas: Vec<i32>,
     pub isr: Vec<i32>,

@@ -7,9 +7,9 @@ use crate::request::{Later, Started};
 
 /// What became of a request.
 pub enum Step {
-    /// The answer is in the stream already.
+    /// The response is in the stream already.
     Written,
-    /// There is no answer (acks=0).
+    /// There is no response (acks=0).
     Nothing,
     Ready(Answer),
     Produce(Box<pending_produce::PendingProduce>),
@@ -19,6 +19,6 @@ pub enum Step {
     /// Handle the same frame again with a claim of so many bytes.
     NeedsRoom(usize),
     Appending(Box<pending_produce::Appending>),
-    /// With the bytes that the request holds meanwhile.
+    /// A handler that may wait, with the bytes that the request holds meanwhile.
     Slow(Later, Started, usize),
 }

@@ -1,4 +1,4 @@
-//! A client's batch as its topic stores it: `compression.type` and `message.timestamp.type`. Called by Produce.
+//! Converts a client's batch to its topic's `compression.type` and `message.timestamp.type`. Called by Produce.
 
 use crate::config::TopicConfig;
 use bytes::Bytes;
@@ -6,7 +6,7 @@ use protocol::records::rewrite::restamp;
 use protocol::records::validate::Effort;
 use protocol::records::{BatchHeader, Codec, HEADER_LEN, Invalid};
 
-/// `None` if the batch is stored as it came, which is the rule and costs nothing.
+/// `None` if the batch is stored as it came, which is the usual case and costs nothing.
 pub fn form(
     config: &TopicConfig,
     now_ms: i64,
@@ -16,7 +16,7 @@ pub fn form(
 ) -> Result<Option<(BatchHeader, Bytes)>, Invalid> {
     let own = Codec::from_bits(h.codec_bits()).map_err(|_| Invalid::Codec)?;
     let other = config.compression.filter(|(codec, _)| *codec != own);
-    // `h` has the newest timestamp of the records; the log's readers and its recovery go by the bytes.
+    // `h` has the records' true newest timestamp. The stored header must match it, because readers and recovery rely on that.
     let is_right = BatchHeader::read(batch).is_some_and(|sent| sent.max_timestamp == h.max_timestamp);
     if other.is_none() && !config.log_append_time && is_right {
         return Ok(None);

@@ -1,8 +1,11 @@
-//! Produce of transactional batches: what must be known before the first one of a transaction is appended (KIP-890).
+//! Verifies a transaction with its coordinator before its first batch in a partition is appended (KIP-890).
 //!
-//! Invariants: a request waits, and with it those behind it, until the coordinator's word on each of its partitions is
-//! there; the word itself is checked again by the append. A batch of a transaction that is open in its partition
-//! asks nobody. Called by `k00_produce`.
+//! Invariants:
+//! - A request, and those behind it, wait until the coordinator has replied for each of its partitions.
+//! - The append checks the coordinator's reply again.
+//! - A batch of a transaction that is already open in its partition needs no verification.
+//!
+//! Called by `k00_produce`.
 
 use super::k00_produce::topic_of;
 use crate::broker::Broker;
@@ -21,7 +24,7 @@ pub enum Check {
     Go,
     /// The mailbox is woken when the coordinator has answered.
     Wait,
-    /// The whole request.
+    /// The whole request is refused.
     Refused(ErrorCode),
 }
 

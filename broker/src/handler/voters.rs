@@ -47,7 +47,7 @@ async fn exchange(broker: &Broker, named: &Named<'_>, is_to_vote: bool) -> Resul
     answer.map_err(|e| (of_metadata(&e), e.to_string()))?.map_err(|why| refused(id, why))
 }
 
-/// Gives the member a vote or takes it, for a client that may. After REQUEST_TIMED_OUT the outcome is unknown.
+/// Makes the member a voter or a learner; the caller has authorized the client. After REQUEST_TIMED_OUT the outcome is unknown.
 pub async fn change(
     broker: &Broker,
     access: Access<'_>,

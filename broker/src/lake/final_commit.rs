@@ -1,7 +1,10 @@
-//! Below `CLOSING_LEVEL`, a topic that is about to be deleted brings its last rows into its table first, if that stays.
+//! The final commit of a topic that is about to be deleted and whose table is kept. Used below `CLOSING_LEVEL`.
 //!
-//! Invariants: the deletion waits for a bounded time, whatever the store does; what did not make it is said, with its
-//! number. Called by DeleteTopics, and in a shared lake by the other brokers; the tier link asks who is in a hurry.
+//! Invariants:
+//! - The deletion waits for a bounded time, whatever the store does.
+//! - Records that did not reach the table are logged, with their count.
+//!
+//! Called by DeleteTopics, and in a shared lake by the other brokers. The lake write task reads `Hurry`.
 
 use super::{acknowledged, other_home, unread, wants};
 use crate::broker::Broker;
@@ -15,10 +18,10 @@ use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// How often the record is looked at.
+/// How often the table's committed offsets are checked.
 const LOOK: Duration = Duration::from_millis(20);
 
-/// Has the other writers of a shared lake do `own_rows` for a topic. Gives why rows may be missing.
+/// Asks the other writers of a shared lake to run `own_rows` for a topic. Returns the reasons why rows may be missing.
 pub type AskOthers = Box<dyn Fn(TopicId, Duration) -> BoxFuture<'static, Vec<String>> + Send + Sync>;
 
 /// Topics whose rows are committed without waiting for `lake.commit.interval.ms`.
@@ -30,7 +33,7 @@ pub struct Hurry {
 }
 
 impl Hurry {
-    /// Names the way to the other writers.
+    /// Sets the function that asks the other writers.
     pub fn ask_others_with(&self, ask: AskOthers) {
         self.others.get_or_init(|| ask);
     }
@@ -39,12 +42,12 @@ impl Hurry {
         self.topics.lock().contains(&topic)
     }
 
-    /// Has the tier link look now, for a topic that was closed.
+    /// Wakes the lake write task, for a topic that was closed.
     pub fn wake(&self) {
         self.told.notify_one();
     }
 
-    /// Returns when somebody is in a hurry.
+    /// Returns when a topic needs an immediate commit, or after `wake`.
     pub async fn wait(&self) {
         self.told.notified().await;
     }
@@ -58,7 +61,7 @@ fn behind(broker: &Broker, topic: &TopicEntry) -> i64 {
         let ends = p.ends();
         let committed = offsets.and_then(|o| o.get(&p.id.partition.0).copied());
         let from = committed.unwrap_or(ends.log_start).max(ends.log_start);
-        // An open transaction is not waited for, unless its marker may be among what a follower has not heard to count.
+        // Do not wait for an open transaction, unless its marker may lie above this follower's high watermark.
         let end = match acknowledged(p) {
             end if end > ends.high_watermark => end,
             end => end.min(ends.last_stable),

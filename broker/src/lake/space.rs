@@ -1,18 +1,21 @@
-//! How much of the disks is free, and what that means for the lake and for what waits for it.
+//! The free space of the disks, and what it means for the lake and for logs that wait for it.
 //!
-//! Invariants: a disk that cannot be asked counts as one with room; nothing here deletes anything. Called by the
-//! housekeeping before it enforces retention, and by the tier link before it converts.
+//! Invariants:
+//! - A disk whose space cannot be read counts as having room.
+//! - Nothing here deletes anything.
+//!
+//! Called by `housekeeping` before it enforces retention, and by the lake write task before it converts.
 
 use std::path::Path;
 
-/// Percent of the file system that this process could still fill, as `df` counts: what is kept for root, or is beyond
-/// a quota, is neither free nor there.
+/// Percent of the file system that this process could still fill, as `df` counts: space that is reserved for root or beyond a
+/// quota counts neither as free nor in the total.
 pub fn free_percent(path: &Path) -> Option<u64> {
     let s = rustix::fs::statvfs(path).ok()?;
     percent(s.f_blocks, s.f_bfree, s.f_bavail)
 }
 
-/// The same in bytes: those that are free, and all.
+/// Like `free_percent`, in bytes: free and total.
 pub fn bytes(path: &Path) -> Option<(u64, u64)> {
     let s = rustix::fs::statvfs(path).ok()?;
     let ours = s.f_blocks.saturating_sub(s.f_bfree).saturating_add(s.f_bavail);
@@ -24,7 +27,7 @@ fn percent(blocks: u64, free: u64, available: u64) -> Option<u64> {
     (ours > 0).then(|| available.saturating_mul(100) / ours)
 }
 
-/// Whether logs whose rows are not in the lake yet may go: their disk is nearly full.
+/// Whether retention may delete records that are not in the lake yet, because their disk is nearly full.
 pub fn must_let_go(log_dir: &Path, hold_percent: u64) -> bool {
     free_percent(log_dir).is_some_and(|free| free < hold_percent)
 }

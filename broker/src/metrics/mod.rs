@@ -1,6 +1,6 @@
-//! What the broker counts: handles that are made once and then only added to.
+//! The broker's metrics: handles that are created once and then only updated.
 //!
-//! Names and meanings are in `table`. Rendered by the HTTP listener at /metrics.
+//! Names and meanings are in `table`. The HTTP listener renders them at /metrics.
 
 pub mod table;
 
@@ -25,12 +25,12 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
     Ok(handle)
 }
 
-/// A fetch found its records out of memory.
+/// Counts a fetch whose records had to be read from disk.
 pub fn fetched_cold() {
     table::FETCH_COLD.counter(&[]).increment(1);
 }
 
-/// What clients leave behind, and what has no memory for more.
+/// A kind of client state whose memory limit is reached.
 #[derive(Clone, Copy)]
 pub enum Full {
     Groups,
@@ -39,7 +39,7 @@ pub enum Full {
 }
 
 impl Full {
-    /// Of the requests that were refused for it.
+    /// Counts the requests that were refused for this reason.
     pub fn counter(self) -> Counter {
         table::STATE_REFUSED.counter(&[match self {
             Full::Groups => "groups",
@@ -58,7 +58,7 @@ pub struct TopicCounters {
     pub records_out: AtomicU64,
 }
 
-/// Adds to one of them.
+/// Adds to one of a topic's counters.
 pub fn add(counter: &AtomicU64, n: u64) {
     counter.fetch_add(n, Ordering::Relaxed);
 }
@@ -88,20 +88,20 @@ pub struct LakeMetrics {
 }
 
 impl LakeMetrics {
-    /// A range was committed, this long after it was cut.
+    /// A range was committed, this long after it was chosen.
     pub fn committed(&self, topic: &str, rows: u64, files: u64, took: Duration) {
         table::LAKE_ROWS.counter(&[topic]).increment(rows);
         table::LAKE_FILES.counter(&[topic]).increment(files);
         self.commits.record(took);
     }
 
-    /// Objects that nothing referred to were removed.
+    /// Counts orphan files that were deleted.
     pub fn swept(&self, objects: u64, bytes: u64) {
         table::LAKE_SWEPT_OBJECTS.counter(&[]).increment(objects);
         table::LAKE_SWEPT_BYTES.counter(&[]).increment(bytes);
     }
 
-    /// Counts data files that were merged into larger ones, and such as were too old.
+    /// Counts data files that were merged into larger ones, and those that expired.
     pub fn tidied(&self, merged: u64, expired: u64) {
         table::LAKE_COMPACTED_FILES.counter(&[]).increment(merged);
         table::LAKE_EXPIRED_FILES.counter(&[]).increment(expired);
@@ -130,7 +130,7 @@ impl Metrics {
     pub fn new() -> Metrics {
         let last = protocol::api::SERVED.iter().max().copied().unwrap_or(0);
         let apis = (0..=last).map(|_| Latency::new()).collect();
-        // An alert sees the first fault only if the series was there before it.
+        // Create the series at zero, because an alert sees the first fault only if its series existed before.
         table::LAKE_ERRORS.counter(&[]).increment(0);
         table::REQUEST_MEMORY_WAITS.counter(&[]).increment(0);
         table::REQUEST_MEMORY_CUT_OFF.counter(&[]).increment(0);

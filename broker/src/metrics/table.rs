@@ -1,7 +1,8 @@
 //! The table of metrics: name, kind, labels and meaning of each.
 //!
-//! Invariant: each stands here once. /metrics, its help texts and docs/reference/metrics.md are made of it; `http_test` holds
-//! the page of a running broker against it. Names follow Prometheus' rules: base units, `_total` for counters.
+//! Invariant: each metric is defined once, here. /metrics, its help texts and docs/reference/metrics.md are generated from the
+//! table, and `http_test` compares a running broker's page with it. Names follow Prometheus' rules: base units, `_total` for
+//! counters.
 
 use metrics::{Counter, Gauge, Label, counter, describe_counter, describe_gauge, gauge};
 use std::borrow::Cow;
@@ -177,7 +178,7 @@ table! {
         "First reads and writes of a topic beyond a share or a full queue: their row was `shortened`, or they were `refused` for want of one";
 }
 
-/// A label's value, as it may stand between quotes.
+/// Escapes a label's value for use between quotes.
 fn escaped(value: &str) -> Cow<'_, str> {
     if !value.contains(['\\', '"', '\n']) {
         return Cow::Borrowed(value);
@@ -206,14 +207,14 @@ impl Metric {
         let _ = writeln!(out, "# HELP {0} {1}\n# TYPE {0} {2}", self.name, self.help, self.kind.word());
     }
 
-    /// The labels as they stand between braces.
+    /// The labels as they appear between braces.
     pub fn pairs(&self, values: &[&str]) -> String {
         let pairs =
             self.labels.iter().zip(values).map(|(name, value)| format!("{name}=\"{}\"", escaped(value)));
         pairs.collect::<Vec<_>>().join(",")
     }
 
-    /// The whole of a metric without labels.
+    /// Writes the header and the value of a metric without labels.
     pub fn single(&self, out: &mut String, n: impl Display) {
         self.begin(out);
         let _ = writeln!(out, "{} {n}", self.name);

@@ -1,7 +1,11 @@
-//! What all connections of a broker share: how many there are, what their requests hold, and when they must end.
+//! Admission of connections: how many there are, the memory that their requests share, and when they must close.
 //!
-//! Invariants: total and per-address bounds hold; a connection is counted until its ticket is dropped; after
-//! `drain` every connection ends once its requests are answered. Made by `run`, used by listeners and connections.
+//! Invariants:
+//! - The total and per-address limits hold.
+//! - A connection is counted until its ticket is dropped.
+//! - After `drain`, every connection closes once its requests are answered.
+//!
+//! Created by the server's `run`, used by listeners and connections.
 
 use super::memory::RequestMemory;
 use super::rate_limit::RateLimit;
@@ -28,7 +32,7 @@ struct Open {
 }
 
 pub struct Net {
-    /// As it was at the start; the bounds on connections are in `live`.
+    /// The config at the start. The current limits on connections are in `live`.
     pub config: NetConfig,
     live: Arc<Live>,
     pub memory: Arc<RequestMemory>,
@@ -52,14 +56,14 @@ impl Ticket {
         &self.net
     }
 
-    /// Counts the connection among those whose client is not known yet.
+    /// Counts the connection among those that have not finished their handshake or login.
     pub fn stranger(&self, now_ms: i64) -> Stranger {
         let most = self.net.live.load().net.connections_max;
         self.net.strangers.enter(self.address, self.mailbox.clone(), most, now_ms + limits::STRANGER_MS_MAX)
     }
 }
 
-/// Whom an address counts for: an IPv6 client has a whole /64 to choose from.
+/// The address that limits are counted for: for IPv6 the /64, because a client can choose any address in it.
 pub fn owner(ip: IpAddr) -> IpAddr {
     match ip.to_canonical() {
         IpAddr::V6(v6) => {
@@ -111,8 +115,8 @@ impl Net {
         Some(Ticket { net: self.clone(), key, address, mailbox })
     }
 
-    /// Milliseconds that the next connection must wait to be accepted. Handshakes of TLS have bounds of their own,
-    /// so only a rate that somebody has set holds them back.
+    /// Milliseconds that the next connection must wait to be accepted. TLS handshakes have their own limits, so only an
+    /// explicitly configured rate delays them.
     pub fn pace(&self, now_ms: i64, has_tls: bool) -> u64 {
         let NetConfig { connections_per_second_max: rate, is_rate_set, .. } = self.live.load().net;
         if has_tls && !is_rate_set {
@@ -151,7 +155,7 @@ impl Net {
                 self.emptied.notified().await;
             }
         };
-        // Those that are left are cut off with the process.
+        // Connections that remain are closed when the process exits.
         match tokio::time::timeout(wait, empty).await {
             Ok(()) => 0,
             Err(_) => self.connections(),
@@ -173,7 +177,7 @@ impl Drop for Ticket {
         drop(open);
         self.net.gauge.decrement(1);
         if last {
-            // Kept for the one who drains, if there is one.
+            // `notify_one` stores a permit, so `drain` cannot miss it.
             self.net.emptied.notify_one();
         }
     }

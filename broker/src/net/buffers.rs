@@ -1,8 +1,11 @@
-//! Buffers of a network thread that no connection needs right now.
+//! A network thread's pool of unused buffers. Each thread has its own, without a lock.
 //!
-//! Invariants: a connection that waits for its client holds none; what is kept is bounded in number and size; a
-//! buffer that requests still point into is never handed out again for the bytes that they see. Each network
-//! thread has its own, without a lock. Called by the connection and its answers.
+//! Invariants:
+//! - A connection that waits for its client holds no buffer.
+//! - The pool is bounded in the number and size of its buffers.
+//! - Bytes that a request still points into are never handed out again.
+//!
+//! Called by the connection and by `out`.
 
 use crate::limits;
 use bytes::BytesMut;
@@ -11,7 +14,7 @@ use std::cell::RefCell;
 /// Buffers kept of each size.
 const SMALL_KEPT: usize = 32;
 const LARGE_KEPT: usize = 2;
-/// A large one saves growing a buffer step by step.
+/// The size of a large buffer, which saves growing a small one step by step.
 const LARGE: usize = 1024 * 1024;
 const SMALL: usize = limits::READ_CHUNK;
 
@@ -19,7 +22,7 @@ const SMALL: usize = limits::READ_CHUNK;
 struct Kept {
     small: Vec<BytesMut>,
     large: Vec<BytesMut>,
-    /// Large ones were asked for since the last `trim`.
+    /// A large buffer was requested since the last `trim`.
     large_used: bool,
 }
 

@@ -1,7 +1,9 @@
-//! A socket with TLS: rustls between the kernel and a connection's buffers.
+//! A socket with TLS: rustls between the kernel and a connection's buffers. Used through `Transport`.
 //!
-//! Invariants: it waits for the socket only when it holds nothing that can be read; it takes the next piece of an answer only when
-//! the one before is with the kernel; the large buffer is the thread's. Used through `Transport`.
+//! Invariants:
+//! - It waits for the socket only when it has no buffered data to read.
+//! - It takes the next piece of a response only when the kernel has the previous one.
+//! - The large buffer belongs to the thread, not to the connection.
 
 use super::out::Out;
 use bytes::BufMut;
@@ -13,10 +15,10 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use wrong::Rule;
 
-/// Bytes that are read, or encrypted and sent, at once. Seven full records stay in the processor's cache, and fit two of the kernel's
+/// Bytes that are read, or encrypted and sent, at once. Seven full records stay in the CPU cache, and fit two of the kernel's
 /// largest segments.
 const PIECE: usize = 7 * 16 * 1024;
-/// Read beyond what was asked for: the heads and tags of records, or a whole small request.
+/// Extra bytes to read, for the headers and tags of TLS records, or for a whole small request.
 const AHEAD: usize = 4 * 1024;
 /// After so many bytes the thread's other connections have their turn.
 const TURN: usize = 4 * PIECE;
@@ -28,17 +30,17 @@ thread_local! {
 pub struct Encrypted {
     socket: TcpStream,
     session: rustls::Connection,
-    /// Bytes from the socket that rustls has not seen yet, because nobody had room for their text.
+    /// Bytes from the socket that rustls has not seen yet, because the caller had no room for their plaintext.
     rest: Vec<u8>,
-    /// The socket has no more to give.
+    /// Nothing more will be read from the socket.
     is_read: bool,
-    /// Why not, if that was no plain end. It is told behind the text that came before.
+    /// The error that ended reading; set only with `is_read`. It is returned after the plaintext that came before it.
     failure: Option<io::Error>,
-    /// The socket takes no more.
+    /// A write has failed, so nothing more is sent.
     is_broken: bool,
     /// What is left of the piece that rustls holds, roughly.
     queued: usize,
-    /// Bytes since the last turn of the others.
+    /// Bytes transferred since the task last yielded.
     moved: usize,
 }
 
@@ -97,7 +99,7 @@ impl Encrypted {
         if self.session.wants_write() && !self.is_broken { self.queued.max(1) } else { 0 }
     }
 
-    /// Has the task run again after the runtime has looked at all sockets, if it has worked long enough.
+    /// Yields after `TURN` bytes, so that the runtime polls all sockets before this task runs again.
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.moved < TURN {
             return Poll::Ready(());
@@ -119,7 +121,7 @@ impl Encrypted {
         Poll::Ready(Ok(self.has_text()))
     }
 
-    /// An end without TLS's closing message is an end like any other: a frame tells by its length whether it is whole.
+    /// An end of stream without close_notify is no error, because a frame's length shows whether it is complete.
     pub fn poll_read(&mut self, cx: &mut Context<'_>, into: &mut impl BufMut) -> Poll<io::Result<usize>> {
         let room = into.chunk_mut().len();
         self.poll_text(cx, room, &mut |text| into.put_slice(text))
@@ -129,7 +131,7 @@ impl Encrypted {
         self.session.reader().into_first_chunk().is_ok_and(|text| !text.is_empty())
     }
 
-    /// Waits until there is text or there will be none, and gives up to `room` bytes of it to `put`.
+    /// Waits until there is plaintext or the stream has ended, and gives up to `room` bytes to `put`.
     fn poll_text(
         &mut self,
         cx: &mut Context<'_>,
@@ -148,7 +150,7 @@ impl Encrypted {
             ready!(self.poll_turn(cx));
             given = ready!(self.poll_socket(cx, room, put))?;
             if given == 0 && self.queued == 0 && self.unsent() > 0 {
-                // rustls has an answer of its own, and the caller has already looked for something to send.
+                // Wake the task, because rustls has a message of its own to send, and the caller has already checked for output.
                 cx.waker().wake_by_ref();
             }
         }
@@ -262,7 +264,7 @@ impl Encrypted {
 }
 
 impl Drop for Encrypted {
-    /// OpenSSL's clients report an error if a connection ends without the closing message. It is tried once.
+    /// Tries once to send close_notify, because OpenSSL's clients report an error if a connection ends without it.
     fn drop(&mut self) {
         if !self.is_read && !self.session.is_handshaking() {
             self.session.send_close_notify();

@@ -1,7 +1,11 @@
-//! The memory that requests and answers of all connections hold: small amounts are only counted, large ones are claimed.
+//! Accounts for the memory of all requests and responses: small amounts are only counted, large ones are claimed.
 //!
-//! Who gets a claim is decided in `rules::request_memory`. Invariants: a small request never waits here; a claim ends when it is
-//! dropped, and whoever is granted one later is woken. Called by connections, and not for a small request that is answered at once.
+//! Invariants:
+//! - A small request never waits here.
+//! - A claim ends when it is dropped.
+//! - A connection whose claim is granted later is woken.
+//!
+//! `rules::request_memory` decides who gets a claim. Called by connections, but not for a small request that is answered at once.
 
 use crate::limits;
 use crate::metrics::table;
@@ -15,12 +19,12 @@ use std::sync::{Arc, Weak};
 pub struct RequestMemory {
     ledger: Mutex<Ledger<Arc<Mailbox>>>,
     accounts: Mutex<HashMap<Arc<str>, Weak<Account>>>,
-    /// What connections hold that each hold little, and the amount from which on they must save.
+    /// The sum of all small amounts. Above `reserve`, connections must give up spare buffers.
     small: AtomicUsize,
     reserve: usize,
 }
 
-/// What the connections of one principal, or of one address without a principal, have in common.
+/// The memory account that the connections of one principal share, or those of one address without a principal.
 pub struct Account {
     memory: Arc<RequestMemory>,
     owner: Arc<str>,
@@ -32,7 +36,7 @@ pub struct Claim {
     account: Arc<Account>,
     id: Id,
     bytes: AtomicUsize,
-    /// It is no ordinary produce or fetch request, so the next one is not likely to use its memory again.
+    /// The claim is not that of an ordinary produce or fetch request, so the next request is unlikely to reuse its memory.
     is_unusual: bool,
 }
 
@@ -103,7 +107,7 @@ impl Account {
         }
     }
 
-    /// Whether a connection that did not ask may not come to hold this large amount.
+    /// Whether holding this large amount without a claim would exceed the limits.
     pub fn is_overdrawn(&self, bytes: usize) -> bool {
         self.memory.ledger.lock().is_overdrawn(&self.owner, bytes)
     }
@@ -115,12 +119,12 @@ impl Account {
         self.memory.small.fetch_add(more, Relaxed);
     }
 
-    /// Whether the small amounts are so many that no connection should keep a buffer which it has not filled.
+    /// Whether the small amounts exceed the reserve, so that no connection should keep spare buffer space.
     pub fn is_tight(&self) -> bool {
         self.memory.small.load(Relaxed) > self.memory.reserve
     }
 
-    /// Whether they are so many that even that is not enough.
+    /// Whether this owner's small amounts exceed twice the reserve, or those of all owners three times.
     pub fn is_small_overdrawn(&self) -> bool {
         self.small.load(Relaxed) > 2 * self.memory.reserve
             || self.memory.small.load(Relaxed) > 3 * self.memory.reserve
@@ -130,7 +134,7 @@ impl Account {
 impl Drop for Account {
     fn drop(&mut self) {
         let mut accounts = self.memory.accounts.lock();
-        // A new connection may have made another one meanwhile.
+        // A new connection may have created another account for this owner meanwhile.
         if accounts.get(&self.owner).is_some_and(|known| known.strong_count() == 0) {
             accounts.remove(&self.owner);
         }
@@ -151,7 +155,7 @@ impl Claim {
         self.account.memory.ledger.lock().is_in_the_way(self.id)
     }
 
-    /// Never waits, so only a claim that is kept may grow by it.
+    /// Changes the claim's size. It never waits, so only a claim from `keep` may grow this way.
     pub fn resize(&self, bytes: usize) {
         if self.bytes.swap(bytes, Relaxed) != bytes {
             self.account.memory.change(|ledger, woken| ledger.resize(self.id, bytes, woken));
@@ -169,7 +173,7 @@ tokio::task_local! {
     pub static HANDLED: Arc<Claim>;
 }
 
-/// Goes along with what a handler hands to another thread, so that the request stays counted if its client hangs up.
+/// Accompanies work that a handler passes to another thread, so that the request's claim stays counted if its client disconnects.
 pub struct Escort {
     claim: Option<Arc<Claim>>,
     ends_claim: bool,

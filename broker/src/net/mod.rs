@@ -1,4 +1,4 @@
-//! Bytes and their bounds: sockets with or without TLS, buffers, and the memory of all connections. No Kafka rules here.
+//! The transport layer: sockets with or without TLS, buffers, and the memory of all connections. It has no Kafka rules.
 
 pub mod admission;
 pub mod buffers;

@@ -1,7 +1,10 @@
-//! Bytes on their way to one client: encoded heads in one buffer, log slices in the gaps between.
+//! The output queue of a connection: encoded bytes in one buffer, with log slices in the gaps between them.
 //!
-//! Invariant: what leaves is exactly the concatenation, in order, whatever the socket takes at once. Nothing is
-//! copied that lies in the log, unless it must be encrypted. Called by the connection.
+//! Invariants:
+//! - The bytes sent are exactly the concatenation, in order, however much the socket takes at once.
+//! - Bytes of the log are not copied, unless they must be encrypted.
+//!
+//! Called by the connection.
 
 use super::buffers;
 use crate::{limits, room};
@@ -17,10 +20,10 @@ use storage::Slice;
 const IOVECS_MAX: usize = 64;
 /// A slice of the log with this many bytes leaves by `sendfile`. Below it, the copy costs less than two more system calls.
 const SENT_ALONE_BYTES: usize = 128 << 10;
-/// Slices of one answer.
+/// Slices of one response.
 pub type Slices = SmallVec<[Slice; 2]>;
 
-/// Places of slices that an idle connection keeps.
+/// The capacity of `gaps` that an idle connection keeps.
 const GAPS_KEPT: usize = 8;
 
 #[derive(Default)]
@@ -32,9 +35,9 @@ pub struct Out {
     /// Bytes of the first gap's slice that were written.
     gap_done: usize,
     gap_bytes: usize,
-    /// Of those, the ones that are not mapped.
+    /// The part of `gap_bytes` that is on the heap, not mapped.
     gap_heap: usize,
-    /// The most that `buf` could hold since it was taken.
+    /// The largest capacity that `buf` has had since it was taken.
     buf_capacity: usize,
     scratch: Vec<Gap>,
 }
@@ -42,13 +45,13 @@ pub struct Out {
 /// What one system call is to write.
 pub enum Piece<'a> {
     Parts(&'a [IoSlice<'a>]),
-    /// The same, and a `Slice` follows at once.
+    /// Like `Parts`, but a `Slice` follows at once.
     Heads(&'a [IoSlice<'a>]),
-    /// A large slice of the log, and how many of its bytes have left.
+    /// A large slice of the log, and how many of its bytes were sent.
     Slice(&'a Slice, usize),
 }
 
-/// One encoded answer that waits for its turn.
+/// One encoded response that waits for its turn.
 #[derive(Default)]
 pub struct Answer {
     pub head: BytesMut,
@@ -102,7 +105,7 @@ impl Answer {
         a
     }
 
-    /// Bytes of it that take memory: slices of the log are mapped.
+    /// Its bytes on the heap. Mapped slices of the log do not count.
     pub fn heap_len(&self) -> usize {
         self.head.len() + self.slices.iter().map(heap_len).sum::<usize>()
     }
@@ -127,12 +130,12 @@ impl Out {
         self.len() == 0
     }
 
-    /// Bytes not yet written that take memory: slices of the log are mapped.
+    /// Unwritten bytes on the heap. Mapped slices of the log do not count.
     pub fn heap_len(&self) -> usize {
         self.buf.len() + self.gap_heap
     }
 
-    /// The connection is about to wait: what is not needed goes back.
+    /// Returns unneeded buffers, because the connection is about to wait.
     pub fn park(&mut self) {
         if self.is_empty() && self.buf.capacity() > 0 {
             self.base += self.buf.len() as u64;
@@ -143,7 +146,7 @@ impl Out {
             }
             self.buf_capacity = 0;
         } else if self.buf_capacity > (2 * limits::READ_CHUNK).max(4 * self.buf.len()) {
-            // The last bytes of a large answer must not keep all its memory.
+            // The last bytes of a large response must not keep all its memory.
             let exact = BytesMut::from(&self.buf[..]);
             buffers::give(std::mem::replace(&mut self.buf, exact));
             self.buf_capacity = 0;
@@ -185,7 +188,7 @@ impl Out {
         slices.clear();
     }
 
-    /// Appends an answer that was encoded before.
+    /// Appends a response that was encoded before.
     pub fn append(&mut self, mut a: Answer) {
         self.ready();
         let start = self.base + self.buf.len() as u64;

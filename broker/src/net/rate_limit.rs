@@ -1,4 +1,4 @@
-//! So many a second, and at once as many as one second allows: how new connections and log lines are paced.
+//! A rate limiter for new connections and log lines: so many events a second, in bursts of up to one second's worth.
 //!
 //! Pure: time comes in as a value.
 
@@ -16,7 +16,7 @@ impl RateLimit {
         RateLimit { interval_us: SECOND_US / i64::from(events.max(1)), due_us: 0 }
     }
 
-    /// Another pace from the next event on.
+    /// Changes the rate from the next event on.
     pub fn change(&mut self, events_per_second: u32) {
         self.interval_us = RateLimit::per_second(events_per_second).interval_us;
     }

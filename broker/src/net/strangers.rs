@@ -1,7 +1,9 @@
-//! Connections that have not finished their TLS handshake or their login: how many there are, and what they hold.
+//! Limits the number and memory of strangers: connections that have not finished their TLS handshake or their login.
 //!
-//! Invariants: they have bounds of their own, so they never make a known client wait; above a bound an old one is told to go, so a new
-//! client always gets its chance. A network with many of them loses its own oldest, not that of another network.
+//! Invariants:
+//! - Strangers have their own limits, so they never make an authenticated client wait.
+//! - Above a limit an old stranger is evicted, so a new client always gets its chance.
+//! - A network with many strangers loses its own oldest, not that of another network.
 
 use parking_lot::Mutex;
 use replica::partition::wake::Mailbox;
@@ -15,7 +17,7 @@ const MEMORY_SHARE: usize = 16;
 /// Clients open several connections at once, and one frame of the largest size must fit.
 const COUNT_MIN: usize = 16;
 const BYTES_MIN: usize = 16 << 20;
-/// More strangers than this from one network are many.
+/// A network with more strangers than this evicts its own.
 const FEW: usize = 8;
 
 struct Entry {
@@ -41,7 +43,7 @@ impl Crowd {
         Some(entry)
     }
 
-    /// Makes room for one of `network`.
+    /// Evicts a stranger to make room for one from `network`.
     fn evict(&mut self, network: IpAddr) {
         let mut own = self.by_network.range((network, 0)..=(network, u64::MAX)).map(|(_, number)| *number);
         let oldest =
@@ -57,11 +59,11 @@ pub struct Strangers {
     bytes_max: usize,
 }
 
-/// Held by a connection until its client is known.
+/// Held by a connection until its handshake and login are finished.
 pub struct Stranger {
     all: Arc<Strangers>,
     number: u64,
-    /// When it must be known, on the monotonic clock.
+    /// The deadline for the handshake and the login, on the monotonic clock.
     pub by_ms: i64,
 }
 
@@ -73,7 +75,7 @@ impl Strangers {
         })
     }
 
-    /// Counts one more. `mailbox` is woken when it must go.
+    /// Adds a stranger. `mailbox` is woken if it is evicted.
     pub fn enter(
         self: &Arc<Self>,
         network: IpAddr,
@@ -98,7 +100,7 @@ impl Stranger {
         !self.all.crowd.lock().by_age.contains_key(&self.number)
     }
 
-    /// Says how much memory it holds now.
+    /// Records how much memory the stranger holds now.
     pub fn holds(&self, bytes: usize) {
         let mut crowd = self.all.crowd.lock();
         let Some(entry) = crowd.by_age.get_mut(&self.number) else { return };

@@ -1,6 +1,6 @@
-//! What carries the bytes of a connection. Connections know their socket only through this.
+//! A connection's socket, with or without TLS. Connections use their socket only through this module.
 //!
-//! Invariant: bytes that left `Out` are with the kernel or counted by `unsent`.
+//! Invariant: bytes taken from `Out` are either with the kernel or counted by `unsent`.
 
 use super::encrypted::Encrypted;
 use super::out::{Out, Piece};
@@ -19,7 +19,7 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// Goes on with a session of either end whose handshake is over. What the session holds is kept.
+    /// Continues a client or server TLS session whose handshake is over. The session's buffered data is kept.
     pub fn tls(socket: TcpStream, session: rustls::Connection) -> Transport {
         Transport::Tls(Box::new(Encrypted::new(socket, session)))
     }
@@ -82,8 +82,8 @@ impl Transport {
     }
 }
 
-/// For a socket that will carry records. BBR spreads packets over time with a timer for each, which makes `sendfile` up to three
-/// times as expensive. Inside one machine there is no link to spare, so such a socket gets an algorithm that does not pace.
+/// Turns off BBR on a loopback socket that will carry records. BBR paces packets with a timer for each, which makes `sendfile` up
+/// to three times as expensive, and inside one machine there is no link to protect.
 pub fn unpace_loopback(socket: &TcpStream) {
     let is_local = socket.peer_addr().is_ok_and(|peer| peer.ip().to_canonical().is_loopback());
     if is_local
@@ -98,7 +98,7 @@ fn poll_send(socket: &mut TcpStream, cx: &mut Context<'_>, piece: &Piece<'_>) ->
     loop {
         let sent = match piece {
             Piece::Parts(parts) => return Pin::new(socket).poll_write_vectored(cx, parts),
-            // The heads wait for the records, or the other side would wake up for them alone.
+            // `MORE` holds the headers back until the records follow, so that the receiver does not wake up for them alone.
             Piece::Heads(parts) => ready!(poll_io(socket, cx, || {
                 Ok(sendmsg(&*socket, parts, &mut SendAncillaryBuffer::default(), SendFlags::MORE)?)
             })),

@@ -1,7 +1,9 @@
-//! Answers another broker's requests with the handlers that answer clients.
+//! Serves another broker's requests with the handlers that serve clients.
 //!
-//! Invariants: requests begin in the order of their arrival; one that waits holds no other back, so answers leave in any
-//! order; those that still wait end with the connection.
+//! Invariants:
+//! - Requests start in arrival order.
+//! - A waiting request blocks no other, so responses may be sent in any order.
+//! - Requests that still wait are cancelled when the connection ends.
 
 use super::calls::IN_FLIGHT_MAX;
 use super::questions;
@@ -23,7 +25,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A request that waits for longer is dropped without an answer: its sender has given up by then.
+/// A request that waits for longer is dropped without a response: its sender has given up by then.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The handler of another broker's Produce, which brings rows of its audit log.
@@ -57,7 +59,7 @@ pub async fn serve(
             }
             frame = wire.next() => frame?,
         };
-        // The sender does not count requests that it has given up.
+        // The limit is higher than the sender's, because the sender does not count requests that it has given up.
         if waiting.len() >= 4 * IN_FLIGHT_MAX {
             return Err(invalid(format!("{} requests wait for their answers", waiting.len())));
         }
@@ -75,7 +77,7 @@ pub async fn serve(
                 _ => return Err(invalid("a request is in a version that is not served")),
             },
         };
-        // It runs up to its first real wait now. If the runtime could pause it, a later one might overtake.
+        // Run the handler up to its first real wait, unconstrained, because a later request could overtake one that tokio paused.
         match tokio::task::coop::unconstrained(&mut handler).now_or_never() {
             Some(answer) => wire.out.append(answer),
             None => waiting.push(tokio::time::timeout(WAIT_MAX, handler)),

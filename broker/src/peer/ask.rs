@@ -1,12 +1,13 @@
-//! Asks another broker something that is no Kafka request. The crates above define the questions and answer them.
+//! Asks another broker a question that is not a Kafka request. The callers define the questions and answer them.
 //!
 //! ```text
 //! question: JSON [image version, question]        answer: length u32, JSON [image version, Ok or Err], bytes of a log
 //! ```
+//!
 //! Invariants:
-//! - Each side goes on only with an image as new as the other's.
-//! - Any question may be lost, and none is repeated here.
-//! - None is sent below `MOVES_LEVEL`.
+//! - Each side continues only with an image at least as new as the other's.
+//! - Any question may be lost, and none is retried here.
+//! - No question is sent below `MOVES_LEVEL`.
 
 use crate::broker::Broker;
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::time::Duration;
 
-/// The wait for an answer that takes no work to speak of, and for an image that the other broker has.
+/// The timeout for an answer that takes little work, and for catching up with the other broker's image.
 pub const SOON: Duration = Duration::from_secs(5);
 
 /// Waits until this broker has an image of at least this version.

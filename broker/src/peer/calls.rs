@@ -1,7 +1,9 @@
-//! Sends requests to other brokers: markers, questions to a transaction's coordinator, commits of offsets, questions of the lake.
+//! Sends requests to other brokers: markers, transaction verifications, offset commits, and the lake's questions.
 //!
-//! Invariants: a request is sent at most once; those for one broker leave in the order of their calls, on one connection;
-//! `NotSent` is said only if no byte of the request left.
+//! Invariants:
+//! - A request is sent at most once.
+//! - Requests to one broker are sent in call order, on one connection.
+//! - `NotSent` is returned only if no byte of the request was sent.
 
 use super::questions::{self, Answerer};
 use super::wire::{Form, Wire, invalid};
@@ -21,12 +23,12 @@ use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
-/// Requests to one broker that wait for their answers. As many again may wait to be sent.
+/// Requests to one broker that wait for their responses. As many again may wait to be sent.
 pub(super) const IN_FLIGHT_MAX: usize = 4096;
 /// The correlation id of a request that only asks whether the connection works. No call has a negative one.
 const PROBE: i32 = -1;
 
-/// Why a call has no answer.
+/// Why a call has no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
     /// The other broker has certainly not seen the request.
@@ -45,7 +47,7 @@ struct Call {
     reply: Reply,
 }
 
-/// What a link is made with.
+/// What is needed to connect to another broker.
 #[derive(Clone)]
 struct Dialler {
     peers: Peers,
@@ -54,7 +56,7 @@ struct Dialler {
     silence_ms: i64,
 }
 
-/// The way to other brokers. Every call fails as `NotSent` until `peer::start`.
+/// The client for requests to other brokers. Every call fails as `NotSent` until `peer::start`.
 #[derive(Default)]
 pub struct Calls {
     dialler: OnceLock<Dialler>,
@@ -70,8 +72,8 @@ impl Calls {
         self.dialler.get_or_init(|| Dialler { peers, runtimes, clock: broker.clock, silence_ms });
     }
 
-    /// Sends `request` of API `key` (not Fetch; Produce only for the audit log) to another broker and waits for its answer.
-    /// The request takes its place in the order when the future is first polled.
+    /// Sends `request` of API `key` (not Fetch; Produce only for the audit log) to another broker and waits for its response. The
+    /// request takes its place in the order when the future is first polled.
     pub async fn call<Q: Message, A: Message>(
         &self,
         to: BrokerId,
@@ -93,7 +95,7 @@ impl Calls {
         Ok(questions::body(&frame))
     }
 
-    /// Names who answers the questions of the lake. Until then their answers are empty.
+    /// Sets the function that answers the lake's questions. Until then the answers are empty.
     pub fn answer_with(&self, answerer: Answerer) {
         self.answerer.get_or_init(|| answerer);
     }
@@ -144,7 +146,7 @@ async fn link(dialler: Dialler, to: BrokerId, mut calls: mpsc::Receiver<Call>) {
             Err(e) => {
                 let why = CallError::NotSent(format!("broker {} cannot be reached: {e}", to.0));
                 let others = (0..calls.len()).map_while(|_| calls.try_recv().ok());
-                // A caller that stopped waiting needs no answer.
+                // A caller that stopped waiting needs no response.
                 std::iter::once(first).chain(others).for_each(|c| drop(c.reply.send(Err(why.clone()))));
             }
         }
@@ -159,7 +161,7 @@ struct Line {
     waiting: BTreeMap<i32, Reply>,
     /// When `check` is due; `None` while nothing is expected of the other end.
     check_ms: Option<i64>,
-    /// When the probe was sent that nothing has arrived after.
+    /// When the outstanding probe was sent; `None` once any frame has arrived.
     probed_ms: Option<i64>,
 }
 
@@ -206,8 +208,8 @@ impl Line {
         Ok(())
     }
 
-    /// An answer may take long for good reasons, such as a marker that waits for a follower. So the connection is given
-    /// up only if a request that is always answered at once gets no answer either.
+    /// Checks that the connection is alive. A response may be slow for good reasons, such as a marker that waits for a follower,
+    /// so the connection is given up only if a probe (ApiVersions) gets no response either.
     fn check(&mut self) -> io::Result<()> {
         let now_ms = self.clock.mono_ms();
         self.check_ms = None;

@@ -1,7 +1,8 @@
-//! A follower's task for one leader: the socket and the timers around `replica::fetcher`.
+//! A follower's task for one leader: the socket and the timers for `replica::fetcher`.
 //!
-//! Invariants: one fetch is in flight; an answer is applied only by the fetcher that asked for it, because each
-//! connection has its own.
+//! Invariants:
+//! - One fetch is in flight at a time.
+//! - A response is applied only by the fetcher that requested it, because each connection has its own fetcher.
 
 use super::FETCH_LANE;
 use super::wire::{Form, Wire, invalid};
@@ -22,12 +23,12 @@ use std::time::Duration;
 /// The pause before a leader is dialled again doubles from the first of these to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
-/// Failures in a row that are worth a line in the log. A leader that died is replaced before there are so many.
+/// Consecutive failures after which a warning is logged. A leader that died is replaced before there are so many.
 const FAILURES_TOLD: u32 = 8;
 
-/// An answer that is silent for so long beyond the fetch's own wait has its link probed.
+/// If a response is this much later than the fetch's own wait, the link is probed.
 const LATE_MS: i64 = 1_000;
-/// Between two looks at what the probes say, because that takes locks.
+/// How often the results of the probes are read. It is not done for each fetch, because it takes locks.
 const LOOK_MS: i64 = 250;
 
 /// Copies from `leader` until the task is dropped.
@@ -49,7 +50,7 @@ pub async fn run(broker: Arc<Broker>, leader: BrokerId) {
     }
 }
 
-/// Fetches over one connection for as long as it works. Each good answer sets `failures` back.
+/// Fetches over one connection for as long as it works. Each good response resets `failures`.
 async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Result<Infallible> {
     let clock = broker.clock;
     let mut form = Form::new(1, VERSION)?;
@@ -72,7 +73,7 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
                 }
             }
         };
-        // Leaders of the last release know only the older version.
+        // Leaders below `MOVES_LEVEL` know only the older version.
         if form.version == VERSION && broker.metadata.image().level >= metadata::MOVES_LEVEL {
             form = Form::new(1, PROMPT_VERSION)?;
         }
@@ -98,7 +99,7 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
     }
 }
 
-/// The next frame. Only silence counts against it, so that a large answer also arrives over a slow link.
+/// The next frame. The timeout counts only silence, so that a large response also arrives over a slow link.
 async fn answer(
     wire: &mut Wire,
     arrival: &mut Arrival<'_>,

@@ -1,7 +1,9 @@
-//! Carries what the replicas want changed in their ISRs to the cluster.
+//! Proposes the replicas' ISR changes to the cluster.
 //!
-//! Invariants: no outcome of a proposal reaches a replica, because only the image answers it; a proposal that hangs does
-//! not hold the replicas' clocks up; a broker without replicated partitions sets no timer.
+//! Invariants:
+//! - A replica learns the outcome of a proposal only from the image.
+//! - A proposal that hangs does not delay the replicas' ticks.
+//! - A broker without replicated partitions sets no timer.
 
 use crate::broker::Broker;
 use crate::request::old_metadata;
@@ -13,7 +15,7 @@ use replica::replicas::TICK_MS;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Proposals in flight. What finds no room is left out: replicas repeat what the image does not answer.
+/// Proposals in flight. Further ones are dropped, because replicas repeat a proposal until the image shows its outcome.
 const PROPOSALS_MAX: usize = 64;
 
 /// Runs until the metadata stops.

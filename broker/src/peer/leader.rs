@@ -1,4 +1,4 @@
-//! The leader's end of a follower's fetches: the socket and the timer around `replica::session`.
+//! The leader's end of a follower's fetches: the socket and the timer for `replica::session`.
 //!
 //! Invariant: a fetch counts for a replica and a broker epoch only if the hello proved both.
 
@@ -20,9 +20,9 @@ use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 
-/// False if the fetch speaks for another broker, or for another start of it, than the one that said hello.
+/// False if the fetch names another broker, or another incarnation, than the hello of the connection proved.
 fn is_proven(image: &Image, follower: BrokerId, incarnation: Uuid, named: &ReplicaState) -> bool {
-    // An epoch that the image does not show may be newer than the image; it gets nobody into an ISR until it is shown.
+    // An unknown broker epoch may be newer than the image. It is accepted, because it cannot join an ISR until the image has it.
     let shown = image.brokers.get(&follower).filter(|b| b.epoch == named.replica_epoch);
     named.replica_id == follower.0 && shown.is_none_or(|b| b.incarnation == incarnation)
 }
@@ -36,7 +36,7 @@ pub async fn serve(broker: &Broker, follower: BrokerId, incarnation: Uuid, mut w
     let mut correlation = 0;
     let mut loads = FuturesUnordered::new();
     loop {
-        // Unsent slices keep the files of deleted segments, so a follower that vanished must not stay for ever.
+        // Disconnect a silent follower, because unsent slices keep the files of deleted segments open.
         let idle_ms = wire.heard_ms() + limits::IDLE_MS_MAX;
         let due_ms = session.deadline_ms();
         tokio::select! {
@@ -61,7 +61,7 @@ pub async fn serve(broker: &Broker, follower: BrokerId, incarnation: Uuid, mut w
         }
         let served = session.poll(broker.clock.now());
         while let Some((ticket, slice, steps)) = session.next_load() {
-            // A task of its own, so that it gives its turn at the disk back while this one waits for a turn in `warm`.
+            // Spawn the read, so that it releases its disk permit even while this task waits for one in `warm`.
             let read = tokio::spawn(read_once(slice, steps));
             loads.push(async move { (ticket, read.await.unwrap_or_else(|e| Err(e.to_string()))) });
         }

@@ -1,8 +1,11 @@
 //! Data connections between brokers: followers' fetches on one lane, other Kafka requests on another.
 //!
-//! Invariants: who speaks is what the hello of the peer port proved; a broker has one connection for each lane, and the
-//! old one is gone, with all that it had begun, before a new one is read; none of them counts against the bounds for
-//! clients or ends with their drain. The connections run on the network threads. Started by `run`.
+//! Invariants:
+//! - The sender's identity is the one that the hello on the peer port proved.
+//! - A broker has one connection for each lane. The old one and all its work are gone before a new one is read.
+//! - These connections do not count against the limits for clients, and do not close when those are drained.
+//!
+//! The connections run on the network threads. Started by the server's `run`.
 
 mod answers;
 pub mod ask;
@@ -32,7 +35,7 @@ use wire::Wire;
 
 const FETCH_LANE: u8 = 0;
 const CALL_LANE: u8 = 1;
-/// Proven connections that wait for their task. One above this is closed, and its broker dials again.
+/// Authenticated connections that wait for their task. Any more are closed, and their brokers dial again.
 const ARRIVALS_MAX: usize = 256;
 
 /// A task that ends when this is dropped.

@@ -1,9 +1,9 @@
-//! The frames of what two brokers ask each other, such as their lakes. They travel among Kafka's requests, under a key that no API has.
+//! Frames for questions between brokers, such as the lake's. They travel among Kafka's requests, under a key that no API has.
 //!
 //! ```text
 //! question: length i32, key ff ff, correlation i32, body        answer: length i32, correlation i32, body
 //! ```
-//! Invariant: bodies are passed on unread. The server's `ask` writes and answers them.
+//! Invariant: bodies are passed on unread. `ask` writes them, and the `Answerer` answers them.
 
 use super::wire::invalid;
 use crate::broker::Broker;
@@ -14,7 +14,7 @@ use std::io;
 
 pub const KEY: [u8; 2] = [0xff; 2];
 
-/// Gives the body of an answer for that of a question. It runs on a network thread, so it must not block.
+/// Maps the body of a question to the body of its answer. It runs on a network thread, so it must not block.
 pub type Answerer = Box<dyn Fn(Bytes) -> BoxFuture<'static, Bytes> + Send + Sync>;
 
 fn framed(parts: &[&[u8]]) -> BytesMut {
@@ -30,12 +30,12 @@ pub fn frame(correlation: i32, body: &[u8]) -> BytesMut {
     framed(&[&KEY, &correlation.to_be_bytes(), body])
 }
 
-/// The body of an answer that has no length before it.
+/// The body of an answer frame whose length prefix is already removed.
 pub fn body(answer: &Bytes) -> Bytes {
     answer.slice(answer.len().min(4)..)
 }
 
-/// The handler of a question that has no length before it.
+/// The handler of a question frame whose length prefix is already removed.
 pub fn answer(broker: &Broker, frame: &Bytes) -> io::Result<BoxFuture<'static, Answer>> {
     let &[_, _, a, b, c, d] = frame.first_chunk().ok_or_else(|| invalid("a question has no header"))?;
     let asked = broker.calls.answerer.get().map(|answer| answer(frame.slice(6..)));

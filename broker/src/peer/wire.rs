@@ -1,7 +1,9 @@
 //! Kafka's frames on a connection between two brokers, for both of its ends.
 //!
-//! Invariants: what is queued is written while the next frame is waited for, so two ends never wait for each other;
-//! giving that wait up loses nothing; slices of the log are not copied, except to encrypt them.
+//! Invariants:
+//! - Queued output is written while waiting for the next frame, so the two ends cannot deadlock.
+//! - Cancelling that wait loses nothing.
+//! - Slices of the log are not copied, except to encrypt them.
 
 use crate::clock::Clock;
 use crate::limits;
@@ -20,9 +22,9 @@ use std::task::{Context, Poll, ready};
 
 /// Largest frame of a request: a fetch that names every partition of a cluster fits.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
-/// Largest frame of an answer: the largest batch that a producer can send fits, beside a full answer of others.
+/// Largest frame of a response: the largest batch that a producer can send fits, in addition to a full response of others.
 const ANSWER_BYTES_MAX: usize = 1 << 30;
-/// The buffer grows by this much at once or by what has arrived, and one that a longer frame needed is not kept.
+/// The buffer grows in steps of at most this size, or of what has already arrived. A larger buffer is not kept after its frame.
 const BUFFER_BYTES_KEPT: usize = 16 << 20;
 
 const _: () = assert!(2 * limits::REQUEST_BYTES_CEILING < ANSWER_BYTES_MAX);
@@ -76,7 +78,7 @@ impl Form {
         Ok((h.correlation_id, Q::decode(&mut r, self.version).map_err(invalid)?))
     }
 
-    /// The message of an answer, which must belong to the request `correlation`.
+    /// The message of a response, which must belong to the request `correlation`.
     pub fn read_answer<A: Message>(&self, correlation: i32, frame: &Bytes) -> io::Result<A> {
         let mut r = Reader::new(frame);
         let h = ResponseHeader::decode(&mut r, self.answer_header()).map_err(invalid)?;
@@ -86,7 +88,7 @@ impl Form {
         A::decode(&mut r, self.version).map_err(invalid)
     }
 
-    /// The version of an answer's header.
+    /// The version of a response's header.
     pub fn answer_header(&self) -> i16 {
         self.api.response_header_version(self.version)
     }
@@ -95,9 +97,9 @@ impl Form {
 pub struct Wire {
     transport: Transport,
     input: BytesMut,
-    /// What is put here leaves during `next`.
+    /// Output queued here is sent during `next`.
     pub out: Out,
-    /// This end answers: it reads no further request while too much of its answers is unsent.
+    /// This is the serving end: it reads no further request while too many bytes of its responses are unsent.
     serves: bool,
     clock: Clock,
     heard_ms: i64,
@@ -149,7 +151,8 @@ impl Wire {
         poll_fn(|cx| self.poll_next(cx, None)).await
     }
 
-    /// The same for an answer to a fetch, without the records that `arrival` takes. A wait that is given up must go on with it.
+    /// Like `next`, for a fetch response, without the records that `arrival` receives directly. After a cancelled wait, call it
+    /// again with the same `arrival`.
     pub async fn next_fetched(&mut self, arrival: &mut Arrival<'_>) -> io::Result<Bytes> {
         poll_fn(|cx| self.poll_next(cx, Some(arrival))).await
     }
@@ -166,7 +169,7 @@ impl Wire {
         loop {
             let mut room = usize::MAX;
             if let Some(arrival) = &mut arrival {
-                // A frame that is too long is refused before it is made shorter.
+                // Check the frame's length first, because `arrival` shortens the frame.
                 self.frame_len()?;
                 match arrival.room(&mut self.input) {
                     Room::Input(bytes) => room = bytes,
@@ -198,7 +201,7 @@ impl Wire {
         }
     }
 
-    /// A read brought so many bytes; none are the end of the stream.
+    /// Records a read of so many bytes. Zero means the end of the stream.
     fn heard(&mut self, bytes: usize) -> io::Result<usize> {
         if bytes == 0 {
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the connection was closed"));

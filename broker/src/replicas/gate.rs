@@ -1,7 +1,10 @@
-//! Holds new produce requests back while a broker that stops hands its leaderships over.
+//! Holds new produce requests back while a stopping broker hands over its leaderships.
 //!
-//! Nothing of a held request was appended, so its client can send it to the new leader without making a duplicate.
-//! Invariant: whoever is turned away is woken when the gate opens. Asked by Produce, closed and opened by a clean stop.
+//! Invariants:
+//! - Nothing of a held request was appended, so its client can send it to the new leader without creating a duplicate.
+//! - Every held request is woken when the gate opens.
+//!
+//! Checked by Produce; closed and opened by a clean stop.
 
 use super::{Replica, Replicas};
 use parking_lot::Mutex;
@@ -54,7 +57,7 @@ impl Replicas {
             |r: &Arc<Replica>| r.leading().is_some_and(|l| l.ends.high_watermark < l.ends.log_end);
         let mut unsettled = self.locals();
         while !unsettled.is_empty() && tokio::time::Instant::now() < until {
-            // Also before the first look, for a request that had passed the gate and is appending now.
+            // Sleep before the first check too, because a request may have passed the gate and be appending now.
             tokio::time::sleep(SETTLE_CHECK).await;
             unsettled.retain(is_unsettled);
         }

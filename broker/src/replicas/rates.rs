@@ -1,4 +1,4 @@
-//! The rates at which this broker copies replicas, from its configs and from what the brokers on its machine copy.
+//! The replication throttles of this broker, from its configs and from what other brokers on the same machine copy.
 
 use crate::config::dynamic::Dynamic;
 use crate::config::listeners::is_loopback;

@@ -1,8 +1,8 @@
-//! Batches that came on a connection before this broker knew their partition, or had room for their audit row.
+//! Remembers batches that were refused because this broker did not know their partition yet, or had no room for their audit row.
 //!
-//! Another broker may name this one as the leader of a new partition a moment before the image arrives here. A producer's
-//! first batch is then refused, and its second one, which is already on the way, would be stored ahead of it. So the
-//! replica is told of the refusal before it gets the next batch. Called by Produce.
+//! Another broker may name this one as the leader of a new partition a moment before the image arrives here. A producer's first
+//! batch is then refused, and its second, already in flight, would be stored ahead of it. To prevent that, the replica is told of
+//! the refusal before it gets the next batch. Called by Produce.
 
 use crate::limits;
 use crate::topics::TopicEntry;
@@ -11,9 +11,9 @@ use protocol::message::k00_produce::request::{PartitionProduceData, TopicProduce
 use protocol::records::BatchHeader;
 use rules::clock::Now;
 
-/// Above this, any batch of the connection may be behind one that was refused.
+/// The most batches that are remembered. Beyond it, any batch of the connection is assumed to follow a refused one.
 const BATCHES_MAX: usize = 256;
-/// By then a producer has heard of the refusal, and keeps the order by itself.
+/// How long a batch is remembered. By then its producer has seen the refusal, and keeps the order by itself.
 const KEPT_MS: i64 = 10_000;
 
 struct Early {
@@ -28,7 +28,7 @@ struct Early {
 #[derive(Default)]
 pub struct EarlyBatches {
     known: Vec<Early>,
-    /// When the last one came for which there was no room.
+    /// When the last batch arrived that did not fit into `known`.
     unknown_ms: Option<i64>,
 }
 
@@ -41,7 +41,7 @@ impl EarlyBatches {
         self.known.is_empty() && self.unknown_ms.is_none()
     }
 
-    /// Remembers a batch of an idempotent producer that will come again.
+    /// Remembers a refused batch that its idempotent producer will retry.
     pub fn note(&mut self, now: Now, t: &TopicProduceData, p: &PartitionProduceData) {
         let Some(header) = header_of(p).filter(|_| t.name.len() <= limits::TOPIC_NAME_MAX) else { return };
         if self.known.first().is_some_and(|e| now.mono_ms - e.came_ms >= KEPT_MS) {
@@ -60,7 +60,7 @@ impl EarlyBatches {
         self.unknown_ms.take_if(|ms| now.mono_ms - *ms >= KEPT_MS);
     }
 
-    /// Tells the replicas of `topic` what was refused before they were there. `next` is about to be appended.
+    /// Tells the replicas of `topic` about the batches that were refused earlier. `next` is about to be appended.
     pub fn tell(&mut self, now: Now, topic: &TopicEntry, next: &[PartitionProduceData]) {
         self.expire(now);
         self.known.retain(|e| {

@@ -1,4 +1,4 @@
-//! The header of a request, and how its answer is encoded within its bounds.
+//! The header of a request, and how its response is encoded within its bounds.
 
 use crate::broker::Broker;
 use crate::limits;
@@ -14,7 +14,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use storage::Slice;
 
-/// The head of a request.
+/// The header of a request, and what is known about its sender.
 #[derive(Clone, Debug)]
 pub struct Head {
     pub api: Api,
@@ -27,9 +27,9 @@ pub struct Head {
     pub from: Option<BrokerId>,
     pub who: Arc<Who>,
     pub started: Started,
-    /// The names that have stand-ins in the request.
+    /// Overlong names, which placeholders replace in the decoded request.
     pub long_names: Option<Arc<LongNames>>,
-    /// Bytes that its answer may take; see `need`.
+    /// Bytes that its response may take; see `need`.
     pub room: usize,
 }
 
@@ -37,7 +37,7 @@ impl Head {
     /// What the sender of this request may do.
     pub fn access<'a>(&'a self, broker: &'a Broker) -> Access<'a> {
         let access = Access::new(broker, &self.who, self.api.name);
-        // The other broker has recorded what its client did.
+        // Do not audit another broker's request, because that broker has recorded what its client did.
         if self.from.is_some() { access.quiet() } else { access }
     }
 
@@ -45,18 +45,18 @@ impl Head {
         self.api.response_header_version(self.version)
     }
 
-    /// For a handler that is about to look at, or to answer with, so many bytes of stored values. After an error it is run again with
-    /// more room, and on a worker.
+    /// Asks for room to scan or return so many bytes of stored values. After an error the handler is run again with more room, on
+    /// a worker.
     pub fn need(&self, bytes: usize) -> Result<(), NoRoom> {
         if bytes <= self.room || self.room >= limits::ANSWER_BYTES_MAX { Ok(()) } else { Err(NoRoom(bytes)) }
     }
 
-    /// The room for a coordinator's reply. In the largest there is, the bounds of the coordinator's own memory are enough.
+    /// The room for a coordinator's reply. It is unlimited in the largest room, because the coordinator's memory limits suffice.
     pub fn reply_room(&self) -> usize {
         if self.room >= limits::ANSWER_BYTES_MAX { usize::MAX } else { self.room }
     }
 
-    /// Tells `room::NO_ROOM` from the errors that are for the client.
+    /// Separates `room::NO_ROOM` from the errors that are meant for the client.
     pub fn checked<T>(&self, reply: Result<T, ErrorCode>) -> Result<Result<T, ErrorCode>, NoRoom> {
         if matches!(reply, Err(room::NO_ROOM)) { Err(NoRoom(self.room + 1)) } else { Ok(reply) }
     }
@@ -84,12 +84,12 @@ impl Head {
         a
     }
 
-    /// The answer of a produce or fetch request, whose size follows from its items.
+    /// The response of a produce or fetch request, whose size follows from its items.
     pub fn answer<M: Message>(&self, m: &M, slices: Slices) -> Answer {
         self.encode(m, slices, usize::MAX, None)
     }
 
-    /// The same, straight into the stream.
+    /// Like `answer`, but writes straight into the stream.
     #[inline]
     pub fn write<M: Message>(&self, out: &mut Out, m: &M, slices: &mut Slices) {
         match self.long_names {
@@ -112,7 +112,7 @@ impl Head {
         if answer.head.len() > limits::ANSWER_BYTES_MAX { Err(self.too_large()) } else { Ok(answer) }
     }
 
-    /// Whether the request has names above their bounds, which are kept for its answer.
+    /// Whether the request has names above their bounds, which are kept for its response.
     pub fn has_long_names(&self) -> bool {
         self.long_names.is_some()
     }
@@ -139,7 +139,7 @@ impl Started {
 /// A handler that may wait.
 pub type Later = Pin<Box<dyn Future<Output = Result<Answer, Unanswered>> + Send>>;
 
-/// Why a handler gave no answer.
+/// Why a handler gave no response.
 #[derive(Debug, thiserror::Error)]
 pub enum Unanswered {
     /// Handle this frame again with a claim of so many bytes.

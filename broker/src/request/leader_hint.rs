@@ -1,5 +1,5 @@
-//! Tells a client that asked the wrong broker who leads now and where that is (KIP-951), so that it need not ask for
-//! metadata first. Called by Produce and Fetch, only for requests that would be refused.
+//! Tells a client that asked the wrong broker who leads now and where that is (KIP-951), which saves it a metadata request.
+//! Called by Produce and Fetch, only for requests that would be refused.
 
 use crate::broker::{Broker, Endpoint};
 use crate::request::Peer;
@@ -12,8 +12,8 @@ use std::time::Duration;
 /// Half of what clients wait after a refusal (`retry.backoff.ms`).
 pub const NEWS_WAIT: Duration = Duration::from_millis(50);
 
-/// A client that follows a hint can arrive before the entry that elects this broker has taken effect here. True if metadata is
-/// on its way: the request is to be handled again when the mailbox is woken, and must not wait a second time.
+/// True if metadata is on its way, because a client that follows a hint can arrive before this broker has applied its own
+/// election. The request is then handled again when the mailbox is woken, and must not wait a second time.
 #[cold]
 pub fn awaits_news(broker: &Broker, peer: &Peer) -> bool {
     let Some(arrived) = broker.metadata.arriving() else { return false };
@@ -29,7 +29,7 @@ pub fn awaits_news(broker: &Broker, peer: &Peer) -> bool {
     true
 }
 
-/// The leaders that one answer names.
+/// The leaders that one response names.
 pub struct Hints {
     image: Arc<Image>,
     is_old: bool,
@@ -38,7 +38,7 @@ pub struct Hints {
 
 impl Hints {
     pub fn new(broker: &Broker) -> Hints {
-        // A replica that stops leading answers its waiters before its topic's entry shows the new leader.
+        // Use the image, because a replica that stops leading answers its waiters before its `TopicEntry` shows the new leader.
         Hints {
             image: broker.metadata.image(),
             is_old: super::old_metadata::is_old(broker),

@@ -1,21 +1,22 @@
-//! What a broker tells clients while it knows that its metadata is old: whatever makes them ask another broker.
+//! Makes clients turn to another broker while this one knows that its metadata is stale.
 //!
-//! Clients ask for metadata on a connection that they have, however often the answer is of no use. So only the end of that connection
-//! moves them. Invariant: where no majority is left that could know better, a new connection is served as before, so that the
-//! records of the last broker can be read. Called by `dispatch`, Fetch, and the APIs that name leaders.
+//! Clients keep asking for metadata on an existing connection, however useless the responses are, so only closing it moves them.
+//!
+//! Invariant: if no majority is left that could have newer metadata, a new connection is served as usual, so that the records of
+//! the last broker can be read. Called by `dispatch`, Fetch, and the APIs that name leaders.
 
 use crate::broker::Broker;
 use std::cell::Cell;
 
-/// For so long a connection is answered from old metadata. A client that asks after that has not been helped.
+/// How long a connection is served from stale metadata. A client that still asks after that has not been helped by it.
 const PATIENCE_MS: i64 = 500;
 
-/// True if this broker has not heard a controller for as long as that takes to fence it.
+/// True if this broker has not heard from a controller for as long as it takes to be fenced.
 pub fn is_old(broker: &Broker) -> bool {
     broker.metadata.controller_silent_ms() >= broker.config.cluster.session_timeout_ms
 }
 
-/// True if the other brokers may have gone on without this one.
+/// True if the other brokers may have formed a majority without this one.
 pub fn is_outvoted(broker: &Broker) -> bool {
     is_old(broker) && broker.metadata.may_be_outvoted()
 }

@@ -11,7 +11,7 @@ use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// One for each connection.
+/// The state of one connection that handlers can see.
 pub struct Peer {
     pub address: SocketAddr,
     /// Index of the listener, which decides what addresses Metadata tells.
@@ -48,8 +48,8 @@ impl Peer {
         }
     }
 
-    /// Bytes that the request at the front may take. Other brokers are not bounded, nor is a huge claim, which is for the largest
-    /// request of its kind.
+    /// Bytes that the request at the front may take. There is no limit for other brokers, nor with a huge claim, which covers the
+    /// largest request of its kind.
     pub fn room(&self) -> usize {
         match self.claim.as_ref().map(|claim| claim.bytes()) {
             None if self.from.is_none() => limits::LIGHT_BYTES_MAX,
@@ -58,7 +58,7 @@ impl Peer {
         }
     }
 
-    /// The thread has spent as much time on this connection as on copying so many bytes.
+    /// Charges the connection for work, measured as the number of bytes that could be copied in the same time.
     pub fn worked(&self, bytes: usize) {
         self.work.set(self.work.get().saturating_add(bytes));
     }

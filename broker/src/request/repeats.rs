@@ -1,6 +1,6 @@
 //! Finds the partitions that a request names more than once, so that each is looked up once.
 //!
-//! Invariant: a topic's name is hashed once for each time that it stands in the request, not for each partition.
+//! Invariant: a topic's name is hashed once for each topic entry of the request, not once for each partition.
 
 use protocol::{Str, Uuid};
 use std::collections::HashMap;
@@ -37,7 +37,7 @@ impl<'a> Seen<'a> {
     }
 }
 
-/// Each partition of these topics once, and for every partition that they name, its place among those.
+/// Returns the distinct partitions of these topics, and for each named partition its index in that list.
 pub fn distinct<'a>(topics: impl Iterator<Item = (&'a Str, &'a [i32])>) -> (Vec<(String, i32)>, Vec<usize>) {
     let (mut seen, mut parts, mut places) = (Seen::default(), Vec::new(), Vec::new());
     for (name, partitions) in topics {

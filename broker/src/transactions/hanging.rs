@@ -1,7 +1,10 @@
-//! Ends transactions that hang in the partitions that this broker leads: the doing around `rules::transaction::hanging`.
+//! Ends hanging transactions in the partitions that this broker leads: the I/O for `rules::transaction::hanging`.
 //!
-//! Invariants: a producer is looked at before the coordinators are asked, and its marker is written only if it is still so; a
-//! coordinator answers only for partitions that it has served all the while, with current metadata. Spawned by `run`.
+//! Invariants:
+//! - A producer's state is read before the coordinators are asked, and its marker is written only if that state is unchanged.
+//! - A coordinator answers only for partitions that it has served throughout the question, with current metadata.
+//!
+//! Spawned by the server's `run`.
 
 use crate::broker::Broker;
 use crate::peer::ask::{self, SOON, plain};
@@ -29,12 +32,12 @@ pub const ASKED_MAX: usize = 1_000;
 /// The transactions that hang, as the status names them.
 pub type Found = Arc<Mutex<Vec<String>>>;
 
-/// Each names the type of its answer.
+/// A question to a coordinator. Each variant's comment names the type of its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Question {
-    /// `Told` of these producer ids, each with a partition.
+    /// Answered with `Told`: the state of these producer ids, each with a partition.
     About(Vec<(i64, Part)>),
-    /// Nothing. The transaction of this id, producer id and epoch is aborted, and its producer fenced.
+    /// Answered with `()`: aborts the transaction of this id, producer id and epoch, and fences its producer.
     Fence(String, i64, i16),
 }
 
@@ -58,7 +61,7 @@ struct Producer {
 }
 
 impl Producer {
-    /// A state of a later release may be one that runs.
+    /// An unknown state, from a later release, is treated as ongoing to be safe.
     fn known(&self) -> Known {
         let (state, has_partition) =
             TxnState::of_id(self.state).map_or((TxnState::Ongoing, true), |s| (s, self.has_partition));
@@ -94,7 +97,7 @@ pub async fn run(broker: Arc<Broker>, found: Found) {
     loop {
         tokio::time::sleep(Duration::from_millis(config.hanging_check_ms as u64 / 6)).await;
         let open: BTreeMap<Open, Seen> = {
-            // `lake::closed` ends those of deleted topics.
+            // Skip deleted topics, because the `lake` crate's `write::deleted_topics` ends their transactions.
             let (image, all) = (broker.metadata.image(), broker.replicas.locals());
             all.iter().filter(|p| !image.closed.contains_key(&p.id.topic)).flat_map(open_in).collect()
         };
@@ -107,7 +110,7 @@ pub async fn run(broker: Arc<Broker>, found: Found) {
             ask_all(&broker, due.iter().map(|(o, (p, _))| (o.producer_id, part_of(p))).collect()).await
         };
         for (n, (o, seen)) in due.into_iter().enumerate() {
-            // One that has ended meanwhile is rightly unknown to its coordinator.
+            // Ignore a transaction that has ended meanwhile, because its coordinator rightly no longer knows it.
             let told = told
                 .as_ref()
                 .and_then(|all| all.get(n))
@@ -134,7 +137,7 @@ async fn ask<T: DeserializeOwned>(broker: &Broker, to: BrokerId, question: Quest
     ask::one(broker, to, &serde_json::json!({ "Hanging": question }), 3 * SOON).await
 }
 
-/// For each, the coordinator that knows its producer. `None` unless all coordinators have answered.
+/// For each producer id, the coordinator that knows it. `None` unless all coordinators have answered.
 async fn ask_all(broker: &Broker, due: Vec<(i64, Part)>) -> Option<Vec<Option<(BrokerId, Producer)>>> {
     let image = broker.metadata.image();
     let partitions = image.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|t| &t.partitions);

@@ -1,7 +1,7 @@
-//! Brings the markers that end a transaction to the leaders of its partitions, and writes those of this broker.
+//! Sends transaction markers to the leaders of the partitions, and writes the markers of partitions that this broker leads.
 //!
-//! Invariant: a partition counts as done only when its marker is below the high watermark, or can never be needed: the
-//! coordinator's image lacks its topic, or the partition has heard of a newer epoch. Called by the coordinator's loop and by
+//! Invariant: a partition counts as done only when its marker is below the high watermark, or can never be needed because the
+//! coordinator's image lacks its topic or the partition has seen a newer epoch. Called by the coordinator's loop and by
 //! WriteTxnMarkers.
 
 use super::{Part, by_topic, codes_of};
@@ -26,7 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// WriteTxnMarkers, in the version that tells whether epochs move.
+/// WriteTxnMarkers, in the version that says whether the epoch is bumped.
 const KEY: i16 = 27;
 const VERSION: i16 = 2;
 /// A leader answers before its caller gives up, so that the partitions that have their marker do not get it again.
@@ -34,13 +34,13 @@ const WRITE_WAIT: Duration = Duration::from_millis(limits::COORDINATOR_CALL_MS -
 
 type Results = Vec<Result<(), ErrorCode>>;
 
-/// Whether the log of the broker tells of a failure: of the first, then ever more seldom. A full disk may last for days, and every
-/// partition is tried again twice a second.
+/// Whether a failed attempt is logged: the first, then ever more rarely, because a full disk may last for days and every
+/// partition is retried twice a second.
 fn is_told(attempt: u32) -> bool {
     attempt.is_power_of_two()
 }
 
-/// Begins one attempt at each partition; no leader waits for another. `tell` hears of each whether it is done.
+/// Starts one attempt for each partition; no leader waits for another. `tell` is called with whether each is done.
 pub fn send(
     broker: &Arc<Broker>,
     term: Term,
@@ -61,7 +61,7 @@ pub fn send(
     });
 }
 
-/// The same for a decision with its wall time, which tells whether it is still meant for topics that were deleted.
+/// Like `send`, with the wall time of the decision, which shows whether it still applies to topics that were deleted.
 fn send_since(
     broker: &Arc<Broker>,
     image: &Image,
@@ -100,7 +100,8 @@ fn send_since(
     }
 }
 
-/// Asks the broker that leads the partitions in the image of this version. A frozen one is not waited for once it is replaced.
+/// Sends the marker to the broker that leads the partitions in the image of this version. The wait ends once that broker is no
+/// longer live, so a frozen one does not block it.
 async fn call(
     broker: &Broker,
     to: BrokerId,
@@ -144,7 +145,7 @@ pub async fn write(broker: &Arc<Broker>, m: MarkerOf, parts: &[Part], sent: &[Se
         let begun = timeout_at(deadline, append(broker, &m, None, part))
             .await
             .unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT));
-        // A task of its own: the groups must hear of a marker also when nobody waits for it any more.
+        // Spawn a task, because the group coordinator must learn of a marker even if the caller has stopped waiting.
         settling.push(begun.map(|begun| tokio::spawn(settle(broker.clone(), m, part.clone(), begun))));
     }
     let mut out = Vec::with_capacity(parts.len());
@@ -184,7 +185,7 @@ async fn append(
     let replica = entry.led(*partition)?;
     ready(replica).await;
     Begun::new(|token| replica.end_if_unchanged(broker.clock.now(), m, seen, || token)).map_err(|e| {
-        // The coordinator warns: it knows how often this was tried.
+        // Only the coordinator logs a warning, because it knows the number of attempts.
         tracing::debug!("{topic}-{partition}: no marker: {e}");
         of_log(&e)
     })

@@ -1,7 +1,8 @@
-//! The transaction coordinator: one task owns the transactional ids of the partitions that this broker leads; others hold a handle.
+//! The transaction coordinator: one task owns the transactional ids of the partitions that this broker leads, and other tasks
+//! hold a handle.
 //!
-//! What it decides is in `rules::transaction`, its loop is `coordinator`, and `groups` is its twin. `markers` writes the ends of
-//! transactions into their partitions, `verify` asks a coordinator before a transaction begins in one.
+//! Its decisions are in `rules::transaction`. It shares the loop in `coordinator` with `groups`. `markers` writes transaction
+//! markers, and `verify` asks a coordinator before a transaction begins in a partition.
 
 pub mod hanging;
 pub mod markers;
@@ -57,9 +58,9 @@ impl Twin<Request, Reply> for Machine {
     }
 }
 
-/// A producer id that nobody has. While the cluster gives none, the answer is Kafka's, which every producer tries again on.
+/// A new producer id. While the cluster cannot allocate one, the error is Kafka's, which every producer retries.
 pub async fn producer_id(broker: &Broker) -> Result<i64, ErrorCode> {
-    // Callers take turns, and without a quorum each turn lasts seconds.
+    // Use a timeout, because callers take turns, and without a quorum each turn lasts seconds.
     let wait = Duration::from_millis(limits::COORDINATOR_CALL_MS);
     match tokio::time::timeout(wait, broker.next_producer_id()).await {
         Ok(Ok(id)) => return Ok(id),
@@ -69,7 +70,7 @@ pub async fn producer_id(broker: &Broker) -> Result<i64, ErrorCode> {
     Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
 }
 
-/// Asks about one id. The transaction log is made first if there is none: until then nobody is the id's coordinator.
+/// Sends a request about one id. It first creates the transaction log if needed, because without it no id has a coordinator.
 async fn ask(broker: &Broker, request: Request) -> Result<Reply, ErrorCode> {
     broker.transactions_topic().await?;
     let reply = broker.txns.ask(request).await?;
@@ -98,7 +99,7 @@ pub async fn init(
     }
 }
 
-/// One code for each partition. The caller has found those that are to be added in this broker's image.
+/// Returns one code for each partition. The caller has checked that the partitions to add are in this broker's image.
 pub async fn add(
     broker: &Broker,
     id: String,
@@ -128,7 +129,7 @@ pub async fn end(
     }
 }
 
-/// The view may take `room` bytes.
+/// Describes a transactional id. The view may take `room` bytes.
 pub async fn describe(broker: &Broker, id: String, room: usize) -> Result<TxnView, ErrorCode> {
     broker.transactions_topic().await?;
     match broker.txns.ask_within(Request::Describe { ids: vec![id] }, room).await? {
@@ -137,7 +138,7 @@ pub async fn describe(broker: &Broker, id: String, room: usize) -> Result<TxnVie
     }
 }
 
-/// A page of the ids that this broker answers for. It may take `room` bytes.
+/// A page of the ids that this broker coordinates. It may take `room` bytes.
 pub async fn list(
     broker: &Broker,
     filter: Arc<TxnFilter>,
@@ -150,13 +151,13 @@ pub async fn list(
     }
 }
 
-/// Partitions as requests name them: neighbours of one topic together, in the same order.
+/// Groups consecutive partitions by topic, as requests list them. The order is kept.
 fn by_topic(parts: &[Part]) -> impl Iterator<Item = (Str, Vec<i32>)> {
     let runs = parts.chunk_by(|a, b| a.0 == b.0);
     runs.filter_map(|run| Some((Str::from(&run.first()?.0), run.iter().map(|(_, p)| *p).collect())))
 }
 
-/// The code that another broker gave for each partition; `missing` for one that its answer leaves out.
+/// The code that another broker gave for each partition; `missing` for one that its response leaves out.
 fn codes_of<'a>(
     parts: &[Part],
     told: impl Iterator<Item = (&'a Str, i32, i16)>,

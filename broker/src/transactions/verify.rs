@@ -1,4 +1,4 @@
-//! Asks a transaction's coordinator whether partitions are part of it, or to take them in (KIP-890).
+//! Asks a transaction's coordinator whether partitions are part of it, or to add them (KIP-890).
 //!
 //! Invariant: each question gets an answer in bounded time, wherever the coordinator is. Called before the first batch of a
 //! transaction in a partition: by produce and by transactional offset commits.
@@ -22,14 +22,16 @@ use std::time::Duration;
 /// AddPartitionsToTxn, in the version that knows `TRANSACTION_ABORTABLE`.
 const KEY: i16 = 24;
 const VERSION: i16 = 5;
-/// For how long a coordinator that moves is looked for, and how often. Some producers try a batch only three times, 100 ms apart.
+/// For how long, and how often, a coordinator that is moving is retried. The broker does this, because some producers try a batch
+/// only three times, 100 ms apart.
 const SEARCH_MS: i64 = 5_000;
 const SEARCH_PAUSE: Duration = Duration::from_millis(50);
 
 /// A partition with the number of its question.
 pub type Asked = (Part, Arc<Replica>, u64);
 
-/// Asks for all at once and tells each partition, which wakes who waits for it. To be spawned: others may wait for the answer.
+/// Verifies all partitions at once and gives each its result, which wakes its waiters. Spawn it, because other requests may wait
+/// for the same result.
 pub async fn ask(broker: Arc<Broker>, id: String, who: Identity, asked: Vec<Asked>, g: Generation) {
     let parts: Vec<Part> = asked.iter().map(|(p, ..)| p.clone()).collect();
     let codes = if g.adds || broker.live.load().verify_partitions {
