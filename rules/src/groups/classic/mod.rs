@@ -1,15 +1,17 @@
 //! One classic group: states, members, generations.
 //!
-//! `Empty -> PreparingRebalance -> CompletingRebalance -> Stable`, back to PreparingRebalance on any change, to
-//! Empty with the last member gone. Invariants: a generation's assignment is stored before anyone hears of it;
-//! sessions run on the monotonic clock; every parked join and sync gets exactly one answer. `T` is the token of a
-//! parked request. Joining is in `join`, assignments in `sync`. Owned by the coordinator's machine.
+//! `Empty -> PreparingRebalance -> CompletingRebalance -> Stable`, back to PreparingRebalance on any change, and to Empty when
+//! the last member is gone.
+//!
+//! Invariants:
+//! - A generation's assignment is stored before any member receives it.
+//! - Sessions run on the monotonic clock.
+//! - Every parked JoinGroup and SyncGroup gets exactly one response.
+//!
+//! `T` is the token of a parked request. Joining is in `join`, assignments in `sync`. Owned by the group coordinator.
 
-pub(crate) mod join;
-pub(crate) mod sync;
-
-#[cfg(test)]
-mod classic_test;
+mod join;
+mod sync;
 
 use super::offsets::Offsets;
 use super::{GroupConfig, GroupResult};
@@ -54,7 +56,7 @@ pub struct JoinRequest {
     pub require_known_member: bool,
     /// Version 9 and later: a replaced static leader is told to skip the assignment.
     pub can_skip_assignment: bool,
-    /// An id for the member if it needs one; made outside, since machines have no randomness.
+    /// An id for the member if it needs one; the caller makes it, because state machines have no randomness.
     pub fresh_id: String,
 }
 
@@ -196,7 +198,7 @@ pub struct Group<T> {
     pub(super) next_number: u64,
     pub(super) state_ms: i64,
     pub offsets: Offsets,
-    /// Somebody deleted offsets of it: even with none left it stays, until it is deleted or expires.
+    /// Set by OffsetDelete: the group stays even with no offsets left, until it is deleted or expires.
     pub lingers: bool,
 }
 
@@ -370,8 +372,7 @@ impl<T> Group<T> {
         }
     }
 
-    /// Whether a commit may be written. Generation -1 is an administrator or a simple consumer and needs an empty
-    /// group.
+    /// Whether a commit may be written. Generation -1 is an administrator or a simple consumer, and needs an empty group.
     pub fn check_commit(
         &mut self,
         now: Now,
@@ -409,8 +410,7 @@ impl<T> Group<T> {
         Ok(())
     }
 
-    /// Members leave: each by its id, or by an administrator with the instance id alone. One code each; the group
-    /// goes on once, after the last of them.
+    /// Removes members by id or, for an administrator, by instance id alone. Returns one code each, and rebalances once.
     pub fn leave(
         &mut self,
         now: Now,
@@ -471,7 +471,7 @@ impl<T> Group<T> {
         }
     }
 
-    /// The coordinator gives the group up: whoever waits is told to look for it again.
+    /// The coordinator unloads the group: waiting members are told to find the coordinator again.
     pub fn abandon(&mut self, error: ErrorCode, out: &mut Vec<Action<T>>) {
         for (id, m) in &mut self.members {
             if let Some(t) = m.join.take() {
@@ -593,3 +593,6 @@ impl<T> Group<T> {
         }
     }
 }
+
+#[cfg(test)]
+mod classic_test;
