@@ -1,4 +1,4 @@
-//! What docs/operate/configure.md says of bad days: what an operator sees, what clients get meanwhile, and that it heals.
+//! What docs/operate/troubleshoot.md says of bad days: what an operator sees, what clients get meanwhile, and that it heals.
 //!
 //! Lost disks, clones and the recovery of a quorum are in `members`.
 
