@@ -1,7 +1,9 @@
-//! A table's typed columns in the Raft record, as the conversion sees them.
+//! Reads and adds a table's typed columns in the Raft record.
 //!
-//! Invariant: columns are added by compare-and-set on how many there are, so that two conversions of one table never add
-//! the same one twice. Called by the conversion, on a thread of the pool, and by whoever needs a table's schema.
+//! Invariant: columns are added by compare-and-set on their count, so that two conversions of one table never add the same column
+//! twice.
+//!
+//! Called by conversions, on a thread of the pool, and by all code that needs a table's schema.
 
 use crate::{Lake, record};
 use lipno_broker::broker::Broker;
@@ -20,18 +22,18 @@ use tiering::store::Store;
 
 /// Whole numbers up to here are exact as doubles.
 const EXACT_MAX: i64 = 1 << 53;
-/// Times that somebody else added columns just when some were to be added.
+/// The most attempts to add columns while other writers add some too.
 const TRIES: usize = 32;
 
-/// What values of one table had without a column, since the start.
+/// Statistics on one table's values that had no column, since the broker started.
 #[derive(Clone, Default)]
 struct Seen {
     tally: Arc<Mutex<Tally>>,
-    /// Keys that should have had a column and found no room, the most of one batch, and how many columns there were then.
+    /// The most keys in one batch that got no column because of the column limit, and the number of columns at that time.
     crowded: (usize, usize),
 }
 
-/// The same of all tables.
+/// The `Seen` of every table.
 #[derive(Default)]
 pub struct Tallies(Mutex<BTreeMap<TopicId, Seen>>);
 
@@ -40,14 +42,14 @@ impl Tallies {
         self.0.lock().entry(topic).or_default().tally.clone()
     }
 
-    /// Keys that had no column in some batch, since there was no room.
+    /// How many keys of one batch got no column because of the column limit. `columns` is the table's current count.
     pub fn crowded(&self, topic: TopicId, columns: usize) -> usize {
         let (keys, then) = self.0.lock().get(&topic).map_or((0, 0), |seen| seen.crowded);
-        // Columns that came since were for them.
+        // Assume that the columns added since then were for those keys.
         keys.saturating_sub(columns.saturating_sub(then))
     }
 
-    /// Forgets tables that are no more.
+    /// Forgets tables that no longer exist.
     pub fn retain(&self, is_there: impl Fn(&TopicId) -> bool) {
         self.0.lock().retain(|topic, _| is_there(topic));
     }
@@ -108,7 +110,7 @@ pub async fn files(broker: &Broker, store: &Store, topic: TopicId) -> Result<Vec
     read::live_files(store, current).await
 }
 
-/// Whether a double holds all whole numbers that a table has in a column.
+/// Whether a double represents every integer in this column exactly.
 async fn is_exact(broker: &Broker, store: &Store, topic: TopicId, id: i32) -> Result<bool, LakeError> {
     let files = files(broker, store, topic).await?;
     let bound = |b: Option<&Vec<u8>>| b.and_then(|b| b.first_chunk()).map(|b| i64::from_le_bytes(*b));
@@ -134,7 +136,7 @@ async fn add(
     let passed = passed.words().to_vec();
     let add = Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed: true };
     match broker.metadata.propose(add).await {
-        // Somebody else was faster: theirs are looked at.
+        // Another writer was faster; the caller reads that writer's columns.
         Ok(Outcome::Refused(Refusal::LakeColumns { .. } | Refusal::LakePassed)) => Ok(()),
         Ok(Outcome::Refused(e)) => Err(Refused(e.to_string())),
         Ok(_) => {
@@ -148,7 +150,7 @@ async fn add(
     }
 }
 
-/// Older values did not fit the columns that newer ones asked for: adds wider ones. False: there is nothing to add.
+/// Adds wider columns for older values that did not fit the columns inferred from newer ones. Returns false if none is needed.
 pub async fn widen(
     broker: &Broker,
     store: &Store,

@@ -67,14 +67,14 @@ impl Location {
 
 const FULL: &str = "no more rows are written, because the disk of the lake's folder is nearly full";
 
-/// How long a start waits for a store that may be away.
+/// How long startup waits for a store that may be unreachable.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The lake of this broker.
 pub struct Lake {
     place: Location,
     pub namespace: String,
-    /// The folder gets nothing while less of its disk is free.
+    /// Writes to the lake's folder pause while less than this percentage of its disk is free.
     pause_percent: u64,
     store: OnceLock<Arc<Store>>,
     /// Set once the store has proved that it refuses to replace an object.
@@ -83,32 +83,33 @@ pub struct Lake {
     claimed: parking_lot::Mutex<BTreeSet<String>>,
     pub(crate) held: maintain::held::Held,
     pub(crate) copies: publish::version_hint::Copies,
-    /// What sweeps have read, by a table's location.
+    /// What earlier sweeps for orphan files have read, by table location.
     pub(crate) seen: parking_lot::Mutex<BTreeMap<String, Seen>>,
-    /// By table: held for writing by upkeep that lost its race against appends; those wait then.
+    /// One lock per table. Maintenance that lost a race against appends takes it for writing, which makes appends wait.
     turns: parking_lot::Mutex<BTreeMap<TopicId, Arc<RwLock<()>>>>,
-    /// The same between brokers.
+    /// The counterpart of `turns` between brokers.
     pub(crate) pauses: cluster::pauses::Pauses,
-    /// Read by whoever removes files because no other broker writes the lake; written while the home shares it.
+    /// Held for reading while files are removed on the assumption that no other broker writes the lake, and for writing while the
+    /// sole writer makes the lake shared.
     pub(crate) alone: RwLock<()>,
-    /// The main thread's, which answers and asks other brokers.
+    /// The main thread's runtime, which talks to other brokers.
     pub runtime: tokio::runtime::Handle,
     pub(crate) pool: Pool,
-    /// For what commits do between two answers of the store.
+    /// Runs the work that commits do between two responses of the store.
     pub(crate) tasks: Tasks,
-    /// For proofs that somebody asked for: one at a time, beside the conversions.
+    /// Runs `lipno lake verify`, one proof at a time, alongside the conversions.
     pub audits: Arc<Pool>,
-    /// For rebuilds: one at a time.
+    /// Runs rebuilds, one at a time.
     pub rebuilds: Arc<Pool>,
-    /// For files that get columns which they lack: one table at a time, new rows wait for it.
+    /// Adds missing columns to older files, one table at a time, while new rows wait for them.
     pub(crate) fills: Pool,
-    /// The same for tables that nothing waits for.
+    /// Like `fills`, for tables where no rows wait.
     pub(crate) widens: Pool,
     pub(crate) tallies: columns::Tallies,
     pub failures: status::failures::Failures,
     pub lost: status::lost::Lost,
     pub(crate) stopping: Notify,
-    /// Held by the tier link as long as anything of it is under way.
+    /// Held by the lake write task while any of its work is in progress.
     pub(crate) running: tokio::sync::Mutex<()>,
 }
 
@@ -117,7 +118,7 @@ impl Lake {
         matches!(self.place, Location::S3(..))
     }
 
-    /// The lake's folder is nearly full.
+    /// Whether the disk of the lake's folder is nearly full.
     pub(crate) fn must_pause(&self) -> bool {
         match &self.place {
             Location::Folder(folder) => space::must_pause(folder, self.pause_percent),
@@ -125,7 +126,7 @@ impl Lake {
         }
     }
 
-    /// The URI of the root, also of a folder that is not there yet.
+    /// The URI of the lake's root, even if its folder does not exist yet.
     pub fn uri(&self) -> String {
         match (self.store.get(), &self.place) {
             (Some(store), _) => store.uri(""),
@@ -134,7 +135,7 @@ impl Lake {
         }
     }
 
-    /// The store; opened, and its folder made, when it is first needed.
+    /// The store. The first call opens it and creates its folder.
     pub fn store(&self) -> Result<Arc<Store>, LakeError> {
         if let Some(s) = self.store.get() {
             return Ok(s.clone());
@@ -162,21 +163,20 @@ impl Lake {
         claimed.map(|()| store).map_err(|e| LakeError::at("lake.url", e))
     }
 
-    /// Something of a topic's table failed and will be tried again: counted, logged by the topic's name, and kept for
-    /// whoever asks how the table is.
+    /// Counts and logs a table's failure that will be retried, and keeps it for the table's status.
     pub(crate) fn failed(&self, broker: &Broker, topic: TopicId, why: &str) {
         let image = broker.metadata.image();
         self.failures.keep(&image, topic, why);
         broker.metrics.lake.failed(&format!("table of {}: {why}", name_of(&image, topic)));
     }
 
-    /// What of the store's failures concerns all tables.
+    /// The store failure or full disk that affects all tables, if any.
     pub fn trouble(&self) -> Option<String> {
         let full = || self.must_pause().then(|| FULL.to_string());
         self.failures.of_store().or_else(full)
     }
 
-    /// Whether the store keeps the promise that the lake is built on; asked once.
+    /// Checks that the store refuses to replace an object, which the lake relies on. A success is remembered.
     async fn probe(&self, store: &Store, namespace: &str) -> Result<(), StoreError> {
         if self.probed.get().is_none() {
             store.probe(namespace, &uuid::Uuid::new_v4().to_string()).await?;
@@ -185,14 +185,15 @@ impl Lake {
         Ok(())
     }
 
-    /// Whose turn it is to commit to a table: an append reads it before it begins, and so waits for upkeep that holds it.
+    /// A table's commit lock. An append briefly takes it for reading before it begins, and so waits for maintenance that holds
+    /// it.
     pub(crate) fn turn(&self, topic: TopicId) -> Arc<RwLock<()>> {
         let mut turns = self.turns.lock();
         turns.retain(|id, turn| *id == topic || Arc::strong_count(turn) > 1);
         turns.entry(topic).or_default().clone()
     }
 
-    /// Ends all work; returns when none is under way any more. Files that it left are removed at the next start.
+    /// Stops all work and returns when none is in progress. Files that it leaves behind are removed at the next start.
     pub async fn stop(&self) {
         self.stopping.notify_one();
         self.pool.stop().await;
@@ -204,8 +205,7 @@ impl Lake {
     }
 }
 
-/// Offsets that a partition's table does not have because the log lost them first, those included that the next commit will
-/// put on record.
+/// Offset ranges that a table lacks because the log lost them first, including the one that the next commit will record.
 pub(crate) fn gaps(table: &LakeTable, partition: i32, log_start: i64) -> Vec<(i64, i64)> {
     let mut gaps = table.gaps.get(&partition).cloned().unwrap_or_default();
     let committed = table.offsets.get(&partition).copied().unwrap_or(0);
@@ -215,14 +215,14 @@ pub(crate) fn gaps(table: &LakeTable, partition: i32, log_start: i64) -> Vec<(i6
     gaps
 }
 
-/// A topic, or the table that it left, by the name that people know.
+/// The name for messages: that of the topic, or of its table if the topic was deleted.
 fn name_of(image: &Image, topic: TopicId) -> String {
     let table = || image.lake.get(&topic).map(|t| format!("deleted topic {}", t.table));
     let name = image.topics.get(&topic).map(|t| format!("topic {}", t.name));
     name.or_else(table).unwrap_or_else(|| format!("topic {topic}"))
 }
 
-/// `lake.s3.*` that somebody set although the lake is in a folder: the broker starts, but not as they meant.
+/// A warning if `lake.s3.*` is set although the lake is in a folder, because those settings are ignored.
 fn without_bucket(set: &Values, folder: &Path) -> Option<String> {
     let is_idle = |(k, v): &(&String, &String)| k.starts_with("lake.s3.") && !v.trim().is_empty();
     let idle: Vec<&str> = set.iter().filter(is_idle).map(|(k, _)| k.as_str()).collect();
@@ -235,8 +235,8 @@ fn without_bucket(set: &Values, folder: &Path) -> Option<String> {
     })
 }
 
-/// A folder whose path some engines take for a URL with an end of its own. Tables name their files by it, and those that read
-/// paths as they are would not find them written in another way.
+/// A warning if the folder's path has `#` or `?`, where some engines end a URL's path. Escaping them is no remedy, because other
+/// engines take the paths in a table literally.
 fn odd_path(folder: &Path) -> Option<String> {
     let folder = folder.display().to_string();
     folder.contains(['#', '?']).then(|| {
@@ -247,8 +247,8 @@ fn odd_path(folder: &Path) -> Option<String> {
     })
 }
 
-/// Checks the lake's configs, and removes files that the Raft record does not count. Before anything is served, and after
-/// the registration, which makes late commits of the last start void.
+/// Checks the lake's configs and removes files that were never committed. Call it before serving requests, and after the broker's
+/// registration, which voids late commits of the previous run.
 pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
     let c = &broker.config;
     let place = Location::of(c)?;
@@ -308,7 +308,7 @@ pub fn start(broker: &Arc<Broker>, lake: &Arc<Lake>) -> [tokio::task::JoinHandle
     ]
 }
 
-/// Whether the bucket keeps the promise that the lake is built on. An error stops the start.
+/// Checks that the bucket refuses to replace an object. An error aborts startup.
 async fn ask_bucket(broker: &Broker, lake: &Lake) -> Result<(), String> {
     let store = lake.store()?;
     let asked = match tokio::time::timeout(PROBE_TIMEOUT, lake.probe(&store, &lake.namespace)).await {
@@ -318,7 +318,7 @@ async fn ask_bucket(broker: &Broker, lake: &Lake) -> Result<(), String> {
         Ok(asked) => asked.map_err(|e| LakeError::at("lake.url", e)),
         Err(_) => Err(Retry("lake.url: the store does not answer".into())),
     };
-    // A store that is away does not keep the broker from serving; it is asked again before the first write.
+    // An unreachable store does not keep the broker from serving; it is probed again before the first write.
     if let Err(why) = lake.failures.asked_store(asked) {
         broker.metrics.lake.failed(&why.to_string());
     }
@@ -340,7 +340,7 @@ async fn look_into_folder(broker: &Broker, lake: &Lake) {
     find_moved(lake, &image).await.unwrap_or_else(|e| broker.metrics.lake.failed(&e.to_string()));
 }
 
-/// Says if the folder was moved: its tables name their files by where they were. One table of each namespace tells.
+/// Fails if the folder was moved, because tables name their files by absolute URI. Checks one table per namespace.
 async fn find_moved(lake: &Lake, image: &Image) -> Result<(), LakeError> {
     let mut seen = BTreeSet::new();
     for table in image.lake.values().filter(|t| !t.metadata.is_empty() && !t.dropped) {
@@ -354,9 +354,10 @@ async fn find_moved(lake: &Lake, image: &Image) -> Result<(), LakeError> {
     Ok(())
 }
 
-/// Removes a table's files that are not below their partition's committed offset, and what cut-off puts left. Only in a
-/// folder, where globs may look: in S3 a list of all files would hold the first commit up, and the sweep has them later.
-/// So it is in a shared folder, where they may be another broker's.
+/// Removes a table's files that reach past their partition's committed offset, and leftovers of interrupted puts.
+///
+/// This is done only in a folder, where readers may use globs. In S3, listing all files would delay the first commit, and in a
+/// shared folder the files may be another broker's; there the sweep for orphan files removes them later.
 async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -> Result<(), LakeError> {
     let store = lake.store_of(image, layout::namespace(&table.location)).await?;
     if !store.is_folder() || table.is_in_doubt {
@@ -371,7 +372,7 @@ async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -
                 let is_above =
                     |partition: i32, end: i64| table.offsets.get(&partition).is_none_or(|c| end > *c);
                 let never_committed = match name.is_shared() {
-                    // One that does not tell is left to the sweep.
+                    // A file whose ranges cannot be read is left to the sweep for orphan files.
                     true => shared::spans(&store, &object)
                         .await
                         .is_ok_and(|spans| spans.iter().any(|s| is_above(s.partition, s.end))),
@@ -387,7 +388,7 @@ async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -
     Ok(())
 }
 
-/// Makes a topic's table if there is none, else cleans it: after this it may be written. An error names the topic.
+/// Creates a topic's table, or cleans the existing one, so that it may be written. An error names the topic.
 pub async fn ready_table(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(), LakeError> {
     let Err(why) = make_or_clean(broker, lake, topic).await else {
         lake.failures.forget(topic);
@@ -413,7 +414,7 @@ async fn make_or_clean(broker: &Broker, lake: &Lake, topic: TopicId) -> Result<(
     let closed = image.closed.get(&topic);
     let table = layout::table_name(closed.map_or(&state.name, |c| &c.name));
     let mut location = layout::location(&lake.namespace, &table);
-    // Something lies there already, and no table of ours is known to: never merged with it.
+    // If the location has files that belong to no known table, use another one so that they are never mixed in.
     let store = lake.store_of(&image, &lake.namespace).await?;
     let found = store.list(&location).await?;
     if closed.is_some() || !found.folders.is_empty() || !found.objects.is_empty() {

@@ -1,4 +1,4 @@
-//! From a table's record in the cluster's metadata to its Iceberg metadata in the store.
+//! Connects a table's record in the cluster's metadata to its Iceberg metadata in the store.
 
 use metadata::{DeadLetters, LakeTable, Outcome, Refusal};
 use raft::MetadataError;
@@ -12,7 +12,7 @@ pub fn as_table(d: &DeadLetters) -> LakeTable {
     LakeTable { location: d.location.clone(), metadata: d.metadata.clone(), ..LakeTable::default() }
 }
 
-/// The metadata that the record names.
+/// Reads the Iceberg metadata file that the table's record names.
 pub async fn metadata(store: &Store, t: &LakeTable) -> Result<TableMetadata, LakeError> {
     let at = store.uri(&t.metadata);
     let bytes = fetch(store, &at).await?;

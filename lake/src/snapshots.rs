@@ -1,6 +1,6 @@
-//! From a table's snapshots to offsets and back: `lipno lake offsets`, `snapshot` and `seek`.
+//! Maps a table's snapshots to offsets and back: `lipno lake offsets`, `snapshot` and `seek`.
 //!
-//! Invariant: offsets are those that the snapshot's own summary or manifest list names. Called by the HTTP listener.
+//! Invariant: a snapshot's offsets come from its own summary or manifest list. Called by the HTTP API.
 
 use crate::cluster::logs;
 use crate::{Lake, record};
@@ -15,7 +15,7 @@ use tiering::iceberg::metadata::{OFFSETS, STARTS, Snapshot, TableMetadata, parse
 use tiering::read;
 use tiering::store::Store;
 
-/// Why there is no answer, and whether another question would have one.
+/// Why a request has no result, and whether a different or later request could have one.
 #[derive(Debug)]
 pub enum NoAnswer {
     NotFound(String),
@@ -35,7 +35,7 @@ pub struct SnapshotEnd {
     pub snapshot_id: i64,
     pub sequence_number: i64,
     pub timestamp_ms: i64,
-    /// Next offset of each partition: all rows of the snapshot are below.
+    /// The next offset of each partition; all rows of the snapshot are below it.
     pub offsets: BTreeMap<i32, i64>,
 }
 
@@ -47,7 +47,7 @@ fn ends(said: &BTreeMap<String, String>) -> Option<Ends> {
     Some((starts, parse_offsets(said.get(OFFSETS)?)?))
 }
 
-/// A table's snapshots, with a way to read what their metadata file leaves out.
+/// A table's snapshots, with the store for reading offsets that the metadata file leaves out.
 pub struct History {
     pub metadata: TableMetadata,
     store: Option<Arc<Store>>,
@@ -85,7 +85,7 @@ impl History {
         Ok(SnapshotEnd { snapshot_id, sequence_number, timestamp_ms: s.timestamp_ms, offsets })
     }
 
-    /// Where a snapshot ends. Without one: the current one.
+    /// Where the given snapshot ends, or the current one if none is given.
     pub async fn offsets(&self, snapshot: Option<i64>) -> Result<SnapshotEnd, NoAnswer> {
         let found = match snapshot {
             Some(id) => self.metadata.snapshots.iter().find(|s| s.snapshot_id == id),
@@ -98,7 +98,7 @@ impl History {
         self.end_of(found).await
     }
 
-    /// The first snapshot that there still is and that reaches over an offset, of a partition with these gaps.
+    /// The oldest remaining snapshot that contains an offset. `gaps` are the partition's offsets that the table never got.
     pub async fn containing(
         &self,
         gaps: &[(i64, i64)],
@@ -114,7 +114,7 @@ impl History {
                 to - 1
             )));
         }
-        // Offsets only grow, so a few looks find the first that reaches far enough.
+        // A binary search works, because offsets only grow.
         let all = &self.metadata.snapshots;
         let (mut low, mut high) = (0, all.len());
         while let Some(s) = all.get(low + (high - low) / 2).filter(|_| low < high) {
@@ -125,7 +125,7 @@ impl History {
             }
         }
         let Some(found) = all.get(low) else { return Err(none("it is not in the table yet".into())) };
-        // Rows that lake.retention.ms took out are still in older snapshots, as long as there are some.
+        // Rows that `lake.retention.ms` removed are still in older snapshots, until those expire.
         match self.ends(found).await?.0.get(&partition) {
             Some(start) if offset < *start => Err(none(format!(
                 "lake.retention.ms removed rows below offset {start}, and the snapshots that had them have expired"
@@ -149,7 +149,7 @@ pub async fn offset_of_time(
         topic.local(partition).ok_or_else(absent)?;
     }
     match logs::offset_of_time(broker, topic, partition, time_ms).await {
-        // What the log has no more may be as young.
+        // Records before the log start may also be at or after that time.
         Ok((log_start, Some(offset))) if offset == log_start && log_start > 0 => {
             Err(NoAnswer::NotFound(format!(
                 "the log may no longer have the first record of that time: partition {partition} begins at offset {log_start}. \
@@ -168,7 +168,7 @@ pub fn no_partition(topic: &TopicEntry, partition: i32) -> NoAnswer {
     NoAnswer::NotFound(format!("topic {} has no partition {partition}", topic.name))
 }
 
-/// Sets a group to a snapshot's end. As with Kafka's own reset, nobody may be in the group.
+/// Sets a group's offsets to a snapshot's end. As with Kafka's own reset, the group must be empty.
 pub async fn seek(
     broker: &Arc<Broker>,
     topic: &TopicEntry,

@@ -1,8 +1,11 @@
 //! Proofs that a topic's table equals its log: `lipno lake verify`, and samples in the background.
 //!
-//! Invariants: a proof is of one version of the table and of the log below that version's offsets; it runs on a thread of
-//! low priority and holds nothing back; what retention takes meanwhile is no fault. Called by the HTTP listener and the
-//! upkeep.
+//! Invariants:
+//! - A proof compares one version of the table with the log below that version's offsets.
+//! - It runs on a low-priority thread and holds nothing back.
+//! - Records that retention deletes meanwhile are not reported as a fault.
+//!
+//! Called by the HTTP API and the maintenance task.
 
 use crate::cluster::logs::{self, Log, Reach};
 use crate::status::lags;
@@ -31,13 +34,13 @@ pub struct Verdict {
     pub table: String,
     pub version: u64,
     pub partitions: Vec<Report>,
-    /// Records of the log behind the ends that the partitions were compared up to.
+    /// Records in the log past the offsets up to which the partitions were compared.
     pub lag_offsets: i64,
-    /// Why these are not in the table, if there is more to it than that their time has not come.
+    /// Why those records are not in the table, unless they are simply not due yet.
     pub lag_reason: Option<String>,
 }
 
-/// How far a proof is.
+/// The progress of a proof or a rebuild.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
 pub struct Progress {
     pub partition: usize,
@@ -79,11 +82,11 @@ async fn view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<View
     Ok(View { table: table.clone(), files, shared, dead, starts })
 }
 
-/// Proofs of one partition that are made while others replace its files.
+/// The most attempts at one partition's proof while commits replace its files.
 const TRIES: usize = 5;
 
-/// What a proof finds in a version that is still the table's when it ends: files of an older one may be gone by then,
-/// and are no fault. Renews `seen` as often as it has to.
+/// Repeats a failed proof, reloading `seen`, if the table's version changed meanwhile, because files of an older version may be
+/// gone without any fault.
 async fn settled<V, R>(
     seen: &mut V,
     load: impl AsyncFn() -> Result<V, LakeError>,
@@ -105,7 +108,7 @@ fn is_current(broker: &Broker, topic: &TopicEntry, seen: &View) -> bool {
     broker.metadata.image().lake.get(&topic.id).is_some_and(|t| t.version == seen.table.version)
 }
 
-/// Why records of a topic are not in its table, if there is more to it than that their time has not come.
+/// Why records of a topic are not in its table, unless they are simply not due yet.
 async fn obstacle(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: &TopicEntry) -> Option<String> {
     if !crate::wants(topic) {
         return Some("lake.mode=off".into());
@@ -113,7 +116,7 @@ async fn obstacle(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: &TopicEntry) ->
     lags::all(broker, lake, &broker.metadata.image(), &[topic.id]).await.remove(&topic.id)?.why
 }
 
-/// Proves a topic's table, partition after partition. An error says that nobody can tell.
+/// Verifies a topic's table, one partition at a time. An error means that there is no verdict.
 pub async fn prove(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
@@ -179,10 +182,10 @@ pub async fn prove(
     })
 }
 
-/// Files of more bytes are left to `lipno lake verify`: a sample must not fetch much.
+/// Larger files are left to `lipno lake verify`, because a sample must not fetch much.
 const SAMPLED_BYTES_MAX: i64 = 64 << 20;
 
-/// Proves up to `rows` offsets of one file, all chosen by `random`. `None`: there is nothing to look at.
+/// Verifies up to `rows` offsets of one file; `random` chooses both. `None` if there is nothing to compare.
 pub async fn sample(
     broker: &Broker,
     lake: &Lake,
@@ -206,10 +209,10 @@ pub async fn sample(
     settled(&mut seen, load, |v| is_current(broker, topic, v), is_ok, one).await
 }
 
-/// Some offsets of a file whose log is still there.
+/// A sample: some offsets of a file whose records are still in the log.
 struct Chosen<'a> {
     log: &'a Log,
-    /// The file, if it is the partition's own; else it is the shared one.
+    /// The partition's own file; `None` if the sample is from the file in `shared`.
     file: Option<&'a DataFile>,
     shared: SharedFiles,
     first: i64,
@@ -232,7 +235,7 @@ async fn choose<'a>(
             candidates.push((log, Some(file), name.base, name.end));
         }
     }
-    // A shared file is one of the files that there are; which of its ranges is seen once it was chosen.
+    // A shared file counts as one candidate; its ranges are read only once it is chosen.
     let n = (candidates.len() + seen.shared.len()) as u64;
     let Some(at) = random.checked_rem(n) else { return Ok(None) };
     let mut shared = SharedFiles::default();
@@ -276,7 +279,7 @@ async fn dead_files(store: &Store, d: &DeadLetters) -> Result<ByPartition, LakeE
     }
 }
 
-/// Offsets to prove: from `first`, as far as the log has it, to `to`, or all that is committed.
+/// Offsets to verify: from `first` or the log's start, whichever is later, up to `to` or else the committed offset.
 struct Offsets {
     first: i64,
     to: Option<i64>,
@@ -297,9 +300,9 @@ async fn prove_partition(
     let (columns, format) = (columns::of_table(&seen.table), topic.config.load().lake_format.clone());
     let gaps = crate::gaps(&seen.table, partition, log.reach().log_start);
     let dead = seen.dead.get(&partition).map_or(&[][..], Vec::as_slice);
-    // What lake.retention.ms took out is not looked for.
+    // Rows that `lake.retention.ms` removed are not looked for.
     let start = log.whole_from().max(range.first);
-    // Nothing committed, nothing to prove; and rows of a log that is gone are all there is.
+    // The range is empty if nothing is committed, or if the log no longer has any of the table's rows.
     let committed = seen.table.offsets.get(&partition).copied().unwrap_or(start);
     let end = range.to.map_or(committed, |to| to.min(committed)).max(start);
     let is_part = range.to.is_some();
@@ -310,7 +313,7 @@ async fn prove_partition(
     report.map_err(|e| LakeError::at(format_args!("partition {partition}"), e))
 }
 
-/// What of a log is in its table, too.
+/// The part of a log that is committed to its table.
 struct Committed<'a> {
     log: &'a Log,
     end: i64,
@@ -344,7 +347,7 @@ mod tests {
         };
         assert_eq!(settled(&mut seen, load, is_current, |ok| *ok, prove).await, Ok(true));
         assert_eq!(seen, 2);
-        // What is found in the current version stands, good or bad.
+        // A result for the current version is final, good or bad.
         let stands = settled(&mut seen, load, is_current, |ok| *ok, async |_: &u64| Ok(false)).await;
         assert_eq!(stands, Ok(false));
         let prove = async |_: &u64| Err(Retry("the store is away".into()));
@@ -352,7 +355,7 @@ mod tests {
             settled(&mut seen, load, is_current, |ok: &bool| *ok, prove).await,
             Err(Retry("the store is away".into()))
         );
-        // A table that never stands still gets no verdict.
+        // A table that keeps changing gets no verdict.
         let prove = async |v: &u64| {
             current.set(v + 1);
             Ok(false)

@@ -1,7 +1,10 @@
-//! A partition's log as `verify` and `rebuild` read it: from the replica here if that is in sync, else from another broker's.
+//! A partition's log as `verify` and `rebuild` read it: from the local replica if that is in sync, else from the leader.
 //!
-//! Invariants: only a member of the ISR is read, because it has all that the table has; a damaged batch is never believed. Reads of another broker's log block, as those
-//! of a disk do, so they belong on a thread of a pool.
+//! Invariants:
+//! - Only a member of the ISR is read, because it has all that the table has.
+//! - A damaged batch is never trusted.
+//!
+//! Reads of another broker's log block, as disk reads do, so they belong on a thread of a pool.
 
 use super::role;
 use crate::Lake;
@@ -27,14 +30,14 @@ use storage::{AbortedTxn, LogError};
 use tiering::write::shared::RANGE_BYTES_MAX;
 use tokio::runtime::Handle;
 
-/// The wait for a read of another broker's disk.
+/// The timeout for a read from another broker's disk.
 const READ_WAIT: Duration = Duration::from_secs(30);
 
 /// Which offsets a replica has.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Reach {
     pub log_start: i64,
-    /// From here on neither retention nor compaction has taken a record.
+    /// From this offset on, neither retention nor compaction has deleted a record.
     pub whole_from: i64,
     /// No record from here on was acknowledged.
     pub end: i64,
@@ -47,11 +50,11 @@ impl Reach {
     }
 }
 
-/// What comes before a range, and how much it has.
+/// The append time before a range, and whether the range is small.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Glance {
     pub append_ms_before: i64,
-    /// There is little enough for a file with other partitions.
+    /// The range is small enough to share a file with other partitions.
     pub is_small: bool,
 }
 
@@ -63,10 +66,11 @@ impl Glance {
     }
 }
 
-/// A chunk without its bytes: the append times, and producer, first offset, marker and last stable offset of aborted transactions.
+/// A chunk without its bytes: the append times, and each aborted transaction's producer, first offset, marker and last stable
+/// offset.
 type ChunkHead = (Vec<(usize, i64)>, Vec<[i64; 4]>);
 
-/// Each names the type of its answer.
+/// A question about another broker's log. Each variant's comment names the type of its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Question {
     /// `Reach` of each of these partitions.
@@ -118,7 +122,7 @@ impl Log {
         self.id.partition.0
     }
 
-    /// Of another broker's log, as of the last read.
+    /// The offsets that the log has. For another broker's log, they are as of the last read.
     pub fn reach(&self) -> Reach {
         match &self.place {
             Source::Here(replica) => Reach::of(replica),
@@ -126,7 +130,7 @@ impl Log {
         }
     }
 
-    /// As `reach`, and cheap enough for each row.
+    /// The `whole_from` of `reach`, cheap enough to call for each row.
     pub fn whole_from(&self) -> i64 {
         match &self.place {
             Source::Here(replica) => replica.whole_from(),
@@ -134,7 +138,7 @@ impl Log {
         }
     }
 
-    /// Of the offsets [start, to).
+    /// The `Glance` of the offsets [start, to).
     pub fn glance(&self, start: i64, to: i64) -> Result<Glance, String> {
         let question = Question::Glance { partition: self.partition(), start, to };
         match &self.place {
@@ -176,7 +180,7 @@ fn in_sync<'a>(
     topic.local(partition).filter(|r| image.partition(r.id).is_some_and(|p| p.isr.contains(&me)))
 }
 
-/// The leader of a partition, which this broker has no in-sync replica of.
+/// The leader to read a partition from when this broker has no in-sync replica of it.
 fn leader(image: &Image, topic: &TopicEntry, partition: i32) -> Result<BrokerId, String> {
     let p = image.topics.get(&topic.id).and_then(|t| t.partition(partition));
     p.and_then(metadata::Partition::led_by).ok_or_else(|| format!("partition {partition} has no leader"))

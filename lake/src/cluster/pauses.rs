@@ -1,7 +1,10 @@
-//! Lets a commit that keeps losing to other brokers win: they begin no commit of rows to its table meanwhile.
+//! Lets a commit that keeps losing to other brokers win, by asking them to pause their commits of rows to that table.
 //!
-//! Invariants: only progress rests on a pause, because every commit is a compare-and-set; a pause ends by itself unless it is
-//! renewed, so a broker that dies holds nobody up for long. Called by whoever commits to a shared lake.
+//! Invariants:
+//! - Only progress depends on a pause, never correctness, because every commit is a compare-and-set.
+//! - A pause ends unless it is renewed, so a broker that dies does not block the others for long.
+//!
+//! Called by all code that commits to a shared lake.
 
 use crate::Lake;
 use crate::cluster::questions::{self, Question};
@@ -15,7 +18,7 @@ use tokio::sync::oneshot;
 
 const RENEW: Duration = Duration::from_secs(1);
 const LASTS_MS: i64 = 3_000;
-/// Rows wait for about so many seconds at most, whatever the commit waits for.
+/// Limits a pause to about this many seconds, whatever the commit waits for.
 const RENEWALS_MAX: usize = 60;
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -35,7 +38,7 @@ impl Pauses {
         self.0.lock().range((topic, 0)..=(topic, u64::MAX)).any(|(_, end_ms)| *end_ms > now_ms)
     }
 
-    /// Returns when nobody asks for a pause of this table.
+    /// Waits until no broker asks for a pause of this table.
     pub async fn wait(&self, broker: &Broker, topic: TopicId) {
         while self.has(topic, broker.clock.now().mono_ms) {
             tokio::time::sleep(LOOK).await;

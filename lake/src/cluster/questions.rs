@@ -18,24 +18,24 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Each names the type of its answer.
+/// A question to another broker. Each variant's comment names the type of its answer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Question {
     /// `sharing::Configured`.
     Configured,
-    /// `bool`: whether the lake has this object.
+    /// `bool`: whether the asked broker finds this object in its lake.
     Sees { path: String },
     /// `Holding`.
     Held { topic: TopicId },
-    /// `lags::Lag` of each.
+    /// A `lags::Lag` for each entry.
     Lags(Vec<lags::Asked>),
-    /// What `logs::Question` says.
+    /// The type that the `logs::Question` names.
     Log(TopicId, logs::Question),
     /// `widen::Filled`, from the table's owner.
     Fill { topic: TopicId },
-    /// Nothing. Commits of rows wait for a moment, or no longer.
+    /// `()`. Begins, renews or ends a pause of the table's commits of rows.
     Pause { topic: TopicId, id: u64, is_over: bool },
-    /// `i64`: the records that are still not in the table.
+    /// `i64`: the number of records that are still not in the table.
     LastRows { topic: TopicId, patience_ms: u64 },
 }
 
@@ -43,7 +43,7 @@ pub enum Question {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Holding {
     pub paths: BTreeSet<String>,
-    /// It may store more.
+    /// The broker may still store more files.
     pub is_busy: bool,
 }
 
@@ -59,10 +59,10 @@ pub async fn writers<T: DeserializeOwned>(
     join_all(others.into_iter().map(|id| one(broker, id, question, wait))).await
 }
 
-/// Has the other writers commit what they have of a topic. Gives why rows may be missing.
+/// Asks the other writers to commit their remaining records of a topic. Returns the reasons why rows may be missing.
 pub async fn last_rows(broker: &Broker, topic: TopicId, patience: Duration) -> Vec<String> {
     let question = Question::LastRows { topic, patience_ms: patience.as_millis() as u64 };
-    // The deletion has only as long again as its patience.
+    // Wait only a quarter longer, because the whole deletion has only twice `patience`.
     let left = writers::<i64>(broker, &broker.metadata.image(), &question, patience + patience / 4).await;
     let trouble = |left: Result<i64, String>| match left {
         Ok(records) => {
@@ -84,7 +84,7 @@ pub async fn answer(
         Question::Sees { path } => plain(sharing::sees(broker, lake, &path).await?),
         Question::Held { topic } => {
             let holding = Holding { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };
-            // A stop lets go of commits whose outcome is unknown.
+            // Do not answer while stopping, because a stop releases the files of commits with an unknown outcome.
             if lake.pool.stop_flag().is_set() { Err("it is stopping".into()) } else { plain(holding) }
         }
         Question::Lags(asked) => plain(lags::here(broker, lake, asked).await?),

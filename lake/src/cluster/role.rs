@@ -1,7 +1,8 @@
-//! The lake in a cluster: what this broker may do to it, and how its commands reach the metadata.
+//! What this broker may do to the lake in a cluster, and how its commands reach the metadata.
 //!
-//! Invariant: whoever proposes a command that names files holds them until no copy of the command can be applied any more. The
-//! rules are in `metadata::lake::owners`. Called by the rest of the lake.
+//! Invariant: a broker that proposes a command naming files holds those files until no copy of the command can still be applied.
+//!
+//! The rules are in `metadata::lake::owners`. Called by the rest of the crate.
 
 pub use lipno_broker::lake::unread;
 
@@ -16,10 +17,10 @@ use tokio::sync::RwLockReadGuard;
 
 /// The wait before a command with an unknown outcome is sent again.
 const AGAIN: Duration = Duration::from_millis(200);
-/// Without news from the controller for so long, the image may name files that are no longer the tables'.
+/// After the controller has been silent for this long, the image may name files that the tables no longer have.
 const STALE_MS: u64 = 10_000;
 
-/// The term for work that begins now. Without one it is 0, which `apply` refuses then.
+/// The writer term for work that begins now. Without a term it is 0, which `apply` refuses.
 pub fn term(broker: &Broker) -> u64 {
     owners::term(&broker.metadata.image(), broker.me).unwrap_or(0)
 }
@@ -29,24 +30,24 @@ pub fn owns(broker: &Broker, topic: TopicId) -> bool {
     owners::owner(&broker.metadata.image(), topic) == Some(broker.me)
 }
 
-/// Whether this broker owns a table, and work that it began in `term` can still count.
+/// Whether this broker owns a table, and work that it began in `term` can still be committed.
 pub fn is_in_charge(broker: &Broker, topic: TopicId, term: u64) -> bool {
     owns(broker, topic) && owners::term(&broker.metadata.image(), broker.me) == Some(term)
 }
 
-/// Returns when this broker has a term: at once on the home, never on the other brokers of a lake that is not shared. False: the
-/// metadata has stopped.
+/// Waits until this broker has a writer term: at once on the sole writer, never on the other brokers of a lake that is not
+/// shared. Returns false if the metadata has stopped.
 pub async fn until_writer(broker: &Broker) -> bool {
     broker.metadata.images().wait_for(|image| owners::term(image, broker.me).is_some()).await.is_ok()
 }
 
-/// `Some` on the home of a lake that is not shared. It does not share the lake until this is dropped.
+/// `Some` on the sole writer of a lake that is not shared. The lake is not made shared until the guard is dropped.
 pub async fn alone<'a>(broker: &Broker, lake: &'a Lake) -> Option<RwLockReadGuard<'a, ()>> {
     let guard = lake.alone.read().await;
     owners::may_remove_files(&broker.metadata.image(), broker.me).then_some(guard)
 }
 
-/// Whether this broker may look for unused files of a table.
+/// Whether this broker may look for a table's orphan files.
 pub fn may_sweep(broker: &Broker, topic: TopicId) -> bool {
     let image = broker.metadata.image();
     owns(broker, topic)
@@ -58,13 +59,14 @@ pub fn may_sweep(broker: &Broker, topic: TopicId) -> bool {
 /// The answer to the last copy of a command.
 pub struct Answered {
     pub outcome: Outcome,
-    /// An earlier copy may have been accepted, also if this one was refused.
+    /// The command was sent more than once, so an earlier copy may have been accepted even if this one was refused.
     pub is_repeated: bool,
 }
 
-/// Proposes a compare-and-set until a copy is answered; later copies then change nothing. After an error the outcome is unknown
-/// and the broker stops, and its next start makes all copies void before it removes a file. `term` is that in which the
-/// first file was stored that the command names.
+/// Proposes a compare-and-set until a copy is answered; later copies then change nothing. `term` is the writer term in which the
+/// command's first file was stored.
+///
+/// After an error the outcome is unknown and the broker is stopping. Its next start voids all copies before it removes a file.
 pub async fn propose(
     broker: &Broker,
     lake: &Lake,
@@ -74,7 +76,7 @@ pub async fn propose(
     let (id, epoch) = (broker.me, broker.epoch);
     let answered = until_answered(broker, lake, owners::signed(id, epoch, term, command)).await?;
     let is_deposed = matches!(answered.outcome, Outcome::Refused(Refusal::NotLakeOwner(_)));
-    // An earlier copy could arrive when this broker owns the table again. A new term makes it void.
+    // Join again, because an earlier copy could arrive once this broker owns the table again, and a new term voids it.
     if let Some(shared) =
         broker.metadata.image().shared_lake.as_ref().filter(|_| is_deposed && answered.is_repeated)
     {

@@ -1,8 +1,13 @@
-//! Makes this broker a writer of a lake that several brokers reach: the home shares it, and each start of a broker proves that it
-//! reaches the same one.
+//! Makes this broker a writer of a shared lake.
 //!
-//! Invariants: a broker stores no file of a table before its proof; one that cannot write the lake says why, in its log and in the
-//! image; a lone broker and one below `MOVES_LEVEL` do nothing here. Spawned by `run`.
+//! The sole writer shares the lake, and each broker proves at each start that it reaches the same one.
+//!
+//! Invariants:
+//! - A broker stores no file of a table before its proof.
+//! - A broker that cannot write the lake says why, in its log and in the image.
+//! - Nothing is done on a lone broker or below `MOVES_LEVEL`.
+//!
+//! Spawned by `crate::start`.
 
 use super::role;
 use crate::Lake;
@@ -23,21 +28,22 @@ const AGAIN_MIN: Duration = Duration::from_millis(100);
 const AGAIN_MAX: Duration = Duration::from_secs(10);
 /// Characters of a reason that go into the image.
 const WHY_CHARS_MAX: usize = 600;
-/// What the name of a proof begins with, in its namespace.
+/// The name prefix of the test file that a broker stores in the namespace as its proof.
 const PROOF: &str = "_lipno-proof-";
 
 /// What a broker's configs say of the lake.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Configured {
     uri: String,
-    /// It is in S3, or `lake.shared=true`.
+    /// The lake is in S3, or `lake.shared=true`.
     is_shared: bool,
 }
 
 impl Configured {
     pub fn of(broker: &Broker, lake: &Lake) -> Configured {
         let is_shared = broker.config.lake.is_shared || lake.is_in_s3();
-        // An open folder has the name that tables use, without links. Why one does not open is told where it is needed.
+        // Open the store, because only then is a folder's URI the one that tables use, without symlinks. Errors are reported
+        // elsewhere.
         let opened = is_shared.then(|| lake.store().ok()).flatten();
         Configured { uri: opened.map_or_else(|| lake.uri(), |store| store.uri("")), is_shared }
     }
@@ -59,7 +65,7 @@ impl Configured {
 
 /// Why a broker is no writer yet.
 enum Hindrance {
-    /// It will probably go by: no one needs to be told.
+    /// Probably temporary, so it is not reported.
     Passing(String),
     Trouble(String),
 }
@@ -67,9 +73,9 @@ enum Hindrance {
 struct Joiner<'a> {
     broker: &'a Broker,
     lake: &'a Lake,
-    /// This start has proved that it reaches the lake.
+    /// This run of the broker has proved that it reaches the lake.
     is_proved: bool,
-    /// The home of a lake that is not shared was asked for its configs.
+    /// The sole writer of a lake that is not shared was asked for its configs.
     has_compared: bool,
 }
 
@@ -123,13 +129,13 @@ impl Joiner<'_> {
         }
     }
 
-    /// As the home, shares the lake if its configs say so.
+    /// On the sole writer, shares the lake if the configs say so.
     async fn share(&mut self, image: &Image) -> Result<(), Hindrance> {
         let (lake, namespace) = (self.lake, self.lake.namespace.clone());
         if !(self.broker.config.lake.is_shared || lake.is_in_s3()) {
             return Ok(());
         }
-        // The home itself tells what is wrong with its store.
+        // `Passing`, because the sole writer reports its store's failures elsewhere.
         let uri = lake.store_of(image, &namespace).await.map_err(|e| Hindrance::Passing(e.into()))?.uri("");
         let _nobody_removes = lake.alone.write().await;
         self.say(&uri, LakeSharing::Begin { namespace, now_ms: self.broker.clock.now().wall_ms }).await?;
@@ -138,7 +144,7 @@ impl Joiner<'_> {
         Ok(())
     }
 
-    /// Says once if this broker's `lake.url` or `lake.shared` has no effect, because the home has others.
+    /// Warns once if this broker's `lake.url` or `lake.shared` has no effect, because the sole writer has other values.
     async fn compare(&mut self, image: &Image, home: BrokerId) -> Result<(), Hindrance> {
         let config = &self.broker.config.lake;
         if self.has_compared || !image.is_live(home) || (config.url.is_none() && !config.is_shared) {
@@ -148,7 +154,7 @@ impl Joiner<'_> {
             ask::one(self.broker, home, &Question::Configured, SOON).await.map_err(Hindrance::Passing)?;
         self.has_compared = true;
         let own = Configured::of(self.broker, self.lake);
-        // If the home is about to share the lake, `join` tells.
+        // If the sole writer is about to share the lake, `join` reports the difference.
         if own != theirs && !theirs.is_shared {
             tracing::warn!(
                 "lake: lake.url and lake.shared of this broker ({}) have no effect, because broker {} has the lake in {} and \
@@ -184,8 +190,8 @@ impl Joiner<'_> {
         Ok(())
     }
 
-    /// The lake has the cluster's claim, and another member finds a file that this broker has just stored. Only a member whose
-    /// fellows are all down does without that.
+    /// Checks that the lake has the cluster's claim, and that another member finds a file that this broker has just stored. The
+    /// second check is skipped only by a member when all other members are down.
     async fn prove(&self, image: &Image, shared: &SharedLake) -> Result<(), Hindrance> {
         let store = self.lake.store().map_err(|e| Hindrance::Trouble(e.into()))?;
         let is_claimed = tiering::claim::is_claimed(&store, &shared.namespace).await;

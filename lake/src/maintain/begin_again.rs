@@ -1,7 +1,12 @@
-//! Begins a lost table again from its topic's log, when somebody asks for it.
+//! Begins a lost table again from its topic's log, on an operator's request.
 //!
-//! Invariants: a table that is whole is left alone; the new one is at a location where nothing lies; no file of the lost one is
-//! removed, then or later; rows that were converted for the lost one never count for the new one. Called by the HTTP API.
+//! Invariants:
+//! - An intact table is left alone.
+//! - The new table is at an empty location.
+//! - No file of the lost table is removed, then or later.
+//! - Rows that were converted for the lost table are never committed to the new one.
+//!
+//! Called by the HTTP API.
 
 use crate::Lake;
 use crate::cluster::logs;
@@ -35,13 +40,13 @@ pub struct Missing {
     pub compacted_below: i64,
 }
 
-/// What it means to begin a table again.
+/// The consequences of beginning a table again.
 #[derive(Debug, Serialize)]
 pub struct Plan {
     pub table: String,
     /// The first thing that was found to be wrong with the table.
     pub lost: String,
-    /// Rows in its files that are still there; `None` if its metadata is lost. A rebuild keeps them, and a new table does not.
+    /// Rows in the files that remain; `None` if the metadata is lost. A rebuild keeps these rows, and a new table does not.
     pub intact_rows: Option<i64>,
     /// URI of the lost table.
     pub old_location: String,
@@ -75,7 +80,7 @@ pub async fn plan_for(
     Err(refusal.unwrap_or_else(|| NoAnswer::NotFound(format!("there is no topic {}", logged(name)))))
 }
 
-/// It is refused for a table that is whole.
+/// Makes the plan for one topic. Refuses if its table is intact.
 async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<Plan, NoAnswer> {
     let none = || NoAnswer::NotFound(format!("topic {} has no table", topic.name));
     let table = broker.metadata.image().lake.get(&topic.id).cloned().ok_or_else(none)?;
@@ -112,11 +117,11 @@ async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<P
 /// Carries a plan out. After `Unavailable` the table may have begun all the same.
 pub async fn begin(broker: &Broker, lake: &Lake, topic: &TopicEntry, plan: Plan) -> Result<Plan, NoAnswer> {
     let store = lake.store()?;
-    // The namespace's mark and folders may be lost, too.
+    // The namespace's claim and folders may be lost, too.
     store.forget_folders();
     let claimed = claim(&store, &lake.namespace, &broker.metadata.image().cluster_id, false).await;
     lake.failures.asked_store(claimed.map_err(|e| tiering::LakeError::at("lake.url", e)))?;
-    // With a random part, because files of earlier tables of this topic may come back.
+    // The new location has a random part, because files of this topic's earlier tables may reappear.
     let name = broker
         .metadata
         .image()

@@ -1,21 +1,24 @@
-//! Objects that are being stored or wait for their commit: no sweep takes them, however old they are.
+//! Protects objects that are being stored or await their commit from removal as orphan files, however old they are.
 //!
-//! Invariants: each name is there before its object can be; a job's names are held until that very job ends, whatever
-//! else works on the same table meanwhile. Held by whoever stores objects, asked by the upkeep.
+//! Invariants:
+//! - A name is held before its object is stored.
+//! - A job's names are held until that job ends, whatever else works on the same table meanwhile.
+//!
+//! Filled by all code that stores a table's objects, and read by `orphans`.
 
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::write::convert::Attempts;
 
-/// Stands for a table's own objects, where a partition's number would be.
+/// The partition index under which a commit holds the table's metadata objects.
 pub(crate) const TABLE: PartitionIndex = PartitionIndex(-1);
 
 #[derive(Default)]
 struct Names {
-    /// Of ranges of the log, and of the commits that take them in.
+    /// Names stored by conversions of ranges and by their commits.
     ranges: BTreeMap<TopicPartition, Attempts>,
-    /// Of merges, rebuilds and whatever else replaces files.
+    /// Names stored by merges, rebuilds and other jobs that replace files.
     jobs: Vec<(TopicId, Attempts)>,
     /// Tables that are being rebuilt now.
     rebuilt: Vec<TopicId>,
@@ -24,7 +27,7 @@ struct Names {
 #[derive(Default)]
 pub(crate) struct Held(parking_lot::Mutex<Names>);
 
-/// The names of one job, held while it lives.
+/// The names of one job, held until this is dropped.
 pub(crate) struct Job<'a> {
     held: &'a Held,
     rebuilds: Option<TopicId>,
@@ -40,7 +43,7 @@ impl Drop for Job<'_> {
 }
 
 impl Held {
-    /// A list for the names of one attempt at a range; it replaces the one before.
+    /// Starts the list of names for one attempt at a range. It replaces the previous attempt's list.
     pub fn range(&self, id: TopicPartition) -> Attempts {
         let names = Attempts::default();
         self.0.lock().ranges.insert(id, names.clone());
@@ -58,7 +61,7 @@ impl Held {
         Job { held: self, rebuilds: None, names }
     }
 
-    /// The same for a rebuild: the table has one at most.
+    /// Like `job`, for a rebuild. A table has at most one rebuild.
     pub fn rebuild(&self, topic: TopicId) -> Job<'_> {
         let mut job = self.job(topic);
         job.rebuilds = Some(topic);
@@ -66,12 +69,12 @@ impl Held {
         job
     }
 
-    /// A rebuild of the table is under way. One that was stopped and waits to go on is not.
+    /// Whether a rebuild of the table is running. A stopped rebuild that waits to be resumed does not count.
     pub fn is_rebuilt(&self, topic: TopicId) -> bool {
         self.0.lock().rebuilt.contains(&topic)
     }
 
-    /// Whether something of the topic is under way that may still store objects.
+    /// Whether any work on the topic is in progress that may still store objects.
     pub fn has(&self, topic: TopicId) -> bool {
         let all = self.0.lock();
         all.ranges.keys().any(|id| id.topic == topic) || all.jobs.iter().any(|(id, _)| *id == topic)

@@ -1,8 +1,11 @@
-//! Keeps a table's files few and young: merges small ones, takes out what is older than `lake.retention.ms`.
+//! Merges a table's small files and removes those that are older than `lake.retention.ms`.
 //!
-//! Invariants: a new version names exactly the rows of the old one but for those that are too old; it is proposed by the
-//! same compare-and-set as every commit, so that an append in between makes it begin again; files that are replaced stay
-//! until no snapshot needs them, then the sweep has them. Called by the upkeep, on a thread of the pool.
+//! Invariants:
+//! - A new version has exactly the rows of the old one, except the expired rows.
+//! - It is proposed by the same compare-and-set as every commit, so a concurrent append forces a retry.
+//! - Replaced files stay until no snapshot needs them, and are then removed as orphan files.
+//!
+//! Called by the maintenance task, on a thread of the pool.
 
 use crate::cluster::{pauses, role};
 use crate::publish::version_hint;
@@ -29,9 +32,9 @@ use tiering::store::Store;
 use tiering::write::convert::Attempts;
 use tiering::write::shared::{self, Span};
 
-/// Times that a version is built again because an append was faster. From the second on appends wait.
+/// The most attempts at a commit that loses to appends. From the second attempt on, appends wait.
 const TRIES: usize = 5;
-/// Changes of one table in one look: others have their turn before it goes on.
+/// The most changes to one table in one pass, so that other tables get their turn.
 const CHANGES_MAX: usize = 16;
 
 /// What was done to a table.
@@ -41,14 +44,14 @@ pub struct Tidied {
     pub expired: u64,
     /// There is more to do.
     pub is_unfinished: bool,
-    /// URIs of files that cannot be merged with their neighbours: the next look goes on behind them.
+    /// URIs of files that cannot be merged with their neighbours. The next pass skips them.
     pub apart: BTreeSet<String>,
 }
 
-/// Bytes that are merged before they are committed: each commit is a snapshot, which the table's metadata keeps for a day.
+/// Bytes that are merged before they are committed, because each commit adds a snapshot that the metadata keeps for a day.
 const COMMIT_BYTES: i64 = 128 << 20;
 
-/// A table's files that merges or the end of a retention take, and what comes for them.
+/// The files that merges or retention remove from a table, and the files that replace them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Change {
     pub(super) add: Vec<DataFile>,
@@ -67,7 +70,7 @@ impl Change {
         self.add.iter().chain(&self.dead_add).map(|f| f.bytes).sum()
     }
 
-    /// Adds a later merge, which may take what an earlier one made: that never becomes part of the table.
+    /// Adds a later merge. If its input includes an earlier merge's output, that file never becomes part of the table.
     fn and(&mut self, later: Change) {
         let both = [
             (&mut self.add, &mut self.remove, later.add, later.remove),
@@ -88,7 +91,7 @@ struct Files {
 }
 
 impl Files {
-    /// All that a change takes is still there.
+    /// Whether all files that the change removes are still there.
     fn have(&self, change: &Change) -> bool {
         let all = |files: &[Named], gone: &BTreeSet<String>| {
             files.iter().filter(|(_, f)| gone.contains(&f.path)).count() == gone.len()
@@ -96,7 +99,7 @@ impl Files {
         all(&self.table, &change.remove) && all(&self.dead, &change.dead_remove)
     }
 
-    /// As they will be once a change is committed.
+    /// The files as they will be once the change is committed.
     fn after(mut self, change: &Change, store: &Store) -> Files {
         let both = [
             (&mut self.table, &change.add, &change.remove),
@@ -115,13 +118,14 @@ pub(super) struct Tidying<'a> {
     pub(super) lake: &'a Lake,
     pub(super) store: Arc<Store>,
     pub(super) topic: TopicId,
-    /// The term in which the work began.
+    /// The writer term in which the work began.
     pub(super) term: u64,
     pub(super) attempts: Attempts,
     pub(super) stop: &'a StopFlag,
 }
 
-/// Merges and expires until nothing is left to do. `apart` is that of the last look. `None`: the broker stops.
+/// Merges and expires files, up to `CHANGES_MAX` changes. `apart` is the `Tidied::apart` of the last pass. Fails with `Stopped`
+/// if the broker stops.
 pub async fn tidy(
     broker: &Arc<Broker>,
     lake: &Lake,
@@ -135,8 +139,8 @@ pub async fn tidy(
         .await
 }
 
-/// Commits nothing, so that the history begins with the files as they are now: readers of changes who start anew would get
-/// those from before a rebuild.
+/// Makes an empty commit, so that the history begins with the current files. Otherwise new incremental readers would get the
+/// files from before a rebuild.
 pub(crate) async fn begin_history(broker: &Arc<Broker>, lake: &Lake, topic: TopicId, stop: &StopFlag) {
     let Ok(store) = lake.store() else { return };
     let held = lake.held.job(topic);
@@ -153,7 +157,7 @@ pub(crate) async fn begin_history(broker: &Arc<Broker>, lake: &Lake, topic: Topi
     }
 }
 
-/// The data files of a table with what their names say. One with another name is never touched.
+/// A table's data files with their parsed names. A file whose name does not parse is left out, and so is never touched.
 pub(crate) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<Named>, LakeError> {
     let metadata = record::metadata(store, table).await?;
     let Some(current) = metadata.current() else { return Ok(Vec::new()) };
@@ -165,7 +169,7 @@ fn named_one(store: &Store, f: DataFile) -> Option<Named> {
     Some((FileName::parse(&store.path_of(&f.path)?)?, f))
 }
 
-/// Append time in microseconds of a file's oldest row, or of its youngest.
+/// The append time in a file's lower or upper bounds, in microseconds: that of its oldest or its newest row.
 fn append_us(bounds: &BTreeMap<i32, Vec<u8>>) -> Option<i64> {
     let bytes = bounds.get(&id_by_name(tiering::schema::APPEND_TIME))?;
     bytes.first_chunk().map(|b| i64::from_le_bytes(*b))
@@ -175,8 +179,8 @@ fn is_older(f: &DataFile, before_us: i64) -> bool {
     append_us(&f.upper).is_some_and(|us| us < before_us)
 }
 
-/// Rows from this append time on stay, if those from `before_us` on do: a shared file goes as a whole, and while it stays so
-/// does everything that came after its first row, for a partition's rows go from the start only.
+/// Lowers the retention cutoff `before_us` to the first row of each shared file that stays. A shared file is removed only as a
+/// whole, and a partition loses rows only from its start, so all later rows must stay too.
 fn kept_from(files: &[Named], before_us: i64) -> i64 {
     let mut from = before_us;
     loop {
@@ -189,8 +193,8 @@ fn kept_from(files: &[Named], before_us: i64) -> i64 {
     }
 }
 
-/// Files whose youngest row is older than the retention: the oldest ones of each partition, up to an offset that no file
-/// reaches across. `spans` has the ranges of shared files.
+/// Finds the files whose newest row is past the retention: the oldest files of each partition, up to an offset that no file
+/// straddles. `spans` has the ranges of shared files.
 fn too_old(files: &Files, before_us: i64, spans: &BTreeMap<String, Vec<Span>>) -> Change {
     let before_us = kept_from(&files.table, before_us);
     let is_old = |f: &DataFile| is_older(f, before_us);
@@ -203,7 +207,7 @@ fn too_old(files: &Files, before_us: i64, spans: &BTreeMap<String, Vec<Span>>) -
         let old = partition.iter().take_while(|((_, f), _)| is_old(f)).count();
         let (mut goes, stays) = partition.split_at(old);
         let mut start = stays.first().map_or(i64::MAX, |((n, _), _)| n.base);
-        // One that reaches further than what stays begins at stays, too.
+        // A file that reaches past the first kept offset is kept too.
         while let Some(at) = goes.iter().position(|((n, _), _)| n.end > start) {
             let (before, after) = goes.split_at(at);
             start = after.first().map_or(start, |((n, _), _)| n.base);
@@ -270,7 +274,7 @@ impl Tidying<'_> {
                 }
                 Err(CompactError::Stopped) => return Err(Stopped),
                 Err(e) => match e.input().map(|path| self.store.uri(path)) {
-                    // It stays as it is; the others are merged around it.
+                    // The bad file stays as it is, and the others are merged around it.
                     Some(uri) if inputs.iter().any(|(_, f)| f.path == uri) => {
                         self.said_of_input(&table.table, &e);
                         done.apart.insert(uri);
@@ -284,13 +288,13 @@ impl Tidying<'_> {
         Ok(done)
     }
 
-    /// Fails if no commit of this work can count any more.
+    /// Fails if this work can no longer commit, because the table's owner or the writer term has changed.
     pub(super) fn check_charge(&self) -> Result<(), LakeError> {
         let is_in_charge = role::is_in_charge(self.broker, self.topic, self.term);
         is_in_charge.then_some(()).ok_or_else(|| Refused("the table has got another owner".into()))
     }
 
-    /// What the retention takes.
+    /// The change that removes the files past the retention.
     async fn expired(&self, files: &Files, before_us: i64) -> Result<Change, LakeError> {
         let mut spans = BTreeMap::new();
         for (_, f) in files.table.iter().filter(|(n, f)| n.is_shared() && is_older(f, before_us)) {
@@ -301,7 +305,7 @@ impl Tidying<'_> {
         Ok(too_old(files, before_us, &spans))
     }
 
-    /// False: appends were faster, or files were rebuilt or given columns meanwhile, and the next look merges anew.
+    /// Returns false if appends won, or if the inputs were rebuilt or given columns meanwhile. The next pass then merges again.
     async fn commit_merges(&self, merges: Change) -> Result<bool, LakeError> {
         if merges.is_empty() {
             return Ok(true);
@@ -328,7 +332,7 @@ impl Tidying<'_> {
         today: Day,
         apart: &BTreeSet<String>,
     ) -> Option<(Vec<Named>, bool)> {
-        // What is merged needs room for both, until the old ones may go.
+        // A merge needs disk space for both its inputs and its output, until the inputs may be deleted.
         if self.lake.must_pause() {
             return None;
         }
@@ -336,7 +340,7 @@ impl Tidying<'_> {
         if let Some(inputs) = shared().or_else(|| plan(&files.table, today, apart)) {
             return Some((inputs, false));
         }
-        // A rebuild counts on where the files of dead letters end.
+        // Dead letters are not merged during a rebuild, because it relies on where their files end.
         let may_merge = table.rebuild.is_none();
         may_merge.then(|| plan_dead(&files.dead, &files.table, today, apart))?.map(|inputs| (inputs, true))
     }
@@ -349,7 +353,7 @@ impl Tidying<'_> {
         Ok(Files { table: named(&self.store, table).await?, dead })
     }
 
-    /// Stores one file for many.
+    /// Merges the inputs into one stored file.
     async fn merge(
         &self,
         table: &LakeTable,
@@ -377,7 +381,7 @@ impl Tidying<'_> {
         })
     }
 
-    /// None while a rebuild goes on: it would begin anew for each row that goes.
+    /// `None` during a rebuild, because each expired row would make the rebuild start over.
     fn retention_ms(&self) -> Option<i64> {
         let entry: Arc<TopicEntry> = self.broker.topics.by_id(self.topic)?;
         Some(entry.config.load().lake_retention_ms)
@@ -395,7 +399,7 @@ impl Tidying<'_> {
         }
     }
 
-    /// Makes the change the next version of the table. False: appends were faster each time, the next look tries again.
+    /// Commits the change as the table's next version. Returns false if appends won each time; the next pass tries again.
     pub(super) async fn commit(&self, change: Change) -> Result<bool, LakeError> {
         let turn = self.lake.turn(self.topic);
         let mut held = None;
@@ -433,7 +437,7 @@ impl Tidying<'_> {
                 Answer::Conflict => continue,
                 Answer::Refused => return Err(Refused("the commit was refused".into())),
                 Answer::Done => {}
-                // The record tells; if it has moved on already nobody can say, and the next look begins anew.
+                // The Raft record shows the outcome, unless it has already moved on. Then the next pass starts over.
                 Answer::Unknown if record.is_none_or(|r| r.metadata != metadata) => {
                     return Err(Retry("it is unknown whether the commit succeeded".into()));
                 }
@@ -520,8 +524,8 @@ mod tests {
         assert_eq!((all.bytes(), all.dead_add.len(), all.dead_remove.len()), (2, 1, 1));
     }
 
-    /// `too_old` without `kept_from`: rows would go from the middle of a partition, and what the table says of its first offset
-    /// would be wrong for those that are left before.
+    /// Without `kept_from`, `too_old` would remove rows from the middle of a partition, and the table's first offset would be
+    /// wrong for the earlier rows that remain.
     #[test]
     fn what_came_after_the_rows_of_a_shared_file_stays_as_long_as_that_does() {
         let append_time = id_by_name(tiering::schema::APPEND_TIME);

@@ -1,5 +1,7 @@
-//! Maintenance of tables. `task` is the loop: `merge` compacts small files and applies retention, `widen` fills new columns, and
-//! `orphans` removes the files that nothing refers to and that are not `held`.
+//! Maintenance of tables.
+//!
+//! `task` is the loop: `merge` compacts small files and applies retention, `widen` fills new columns, and `orphans` removes the
+//! files that nothing refers to and that are not `held`. `begin_again` replaces a lost table on request.
 
 pub mod begin_again;
 pub(crate) mod held;

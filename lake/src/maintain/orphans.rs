@@ -1,8 +1,12 @@
-//! Removes files that no table needs, and the files of dropped tables.
+//! Removes orphan files (a "sweep") and the files of dropped tables.
 //!
-//! Invariants: no file is removed that a broker may still commit. A home knows these by itself. In a shared lake the order
-//! proves it, without a clock: files are listed, brokers that cannot be asked lose their terms, the others say what they hold, and
-//! the table is read last. So the sweep of an owner that was replaced meanwhile does no harm. Called by the upkeep.
+//! Invariants:
+//! - No file is removed that a broker may still commit. A sole writer knows these files by itself.
+//! - In a shared lake the order of steps ensures that, without a clock: files are listed, brokers that cannot be asked lose their
+//!   writer terms, the others report the files that they hold, and the table is read last. So a sweep is harmless even if the
+//!   table's owner changed meanwhile.
+//!
+//! Called by the maintenance task.
 
 use crate::cluster::questions::{Holding, Question};
 use crate::cluster::role;
@@ -22,10 +26,10 @@ use tiering::store::Store;
 
 /// Metadata files of former versions stay for this long, or for `lake.orphan.age.ms` if that is less.
 const FORMER_MS: i64 = 3_600_000;
-/// What sweeps may remember of all tables together.
+/// The memory limit for what sweeps cache, over all tables.
 const SEEN_BYTES: usize = 16 << 20;
 
-/// What former sweeps read of a table. If there is too much of all, everything is forgotten and read again.
+/// Takes what earlier sweeps read of a table. If the whole cache is over its limit, it is cleared first.
 fn take_seen(lake: &Lake, location: &str) -> Seen {
     let mut all = lake.seen.lock();
     if all.values().map(Seen::bytes).sum::<usize>() > SEEN_BYTES {
@@ -34,8 +38,8 @@ fn take_seen(lake: &Lake, location: &str) -> Seen {
     all.remove(location).unwrap_or_default()
 }
 
-/// What any broker may still commit to a table of a shared lake, of the files that were stored before this call. Afterwards the
-/// image has all that they have let go of. `None`: this broker is not the owner any more, or another one did not answer.
+/// The files stored before this call that any broker may still commit to a table of a shared lake. Afterwards the image has the
+/// commits of all files that they have released. `None` if this broker is no longer the owner, or another did not answer.
 async fn held_anywhere(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<Holding> {
     let ask = async || -> Result<Holding, LakeError> {
         let command = signed(broker.me, broker.epoch, role::term(broker), Command::SweepLakeTable { topic });
@@ -77,7 +81,7 @@ impl Sweeper<'_> {
         (at == location).then(|| (table.version, metadata.clone()))
     }
 
-    /// `held`, and what a rebuild has put on record since it let go of it.
+    /// `held` plus the files that a rebuild has recorded in Raft, which it may no longer hold.
     async fn with_rebuild(&self, mut held: BTreeSet<String>) -> Result<BTreeSet<String>, LakeError> {
         if let Some(table) = self.broker.metadata.image().lake.get(&self.topic) {
             held.extend(rebuild::needed(self.store, table).await?);
@@ -96,7 +100,7 @@ impl Sweeper<'_> {
     }
 
     async fn alone(&self, location: &str, is_dead: bool, seen: &mut Seen) -> Result<Swept, LakeError> {
-        // What a rebuild holds now it may have made its own by the time that the sweep asks.
+        // Keep what is held now, because a rebuild may record and release those files before the sweep asks.
         let kept = self.with_rebuild(self.lake.held.all()).await?;
         let held = || self.lake.held.all().union(&kept).cloned().collect();
         let (current, now_ms) = (|| self.current(location, is_dead), self.broker.clock.now().wall_ms);
@@ -114,7 +118,7 @@ impl Sweeper<'_> {
         let (store, when) = (self.store, (self.broker.clock.now().wall_ms, &self.ages));
         store.sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms)).await?;
         let found = store.list_all(location).await?;
-        // Most sweeps find nothing, and need ask nobody.
+        // Check locally first, because most sweeps find nothing and need not ask other brokers.
         let (held, current) = (self.lake.held.of(self.topic), self.current(location, is_dead));
         let found = unused(store, found, &held, current, when, (seen, self.stop)).await?;
         if found.is_empty() {
@@ -128,7 +132,8 @@ impl Sweeper<'_> {
     }
 }
 
-/// Sweeps a table and its dead letters. `Ok(None)`: it has to be done again later. An error of `None`: the broker stops.
+/// Sweeps a table and its dead letters. `Ok(None)` means that it must be repeated later. Fails with `Stopped` if the broker
+/// stops.
 pub async fn table(
     broker: &Broker,
     lake: &Lake,
@@ -149,8 +154,9 @@ pub async fn table(
     Ok(more.map(|more| Swept { objects: swept.objects + more.objects, bytes: swept.bytes + more.bytes }))
 }
 
-/// Removes only what was listed while the place was still the dropped table's: by the time that a slow broker removes files, the
-/// next owner may have freed the place for a new table. `None`: somebody may still store files there.
+/// Empties a dropped table's location in a shared lake. Removes only files that were listed while the location was still that
+/// table's, because the next owner may free it for a new table before a slow broker removes them. `None` if some broker may still
+/// store files there.
 async fn empty_shared(
     broker: &Broker,
     lake: &Lake,
@@ -171,7 +177,7 @@ async fn empty_shared(
     }
 }
 
-/// Removes a dropped table's files, then its record. What is left is for the next look.
+/// Removes a dropped table's files, then its Raft record. Whatever remains is left to the next pass.
 pub async fn dropped(
     broker: &Broker,
     lake: &Lake,
@@ -188,6 +194,6 @@ pub async fn dropped(
         let Some(removed) = removed else { return Ok(()) };
         tracing::info!("lake: deleted {removed} files of the dropped table at {location}");
     }
-    // A late copy would free the place for another table while the next attempt empties it.
+    // Use `role::propose`: a late copy of the command would free the location for another table while a retry empties it.
     accepted(role::propose(broker, lake, term, Command::ForgetLakeTable { topic }).await.map(|a| a.outcome))
 }

@@ -1,9 +1,12 @@
-//! Looks after the tables that this broker owns and that have changed: what nothing refers to any more is removed, small files
-//! become large ones, old rows go.
+//! The maintenance task: for each changed table that this broker owns, removes orphan files, merges small files and expires rows.
 //!
-//! Invariants: runs on the lake's pool, one table at a time; a table whose version is the one that was looked after last
-//! and that left nothing behind is not looked at again; a failure of one table is counted and stops no other. Started and
-//! ended with the broker by `run`.
+//! Invariants:
+//! - The work runs on the lake's pool, one table at a time.
+//! - A table with an unchanged version and no leftover work is skipped until `lake.orphan.age.ms` has passed, unless it has a
+//!   retention.
+//! - A failure of one table is counted and stops no other.
+//!
+//! Spawned by `crate::start`.
 
 use crate::cluster::role;
 use crate::maintain::merge::{Tidied, tidy};
@@ -22,21 +25,21 @@ use tiering::pool::StopFlag;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// Files that could not be merged are tried again after this long: somebody may have restored them.
+/// Files that could not be merged are retried after this long, because an operator may have restored them.
 const APART_MS: i64 = 86_400_000;
 
-/// When a table is due again: at another version, or when what is young now will be old.
+/// When a table is due again: at another version, or at `again_ms`, when its recent orphan files are old enough to remove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Looked {
     version: u64,
     again_ms: i64,
 }
 
-/// What came of a look at a table.
+/// The result of maintaining a table once.
 struct Look {
     swept: Swept,
     tidied: Tidied,
-    /// Nothing failed or is left to do; otherwise the next pass looks again.
+    /// Nothing failed or is left to do; otherwise the next pass visits the table again.
     is_done: bool,
 }
 
@@ -50,11 +53,11 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
 async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
     let every = Duration::from_millis(broker.config.lake.upkeep_interval_ms);
     let mut looked: BTreeMap<TopicId, Looked> = BTreeMap::new();
-    // A table of very many objects takes long to remove, others need not wait for it.
+    // Dropped tables are removed in tasks of their own, because a table with many objects takes long.
     let mut removals: BTreeMap<TopicId, JoinHandle<()>> = BTreeMap::new();
-    // So does giving the older files of a large table a column that they lack.
+    // The same goes for adding a column to the older files of a large table.
     let mut fillings: BTreeMap<TopicId, JoinHandle<()>> = BTreeMap::new();
-    // Files that cannot be merged, and since when some are known: they would use up the attempts of every look.
+    // Files that cannot be merged, and since when. They are remembered because they would use up the attempts of every pass.
     let mut apart: BTreeMap<TopicId, (i64, BTreeSet<String>)> = BTreeMap::new();
     let mut is_unfinished = false;
     loop {
@@ -69,7 +72,7 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
         forget_gone(&lake, &image);
         removals.retain(|_, r| !r.is_finished());
         fillings.retain(|_, r| !r.is_finished());
-        // What is under way ends first: nothing may be stored after the removal.
+        // Work in progress must end first, because nothing may be stored after the removal.
         let is_due =
             |id: &TopicId, t: &LakeTable| t.dropped && !lake.held.has(*id) && !removals.contains_key(id);
         let due: Vec<_> = image.lake.iter().filter(|(id, t)| is_due(id, t) && owns(id)).collect();
@@ -83,7 +86,7 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
             let expires = broker.topics.by_id(*id).is_some_and(|t| t.config.load().lake_retention_ms >= 0);
             let is_due =
                 expires || looked.get(id).is_none_or(|l| l.version != table.version || now_ms >= l.again_ms);
-            // A setting may have left columns out, and wants them again.
+            // Even an unchanged table may need filling, because a config may now want columns that it left out before.
             if is_due || widen::is_due(&broker, *id, table) {
                 let fill = || tokio::spawn(complete(broker.clone(), lake.clone(), *id));
                 fillings.entry(*id).or_insert_with(fill);
@@ -115,7 +118,7 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
     }
 }
 
-/// Forgets what is remembered of tables that are no more.
+/// Drops the cached state of tables that no longer exist.
 fn forget_gone(lake: &Lake, image: &metadata::Image) {
     let places =
         |t: &LakeTable| [Some(t.location.clone()), t.dead_letters.as_ref().map(|d| d.location.clone())];
@@ -145,7 +148,7 @@ fn count_swept(broker: &Broker, table: &LakeTable, swept: Swept) {
     broker.metrics.lake.swept(swept.objects, swept.bytes);
 }
 
-/// Proves a few rows of one table that is chosen at random. False: the broker stops.
+/// Verifies a few rows of one randomly chosen table. Returns false if the broker stops.
 async fn look_closely(broker: &Arc<Broker>, lake: &Arc<Lake>) -> bool {
     let (rows, id) = (broker.config.lake.sample_rows, broker.fresh_uuid().0);
     let [a, b] = [id.first_chunk(), id.last_chunk()].map(|c| u64::from_be_bytes(*c.unwrap_or(&[0; 8])));
@@ -184,7 +187,7 @@ async fn look_closely(broker: &Arc<Broker>, lake: &Arc<Lake>) -> bool {
     true
 }
 
-/// Runs a job in the slot of upkeep.
+/// Runs a job in the pool's slot for maintenance.
 async fn on_the_pool<T: Send + 'static>(
     lake: &Lake,
     job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
@@ -196,7 +199,7 @@ async fn on_the_pool<T: Send + 'static>(
     told.await.unwrap_or_else(|_| Err(Retry("it was interrupted".into())))
 }
 
-/// Sees to it that no file of a table lacks a column that it should have.
+/// Adds the missing columns to a table's files.
 async fn complete(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId) {
     let is_due =
         || broker.metadata.image().lake.get(&topic).is_some_and(|t| widen::is_due(&broker, topic, t));
@@ -214,7 +217,7 @@ async fn complete(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId) {
     }
 }
 
-/// Removes a dropped table, and says so if that fails: the next look tries again.
+/// Removes a dropped table. A failure is reported, and the next pass tries again.
 async fn remove(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId, table: Arc<LakeTable>) {
     let term = role::term(&broker);
     if let Err(e) = orphans::dropped(&broker, &lake, topic, &table).await {
@@ -222,7 +225,7 @@ async fn remove(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId, table: Arc
     }
 }
 
-/// Sweeps one table on the pool.
+/// Runs `sweep_and_tidy` for one table on the pool.
 async fn look_after(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
@@ -235,8 +238,8 @@ async fn look_after(
     on_the_pool(lake, async move || sweep_and_tidy(&broker, &of, topic, &location, apart, &stop).await).await
 }
 
-/// Sweeps a table, then merges and expires. A sweep needs every object and snapshot, so it may fail where the rest does not:
-/// that is counted, and the look is not done.
+/// Removes a table's orphan files, then merges and expires. The sweep needs every object and snapshot, so it may fail where the
+/// rest does not. Such a failure is counted and leaves `is_done` false.
 async fn sweep_and_tidy(
     broker: &Arc<Broker>,
     lake: &Lake,

@@ -1,10 +1,14 @@
-//! Gives a table's older files the columns that they lack, so that a column's plain name has every row's value.
+//! Adds missing columns to a table's older files ("fills" them), so that a column's plain name has every row's value.
 //!
-//! Invariants: a file is replaced by one with the same rows and more columns, in commits of their own; the commit after
-//! which no file lacks a column gives it the name that it waits for (`commit::write`); a kill loses the files under way and
-//! nothing else. Rows that need a wider column wait until a table below `WAIT_BYTES` has it everywhere, so that no reader
-//! sees a sum without them; larger tables show them at once and say what is missing. Only the table's owner fills, on a
-//! thread of its own. Called before rows are committed and by the upkeep.
+//! Invariants:
+//! - A file is replaced by one with the same rows and more columns, in commits that do nothing else.
+//! - A column gets its final name in the commit after which no file lacks it (`commit::write`).
+//! - A kill loses only the files in progress.
+//! - In a table of up to `WAIT_BYTES`, rows that need a wider column wait until every file has it, so that no reader sees a
+//!   partial sum. Larger tables show the rows at once and say what is missing.
+//! - Only the table's owner fills, on a separate thread.
+//!
+//! Called before rows are committed, and by the maintenance task.
 
 use super::merge::{Change, Tidying, named};
 use crate::cluster::questions::Question;
@@ -28,26 +32,26 @@ use tiering::rewrite::fill::{FillError, Wanted};
 use tiering::store::Store;
 use tokio::sync::oneshot;
 
-/// Bytes of files up to which new rows wait for the older ones.
+/// The largest table, in bytes of data files, in which new rows wait for the older files to be filled.
 pub const WAIT_BYTES: i64 = 4 << 30;
 /// Bytes of files that one commit replaces.
 const COMMIT_BYTES: i64 = 1 << 30;
-/// Why a version was not stored, if the table's older files need another column first: nothing failed, it is tried again.
+/// Why a version was not stored if the table's older files need another column first. It is retried and is no failure.
 const WIDER: &str = "a column has just got a wider type";
-/// Times that files were merged just when they were to be filled.
+/// The most retries after files were merged while they were being filled.
 const TRIES: usize = 8;
 
-/// What a file lacks of a table's columns.
+/// The table's columns that a file lacks.
 pub fn lacking(all: &Columns, f: &DataFile) -> Vec<Column> {
     all.lacking(|id| f.value_counts.contains_key(&id)).into_iter().cloned().collect()
 }
 
-/// How a topic's values become columns today.
+/// The topic's current format, which says how its values become columns.
 pub fn format_of(broker: &Broker, topic: TopicId) -> Arc<Format> {
     broker.topics.by_id(topic).map(|t| t.config.load().lake_format.clone()).unwrap_or_default()
 }
 
-/// The same of those columns that the topic's format fills.
+/// Like `lacking`, but only the columns that the topic's format fills.
 fn to_fill(format: &Format, all: &Columns, f: &DataFile) -> Vec<Column> {
     let mut lacks = lacking(all, f);
     if !lacks.is_empty() {
@@ -57,8 +61,8 @@ fn to_fill(format: &Format, all: &Columns, f: &DataFile) -> Vec<Column> {
     lacks
 }
 
-/// Whether some files may lack a column that they should have. The table of a deleted topic stays as it is: how its values
-/// became columns is known no more.
+/// Whether some files may lack a column that they should have. The table of a deleted topic stays as it is, because its format is
+/// no longer known.
 pub fn is_due(broker: &Broker, topic: TopicId, t: &LakeTable) -> bool {
     if broker.topics.by_id(topic).is_none() {
         return false;
@@ -71,8 +75,8 @@ pub fn is_due(broker: &Broker, topic: TopicId, t: &LakeTable) -> bool {
     all.living().any(|c| c.is_open && !left_out.contains(&c.id))
 }
 
-/// Has the older files of a small table filled before rows are committed. True: some still lack a column, and the new
-/// rows are to be shown all the same.
+/// Has the owner fill the older files of a small table before rows are committed. Returns true if some files still lack a column
+/// and the new rows must be shown anyway.
 pub async fn before_rows(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<bool, LakeError> {
     let record = || broker.metadata.image().lake.get(&topic).cloned();
     let is_due = |t: &Arc<LakeTable>| is_due(broker, topic, t);
@@ -84,7 +88,8 @@ pub async fn before_rows(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId)
     loop {
         let filled = match metadata::lake::owners::owner(&broker.metadata.image(), topic) {
             Some(owner) if owner == broker.me => {
-                // A thread gets no higher priority than the one that starts it, and that of commits is low.
+                // Start from the main runtime, because a thread gets no higher priority than its parent, and that of commits is
+                // low.
                 let (b, l) = (broker.clone(), lake.clone());
                 let filled = lake.runtime.spawn(async move { fill_here(&b, &l, topic).await });
                 filled.await.unwrap_or(Filled::Elsewhere)
@@ -103,7 +108,7 @@ pub async fn before_rows(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId)
     }
 }
 
-/// How far the owner of a table is with its older files.
+/// The owner's progress in filling a table's older files.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Filled {
     Done,
@@ -125,16 +130,16 @@ async fn fill_here(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Fi
     }
 }
 
-/// Fills a table's files because another broker's rows wait for that. It goes on after the answer `Busy`.
+/// Fills a table's files because another broker's rows wait for that. The fill continues after the answer `Busy`.
 pub async fn for_another(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Filled {
     if !role::owns(broker, topic) {
         return Filled::Elsewhere;
     }
-    // A fill that has begun has a thread of its own, and one that still waits for its slot is given up.
+    // On a timeout, a fill that has begun continues on its own thread, and one that still waits for a slot is dropped.
     tokio::time::timeout(SOON, fill_here(broker, lake, topic)).await.unwrap_or(Filled::Busy)
 }
 
-/// Fills a table's files on a thread of this pool; how many were replaced. An error of `None`: the broker stops.
+/// Fills a table's files on a thread of `pool`; returns how many were replaced. Fails with `Stopped` if the broker stops.
 pub async fn on_a_thread(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
@@ -149,7 +154,7 @@ pub async fn on_a_thread(
     told.await.unwrap_or_else(|_| Err(Retry("it was interrupted".into())))
 }
 
-/// Asks for the columns that a table of format version 1 needs to be whole; each is asked for once.
+/// Adds the columns that a table of format version 1 needs to be complete. Each is proposed only once.
 pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Result<(), LakeError> {
     let source = columns::TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
     let (all, passed) = source.columns();
@@ -181,13 +186,13 @@ async fn widen(
 }
 
 async fn run(t: &Tidying<'_>) -> Result<usize, LakeError> {
-    // Files that cannot be read: the others are filled without them.
+    // `apart` has the files that cannot be read; the others are filled without them.
     let (mut apart, mut replaced, mut tries) = (BTreeSet::new(), 0, 0);
     loop {
         let image = t.broker.metadata.image();
         let is_due = |table: &&Arc<LakeTable>| is_due(t.broker, t.topic, table);
         let Some(table) = image.lake.get(&t.topic).filter(is_due) else {
-            // Readers of changes who start anew are to find the files that are complete now, also if no rows come.
+            // An empty commit lets new incremental readers start from the filled files, even if no more rows come.
             if replaced > 0 {
                 t.commit(Change::default()).await?;
             }
@@ -215,7 +220,7 @@ async fn run(t: &Tidying<'_>) -> Result<usize, LakeError> {
                     change.remove.insert(file.1.path.clone());
                 }
                 Err(FillError::Stopped) => return Err(Stopped),
-                // Merged meanwhile, or really gone: the next look tells.
+                // The file was merged meanwhile or is really gone; the next attempt shows which.
                 Err(FillError::Gone(_)) if tries < TRIES => tries += 1,
                 Err(e @ (FillError::Gone(_) | FillError::Parquet(..) | FillError::Arrow(..))) => {
                     let why =
@@ -227,19 +232,19 @@ async fn run(t: &Tidying<'_>) -> Result<usize, LakeError> {
                 Err(e) => return Err(e.into()),
             }
         }
-        // No reader sees a column that lacks older values: it is filled again, together with a wider one.
+        // If older values do not fit, add a wider column and fill again, so that no reader sees a column without them.
         if format.infers() && columns::widen(t.broker, &t.store, t.topic, &unfit).await? {
             continue;
         }
         let n = change.add.len();
-        // A commit without files may be what the names wait for.
+        // Commit even without files, because columns may be waiting for a commit to get their names.
         let is_last = some.is_empty();
         if n > 0 || (is_last && apart.is_empty()) {
             match t.commit(change).await {
                 Ok(true) => replaced += n,
                 Ok(false) if tries < TRIES => tries += 1,
                 Ok(false) => return Err(Conflict("the table changed during each attempt".into())),
-                // A merge may have taken what was to be replaced.
+                // A merge may have removed the files that were to be replaced.
                 Err(e) if e != Stopped && tries < TRIES => tries += 1,
                 Err(e) => return Err(e),
             }
@@ -263,7 +268,7 @@ async fn filled(
     fill(file, &path, &wanted, &t.store, &t.attempts, t.stop).await
 }
 
-/// Gives files that are about to be added the columns that came while they were written.
+/// Fills files that are about to be committed with the columns that were added while they were written.
 pub async fn complete(
     broker: &Broker,
     store: &Arc<Store>,

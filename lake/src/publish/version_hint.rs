@@ -1,8 +1,11 @@
 //! Copies of table versions for readers without a catalog: `v<N>.metadata.json` and `version-hint.text`.
 //!
-//! Invariants: best effort, nothing of ours reads them; the hint of a table never goes back while this broker runs,
-//! however the copies of two commits overlap, and one that another broker's commit has overtaken is written again.
-//! Called after each commit, by the tier link and the upkeep.
+//! Invariants:
+//! - The copies are best effort, and no commit depends on them.
+//! - A table's hint never goes back while this broker runs, however the copies of two commits overlap.
+//! - A hint that another broker's commit has overtaken is written again.
+//!
+//! Called after each commit, by the lake write task, maintenance and rebuilds.
 
 use crate::Lake;
 use lipno_broker::broker::Broker;
@@ -17,18 +20,18 @@ use tokio::sync::Mutex;
 
 /// Copies kept for readers that still hold an older hint.
 const KEPT: u64 = 20;
-/// A version hint is a number.
+/// The size limit of a version hint, which is only a number.
 const HINT_BYTES_MAX: u64 = 64;
-/// Older ones are removed every so many versions.
+/// Old copies are removed once per this many versions.
 const REMOVED: u64 = 16;
-/// A table that is committed to during each of so many copies gets a new hint soon anyway.
+/// The most attempts of `mend`. A table that gets a commit during each of them will get a new hint soon anyway.
 const MENDS_MAX: usize = 3;
 
 /// The version that was copied last, by the table's location.
 #[derive(Default)]
 pub struct Copies(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<u64>>>>);
 
-/// Whether a copy from before the start lacks bytes: copies are not synced, so a power cut may keep the hint alone.
+/// Whether a copy from before the start is incomplete. Copies are not synced, so after a power cut only the hint may survive.
 async fn is_torn(store: &Store, location: &str, version: u64) -> bool {
     if !store.is_folder() {
         return false;
@@ -37,7 +40,7 @@ async fn is_torn(store: &Store, location: &str, version: u64) -> bool {
     !copy.is_ok_and(|bytes| serde_json::from_slice::<serde::de::IgnoredAny>(&bytes).is_ok())
 }
 
-/// Copies a version that has just become the table's, and that of its dead letters if it changed them. A failure is counted.
+/// Copies a newly committed version, and that of the dead letters if the commit changed them. A failure is counted.
 pub async fn publish(
     broker: &Broker,
     lake: &Lake,
@@ -62,8 +65,8 @@ pub async fn publish(
     }
 }
 
-/// Makes up for copies that failed, that a kill cut short, or whose hint a slower broker has replaced: readers without a catalog
-/// would stay behind until the next commit. False if that fails, which is counted.
+/// Repairs copies that failed, were interrupted by a kill, or whose hint a slower broker has replaced, because readers without a
+/// catalog would otherwise lag until the next commit. Returns false on a failure, which is counted.
 pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -> bool {
     let record =
         || broker.metadata.image().lake.get(&topic).filter(|t| !t.metadata.is_empty() && !t.dropped).cloned();
@@ -80,7 +83,8 @@ pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -
         let Some(table) = record() else { return true };
         let mut is_copied = one(&table.location, &table.metadata, table.version).await;
         if let Some(dead) = &table.dead_letters {
-            // Most commits leave dead letters as they are: with the table's version, every look would copy them again.
+            // Use the dead letters' own version: most commits leave them unchanged, so with the table's each pass would copy
+            // them.
             let version = layout::parse_metadata_file(&dead.metadata).unwrap_or(table.version);
             is_copied &= one(&dead.location, &dead.metadata, version).await;
         }
@@ -93,7 +97,8 @@ pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -
 }
 
 impl Copies {
-    /// What was copied there may be of a table that another broker has removed since, and the next one begins at version 1.
+    /// Forgets a table's last copied version, because another broker may have removed the table, and a new one at the same
+    /// location begins at version 1.
     pub fn forget(&self, table: &LakeTable) {
         let mut all = self.0.lock();
         all.remove(&table.location);
@@ -122,14 +127,14 @@ impl Copies {
         if former / REMOVED == version / REMOVED {
             return Ok(());
         }
-        // Many at once, which is one request.
+        // Delete many at once, because that takes only one request.
         let first = (former / REMOVED * REMOVED).saturating_sub(KEPT) + 1;
         let old = version.saturating_sub(KEPT).min(former);
         let copies: Vec<String> = (first..=old).map(|v| layout::metadata_copy(location, v)).collect();
         if copies.is_empty() { Ok(()) } else { store.delete_all(copies).await.map_err(LakeError::from) }
     }
 
-    /// Copies a table's current version if the hint is behind: a copy may have failed, or been cut short by a kill.
+    /// Copies a table's current version if the hint is behind, because a copy may have failed or been interrupted by a kill.
     pub async fn catch_up(
         &self,
         store: &Store,
@@ -146,18 +151,18 @@ impl Copies {
             Some(v) if v == version && *last == 0 && is_torn(store, location, v).await => None,
             copied => copied,
         };
-        // Without a hint, what is remembered is of a dropped table at the same place.
+        // If there is no hint, the remembered version belongs to a dropped table at the same location.
         if copied.is_some_and(|v| v == version || (v > version && *last >= version)) {
             *last = version.max(*last);
             return Ok(());
         }
-        // What an earlier life copied goes with the next ones.
+        // Continue from the hint, so that the copies of an earlier run are removed with the next batch.
         *last = copied.filter(|v| *v < version).unwrap_or_default();
         drop(last);
         self.copy(store, location, version, bytes().await?).await
     }
 
-    /// Forgets tables that are no more.
+    /// Forgets tables that no longer exist.
     pub fn retain(&self, is_there: impl Fn(&str) -> bool) {
         self.0.lock().retain(|location, _| is_there(location));
     }
@@ -184,7 +189,7 @@ mod tests {
         let there = |v: u64| dir.path().join(layout::metadata_copy("ns/t", v)).exists();
         let oldest = (1..=100).find(|v| there(*v)).unwrap();
         assert!((65..=80).contains(&oldest) && (oldest..=100).all(there), "{oldest}");
-        // After a start: the copy of version 101 was cut short by a kill.
+        // After a restart: a kill interrupted the copy of version 101.
         let again = Copies::default();
         let bytes = async || Ok(bytes::Bytes::from_static(b"{}"));
         again.catch_up(&store, "ns/t", 101, bytes).await.unwrap();
@@ -224,7 +229,7 @@ mod tests {
     async fn copies_of_versions_that_come_now_and_then_go_as_well() {
         let dir = tempfile::tempdir().unwrap();
         let (store, copies) = (Store::open(dir.path()).unwrap(), Copies::default());
-        // Those of dead letters: only some commits of a table have any.
+        // The versions of dead letters have gaps, because only some commits of a table add any.
         for version in (1..400).step_by(2) {
             copies.copy(&store, "ns/t__dlq", version, "{}".into()).await.unwrap();
         }

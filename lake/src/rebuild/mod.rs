@@ -1,9 +1,13 @@
-//! Rebuilds a table in the topic's present format: `lipno lake rebuild`.
+//! Rebuilds a table in the topic's current format: `lipno lake rebuild`.
 //!
-//! Invariants: the table is untouched until one commit takes the new files in and the old ones out; what is done is kept in
-//! Raft again and again, so that a rebuild that was stopped, by whatever, goes on where it was; rows come from the log as
-//! far as it goes back, those before from the files that have them; a file without the values stays as it is. Appends and
-//! merges go on meanwhile. Called by the HTTP listener, on a thread of low priority.
+//! Invariants:
+//! - The table is untouched until one commit adds the new files and removes the old ones.
+//! - Progress is recorded in Raft regularly, so that an interrupted rebuild resumes where it was.
+//! - Rows come from the log as far back as it goes, and older rows from the table's files.
+//! - A file without the records' values stays as it is.
+//! - Appends and merges continue meanwhile.
+//!
+//! Called by the HTTP API, on a low-priority thread.
 
 mod next;
 mod place;
@@ -42,34 +46,34 @@ use tiering::write::convert::{Attempts, Converted, Range};
 use tiering::write::shared::{self, SharedError};
 pub use types::rebuild;
 
-/// Times that the table changed just when it was to be replaced, or that a file was merged just when it was to be read.
+/// The most retries after the table changed during the swap, or a file was merged before it could be read.
 const TRIES: usize = 20;
 
-/// Times that it begins anew by itself.
+/// The most times that a rebuild starts from scratch by itself.
 const BEGINNINGS: usize = 5;
 
-/// What a rebuild came to.
+/// The result of a rebuild.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Rebuilt {
     pub topic: String,
     pub table: String,
     /// The table's version with the new files.
     pub version: u64,
-    /// Rows that were written anew, by this run.
+    /// Rows that this run rewrote.
     pub rows: u64,
     /// New files, and old ones that they replace.
     pub files: usize,
     pub replaced: usize,
-    /// Old files that could not be read in another way: they have no values.
+    /// Old files that stay, because they lack the records' values.
     pub kept: usize,
 }
 
-/// Why a rebuild did not come to its end.
+/// Why a rebuild did not finish.
 enum Stop {
     Failed(String),
     /// A merge has replaced a file that was to be read.
     Merged,
-    /// Something is no more as it was when the rebuild began: it must begin anew.
+    /// Something has changed since the rebuild began, so it must start over.
     Anew(&'static str),
 }
 
@@ -90,7 +94,7 @@ struct Job<'a, P> {
     store: Arc<Store>,
     topic: &'a Arc<TopicEntry>,
     logs: Arc<[Log]>,
-    /// The term in which this attempt began.
+    /// The writer term in which this attempt began.
     term: u64,
     format: Arc<Format>,
     attempts: Attempts,
@@ -98,13 +102,13 @@ struct Job<'a, P> {
     shadow: LakeRebuild,
     base: Option<Arc<Base>>,
     held: Held,
-    /// Append times of each partition's rows so far.
+    /// The append time that each partition's rebuilt rows have reached.
     floors: BTreeMap<i32, i64>,
     rows: u64,
     progress: P,
 }
 
-/// Writes a table's files anew, or goes on with that.
+/// Rewrites a table's files, or resumes doing so.
 async fn rewrite(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
@@ -113,7 +117,7 @@ async fn rewrite(
     is_stopped: impl Fn() -> bool,
     mut progress: impl FnMut(Progress),
 ) -> Result<Rebuilt, String> {
-    // Until the end: what is stored is protected by name first, and by the record later.
+    // Held until the end: a stored file is protected first by its held name, and later by the Raft record.
     let held = lake.held.rebuild(topic.id);
     let mut begun = 0;
     loop {
@@ -154,7 +158,7 @@ async fn rewrite(
     }
 }
 
-/// Gives up what was rebuilt so far. False: there was nothing.
+/// Discards the rebuild's progress. Returns false if there was no rebuild.
 pub async fn cancel(broker: &Broker, topic: &TopicEntry) -> Result<bool, LakeError> {
     let image = broker.metadata.image();
     let Some(r) = image.lake.get(&topic.id).and_then(|t| t.rebuild.as_ref()) else { return Ok(false) };
@@ -212,9 +216,9 @@ struct View {
     partitions: BTreeMap<i32, Known>,
     /// Files with rows of several partitions, and how many ranges each has.
     shared: BTreeMap<String, usize>,
-    /// In a shared lake, the append time that the next rows of each partition will not be before.
+    /// In a shared lake, the earliest append time that each partition's next rows can get.
     last_append_ms: BTreeMap<i32, i64>,
-    /// The append time of each file's youngest row, by its URI.
+    /// The append time of each file's newest row, by its URI.
     youngest_ms: BTreeMap<String, i64>,
 }
 
@@ -231,7 +235,7 @@ fn by_partition(files: Vec<Named>) -> BTreeMap<i32, Vec<Named>> {
 impl<P: FnMut(Progress)> Job<'_, P> {
     async fn run(&mut self, is_stopped: impl Fn() -> bool) -> Result<Rebuilt, Stop> {
         for _ in 0..TRIES {
-            // What is done is made last, however it ended.
+            // Record the progress even after a failure.
             let all = self.all(&is_stopped).await;
             let lasts = self.make_last().await;
             all.and(lasts)?;
@@ -242,10 +246,10 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         Err("the table changed each time that its files were to be replaced. Run it again to continue".into())
     }
 
-    /// Rebuilds all that the table has.
+    /// Rebuilds all rows of the table.
     async fn all(&mut self, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
         let mut seen = self.view().await?;
-        // Before hours of work: rows may have gone while the rebuild was stopped.
+        // Check before hours of work, because rows may have expired while the rebuild was stopped.
         let ours = self.files().await?;
         self.outlived(&seen, &ours).await?;
         self.resume_times(&seen, ours).await?;
@@ -277,14 +281,14 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             return Err("the table has got another owner. Run it again to continue".into());
         }
         role::unread(&self.broker.metadata.image(), self.topic.id).map_or(Ok(()), Err)?;
-        // Else new rows and this would give each other's columns new names in turns.
+        // With different formats, new rows and the rebuild would keep renaming each other's columns.
         match self.topic.config.load().lake_format == self.format {
             true => Ok(()),
             false => Err(Stop::Anew(CHANGED)),
         }
     }
 
-    /// Says at which partition it is, from 1.
+    /// Reports progress; `partition` counts from 1.
     fn tell(&mut self, partition: usize) {
         let (partitions, rows) = (self.topic.count() as usize, self.rows);
         (self.progress)(Progress { partition, partitions, rows });
@@ -329,7 +333,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         Ok(View { table, partitions, shared, last_append_ms, youngest_ms })
     }
 
-    /// Files with their ranges: a shared one stands there once for each, and is counted.
+    /// Lists a shared file once for each of its ranges. Also returns how many ranges each shared file has.
     async fn parted(&self, files: Vec<Named>) -> Result<(Vec<Named>, BTreeMap<String, usize>), Stop> {
         let (mut out, mut shared) = (Vec::with_capacity(files.len()), BTreeMap::new());
         for (name, file) in files {
@@ -345,14 +349,14 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             shared.insert(file.path.clone(), spans.len());
             for s in spans {
                 let of = FileName { partition: s.partition, base: s.base, end: s.end, ..name };
-                // The rest is of all partitions.
+                // The file's other fields are left out, because they cover all of its partitions.
                 out.push((of, DataFile { path: file.path.clone(), ..DataFile::default() }));
             }
         }
         Ok((out, shared))
     }
 
-    /// Rebuilds one range of a partition and makes it last; false if there is none left.
+    /// Rebuilds one range of a partition and passes it to `keep`; returns false if none is left.
     async fn step(&mut self, seen: &View, log: &Log) -> Result<bool, Stop> {
         let p = log.partition();
         let Some(known) = seen.partitions.get(&p) else { return Ok(false) };
@@ -407,14 +411,14 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         let range = self.range_of_log(seen, log, (start, to), log.glance(start, to)?.append_ms_before);
         let read = |from| seen.chunk_at(log, from, to);
         let done = convert(&range, self.shaper(), &read, &self.store, &self.attempts, self.stop).await;
-        // Retention or compaction took records meanwhile, which the table still has.
+        // Retention or compaction has meanwhile deleted records that the table still has.
         if log.whole_from() > start {
             return Err(Stop::Anew(LOST));
         }
         done.map_err(|e| e.to_string().into())
     }
 
-    /// A partition's part of a shared file without values, as it is.
+    /// Copies a partition's rows unchanged out of a shared file that lacks the records' values.
     async fn extract(&self, table: &LakeTable, of: &Named) -> Result<DataFile, Stop> {
         let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
         let (columns, topic) = (columns::of_table(table), self.topic.id);
@@ -425,7 +429,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         })
     }
 
-    /// `None`: the file has no values, and stays as it is.
+    /// Rebuilds a range from a file. `None` if the file lacks the records' values and so stays as it is.
     async fn read_file(
         &self,
         table: &LakeTable,
@@ -444,7 +448,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         }
     }
 
-    /// What goes out of the table, over all partitions. `None`: some of it is not rebuilt yet.
+    /// The files to remove from the table, over all partitions. `None` if some of their rows are not rebuilt yet.
     fn exchange(&self, seen: &View, ours: &BTreeSet<String>) -> Result<Option<Exchange>, Stop> {
         let (mut all, mut replaced) = (Exchange::default(), BTreeMap::<&str, usize>::new());
         for (p, known) in &seen.partitions {
@@ -462,7 +466,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             all.dead_removed.extend(e.dead_removed);
             all.kept += e.kept;
         }
-        // A shared file goes once the rebuild has all of its ranges.
+        // A shared file is removed only once all of its ranges are rebuilt.
         let is_part = |(path, n): (&&str, &usize)| seen.shared.get(*path).is_some_and(|all| all != n);
         Ok((!replaced.iter().any(is_part)).then_some(all))
     }
@@ -475,7 +479,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         }
     }
 
-    /// Files of the rebuild whose rows `lake.retention.ms` has taken from the table, all of them.
+    /// The rebuild's files whose rows `lake.retention.ms` has all removed from the table. A partly expired file forces a restart.
     async fn outlived(&self, seen: &View, ours: &[Named]) -> Result<BTreeSet<String>, Stop> {
         let (ranges, _) = self.parted(ours.to_vec()).await?;
         let (mut gone, mut stay) = (BTreeSet::new(), BTreeSet::new());
@@ -494,9 +498,9 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         }
     }
 
-    /// Puts the new files in the old ones' place. `None`: the table has moved on, and there is more to rebuild.
+    /// Replaces the old files with the new ones. `None` if the table has moved on and there is more to rebuild.
     async fn swap(&mut self) -> Result<Option<Rebuilt>, Stop> {
-        // Appends wait: else a table that is committed to all the time would never take the new files.
+        // Make appends wait, because otherwise the swap would never win on a table with constant commits.
         let turn = self.lake.turn(self.topic.id);
         let _held = (turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic.id).await);
         let seen = self.view().await?;
@@ -553,7 +557,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     }
 }
 
-/// Paths of everything that a rebuild will need: no sweep of the table may take them.
+/// The paths of all files that a rebuild still needs. They must not be removed as orphan files.
 pub async fn needed(store: &Store, table: &LakeTable) -> Result<BTreeSet<String>, LakeError> {
     let Some(r) = &table.rebuild else { return Ok(BTreeSet::new()) };
     let own = store.list_all(&r.location).await?;

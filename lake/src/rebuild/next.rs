@@ -1,7 +1,11 @@
-//! What a rebuild does next with a partition, and which files of the table its own take the place of.
+//! Decides what a rebuild does next with a partition, and which of the table's files it replaces.
 //!
-//! Invariants: pure functions; a row is rebuilt once, from the log or from the file that has it; where the log takes over,
-//! no file of dead letters reaches across, so that each is replaced as a whole or not at all. Called by the rebuild.
+//! Invariants:
+//! - The functions are pure.
+//! - A row is rebuilt once, either from the log or from the file that has it.
+//! - No file of dead letters straddles the offset where the log takes over, so each is replaced entirely or not at all.
+//!
+//! Called by the rebuild.
 
 use std::collections::BTreeSet;
 use tiering::iceberg::manifest::DataFile;
@@ -24,17 +28,17 @@ pub struct Known {
 pub enum Next {
     /// All that is committed is rebuilt.
     Done,
-    /// From the log.
+    /// Rebuild these offsets from the log.
     Log { start: i64, to: i64 },
-    /// From this file, of which rows below `start` are rebuilt already.
+    /// Rebuild from this file. Its rows below `start` are already rebuilt.
     File { index: usize, start: i64, to: i64 },
-    /// There is nothing up to here.
+    /// There are no rows up to `to`.
     Nothing { to: i64 },
     /// The log has lost rows that were to be rebuilt from it.
     Lost,
 }
 
-/// `at`: next offset of the rebuild; `from_log`: it has begun with the log.
+/// The next step. `at` is the rebuild's next offset, and `from_log` says whether it has already switched to the log.
 pub fn next(known: &Known, at: Option<i64>, from_log: bool) -> Next {
     let first = known.files.first().map_or(known.committed, |(n, _)| n.base);
     let first = first.min(known.log_start.max(known.expired)).min(known.committed);
@@ -60,26 +64,26 @@ pub fn next(known: &Known, at: Option<i64>, from_log: bool) -> Next {
     }
 }
 
-/// A rebuild cannot take the table's place.
+/// Why a rebuild's files cannot replace the table's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unfit {
-    /// A file reaches further than the rebuild does: there is more to rebuild.
+    /// A file ends past the rebuilt offsets, so there is more to rebuild.
     Short,
-    /// A file of dead letters reaches across the place where the log took over: they were merged meanwhile.
+    /// A file of dead letters straddles the offset where the log took over, because files were merged meanwhile.
     Merged,
 }
 
-/// Which files of a table go, and which of the rebuild's come, by their URIs.
+/// The table's files that a rebuild replaces, by their URIs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Exchange {
     pub removed: BTreeSet<String>,
     pub dead_removed: BTreeSet<String>,
-    /// Files of the table that stay, since the rebuild has nothing better.
+    /// How many of the table's files stay, because the rebuild took them over unchanged.
     pub kept: usize,
 }
 
-/// What partition's files a rebuild up to `to` replaces, `ours` being all files of the rebuild. `log_from`: where the log
-/// took over.
+/// Which of a partition's files a rebuild up to `to` replaces. `ours` has all files of the rebuild, and `log_from` is the offset
+/// where the log took over.
 pub fn exchange(
     known: &Known,
     to: i64,
@@ -141,7 +145,7 @@ mod tests {
         let k = known(&[(0, 80), (80, 100)], &[], 100);
         assert_eq!(next(&k, Some(40), false), Next::File { index: 0, start: 40, to: 80 });
         assert_eq!(next(&known(&[], &[], 100), Some(40), false), Next::Nothing { to: 100 });
-        // What retention took out of the table is not brought back, what was never in it is.
+        // Rows that retention removed from the table are not restored; records that were never in it are added.
         let k = Known { expired: 30, ..known(&[(30, 100)], &[], 10) };
         assert_eq!(next(&k, None, false), Next::Log { start: 30, to: 100 });
         let k = Known { expired: 50, ..known(&[(30, 100)], &[], 10) };

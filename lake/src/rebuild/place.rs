@@ -1,6 +1,6 @@
-//! The commit in which a rebuild's files take the place of the table's.
+//! The commit in which a rebuild's files replace the table's.
 //!
-//! Invariant: the rebuild's own metadata is removed only after that commit counts. Called by the rebuild.
+//! Invariant: the rebuild's own metadata is removed only after that commit has succeeded. Called by the rebuild.
 
 use super::{Job, Stop};
 use crate::publish::version_hint;
@@ -9,7 +9,7 @@ use crate::write::commit::{self, Stored};
 use tiering::machine::commit::Answer;
 
 impl<P: FnMut(Progress)> Job<'_, P> {
-    /// Proposes the version with the new files; false if another one was faster.
+    /// Proposes the version with the new files; returns false if another commit was faster.
     pub(super) async fn take_place(&self, stored: Stored, read_all: bool) -> Result<bool, Stop> {
         let Stored { base, metadata, bytes, dead_letters, settled, .. } = stored;
         let saw_all = read_all && self.format.sees_all();

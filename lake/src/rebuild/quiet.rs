@@ -1,7 +1,8 @@
-//! Rebuilds partitions that have little in the log: many of them share a file, as they do when their rows come.
+//! Rebuilds partitions with few records in the log into shared files, as the lake write task writes them.
 //!
-//! Invariant: whatever cannot go with the others is left to the rebuild of its own partition, which says why. Called by the
-//! rebuild, before it takes one partition after the other.
+//! Invariant: a range that cannot share a file is left to the rebuild of its own partition, which reports any error.
+//!
+//! Called by the rebuild, before it goes through the partitions one by one.
 
 use super::next::{Next, next};
 use super::{Job, LOST, Stop, View};
@@ -16,7 +17,7 @@ use tiering::write::shared::{Many, RANGES_MIN};
 /// Ranges that are offered for one file.
 const RANGES_MAX: usize = 1_024;
 
-/// What is to be rebuilt of a partition, all of it from the log.
+/// A partition's range that is still to be rebuilt, entirely from the log.
 struct Small<'a> {
     log: &'a Log,
     start: i64,
@@ -37,7 +38,8 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             self.may_go_on(is_stopped)?;
             let rest = small.split_off(small.len().min(RANGES_MAX));
             let (left, is_stuck) = self.share(seen, small).await?;
-            // Those that are left have rows of another day, or the file was full. Without a file they go their own way.
+            // Leftover ranges have rows of another day, or the file was full. If no file was made, they are rebuilt one by one
+            // later.
             small = if is_stuck { rest } else { left.into_iter().chain(rest).collect() };
         }
         Ok(())
@@ -54,7 +56,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         glance.is_small.then_some(Small { log, start, to, before_ms: glance.append_ms_before })
     }
 
-    /// Makes one file of as many ranges as fit; returns what is left of them, and true if nothing fits.
+    /// Writes one file with as many ranges as fit; returns the remaining ranges, and true if none fit.
     async fn share<'a>(
         &mut self,
         seen: &View,
@@ -70,7 +72,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         let now_ms = self.broker.clock.now().wall_ms;
         let done =
             convert_many(&ranges, self.shaper(), &read, &self.store, &attempts, self.stop, now_ms).await;
-        // What went wrong shows again when each has a file of its own.
+        // The error will recur, and be reported, when each range gets its own file.
         let Ok(Many { parts }) = done else { return Ok((small, true)) };
         let (mut left, mut steps, mut files) = (Vec::new(), Vec::new(), Vec::new());
         for (s, part) in small.into_iter().zip(parts) {
@@ -78,7 +80,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
                 left.push(s);
                 continue;
             };
-            // Retention or compaction took records meanwhile, which the table still has.
+            // Retention or compaction has meanwhile deleted records that the table still has.
             if s.log.whole_from() > s.start {
                 return Err(Stop::Anew(LOST));
             }

@@ -1,8 +1,11 @@
-//! The files of a rebuild before the table has them: a table of its own, whose metadata is on record in Raft.
+//! Keeps a rebuild's files in a shadow table, whose metadata is recorded in Raft, until the real table takes them.
 //!
-//! Invariants: one commit makes last what many ranges came to, because most partitions of a large topic have little; a file
-//! and all ranges that it has go on record together, so that none is rebuilt twice; what is not on record is protected by
-//! its name, and is rebuilt again if the broker stops before. Called by the rebuild.
+//! Invariants:
+//! - One commit records many ranges, because most partitions of a large topic have few rows.
+//! - A file and all of its ranges are recorded together, so that no range is rebuilt twice.
+//! - An unrecorded file is protected by its held name, and is rebuilt again if the broker stops first.
+//!
+//! Called by the rebuild.
 
 use super::{Job, Stop, accepted};
 use crate::columns;
@@ -16,11 +19,11 @@ use tiering::iceberg::expire::Retention;
 use tiering::iceberg::manifest::DataFile;
 use tiering::read;
 
-/// Ranges, or bytes of files, that are made last as soon as there are so many.
+/// The held ranges are recorded once there are this many, or once their files reach `BYTES`.
 const STEPS: usize = 1_024;
 const BYTES: i64 = 64 << 20;
 
-/// Ranges that are rebuilt and not on record yet.
+/// Ranges that are rebuilt but not yet recorded in Raft.
 #[derive(Default)]
 pub struct Held {
     steps: Vec<RebuildStep>,
@@ -34,7 +37,7 @@ pub fn as_table(r: &LakeRebuild) -> LakeTable {
 }
 
 impl<P: FnMut(Progress)> Job<'_, P> {
-    /// Holds ranges that are rebuilt and all files that have them, and makes them last together with others.
+    /// Holds rebuilt ranges with all of their files, and records them once enough have accumulated.
     pub(super) async fn keep(&mut self, steps: Vec<RebuildStep>, files: Vec<DataFile>) -> Result<(), Stop> {
         for step in &steps {
             self.shadow.offsets.insert(step.partition, step.to);
@@ -51,7 +54,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         }
     }
 
-    /// Puts on record what is held: it need not be rebuilt again.
+    /// Records the held ranges in Raft, so that they need not be rebuilt again.
     pub(super) async fn make_last(&mut self) -> Result<(), Stop> {
         let Held { steps, files, .. } = std::mem::take(&mut self.held);
         let mut steps = steps.into_iter();
@@ -78,7 +81,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             files,
             offsets: self.shadow.offsets.clone(),
             columns: columns::of_table(&table),
-            // Nobody travels in it.
+            // The shadow table needs no time travel.
             keep: Retention { all_ms: 0, min: 1, hourly_ms: 0, ..Retention::default() },
             merged,
             ..Addition::default()

@@ -1,8 +1,13 @@
-//! The append times of rebuilt rows. Each replica has its own, and one that was copied later has those of the copy.
+//! Chooses the append times of rebuilt rows.
 //!
-//! Invariants: in a shared lake no row gets a later time than the youngest of its old file, so it stays in its day; within a
-//! partition times never go back: not where another broker resumes the rebuild, and not where the rows that its converter adds
-//! next follow the rebuilt ones. Called by the rebuild.
+//! Each replica has its own append times, and a replica that was copied later has the times of the copying.
+//!
+//! Invariants:
+//! - In a shared lake no row gets a later time than the newest row of its old file, so it stays in its day.
+//! - Within a partition times never go back: neither where another broker resumes the rebuild, nor where new rows follow the
+//!   rebuilt ones.
+//!
+//! Called by the rebuild.
 
 use super::{Job, Stop, View};
 use crate::cluster::logs::Log;
@@ -15,20 +20,20 @@ use tiering::iceberg::schema::id_by_name;
 use tiering::rewrite::compact::Named;
 use tiering::write::convert::Range;
 
-/// Append time of a file's youngest row.
+/// Append time of a file's newest row.
 pub(super) fn youngest_ms(file: &DataFile) -> Option<i64> {
     let bytes = file.upper.get(&id_by_name(tiering::schema::APPEND_TIME))?;
     bytes.first_chunk().map(|b| i64::from_le_bytes(*b).div_euclid(1000))
 }
 
-/// The same of each file, by its URI.
+/// The `youngest_ms` of each file, by its URI.
 pub(super) fn of_files(files: &[Named]) -> BTreeMap<String, i64> {
     files.iter().filter_map(|(_, f)| Some((f.path.clone(), youngest_ms(f)?))).collect()
 }
 
 impl View {
-    /// From an offset on: where each file of the partition ends, and the latest time that rows before this end may get. The last
-    /// one has no end.
+    /// For each of the partition's files from offset `from` on: its end offset, and the latest append time that its rows may get.
+    /// The last item is unbounded in offset.
     fn limits(&self, partition: i32, from: i64) -> impl Iterator<Item = (i64, i64)> {
         let last_ms = self.last_append_ms.get(&partition).copied();
         let files = last_ms.and(self.partitions.get(&partition)).map_or(&[][..], |known| &known.files);
@@ -40,7 +45,7 @@ impl View {
         ahead.iter().map(limit).chain([(i64::MAX, last_ms)])
     }
 
-    /// The next batches of the offsets [from, to), which this version has.
+    /// The next batches in the offsets [from, to) of this version, with append times capped by `limits`.
     pub(super) fn chunk_at(&self, log: &Log, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
         // After an unclean election the log may have nothing of a file's offsets.
         for (end, last_ms) in self.limits(log.partition(), from) {
@@ -54,7 +59,7 @@ impl View {
 }
 
 impl<P: FnMut(Progress)> Job<'_, P> {
-    /// A range of the log whose record before was appended at `before_ms`.
+    /// A range to convert from the log. `before_ms` is the append time of the record before it.
     pub(super) fn range_of_log(
         &self,
         seen: &View,
@@ -69,7 +74,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         Range { append_floor_ms, ..range }
     }
 
-    /// In a shared lake, goes on from the times in the files that an earlier attempt has made, perhaps of another replica.
+    /// In a shared lake, continues from the append times in the files of an earlier attempt, which may have read another replica.
     pub(super) async fn resume_times(&mut self, seen: &View, ours: Vec<Named>) -> Result<(), Stop> {
         if seen.last_append_ms.is_empty() || !self.floors.is_empty() {
             return Ok(());

@@ -1,7 +1,10 @@
-//! A rebuild, and after it the types that the values ask for, where an earlier setting chose others.
+//! Runs a rebuild, then infers column types again from the values where an earlier config chose other types.
 //!
-//! Invariants: types change only after all files were written in the present format, and only if these keep the values; the
-//! new column takes the name as a wider one does. Called by the HTTP listener, on a thread of low priority.
+//! Invariants:
+//! - Types change only after all files were written in the current format, and only if they keep the records' values.
+//! - The new column takes over the name in the same way as a wider column does.
+//!
+//! Called by the HTTP API, on a low-priority thread.
 
 use super::Rebuilt;
 use crate::Lake;
@@ -20,12 +23,12 @@ use tiering::pool::StopFlag;
 use tiering::rewrite::compact::INPUT_BYTES_MAX;
 use tiering::store::Store;
 
-/// Files, from the oldest on, that are asked for the settings of their time.
+/// The most files that are sampled, from the oldest on, for the configs that they were written with.
 const FILES_ASKED: usize = 8;
-/// Times that somebody else added columns just when some were to be added.
+/// The most attempts to add columns while other writers add some too.
 const TRIES: usize = 32;
 
-/// Rebuilds a topic's table, or goes on with that. `is_stopped` is asked between two ranges.
+/// Rebuilds a topic's table, or resumes its rebuild. `is_stopped` is checked between ranges.
 pub async fn rebuild(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
@@ -56,7 +59,7 @@ async fn bytes_of(store: &Store, file: &DataFile) -> Result<Bytes, String> {
     bytes.ok_or_else(|| format!("{path} is gone"))
 }
 
-/// Paths whose columns were filled by other settings.
+/// The paths whose columns were written under other configs.
 async fn doubted(table: &TableColumns, format: &Format) -> Result<Paths, String> {
     let (all, mut out) = (table.columns().0, Paths::new());
     if all.is_empty() || !format.raw || !format.sees_all() {
@@ -97,7 +100,7 @@ async fn retype(
             return Ok(());
         }
         let (now, _) = table.add(all.len(), new, &passed, Vec::new()).await?;
-        // Each path once: rows that came meanwhile may need a wider type than these values.
+        // Retype each path only once, because rows that came meanwhile may need a wider type than these values.
         seen.seen.retain(|s| now.list().iter().skip(all.len()).all(|c| c.path != s.path));
     }
     Err("other writers changed the table's columns during each attempt to add some".into())

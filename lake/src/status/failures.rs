@@ -1,7 +1,10 @@
-//! What failed last of each table, and of the store as a whole: `lipno lake status` tells it.
+//! The last failure of each table and of the store as a whole, for `lipno lake status`.
 //!
-//! Invariants: a table's failure is told until work on the table succeeds, which shows in its version; what is kept of
-//! tables that are no more is bounded. Held by the lake.
+//! Invariants:
+//! - A table's failure is reported until work on the table succeeds, which shows in its version.
+//! - The entries for tables that no longer exist are bounded.
+//!
+//! Held by `Lake`.
 
 use metadata::Image;
 use parking_lot::Mutex;
@@ -11,7 +14,7 @@ use tiering::LakeError;
 
 struct Failure {
     why: String,
-    /// The table's version then.
+    /// The table's version at the time of the failure.
     version: u64,
 }
 
@@ -34,7 +37,7 @@ impl Failures {
         }
     }
 
-    /// Work on the table succeeded, whether it made a version or not.
+    /// Clears a table's failure because work on it succeeded, with or without a new version.
     pub fn forget(&self, topic: TopicId) {
         self.tables.lock().remove(&topic);
     }
@@ -50,7 +53,7 @@ impl Failures {
         self.tables.lock().get(&topic).map(|f| f.why.clone())
     }
 
-    /// What came of asking the store for something that all tables need.
+    /// Notes the result of a store request that all tables depend on, and returns it.
     pub fn asked_store<T>(&self, answer: Result<T, LakeError>) -> Result<T, LakeError> {
         *self.store.lock() = answer.as_ref().err().map(LakeError::to_string);
         answer
@@ -83,7 +86,7 @@ mod tests {
         assert_eq!(failures.of(&image(&[(a, 3)]), a).as_deref(), Some("no bucket"));
         assert_eq!(failures.of(&image(&[(a, 4)]), a), None);
         assert_eq!(failures.of(&image(&[(b, 3)]), b), None);
-        // Table `a` is no more: what is kept of it goes when there is more than there are tables.
+        // Table `a` is gone, so its entry is dropped once there are more entries than tables.
         failures.keep(&image(&[(b, 0)]), b, "no key");
         assert_eq!(failures.tables.lock().keys().copied().collect::<Vec<_>>(), [b]);
         failures.forget(b);

@@ -1,7 +1,12 @@
-//! How far tables are behind their topics, and why. In a shared lake each partition is judged by the broker that converts it.
+//! How far tables lag behind their topics, and why.
 //!
-//! Invariants: all brokers measure against the offsets of the one that asks; a broker that does not answer is named, because its
-//! lag is missing from the sum. Called by `status` and `verify`.
+//! In a shared lake, the broker that converts a partition measures its lag.
+//!
+//! Invariants:
+//! - All brokers measure against the committed offsets of the broker that asks.
+//! - A broker that does not answer is named, because its lag is missing from the sum.
+//!
+//! Called by `status` and `verify`.
 
 use super::view;
 use crate::cluster::questions::Question;
@@ -25,17 +30,17 @@ pub struct Asked {
     partitions: Vec<(i32, Option<i64>)>,
 }
 
-/// What some partitions have and their table does not.
+/// The records that some partitions have and their table lacks.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Lag {
     pub offsets: i64,
     /// Age of the oldest record.
     pub ms: i64,
     pub bytes: u64,
-    /// Partitions whose log has lost records that the next commit will put on record as a gap.
+    /// Partitions whose log has lost records, which the next commit will record as a gap.
     pub new_gaps: usize,
     pub keys_without_column: usize,
-    /// What keeps records out of the table, if there is more to it than that their time has not come.
+    /// What keeps records out of the table, unless they are simply not due yet.
     pub why: Option<String>,
 }
 
@@ -57,7 +62,7 @@ impl Lag {
         }
         let ms = match p.reader().batch_at(from, end) {
             Ok(Some(b)) => now_ms.saturating_sub(b.append_ms).max(0),
-            // The log moves on beneath us; the next look tells.
+            // The log may have changed meanwhile; the next request gets the age.
             Ok(None) | Err(_) => 0,
         };
         let bytes = p.reader().available(from, end, u64::MAX).unwrap_or(0);
@@ -82,7 +87,7 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, asked: &Asked) -> Lag {
     if lag.offsets == 0 {
         return Lag { why: failed.or_else(unread), ..lag };
     }
-    // Commits of other brokers say nothing of what failed here.
+    // In a shared lake, keep a failure despite newer versions, because other brokers' commits do not show that it is over.
     let failed = failed.or_else(|| image.shared_lake.as_ref().and(lake.failures.last(id)));
     let suspended = || replicas().find_map(|(p, _)| view::suspended(&entry, table?, p));
     let open = || replicas().find_map(|(p, _)| view::transaction(p));
@@ -92,12 +97,12 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, asked: &Asked) -> Lag {
 /// The lags of replicas on this broker, in the order of the question.
 pub async fn here(broker: &Arc<Broker>, lake: &Arc<Lake>, asked: Vec<Asked>) -> Result<Vec<Lag>, String> {
     let (broker, lake, image) = (broker.clone(), lake.clone(), broker.metadata.image());
-    // Looks into logs, which may have to be read from disk.
+    // Use a blocking thread, because the logs may have to be read from disk.
     let look = move || asked.iter().map(|a| of_topic(&broker, &lake, &image, a)).collect();
     tokio::task::spawn_blocking(look).await.map_err(|e| e.to_string())
 }
 
-/// Whom to ask for what. The owner of a table is asked in any case, because its work may have failed.
+/// Which broker to ask about which partitions. A table's owner is always asked, because its maintenance may have failed.
 fn divide(image: &Image, me: BrokerId, topics: &[TopicId]) -> BTreeMap<BrokerId, Vec<Asked>> {
     let elsewhere = |id: Option<BrokerId>| id.filter(|_| image.shared_lake.is_some()).unwrap_or(me);
     let mut all = BTreeMap::<BrokerId, Vec<Asked>>::new();

@@ -1,8 +1,11 @@
 //! Finds the tables that lack files, so that the status can say so.
 //!
-//! Invariants: all of a table's files are listed only after somebody has suspected it; a finding is of a version that was the table's
-//! from the beginning of the look to its end; only tables that still get rows count, so `lake.mode=off` ends a finding. Spawned by
-//! `run`; whoever fails to read a table calls `suspect`.
+//! Invariants:
+//! - A table's files are listed only after it has become a suspect.
+//! - A finding counts only if the table's version stayed the same throughout the check.
+//! - Only tables that still get rows are checked, so `lake.mode=off` clears a finding.
+//!
+//! Spawned by `crate::start`. Code that fails to read a table calls `suspect`.
 
 use crate::cluster::role;
 use crate::{Lake, record, wants};
@@ -18,16 +21,17 @@ use tiering::iceberg::manifest::DataFile;
 use tiering::read;
 use tiering::store::Store;
 
-/// The shortest pause between two looks. It is `SLOWNESS` times as long as a look took, because a listing can be large.
+/// The shortest pause between two checks. The pause is `SLOWNESS` times as long as the last check, because a listing can be
+/// large.
 const PAUSE: Duration = Duration::from_secs(2);
 const SLOWNESS: u32 = 50;
-/// So many tables in a folder are asked for their metadata file at each look, in turn.
+/// In a folder, each check looks for the metadata files of this many tables, in rotation.
 const GLANCES: usize = 8;
 
 /// What is wrong with a table.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Loss {
-    /// The first thing that was found.
+    /// The first problem that was found.
     pub why: String,
     /// Rows in files that are still there; `None` if the metadata cannot be read.
     pub intact_rows: Option<i64>,
@@ -71,7 +75,7 @@ pub async fn of(store: &Store, table: &LakeTable) -> Result<Option<Loss>, LakeEr
 pub struct Lost(Mutex<BTreeMap<TopicId, Option<String>>>);
 
 impl Lost {
-    /// Something of this table could not be read.
+    /// Marks a table for the next check, because a part of it could not be read.
     pub fn suspect(&self, topic: TopicId) {
         self.0.lock().entry(topic).or_default();
     }
@@ -106,7 +110,7 @@ async fn glance(broker: &Broker, lake: &Lake, store: &Store, last: Option<TopicI
 
 async fn examine(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) {
     let Some(seen) = table(broker, topic) else { return drop(lake.lost.0.lock().remove(&topic)) };
-    // A store that does not answer is a trouble of its own, and the table stays as suspect as it was.
+    // An unreachable store is a separate problem, so the table's entry stays as it was.
     let Ok(loss) = of(store, &seen).await else { return };
     match loss {
         None => drop(lake.lost.0.lock().remove(&topic)),

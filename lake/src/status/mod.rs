@@ -1,6 +1,10 @@
-//! How far each table is behind its topic, and how large it is: `lipno lake status`.
+//! How far each table lags behind its topic, and how large it is: `lipno lake status`.
 //!
-//! Invariant: what is told is of one moment of the record; a lag is never negative. Called by the HTTP listener.
+//! Invariants:
+//! - A status reflects one state of the Raft record.
+//! - A lag is never negative.
+//!
+//! Called by the HTTP API.
 
 pub(crate) mod failures;
 pub(crate) mod lags;
@@ -41,18 +45,18 @@ pub struct Status {
     pub owner: Option<i32>,
     /// Records that could be in the table and are not, over all partitions.
     pub lag_offsets: i64,
-    /// Age of the oldest of these.
+    /// Age of the oldest of those records.
     pub lag_ms: i64,
     pub lag_bytes: u64,
     pub rows: i64,
     pub files: i64,
     pub bytes: i64,
     pub columns: usize,
-    /// Columns that the table gets by itself.
+    /// The most columns that are added automatically.
     pub columns_max: usize,
-    /// Columns that have not every value of their path, each with what is to be known of it.
+    /// Columns that lack some values of their path, each with an explanation.
     pub columns_incomplete: BTreeMap<String, String>,
-    /// Keys that should have had a column since the start, the most of one batch, and found no room; 0 once there is room.
+    /// The most keys in one batch since the start that got no column because of the column limit; 0 once there is room.
     pub keys_without_column: usize,
     /// A setting that has no effect, and why.
     pub warning: Option<&'static str>,
@@ -63,7 +67,7 @@ pub struct Status {
     pub gaps: usize,
     /// What keeps new records out of the table, and why its metadata could not be read.
     pub error: Option<String>,
-    /// The metadata could not be read: rows, files, bytes and snapshots are 0 because nobody knows them.
+    /// The metadata could not be read, so rows, files, bytes and snapshots are unknown and given as 0.
     pub size_unknown: bool,
 }
 
@@ -76,22 +80,22 @@ impl Status {
     }
 }
 
-/// All tables that were asked for, and what concerns each of them.
+/// The status of the requested tables, and what applies to all of them.
 #[derive(Clone, Debug, Serialize)]
 pub struct Overview {
     pub tables: Vec<Status>,
     /// The live brokers that write the lake.
     pub writers: Vec<i32>,
-    /// Why the store takes or gives nothing, or which brokers do not reach it.
+    /// Why the store cannot be written or read, or which brokers do not reach it.
     pub store_error: Option<String>,
 }
 
-/// Whether a table may get more columns by itself.
+/// Whether more columns may be added to a table automatically.
 fn has_room(columns: &Columns, columns_max: usize) -> bool {
     columns.living().filter(|c| !c.path.is_empty()).count() < columns_max.min(COLUMNS_MAX)
 }
 
-/// Keys that found no room for a column, if there still is none.
+/// How many keys got no column because of the column limit, if the table is still at that limit.
 pub fn crowded(lake: &Lake, t: &TopicEntry, columns: &Columns) -> usize {
     match has_room(columns, t.config.load().lake_format.columns_max) {
         true => 0,
@@ -115,7 +119,7 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     }
     s.owner = metadata::lake::owners::owner(image, id).map(|id| id.0);
     s.error = lag.why;
-    // By the image that has the rows: the topic may be gone in a newer one.
+    // Use the same image as for the rows, because the topic may be gone in a newer one.
     s.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
     let Some(entry) = broker.topics.by_id(id) else { return s };
     (s.lag_offsets, s.lag_ms, s.lag_bytes) = (lag.offsets, lag.ms, lag.bytes);
@@ -134,11 +138,11 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     s
 }
 
-/// Holds only for a table with rows, which its metadata tells.
+/// Applies only to a table with rows, which `status` checks once it has the metadata.
 const BARE: &str = "no typed columns, because most values are not JSON objects. For CSV, set lake.value.format=csv and \
                     lake.csv.header; with lake.value.format=json, kafka_error has the reason for each row";
 
-/// A setting that has no effect, or a table that stays without columns for want of one.
+/// Warns of a config that has no effect, or of a table that has no typed columns because a config is missing.
 fn warning(format: &Format, columns: &Columns) -> Option<&'static str> {
     let is_bare = format.typed && !columns.living().any(|c| !c.path.is_empty());
     match &format.value {
@@ -150,7 +154,7 @@ fn warning(format: &Format, columns: &Columns) -> Option<&'static str> {
     }
 }
 
-/// Columns whose plain name has not every value.
+/// Columns that lack some values under their plain name, each with an explanation.
 pub fn incomplete(columns: &Columns) -> BTreeMap<String, String> {
     let has_text = |c: &Column| columns.living().any(|t| t.role == Role::Text && t.path == c.path);
     let is_one = |c: &&Column| c.is_open || (c.role == Role::Plain && c.kind != Kind::String && has_text(c));
@@ -173,12 +177,13 @@ fn add_metadata(s: &mut Status, m: &TableMetadata) {
     s.last_commit_ms = m.current().map(|s| s.timestamp_ms);
 }
 
-/// How long a status waits for a table's metadata: the lag, which is known without the store, matters most when that is away.
+/// How long a status waits for a table's metadata. It is short because the lag, which is known without the store, matters most
+/// when the store is unreachable.
 const METADATA_WAIT: Duration = Duration::from_secs(5);
 
 const AWAY: &str = "the lake's store does not answer";
 
-/// An answer of the store, if it comes soon. Of a store that let one wait too long nothing more is asked.
+/// Awaits the store for up to `METADATA_WAIT`. A timeout sets `is_away`, and later calls then fail at once.
 async fn soon<T>(
     answer: impl Future<Output = Result<T, LakeError>>,
     is_away: &mut bool,
@@ -190,7 +195,7 @@ async fn soon<T>(
     Err(Retry(AWAY.into()))
 }
 
-/// What a table's metadata says of its size.
+/// Adds the table's size from its metadata.
 async fn add_size(lake: &Lake, t: &LakeTable, s: &mut Status, is_away: &mut bool) {
     let read = async |t: &LakeTable| record::metadata(&*lake.store()?, t).await;
     s.metadata = Some(format!("{}/{}", lake.uri(), t.metadata));
@@ -214,7 +219,7 @@ pub fn is_listed(broker: &Broker, image: &Image, id: TopicId) -> bool {
     image.lake.contains_key(&id) || broker.topics.by_id(id).is_some_and(|t| crate::wants(&t))
 }
 
-/// The tables of the topics that are wanted, deleted ones too.
+/// The status of the tables that `is_wanted` selects, including those of deleted topics.
 pub async fn status(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,

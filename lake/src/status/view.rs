@@ -1,5 +1,6 @@
-//! Where a partition stands on its way into the lake. Looked at by the tier link, the metrics, rebuilds, and whoever
-//! tells people.
+//! A partition's progress into the lake.
+//!
+//! Used by the lake write task, the metrics, rebuilds and the status.
 
 use crate::{columns, wants};
 use lipno_broker::lake::acknowledged;
@@ -23,12 +24,12 @@ pub fn lag(image: &Image, t: &TopicEntry, p: &Replica) -> Option<i64> {
     Some((ends.high_watermark - committed.unwrap_or(ends.log_start).max(ends.log_start)).max(0))
 }
 
-/// Next offset of the partition's table; none before its first rows.
+/// The partition's next offset in its table; `None` before its first rows.
 pub fn committed(image: &Image, id: TopicPartition) -> Option<i64> {
     image.lake.get(&id.topic)?.offsets.get(&id.partition.0).copied()
 }
 
-/// The log has readable records that the table lacks.
+/// Whether the log has readable records that the table lacks.
 pub fn has_new(p: &Replica, committed: Option<i64>) -> bool {
     let ends = p.ends();
     UploadMachine::new(committed).next(ends.log_start) < ends.high_watermark.min(ends.last_stable)
@@ -43,15 +44,15 @@ pub fn append_ms_before(replica: &Replica, start: i64) -> i64 {
     before.ok().flatten().map_or(0, |b| b.append_ms)
 }
 
-/// Where a partition stands for its machine.
+/// The partition's state as input for its upload machine.
 pub fn view(t: &TopicEntry, p: &Replica, is_enabled: bool, committed: Option<i64>) -> View {
     let (ends, c) = (p.ends(), t.config.load());
     let readable_end = ends.high_watermark.min(ends.last_stable);
     let from = committed.unwrap_or(ends.log_start).max(ends.log_start);
     let commit_bytes = c.lake_commit_bytes.max(0) as u64;
     let sealed_end = p.reader().active_base().unwrap_or(0);
-    // Sealed segments are due whatever they hold; the active one's index is in memory. A log that cannot be read
-    // shows when it is converted.
+    // Count bytes only in the active segment, whose index is in memory; sealed segments are due whatever their size. A read error
+    // is reported later, by the conversion.
     let pending_bytes = match sealed_end <= from {
         true => p.reader().available(from, readable_end, commit_bytes).unwrap_or(0),
         false => 0,
@@ -75,7 +76,7 @@ pub fn behind(p: &Replica, committed: Option<i64>) -> (i64, i64) {
     (from, ends.high_watermark.min(ends.last_stable).max(from))
 }
 
-/// The same with those that wait for a transaction to end.
+/// Like `behind`, but includes the records that wait for a transaction to end.
 pub fn lacking(p: &Replica, committed: Option<i64>) -> (i64, i64) {
     let (from, end) = behind(p, committed);
     (from, end.max(acknowledged(p)))
@@ -90,7 +91,7 @@ pub fn transaction(p: &Replica) -> Option<String> {
     })
 }
 
-/// Chunks of a log in which the record is looked for that suspends it: whoever asks does not wait for all that is there.
+/// The most chunks that are searched for the record that suspends a partition, so that a status does not wait for the whole log.
 const LOOKED_AT: usize = 16;
 
 /// The record that a partition waits for because of `lake.bad.records=suspend`, if it is among the next ones.
@@ -111,7 +112,7 @@ pub fn suspended(t: &TopicEntry, table: &LakeTable, p: &Replica) -> Option<Strin
     None
 }
 
-/// Why the conversion of a chunk would be suspended; else the offset behind it, if there is something in it.
+/// The error that would suspend the chunk's conversion, or else the offset after the chunk. `None` if the chunk is empty.
 fn first_bad(
     format: &Format,
     columns: &Columns,
@@ -130,7 +131,7 @@ fn first_bad(
         let (rows, mut decoder) = (rows.take().ok()?, format.decoder(columns)?);
         decoder.decode(rows.values(), |row| rows.is_record(row));
         let found = decoder.finish().ok()?;
-        // With `auto` nothing is wrong with values that are no objects, until most of them are.
+        // With `auto`, values that are not objects count as bad only once most values are objects.
         let is_open = format.value == ValueFormat::Auto && format.pinned.is_none() && columns.is_empty();
         let is_judged = !is_open || found.objects > found.problems.len() as u64;
         if let Some((row, why)) = found.problems.into_iter().next().filter(|_| is_judged) {

@@ -1,9 +1,11 @@
-//! Carries one table's commits out: reads its state, stores manifests, list and metadata, proposes the new version.
+//! Carries out a table's commits: reads its state, stores manifests, manifest list and metadata, and proposes the new version.
 //!
-//! Invariants: objects are stored in the order in which they refer to each other, the proposal comes last; an object
-//! that an attempt stored is never used by another one and never removed here, whatever the attempt's outcome; the
-//! state that was read or built is kept only as long as the Raft record names it. Called by the tier link, whose
-//! commit machines decide.
+//! Invariants:
+//! - An object is stored after those that it refers to, and the proposal comes last.
+//! - An object of one attempt is never used by another attempt and never removed here, whatever the outcome.
+//! - A cached table state is used only while the Raft record names it.
+//!
+//! Called by the lake write task, whose commit machines decide, and by maintenance and rebuilds.
 
 use crate::cluster::pauses::{self, Pause};
 use crate::cluster::role;
@@ -30,15 +32,15 @@ use tokio::sync::{RwLock, Semaphore};
 /// Commits that a broker loses in a row before it asks the others to wait.
 const LOST_MAX: u32 = 3;
 
-/// What a commit says of a range besides its offsets.
+/// What a commit carries for a range besides its offsets.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Origin {
-    /// The leader epoch and the broker's term in which it was cut.
+    /// The leader epoch and the writer term in which the range was cut.
     pub epoch: Option<LeaderEpoch>,
     pub term: u64,
-    /// The table's generation then.
+    /// The table's generation at that time.
     pub generation: u32,
-    /// Append time of its last row, if the lake is shared.
+    /// Append time of the range's last row, if the lake is shared.
     pub append_ms: Option<i64>,
 }
 
@@ -55,23 +57,23 @@ pub struct Known {
     base: Arc<Base>,
 }
 
-/// One table's commits: its machine, and what the machine's ranges and versions stand for.
+/// One table's commit machine, with the files and metadata behind the machine's ranges and versions.
 pub struct TableCommits {
     pub machine: CommitMachine,
     /// The topic's name.
     pub name: Arc<str>,
-    /// When there was something to do last.
+    /// When the table last had work, on the monotonic clock.
     pub busy_ms: i64,
-    /// Some range was given to it.
+    /// At least one range was added.
     pub had_rows: bool,
     known: Option<Known>,
     stored: Option<Stored>,
     /// Data files of each partition's range, and of its dead letters.
     files: BTreeMap<i32, (Vec<DataFile>, Vec<DataFile>)>,
     origins: BTreeMap<i32, Origin>,
-    /// The term in which the oldest file of the version that is under way was stored.
+    /// The writer term in which the oldest file of the pending version was stored.
     pub term: u64,
-    /// Commits that were lost in a row.
+    /// Consecutive commits that ended in a conflict.
     lost: u32,
 }
 
@@ -109,12 +111,12 @@ impl TableCommits {
         self.stored.iter_mut().for_each(|s| s.pause = None);
     }
 
-    /// Notes what came of a proposal.
+    /// Notes the result of a proposal.
     pub fn answered(&mut self, answer: Answer) {
         self.lost = if answer == Answer::Conflict { self.lost.saturating_add(1) } else { 0 };
     }
 
-    /// Other brokers have been faster so often that they are to wait for the next version.
+    /// Whether other brokers have won so often that they must pause for this broker's next version.
     pub fn is_starved(&self) -> bool {
         self.lost >= LOST_MAX
     }
@@ -165,7 +167,7 @@ impl TableCommits {
         }
     }
 
-    /// What goes with the stored version to Raft: the dead letters' state, and columns that no file lacks any more.
+    /// What is proposed with the stored version: the dead letters' state, and the columns that no file lacks any more.
     pub fn beside(&self, metadata: &str) -> (Option<DeadLetters>, Vec<i32>) {
         let stored = self.stored.as_ref().filter(|s| s.metadata == metadata);
         let dead = stored.and_then(|s| s.dead_letters.as_ref()).map(|(d, _)| d.clone());
@@ -176,8 +178,8 @@ impl TableCommits {
         self.stored = Some(stored);
     }
 
-    /// The record names the stored version: it is what the next one builds on. Returns its bytes, and those of the dead
-    /// letters, for the copies.
+    /// If the Raft record names the stored version, makes it the base of the next one. Returns its metadata bytes and those of
+    /// the dead letters, for `version_hint`.
     pub fn committed(
         &mut self,
         metadata: &str,
@@ -215,28 +217,28 @@ pub(crate) fn uuid_text(broker: &Broker) -> String {
     uuid::Uuid::from_bytes(broker.fresh_uuid().0).to_string()
 }
 
-/// What a write needs.
+/// The input for storing a new version of a table.
 pub struct Write {
     pub broker: Arc<Broker>,
     pub store: Arc<Store>,
-    /// Gets every name before its object can exist.
+    /// Receives each object's name before the object is stored.
     pub attempts: Attempts,
     pub topic: TopicId,
     pub name: Arc<str>,
-    /// The state after the last commit, if it is at hand.
+    /// The state after the last commit, if it is cached.
     pub known: Option<Known>,
     pub pieces: Vec<Piece>,
     pub files: Vec<DataFile>,
     /// Files for the table of dead letters.
     pub dead: Vec<DataFile>,
-    /// URIs of data files to take out, all of which must still be there; and what partitions start with then.
+    /// URIs of data files to remove, all of which must still be in the table. `starts` has the partitions' first offsets then.
     pub removed: BTreeSet<String>,
-    /// The same of the table of dead letters.
+    /// Like `removed`, for the table of dead letters.
     pub dead_removed: BTreeSet<String>,
     pub starts: BTreeMap<i32, i64>,
-    /// Columns that some files still lack are shown all the same.
+    /// Show columns even if some files still lack them.
     pub shows_open: bool,
-    /// Files come for others that said something else: a rebuild, not a merge.
+    /// The new files differ in content from those that they replace: a rebuild, not a merge.
     pub is_overwrite: bool,
 }
 
@@ -255,7 +257,8 @@ pub struct Stored {
     pub pause: Option<Pause>,
 }
 
-/// Stores a version with new rows, once the older ones have the columns that these need. Their files are of `generation`.
+/// Stores a version with new rows, once the older files have the columns that these need. `generation` is the table's generation
+/// that the rows were converted for.
 pub async fn write_rows(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
@@ -279,7 +282,7 @@ pub async fn write_rows(
     // The semaphore is never closed.
     let _one = writes.acquire().await;
     let stored = write(w).await;
-    // Once more, because the version is built on the record as it was in between.
+    // Check again, because `write` read the record anew and the table may have begun again in between.
     check()?;
     Ok(Stored { pause, ..stored? })
 }
@@ -289,7 +292,7 @@ pub async fn write(w: Write) -> Result<Stored, LakeError> {
     let image = w.broker.metadata.image();
     let table = image.lake.get(&w.topic).ok_or_else(|| Refused("the table was deleted".into()))?;
     let base = match w.known {
-        // Retention would take records whose rows went into a table that nobody can read.
+        // Check that the metadata file still exists, or retention would delete records whose rows are in an unreadable table.
         Some(k) if k.metadata == table.metadata && !w.store.is_gone(&k.metadata).await.unwrap_or(true) => {
             k.base
         }
@@ -305,7 +308,7 @@ pub async fn write(w: Write) -> Result<Stored, LakeError> {
     find_removed(&w.store, &base, &w.removed, &mut merged).await?;
     let all = columns::of_table(table);
     let mut full = settled(&w.store, &base, &all, &w.removed, &files).await?;
-    // Rows that come next will lack these.
+    // These columns stay open, because future rows will lack them.
     let left_out = widen::format_of(&w.broker, w.topic).leaves_out(&all);
     full.retain(|id| !left_out.contains(id));
     let settled = all.in_turn(&full);
@@ -344,7 +347,7 @@ pub async fn write(w: Write) -> Result<Stored, LakeError> {
     Ok(Stored { base, metadata: metadata.path, next, bytes, dead_letters, settled, pause: None })
 }
 
-/// The columns that a table shows: those that some files still lack only if it has shown them before, or has to.
+/// The columns in the table's schema. A column that some files lack is included only if it was before, or with `shows_open`.
 fn shown(all: &Columns, before: &TableMetadata, shows_open: bool) -> Columns {
     let fields = before.current_schema().and_then(|s| s["fields"].as_array());
     let had = |id: i32| fields.is_some_and(|f| f.iter().any(|f| f["id"] == id));
@@ -379,7 +382,7 @@ async fn settled(
     Ok(open)
 }
 
-/// A table of many snapshots takes milliseconds, which clients need not wait for.
+/// Builds on a blocking thread, because a table with many snapshots takes milliseconds and clients should not wait for that.
 async fn build(base: Arc<Base>, addition: Arc<Addition>) -> Result<Prepared, LakeError> {
     let built = tokio::task::spawn_blocking(move || append(&base, &addition)).await;
     built.map_err(|e| Retry(e.to_string()))?.map_err(|e| Damaged(e.to_string()))
@@ -407,7 +410,7 @@ pub(crate) async fn store_all(
         crash_points::reached(step_of(&o.path));
         paths.push(o.path);
     }
-    // In a folder they reach the disk together, before anybody is told of them.
+    // In a folder the objects are synced together, before the version is proposed.
     let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
     store.settle(&paths).await.map_err(|e| LakeError::at(format_args!("storing {}", metadata.path), e))?;
     Ok((metadata, next))
@@ -452,7 +455,7 @@ async fn write_dead(
     Ok((dead, metadata.bytes))
 }
 
-/// Reads the manifests that name the files to take out.
+/// Adds to `merged` the manifests that name the files to remove. Fails if one of the files is no longer in the table.
 async fn find_removed(
     store: &Store,
     base: &Base,
@@ -482,7 +485,7 @@ async fn find_removed(
     }
 }
 
-/// The step that is done when this object of a commit is stored.
+/// The crash point that follows storing this object of a commit.
 fn step_of(path: &str) -> &'static str {
     match path.rsplit_once('/') {
         Some((_, name)) if name.ends_with(".json") => crash_points::METADATA,
@@ -491,14 +494,15 @@ fn step_of(path: &str) -> &'static str {
     }
 }
 
-/// A rebuild whose files a version takes in.
+/// The rebuild that a version completes.
 pub struct Ended {
     pub location: String,
-    /// It has read every key of every row.
+    /// The rebuild has read every key of every row.
     pub saw_all: bool,
 }
 
-/// Takes a stored version to Raft. After `Unknown` it may count already, but it does not begin to count while this broker runs on.
+/// Proposes a stored version to Raft. After `Unknown` it may already be committed; if not, it will not be while this broker keeps
+/// running.
 pub async fn propose(
     broker: &Broker,
     lake: &Lake,

@@ -1,8 +1,11 @@
-//! Runs conversions: ranges of the log become files in the store, many small ones on one thread of the pool.
+//! Converts ranges of logs into files in the store; many small ranges share one thread of the pool.
 //!
-//! Invariants: every range is reported once, also when its thread dies; what a range may have stored is known before it
-//! can be there; small ranges of one table share a file, and are reported together. Called by the tier link, which decides
-//! what is converted.
+//! Invariants:
+//! - Every range is reported once, even if its thread dies.
+//! - A file's name is noted before the file is stored.
+//! - Small ranges of one table share a file and are reported together.
+//!
+//! Called by the lake write task, which decides what is converted.
 
 use super::commit;
 use crate::Lake;
@@ -24,17 +27,17 @@ use tiering::write::convert::{Attempts, Converted, Range};
 use tiering::write::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN};
 use tokio::sync::mpsc;
 
-/// What came back from outside the tier link's task.
+/// The result of background work, sent to the lake write task.
 pub enum Report {
     Event(TopicPartition, upload::Event),
-    /// A conversion ended: how far append times are.
+    /// A conversion succeeded; the result includes the append time that it reached.
     Converted(TopicPartition, Converted),
-    /// Ranges of one table were converted into one file, which the first of them has.
+    /// Ranges of one table were converted into one file, which the first range holds.
     Shared(Vec<(TopicPartition, Converted)>),
     Table(TopicId, Result<(), LakeError>),
-    /// A version of a table was stored, or not.
+    /// The result of storing a version of a table.
     Written(TopicId, Result<Box<commit::Stored>, LakeError>),
-    /// What came of proposing one.
+    /// The result of proposing a version.
     Commit(TopicId, tiering::machine::commit::Answer),
 }
 
@@ -45,8 +48,9 @@ pub async fn send(to: &mpsc::Sender<Report>, report: Report) {
     }
 }
 
-/// Removes the files of a range that was not committed, from a folder that is not shared. Elsewhere the sweep has them later: once
-/// another broker has committed later rows, the offsets no longer tell whether a commit with an unknown outcome named these files.
+/// Removes the files of an uncommitted range, but only from a folder that is not shared. Elsewhere the sweep for orphan files
+/// removes them, because once another broker has committed later rows, the offsets no longer show whether a commit with an
+/// unknown outcome named these files.
 pub async fn discard(
     broker: Arc<Broker>,
     lake: Arc<Lake>,
@@ -56,7 +60,7 @@ pub async fn discard(
 ) {
     let image = broker.metadata.image();
     let is_alone = metadata::lake::owners::may_remove_files(&image, broker.me);
-    // What is left of a lost table stays as it is.
+    // The remaining files of a lost table are never removed.
     let is_current = |file: &str| image.lake.get(&id.topic).is_none_or(|t| file.starts_with(&t.location));
     let mut gone = true;
     for file in files.iter().filter(|file| is_alone && !lake.is_in_s3() && is_current(file)) {
@@ -69,11 +73,11 @@ pub async fn discard(
     send(&reports, Report::Event(id, upload::Event::Discarded(gone))).await;
 }
 
-/// Bytes of log that ranges of one job have together, if they are several.
+/// The most log bytes in a job that has several ranges.
 const JOB_BYTES_MAX: u64 = 4 << 20;
-/// Ranges of one job.
+/// The most ranges in one job.
 const JOB_RANGES_MAX: usize = 1_024;
-/// Ranges of one job that are converted at once: all but one wait for the store.
+/// The most ranges of one job in progress at once. All but one of them wait for the store.
 const AT_ONCE: usize = 256;
 
 /// A range that is due.
@@ -81,14 +85,14 @@ pub struct Order {
     pub replica: Arc<Replica>,
     pub start: i64,
     pub to: i64,
-    /// Append time of the row before, if it is known.
+    /// Append time of the previous row, if it is known.
     pub append_floor_ms: Option<i64>,
-    /// The table's place.
+    /// The table's location.
     pub location: String,
 }
 
 impl Order {
-    /// There is little enough for a file with others.
+    /// Whether the range is small enough to share a file with others.
     fn is_small(&self) -> bool {
         let bytes = self.replica.reader().available(self.start, self.to, RANGE_BYTES_MAX);
         bytes.is_ok_and(|bytes| bytes < RANGE_BYTES_MAX)
@@ -96,16 +100,16 @@ impl Order {
 
     fn range(&self, report: &ConversionReport) -> Range {
         let random = u32::from_be_bytes(*report.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
-        // Rows follow on the one before them, also across a restart.
+        // Append times continue from the previous row, even across a restart.
         let append_floor_ms =
             self.append_floor_ms.unwrap_or_else(|| append_ms_before(&self.replica, self.start));
         let Order { start, to, .. } = *self;
         Range { location: self.location.clone(), id: report.id, start, to, append_floor_ms, random }
     }
 
-    /// Bytes of log, counted up to what a job may share.
+    /// The range's bytes in the log, counted up to `JOB_BYTES_MAX`.
     fn bytes(&self) -> u64 {
-        // A log that cannot be read shows when it is converted.
+        // A read error is reported later, by the conversion.
         self.replica.reader().available(self.start, self.to, JOB_BYTES_MAX).unwrap_or(JOB_BYTES_MAX)
     }
 }
@@ -150,11 +154,11 @@ impl Job {
                 report.send(result).await;
             };
             let alone = share(lake, orders, stop).await;
-            // A range that brings its conversion down fails alone: its report tells.
+            // A panic fails only its own range, whose report is sent on drop.
             let apart = |order| AssertUnwindSafe(one(order)).catch_unwind().map(drop);
             futures::stream::iter(alone).for_each_concurrent(AT_ONCE, apart).await;
         };
-        // If no thread can be started the job is dropped, and with it its reports tell.
+        // If no thread can be started, the job is dropped, and dropping its reports sends the failures.
         if let Err(e) = lake.pool.run(slot, job) {
             broker.metrics.lake.failed(&format!("a thread to write tables could not be started: {e}"));
         }
@@ -163,7 +167,7 @@ impl Job {
 
 type Reported = (Order, ConversionReport);
 
-/// Converts small ranges of tables that have many together; returns the others.
+/// Converts small ranges into shared files where a table has enough of them; returns the other ranges.
 async fn share(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> Vec<Reported> {
     let mut tables: BTreeMap<TopicId, Vec<Reported>> = BTreeMap::new();
     let mut alone = Vec::new();
@@ -187,8 +191,8 @@ async fn share(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> Vec<
     alone
 }
 
-/// Whether a topic's partitions share files: records that are dropped or set aside are counted for a partition's file as a
-/// whole.
+/// Whether a topic's partitions may share files. They may not if bad records are dropped or become dead letters, because those
+/// are counted per file of a partition.
 pub fn may_share(broker: &Broker, topic: TopicId) -> bool {
     let entry = broker.topics.by_id(topic);
     entry.is_some_and(|t| t.config.load().lake_format.bad == BadRecords::Raw)
@@ -207,7 +211,7 @@ async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> 
     };
     let (shaper, now_ms) = (shaper(&broker, lake, topic), broker.clock.now().wall_ms);
     let done = convert_many(&ranges, shaper, &read, &store, &attempts, stop, now_ms);
-    // One that brings the conversion down is found when each has its own, and so is what else went wrong.
+    // After a panic or an error the ranges are converted one by one, which finds the range at fault.
     let Ok(Ok(Many { parts })) = AssertUnwindSafe(done).catch_unwind().await else { return orders };
     let (mut told, mut left, mut reports) = (Vec::new(), Vec::new(), Vec::new());
     for ((order, report), part) in orders.into_iter().zip(parts) {
@@ -219,7 +223,7 @@ async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> 
             None => left.push((order, report)),
         }
     }
-    // The file is the first one's.
+    // The range that holds the file comes first.
     told.sort_by_key(|(_, part)| part.files.is_empty());
     if let Some(first) = reports.first() {
         let to = first.reports.clone();
@@ -252,7 +256,7 @@ async fn run(
     convert(&range, shaper, &read, &store, &report.attempts, stop).await.map_err(LakeError::from)
 }
 
-/// Tells how a conversion ended, also when its thread dies.
+/// Reports how a conversion ended, even if its thread dies.
 struct ConversionReport {
     id: TopicPartition,
     broker: Arc<Broker>,

@@ -1,7 +1,11 @@
-//! Brings deleted topics to their end: aborts their open transactions, and tells where their logs end.
+//! Finishes deleted topics: aborts their open transactions and reports where their logs end.
 //!
-//! Invariants: an end is told only by a leader that takes no more records; nothing runs while no topic is closed. The tier link converts
-//! such topics like any other, and `metadata::machine::closing` removes them. Spawned by `run`.
+//! Invariants:
+//! - Only a leader that accepts no more records reports an end.
+//! - Nothing runs while no topic is closed.
+//!
+//! The lake write task converts such topics like any other, and `metadata::machine::closing` removes them. Spawned by
+//! `crate::start`.
 
 use futures::future::join_all;
 use lipno_broker::broker::Broker;
@@ -16,9 +20,9 @@ use rules::transaction::hanging::Verdict;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bounds of the pause between two looks. It grows with the age of the youngest topic, because most are done within a moment.
+/// Bounds of the poll interval. It grows with the time since the latest deletion, because most topics finish within a moment.
 const LOOK_MS: (i64, i64) = (10, 1_000);
-/// A topic whose table gets its rows is not given up at once for a disk that was low before.
+/// How long a deleted topic may go on filling its table before a low disk ends that, because the disk may have been low before.
 const SPACE_MS: i64 = 10_000;
 
 pub async fn run(broker: Arc<Broker>) {
@@ -66,8 +70,8 @@ async fn look(broker: &Arc<Broker>, image: &Image, t: &TopicEntry, age_ms: i64) 
     }
 }
 
-/// All but those that were committed before the deletion, whose markers still come. `name` is the one that their coordinators know.
-/// What fails is tried again at the next look.
+/// Aborts a topic's open transactions, except those that were committed before the deletion and still await their markers. `name`
+/// is the topic name that their coordinators know. Failures are retried at the next poll.
 async fn abort_all(broker: &Arc<Broker>, t: &TopicEntry, name: &str) {
     let open = t.locals().flat_map(|p| {
         let (_, producers) = p.open_transactions().unwrap_or_default();

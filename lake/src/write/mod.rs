@@ -1,5 +1,7 @@
-//! From the log to the table. `task` is the loop: `watch` tells it which partitions have new records, `conversions` turns
-//! them into data files, and `commit` adds those to the table. `deleted_topics` finishes the tables of deleted topics.
+//! Writes records from the logs to the tables.
+//!
+//! `task` is the loop: `watch` tells it which partitions have new records, `part` is its state for each, `conversions` turns the
+//! records into data files, and `commit` adds those to the table. `deleted_topics` finishes the tables of deleted topics.
 
 pub(crate) mod commit;
 pub(crate) mod conversions;

@@ -1,6 +1,4 @@
-//! What the tier link keeps of a partition that has something new for its table.
-//!
-//! Invariant: a range is committed with a leader epoch that was read before the high watermark at which it was cut.
+//! The lake write task's state for a partition that has new records for its table.
 
 use super::commit::Origin;
 use crate::status::view::committed;
@@ -13,7 +11,7 @@ use std::time::Instant;
 use tiering::iceberg::manifest::DataFile;
 use tiering::machine::upload::{UploadMachine, View};
 
-/// The first rows of a table wait no longer than this: somebody may be looking for them.
+/// The longest wait for a table's first rows, because a user may be looking for them.
 const FIRST_MS: i64 = 5_000;
 
 pub struct Part {
@@ -21,7 +19,7 @@ pub struct Part {
     pub replica: Arc<Replica>,
     /// The leader epoch in which the machine cuts its ranges; none while this broker is not to convert the partition.
     pub epoch: Option<LeaderEpoch>,
-    /// The term in which the last range was cut.
+    /// The writer term in which the last range was cut.
     pub term: u64,
     /// The table's generation when the machine was made.
     generation: u32,
@@ -53,14 +51,14 @@ impl Part {
         closed.map_or_else(|| self.replica.topic.clone(), |closed| closed.name.as_str().into())
     }
 
-    /// What the commit of the converted range says of it.
+    /// What the commit of the converted range carries besides its offsets.
     pub fn origin(&self, image: &Image) -> Origin {
         let append_ms = self.append_floor_ms.filter(|_| image.shared_lake.is_some());
         Origin { epoch: self.epoch, term: self.term, generation: self.generation, append_ms }
     }
 
-    /// Between two ranges, takes over a new epoch, a new replica and what other brokers have committed, and forgets an end that was
-    /// chosen before. False: the replica has moved away, and there is nothing left to do.
+    /// Between two ranges, takes over a new leader epoch, a new replica and other brokers' commits, and drops a range end that
+    /// was chosen earlier. Returns false if the replica has moved away, so that nothing is left to do.
     pub fn follow(&mut self, image: &Image, me: BrokerId, topic: Option<&Arc<TopicEntry>>) -> bool {
         if !self.machine.is_idle() {
             return true;
@@ -70,7 +68,7 @@ impl Part {
             self.replica = replica.clone();
         }
         let epoch = metadata::lake::owners::converts(image, me, self.replica.id);
-        // The replica takes an image over a moment later, and may be cutting its log until then.
+        // The replica applies an image a moment later, and may be truncating its log until then.
         let epoch = epoch.filter(|e| self.replica.confirmed_epoch() == Some(e.0));
         let committed = committed(image, self.replica.id);
         let generation = image.lake.get(&self.replica.id.topic).map_or(0, |t| t.generation);
@@ -85,7 +83,7 @@ impl Part {
     }
 }
 
-/// How long rows of a topic may wait for more of them.
+/// How long a topic's records may wait for more before they are converted.
 pub fn wait_ms(image: &Image, topic: TopicId, view: &View) -> i64 {
     match image.lake.get(&topic).is_none_or(|l| l.offsets.is_empty()) {
         true => view.interval_ms.min(FIRST_MS),

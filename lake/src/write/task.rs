@@ -1,8 +1,11 @@
-//! Carries the lake's decisions out: observes partitions, runs conversions, drives the commits of their tables.
+//! The lake write task: observes partitions, runs conversions and drives their tables' commits, as the machines decide.
 //!
-//! Invariants: a file is in the store before its offset is proposed, and counts through the Raft record alone; nothing
-//! here runs on, or is waited for by, the path of produce and fetch: partitions are looked at by a timer, ranges are
-//! converted by the pool. No failure of the lake stops the broker. `run::start` runs it, `Running::stop` stops it.
+//! Invariants:
+//! - A file is in the store before its offset is proposed, and only the Raft record makes it part of the table.
+//! - Produce and fetch never run or wait for this code: a timer polls the partitions, and the pool converts the ranges.
+//! - No failure of the lake stops the broker.
+//!
+//! Spawned by `crate::start` and stopped by `Lake::stop`.
 
 use crate::cluster::role;
 use crate::maintain::begin_again;
@@ -32,22 +35,22 @@ use tiering::write::convert::Converted;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinSet;
 
-/// How often partitions are looked at: a tenth of the shortest `lake.commit.interval.ms`, within these.
+/// Bounds of the poll interval, which is a tenth of the shortest `lake.commit.interval.ms`.
 const POLL_MS_MIN: i64 = 50;
 const POLL_MS_MAX: i64 = 1_000;
-/// Wait before a table that could not be made or cleaned is tried again.
+/// The backoff after a table could not be created or cleaned.
 const TABLE_RETRY_MS: i64 = 2_000;
-/// Tables that are made at once.
+/// The most tables that are created at once.
 const TABLES_AT_ONCE: usize = 256;
-/// If more tables than these are missing, those whose first rows are there already begin with them, not empty.
+/// If more tables than this are missing, topics that already have records skip the empty first version.
 const MISSING_FEW: usize = 16;
-/// Versions that are stored at once; they share what they cost the disk.
+/// The most versions that are stored at once. They share the cost of syncing the disk.
 const WRITES_AT_ONCE: usize = 256;
-/// A table's state is kept in memory for so long, and two commit intervals more, after its last commit.
+/// A table's state stays in memory for this long, plus two commit intervals, after its last commit.
 const KNOWN_MS: i64 = 5_000;
-/// Tables whose state is kept although nothing is committed to them.
+/// The state of idle tables is kept only while at most this many tables have state.
 const KNOWN_MAX: usize = 1_000;
-/// Finished work that waits for the task.
+/// The most reports of finished work that are queued for the task.
 const REPORTS_MAX: usize = 4_096;
 
 /// A range [start, to) that is due.
@@ -69,25 +72,26 @@ struct Link {
     watch: Watch,
     /// Partitions with something to do.
     parts: BTreeMap<TopicPartition, Part>,
-    /// Since when a topic has records that its table lacks: all its partitions are cut at once, so that quiet ones share files.
+    /// Since when each topic has records that its table lacks. All its partitions are cut at once, so that quiet ones share
+    /// files.
     since_ms: BTreeMap<TopicId, i64>,
-    /// Ranges that wait for a slot of the pool, and those that wait for their table first.
+    /// Ranges that wait for a slot of the pool; those in `tableless` wait for their table first.
     waiting: VecDeque<Cut>,
     tableless: BTreeMap<TopicId, Vec<Cut>>,
-    /// Topics that need an empty table, as the last look found them.
+    /// Topics that need an empty table, as of the last poll.
     missing: VecDeque<Arc<TopicEntry>>,
-    /// The lake's folder is full, and somebody was told.
+    /// The disk of the lake's folder is nearly full, and that has been reported.
     is_paused: bool,
     tables: BTreeMap<TopicId, TableState>,
-    /// How many of them are `Asked`.
+    /// How many of `tables` are `Asked`.
     asked: usize,
     /// Tables that had a commit since the start.
     commits: BTreeMap<TopicId, TableCommits>,
     reports: mpsc::Sender<Report>,
     writes: Arc<Semaphore>,
-    /// Ranges that share a file, while their machines are told of it.
+    /// Collects the ranges that share a file; `Some` only during `take_shared`.
     shared: Option<Vec<Piece>>,
-    /// Proposals and removals that are under way; ended with the link.
+    /// Proposals and removals in progress. They are aborted when the task stops.
     effects: JoinSet<()>,
 }
 
@@ -140,7 +144,7 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
 }
 
 impl Link {
-    /// Looks at partitions that have something to do; returns when to look again, in milliseconds.
+    /// Polls the partitions that have work; returns the milliseconds until the next poll.
     fn observe_all(&mut self) -> i64 {
         let image = self.broker.metadata.image();
         if self.watch.follow(&image, &self.broker.topics) {
@@ -159,14 +163,14 @@ impl Link {
                 continue;
             }
             let Some(t) = self.watch.topic(id.topic) else {
-                // Partitions of topics that are gone, or switched off, finish what is on its way.
+                // Partitions of deleted or switched-off topics only finish the work in progress.
                 self.on(id, Event::Observe(View::default()));
                 continue;
             };
             let committed = committed(&image, id);
-            // One that has nothing to do is forgotten.
+            // A partition without work is left out of `seen`, and so is dropped below.
             if part.epoch.is_none() && part.machine.is_idle() {
-                // Another broker converts it, but may die before it has.
+                // Keep it if another broker converts it, because that broker may die before it commits.
                 seen.extend(has_new(&part.replica, committed).then_some(id));
             } else if has_new(&part.replica, committed) || !part.machine.is_idle() {
                 part.replica.note_conversion(now_ms);
@@ -217,7 +221,7 @@ impl Link {
         }
     }
 
-    /// The state of a table that is not committed to all the time is read again when it is.
+    /// Drops the state of idle tables. It is read again for their next commit.
     fn forget_quiet_tables(&mut self, interval_ms: i64) {
         let busy: BTreeSet<TopicId> = self.parts.keys().map(|id| id.topic).collect();
         let now_ms = self.broker.clock.now().mono_ms;
@@ -229,20 +233,19 @@ impl Link {
             } else {
                 self.lake.held.release(TopicPartition { topic: *topic, partition: TABLE });
             }
-            // A table that was only made waits for its first rows.
+            // A table that was only created is not kept while it waits for its first rows.
             is_busy || (has_room && table.had_rows && now_ms - table.busy_ms < KNOWN_MS + 2 * interval_ms)
         });
     }
 
-    /// Of topics without a version of their table, those that get an empty one.
+    /// Chooses which of the topics without a table version get an empty one.
     fn find_missing(&mut self, image: &Image) {
         let mut missing: Vec<(Arc<TopicEntry>, bool)> =
             self.watch.missing().map(|t| (t.clone(), image.lake.contains_key(&t.id))).collect();
         if missing.len() > MISSING_FEW {
             missing.retain(|(t, _)| !self.has_rows(t.id));
         }
-        // Of topics that would have the same table the one with that very name is first, then the one that was made first;
-        // the others wait for it.
+        // If several topics map to one table name, the topic with exactly that name goes first, then the oldest. The others wait.
         let is_other = |t: &TopicEntry| table_name(&t.name) != *t.name;
         let number = |t: &TopicEntry| image.topics.get(&t.id).map_or(u64::MAX, |t| t.number);
         missing.sort_by_cached_key(|(t, _)| (is_other(t), number(t), t.name.clone()));
@@ -252,13 +255,13 @@ impl Link {
         self.missing = missing.into_iter().map(|(t, _)| t).collect();
     }
 
-    /// Rows of the topic are on their way, or will be soon.
+    /// Whether rows of the topic are being converted, or soon will be.
     fn has_rows(&self, topic: TopicId) -> bool {
         let first = TopicPartition { topic, partition: PartitionIndex(0) };
         self.parts.range(first..).next().is_some_and(|(id, _)| id.topic == topic)
     }
 
-    /// Tables that nobody has written to yet get their first version, which is empty.
+    /// Gives tables without rows their first version, which is empty.
     fn make_tables(&mut self) {
         if self.missing.is_empty() || self.lake.must_pause() {
             return;
@@ -267,7 +270,7 @@ impl Link {
         let image = self.broker.metadata.image();
         for _ in 0..room {
             let Some(t) = self.missing.pop_front() else { return };
-            // Made meanwhile, switched off, or another broker's.
+            // Skip a table that was created meanwhile, is switched off, or has another owner.
             let is_made = image.lake.get(&t.id).is_some_and(|l| !l.metadata.is_empty());
             if !wants(&t) || is_made || owners::owner(&image, t.id) != Some(self.broker.me) {
                 continue;
@@ -281,7 +284,7 @@ impl Link {
         }
     }
 
-    /// Makes a machine for a partition that has something new and none yet.
+    /// Creates the machine for a partition that has new records and no machine yet.
     fn begin(&mut self, image: &Image, replica: Arc<Replica>) {
         let committed = committed(image, replica.id);
         if has_new(&replica, committed) && !self.parts.contains_key(&replica.id) {
@@ -302,7 +305,7 @@ impl Link {
         }
     }
 
-    /// Carries out one action; an event if its answer is at hand.
+    /// Carries out one action; returns an event if the result is known at once.
     fn act(&mut self, id: TopicPartition, action: Action) -> Option<Event> {
         let part = self.parts.get_mut(&id)?;
         match action {
@@ -355,7 +358,7 @@ impl Link {
         }
     }
 
-    /// Hands ranges that share a file to their table's commits, all at once: the first one holds the file.
+    /// Hands ranges that share a file to their table's commits, all at once. The first range holds the file.
     fn take_shared(&mut self, parts: Vec<(TopicPartition, Converted)>) {
         let (Some(holder), n) = (parts.first().map(|(id, _)| *id), parts.len()) else { return };
         self.shared = Some(Vec::with_capacity(n));
@@ -365,7 +368,7 @@ impl Link {
         if pieces.len() == n {
             return self.on_commit(holder.topic, commit::Event::Add(pieces));
         }
-        // The file has rows that nobody waits for any more.
+        // Give up all ranges, because the file has rows that no machine expects any more.
         for p in pieces {
             let id = TopicPartition { topic: holder.topic, partition: PartitionIndex(p.partition) };
             self.on(id, Event::Proposed(Proposal::Refused));
@@ -388,7 +391,7 @@ impl Link {
             let Some(table) = self.commits.get_mut(&topic) else { return };
             let mut actions = Vec::new();
             table.machine.on(now_ms, event, &mut actions);
-            // Before the next version is built: it builds on this one.
+            // Take over the committed version first, because the next one builds on it.
             self.publish(topic);
             for action in actions {
                 events.extend(self.act_commit(topic, action));
@@ -396,7 +399,7 @@ impl Link {
         }
     }
 
-    /// Carries out one action of a table's commits; an event if its answer is at hand.
+    /// Carries out one action of a table's commit machine; returns an event if the result is known at once.
     fn act_commit(&mut self, topic: TopicId, action: commit::Action) -> Option<commit::Event> {
         let table = self.commits.get_mut(&topic)?;
         let (broker, reports) = (self.broker.clone(), self.reports.clone());
@@ -435,7 +438,7 @@ impl Link {
         None
     }
 
-    /// Copies a version that has become the current one.
+    /// Publishes the stored version for readers without a catalog, if it has become the current one.
     fn publish(&mut self, topic: TopicId) {
         let image = self.broker.metadata.image();
         let (Some(record), Some(table)) = (image.lake.get(&topic), self.commits.get_mut(&topic)) else {
@@ -490,12 +493,12 @@ impl Link {
                     self.missing.extend(self.broker.topics.by_id(topic));
                 }
             }
-            // Deleted while its table was being made: nothing failed.
+            // The topic was deleted while its table was being created, which is no failure.
             Err(_) if !self.broker.metadata.image().topics.contains_key(&topic) => {
                 self.tables.remove(&topic);
             }
             Err(e) => {
-                // It names the topic.
+                // The error already names the topic.
                 self.broker.metrics.lake.failed(&e.to_string());
                 let again = self.broker.clock.now().mono_ms + TABLE_RETRY_MS;
                 self.tables.insert(topic, TableState::RetryAt(again));
@@ -503,7 +506,7 @@ impl Link {
         }
     }
 
-    /// The range waits for the pool, or for its table first.
+    /// Queues a range for the pool, or for its table if that is not ready.
     fn line_up(&mut self, cut: Cut) {
         let topic = cut.id.topic;
         let is_ready = matches!(self.tables.get(&topic), Some(TableState::Ready));
@@ -514,7 +517,7 @@ impl Link {
         self.ask_for_table(topic);
     }
 
-    /// Sees to ranges whose table could not be made, or will never be.
+    /// Retries the tables that ranges wait for, and fails the ranges of deleted topics.
     fn ask_again(&mut self) {
         let topics: Vec<TopicId> = self.tableless.keys().copied().collect();
         for topic in topics {
@@ -529,7 +532,7 @@ impl Link {
         }
     }
 
-    /// The lake's folder is full. Says so once.
+    /// Whether the disk of the lake's folder is nearly full. Reports that once per pause.
     fn is_full(&mut self) -> bool {
         let is_full = self.lake.must_pause();
         if is_full && !self.is_paused {
@@ -540,7 +543,7 @@ impl Link {
         is_full
     }
 
-    /// Gives waiting ranges to the pool, in turn, as far as it has room.
+    /// Gives waiting ranges to the pool, in order, while it has free slots.
     fn start_conversions(&mut self) {
         while !self.waiting.is_empty() {
             let Some(slot) = self.lake.pool.slot() else { return };
@@ -574,7 +577,7 @@ impl Link {
         }
     }
 
-    /// Asks for the table of a topic, unless that is under way or has just failed.
+    /// Starts to create or clean a topic's table, unless that is done, in progress or has just failed.
     fn ask_for_table(&mut self, topic: TopicId) {
         let now_ms = self.broker.clock.now().mono_ms;
         match self.tables.get(&topic) {

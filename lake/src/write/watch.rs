@@ -1,8 +1,12 @@
-//! Tells the tier link which partitions have something new for the lake, without asking the quiet ones anything.
+//! Tells the lake write task which partitions have new records, at almost no cost for idle ones.
 //!
-//! Invariants: a partition is told once it has readable records that were not there when it was told last, also those
-//! from before its topic was switched on; one that is quiet costs the read of two numbers; topics and configs are looked at
-//! when they have changed, by comparing images. Called by the tier link at each look.
+//! Invariants:
+//! - A partition is reported once it has readable records that were not there at its last report, including records from before
+//!   its topic was switched on.
+//! - An idle partition costs the read of two numbers.
+//! - Topics and configs are examined only when a comparison of images shows that they changed.
+//!
+//! Called by the lake write task at each poll.
 
 use crate::wants;
 use lipno_broker::replicas::Replica;
@@ -15,7 +19,7 @@ use std::sync::Arc;
 struct Watched {
     topic: TopicId,
     replica: Arc<Replica>,
-    /// How far it was readable when it was told last.
+    /// The readable end offset at the last report.
     told: i64,
 }
 
@@ -28,13 +32,13 @@ struct Wanted {
 #[derive(Default)]
 pub struct Watch {
     shown: Arc<Image>,
-    /// The newest image at the last look.
+    /// The newest image at the last poll.
     newest: Arc<Image>,
     topics: BTreeMap<TopicId, Wanted>,
     partitions: Vec<Watched>,
     /// Topics whose table has no version yet.
     missing: BTreeSet<TopicId>,
-    /// The least `lake.commit.interval.ms` of all.
+    /// The smallest `lake.commit.interval.ms` of all topics.
     interval_ms: Option<i64>,
 }
 
@@ -44,10 +48,10 @@ fn readable_end(p: &Replica) -> i64 {
 }
 
 impl Watch {
-    /// Takes over what has changed since the last time; true if topics came or went. `now` is the newest image.
+    /// Applies the changes since the last call; returns true if topics came, went or changed. `now` is the newest image.
     pub fn follow(&mut self, now: &Arc<Image>, topics: &Topics) -> bool {
         self.missing.retain(|id| now.lake.get(id).is_none_or(|t| t.metadata.is_empty()));
-        // Not the newest one: its topics and configs may not have reached the replicas yet.
+        // Not the newest image, because its topics and configs may not have reached the replicas yet.
         let shown = topics.shown();
         let Some(image) = &shown else { return false };
         let old = std::mem::replace(&mut self.shown, image.clone());
@@ -81,7 +85,7 @@ impl Watch {
             let Some(entry) = topics.by_id(*id).filter(|t| wants(t)) else { continue };
             let one = |p: &Arc<Replica>| Watched { topic: *id, replica: p.clone(), told: i64::MIN };
             self.partitions.extend(entry.locals().map(one));
-            // A topic that is deleted without a record leaves no table.
+            // A topic that is deleted before it had any record gets no table.
             if !entry.is_closed && now.lake.get(id).is_none_or(|t| t.metadata.is_empty()) {
                 self.missing.insert(*id);
             }
@@ -104,7 +108,7 @@ impl Watch {
         self.missing.iter().filter_map(|id| self.topic(*id))
     }
 
-    /// Partitions with something new since they were told last.
+    /// The partitions whose readable end has changed since their last report.
     pub fn news(&mut self) -> Vec<Arc<Replica>> {
         let mut out = Vec::new();
         for w in &mut self.partitions {
