@@ -1,7 +1,10 @@
 //! Reads what a table's metadata refers to: manifest lists, manifests and their entries.
 //!
-//! Invariants: every object is bounded; what is missing or broken is an error with its place. Called by commits, by
-//! whoever shows tables and by proofs.
+//! Invariants:
+//! - The size of every object that is read is bounded.
+//! - A missing or damaged object gives an error that names its URI.
+//!
+//! Called by the crate `lake` to commit, maintain, describe and verify tables.
 
 use crate::LakeError::{self, Conflict, Damaged, Refused};
 use crate::iceberg::expire::Cut;
@@ -13,7 +16,7 @@ use crate::store::Store;
 use futures::{StreamExt, TryStreamExt, stream};
 use std::collections::BTreeMap;
 
-/// No object of a table's metadata is larger; a metadata file has less than one.
+/// The size limit for any object of a table's metadata. A metadata file is normally below 1 MiB.
 pub const METADATA_BYTES_MAX: u64 = 64 << 20;
 
 pub async fn fetch(store: &Store, uri: &str) -> Result<bytes::Bytes, LakeError> {
@@ -51,27 +54,27 @@ pub async fn live_files(store: &Store, s: &Snapshot) -> Result<Vec<DataFile>, La
     Ok(all.filter(|e| e.status != Status::Deleted).map(|e| e.file).collect())
 }
 
-/// What a snapshot's manifest list or its summary says of offsets, as text by key.
+/// The offset properties in a snapshot's manifest list or summary, as text by key.
 pub async fn offsets(store: &Store, s: &Snapshot) -> Result<BTreeMap<String, String>, LakeError> {
     let list = fetch(store, &s.manifest_list).await?;
     offsets_of(&list, s).map_err(|e| Damaged(format!("{}: {e}", s.manifest_list)))
 }
 
-/// What a snapshot added, in the files that have its rows today; None if some are in no file of their own any more, or if that
-/// one lacks a column which the snapshot shows.
+/// The rows that a snapshot added, in the files that hold them now. `None` if some are no longer in a file of their own, or if
+/// such a file lacks a column that the snapshot shows.
 async fn last_as_it_is(
     store: &Store,
     table: &TableMetadata,
     s: &Snapshot,
     files: &[DataFile],
 ) -> Result<Option<Last>, LakeError> {
-    // Files that got more columns have another random part in their names.
+    // Ignore the random part of a name, because it changes when a file gets more columns.
     let name = |f: &DataFile| {
         let parsed = store.path_of(&f.path).and_then(|path| FileName::parse(&path));
         parsed.map_or_else(|| f.path.clone(), |n| FileName { random: 0, ..n }.path(""))
     };
     let today: BTreeMap<String, &DataFile> = files.iter().map(|f| (name(f), f)).collect();
-    // Shared files of one millisecond have the same name but for that part: which one has which rows nobody can tell.
+    // Shared files of the same millisecond differ only in the random part, so they cannot be told apart.
     if today.len() < files.len() {
         return Ok(None);
     }
@@ -96,7 +99,7 @@ async fn last_as_it_is(
         None => [(OFFSETS.to_string(), String::new())].into(),
         Some(id) => match table.snapshots.iter().find(|b| b.snapshot_id == id) {
             Some(before) => offsets(store, before).await?,
-            // Nobody knows where its rows begin: the root stands for them, too.
+            // Without the parent it is unknown where the snapshot's rows begin, so the root covers them too.
             None => return Ok(None),
         },
     };
@@ -104,7 +107,7 @@ async fn last_as_it_is(
     Ok((!now.is_empty()).then_some(Last { files: now, others, offsets, before }))
 }
 
-/// What a root needs to stand in for the snapshot at a cut.
+/// Reads what a root snapshot needs to replace the snapshot at which the history is cut.
 pub async fn root(store: &Store, table: &TableMetadata, cut: Cut) -> Root {
     let read = async || -> Result<Then, LakeError> {
         let at = table
@@ -122,7 +125,7 @@ pub async fn root(store: &Store, table: &TableMetadata, cut: Cut) -> Root {
     };
     let then = read().await;
     if let Err(e) = &then {
-        // A commit never waits for what nobody may ever read: the history begins later, and again with the next commit.
+        // Do not fail the commit over history that may never be read. The history begins later, and the next commit tries again.
         tracing::warn!(
             "lake: {}: snapshot {} cannot be read, so readers of changes cannot begin there: {e}",
             table.location,
