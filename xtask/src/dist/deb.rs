@@ -6,7 +6,8 @@ use super::Release;
 use super::tree::Tree;
 
 const CONFFILE: &str = "etc/lipno/lipno.toml";
-const MAINTAINER: &str = "Lipno's developers";
+/// Debian's formats demand an address, and the project has none.
+const MAINTAINER: &str = "Lipno's developers <root@localhost>";
 
 /// Returns the file's name and content.
 pub fn make(r: &Release) -> Result<(String, Vec<u8>), String> {
