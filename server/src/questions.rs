@@ -67,12 +67,15 @@ async fn answer(
     relayed: &Relayed,
     question: &[u8],
 ) -> Result<(Value, Bytes), String> {
-    if let Ok((version, question)) = serde_json::from_slice(question) {
-        reach(broker, version).await?;
-        return questions::answer(broker, lake, question).await;
-    }
-    let (version, question) =
-        serde_json::from_slice(question).map_err(|e| format!("it does not know this question: {e}"))?;
+    let of_lake = match serde_json::from_slice(question) {
+        Ok((version, question)) => {
+            reach(broker, version).await?;
+            return questions::answer(broker, lake, question).await;
+        }
+        Err(e) => e,
+    };
+    let (version, question) = serde_json::from_slice(question)
+        .map_err(|e| format!("it does not know this question: {of_lake}; {e}"))?;
     reach(broker, version).await?;
     match question {
         Question::Damage(id, question) => heal::peers::answer(broker, id, question).await,
