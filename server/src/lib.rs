@@ -14,6 +14,7 @@ mod identity;
 #[cfg(test)]
 mod kafka_test;
 mod listen;
+mod log_filter;
 pub mod program;
 mod questions;
 pub mod reference;

@@ -1,6 +1,7 @@
 //! The program's `main`: parses the arguments, then runs a subcommand, or the broker until SIGTERM or SIGINT.
 
 use crate::cli::{Args, Command};
+use crate::log_filter::{QUIET, log_filter};
 use crate::signals::Signals;
 use crate::{run, service};
 use clap::Parser;
@@ -9,23 +10,6 @@ use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 use tiering::crash_points;
 use tracing_subscriber::EnvFilter;
-
-/// Silences openraft, which logs each message to an absent broker as an error; Lipno itself logs fatal Raft errors.
-/// `openraft=info` in `RUST_LOG` overrides this.
-const QUIET: &str = "openraft=off";
-
-/// A name in `RUST_LOG`, and a target outside of it that the name also covers. Later rows win.
-const LOG_ALIASES: &[(&str, &str)] = &[
-    ("lipno", "replica"),
-    ("lipno", "lake"),
-    ("lipno::lake", "lake"),
-    ("lipno::tier_link", "lake::write::task"),
-    ("lipno::net", "lipno::connection"),
-    ("lipno::coordinator", "replica::load"),
-    ("lipno::coordinator", "lipno::groups"),
-    ("lipno::coordinator", "lipno::transactions"),
-    ("lipno::coordinator::transactions", "lipno::transactions"),
-];
 
 /// Does what the command line says, and gives the exit code.
 pub fn main() -> ExitCode {
@@ -72,26 +56,6 @@ fn show(said: Result<String, String>) -> u8 {
     };
     eprintln!("lipno: {why}");
     2
-}
-
-/// The filter for a value of `RUST_LOG`. The value's own directives come last, so they win.
-fn log_filter(text: &str) -> String {
-    let mut filter = QUIET.to_string();
-    for (name, target) in LOG_ALIASES {
-        let rests = text.split(',').filter_map(|directive| directive.strip_prefix(*name));
-        for level in rests.filter(|rest| rest.is_empty() || rest.starts_with('=')) {
-            filter.push_str(&format!(",{target}{level}"));
-        }
-    }
-    filter.split(',').chain(text.split(',')).map(for_both_crates).collect::<Vec<_>>().join(",")
-}
-
-/// `lipno::` names the modules of the broker's crate, too. `lipno` alone does anyway, because a target counts as a prefix.
-fn for_both_crates(directive: &str) -> String {
-    match directive.trim_start().strip_prefix("lipno::") {
-        Some(rest) => format!("{directive},lipno_broker::{rest}"),
-        None => directive.to_string(),
-    }
 }
 
 fn logging() -> Result<(), String> {
@@ -152,49 +116,5 @@ async fn run_until_told(config: lipno_broker::config::BrokerConfig) -> Result<()
     tokio::select! {
         () = running.stop() => Ok(()),
         () = signals.told() => Err("stopped at once, as asked twice".into()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_in_rust_log_stands_for_its_aliases() {
-        assert_eq!(
-            log_filter("lipno::net=debug,info"),
-            "openraft=off,lipno::connection=debug,lipno_broker::connection=debug,lipno::net=debug,lipno_broker::net=debug,info"
-        );
-        assert_eq!(
-            log_filter("lipno=debug,replica=warn"),
-            "openraft=off,replica=debug,lake=debug,lipno=debug,replica=warn"
-        );
-    }
-
-    /// Whether the network, the lake in each crate, groups and transactions log at the level `debug`.
-    fn debugged(text: &str) -> [bool; 5] {
-        use tracing::{Level, enabled};
-        let filter = EnvFilter::try_new(log_filter(text)).unwrap();
-        tracing::subscriber::with_default(tracing_subscriber::fmt().with_env_filter(filter).finish(), || {
-            [
-                enabled!(target: "lipno_broker::connection", Level::DEBUG),
-                enabled!(target: "lipno_broker::lake::final_commit", Level::DEBUG),
-                enabled!(target: "lake::write::commit", Level::DEBUG),
-                enabled!(target: "lipno_broker::groups::forward", Level::DEBUG),
-                enabled!(target: "lipno_broker::transactions", Level::DEBUG),
-            ]
-        })
-    }
-
-    #[test]
-    fn rust_log_knows_both_crates_by_one_name() {
-        assert!(std::any::type_name::<lipno_broker::net::admission::Net>().starts_with("lipno_broker::net"));
-        assert_eq!(debugged("lipno=debug"), [true; 5]);
-        assert_eq!(debugged("lipno::net=debug,info"), [true, false, false, false, false]);
-        assert_eq!(debugged("lipno::lake"), [false, true, true, false, false]);
-        assert_eq!(debugged("lipno::net=warn,lipno=debug"), [false, true, true, true, true]);
-        assert_eq!(debugged("lipno::coordinator=debug"), [false, false, false, true, true]);
-        let text = "lipno::coordinator::transactions=warn,lipno::coordinator=debug";
-        assert_eq!(debugged(text), [false, false, false, true, false]);
     }
 }

@@ -1,0 +1,116 @@
+//! Turns `RUST_LOG` into tracing's filter, so that a module's name keeps working after the module has moved.
+
+/// Silences openraft, which logs each message to an absent broker as an error; Lipno itself logs fatal Raft errors.
+/// `openraft=info` in `RUST_LOG` overrides this.
+pub const QUIET: &str = "openraft=off";
+
+/// A name in `RUST_LOG`, and a target outside of it that the name also covers. Later rows win.
+const LOG_ALIASES: &[(&str, &str)] = &[
+    ("lipno", "replica"),
+    ("lipno", "lake"),
+    ("lipno", "tiering::read"),
+    ("lipno::lake", "lake"),
+    ("lipno::lake", "tiering::read"),
+    ("lipno::tier_link", "lake::write::task"),
+    ("lipno::net", "lipno::connection"),
+    ("lipno::coordinator", "replica::load"),
+    ("lipno::coordinator", "lipno::groups"),
+    ("lipno::coordinator", "lipno::transactions"),
+    ("lipno::coordinator::transactions", "lipno::transactions"),
+    ("lipno::controller", "lipno::cluster::controller"),
+    ("lipno::coordinator_log", "lipno::coordinator"),
+    ("lipno::hanging", "lipno::transactions::hanging"),
+    ("lipno::http::catalog", "lipno::http::api::catalog"),
+    ("lipno::http::connection", "lipno::http::listener::connection"),
+    ("lipno::http::lake_tables", "lipno::http::api::tables"),
+    ("lipno::http::thread", "lipno::http::listener::thread"),
+    ("lipno::lake::again", "lake::maintain::begin_again"),
+    ("lipno::lake::closed", "lake::write::deleted_topics"),
+    ("lipno::lake::columns", "lake::columns"),
+    ("lipno::lake::commit", "lake::write::commit"),
+    ("lipno::lake::conversions", "lake::write::conversions"),
+    ("lipno::lake::farewell", "lipno::lake::final_commit"),
+    ("lipno::lake::home", "lake::cluster::role"),
+    ("lipno::lake::lost", "lake::status::lost"),
+    ("lipno::lake::pauses", "lake::cluster::pauses"),
+    ("lipno::lake::read", "tiering::read"),
+    ("lipno::lake::rebuild", "lake::rebuild"),
+    ("lipno::lake::sharing", "lake::cluster::sharing"),
+    ("lipno::lake::sweeps", "lake::maintain::orphans"),
+    ("lipno::lake::tidy", "lake::maintain::merge"),
+    ("lipno::lake::upkeep", "lake::maintain::task"),
+    ("lipno::net::connection", "lipno::connection"),
+    ("lipno::net::listener", "lipno::connection::listener"),
+    ("lipno::pacing", "lipno::slowness"),
+    ("raft::meet", "raft::discovery"),
+    ("storage::next", "storage::log::roll"),
+    ("storage::truncate", "storage::log::truncate"),
+    ("storage::upkeep", "storage::log::upkeep"),
+    ("tiering::sweep", "tiering::orphans::sweep"),
+];
+
+/// The filter for a value of `RUST_LOG`. The value's own directives come last, so they win.
+pub fn log_filter(text: &str) -> String {
+    let mut filter = QUIET.to_string();
+    for (name, target) in LOG_ALIASES {
+        let rests = text.split(',').filter_map(|directive| directive.strip_prefix(*name));
+        for level in rests.filter(|rest| rest.is_empty() || rest.starts_with('=')) {
+            filter.push_str(&format!(",{target}{level}"));
+        }
+    }
+    filter.split(',').chain(text.split(',')).map(for_both_crates).collect::<Vec<_>>().join(",")
+}
+
+/// `lipno::` names the modules of the broker's crate, too. `lipno` alone does anyway, because a target counts as a prefix.
+fn for_both_crates(directive: &str) -> String {
+    match directive.trim_start().strip_prefix("lipno::") {
+        Some(rest) => format!("{directive},lipno_broker::{rest}"),
+        None => directive.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tracing_subscriber::EnvFilter;
+
+    #[test]
+    fn a_name_in_rust_log_stands_for_its_aliases() {
+        assert_eq!(
+            log_filter("lipno::net=debug,info"),
+            "openraft=off,lipno::connection=debug,lipno_broker::connection=debug,lipno::net=debug,lipno_broker::net=debug,info"
+        );
+        assert_eq!(
+            log_filter("lipno=debug,replica=warn"),
+            "openraft=off,replica=debug,lake=debug,tiering::read=debug,lipno=debug,replica=warn"
+        );
+    }
+
+    /// Whether the network, the lake in each crate, groups and transactions log at the level `debug`.
+    fn debugged(text: &str) -> [bool; 5] {
+        use tracing::{Level, enabled};
+        let filter = EnvFilter::try_new(log_filter(text)).unwrap();
+        tracing::subscriber::with_default(tracing_subscriber::fmt().with_env_filter(filter).finish(), || {
+            [
+                enabled!(target: "lipno_broker::connection", Level::DEBUG),
+                enabled!(target: "lipno_broker::lake::final_commit", Level::DEBUG),
+                enabled!(target: "lake::write::commit", Level::DEBUG),
+                enabled!(target: "lipno_broker::groups::forward", Level::DEBUG),
+                enabled!(target: "lipno_broker::transactions", Level::DEBUG),
+            ]
+        })
+    }
+
+    #[test]
+    fn rust_log_knows_both_crates_by_one_name() {
+        assert!(std::any::type_name::<lipno_broker::net::admission::Net>().starts_with("lipno_broker::net"));
+        assert_eq!(debugged("lipno=debug"), [true; 5]);
+        assert_eq!(debugged("lipno::net=debug,info"), [true, false, false, false, false]);
+        assert_eq!(debugged("lipno::lake::commit=debug"), [false, false, true, false, false]);
+        assert_eq!(debugged("lipno::lake"), [false, true, true, false, false]);
+        assert_eq!(debugged("lipno::net=warn,lipno=debug"), [false, true, true, true, true]);
+        assert_eq!(debugged("lipno::coordinator=debug"), [false, false, false, true, true]);
+        let text = "lipno::coordinator::transactions=warn,lipno::coordinator=debug";
+        assert_eq!(debugged(text), [false, false, false, true, false]);
+    }
+}
