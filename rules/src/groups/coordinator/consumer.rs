@@ -73,6 +73,8 @@ impl<T> Modern<T> {
             Err(ErrorCode::STALE_MEMBER_EPOCH) if !r.items.is_empty() && r.items.iter().all(is_held) => {
                 Ok(())
             }
+            // As in Kafka, because Java's producer can abort after this code, and ends at the other.
+            Err(ErrorCode::STALE_MEMBER_EPOCH) if is_txn => Err(ErrorCode::ILLEGAL_GENERATION),
             checked => checked,
         }
     }

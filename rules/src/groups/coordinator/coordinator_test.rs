@@ -733,6 +733,7 @@ fn a_commit_that_a_heartbeat_overtook_counts_for_partitions_that_the_member_has_
     assert_eq!(codes(&commit(late(&["t", "u"]))), [(2, ErrorCode::STALE_MEMBER_EPOCH)]);
     number(&commit(late(&["t"])));
     number(&txn_commit(&mut c, 3, late(&["t"])));
+    assert_eq!(codes(&txn_commit(&mut c, 4, late(&["u"]))), [(4, ErrorCode::ILLEGAL_GENERATION)]);
 }
 
 /// Mistake: `Offsets` without `check_fetch`. A member that was put out would go on from offsets that its successor moves.
