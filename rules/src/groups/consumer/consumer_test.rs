@@ -147,6 +147,22 @@ fn a_member_has_held_what_it_kept_and_not_what_it_got_back() {
 }
 
 #[test]
+fn a_static_member_that_joins_again_has_held_nothing_before() {
+    let mut r = Rig::new(2);
+    let named = || HeartbeatRequest { instance_id: Some("i".into()), ..join("a", &["t"]) };
+    let first = r.answered("a", named()).unwrap().member_epoch;
+    r.join("b", &["t"]).unwrap();
+    r.rest();
+    let given = (id(1), r.has("b")[0]);
+    r.ask(HeartbeatRequest { member_id: "b".into(), member_epoch: LEAVES, ..HeartbeatRequest::default() })
+        .unwrap();
+    r.clients.remove("b");
+    r.rest();
+    assert!(r.answered("a", named()).unwrap().member_epoch > first);
+    assert!(!r.g.has_held_since("a", first, given));
+}
+
+#[test]
 fn an_assignment_that_went_to_an_abandoned_connection_is_sent_again() {
     let mut r = Rig::new(4);
     r.join("a", &["t"]).unwrap();

@@ -359,7 +359,9 @@ impl ConsumerGroup {
         if let Some(c) = new {
             let owner: Arc<str> = id.into();
             for p in c.assigned.all().chain(c.revoking.all()) {
-                if self.owners.insert(p, owner.clone()).is_none_or(|before| before != owner) {
+                // A static member joins again in epoch 0, and holds its partitions from its next epoch on.
+                let is_new = self.owners.insert(p, owner.clone()).is_none_or(|before| before != owner);
+                if is_new || self.held_since.get(&p).is_some_and(|since| *since <= 0) {
                     self.held_since.insert(p, c.epoch);
                 }
             }
