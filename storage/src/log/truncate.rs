@@ -294,17 +294,40 @@ impl<D: Disk> Truncation<D> {
             let cut = point.filter(|p| p.base == s.base).map(|p| p.position);
             let file_len = u64::from(cut.unwrap_or_else(|| s.state.read().size));
             let (position, next_offset) = recorded(s).map_or((0, s.base), |(c, at)| (at, c.recovery_point));
-            let all = ScanFrom { position, next_offset, epoch: -1, file_len };
-            let done = scan(&*s.file()?, all, |h, _, batch| {
-                if h.base_offset < end {
-                    replay(Replay::Batch(h, batch));
-                }
-            })?;
-            if done.end_position != file_len {
-                return Err(s.corrupt(done.end_position as u32));
-            }
+            self.replay_segment(s, ScanFrom { position, next_offset, epoch: -1, file_len }, end, replay)?;
         }
         Ok(())
+    }
+
+    /// Replays a segment's batches below `end`. After damage below the log start it goes on at the log start: nothing heals
+    /// deleted records, and an error would make this replica give up its log, which may have the only sound copy of others.
+    fn replay_segment(
+        &self,
+        s: &Segment<D>,
+        from: ScanFrom,
+        end: i64,
+        replay: &mut dyn FnMut(Replay<'_>),
+    ) -> Result<(), LogError> {
+        let (file, file_len) = (s.file()?, from.file_len);
+        let mut each = |h: &BatchHeader, _, batch: &[u8]| {
+            if h.base_offset < end {
+                replay(Replay::Batch(h, batch));
+            }
+        };
+        let mut done = scan(&*file, from, &mut each)?;
+        if done.end_position != file_len && done.next_offset < self.log_start {
+            let position = s.position_of(self.log_start)?;
+            if u64::from(position) >= file_len {
+                return Ok(());
+            }
+            let next_offset = s.header_at(&file, position, file_len as u32)?.header.base_offset;
+            done = scan(
+                &*file,
+                ScanFrom { position: position.into(), next_offset, epoch: -1, file_len },
+                &mut each,
+            )?;
+        }
+        if done.end_position == file_len { Ok(()) } else { Err(s.corrupt(done.end_position as u32)) }
     }
 }
 

@@ -47,6 +47,28 @@ fn every_cut_gives_the_prefix_and_survives_a_restart() {
 }
 
 #[test]
+fn damage_fails_a_cut_only_if_it_lies_above_the_log_start() {
+    use std::os::unix::fs::FileExt;
+    for log_start in [0, 2] {
+        let mut r = Rig::new();
+        for i in 0..3 {
+            r.append(2, i);
+        }
+        r.log.advance_start(log_start);
+        let file = std::fs::File::options().write(true).open(r.folder().join(&r.log_files()[0])).unwrap();
+        file.write_all_at(b"damage", 100).unwrap();
+        let mut replayed = Vec::new();
+        let done = r.log.plan_truncation(4).unwrap().unwrap().run(&mut |step| {
+            if let Replay::Batch(h, _) = step {
+                replayed.push(h.base_offset);
+            }
+        });
+        let wanted = if log_start == 0 { (false, vec![]) } else { (true, vec![2]) };
+        assert_eq!((done.is_ok(), replayed), wanted);
+    }
+}
+
+#[test]
 fn cuts_upon_cuts() {
     let mut r = rig();
     r.truncate(21);
