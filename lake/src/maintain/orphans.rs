@@ -24,6 +24,8 @@ use tiering::orphans::sweep::{Ages, Swept, remove, sweep, unused};
 use tiering::pool::StopFlag;
 use tiering::store::Store;
 
+/// No writer holds its staging files, so only their age tells one that is being written from one that was left behind.
+const STAGING_MS_MIN: i64 = 60_000;
 /// Metadata files of former versions stay for this long, or for `lake.orphan.age.ms` if that is less.
 const FORMER_MS: i64 = 3_600_000;
 /// The memory limit for what sweeps cache, over all tables.
@@ -116,7 +118,9 @@ impl Sweeper<'_> {
         seen: &mut Seen,
     ) -> Result<Option<Swept>, LakeError> {
         let (store, when) = (self.store, (self.broker.clock.now().wall_ms, &self.ages));
-        store.sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms)).await?;
+        store
+            .sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms.max(STAGING_MS_MIN)))
+            .await?;
         let found = store.list_all(location).await?;
         // Check locally first, because most sweeps find nothing and need not ask other brokers.
         let (held, current) = (self.lake.held.of(self.topic), self.current(location, is_dead));
