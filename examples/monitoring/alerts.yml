@@ -180,11 +180,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is at a limit on connections"
-          runbook: docs/operate/monitor.md
+          runbook: docs/operate/monitor.md#metrics-and-alerts
       - alert: LipnoCertificateExpires
         expr: lipno_tls_expiry_seconds < 7 * 86400
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.listener }} on {{ $labels.instance }} expires within a week"
-          runbook: docs/operate/monitor.md
+          runbook: docs/operate/monitor.md#metrics-and-alerts

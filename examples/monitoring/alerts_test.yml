@@ -233,7 +233,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, severity: warning}
             exp_annotations:
               summary: "a is at a limit on connections"
-              runbook: docs/operate/monitor.md
+              runbook: docs/operate/monitor.md#metrics-and-alerts
   - interval: 1m
     input_series:
       - {series: 'lipno_tls_expiry_seconds{job="lipno", instance="a", listener="SSL"}', values: 700000x19 600000x40}
@@ -245,7 +245,7 @@ tests:
           - exp_labels: {job: lipno, instance: a, listener: SSL, severity: warning}
             exp_annotations:
               summary: "The certificate of SSL on a expires within a week"
-              runbook: docs/operate/monitor.md
+              runbook: docs/operate/monitor.md#metrics-and-alerts
   - interval: 1m
     input_series:
       - {series: 'lipno_troubles{job="lipno", instance="a", kind="writes"}', values: 0x19 1x40}
