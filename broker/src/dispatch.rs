@@ -11,7 +11,7 @@
 use crate::broker::Broker;
 use crate::handler::*;
 use crate::net::out::{Answer, Out};
-use crate::request::{Head, Later, Peer, Started, Unanswered};
+use crate::request::{CloseConnection, Head, Later, Peer, Started, Unanswered};
 use crate::room::{self, NoRoom, Report};
 use crate::security::{Access, Op};
 use crate::workers::Task;
@@ -31,17 +31,22 @@ pub fn dispatch(
     number: u64,
     frame: &Bytes,
     out: Option<&mut Out>,
-) -> Result<Step, String> {
+) -> Result<Step, CloseConnection> {
     let at = broker.clock.instant_now();
     let mut r = Reader::new(frame);
-    let key = r.i16().map_err(|e| e.to_string())?;
-    let version = r.i16().map_err(|e| e.to_string())?;
-    let Some(api) = api::served(key) else { return Err(format!("API key {key} is not supported")) };
+    let key = r.i16().map_err(CloseConnection::because)?;
+    let version = r.i16().map_err(CloseConnection::because)?;
+    let Some(api) = api::served(key) else {
+        return Err(CloseConnection(format!("API key {key} is not supported")));
+    };
     if !api.supports(version) {
         if key == 18 {
             return Ok(Step::Ready(k18_api_versions::unsupported(frame)));
         }
-        return Err(format!("{} version {version} is not supported ({}-{})", api.name, api.min, api.max));
+        return Err(CloseConnection(format!(
+            "{} version {version} is not supported ({}-{})",
+            api.name, api.min, api.max
+        )));
     }
     let started = Started { key, at };
     flow!("produce.4");
@@ -70,7 +75,7 @@ fn dispatch_other(
     version: i16,
     started: Started,
     frame: &Bytes,
-) -> Result<Step, String> {
+) -> Result<Step, CloseConnection> {
     if matches!(api.key, 3 | 10 | 60) && peer.from.is_none() {
         peer.patience.may_ask(broker)?;
     }
@@ -99,8 +104,14 @@ async fn audited(broker: Arc<Broker>, handler: Later) -> Result<Answer, Unanswer
 /// A frame up to this size is copied for a handler that may wait.
 const OWN_FRAME_MAX: usize = 2 * limits::READ_CHUNK;
 
-fn head(api: Api, version: i16, peer: &Peer, started: Started, r: &mut Reader<'_>) -> Result<Head, String> {
-    let header = api.read_header(r, version).map_err(|e| format!("request header: {e}"))?;
+fn head(
+    api: Api,
+    version: i16,
+    peer: &Peer,
+    started: Started,
+    r: &mut Reader<'_>,
+) -> Result<Head, CloseConnection> {
+    let header = api.read_header(r, version).map_err(|e| CloseConnection(format!("request header: {e}")))?;
     Ok(Head {
         api,
         version,
@@ -116,7 +127,7 @@ fn head(api: Api, version: i16, peer: &Peer, started: Started, r: &mut Reader<'_
     })
 }
 
-fn route(c: Call<'_>) -> Result<Step, String> {
+fn route(c: Call<'_>) -> Result<Step, CloseConnection> {
     match c.head.api.key {
         2 => c.slow(k02_list_offsets::handle),
         3 => c.report(k03_metadata::handle),
@@ -172,7 +183,7 @@ fn route(c: Call<'_>) -> Result<Step, String> {
         75 => c.report(k75_describe_topic_partitions::handle),
         80 => c.slow(k80_add_raft_voter::handle),
         81 => c.slow(k81_remove_raft_voter::handle),
-        other => Err(format!("API key {other} has no handler")),
+        other => Err(CloseConnection(format!("API key {other} has no handler"))),
     }
 }
 
@@ -187,7 +198,10 @@ struct Call<'a> {
 
 impl Call<'_> {
     /// For a handler whose response size follows from its request, or that cannot be run twice.
-    fn slow<Q: Message, A: Message, F>(self, handler: fn(Arc<Broker>, Head, Q) -> F) -> Result<Step, String>
+    fn slow<Q: Message, A: Message, F>(
+        self,
+        handler: fn(Arc<Broker>, Head, Q) -> F,
+    ) -> Result<Step, CloseConnection>
     where
         F: Future<Output = A> + Send + 'static,
     {
@@ -198,7 +212,10 @@ impl Call<'_> {
     }
 
     /// For a handler whose work or response grows with what is stored: it asks for room (`Head::need`, `room::Items`).
-    fn report<Q: Message, A: Message, F>(self, handler: fn(Arc<Broker>, Head, Q) -> F) -> Result<Step, String>
+    fn report<Q: Message, A: Message, F>(
+        self,
+        handler: fn(Arc<Broker>, Head, Q) -> F,
+    ) -> Result<Step, CloseConnection>
     where
         F: Future<Output = Report<A>> + Send + 'static,
     {
@@ -209,7 +226,7 @@ impl Call<'_> {
         mut self,
         needs_no_more: bool,
         handler: impl FnOnce(Arc<Broker>, Head, Q) -> F,
-    ) -> Result<Step, String>
+    ) -> Result<Step, CloseConnection>
     where
         F: Future<Output = Report<A>> + Send + 'static,
     {

@@ -4,6 +4,7 @@
 
 use super::{Connection, Current};
 use crate::limits;
+use crate::request::CloseConnection;
 use bytes::BytesMut;
 use protocol::frame::FrameError;
 use std::io;
@@ -48,6 +49,12 @@ pub enum Closed {
     Unknown,
     #[error("too many connections have not logged in yet, and this was among the oldest")]
     Crowded,
+}
+
+impl From<CloseConnection> for Closed {
+    fn from(CloseConnection(why): CloseConnection) -> Closed {
+        Closed::Request(why)
+    }
 }
 
 /// A connection that accepts no more requests: it sends its outstanding responses, then closes.

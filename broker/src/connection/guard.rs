@@ -95,7 +95,7 @@ impl Connection {
         guard.check_certificate(&self.broker)?;
         match guard.login.as_mut().map(|login| login.screen(&self.broker, frame)) {
             None | Some(Screened::Pass) => Ok(true),
-            Some(Screened::Close(why)) => Err(Closed::Request(why)),
+            Some(Screened::Close(why)) => Err(why.into()),
             Some(Screened::Held) => {
                 self.hold(Current::Login, frame.len() + limits::READ_CHUNK);
                 Ok(false)

@@ -12,6 +12,7 @@ use crate::limits;
 use crate::metrics::table;
 use crate::net::encrypted::Encrypted;
 use crate::net::transport::Transport;
+use crate::request::CloseConnection;
 use crate::security::Who;
 use crate::security::audit::{Event, Kind, Outcome};
 use crate::security::tls::{self, Certified, Loaded, Tls};
@@ -55,7 +56,7 @@ pub async fn serve(broker: Arc<Broker>, tls: Arc<Tls>, socket: TcpStream, mut ar
             }
             return drop(tokio::spawn(Connection::new(broker, Transport::Tls(stream), arrival)));
         }
-        Ok(Err(why)) => {
+        Ok(Err(CloseConnection(why))) => {
             audit(&broker, &arrival, Outcome::Failed, "", &why);
             why
         }
@@ -104,13 +105,14 @@ fn identify(
     loaded: &Loaded,
     stream: &Encrypted,
     arrival: &Arrival,
-) -> Result<(Option<Certified>, Option<Arc<Who>>), String> {
-    let certified = loaded.certified(stream.session())?;
+) -> Result<(Option<Certified>, Option<Arc<Who>>), CloseConnection> {
+    let certified = loaded.certified(stream.session()).map_err(CloseConnection)?;
     let name = certified
         .as_ref()
         .filter(|_| arrival.listener_config.sasl.is_none())
         .map(|c| tls.principal(c))
-        .transpose()?;
+        .transpose()
+        .map_err(CloseConnection)?;
     Ok((certified, name.map(|name| Who::user(&name, arrival.who.address, &arrival.listener_config.name))))
 }
 

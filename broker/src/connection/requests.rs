@@ -22,7 +22,7 @@ impl Connection {
         let number = self.first + self.slots.len() as u64;
         let out = if self.slots.is_empty() { Some(&mut self.out) } else { None };
         self.peer.worked(REQUEST_WORK + frame.len());
-        match dispatch::dispatch(&self.broker, &self.peer, number, &frame, out).map_err(Closed::Request)? {
+        match dispatch::dispatch(&self.broker, &self.peer, number, &frame, out)? {
             Step::Retry => {
                 self.current_bytes = frame.len();
                 self.times.retry_begun(&self.broker.clock);
@@ -138,7 +138,7 @@ impl Connection {
             Current::Appending(appending) => {
                 let step = ready!(appending.poll(&self.peer, cx));
                 (self.current, self.current_bytes) = (Current::None, 0);
-                step.map_err(Closed::Request).map(|step| {
+                step.map_err(Closed::from).map(|step| {
                     self.follow(step, 0);
                     self.drain();
                 })

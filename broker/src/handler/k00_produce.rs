@@ -24,7 +24,7 @@ use crate::net::out::{Out, Slices};
 use crate::replicas::Replica;
 use crate::request::early_batches::EarlyBatches;
 use crate::request::leader_hint::{Hints, awaits_news};
-use crate::request::{Head, Peer};
+use crate::request::{CloseConnection, Head, Peer};
 use crate::security::{Access, Op};
 use crate::topics::{TopicEntry, is_internal};
 use crate::workers::Task;
@@ -382,10 +382,10 @@ fn refuse_all(
     head: &Head,
     request: &ProduceRequest,
     code: ErrorCode,
-) -> Result<Step, String> {
+) -> Result<Step, CloseConnection> {
     head.started.done(broker);
     if request.acks == 0 {
-        return Err("a produce with acks=0 failed".into());
+        return Err(CloseConnection::because("a produce with acks=0 failed"));
     }
     let part = |p: &PartitionProduceData| PartitionProduceResponse {
         index: p.index,
@@ -412,7 +412,7 @@ pub fn handle(
     head: &mut Head,
     r: &mut Reader<'_>,
     out: Option<&mut Out>,
-) -> Result<Step, String> {
+) -> Result<Step, CloseConnection> {
     let request: ProduceRequest = head.decode(r)?;
     let head = &*head;
     flow!("produce.3");
@@ -493,11 +493,15 @@ fn answer(
     request: &ProduceRequest,
     mut done: Done,
     out: Option<&mut Out>,
-) -> Result<Step, String> {
+) -> Result<Step, CloseConnection> {
     if request.acks == 0 {
         head.started.done(broker);
         // With acks=0 no response could carry the error, so closing the connection tells the client.
-        return if done.failed { Err("a produce with acks=0 failed".into()) } else { Ok(Step::Nothing) };
+        return if done.failed {
+            Err(CloseConnection::because("a produce with acks=0 failed"))
+        } else {
+            Ok(Step::Nothing)
+        };
     }
     if done.waiting > 0 {
         let deadline_ms = broker.clock.mono_ms() + i64::from(request.timeout_ms.max(0));

@@ -17,7 +17,7 @@ use crate::fetch::rack::Rack;
 use crate::fetch::wanted::{self, Unwanted};
 use crate::handler::Step;
 use crate::net::out::{Out, Slices};
-use crate::request::{Head, Peer};
+use crate::request::{CloseConnection, Head, Peer};
 use crate::{flow, limits, metrics, room};
 use protocol::message::k01_fetch::{FetchRequest, FetchResponse};
 use protocol::primitive::Reader;
@@ -30,13 +30,13 @@ pub fn handle(
     head: &mut Head,
     r: &mut Reader<'_>,
     out: Option<&mut Out>,
-) -> Result<Step, String> {
+) -> Result<Step, CloseConnection> {
     let q: FetchRequest = head.decode(r)?;
     let head = &*head;
     flow!("fetch.3");
     let replica_id = if head.version >= 15 { q.replica_state.replica_id } else { q.replica_id };
     if replica_id >= 0 {
-        return Err("a follower's fetch came from a client".into());
+        return Err(CloseConnection::because("a follower's fetch came from a client"));
     }
     flow!("fetch.4");
     let now_ms = broker.clock.mono_ms();

@@ -8,7 +8,7 @@ use crate::handler::Step;
 use crate::limits;
 use crate::net::out::{Out, Slices};
 use crate::request::early_batches::EarlyBatches;
-use crate::request::{Head, Peer};
+use crate::request::{CloseConnection, Head, Peer};
 use futures::future::BoxFuture;
 use protocol::message::k00_produce::ProduceResponse;
 use protocol::message::k00_produce::response::PartitionProduceResponse;
@@ -142,7 +142,7 @@ pub(super) fn refuse(p: &mut PartitionProduceResponse, code: ErrorCode, why: &st
 /// A produce request whose remaining batches a separate task appends. The task finishes even if the connection closes.
 pub struct Appending {
     /// Gives the connection's early batches back.
-    pub(super) rest: BoxFuture<'static, (Result<Step, String>, EarlyBatches)>,
+    pub(super) rest: BoxFuture<'static, (Result<Step, CloseConnection>, EarlyBatches)>,
     pub(super) acks: Vec<(u32, Ack)>,
 }
 
@@ -152,8 +152,8 @@ impl Appending {
         self.acks.push((part, ack));
     }
 
-    /// What became of the request; an error closes the connection.
-    pub fn poll(&mut self, peer: &Peer, cx: &mut Context<'_>) -> Poll<Result<Step, String>> {
+    /// What became of the request.
+    pub fn poll(&mut self, peer: &Peer, cx: &mut Context<'_>) -> Poll<Result<Step, CloseConnection>> {
         let (mut step, early) = ready!(self.rest.as_mut().poll(cx));
         peer.early.replace(early);
         if let Ok(Step::Produce(pending)) = &mut step {

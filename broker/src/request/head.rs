@@ -1,5 +1,6 @@
 //! The header of a request, and how its response is encoded within its bounds.
 
+use super::CloseConnection;
 use crate::broker::Broker;
 use crate::limits;
 use crate::net::out::{Answer, Out, Slices, encode_frame};
@@ -63,8 +64,9 @@ impl Head {
 
     /// The body of the request. Trailing bytes are ignored, as Kafka does.
     #[inline]
-    pub fn decode<Q: Message>(&mut self, r: &mut Reader<'_>) -> Result<Q, String> {
-        let request = Q::decode(r, self.version).map_err(|e| format!("{}: {e}", self.api.name))?;
+    pub fn decode<Q: Message>(&mut self, r: &mut Reader<'_>) -> Result<Q, CloseConnection> {
+        let request =
+            Q::decode(r, self.version).map_err(|e| CloseConnection(format!("{}: {e}", self.api.name)))?;
         if let Some(names) = r.take_long_names() {
             self.long_names = Some(names.into());
         }

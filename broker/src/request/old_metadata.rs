@@ -5,6 +5,7 @@
 //! Invariant: if no majority is left that could have newer metadata, a new connection is served as usual, so that the records of
 //! the last broker can be read. Called by `dispatch`, Fetch, and the APIs that name leaders.
 
+use super::CloseConnection;
 use crate::broker::Broker;
 use std::cell::Cell;
 
@@ -36,13 +37,15 @@ fn lasts(since_ms: &Cell<i64>, now_ms: i64) -> bool {
 }
 
 impl Patience {
-    /// For a request that asks where leaders or coordinators are. An error closes the connection.
-    pub fn may_ask(&self, broker: &Broker) -> Result<(), String> {
+    /// For a request that asks where leaders or coordinators are.
+    pub fn may_ask(&self, broker: &Broker) -> Result<(), CloseConnection> {
         if !is_old(broker) {
             self.asked_ms.set(0);
             self.fetched_ms.set(0);
         } else if !lasts(&self.asked_ms, broker.clock.mono_ms()) {
-            return Err("this broker hears no controller, so the client is to ask another one".into());
+            return Err(CloseConnection::because(
+                "this broker hears no controller, so the client is to ask another one",
+            ));
         }
         Ok(())
     }

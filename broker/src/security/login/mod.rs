@@ -16,6 +16,7 @@ use crate::broker::Broker;
 use crate::config::secret::Secret;
 use crate::metrics::table;
 use crate::net::out::{Answer, Slices};
+use crate::request::CloseConnection;
 use bytes::{BufMut, Bytes};
 use protocol::message::k17_sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use protocol::message::k36_sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
@@ -53,7 +54,7 @@ pub enum Screened {
     /// Holds later frames back until `Login::poll` is ready.
     Held,
     /// Closes for this reason, without a response.
-    Close(String),
+    Close(CloseConnection),
 }
 
 /// The outcome of a frame that was held.
@@ -76,12 +77,13 @@ struct Envelope {
 }
 
 impl Envelope {
-    fn open<Q: Message>(frame: &Bytes) -> Result<(Envelope, Q), String> {
-        let malformed = |e: DecodeError| format!("a SASL request is malformed: {e}");
+    fn open<Q: Message>(frame: &Bytes) -> Result<(Envelope, Q), CloseConnection> {
+        let malformed = |e: DecodeError| CloseConnection(format!("a SASL request is malformed: {e}"));
         let mut r = Reader::new(frame);
         let (key, version) = (r.i16().map_err(malformed)?, r.i16().map_err(malformed)?);
         let api = api::served(key).filter(|api| api.supports(version));
-        let api = api.ok_or_else(|| format!("version {version} of API key {key} is not supported"))?;
+        let api = api
+            .ok_or_else(|| CloseConnection(format!("version {version} of API key {key} is not supported")))?;
         let mut r = Reader::new(frame);
         let correlation = api.read_header(&mut r, version).map_err(malformed)?.correlation_id;
         let envelope =
@@ -179,20 +181,20 @@ impl Login {
     pub fn screen(&mut self, broker: &Arc<Broker>, frame: &Bytes) -> Screened {
         // The connection abandoned the last turn, so it may not know its user.
         if self.pending.is_some() {
-            return Screened::Close("the client left during its login".into());
+            return Screened::Close(CloseConnection::because("the client left during its login"));
         }
         self.follow(broker);
         let key = frame.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key));
         let pending = match self.machine.route(key, || broker.clock.mono_ms()) {
             Ok(Route::Pass) => return Screened::Pass,
             Ok(_) if frame.len() > self.frame_max => {
-                Err("a SASL request is larger than sasl.server.max.receive.size".into())
+                Err(CloseConnection::because("a SASL request is larger than sasl.server.max.receive.size"))
             }
             Ok(Route::Handshake) => self.handshake(broker, frame),
             Ok(Route::Token { is_bare: true }) => Ok(self.token(broker, None, frame)),
             Ok(Route::Token { is_bare: false }) => Envelope::open::<SaslAuthenticateRequest>(frame)
                 .map(|(envelope, q)| self.token(broker, Some(envelope), &q.auth_bytes)),
-            Err(barred) => Err(barred.to_string()),
+            Err(barred) => Err(CloseConnection::because(barred)),
         };
         pending.map_or_else(Screened::Close, |pending| {
             self.pending = Some(pending);
@@ -216,7 +218,7 @@ impl Login {
         })
     }
 
-    fn handshake(&mut self, broker: &Broker, frame: &Bytes) -> Result<Pending, String> {
+    fn handshake(&mut self, broker: &Broker, frame: &Bytes) -> Result<Pending, CloseConnection> {
         let (envelope, q) = Envelope::open::<SaslHandshakeRequest>(frame)?;
         let mechanisms = self.machine.offers().iter().map(|o| Str::from_static(o.mechanism.name())).collect();
         let answer =
@@ -229,7 +231,7 @@ impl Login {
             Barred::NotOffered => {
                 Ok(self.end(broker, "", answer(ErrorCode::UNSUPPORTED_SASL_MECHANISM), why))
             }
-            _ => Err(why),
+            _ => Err(CloseConnection(why)),
         }
     }
 
