@@ -209,8 +209,8 @@ impl ColumnSource for TableColumns {
             .is_some_and(|t| t.offsets.values().any(|to| *to > 0))
     }
 
-    async fn is_exact(&self, id: i32) -> Result<bool, String> {
-        Ok(is_exact(&self.broker, &*self.lake.store()?, self.topic, id).await?)
+    async fn is_exact(&self, id: i32) -> Result<bool, LakeError> {
+        is_exact(&self.broker, &*self.lake.store()?, self.topic, id).await
     }
 
     async fn add(
@@ -219,7 +219,7 @@ impl ColumnSource for TableColumns {
         new: Vec<NewColumn>,
         passed: &Passed,
         left_out: Vec<i32>,
-    ) -> Result<(Columns, Passed), String> {
+    ) -> Result<(Columns, Passed), LakeError> {
         add(&self.broker, self.topic, have, new, passed, left_out).await?;
         Ok(self.columns())
     }

@@ -49,11 +49,11 @@ enum Location {
 }
 
 impl Location {
-    fn of(c: &BrokerConfig) -> Result<Location, String> {
+    fn of(c: &BrokerConfig) -> Result<Location, LakeError> {
         let Some(url) = &c.lake.url else { return Ok(Location::Folder(c.data_dir.join("lake"))) };
         match bucket_of(url) {
-            Some(bucket) => Ok(Location::S3(bucket.map_err(|e| e.to_string())?, c.lake.s3.clone())),
-            None => Ok(Location::Folder(folder_of(url).map_err(|e| e.to_string())?)),
+            Some(bucket) => Ok(Location::S3(bucket?, c.lake.s3.clone())),
+            None => Ok(Location::Folder(folder_of(url)?)),
         }
     }
 
@@ -249,14 +249,14 @@ fn odd_path(folder: &Path) -> Option<String> {
 
 /// Checks the lake's configs and removes files that were never committed. Call it before serving requests, and after the broker's
 /// registration, which voids late commits of the previous run.
-pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, String> {
+pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, LakeError> {
     let c = &broker.config;
     let place = Location::of(c)?;
     if !layout::is_plain(&c.lake.namespace) {
-        return Err(format!(
+        return Err(Refused(format!(
             "lake.namespace '{}': only lower-case letters, digits and _ are allowed",
             c.lake.namespace
-        ));
+        )));
     }
     let cores = std::thread::available_parallelism().map_or(1, |n| n.get());
     let pool = Pool::new((cores / 4).clamp(1, 4) as u32);
@@ -309,11 +309,11 @@ pub fn start(broker: &Arc<Broker>, lake: &Arc<Lake>) -> [tokio::task::JoinHandle
 }
 
 /// Checks that the bucket refuses to replace an object. An error aborts startup.
-async fn ask_bucket(broker: &Broker, lake: &Lake) -> Result<(), String> {
+async fn ask_bucket(broker: &Broker, lake: &Lake) -> Result<(), LakeError> {
     let store = lake.store()?;
     let asked = match tokio::time::timeout(PROBE_TIMEOUT, lake.probe(&store, &lake.namespace)).await {
         Ok(Err(e @ (StoreError::NoConditionalPut(_) | StoreError::Url(..)))) => {
-            return Err(format!("lake.url: {e}"));
+            return Err(Refused(format!("lake.url: {e}")));
         }
         Ok(asked) => asked.map_err(|e| LakeError::at("lake.url", e)),
         Err(_) => Err(Retry("lake.url: the store does not answer".into())),

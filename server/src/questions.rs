@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use lake::Lake;
 use lake::cluster::questions;
 use lipno_broker::broker::Broker;
-use lipno_broker::peer::ask::reach;
+use lipno_broker::peer::ask::{AskError, reach};
 use lipno_broker::transactions::hanging;
 use protocol::ids::TopicPartition;
 use serde::{Deserialize, Serialize};
@@ -49,7 +49,7 @@ pub fn listen(broker: &Arc<Broker>, lake: &Arc<Lake>, relayed: Relayed) {
 async fn serve(broker: Arc<Broker>, lake: Arc<Lake>, relayed: Relayed, question: Bytes) -> Bytes {
     let (said, bytes) = match answer(&broker, &lake, &relayed, &question).await {
         Ok((said, bytes)) => (Ok(said), bytes),
-        Err(why) => (Err(why), Bytes::new()),
+        Err(why) => (Err(why.to_string()), Bytes::new()),
     };
     // Read after the answer, so that whatever the answer no longer lists as held was committed in this image or before.
     let version = broker.metadata.image().version;
@@ -66,7 +66,7 @@ async fn answer(
     lake: &Arc<Lake>,
     relayed: &Relayed,
     question: &[u8],
-) -> Result<(Value, Bytes), String> {
+) -> Result<(Value, Bytes), AskError> {
     let of_lake = match serde_json::from_slice(question) {
         Ok((version, question)) => {
             reach(broker, version).await?;
@@ -75,7 +75,7 @@ async fn answer(
         Err(e) => e,
     };
     let (version, question) = serde_json::from_slice(question)
-        .map_err(|e| format!("it does not know this question: {of_lake}; {e}"))?;
+        .map_err(|e| AskError::Refused(format!("it does not know this question: {of_lake}; {e}")))?;
     reach(broker, version).await?;
     match question {
         Question::Damage(id, question) => heal::peers::answer(broker, id, question).await,

@@ -48,6 +48,11 @@ impl LakeError {
         }
     }
 
+    /// For an error of a decoder, which does not know where its bytes came from.
+    pub(crate) fn damaged(why: impl ToString) -> LakeError {
+        Damaged(why.to_string())
+    }
+
     /// Any error of the lake as a `LakeError` whose message begins with `place` and a colon.
     pub fn at(place: impl std::fmt::Display, error: impl Into<LakeError>) -> LakeError {
         error.into().map_text(|why| format!("{place}: {why}"))

@@ -7,7 +7,7 @@
 //! Spawned by the server's `run`.
 
 use crate::broker::Broker;
-use crate::peer::ask::{self, SOON, plain};
+use crate::peer::ask::{self, AskError, SOON, plain};
 use crate::replicas::{Replica, named};
 use crate::request::old_metadata::is_old;
 use crate::security::audit::{Event, Kind, Outcome};
@@ -127,12 +127,13 @@ pub async fn run(broker: Arc<Broker>, found: Found) {
     }
 }
 
-async fn ask<T: DeserializeOwned>(broker: &Broker, to: BrokerId, question: Question) -> Result<T, String> {
+async fn ask<T: DeserializeOwned>(broker: &Broker, to: BrokerId, question: Question) -> Result<T, AskError> {
     if to == broker.me {
-        return serde_json::from_value(answer(broker, question).await?.0).map_err(|e| e.to_string());
+        return serde_json::from_value(answer(broker, question).await?.0)
+            .map_err(|e| AskError::Unreadable(e.to_string()));
     }
     if broker.metadata.image().level < metadata::MOVES_LEVEL {
-        return Err(format!("broker {} may be too old to be asked", to.0));
+        return Err(AskError::Refused(format!("broker {} may be too old to be asked", to.0)));
     }
     ask::one(broker, to, &serde_json::json!({ "Hanging": question }), 3 * SOON).await
 }
@@ -241,12 +242,12 @@ async fn about(broker: &Broker, asked: &[(i64, Part)]) -> Result<Told, protocol:
     })
 }
 
-pub async fn answer(broker: &Broker, question: Question) -> Result<(Value, Bytes), String> {
+pub async fn answer(broker: &Broker, question: Question) -> Result<(Value, Bytes), AskError> {
     match question {
-        Question::About(asked) => plain(about(broker, &asked).await.map_err(|code| code.to_string())?),
+        Question::About(asked) => plain(about(broker, &asked).await.map_err(AskError::refused)?),
         Question::Fence(id, producer_id, epoch) => {
             let ended = transactions::end(broker, id, (producer_id, epoch), false, MOVES_EPOCH).await;
-            plain(ended.map(drop).map_err(|code| code.to_string())?)
+            plain(ended.map(drop).map_err(AskError::refused)?)
         }
     }
 }

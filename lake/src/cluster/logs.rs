@@ -13,7 +13,7 @@ use crate::status::view::{append_ms_before, lacking};
 use bytes::Bytes;
 use lipno_broker::broker::Broker;
 use lipno_broker::handler::k02_list_offsets;
-use lipno_broker::peer::ask::{self, SOON, plain};
+use lipno_broker::peer::ask::{self, AskError, SOON, plain};
 use lipno_broker::replicas::{Replica, sound_chunk_at};
 use lipno_broker::topics::TopicEntry;
 use metadata::Image;
@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::read::Chunk;
 use storage::{AbortedTxn, LogError};
+use tiering::LakeError::{self, Retry};
 use tiering::write::shared::RANGE_BYTES_MAX;
 use tokio::runtime::Handle;
 
@@ -96,14 +97,14 @@ impl Remote {
         &self,
         topic: TopicId,
         question: Question,
-    ) -> Result<(T, Bytes), String> {
+    ) -> Result<(T, Bytes), AskError> {
         let (broker, at, (tell, told)) = (self.broker.clone(), self.at, std::sync::mpsc::sync_channel(1));
         self.runtime.spawn(async move {
             let answer =
                 ask::with_bytes(&broker, at, &questions::Question::Log(topic, question), READ_WAIT).await;
             drop(tell.send(answer));
         });
-        told.recv().unwrap_or_else(|_| Err("the broker is stopping".into()))
+        told.recv().unwrap_or_else(|_| Err(AskError::NoAnswer("the broker is stopping".into())))
     }
 }
 
@@ -139,11 +140,11 @@ impl Log {
     }
 
     /// The `Glance` of the offsets [start, to).
-    pub fn glance(&self, start: i64, to: i64) -> Result<Glance, String> {
+    pub fn glance(&self, start: i64, to: i64) -> Result<Glance, LakeError> {
         let question = Question::Glance { partition: self.partition(), start, to };
         match &self.place {
             Source::Here(replica) => Ok(Glance::of(replica, start, to)),
-            Source::There(remote) => remote.ask(self.id.topic, question).map(|(glance, _)| glance),
+            Source::There(remote) => Ok(remote.ask(self.id.topic, question)?.0),
         }
     }
 
@@ -156,7 +157,7 @@ impl Log {
         let failed = |why: String| LogError::Io(std::io::Error::other(why));
         let question = Question::Chunk { partition: self.partition(), from, to };
         let ((reach, head), bytes): ((Reach, Result<Option<ChunkHead>, String>), _) =
-            remote.ask(self.id.topic, question).map_err(failed)?;
+            remote.ask(self.id.topic, question).map_err(|e| failed(e.to_string()))?;
         *remote.reach.lock() = reach;
         let txn = |[producer_id, first_offset, last_offset, last_stable]: [i64; 4]| AbortedTxn {
             producer_id,
@@ -181,9 +182,10 @@ fn in_sync<'a>(
 }
 
 /// The leader to read a partition from when this broker has no in-sync replica of it.
-fn leader(image: &Image, topic: &TopicEntry, partition: i32) -> Result<BrokerId, String> {
+fn leader(image: &Image, topic: &TopicEntry, partition: i32) -> Result<BrokerId, LakeError> {
     let p = image.topics.get(&topic.id).and_then(|t| t.partition(partition));
-    p.and_then(metadata::Partition::led_by).ok_or_else(|| format!("partition {partition} has no leader"))
+    p.and_then(metadata::Partition::led_by)
+        .ok_or_else(|| Retry(format!("partition {partition} has no leader")))
 }
 
 /// The logs of a topic that are here and in sync, by ascending partition.
@@ -194,10 +196,10 @@ pub fn here(broker: &Broker, topic: &TopicEntry) -> Vec<Log> {
 }
 
 /// The logs of all partitions, in their order. An error says which cannot be read.
-pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<Vec<Log>, String> {
+pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<Vec<Log>, LakeError> {
     let image = broker.metadata.image();
     if image.shared_lake.is_none() {
-        role::unread(&image, topic.id).map_or(Ok(()), Err)?;
+        role::unread(&image, topic.id).map(Retry).map_or(Ok(()), Err)?;
         return Ok(topic.locals().map(|r| Log { id: r.id, place: Source::Here(r.clone()) }).collect());
     }
     let (mut logs, mut elsewhere) = (Vec::new(), BTreeMap::<BrokerId, Vec<i32>>::new());
@@ -211,7 +213,10 @@ pub async fn all(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Resul
         let question = questions::Question::Log(topic.id, Question::Reach(partitions.clone()));
         let reaches: Vec<Reach> = ask::one(broker, at, &question, SOON).await?;
         if reaches.len() != partitions.len() {
-            return Err(format!("broker {} answered for other partitions than it was asked for", at.0));
+            return Err(Retry(format!(
+                "broker {} answered for other partitions than it was asked for",
+                at.0
+            )));
         }
         for (partition, reach) in partitions.into_iter().zip(reaches) {
             let remote =
@@ -230,23 +235,23 @@ pub async fn offset_of_time(
     topic: &TopicEntry,
     partition: i32,
     ms: i64,
-) -> Result<(i64, Option<i64>), String> {
+) -> Result<(i64, Option<i64>), LakeError> {
     let image = broker.metadata.image();
     let own = in_sync(&image, broker.me, topic, partition);
     if let Some(replica) = own.or(topic.local(partition).filter(|_| image.shared_lake.is_none())) {
         return time_here(replica, ms).await;
     }
     let question = questions::Question::Log(topic.id, Question::Time { partition, ms });
-    ask::one(broker, leader(&image, topic, partition)?, &question, 2 * SOON).await
+    Ok(ask::one(broker, leader(&image, topic, partition)?, &question, 2 * SOON).await?)
 }
 
-async fn time_here(replica: &Arc<Replica>, ms: i64) -> Result<(i64, Option<i64>), String> {
+async fn time_here(replica: &Arc<Replica>, ms: i64) -> Result<(i64, Option<i64>), LakeError> {
     let log_start = replica.ends().log_start;
     let found = k02_list_offsets::offset_of_time(replica, ms).await;
-    Ok((log_start, found.map_err(|e| format!("Kafka error code {}", e.0))?))
+    Ok((log_start, found.map_err(|e| Retry(format!("Kafka error code {}", e.0)))?))
 }
 
-fn read_chunk(replica: &Replica, from: i64, to: i64) -> Result<(Value, Bytes), String> {
+fn read_chunk(replica: &Replica, from: i64, to: i64) -> Result<(Value, Bytes), AskError> {
     let (head, bytes) = match sound_chunk_at(replica, from, to).map(|chunk| chunk.map(Chunk::into_parts)) {
         Ok(Some((bytes, appended, aborted))) => {
             let txn = |a: &AbortedTxn| [a.producer_id, a.first_offset, a.last_offset, a.last_stable];
@@ -259,12 +264,16 @@ fn read_chunk(replica: &Replica, from: i64, to: i64) -> Result<(Value, Bytes), S
 }
 
 /// Answers another broker.
-pub async fn answer(broker: &Broker, topic: TopicId, question: Question) -> Result<(Value, Bytes), String> {
-    let (image, entry) =
-        (broker.metadata.image(), broker.topics.by_id(topic).ok_or("the topic was deleted")?);
+pub async fn answer(broker: &Broker, topic: TopicId, question: Question) -> Result<(Value, Bytes), AskError> {
+    let (image, entry) = (
+        broker.metadata.image(),
+        broker.topics.by_id(topic).ok_or_else(|| AskError::refused("the topic was deleted"))?,
+    );
     let replica = |partition: i32| {
         let found = in_sync(&image, broker.me, &entry, partition).cloned();
-        found.ok_or_else(|| format!("it no longer has an in-sync replica of partition {partition}"))
+        found.ok_or_else(|| {
+            AskError::Refused(format!("it no longer has an in-sync replica of partition {partition}"))
+        })
     };
     let read = match question {
         Question::Reach(all) => {
@@ -281,5 +290,5 @@ pub async fn answer(broker: &Broker, topic: TopicId, question: Question) -> Resu
             tokio::task::spawn_blocking(move || read_chunk(&replica, from, to))
         }
     };
-    read.await.map_err(|e| e.to_string())?
+    read.await.map_err(AskError::refused)?
 }

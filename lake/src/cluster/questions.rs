@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use lipno_broker::broker::Broker;
 use lipno_broker::lake::final_commit;
-use lipno_broker::peer::ask::{one, plain};
+use lipno_broker::peer::ask::{AskError, one, plain};
 use metadata::lake::owners;
 use protocol::ids::{BrokerId, TopicId};
 use serde::de::DeserializeOwned;
@@ -53,7 +53,7 @@ pub async fn writers<T: DeserializeOwned>(
     image: &metadata::Image,
     question: &Question,
     wait: Duration,
-) -> Vec<Result<T, String>> {
+) -> Vec<Result<T, AskError>> {
     let others: Vec<BrokerId> =
         owners::writers(image).filter(|id| image.shared_lake.is_some() && *id != broker.me).collect();
     join_all(others.into_iter().map(|id| one(broker, id, question, wait))).await
@@ -64,11 +64,11 @@ pub async fn last_rows(broker: &Broker, topic: TopicId, patience: Duration) -> V
     let question = Question::LastRows { topic, patience_ms: patience.as_millis() as u64 };
     // Wait only a quarter longer, because the whole deletion has only twice `patience`.
     let left = writers::<i64>(broker, &broker.metadata.image(), &question, patience + patience / 4).await;
-    let trouble = |left: Result<i64, String>| match left {
+    let trouble = |left: Result<i64, AskError>| match left {
         Ok(records) => {
             (records > 0).then(|| format!("another broker did not write {records} of them in time"))
         }
-        Err(why) => Some(why),
+        Err(why) => Some(why.to_string()),
     };
     left.into_iter().filter_map(trouble).collect()
 }
@@ -78,14 +78,18 @@ pub async fn answer(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
     question: Question,
-) -> Result<(Value, Bytes), String> {
+) -> Result<(Value, Bytes), AskError> {
     match question {
         Question::Configured => plain(sharing::Configured::of(broker, lake)),
         Question::Sees { path } => plain(sharing::sees(broker, lake, &path).await?),
         Question::Held { topic } => {
             let holding = Holding { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };
             // Do not answer while stopping, because a stop releases the files of commits with an unknown outcome.
-            if lake.pool.stop_flag().is_set() { Err("it is stopping".into()) } else { plain(holding) }
+            if lake.pool.stop_flag().is_set() {
+                Err(AskError::refused("it is stopping"))
+            } else {
+                plain(holding)
+            }
         }
         Question::Lags(asked) => plain(lags::here(broker, lake, asked).await?),
         Question::Log(topic, question) => logs::answer(broker, topic, question).await,

@@ -21,6 +21,7 @@ use protocol::ids::BrokerId;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
+use tiering::LakeError::{self, Refused};
 use tiering::store::Store;
 
 /// The first and the longest wait before the next attempt.
@@ -150,8 +151,9 @@ impl Joiner<'_> {
         if self.has_compared || !image.is_live(home) || (config.url.is_none() && !config.is_shared) {
             return Ok(());
         }
-        let theirs: Configured =
-            ask::one(self.broker, home, &Question::Configured, SOON).await.map_err(Hindrance::Passing)?;
+        let theirs: Configured = ask::one(self.broker, home, &Question::Configured, SOON)
+            .await
+            .map_err(|e| Hindrance::Passing(e.to_string()))?;
         self.has_compared = true;
         let own = Configured::of(self.broker, self.lake);
         // If the sole writer is about to share the lake, `join` reports the difference.
@@ -215,7 +217,10 @@ impl Joiner<'_> {
         match (seen.contains(&Ok(true)), seen.contains(&Ok(false))) {
             (true, _) => Ok(()),
             (false, true) => Err(not_the_same(&store, "they do not find a file that it has just written")),
-            (false, false) => Err(Hindrance::Passing(format!("no other writer answers: {seen:?}"))),
+            (false, false) => {
+                let seen = Vec::from_iter(seen.iter().map(|said| said.as_ref().map_err(ToString::to_string)));
+                Err(Hindrance::Passing(format!("no other writer answers: {seen:?}")))
+            }
         }
     }
 }
@@ -232,14 +237,14 @@ fn not_the_same(store: &Store, because: &str) -> Hindrance {
 }
 
 /// Whether this broker finds the proof that another one has just stored.
-pub async fn sees(broker: &Broker, lake: &Lake, path: &str) -> Result<bool, String> {
+pub async fn sees(broker: &Broker, lake: &Lake, path: &str) -> Result<bool, LakeError> {
     let image = broker.metadata.image();
-    let shared = image.shared_lake.as_ref().ok_or("the lake is not shared")?;
-    Configured::of(broker, lake).unlike(&shared.uri).map_or(Ok(()), Err)?;
+    let shared = image.shared_lake.as_ref().ok_or_else(|| Refused("the lake is not shared".into()))?;
+    Configured::of(broker, lake).unlike(&shared.uri).map(Refused).map_or(Ok(()), Err)?;
     if !path.starts_with(&format!("{}/{PROOF}", shared.namespace)) {
-        return Err(format!("{path} is not the name of a proof"));
+        return Err(Refused(format!("{path} is not the name of a proof")));
     }
-    Ok(lake.store()?.get(path, 1).await.map_err(|e| e.to_string())?.is_some())
+    Ok(lake.store()?.get(path, 1).await?.is_some())
 }
 
 /// Which brokers cannot write the shared lake, and why.

@@ -100,8 +100,12 @@ async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<P
             compacted_below,
         })
     };
-    let missing =
-        logs::all(broker, lake, topic).await.map_err(NoAnswer::Unavailable)?.iter().filter_map(of).collect();
+    let missing = logs::all(broker, lake, topic)
+        .await
+        .map_err(|e| NoAnswer::Unavailable(e.into()))?
+        .iter()
+        .filter_map(of)
+        .collect();
     let (old_location, generation) = (store.uri(&table.location), table.generation);
     Ok(Plan {
         table: table.table.clone(),

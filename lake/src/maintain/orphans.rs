@@ -48,8 +48,7 @@ async fn held_anywhere(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<H
         accepted(broker.metadata.propose(command).await)?;
         let mut all = Holding { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };
         for id in keepers(&broker.metadata.image(), broker.me) {
-            let theirs: Holding =
-                ask::one(broker, id, &Question::Held { topic }, SOON).await.map_err(LakeError::Retry)?;
+            let theirs: Holding = ask::one(broker, id, &Question::Held { topic }, SOON).await?;
             all.paths.extend(theirs.paths);
             all.is_busy |= theirs.is_busy;
         }

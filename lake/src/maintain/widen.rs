@@ -163,13 +163,13 @@ pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> R
         return Ok(());
     }
     for c in all.living() {
-        if source.is_exact(c.id).await.map_err(Retry)? {
+        if source.is_exact(c.id).await? {
             exact.insert(c.id);
         }
     }
     let new = overdue(&all, |id| exact.contains(&id));
     if !new.is_empty() {
-        source.add(all.len(), new, &passed, Vec::new()).await.map_err(Retry)?;
+        source.add(all.len(), new, &passed, Vec::new()).await?;
     }
     Ok(())
 }

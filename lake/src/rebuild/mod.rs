@@ -32,7 +32,7 @@ use serde::Serialize;
 use shadow::{Held, as_table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::LakeError;
+use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry, Stopped};
 use tiering::columns::{AnyColumns, Format, Shaper};
 use tiering::iceberg::commit::Base;
 use tiering::iceberg::manifest::DataFile;
@@ -70,16 +70,20 @@ pub struct Rebuilt {
 
 /// Why a rebuild did not finish.
 enum Stop {
-    Failed(String),
+    Failed(LakeError),
     /// A merge has replaced a file that was to be read.
     Merged,
     /// Something has changed since the rebuild began, so it must start over.
     Anew(&'static str),
 }
 
-impl<T: Into<String>> From<T> for Stop {
-    fn from(why: T) -> Stop {
-        Stop::Failed(why.into())
+impl<T: Into<LakeError> + ToString> From<T> for Stop {
+    fn from(e: T) -> Stop {
+        // An interrupted rebuild is reported with its own text, and can be run again.
+        Stop::Failed(match (e.to_string(), e.into()) {
+            (text, Stopped) => Retry(text),
+            (_, e) => e,
+        })
     }
 }
 
@@ -116,7 +120,7 @@ async fn rewrite(
     stop: &StopFlag,
     is_stopped: impl Fn() -> bool,
     mut progress: impl FnMut(Progress),
-) -> Result<Rebuilt, String> {
+) -> Result<Rebuilt, LakeError> {
     // Held until the end: a stored file is protected first by its held name, and later by the Raft record.
     let held = lake.held.rebuild(topic.id);
     let mut begun = 0;
@@ -138,21 +142,24 @@ async fn rewrite(
                 lake.lost.suspect(topic.id);
                 let table = broker.metadata.image().lake.get(&topic.id).cloned().unwrap_or_default();
                 break Err(match crate::status::lost::of(&*lake.store()?, &table).await? {
-                    Some(loss) => {
-                        format!("{}, and the rebuild needs such a file. Restore it from a backup", loss.why)
-                    }
-                    None => "files were merged each time that it read them. Run it again to continue".into(),
+                    Some(loss) => Damaged(format!(
+                        "{}, and the rebuild needs such a file. Restore it from a backup",
+                        loss.why
+                    )),
+                    None => Conflict(
+                        "files were merged each time that it read them. Run it again to continue".into(),
+                    ),
                 });
             }
             Err(Stop::Anew(why)) => why,
         };
         if let Err(e) = cancel(broker, topic).await {
-            break Err(format!("{why}, and the rebuild could not be cancelled: {e}"));
+            break Err(Retry(format!("{why}, and the rebuild could not be cancelled: {e}")));
         }
         if begun == BEGINNINGS {
-            break Err(format!(
+            break Err(Conflict(format!(
                 "the rebuild started {BEGINNINGS} times without an end, the last time because {why}. Run it again later"
-            ));
+            )));
         }
         tracing::info!("lake: the rebuild of topic {} starts again, because {why}", topic.name);
     }
@@ -173,10 +180,10 @@ async fn begin<'a, P: FnMut(Progress)>(
     stop: &'a StopFlag,
     attempts: Attempts,
     progress: P,
-) -> Result<Job<'a, P>, String> {
+) -> Result<Job<'a, P>, LakeError> {
     let image = broker.metadata.image();
     let table = image.lake.get(&topic.id).filter(|t| !t.metadata.is_empty());
-    let table = table.ok_or_else(|| format!("topic {} has no table yet", topic.name))?;
+    let table = table.ok_or_else(|| Refused(format!("topic {} has no table yet", topic.name)))?;
     let (term, logs) = (role::term(broker), logs::all(broker, lake, topic).await?.into());
     let store = lake.store_of(&image, tiering::layout::namespace(&table.location)).await?;
     let format = topic.config.load().lake_format.clone();
@@ -189,7 +196,7 @@ async fn begin<'a, P: FnMut(Progress)>(
     accepted(broker.metadata.propose(start).await)?;
     let image = broker.metadata.image();
     let shadow = image.lake.get(&topic.id).and_then(|t| t.rebuild.clone());
-    let shadow = shadow.ok_or("the rebuild was cancelled")?;
+    let shadow = shadow.ok_or_else(|| Conflict("the rebuild was cancelled".into()))?;
     let (floors, base, held) = (BTreeMap::new(), None, Held::default());
     Ok(Job {
         broker,
@@ -243,7 +250,10 @@ impl<P: FnMut(Progress)> Job<'_, P> {
                 return Ok(done);
             }
         }
-        Err("the table changed each time that its files were to be replaced. Run it again to continue".into())
+        Err(Conflict(
+            "the table changed each time that its files were to be replaced. Run it again to continue".into(),
+        )
+        .into())
     }
 
     /// Rebuilds all rows of the table.
@@ -275,12 +285,12 @@ impl<P: FnMut(Progress)> Job<'_, P> {
 
     fn may_go_on(&self, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
         if self.stop.is_set() || is_stopped() {
-            return Err("the rebuild was interrupted. Run it again to continue".into());
+            return Err(Retry("the rebuild was interrupted. Run it again to continue".into()).into());
         }
         if !role::is_in_charge(self.broker, self.topic.id, self.term) {
-            return Err("the table has got another owner. Run it again to continue".into());
+            return Err(Conflict("the table has got another owner. Run it again to continue".into()).into());
         }
-        role::unread(&self.broker.metadata.image(), self.topic.id).map_or(Ok(()), Err)?;
+        role::unread(&self.broker.metadata.image(), self.topic.id).map(Retry).map_or(Ok(()), Err)?;
         // With different formats, new rows and the rebuild would keep renaming each other's columns.
         match self.topic.config.load().lake_format == self.format {
             true => Ok(()),
@@ -300,7 +310,9 @@ impl<P: FnMut(Progress)> Job<'_, P> {
 
     fn record_in(&self, image: &metadata::Image) -> Result<Arc<LakeTable>, Stop> {
         let table = image.lake.get(&self.topic.id).filter(|t| !t.dropped);
-        Ok(table.ok_or_else(|| format!("the table of topic {} was deleted", self.topic.name))?.clone())
+        Ok(table
+            .ok_or_else(|| Refused(format!("the table of topic {} was deleted", self.topic.name)))?
+            .clone())
     }
 
     async fn view(&self) -> Result<View, Stop> {
@@ -344,7 +356,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             let path = self.store.path_of(&file.path).unwrap_or_default();
             let spans = match shared::spans(&self.store, &path).await {
                 Err(SharedError::Gone(_)) => return Err(Stop::Merged),
-                found => found.map_err(|e| e.to_string())?,
+                found => found?,
             };
             shared.insert(file.path.clone(), spans.len());
             for s in spans {
@@ -415,7 +427,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         if log.whole_from() > start {
             return Err(Stop::Anew(LOST));
         }
-        done.map_err(|e| e.to_string().into())
+        Ok(done?)
     }
 
     /// Copies a partition's rows unchanged out of a shared file that lacks the records' values.
@@ -425,7 +437,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         let done = extract(&self.store, topic, &table.location, of, &columns, random, &self.attempts).await;
         done.map_err(|e| match e {
             CompactError::Gone(_) => Stop::Merged,
-            e => e.to_string().into(),
+            e => e.into(),
         })
     }
 
@@ -437,14 +449,16 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         file: &DataFile,
         (start, to): (i64, i64),
     ) -> Result<Option<Converted>, Stop> {
-        let path =
-            self.store.path_of(&file.path).ok_or_else(|| format!("{} is not in this lake", file.path))?;
+        let path = self
+            .store
+            .path_of(&file.path)
+            .ok_or_else(|| Damaged(format!("{} is not in this lake", file.path)))?;
         let range = self.range(table, log, start, to);
         let (columns, shaper) = (columns::of_table(table), self.shaper());
         match retype(&range, &path, &columns, shaper, &self.store, &self.attempts, self.stop).await {
             Ok(done) => Ok(done),
             Err(RetypeError::Gone(_)) => Err(Stop::Merged),
-            Err(e) => Err(e.to_string().into()),
+            Err(e) => Err(e.into()),
         }
     }
 

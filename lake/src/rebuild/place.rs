@@ -6,6 +6,7 @@ use super::{Job, Stop};
 use crate::publish::version_hint;
 use crate::verify::Progress;
 use crate::write::commit::{self, Stored};
+use tiering::LakeError::{Refused, Retry};
 use tiering::machine::commit::Answer;
 
 impl<P: FnMut(Progress)> Job<'_, P> {
@@ -24,12 +25,16 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             Answer::Conflict => return Ok(false),
             Answer::Refused => {
                 self.may_go_on(&|| false)?;
-                return Err("the commit of the new files was refused; the broker's log has the reason".into());
+                return Err(Refused(
+                    "the commit of the new files was refused; the broker's log has the reason".into(),
+                )
+                .into());
             }
             Answer::Unknown if record.metadata != metadata && record.rebuild.is_some() => {
-                return Err(
-                    "it is unknown whether the new files were committed. Run it again to continue".into()
-                );
+                return Err(Retry(
+                    "it is unknown whether the new files were committed. Run it again to continue".into(),
+                )
+                .into());
             }
             Answer::Unknown | Answer::Done => {}
         }

@@ -100,7 +100,8 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         let answer = accepted(
             crate::cluster::role::propose(self.broker, self.lake, self.term, step).await.map(|a| a.outcome),
         );
-        let now = self.record()?.rebuild.clone().ok_or("the rebuild was cancelled")?;
+        let now =
+            self.record()?.rebuild.clone().ok_or_else(|| Conflict("the rebuild was cancelled".into()))?;
         if now.metadata != metadata.path {
             return Err(answer
                 .err()

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
 use std::sync::Arc;
+use tiering::LakeError::{self, Conflict, Damaged, Retry};
 use tiering::columns::anew::{self, Paths};
 use tiering::columns::{ColumnSource, Format, Observed};
 use tiering::iceberg::manifest::DataFile;
@@ -36,8 +37,8 @@ pub async fn rebuild(
     stop: &StopFlag,
     is_stopped: impl Fn() -> bool,
     progress: impl FnMut(Progress),
-) -> Result<Rebuilt, String> {
-    crate::cluster::role::unread(&broker.metadata.image(), topic.id).map_or(Ok(()), Err)?;
+) -> Result<Rebuilt, LakeError> {
+    crate::cluster::role::unread(&broker.metadata.image(), topic.id).map(Retry).map_or(Ok(()), Err)?;
     let table = TableColumns { broker: broker.clone(), lake: lake.clone(), topic: topic.id };
     let format = widen::format_of(broker, topic.id);
     // If the table cannot be read, the rebuild says why.
@@ -46,21 +47,26 @@ pub async fn rebuild(
     let is_same = || widen::format_of(broker, topic.id) == format;
     if !paths.is_empty() && done.kept == 0 && is_same() {
         let is_stopped = || stop.is_set() || is_stopped() || !is_same();
-        retype(&table, &format, &paths, is_stopped).await.map_err(|why| {
-            format!("the rows are rebuilt, but types were not found anew: {why}. Name them in lake.columns")
+        retype(&table, &format, &paths, is_stopped).await.map_err(|e| {
+            e.map_text(|why| {
+                format!(
+                    "the rows are rebuilt, but types were not found anew: {why}. Name them in lake.columns"
+                )
+            })
         })?;
     }
     Ok(done)
 }
 
-async fn bytes_of(store: &Store, file: &DataFile) -> Result<Bytes, String> {
-    let path = store.path_of(&file.path).ok_or_else(|| format!("{} is not in this lake", file.path))?;
-    let bytes = store.get(&path, INPUT_BYTES_MAX).await.map_err(|e| e.to_string())?;
-    bytes.ok_or_else(|| format!("{path} is gone"))
+async fn bytes_of(store: &Store, file: &DataFile) -> Result<Bytes, LakeError> {
+    let path =
+        store.path_of(&file.path).ok_or_else(|| Damaged(format!("{} is not in this lake", file.path)))?;
+    let bytes = store.get(&path, INPUT_BYTES_MAX).await?;
+    bytes.ok_or_else(|| Conflict(format!("{path} is gone")))
 }
 
 /// The paths whose columns were written under other configs.
-async fn doubted(table: &TableColumns, format: &Format) -> Result<Paths, String> {
+async fn doubted(table: &TableColumns, format: &Format) -> Result<Paths, LakeError> {
     let (all, mut out) = (table.columns().0, Paths::new());
     if all.is_empty() || !format.raw || !format.sees_all() {
         return Ok(out);
@@ -83,13 +89,13 @@ async fn retype(
     format: &Format,
     paths: &Paths,
     is_stopped: impl Fn() -> bool,
-) -> Result<(), String> {
+) -> Result<(), LakeError> {
     let (store, mut seen) = (table.lake.store()?, Observed::default());
     for file in files(&table.broker, &store, table.topic).await? {
         let sorts = anew::sorts(format, paths, bytes_of(&store, &file).await?);
-        seen.add(sorts.map_err(|e| format!("{}: {e}", file.path))?);
+        seen.add(sorts.map_err(|e| Damaged(format!("{}: {e}", file.path)))?);
         if is_stopped() {
-            return Err("it was interrupted".into());
+            return Err(Retry("it was interrupted".into()));
         }
     }
     for _ in 0..TRIES {
@@ -103,5 +109,5 @@ async fn retype(
         // Retype each path only once, because rows that came meanwhile may need a wider type than these values.
         seen.seen.retain(|s| now.list().iter().skip(all.len()).all(|c| c.path != s.path));
     }
-    Err("other writers changed the table's columns during each attempt to add some".into())
+    Err(Conflict("other writers changed the table's columns during each attempt to add some".into()))
 }

@@ -22,6 +22,7 @@ use protocol::ids::{BrokerId, TopicId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tiering::LakeError::{self, Retry};
 
 /// Partitions of a topic, each with the next offset of its table.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -95,11 +96,11 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, asked: &Asked) -> Lag {
 }
 
 /// The lags of replicas on this broker, in the order of the question.
-pub async fn here(broker: &Arc<Broker>, lake: &Arc<Lake>, asked: Vec<Asked>) -> Result<Vec<Lag>, String> {
+pub async fn here(broker: &Arc<Broker>, lake: &Arc<Lake>, asked: Vec<Asked>) -> Result<Vec<Lag>, LakeError> {
     let (broker, lake, image) = (broker.clone(), lake.clone(), broker.metadata.image());
     // Use a blocking thread, because the logs may have to be read from disk.
     let look = move || asked.iter().map(|a| of_topic(&broker, &lake, &image, a)).collect();
-    tokio::task::spawn_blocking(look).await.map_err(|e| e.to_string())
+    tokio::task::spawn_blocking(look).await.map_err(|e| Retry(e.to_string()))
 }
 
 /// Which broker to ask about which partitions. A table's owner is always asked, because its maintenance may have failed.
@@ -130,7 +131,7 @@ pub async fn all(
         let topics: Vec<TopicId> = asked.iter().map(|a| a.topic).collect();
         let found = match id == broker.me {
             true => here(broker, lake, asked).await,
-            false => ask::one(broker, id, &Question::Lags(asked), SOON).await,
+            false => ask::one(broker, id, &Question::Lags(asked), SOON).await.map_err(LakeError::from),
         };
         let lags = found.unwrap_or_else(|why| {
             let why = Some(format!("the lag of the partitions on broker {} is not known: {why}", id.0));

@@ -224,7 +224,7 @@ pub async fn status(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
     is_wanted: impl Fn(&Image, TopicId) -> bool + Send + 'static,
-) -> Result<Overview, String> {
+) -> Overview {
     let image = broker.metadata.image();
     let topics = image.topics.keys().chain(image.lake.keys()).copied();
     let ids = Vec::from_iter(topics.filter(|id| is_wanted(&image, *id)).collect::<BTreeSet<_>>());
@@ -244,7 +244,7 @@ pub async fn status(
     let store_error = lake.trouble().or_else(|| is_away.then(|| AWAY.to_string()));
     let store_error = store_error.or_else(|| sharing::troubles(&image));
     let writers = metadata::lake::owners::writers(&image).map(|id| id.0).collect();
-    Ok(Overview { tables, writers, store_error })
+    Overview { tables, writers, store_error }
 }
 
 #[cfg(test)]

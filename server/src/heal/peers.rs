@@ -5,7 +5,7 @@
 use super::scan;
 use bytes::Bytes;
 use lipno_broker::broker::Broker;
-use lipno_broker::peer::ask::{self, SOON, plain};
+use lipno_broker::peer::ask::{self, AskError, SOON, plain};
 use lipno_broker::replicas::Replica;
 use protocol::ids::{BrokerId, TopicPartition};
 use rules::damage::Heard;
@@ -79,20 +79,20 @@ pub async fn answer(
     broker: &Broker,
     id: TopicPartition,
     question: Question,
-) -> Result<(Value, Bytes), String> {
+) -> Result<(Value, Bytes), AskError> {
     let p = broker.replicas.set().get(id).filter(|p| p.why_offline().is_none());
-    let p = p.ok_or("it has no such replica, or that is offline")?;
+    let p = p.ok_or_else(|| AskError::refused("it has no such replica, or that is offline"))?;
     match question {
         Question::Batches { from, to, len } => {
             let read = tokio::task::spawn_blocking(move || p.sound_bytes(from, to, len));
-            let bytes = read.await.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+            let bytes = read.await.map_err(AskError::refused)?.map_err(AskError::refused)?;
             Ok((bytes.is_some().into(), bytes.flatten().unwrap_or_default()))
         }
-        Question::Scan { .. } if !p.may_vouch() => Err("it is not in sync".into()),
+        Question::Scan { .. } if !p.may_vouch() => Err(AskError::refused("it is not in sync")),
         Question::Scan { .. } if !p.damage().is_empty() => plain(None::<i64>),
         Question::Scan { from, to } => match scan::part(&p, from..to).await {
             seen if seen.is_sound => plain(Some(seen.next)),
-            _ if p.damage().is_empty() => Err("its log could not be scanned".into()),
+            _ if p.damage().is_empty() => Err(AskError::refused("its log could not be scanned")),
             _ => plain(None::<i64>),
         },
         Question::Refused(offset) => {

@@ -21,7 +21,7 @@ use hyper::service::Service as _;
 use hyper_util::service::TowerToHyperService;
 use lipno_broker::broker::Broker;
 use lipno_broker::limits;
-use lipno_broker::peer::ask;
+use lipno_broker::peer::ask::{self, AskError};
 use lipno_broker::security::Who;
 use parking_lot::Mutex;
 use protocol::ids::BrokerId;
@@ -78,11 +78,12 @@ fn texts(headers: &HeaderMap, but: &HeaderName) -> Vec<(String, String)> {
 }
 
 /// What broker `to` answers to this request.
-pub async fn send(broker: Arc<Broker>, to: BrokerId, request: &Parts) -> Result<Response, String> {
+pub async fn send(broker: Arc<Broker>, to: BrokerId, request: &Parts) -> Result<Response, AskError> {
     let Hops(hops) = request.extensions.get().copied().unwrap_or_default();
-    let caller = request.extensions.get::<Caller>().ok_or("nobody is known to ask")?;
+    let caller =
+        request.extensions.get::<Caller>().ok_or_else(|| AskError::refused("nobody is known to ask"))?;
     if hops >= HOPS_MAX || broker.metadata.image().level < metadata::MOVES_LEVEL {
-        return Err("the request cannot be passed on now".into());
+        return Err(AskError::refused("the request cannot be passed on now"));
     }
     let asked = Asked {
         method: request.method.to_string(),
@@ -102,14 +103,14 @@ pub async fn send(broker: Arc<Broker>, to: BrokerId, request: &Parts) -> Result<
                 return Ok(None);
             }
             let (has_more, piece) = ask::with_bytes::<bool>(&broker, to, &next, WAIT).await?;
-            Ok::<_, String>(Some((piece, has_more)))
+            Ok::<_, AskError>(Some((piece, has_more)))
         }
     });
     let answer = head
         .headers
         .iter()
         .fold(Response::builder().status(head.status), |b, (name, value)| b.header(name, value));
-    answer.body(Body::from_stream(pieces)).map_err(|e| e.to_string())
+    answer.body(Body::from_stream(pieces)).map_err(|e| AskError::Unreadable(e.to_string()))
 }
 
 /// The rest of an answer.
@@ -144,13 +145,13 @@ impl Served {
         });
     }
 
-    async fn open(self: &Arc<Self>, broker: &Arc<Broker>, a: Asked) -> Result<Head, String> {
+    async fn open(self: &Arc<Self>, broker: &Arc<Broker>, a: Asked) -> Result<Head, AskError> {
         let number = {
             let mut open = self.open.lock();
             open.0 += 1;
             Some(open.0)
                 .filter(|_| open.1.len() < OPEN_MAX)
-                .ok_or("too many answers wait for their clients")?
+                .ok_or_else(|| AskError::refused("too many answers wait for their clients"))?
         };
         let who = match a.principal.strip_prefix("User:") {
             Some(user) => Who::user(user, a.address, LISTENER),
@@ -163,7 +164,7 @@ impl Served {
             .extension(caller)
             .extension(Hops(a.hops));
         let request = a.headers.iter().fold(request, |b, (name, value)| b.header(name, value));
-        let Ok(answer) = self.routes.call(request.body(Body::empty()).map_err(|e| e.to_string())?).await;
+        let Ok(answer) = self.routes.call(request.body(Body::empty()).map_err(AskError::refused)?).await;
         let (head, body) = answer.into_parts();
         // An empty body is not kept, because nobody would ask for it.
         let number = Some(number).filter(|_| !body.is_end_stream());
@@ -181,12 +182,13 @@ impl Served {
         })
     }
 
-    async fn next(self: &Arc<Self>, number: u64) -> Result<(Value, Bytes), String> {
-        let (turn, mut rest) = self.open.lock().1.remove(&number).ok_or("the answer was given up")?;
+    async fn next(self: &Arc<Self>, number: u64) -> Result<(Value, Bytes), AskError> {
+        let (turn, mut rest) =
+            self.open.lock().1.remove(&number).ok_or_else(|| AskError::refused("the answer was given up"))?;
         if rest.piece.is_empty() {
             match tokio::time::timeout(WAIT / 2, rest.stream.next()).await {
                 Ok(None) => return Ok((false.into(), Bytes::new())),
-                Ok(Some(piece)) => rest.piece = piece.map_err(|e| e.to_string())?,
+                Ok(Some(piece)) => rest.piece = piece.map_err(AskError::refused)?,
                 Err(_) => {}
             }
         }
@@ -200,8 +202,8 @@ pub async fn answer(
     broker: &Arc<Broker>,
     served: Weak<Served>,
     question: Question,
-) -> Result<(Value, Bytes), String> {
-    let served = served.upgrade().ok_or("it is starting or stopping")?;
+) -> Result<(Value, Bytes), AskError> {
+    let served = served.upgrade().ok_or_else(|| AskError::refused("it is starting or stopping"))?;
     match question {
         Question::Open(asked) => ask::plain(served.open(broker, asked).await?),
         Question::Next(number) => served.next(number).await,

@@ -1,18 +1,19 @@
 //! A type-erased `ColumnSource`, so that `jobs` need not be generic.
 
 use super::{ColumnSource, Columns, NewColumn, Passed, Tally};
+use crate::LakeError;
 use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-type Added = Result<(Columns, Passed), String>;
+type Added = Result<(Columns, Passed), LakeError>;
 
 /// `ColumnSource` with boxed futures, which `dyn` needs.
 trait Boxed {
     fn columns(&self) -> (Columns, Passed);
     fn tally(&self) -> Arc<Mutex<Tally>>;
     fn has_rows(&self) -> bool;
-    fn is_exact(&self, id: i32) -> LocalBoxFuture<'_, Result<bool, String>>;
+    fn is_exact(&self, id: i32) -> LocalBoxFuture<'_, Result<bool, LakeError>>;
     fn add<'a>(
         &'a self,
         have: usize,
@@ -38,7 +39,7 @@ impl<S: ColumnSource + 'static> Boxed for Boxing<S> {
         self.0.has_rows()
     }
 
-    fn is_exact(&self, id: i32) -> LocalBoxFuture<'_, Result<bool, String>> {
+    fn is_exact(&self, id: i32) -> LocalBoxFuture<'_, Result<bool, LakeError>> {
         Box::pin(self.0.is_exact(id))
     }
 
@@ -79,7 +80,7 @@ impl ColumnSource for AnyColumns {
         self.0.has_rows()
     }
 
-    async fn is_exact(&self, id: i32) -> Result<bool, String> {
+    async fn is_exact(&self, id: i32) -> Result<bool, LakeError> {
         self.0.is_exact(id).await
     }
 

@@ -16,6 +16,7 @@ use super::observed::{Observed, Sort};
 use super::passed::Passed;
 use super::sample;
 use super::tally::Tally;
+use crate::LakeError;
 use crate::write::rows::{Rows, Typed};
 use arrow_schema::ArrowError;
 use parking_lot::Mutex;
@@ -34,7 +35,7 @@ pub trait ColumnSource {
     /// Whether rows were committed to the table.
     fn has_rows(&self) -> bool;
     /// Whether a double holds exactly every integer that the column has so far.
-    fn is_exact(&self, id: i32) -> impl Future<Output = Result<bool, String>>;
+    fn is_exact(&self, id: i32) -> impl Future<Output = Result<bool, LakeError>>;
     /// Adds columns and passed paths, if the table still has `have` columns. Returns the current state, whoever changed it.
     /// `left_out`: ids of columns that files lack from now on, although their rows may have values for them.
     fn add(
@@ -43,7 +44,7 @@ pub trait ColumnSource {
         new: Vec<NewColumn>,
         passed: &Passed,
         left_out: Vec<i32>,
-    ) -> impl Future<Output = Result<(Columns, Passed), String>>;
+    ) -> impl Future<Output = Result<(Columns, Passed), LakeError>>;
     /// Reports how many keys got no column because of the column limit.
     fn crowded(&self, keys: usize);
 }
@@ -53,7 +54,7 @@ pub enum ShapeError {
     #[error("typed columns: {0}")]
     Arrow(#[from] ArrowError),
     #[error("adding columns to the table: {0}")]
-    Columns(String),
+    Columns(LakeError),
     /// The columns could not be added, and a file without them would lack values for ever.
     #[error("other writers changed the table's columns during each attempt to add some")]
     Busy,
@@ -304,7 +305,7 @@ impl ColumnSource for &OwnColumns {
         false
     }
 
-    async fn is_exact(&self, _id: i32) -> Result<bool, String> {
+    async fn is_exact(&self, _id: i32) -> Result<bool, LakeError> {
         Ok(true)
     }
 
@@ -314,7 +315,7 @@ impl ColumnSource for &OwnColumns {
         new: Vec<NewColumn>,
         passed: &Passed,
         left_out: Vec<i32>,
-    ) -> Result<(Columns, Passed), String> {
+    ) -> Result<(Columns, Passed), LakeError> {
         let mut columns = self.columns.lock();
         if columns.0.len() == have && (new.is_empty() || passed.covers(&columns.1)) {
             let all = columns.0.left_out(&left_out).with(&new, 100 + have as i32);

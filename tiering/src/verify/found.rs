@@ -7,6 +7,7 @@
 //!
 //! Called by `verify`.
 
+use crate::LakeError::{self, Damaged};
 use crate::columns::{Columns, Decoder};
 use crate::footer::Made;
 use crate::iceberg::schema::id_of;
@@ -87,21 +88,22 @@ impl DataFileRows {
     }
 
     async fn open(store: &Store, path: &str, table: &Columns) -> Result<DataFileRows, Unreadable> {
-        let builder = open(store, path).await.map_err(Unreadable::Store)?.map_err(Unreadable::Lost)?;
+        let builder =
+            open(store, path).await.map_err(Unreadable::Store)?.map_err(|e| Unreadable::Lost(e.into()))?;
         let read = || {
             let facts = Facts::of(builder.metadata(), builder.schema(), table)?;
             let rows = batch_rows(builder.metadata(), ROWS);
-            let reader = builder.with_batch_size(rows).build().map_err(|e| e.to_string())?;
+            let reader = builder.with_batch_size(rows).build().map_err(LakeError::damaged)?;
             facts.rows(Box::new(reader))
         };
         read().map_err(|e| Unreadable::Lost(format!("{path}: {e}")))
     }
 
-    pub fn next(&mut self) -> Result<Option<Batch>, String> {
+    pub fn next(&mut self) -> Result<Option<Batch>, LakeError> {
         match self.reader.next() {
             None => Ok(None),
             Some(Ok(b)) => Batch::of(b).map(Some),
-            Some(Err(e)) => Err(e.to_string()),
+            Some(Err(e)) => Err(LakeError::damaged(e)),
         }
     }
 }
@@ -143,8 +145,8 @@ impl ChunkReader for Input {
 pub async fn open(
     store: &Store,
     path: &str,
-) -> Result<Result<ParquetRecordBatchReaderBuilder<Input>, String>, StoreError> {
-    let gone = || Ok(Err(format!("{path} is missing")));
+) -> Result<Result<ParquetRecordBatchReaderBuilder<Input>, LakeError>, StoreError> {
+    let gone = || Ok(Err(Damaged(format!("{path} is missing"))));
     let input = match store.local_path(path) {
         Some(local) => match File::open(local) {
             Ok(file) => Input::Local(file),
@@ -156,7 +158,7 @@ pub async fn open(
             None => return gone(),
         },
     };
-    Ok(ParquetRecordBatchReaderBuilder::try_new(input).map_err(|e| format!("{path}: {e}")))
+    Ok(ParquetRecordBatchReaderBuilder::try_new(input).map_err(|e| Damaged(format!("{path}: {e}"))))
 }
 
 /// What a file says of how its rows were made.
@@ -167,13 +169,17 @@ pub struct Facts {
 }
 
 impl Facts {
-    pub fn of(file: &ParquetMetaData, schema: &Schema, table: &Columns) -> Result<Facts, String> {
+    pub fn of(file: &ParquetMetaData, schema: &Schema, table: &Columns) -> Result<Facts, LakeError> {
         let pairs = file.file_metadata().key_value_metadata();
         let pair = |key: &str| pairs?.iter().find(|p| p.key == key)?.value.clone();
         let mut mine = Vec::new();
         for id in schema.fields().iter().map(|f| id_of(f)).filter(|id| *id >= 100) {
             let column = table.by_id(id);
-            mine.push(column.cloned().ok_or_else(|| format!("the table has no column with the id {id}"))?);
+            mine.push(
+                column
+                    .cloned()
+                    .ok_or_else(|| Damaged(format!("the table has no column with the id {id}")))?,
+            );
         }
         let made = Made::of(file);
         let columns = made.columns(mine.into_iter());
@@ -182,9 +188,9 @@ impl Facts {
     }
 
     /// Rows of the file, to be compared.
-    pub fn rows(&self, reader: Reader) -> Result<DataFileRows, String> {
+    pub fn rows(&self, reader: Reader) -> Result<DataFileRows, LakeError> {
         let Facts { columns, made, dropped } = self;
-        let decoder = || made.decoder(columns).transpose().map_err(|e| e.to_string());
+        let decoder = || made.decoder(columns).transpose().map_err(LakeError::damaged);
         // A file of format version 1 without typed columns records only how its dropped values were decoded.
         let (decoder, parser) = match made.is_old && columns.is_empty() {
             true => (None, decoder()?),
@@ -213,13 +219,14 @@ fn get<T, A: Array>(a: &A, row: usize, value: impl Fn(&A, usize) -> T) -> Option
 }
 
 impl Batch {
-    fn of(all: RecordBatch) -> Result<Batch, String> {
-        let column = |name: &str| all.column_by_name(name).ok_or_else(|| format!("no column {name}"));
-        let wrong = |name: &str| format!("column {name} has another type");
-        let longs = |name: &str| -> Result<Vec<i64>, String> {
+    fn of(all: RecordBatch) -> Result<Batch, LakeError> {
+        let column =
+            |name: &str| all.column_by_name(name).ok_or_else(|| Damaged(format!("no column {name}")));
+        let wrong = |name: &str| Damaged(format!("column {name} has another type"));
+        let longs = |name: &str| -> Result<Vec<i64>, LakeError> {
             Ok(column(name)?.as_primitive_opt::<Int64Type>().ok_or_else(|| wrong(name))?.values().to_vec())
         };
-        let blob = |name: &str| -> Result<BinaryArray, String> {
+        let blob = |name: &str| -> Result<BinaryArray, LakeError> {
             Ok(column(name)?.as_binary_opt::<i32>().ok_or_else(|| wrong(name))?.clone())
         };
         let partition = column(schema::PARTITION)?.as_primitive_opt::<Int32Type>();

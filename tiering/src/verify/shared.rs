@@ -8,6 +8,7 @@
 
 use super::VerifyError;
 use super::found::{DataFileRows, Facts, open};
+use crate::LakeError::{self, Damaged};
 use crate::columns::Columns;
 use crate::iceberg::manifest::DataFile;
 use crate::layout::{Day, FileName};
@@ -50,7 +51,7 @@ pub struct Part {
 }
 
 impl Part {
-    pub fn rows(&self) -> Result<DataFileRows, String> {
+    pub fn rows(&self) -> Result<DataFileRows, LakeError> {
         self.facts.rows(Box::new(std::iter::once(Ok(self.rows.clone()))))
     }
 }
@@ -157,7 +158,7 @@ impl SharedFiles {
                         shelf.parts.entry(partition).or_default().push(Arc::new(part));
                     }
                 }
-                Err(why) => shelf.lost.push(why),
+                Err(why) => shelf.lost.push(why.into()),
             }
         }
         shelf.parts.values_mut().for_each(|parts| parts.sort_by_key(|p| p.base));
@@ -177,22 +178,22 @@ async fn read(
     columns: &Columns,
     spans: &[Span],
     wanted: impl Fn(&Span) -> bool,
-) -> Result<Result<Vec<(i32, Part)>, String>, VerifyError> {
+) -> Result<Result<Vec<(i32, Part)>, LakeError>, VerifyError> {
     let builder = match open(store, path).await? {
         Ok(builder) => builder,
         Err(why) => return Ok(Err(why)),
     };
     if spans.is_empty() {
-        return Ok(Err(format!("{path} does not say which offsets it has")));
+        return Ok(Err(Damaged(format!("{path} does not say which offsets it has"))));
     }
-    let read = || -> Result<Vec<(i32, Part)>, String> {
+    let read = || -> Result<Vec<(i32, Part)>, LakeError> {
         let facts = Arc::new(Facts::of(builder.metadata(), builder.schema(), columns)?);
         let day = FileName::parse(path).map_or(Day(0), |n| n.day);
         let reader =
-            builder.with_row_selection(rows_of(spans, &wanted)).build().map_err(|e| e.to_string())?;
-        let batches = reader.collect::<Result<Vec<_>, _>>().map_err(|e| e.to_string())?;
+            builder.with_row_selection(rows_of(spans, &wanted)).build().map_err(LakeError::damaged)?;
+        let batches = reader.collect::<Result<Vec<_>, _>>().map_err(LakeError::damaged)?;
         let Some(first) = batches.first() else { return Ok(Vec::new()) };
-        let all = concat_batches(&first.schema(), &batches).map_err(|e| e.to_string())?;
+        let all = concat_batches(&first.schema(), &batches).map_err(LakeError::damaged)?;
         let (mut at, mut parts) = (0, Vec::new());
         for s in spans.iter().filter(|s| wanted(s)) {
             let n = s.rows as usize;
@@ -203,5 +204,5 @@ async fn read(
         }
         Ok(parts)
     };
-    Ok(read().map_err(|why| format!("{path}: {why}")))
+    Ok(read().map_err(|why| LakeError::at(path, why)))
 }

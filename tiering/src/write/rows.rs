@@ -12,6 +12,7 @@
 //!
 //! Called by `convert`.
 
+use crate::LakeError::{self, Damaged};
 use crate::schema;
 use crate::write::cast::as_type;
 use arrow_array::builder::StringBuilder;
@@ -192,7 +193,7 @@ impl RowBuilder {
         let first = self.rows();
         if let Err(why) = self.push_records(h, batch) {
             self.truncate(first);
-            self.push_undecodable(h, batch, &why);
+            self.push_undecodable(h, batch, &why.to_string());
         }
         self.fill(h, append_ms, self.rows() - first);
     }
@@ -210,32 +211,32 @@ impl RowBuilder {
         self.base_sequence.push_n(has.then_some(h.base_sequence), n);
     }
 
-    fn push_records(&mut self, h: &BatchHeader, batch: &[u8]) -> Result<(), String> {
+    fn push_records(&mut self, h: &BatchHeader, batch: &[u8]) -> Result<(), LakeError> {
         if !h.crc_matches(batch) {
-            return Err("its checksum (CRC) is wrong".into());
+            return Err(Damaged("its checksum (CRC) is wrong".into()));
         }
         let packed = batch.get(HEADER_LEN..).unwrap_or_default();
-        let plain = match Codec::from_bits(h.codec_bits()).map_err(|e| e.to_string())? {
+        let plain = match Codec::from_bits(h.codec_bits()).map_err(LakeError::damaged)? {
             Codec::None => Cow::Borrowed(packed),
-            c => Cow::Owned(c.decompress(packed, DECOMPRESSED_MAX).map_err(|e| e.to_string())?),
+            c => Cow::Owned(c.decompress(packed, DECOMPRESSED_MAX).map_err(LakeError::damaged)?),
         };
         let mut records = RecordIter::new(&plain, h.records_count);
         let mut last = -1;
         for r in records.by_ref() {
-            let r = r.map_err(|e| e.to_string())?;
+            let r = r.map_err(LakeError::damaged)?;
             if r.offset_delta <= last || r.offset_delta > h.last_offset_delta {
-                return Err(format!("offset delta {} follows {last}", r.offset_delta));
+                return Err(Damaged(format!("offset delta {} follows {last}", r.offset_delta)));
             }
             last = r.offset_delta;
             self.push_record(h, &r)?;
         }
         match records.remaining() {
             0 => Ok(()),
-            n => Err(format!("{n} bytes follow its last record")),
+            n => Err(Damaged(format!("{n} bytes follow its last record"))),
         }
     }
 
-    fn push_record(&mut self, h: &BatchHeader, r: &Record<'_>) -> Result<(), String> {
+    fn push_record(&mut self, h: &BatchHeader, r: &Record<'_>) -> Result<(), LakeError> {
         let offset = h.base_offset.saturating_add(i64::from(r.offset_delta));
         if offset < self.from {
             return Ok(());
@@ -260,7 +261,7 @@ impl RowBuilder {
         self.key.push(r.key);
         self.value.push(r.value);
         for header in r.headers() {
-            let (key, value) = header.map_err(|e| e.to_string())?;
+            let (key, value) = header.map_err(LakeError::damaged)?;
             self.header_key.push(Some(key.as_bytes()));
             self.header_value.push(value);
         }

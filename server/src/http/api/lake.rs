@@ -231,7 +231,7 @@ async fn all(State(api): State<Api>, Extension(caller): Extension<Caller>) -> Re
     let is_shown = move |image: &metadata::Image, id| {
         status::is_listed(&caller.broker, image, id) && caller.sees(image, id)
     };
-    let all = status::status(&api.broker, &api.lake, is_shown).await.map_err(unavailable)?;
+    let all = status::status(&api.broker, &api.lake, is_shown).await;
     Ok(answer(StatusCode::OK, &all))
 }
 
@@ -245,8 +245,7 @@ async fn one(
     let id = rights::topic_or_table(&image, &name).filter(|id| caller.sees(&image, *id));
     drop(image);
     let id = id.ok_or_else(|| Failure(StatusCode::NOT_FOUND, why()))?;
-    let one =
-        status::status(&api.broker, &api.lake, move |_, other| other == id).await.map_err(unavailable)?;
+    let one = status::status(&api.broker, &api.lake, move |_, other| other == id).await;
     Ok(answer(StatusCode::OK, &one))
 }
 
@@ -340,7 +339,7 @@ async fn rebuild_table(
         let (stop, told) = (api.lake.rebuilds.stop_flag(), |p| job.progress(p));
         let done = rebuild::rebuild(&api.broker, &api.lake, &entry, &stop, || job.is_stopped(), told).await;
         caller.access(REBUILD).changed(Op::Alter, Kind::Topic, &topic, "rebuild", outcome(&done));
-        done.map(|v| json!(v))
+        Ok(json!(done?))
     }))
 }
 

@@ -21,6 +21,7 @@ use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tiering::LakeError::{self, Damaged};
 use tiering::read::METADATA_BYTES_MAX;
 use tiering::store::{Environment, ForClients, StoreError, bucket_of};
 
@@ -114,11 +115,12 @@ impl Tables for LakeTables {
         }
     }
 
-    async fn load(&self, table: &Listed) -> Result<Bytes, String> {
+    async fn load(&self, table: &Listed) -> Result<Bytes, LakeError> {
         let store = self.lake.store()?;
-        let path = store.path_of(&table.metadata_location).ok_or("it is not in the lake")?;
-        let found = store.get(&path, METADATA_BYTES_MAX).await.map_err(|e| e.to_string())?;
-        found.ok_or_else(|| format!("{} is missing", table.metadata_location))
+        let path =
+            store.path_of(&table.metadata_location).ok_or_else(|| Damaged("it is not in the lake".into()))?;
+        let found = store.get(&path, METADATA_BYTES_MAX).await?;
+        found.ok_or_else(|| Damaged(format!("{} is missing", table.metadata_location)))
     }
 
     fn client_config(&self) -> BTreeMap<String, String> {

@@ -18,6 +18,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde_json::json;
 use std::collections::BTreeMap;
+use tiering::LakeError;
 use tokio::time::Instant;
 
 /// Warehouse name that is accepted whatever the lake's place and namespace are.
@@ -165,7 +166,7 @@ pub async fn load_table<T: Tables>(
         if has(&tag) {
             return Ok(tagged(StatusCode::NOT_MODIFIED.into_response(), &tag));
         }
-        let late = |_| Err("the lake's store does not answer in time".to_string());
+        let late = |_| Err(LakeError::Retry("the lake's store does not answer in time".into()));
         let why = match tokio::time::timeout_at(until, tables.load(&table)).await.unwrap_or_else(late) {
             Ok(metadata) => {
                 let body = loaded(&tables.warehouse(), &table, &metadata, snapshots, &config)?;

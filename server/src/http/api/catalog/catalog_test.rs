@@ -34,11 +34,11 @@ impl Tables for Two {
         }))
     }
 
-    async fn load(&self, _: &Listed) -> Result<Bytes, String> {
+    async fn load(&self, _: &Listed) -> Result<Bytes, LakeError> {
         if self.is_silent {
             std::future::pending::<()>().await;
         }
-        if self.is_away { Err("the store is away".into()) } else { Ok(METADATA.into()) }
+        if self.is_away { Err(LakeError::Retry("the store is away".into())) } else { Ok(METADATA.into()) }
     }
 
     fn load_time_max(&self) -> Duration {

@@ -31,6 +31,7 @@ pub use routes::{CONFIG, TOKENS, documented, every_route, is_constant};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
+use tiering::LakeError;
 
 /// Between the parts of a namespace's name.
 const SEPARATOR: char = '\u{1f}';
@@ -58,7 +59,7 @@ pub trait Tables: Send + Sync + 'static {
     /// A table that has metadata, if the sender may read it. There is no other way to a table.
     fn find(&self, table: &str) -> Result<Option<Listed>, Refusal>;
     /// The JSON of the metadata file, of a bounded size. An error may be shown to clients.
-    fn load(&self, table: &Listed) -> impl Future<Output = Result<Bytes, String>> + Send;
+    fn load(&self, table: &Listed) -> impl Future<Output = Result<Bytes, LakeError>> + Send;
     /// After this time a load is given up: the listener closes a connection on which nothing moves for longer.
     fn load_time_max(&self) -> Duration {
         Duration::from_millis(limits::HTTP_ANSWER_MS_MAX)
