@@ -225,7 +225,7 @@ impl Broker {
         }
         let mut untold_ms = self.internal_topics_lock.lock().await;
         if self.topics.by_name(name).is_none()
-            && let Err(why) = self.create_internal(name, partitions, factor, min_isr).await
+            && let Err((_, why)) = self.create_internal(name, partitions, factor, min_isr).await
             && self.topics.by_name(name).is_none()
             && self.clock.mono_ms() >= *untold_ms
         {
@@ -241,17 +241,18 @@ impl Broker {
         partitions: i32,
         factor: Option<i16>,
         min_isr: Option<i32>,
-    ) -> Result<(), String> {
+    ) -> Result<(), (ErrorCode, String)> {
+        let failed = |why: String| (ErrorCode::COORDINATOR_NOT_AVAILABLE, why);
         // Fail at once, because otherwise the waiting clients would each run into a timeout, one after the other.
         if !self.metadata.quorum().has_quorum {
-            return Err("the metadata quorum has no leader".into());
+            return Err(failed("the metadata quorum has no leader".into()));
         }
         let image = self.metadata.image();
         let is_given = factor.is_some();
         let factor = factor.unwrap_or_else(|| self.usual_replicas(&image));
         let assignment =
             rules::cluster::placement::place(&image, partitions as usize, factor as usize, false)
-                .map_err(|e| e.to_string())?;
+                .map_err(|e| failed(e.to_string()))?;
         // Never deleted by age; durable unless set otherwise, whatever the broker's default says.
         let mut configs = [
             ("cleanup.policy", "compact"),
@@ -272,8 +273,8 @@ impl Broker {
             configs,
         };
         let command = if is_given { command } else { rules::cluster::moves::growing(&image, command) };
-        let outcome = self.metadata.propose(command).await.map_err(|e| e.to_string())?;
-        outcome.refusal().map_or(Ok(()), |why| Err(why.to_string()))
+        let outcome = self.metadata.propose(command).await.map_err(|e| failed(e.to_string()))?;
+        outcome.refusal().map_or(Ok(()), |why| Err(failed(why.to_string())))
     }
 }
 

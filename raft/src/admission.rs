@@ -15,6 +15,11 @@ use std::sync::Arc;
 /// A learner that lacks more entries than this gets no vote yet.
 const LAG_MAX: u64 = 100;
 
+/// A change of the membership may or may not take effect. Read the membership again before the next one.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Unconfirmed(String);
+
 /// Asks the leader, wherever that is. Asking again is harmless.
 pub async fn ask(node: &Arc<Node>, applicant: Applicant) -> Answer {
     match node.live_leader() {
@@ -59,7 +64,7 @@ pub async fn admit(node: &Arc<Node>, applicant: Applicant) -> Answer {
     let is_new = nodes.insert(applicant.disk, member).is_none();
     nodes.retain(|disk, m| before.get_node(disk) != Some(&*m));
     if !nodes.is_empty()
-        && let Err(why) = change(node, ChangeMembers::SetNodes(nodes)).await
+        && let Err(Unconfirmed(why)) = change(node, ChangeMembers::SetNodes(nodes)).await
     {
         return Answer::Unknown(why);
     }
@@ -85,24 +90,24 @@ pub async fn exchange_vote(node: &Arc<Node>, disk: NodeId, is_to_vote: bool) -> 
     match votes::exchange(members.membership(), disk, is_to_vote, health) {
         Ok(voters) => match set_voters(node, voters).await {
             Ok(()) => Answer::Applied { outcome: Outcome::Many(Vec::new()), end: node.applied_end() },
-            Err(why) => Answer::Unknown(why),
+            Err(Unconfirmed(why)) => Answer::Unknown(why),
         },
         Err(why) => Answer::NoExchange(why),
     }
 }
 
-async fn set_voters(node: &Node, voters: BTreeSet<NodeId>) -> Result<(), String> {
+async fn set_voters(node: &Node, voters: BTreeSet<NodeId>) -> Result<(), Unconfirmed> {
     let mut names: Vec<String> = voters.iter().map(|v| node.name(*v)).collect();
     names.sort();
     let changed = change(node, ChangeMembers::ReplaceAllVoters(voters)).await;
     changed.inspect(|()| tracing::info!("the voters for metadata are now {}", names.join(", ")))
 }
 
-async fn change(node: &Node, change: ChangeMembers<NodeId, Member>) -> Result<(), String> {
+async fn change(node: &Node, change: ChangeMembers<NodeId, Member>) -> Result<(), Unconfirmed> {
     tokio::select! {
-        changed = node.raft.change_membership(change, true) => changed.map(drop).map_err(|e| e.to_string()),
+        changed = node.raft.change_membership(change, true) => changed.map(drop).map_err(|e| Unconfirmed(e.to_string())),
         _ = node.peers.until(ANSWER_MS, || node.leader() != Some(node.disk)) => {
-            Err("no majority of the voters has confirmed the change".into())
+            Err(Unconfirmed("no majority of the voters has confirmed the change".into()))
         }
     }
 }

@@ -160,7 +160,7 @@ pub fn start(
                 true => Err(MetadataError::Refused(why)),
                 false => Err(MetadataError::Fatal(why)),
             },
-            entered = enter(&node, &joined, is_pristine, &waits_for) => entered.map_err(MetadataError::Refused),
+            entered = enter(&node, &joined, is_pristine, &waits_for) => entered,
         };
         waits_for.lock().clear();
         if entered.is_err() {
@@ -205,13 +205,13 @@ async fn assemble(
     Ok(Arc::new(Node::new(raft, peers, snapshots, images, cluster.times)))
 }
 
-/// Returns when the broker has followed all that was committed before its start. An error is the message for the user.
+/// Returns when the broker has followed all that was committed before its start.
 async fn enter(
     node: &Arc<Node>,
     joined: &Joined,
     is_first: bool,
     waits_for: &Mutex<String>,
-) -> Result<(), String> {
+) -> Result<(), MetadataError> {
     let port = &node.peers.port;
     if node.member(node.disk).is_some() && node.others().is_empty() {
         // A broker that was told to join others must not silently go on as a cluster of its own.
@@ -226,7 +226,7 @@ async fn enter(
         };
         tokio::select! {
             admitted = be_admitted(node) => admitted?,
-            why = watch_refusals(node, waits_for) => return Err(why),
+            why = watch_refusals(node, waits_for) => return Err(MetadataError::Refused(why)),
             refused = look => return refused,
         }
     }
@@ -243,7 +243,7 @@ async fn enter(
 }
 
 /// Says hello at the addresses of the config, by which both sides learn where the other one is now.
-async fn probe(node: &Node, through: Option<&String>) -> Result<(), String> {
+async fn probe(node: &Node, through: Option<&String>) -> Result<(), MetadataError> {
     let port = &node.peers.port;
     let mut addresses: Vec<&String> = port.join.iter().chain(through).collect();
     addresses.extend(port.voters.iter().filter(|(id, _)| *id != node.broker).map(|(_, a)| a));
@@ -261,13 +261,13 @@ async fn probe(node: &Node, through: Option<&String>) -> Result<(), String> {
             _ => true,
         };
         if is_final {
-            return Err(denial.by(address));
+            return Err(MetadataError::Refused(denial.by(address)));
         }
     }
     Ok(())
 }
 
-async fn be_admitted(node: &Arc<Node>) -> Result<(), String> {
+async fn be_admitted(node: &Arc<Node>) -> Result<(), MetadataError> {
     let peers = &node.peers;
     let address = peers.own.address.clone();
     let applicant =
@@ -283,7 +283,9 @@ async fn be_admitted(node: &Arc<Node>) -> Result<(), String> {
         }
         match admission::ask(node, applicant.clone()).await {
             Answer::Admitted { end, .. } if node.images.reach(end).await => return Ok(()),
-            Answer::Denied(denial) => return Err(format!("the cluster refuses this broker: {denial}")),
+            Answer::Denied(denial) => {
+                return Err(MetadataError::Refused(format!("the cluster refuses this broker: {denial}")));
+            }
             _ => pause(20).await,
         }
     }

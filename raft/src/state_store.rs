@@ -74,13 +74,18 @@ fn error(e: io::Error) -> StorageError {
     StorageIOError::<NodeId>::write_snapshot(None, &e).into()
 }
 
+/// Whoever waits for a leader's snapshot gives up, and the node must restart.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("the leader's snapshot was not stored: {0}")]
+struct NotStored(String);
+
 /// The snapshot's file.
 pub struct Snapshots {
     pub folder: Arc<dyn Folder>,
     /// Held while a job runs; false after `close`.
     is_open: Arc<Mutex<bool>>,
     /// The number of entries that the synced file has, or why a leader's snapshot could not be stored.
-    covered: watch::Sender<Result<u64, String>>,
+    covered: watch::Sender<Result<u64, NotStored>>,
 }
 
 impl Snapshots {
@@ -279,9 +284,7 @@ impl RaftStateMachine<TypeConfig> for StateStore {
         let stored = self.snapshots.aside(install).await;
         if let Err(e) = &stored {
             // Fail the purge, in which Raft itself waits for this snapshot.
-            self.snapshots
-                .covered
-                .send_modify(|c| *c = Err(format!("the leader's snapshot was not stored: {e}")));
+            self.snapshots.covered.send_modify(|c| *c = Err(NotStored(e.to_string())));
         }
         self.adopt(stored.map_err(error)?);
         tracing::info!(

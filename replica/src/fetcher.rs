@@ -11,6 +11,7 @@
 use crate::partition::{Ask, Partition, Standing, Stuck, Wake, records_of};
 use crate::parts::{self, Gathered};
 use crate::replicas::{Replicas, Term};
+use crate::session::BrokenSession;
 use crate::session::partition_id;
 use crate::throttles::{CATCH_UP_BYTES_MAX, Lane, Line};
 use protocol::ErrorCode;
@@ -346,8 +347,8 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
         self.slots.get(&id)?.partition.buffer(len)
     }
 
-    /// Takes the response to the request in flight. After an error the connection must be closed.
-    pub fn apply(&mut self, now: Now, response: &FetchResponse) -> Result<(), String> {
+    /// Takes the response to the request in flight.
+    pub fn apply(&mut self, now: Now, response: &FetchResponse) -> Result<(), BrokenSession> {
         let mut unsynced = Vec::new();
         let copied = self.copy(now, response, &mut unsynced);
         // The next request waits for all of them, so they must not be spread over two syncs.
@@ -363,23 +364,29 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
         now: Now,
         response: &FetchResponse,
         unsynced: &mut Vec<Arc<Partition<D, W>>>,
-    ) -> Result<(), String> {
+    ) -> Result<(), BrokenSession> {
         let leader = self.leader.0;
         if !std::mem::take(&mut self.is_in_flight) {
-            return Err(format!("broker {leader} answered a fetch that was not sent"));
+            return Err(BrokenSession(format!("broker {leader} answered a fetch that was not sent")));
         }
         if response.error_code != 0 {
-            return Err(format!("broker {leader} refused a fetch: {}", ErrorCode(response.error_code)));
+            return Err(BrokenSession(format!(
+                "broker {leader} refused a fetch: {}",
+                ErrorCode(response.error_code)
+            )));
         }
         self.applied_ms = now.mono_ms;
         for t in &response.responses {
             for answer in &t.partitions {
                 let id = partition_id(t.topic_id, answer.partition_index);
-                let unasked = || format!("broker {leader} answered for {id}, which was not asked for");
+                let unasked =
+                    || BrokenSession(format!("broker {leader} answered for {id}, which was not asked for"));
                 let slot = self.slots.get_mut(&id).ok_or_else(unasked)?;
                 let asked = slot.asked.as_ref().ok_or_else(unasked)?;
                 let whole = slot.gathered.add(answer, |len| slot.partition.buffer(len));
-                let Some(answer) = &whole.map_err(|why| format!("broker {leader} for {id}: {why}"))? else {
+                let Some(answer) =
+                    &whole.map_err(|why| BrokenSession(format!("broker {leader} for {id}: {why}")))?
+                else {
                     continue;
                 };
                 self.due.insert(id);

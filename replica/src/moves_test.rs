@@ -257,11 +257,11 @@ fn records_that_a_newcomer_needs_from_disk_hold_no_response_up() {
         "a member gets them at once"
     );
 
-    c.connection(3, 1).session.loaded(ticket, slice.read_once(steps).map_err(|e| e.to_string()));
+    c.connection(3, 1).session.loaded(ticket, slice.read_once(steps));
     c.settle();
     assert_eq!(c.at(3).ends().log_end, 1);
     let (second, ..) = c.connection(3, 1).session.next_load().unwrap();
-    c.connection(3, 1).session.loaded(second, Err("a bad block".into()));
+    c.connection(3, 1).session.loaded(second, Err(std::io::Error::other("a bad block")));
     let refused = c.ask(3, 1).unwrap();
     assert_eq!(refused.responses[0].partitions[0].error_code, ErrorCode::KAFKA_STORAGE_ERROR.0);
     c.deliver(3, 1, &refused);

@@ -26,6 +26,7 @@ use rules::partition::Agreement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::{fmt, io};
 use storage::disk::Steps;
 use storage::{Disk, Slice};
 
@@ -57,6 +58,18 @@ fn refusal(id: TopicPartition, code: ErrorCode) -> PartitionData {
 pub(crate) fn is_prompt(asked: &FetchPartition) -> bool {
     asked.high_watermark != i64::MAX
 }
+
+/// The two ends of a fetch session no longer agree. The caller closes the connection, and the follower begins a new session.
+#[derive(Debug)]
+pub struct BrokenSession(pub(crate) String);
+
+impl fmt::Display for BrokenSession {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for BrokenSession {}
 
 /// What the partitions of a session share with it.
 pub(crate) struct Link {
@@ -211,14 +224,18 @@ impl<D: Disk, W: Wake> Session<D, W> {
         }
     }
 
-    /// Takes a request; `poll` gives its response. After an error the connection must be closed.
-    pub fn begin(&mut self, now: Now, request: &FetchRequest) -> Result<(), String> {
+    /// Takes a request; `poll` gives its response.
+    pub fn begin(&mut self, now: Now, request: &FetchRequest) -> Result<(), BrokenSession> {
         let (follower, named) = (self.link.follower.0, request.replica_state.replica_id);
         if named != follower {
-            return Err(format!("broker {follower} sent a fetch in the name of broker {named}"));
+            return Err(BrokenSession(format!(
+                "broker {follower} sent a fetch in the name of broker {named}"
+            )));
         }
         if self.open.is_some() {
-            return Err(format!("broker {follower} sent a fetch before its last one was answered"));
+            return Err(BrokenSession(format!(
+                "broker {follower} sent a fetch before its last one was answered"
+            )));
         }
         self.open = Some((now.mono_ms, request.max_wait_ms.clamp(0, WAIT_MS_MAX).into()));
         self.room = request.max_bytes.clamp(1, BYTES_MAX) as u32;
@@ -308,7 +325,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
     }
 
     /// Takes what was read, or why that failed. The next poll has the answer.
-    pub fn loaded(&mut self, ticket @ Ticket(id, _): Ticket, records: Result<Slice, String>) {
+    pub fn loaded(&mut self, ticket @ Ticket(id, _): Ticket, records: io::Result<Slice>) {
         self.loads_ended += 1;
         let Some(slot) = self.slots.get_mut(&id) else { return };
         let Some(held) = slot.held.as_mut().filter(|h| h.ticket == Some(ticket)) else { return };

@@ -76,7 +76,7 @@ async fn alter(
 }
 
 fn plan(users: &Users, name: &str, asked: &Asked<'_>) -> Result<Vec<UserChange>, Refusal> {
-    users::check_name(name).map_err(|why| (ErrorCode::UNACCEPTABLE_CREDENTIAL, why))?;
+    users::check_name(name)?;
     let deletions = asked.deletions.iter().map(|d| deletion(users, d));
     let changes: Vec<UserChange> =
         deletions.chain(asked.upsertions.iter().map(|u| upsertion(u))).collect::<Result<_, _>>()?;

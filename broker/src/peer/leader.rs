@@ -63,7 +63,7 @@ pub async fn serve(broker: &Broker, follower: BrokerId, incarnation: Uuid, mut w
         while let Some((ticket, slice, steps)) = session.next_load() {
             // Spawn the read, so that it releases its disk permit even while this task waits for one in `warm`.
             let read = tokio::spawn(read_once(slice, steps));
-            loads.push(async move { (ticket, read.await.unwrap_or_else(|e| Err(e.to_string()))) });
+            loads.push(async move { (ticket, read.await.unwrap_or_else(|e| Err(io::Error::other(e)))) });
         }
         let Some(Served { mut response, slices, is_cold }) = served else { continue };
         let mut slices = Slices::from_vec(slices);

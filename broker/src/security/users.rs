@@ -6,6 +6,7 @@ use crate::broker::Broker;
 use crate::config::first_users::{Chosen, Doubtful};
 use crate::config::secret::Secret;
 use crate::log_text::logged;
+use crate::topic_admin::Failed;
 use crate::topic_admin::catch_up;
 use metadata::SecurityChange;
 use metadata::machine::users::{AlterUsers, Credential, Hash, Key, UserChange, Users};
@@ -19,11 +20,21 @@ const USERS_MAX: usize = 20_000;
 const PASSWORD_BYTES_MAX: usize = 4096;
 
 /// The error says what a name must be.
-pub fn check_name(name: &str) -> Result<(), String> {
+pub fn check_name(name: &str) -> Result<(), Failed> {
     match (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control) {
         true => Ok(()),
-        false => Err(format!("a user's name has 1 to {NAME_BYTES_MAX} bytes and no control characters")),
+        false => Err(unacceptable(format!(
+            "a user's name has 1 to {NAME_BYTES_MAX} bytes and no control characters"
+        ))),
     }
+}
+
+fn unacceptable(why: String) -> Failed {
+    (ErrorCode::UNACCEPTABLE_CREDENTIAL, why)
+}
+
+fn interrupted(e: tokio::task::JoinError) -> Failed {
+    (ErrorCode::UNKNOWN_SERVER_ERROR, e.to_string())
 }
 
 fn random() -> Vec<u8> {
@@ -31,13 +42,13 @@ fn random() -> Vec<u8> {
 }
 
 /// Derives the SCRAM credentials, which blocks for some milliseconds.
-fn credentials(name: &str, password: &Secret, hashes: &[Hash]) -> Result<Vec<Credential>, String> {
+fn credentials(name: &str, password: &Secret, hashes: &[Hash]) -> Result<Vec<Credential>, Failed> {
     check_name(name)?;
     let password = password.reveal();
     if !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) || password.contains(&0) {
-        return Err(format!(
+        return Err(unacceptable(format!(
             "the password of '{name}' must have 1 to {PASSWORD_BYTES_MAX} bytes, none of them zero"
-        ));
+        )));
     }
     let make = |hash: &Hash| {
         scram::of_password(*hash, scram::ITERATIONS_MIN, scram::word_of(&random()).as_bytes(), password)
@@ -46,7 +57,7 @@ fn credentials(name: &str, password: &Secret, hashes: &[Hash]) -> Result<Vec<Cre
 }
 
 /// Applies all changes or none, and returns when this broker has them. REQUEST_TIMED_OUT means that the outcome is unknown.
-pub async fn alter(broker: &Broker, changes: Vec<UserChange>) -> Result<(), (ErrorCode, String)> {
+pub async fn alter(broker: &Broker, changes: Vec<UserChange>) -> Result<(), Failed> {
     if changes.is_empty() {
         return Ok(());
     }
@@ -75,34 +86,34 @@ pub async fn set_password(
     name: &str,
     password: &Secret,
     hashes: &[Hash],
-) -> Result<(), String> {
+) -> Result<(), Failed> {
     let own = (name.to_string(), password.clone(), hashes.to_vec());
     let made = tokio::task::spawn_blocking(move || credentials(&own.0, &own.1, &own.2)).await;
     let mut changes = removal(name);
-    for credential in made.map_err(|e| e.to_string())?? {
+    for credential in made.map_err(interrupted)?? {
         changes.push(UserChange::Set { name: name.to_string(), credential });
     }
-    alter(broker, changes).await.map_err(|(_, why)| why)
+    alter(broker, changes).await
 }
 
 /// Deletes the user; false if there is none of this name. Its ACLs stay.
-pub async fn remove(broker: &Broker, name: &str) -> Result<bool, String> {
-    catch_up(broker).await.map_err(|(_, why)| why)?;
+pub async fn remove(broker: &Broker, name: &str) -> Result<bool, Failed> {
+    catch_up(broker).await?;
     if broker.replicas.authorizer.security().users.get(name).is_none() {
         return Ok(false);
     }
-    alter(broker, removal(name)).await.map(|()| true).map_err(|(_, why)| why)
+    alter(broker, removal(name)).await.map(|()| true)
 }
 
 /// Makes the users that configs name, each name once in the life of the cluster. Returns the names that were new to this broker.
-pub async fn import(broker: &Broker, chosen: &Chosen) -> Result<Vec<String>, String> {
+pub async fn import(broker: &Broker, chosen: &Chosen) -> Result<Vec<String>, Failed> {
     if chosen.users.is_empty() && chosen.doubtful.is_empty() {
         return Ok(Vec::new());
     }
     let (security, chosen) = (broker.replicas.authorizer.security(), chosen.clone());
     let planned = tokio::task::spawn_blocking(move || plan_import(&security.users, &chosen)).await;
-    let Plan { changes, new, warnings } = planned.map_err(|e| e.to_string())??;
-    alter(broker, changes).await.map_err(|(_, why)| why)?;
+    let Plan { changes, new, warnings } = planned.map_err(interrupted)??;
+    alter(broker, changes).await?;
     warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     Ok(new)
 }
@@ -116,7 +127,7 @@ struct Plan {
 }
 
 /// Warns of passwords without effect, because whoever edits one expects the old one to stop working.
-fn plan_import(users: &Users, chosen: &Chosen) -> Result<Plan, String> {
+fn plan_import(users: &Users, chosen: &Chosen) -> Result<Plan, Failed> {
     let (mut plan, mut doubted) = (Plan::default(), BTreeSet::new());
     for Doubtful { name, password, why } in &chosen.doubtful {
         let shown = logged(name);

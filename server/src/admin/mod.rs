@@ -80,7 +80,7 @@ async fn change_user(
     password: Option<Secret>,
     is_new: bool,
 ) -> Result<(), String> {
-    users::check_name(name)?;
+    users::check_name(name).map_err(|(_, why)| why)?;
     match (is_new, broker.metadata.image().security.users.get(name).is_some()) {
         (true, true) => {
             return Err(format!("the user {name} exists: `lipno user password` gives it a new password"));
@@ -105,7 +105,7 @@ async fn change_user(
         detail,
         if done.is_ok() { Outcome::Allowed } else { Outcome::Unknown },
     );
-    done
+    done.map_err(|(_, why)| why)
 }
 
 /// Executes a request for the operating system's user `uid`.

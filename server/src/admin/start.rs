@@ -61,7 +61,7 @@ fn first_users(config: &BrokerConfig) -> Result<Chosen, String> {
     chosen.faults.extend(jaas.err().map(|why| format!("the JAAS file {why}")));
     chosen.users.retain(|name, password| {
         let fault = match users::check_name(name) {
-            Err(why) => format!("a user of the configs: {why}"),
+            Err((_, why)) => format!("a user of the configs: {why}"),
             Ok(()) if password.reveal().is_empty() => {
                 format!("a user of the configs has an empty password: {name}")
             }
@@ -169,10 +169,10 @@ impl Files {
         let created = loop {
             match users::import(broker, &self.users).await {
                 Ok(created) => break created,
-                Err(why) if broker.metadata.is_alone() => {
+                Err((_, why)) if broker.metadata.is_alone() => {
                     return Err(format!("the users of the configs: {why}"));
                 }
-                Err(why) => tracing::warn!("waiting to create the users of the configs: {why}"),
+                Err((_, why)) => tracing::warn!("waiting to create the users of the configs: {why}"),
             }
             tokio::time::sleep(PAUSE).await;
         };

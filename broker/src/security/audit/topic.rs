@@ -43,6 +43,17 @@ const LIMITS: Limits = Limits {
     oldest_ms: i64::MIN,
 };
 
+/// Why lines are not known to be in the topic. The same lines are sent again after a pause.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Undelivered(String);
+
+impl Undelivered {
+    fn because(why: impl ToString) -> Undelivered {
+        Undelivered(why.to_string())
+    }
+}
+
 /// The partition, producer id and sequence of the next batch.
 #[derive(Clone, Copy)]
 struct Next {
@@ -63,19 +74,19 @@ fn leader(image: &Image, partition: i32) -> Option<BrokerId> {
 }
 
 /// Creates the topic, or a partition with more replicas, if either is missing.
-async fn provide(broker: &Broker) -> Result<(), String> {
+async fn provide(broker: &Broker) -> Result<(), Undelivered> {
     let (voters, id) = (broker.config.cluster.voters.len(), TopicId(broker.fresh_uuid()));
-    let missing = place::missing(&broker.metadata.image(), voters, id).map_err(|e| e.to_string())?;
+    let missing = place::missing(&broker.metadata.image(), voters, id).map_err(Undelivered::because)?;
     let Some(command) = missing else { return Ok(()) };
-    let outcome = broker.metadata.propose(command).await.map_err(|e| e.to_string())?;
-    outcome.refusal().map_or(Ok(()), |why| Err(why.to_string()))
+    let outcome = broker.metadata.propose(command).await.map_err(Undelivered::because)?;
+    outcome.refusal().map_or(Ok(()), |why| Err(Undelivered::because(why)))
 }
 
 /// If a client created the topic, gives it the audit log's configs.
-async fn take_over(broker: &Broker) -> Result<(), String> {
+async fn take_over(broker: &Broker) -> Result<(), Undelivered> {
     let Some(command) = place::takeover(&broker.metadata.image()) else { return Ok(()) };
-    let outcome = broker.metadata.propose(command).await.map_err(|e| e.to_string())?;
-    outcome.refusal().map_or(Ok(()), |why| Err(why.to_string()))?;
+    let outcome = broker.metadata.propose(command).await.map_err(Undelivered::because)?;
+    outcome.refusal().map_or(Ok(()), |why| Err(Undelivered::because(why)))?;
     let detail = "it lacked the audit log's configs and now has them; its earlier records may be a client's";
     tracing::warn!("the topic {TOPIC} was not made by a broker, or its columns were changed: {detail}");
     let (kind, operation, resource_type) = (Kind::Change, "AlterConfigs", "Topic");
@@ -106,7 +117,7 @@ impl Producer {
         }
     }
 
-    async fn choose(&mut self, broker: &Broker) -> Result<Next, String> {
+    async fn choose(&mut self, broker: &Broker) -> Result<Next, Undelivered> {
         let is_led = |next: &Next| leader(&broker.metadata.image(), next.partition).is_some();
         if let Some(next) = self.next.filter(|next| self.was_sent && is_led(next)) {
             return Ok(next);
@@ -118,16 +129,16 @@ impl Producer {
         let provided = provide(broker).await;
         let Some(partition) = broker.metadata.image().topic(TOPIC).map(|t| t.partitions.len() as i32 - 1)
         else {
-            return provided.and(Err("it does not exist".into()));
+            return provided.and(Err(Undelivered::because("it does not exist")));
         };
         if let Some(next) = self.next.filter(|next| next.partition == partition) {
             return Ok(next);
         }
-        let producer_id = broker.next_producer_id().await.map_err(|e| e.to_string())?;
+        let producer_id = broker.next_producer_id().await.map_err(Undelivered::because)?;
         Ok(*self.next.insert(Next { partition, producer_id, sequence: 0 }))
     }
 
-    async fn attempt(&mut self, broker: &Broker, lines: &[(i64, String)]) -> Result<(), String> {
+    async fn attempt(&mut self, broker: &Broker, lines: &[(i64, String)]) -> Result<(), Undelivered> {
         let next = self.choose(broker).await?;
         let mut batch = BatchBuilder::new(Codec::None).producer(next.producer_id, 0, next.sequence);
         for (timestamp, text) in lines {
@@ -138,7 +149,7 @@ impl Producer {
             });
         }
         self.was_sent = true;
-        let code = send(broker, next.partition, batch.finish().map_err(|e| e.to_string())?).await?;
+        let code = send(broker, next.partition, batch.finish().map_err(Undelivered::because)?).await?;
         if code.is_ok() {
             let sequence = wrap_sequence(next.sequence, lines.len() as i32);
             *self = Producer { next: Some(Next { sequence, ..next }), was_sent: false };
@@ -148,17 +159,17 @@ impl Producer {
         if [ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode::INVALID_PRODUCER_EPOCH].contains(&code) {
             self.next = None;
         }
-        Err(code.to_string())
+        Err(Undelivered::because(code))
     }
 }
 
 /// Sends the batch to the partition's leader and returns the response's error code.
-async fn send(broker: &Broker, index: i32, batch: Bytes) -> Result<ErrorCode, String> {
+async fn send(broker: &Broker, index: i32, batch: Bytes) -> Result<ErrorCode, Undelivered> {
     let image = broker.metadata.image();
-    let to = leader(&image, index).ok_or("its partition has no leader")?;
+    let to = leader(&image, index).ok_or_else(|| Undelivered::because("its partition has no leader"))?;
     // A leader of an older release would close the connection, which transactions need too.
     if image.brokers.get(&to).is_some_and(|b| b.level < metadata::SECURITY_LEVEL) {
-        return Err(format!("its leader, broker {}, runs an older release", to.0));
+        return Err(Undelivered(format!("its leader, broker {}, runs an older release", to.0)));
     }
     let partition_data = vec![PartitionProduceData { index, records: Some(Records::Bytes(batch)) }];
     let topic_data = vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
@@ -167,14 +178,14 @@ async fn send(broker: &Broker, index: i32, batch: Bytes) -> Result<ErrorCode, St
         answer(broker, &request).await
     } else {
         tokio::select! {
-            called = broker.calls.call(to, KEY, VERSION, &request, ANSWER_WAIT) => called.map_err(|e| e.to_string())?,
+            called = broker.calls.call(to, KEY, VERSION, &request, ANSWER_WAIT) => called.map_err(Undelivered::because)?,
             () = until(broker, |i| i.version > image.version && leader(i, index) != Some(to)) => {
-                return Err("its leader has changed".into());
+                return Err(Undelivered::because("its leader has changed"));
             }
         }
     };
     let said = response.responses.first().and_then(|t| t.partition_responses.first());
-    Ok(ErrorCode(said.ok_or("its leader's answer is empty")?.error_code))
+    Ok(ErrorCode(said.ok_or_else(|| Undelivered::because("its leader's answer is empty"))?.error_code))
 }
 
 /// Appends a broker's batch, and answers when it is below the high watermark.
