@@ -43,7 +43,7 @@ pub fn of_refusal(r: &Refusal) -> ErrorCode {
         Refusal::Security(_) => ErrorCode::POLICY_VIOLATION,
         Refusal::Level { .. } => ErrorCode::UNSUPPORTED_VERSION,
         Refusal::LakeEpoch(_)
-        | Refusal::NotLakeHome(_)
+        | Refusal::NotSoleWriter(_)
         | Refusal::NotLakeWriter(_)
         | Refusal::NotLakeOwner(_)
         | Refusal::LakeConflict { .. }

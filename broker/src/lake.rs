@@ -30,9 +30,9 @@ pub fn acknowledged(p: &Replica) -> i64 {
 }
 
 /// The sole writer of the lake, if that is another broker and the lake is not shared.
-pub fn other_home(broker: &Broker) -> Option<BrokerId> {
+pub fn other_sole_writer(broker: &Broker) -> Option<BrokerId> {
     let image = broker.metadata.image();
-    image.lake_home.filter(|home| *home != broker.me && image.shared_lake.is_none())
+    image.sole_writer.filter(|writer| *writer != broker.me && image.shared_lake.is_none())
 }
 
 /// Explains which partitions of a topic no broker can convert to rows, and why.
@@ -53,15 +53,15 @@ pub fn unread(image: &Image, topic: TopicId) -> Option<String> {
         let stuck = named(&|p| owners::converter(image, p).is_none())?;
         return Some(format!("no live broker that writes the lake has an in-sync replica of {stuck}"));
     }
-    let home = image.lake_home?;
-    let id = home.0;
-    if let Some(absent) = named(&|p| !p.replicas.contains(&home)) {
+    let writer = image.sole_writer?;
+    let id = writer.0;
+    if let Some(absent) = named(&|p| !p.replicas.contains(&writer)) {
         return Some(format!(
             "broker {id} writes the lake and has no replica of {absent}, so their records do not reach the table and retention \
              keeps them. Move a replica to broker {id} (`lipno cluster rebalance` does), share the lake, or set lake.mode=off"
         ));
     }
-    named(&|p| !p.isr.contains(&home))
+    named(&|p| !p.isr.contains(&writer))
         .map(|behind| format!("broker {id} writes the lake and is not in sync for {behind}"))
 }
 
@@ -71,7 +71,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn partitions_that_the_home_cannot_read_are_named() {
+    fn partitions_that_the_sole_writer_cannot_read_are_named() {
         let told = |partitions: Vec<Partition>| {
             let topic = metadata::Topic {
                 id: TopicId::default(),
@@ -81,7 +81,7 @@ mod tests {
                 grows: false,
             };
             let topics = [(topic.id, Arc::new(topic))].into_iter().collect();
-            unread(&Image { topics, lake_home: Some(BrokerId(1)), ..Image::default() }, TopicId::default())
+            unread(&Image { topics, sole_writer: Some(BrokerId(1)), ..Image::default() }, TopicId::default())
         };
         let (follows, absent) = (Partition::new(&[BrokerId(2), BrokerId(1)]), Partition::new(&[BrokerId(2)]));
         let behind = Partition { isr: vec![BrokerId(2)], ..follows.clone() };

@@ -53,9 +53,10 @@ pub enum Command {
     RemoveMember { id: BrokerId, disk: u64 },
     /// Wraps a command that names lake files, from the sole writer. Refused once that broker has restarted, because a start
     /// removes files.
-    FromLakeHome { id: BrokerId, epoch: i64, command: Box<Command> },
-    /// Like `FromLakeHome`, from a writer of a shared lake. Refused unless it is still in the term in which it began to store the
-    /// files.
+    #[serde(rename = "FromLakeHome")]
+    FromSoleWriter { id: BrokerId, epoch: i64, command: Box<Command> },
+    /// Like `FromSoleWriter`, from a writer of a shared lake. Refused unless it is still in the term in which it began to store
+    /// the files.
     FromLakeWriter { id: BrokerId, epoch: i64, term: u64, command: Box<Command> },
     /// A broker shares, joins or leaves the lake whose root is `uri`.
     ShareLake { id: BrokerId, epoch: i64, uri: String, change: LakeSharing },
@@ -194,7 +195,7 @@ impl Command {
             Command::AlterPartitions { changes, .. } => 1 + changes.len(),
             Command::ElectLeaders { partitions, .. } => 1 + partitions.len(),
             Command::MoveReplicas { moves, .. } => 1 + moves.len(),
-            Command::FromLakeHome { command, .. } | Command::FromLakeWriter { command, .. } => {
+            Command::FromSoleWriter { command, .. } | Command::FromLakeWriter { command, .. } => {
                 command.weight()
             }
             Command::Many(all) => all.iter().map(Command::weight).sum(),
@@ -314,7 +315,8 @@ pub enum Refusal {
     #[error("partition {0} had an unclean election after these rows were read")]
     LakeEpoch(i32),
     #[error("broker {0} is not the lake's home")]
-    NotLakeHome(i32),
+    #[serde(rename = "NotLakeHome")]
+    NotSoleWriter(i32),
     #[error("broker {0} does not write this lake, or did not do so all the time since it stored these files")]
     NotLakeWriter(i32),
     #[error("broker {0} does not own this table any more")]

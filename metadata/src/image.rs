@@ -64,8 +64,8 @@ pub struct Image {
     #[serde(default, skip_serializing_if = "is_default")]
     pub level: u32,
     /// The sole writer, which alone writes and cleans a lake that is not shared. Initially the first broker that registered.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub lake_home: Option<BrokerId>,
+    #[serde(rename = "lake_home", default, skip_serializing_if = "is_default")]
+    pub sole_writer: Option<BrokerId>,
     /// Set once the sole writer has shared the lake with the other brokers.
     #[serde(default, skip_serializing_if = "is_default")]
     pub shared_lake: Option<Arc<SharedLake>>,

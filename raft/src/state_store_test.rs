@@ -151,7 +151,7 @@ fn full() -> Image {
         removed: vec![5],
         former_ids: vec![BrokerId(5)],
         security: Arc::new(security()),
-        lake_home: Some(BrokerId(1)),
+        sole_writer: Some(BrokerId(1)),
         shared_lake: Some(Arc::new(shared_lake())),
         recoveries: 1,
         sums: Default::default(),

@@ -68,13 +68,13 @@ pub struct Found {
 
 /// Reads the folders' meta files and refuses those that do not go together; `None` where everything is empty.
 pub fn look(config: &BrokerConfig) -> Result<Option<Found>, StartError> {
-    let home = &config.metadata_log_dir;
-    let found = Meta::read(&RealDisk, home)?;
-    let has_joined = raft::has_joined(&RealDisk, home)
-        .map_err(|e| StartError::Other(format!("{}: {e}", home.display())))?;
+    let metadata_dir = &config.metadata_log_dir;
+    let found = Meta::read(&RealDisk, metadata_dir)?;
+    let has_joined = raft::has_joined(&RealDisk, metadata_dir)
+        .map_err(|e| StartError::Other(format!("{}: {e}", metadata_dir.display())))?;
     // A node id that the cluster assigned need not be in the configs.
     if let Some(meta) = found.as_ref().filter(|_| !has_joined || config.set.contains_key("node.id")) {
-        meta.check(home, &meta.cluster_id, config.node_id)?;
+        meta.check(metadata_dir, &meta.cluster_id, config.node_id)?;
     }
     for dir in &config.log_dirs {
         let Some(m) = Meta::read(&RealDisk, dir)? else { continue };
@@ -83,7 +83,7 @@ pub fn look(config: &BrokerConfig) -> Result<Option<Found>, StartError> {
                 "{} holds logs of cluster {} but {} has no metadata: point metadata.log.dir at that cluster's folder",
                 dir.display(),
                 m.cluster_id,
-                home.display()
+                metadata_dir.display()
             )));
         };
         m.check(dir, &meta.cluster_id, meta.node_id)?;

@@ -132,13 +132,13 @@ fn status_readyz_and_metrics_say_who_is_missing() {
 }
 
 #[test]
-fn a_table_gets_each_row_once_while_its_leader_and_its_home_are_killed() {
+fn a_table_gets_each_row_once_while_its_leader_and_its_sole_writer_are_killed() {
     let mut rig = Rig::three(&["log.retention.check.interval.ms=100"]);
     let mut r = rig.router();
     create(&mut r, "t", &[2, 3, 1], &[]);
     // Its records are old enough to be deleted as soon as the table has them.
     create(&mut r, "brief", &[2, 3, 1], &[("retention.ms", "1"), ("segment.ms", "1")]);
-    let home = rig[1].ports.http.to_string();
+    let writer = rig[1].ports.http.to_string();
     let mut end = 0;
     let mut more = || {
         for topic in ["t", "brief"] {
@@ -154,12 +154,12 @@ fn a_table_gets_each_row_once_while_its_leader_and_its_home_are_killed() {
         let rows = more();
         rig.heal();
         for table in ["t", "brief"] {
-            let status = || lipno_json(&["lake", "status", table, "--http", &home]).1;
+            let status = || lipno_json(&["lake", "status", table, "--http", &writer]).1;
             eventually("every row", status, |s| s["tables"][0]["rows"] == rows);
         }
     }
     for table in ["t", "brief"] {
-        let (code, verdict) = lipno_json(&["lake", "verify", table, "--http", &home]);
+        let (code, verdict) = lipno_json(&["lake", "verify", table, "--http", &writer]);
         assert!(code == 0 && verdict["ok"] == true, "{verdict}");
     }
     assert!([2, 3].iter().all(|id| !rig[*id].spec.data.join("lake/lipno/t").exists()));

@@ -1,4 +1,4 @@
-//! A lake that is not shared, whose home is broker 1: what the other brokers answer, and who removes files.
+//! A lake that is not shared, whose sole writer is broker 1: what the other brokers answer, and who removes files.
 
 use crate::clients::{batch, create, write};
 use crate::rig::{ALL, Rig, eventually, lipno, lipno_json};
@@ -28,7 +28,7 @@ pub fn upload(lake: &Path) -> PathBuf {
 }
 
 #[test]
-fn other_brokers_point_to_the_home_and_let_it_write_the_last_rows() {
+fn other_brokers_point_to_the_sole_writer_and_let_it_write_the_last_rows() {
     let mut rig = Rig::three(&["lake.commit.interval.ms=3600000", "level.max=3"]);
     let mut r = rig.router();
     create(&mut r, "t", &[2, 3, 1], &[]);
@@ -51,7 +51,7 @@ fn other_brokers_point_to_the_home_and_let_it_write_the_last_rows() {
 }
 
 #[test]
-fn only_the_home_removes_files_and_after_a_recovery_only_of_verified_tables() {
+fn only_the_sole_writer_removes_files_and_after_a_recovery_only_of_verified_tables() {
     let shared = tempfile::tempdir().unwrap();
     let mut rig = Rig::three(&[&format!("lake.url={}", shared.path().display())]);
     let mut r = rig.router();
@@ -64,7 +64,7 @@ fn only_the_home_removes_files_and_after_a_recovery_only_of_verified_tables() {
     rig.heal();
     write(&mut r, "t", 10..20);
     gets_rows(&rig, 1, 20);
-    assert!(file.exists(), "the home may be about to commit it");
+    assert!(file.exists(), "the sole writer may be about to commit it");
 
     rig.kill(&ALL).unwrap();
     let data = rig[2].spec.data.display().to_string();

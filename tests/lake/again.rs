@@ -1,6 +1,6 @@
 //! Tables that are lost, and begin again from the log.
 
-use crate::home::*;
+use crate::sole_writer::*;
 use lipno::run::Running;
 use lipno_tests::client::Client;
 use protocol::message::k21_delete_records::request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -16,8 +16,8 @@ fn again(broker: &Running, method: &str, topic: &str) -> (u16, Value) {
 
 #[test]
 fn after_the_loss_of_the_lake_a_table_has_what_its_log_has_and_a_gap() {
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     for topic in ["t", "quiet", "empty"] {
         c.create_topic(topic, 2, &[]).unwrap();
@@ -28,15 +28,15 @@ fn after_the_loss_of_the_lake_a_table_has_what_its_log_has_and_a_gap() {
     }
     wait_committed(&broker, "t", &[10, 10]);
     wait_committed(&broker, "quiet", &[10]);
-    assert_table_is(&broker, "empty", &home.lake().join("lipno/empty"));
+    assert_table_is(&broker, "empty", &writer.lake().join("lipno/empty"));
     let partitions = vec![DeleteRecordsPartition { partition_index: 1, offset: 4 }];
     let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
     let _: DeleteRecordsResponse = c.call(21, 1, &DeleteRecordsRequest { topics, timeout_ms: 5_000 });
     assert_eq!((again(&broker, "GET", "t").0, again(&broker, "POST", "t").0), (409, 409), "it is whole");
-    home.stop(broker);
+    writer.stop(broker);
 
-    std::fs::remove_dir_all(home.lake()).unwrap();
-    let broker = home.start(&[]);
+    std::fs::remove_dir_all(writer.lake()).unwrap();
+    let broker = writer.start(&[]);
     Client::connect(broker.addresses[0]).produce("t", 0, batch(10, 5, Codec::None)).unwrap();
     let (status, plan) = again(&broker, "GET", "t");
     assert_eq!(
@@ -49,7 +49,7 @@ fn after_the_loss_of_the_lake_a_table_has_what_its_log_has_and_a_gap() {
     }
     wait_committed(&broker, "t", &[15, 10]);
     wait_committed(&broker, "quiet", &[10]);
-    let folder = |topic| home.lake().join(location(&broker, topic));
+    let folder = |topic| writer.lake().join(location(&broker, topic));
     until("the empty table is there", || folder("empty").join("metadata/version-hint.text").exists());
     ["t", "quiet", "empty"].into_iter().for_each(|topic| assert_table_is(&broker, topic, &folder(topic)));
     let kept =
@@ -58,32 +58,32 @@ fn after_the_loss_of_the_lake_a_table_has_what_its_log_has_and_a_gap() {
     let verdict = ask(&broker, "GET", "/lake/v1/topics/t/verify");
     assert!(verdict.contains("\"ok\":true") && verdict.contains("\"gaps\":[[0,4]]"), "{verdict}");
     assert_eq!(again(&broker, "POST", "t").0, 409, "it is whole again");
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn rows_that_wait_for_the_lost_table_are_converted_again_and_its_files_stay() {
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 2, &[]).unwrap();
     c.produce("t", 0, batch(0, 10, Codec::None)).unwrap();
     wait_committed(&broker, "t", &[10]);
-    home.stop(broker);
-    let old = home.lake().join("lipno/t");
+    writer.stop(broker);
+    let old = writer.lake().join("lipno/t");
     std::fs::remove_dir_all(old.join("metadata")).unwrap();
     let sweeps = [("lake.upkeep.interval.ms", "100"), ("lake.orphan.age.ms", "1000")];
-    let broker = home.start(&sweeps);
+    let broker = writer.start(&sweeps);
     // The partition has no offset in either table, so the offsets cannot tell which one this range is for.
     Client::connect(broker.addresses[0]).produce("t", 1, batch(0, 5, Codec::None)).unwrap();
     until("its file waits for a commit", || glob(&old).len() == 2);
     assert_eq!(again(&broker, "POST", "t").1["missing"], json!([]));
     wait_committed(&broker, "t", &[10, 5]);
-    let new = home.lake().join(location(&broker, "t"));
+    let new = writer.lake().join(location(&broker, "t"));
     assert_table_is(&broker, "t", &new);
     assert_eq!(live_rows(&new), expected(&[10, 5]));
-    home.stop(broker);
-    home.stop(home.start(&sweeps));
+    writer.stop(broker);
+    writer.stop(writer.start(&sweeps));
     assert_eq!(rows(&old), expected(&[10, 5]));
 }
 
@@ -96,13 +96,13 @@ const HEALTHY: &str = "\"is_healthy\":true";
 
 #[test]
 fn a_lost_file_is_told_also_when_the_log_no_longer_has_its_records() {
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 2, &[]).unwrap();
     c.produce("t", 1, batch(0, 4, Codec::None)).unwrap();
     wait_committed(&broker, "t", &[0, 4]);
-    let file = glob(&home.lake().join("lipno/t")).remove(0);
+    let file = glob(&writer.lake().join("lipno/t")).remove(0);
     c.produce("t", 0, batch(0, 10, Codec::None)).unwrap();
     wait_committed(&broker, "t", &[10, 4]);
     let partitions = vec![DeleteRecordsPartition { partition_index: 1, offset: 4 }];
@@ -127,20 +127,20 @@ fn a_lost_file_is_told_also_when_the_log_no_longer_has_its_records() {
     std::fs::write(&file, bytes).unwrap();
     until_status_has(&broker, HEALTHY);
     assert_proved(&broker, "t");
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn a_table_whose_folder_goes_takes_no_more_rows_and_begins_again_although_its_topic_is_deleted() {
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
     c.produce("t", 0, batch(0, 10, Codec::None)).unwrap();
     wait_committed(&broker, "t", &[10]);
-    let old = home.lake().join("lipno/t");
+    let old = writer.lake().join("lipno/t");
     assert_table_is(&broker, "t", &old);
-    std::fs::rename(&old, home.dir.path().join("away")).unwrap();
+    std::fs::rename(&old, writer.dir.path().join("away")).unwrap();
     until_status_has(&broker, LACKS);
     c.produce("t", 0, batch(10, 5, Codec::None)).unwrap();
     c.delete_topic("t").unwrap();
@@ -151,5 +151,5 @@ fn a_table_whose_folder_goes_takes_no_more_rows_and_begins_again_although_its_to
     let new = plan["location"].as_str().unwrap().strip_prefix("file://").unwrap();
     assert_eq!(rows(new.as_ref()), expected(&[15]));
     until_status_has(&broker, HEALTHY);
-    home.stop(broker);
+    writer.stop(broker);
 }

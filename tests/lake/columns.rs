@@ -1,6 +1,6 @@
 //! Columns that get values which did not fit at first: sums have every row.
 
-use crate::home::*;
+use crate::sole_writer::*;
 use arrow_array::cast::AsArray;
 use arrow_array::types::Float64Type;
 use lipno_tests::client::Client;
@@ -29,8 +29,8 @@ fn sum(folder: &Path, column: &str) -> Option<f64> {
 
 #[test]
 fn what_did_not_fit_or_was_passed_over_at_first_is_in_the_column_later() {
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     let ids = (0..100).map(|n| format!(r#"{{"u":{{"{}":1}}}}"#, 7_000_000_000i64 + n)).collect::<Vec<_>>();
     let many = |text: &str, n: usize| vec![text.to_string(); n];
@@ -56,7 +56,7 @@ fn what_did_not_fit_or_was_passed_over_at_first_is_in_the_column_later() {
             c.produce(topic, 0, b.finish().unwrap()).unwrap();
             wait_committed(&broker, topic, &[end]);
         }
-        let folder = home.lake().join("lipno").join(topic);
+        let folder = writer.lake().join("lipno").join(topic);
         let mut found = None;
         until(&format!("{topic}: the newest version is copied"), || {
             found = sum(&folder, column);
@@ -64,13 +64,13 @@ fn what_did_not_fit_or_was_passed_over_at_first_is_in_the_column_later() {
         });
         assert_proved(&broker, topic);
     }
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn a_key_that_is_rare_in_one_partition_and_frequent_in_another_is_whole() {
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 2, &[]).unwrap();
     let of = |values: Vec<String>| {
@@ -81,7 +81,7 @@ fn a_key_that_is_rare_in_one_partition_and_frequent_in_another_is_whole() {
     let plain = |n: usize| vec![r#"{"id":1}"#.to_string(); n];
     c.produce_all("t", vec![(0, of(plain(1))), (1, of(plain(1)))]).unwrap();
     wait_committed(&broker, "t", &[1, 1]);
-    let (mut ends, folder) = ([1, 1], home.lake().join("lipno/t"));
+    let (mut ends, folder) = ([1, 1], writer.lake().join("lipno/t"));
     for round in 0..5 {
         let fee = |amount: f64| format!(r#"{{"id":1,"fee_{round}x":{amount:?}}}"#);
         // In one request, so that both are converted for the same commit.
@@ -95,13 +95,13 @@ fn a_key_that_is_rare_in_one_partition_and_frequent_in_another_is_whole() {
             found == Some(129.5)
         });
     }
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn a_table_is_said_to_lack_columns_only_once_it_has_rows() {
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
     let status = || ask(&broker, "GET", "/lake/v1/topics/t");
@@ -109,5 +109,5 @@ fn a_table_is_said_to_lack_columns_only_once_it_has_rows() {
     assert!(status().contains(r#""warning":null"#), "{}", status());
     c.write_one("t", b"hello").unwrap();
     until("the warning", || status().contains("not JSON objects"));
-    home.stop(broker);
+    writer.stop(broker);
 }

@@ -2,11 +2,10 @@
 
 mod again;
 mod columns;
-mod home;
 mod shared;
+mod sole_writer;
 mod upkeep;
 
-use home::*;
 use lipno_broker::config::topic::LakeMode;
 use lipno_tests::client::Client;
 use metadata::{Command, Resource};
@@ -14,13 +13,14 @@ use protocol::message::k08_offset_commit::request::{OffsetCommitRequestPartition
 use protocol::message::k08_offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 use protocol::message::k10_find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
 use protocol::records::Codec;
+use sole_writer::*;
 use std::path::PathBuf;
 
 #[test]
 fn every_offset_is_there_once_across_restarts() {
-    let home = Home::new();
-    let table = home.lake().join("lipno/my_topic");
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let table = writer.lake().join("lipno/my_topic");
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("My.topic", 3, &[]).unwrap();
     for i in 0..10 {
@@ -34,7 +34,7 @@ fn every_offset_is_there_once_across_restarts() {
     for i in 10..20 {
         c.produce("My.topic", 0, batch(i * 10, 10, Codec::Lz4)).unwrap();
     }
-    home.stop(broker);
+    writer.stop(broker);
     // What a kill -9 can leave: a file that was stored but not committed, and one that was cut off.
     let some = glob(&table)[0].clone();
     let folder = some.parent().unwrap();
@@ -46,7 +46,7 @@ fn every_offset_is_there_once_across_restarts() {
     std::fs::write(folder.join("x.parquet#1"), b"cut off").unwrap();
     std::fs::write(folder.join("notes.txt"), b"not ours").unwrap();
 
-    let broker = home.start(&[]);
+    let broker = writer.start(&[]);
     assert!(!orphan.exists(), "removed before anything is served");
     assert!(glob(&early).is_empty(), "a partition without a record has no files");
     assert!(!folder.join("x.parquet#1").exists() && folder.join("notes.txt").exists());
@@ -58,14 +58,14 @@ fn every_offset_is_there_once_across_restarts() {
     wait_committed(&broker, "My.topic", &[200, 70, 5]);
     assert_eq!(rows(&table), expected(&[200, 70, 5]));
     assert_table_is(&broker, "My.topic", &table);
-    assert!(glob(&home.lake()).iter().all(|f| f.starts_with(&table)), "internal topics are no tables");
-    home.stop(broker);
+    assert!(glob(&writer.lake()).iter().all(|f| f.starts_with(&table)), "internal topics are no tables");
+    writer.stop(broker);
 }
 
 #[test]
 fn a_topic_has_a_table_before_its_first_row() {
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("later", 2, &[("lake.mode", "off")]).unwrap();
     for i in 0..40 {
@@ -77,28 +77,28 @@ fn a_topic_has_a_table_before_its_first_row() {
         image.lake.get(&id).is_some_and(|t| t.version == 1 && t.offsets.is_empty())
     };
     until("all have an empty version", || (0..40).all(|i| has_version(&format!("t{i}"))));
-    assert_table_is(&broker, "t7", &home.lake().join("lipno/t7"));
+    assert_table_is(&broker, "t7", &writer.lake().join("lipno/t7"));
     assert!(!has_version("later"), "switched off");
     c.produce("t7", 0, batch(0, 3, Codec::None)).unwrap();
     wait_committed(&broker, "t7", &[3]);
-    assert_table_is(&broker, "t7", &home.lake().join("lipno/t7"));
-    home.stop(broker);
-    let broker = home.start(&[]);
+    assert_table_is(&broker, "t7", &writer.lake().join("lipno/t7"));
+    writer.stop(broker);
+    let broker = writer.start(&[]);
     let version = |topic: &str| {
         let image = broker.broker.metadata.image();
         image.lake[&image.topic(topic).unwrap().id].version
     };
     assert_eq!((version("t7"), version("t8")), (2, 1), "made once");
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn another_topic_of_the_same_name_is_another_table() {
-    let home = Home::new();
-    let broker = home.start(&[("lake.namespace", "ns")]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[("lake.namespace", "ns")]);
     let mut c = Client::connect(broker.addresses[0]);
     // Somebody's folder is in the way already.
-    std::fs::create_dir_all(home.lake().join("ns/b/theirs")).unwrap();
+    std::fs::create_dir_all(writer.lake().join("ns/b/theirs")).unwrap();
     for (topic, n) in [("t", 5), ("T", 6), ("b", 7)] {
         c.create_topic(topic, 1, &[]).unwrap();
         c.produce(topic, 0, batch(0, n, Codec::None)).unwrap();
@@ -113,17 +113,17 @@ fn another_topic_of_the_same_name_is_another_table() {
     wait_committed(&broker, "t", &[2]);
     let again = location(&broker, "t");
     assert!(again.starts_with("ns/t__") && again != places[1], "{again}");
-    assert_eq!(rows(&home.lake().join("ns/t")), expected(&[5]), "the old table stays as it was");
-    assert_eq!(rows(&home.lake().join(again)), expected(&[2]));
-    home.stop(broker);
+    assert_eq!(rows(&writer.lake().join("ns/t")), expected(&[5]), "the old table stays as it was");
+    assert_eq!(rows(&writer.lake().join(again)), expected(&[2]));
+    writer.stop(broker);
 }
 
 #[test]
 fn switched_off_and_on_it_goes_on_where_it_was() {
-    let home = Home::new();
-    let table = home.lake().join("lipno/t");
+    let writer = SoleWriter::new();
+    let table = writer.lake().join("lipno/t");
     let off = [("lake.mode", "off")];
-    let broker = home.start(&off);
+    let broker = writer.start(&off);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[("write.caching", "true")]).unwrap();
     c.create_topic("u", 1, &[("lake.mode", "copy")]).unwrap();
@@ -131,32 +131,32 @@ fn switched_off_and_on_it_goes_on_where_it_was() {
     c.produce("u", 0, batch(0, 1, Codec::None)).unwrap();
     wait_committed(&broker, "u", &[1]);
     assert!(!table.exists(), "off is off");
-    home.stop(broker);
+    writer.stop(broker);
 
-    let broker = home.start(&[]);
+    let broker = writer.start(&[]);
     wait_committed(&broker, "t", &[10]);
-    home.stop(broker);
-    let broker = home.start(&off);
+    writer.stop(broker);
+    let broker = writer.start(&off);
     let mut c = Client::connect(broker.addresses[0]);
     c.produce("t", 0, batch(10, 10, Codec::None)).unwrap();
     c.produce("u", 0, batch(1, 1, Codec::None)).unwrap();
     wait_committed(&broker, "u", &[2]);
     assert_eq!(rows(&table), expected(&[10]), "what is there stays");
-    home.stop(broker);
-    let broker = home.start(&[]);
+    writer.stop(broker);
+    let broker = writer.start(&[]);
     wait_committed(&broker, "t", &[20]);
     assert_eq!(rows(&table), expected(&[20]));
     assert_table_is(&broker, "t", &table);
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn a_lake_that_fails_stops_nobody_and_recovers() {
-    let home = Home::new();
+    let writer = SoleWriter::new();
     // A file stands where the namespace's folder must be.
-    std::fs::create_dir_all(home.lake()).unwrap();
-    std::fs::write(home.lake().join("lipno"), b"in the way").unwrap();
-    let broker = home.start(&[]);
+    std::fs::create_dir_all(writer.lake()).unwrap();
+    std::fs::write(writer.lake().join("lipno"), b"in the way").unwrap();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
     c.produce("t", 0, batch(0, 10, Codec::None)).unwrap();
@@ -173,27 +173,27 @@ fn a_lake_that_fails_stops_nobody_and_recovers() {
     until("an error is counted", || value("lipno_lake_errors_total ") >= 1.0);
     assert_eq!(value("lipno_lake_lag{topic=\"t\",partition=\"0\"} "), 10.0);
     c.produce("t", 0, batch(10, 10, Codec::None)).unwrap();
-    std::fs::remove_file(home.lake().join("lipno")).unwrap();
+    std::fs::remove_file(writer.lake().join("lipno")).unwrap();
     wait_committed(&broker, "t", &[20]);
-    assert_eq!(rows(&home.lake()), expected(&[20]));
+    assert_eq!(rows(&writer.lake()), expected(&[20]));
     assert_eq!(value("lipno_lake_lag{topic=\"t\",partition=\"0\"} "), 0.0);
     assert!(value("lipno_lake_commit_seconds_count ") >= 1.0);
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn a_lake_that_is_not_there_is_not_begun_anew() {
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
     c.produce("t", 0, batch(0, 10, Codec::None)).unwrap();
     wait_committed(&broker, "t", &[10]);
-    home.stop(broker);
+    writer.stop(broker);
     // As if its file system were not mounted.
-    let away = home.dir.path().join("away");
-    std::fs::rename(home.lake(), &away).unwrap();
-    let broker = home.start(&[]);
+    let away = writer.dir.path().join("away");
+    std::fs::rename(writer.lake(), &away).unwrap();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.produce("t", 0, batch(10, 10, Codec::None)).unwrap();
     c.create_topic("u", 1, &[]).unwrap();
@@ -203,21 +203,21 @@ fn a_lake_that_is_not_there_is_not_begun_anew() {
         looks += 1;
         looks > 50
     });
-    assert_eq!(glob(&home.lake()), Vec::<PathBuf>::new(), "nothing goes to where the lake is not");
+    assert_eq!(glob(&writer.lake()), Vec::<PathBuf>::new(), "nothing goes to where the lake is not");
     wait_committed(&broker, "t", &[10]);
     // It comes back while the broker runs.
-    std::fs::remove_dir_all(home.lake()).unwrap();
-    std::fs::rename(&away, home.lake()).unwrap();
+    std::fs::remove_dir_all(writer.lake()).unwrap();
+    std::fs::rename(&away, writer.lake()).unwrap();
     wait_committed(&broker, "t", &[20]);
     wait_committed(&broker, "u", &[1]);
-    assert_eq!(rows(&home.lake().join("lipno/t")), expected(&[20]));
-    home.stop(broker);
+    assert_eq!(rows(&writer.lake().join("lipno/t")), expected(&[20]));
+    writer.stop(broker);
 }
 
 #[test]
 fn internal_topics_are_no_tables_even_if_asked_to() {
-    let home = Home::new();
-    let broker = home.start(&[("offsets.topic.num.partitions", "1")]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[("offsets.topic.num.partitions", "1")]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
     let find = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
@@ -242,7 +242,7 @@ fn internal_topics_are_no_tables_even_if_asked_to() {
         topic: None,
         changes: vec![("lake.mode".into(), Some("copy".into()))],
     };
-    home.rt.block_on(broker.broker.metadata.propose(copy)).unwrap();
+    writer.rt.block_on(broker.broker.metadata.propose(copy)).unwrap();
     let offsets = broker.broker.topics.by_name(topic).unwrap();
     assert!(
         offsets.local(0).unwrap().ends().high_watermark > 0
@@ -254,19 +254,19 @@ fn internal_topics_are_no_tables_even_if_asked_to() {
         wait_committed(&broker, "t", &[end]);
     }
     assert_eq!(broker.broker.metadata.image().lake.len(), 1);
-    assert_eq!(rows(&home.lake()), expected(&[2]));
-    home.stop(broker);
+    assert_eq!(rows(&writer.lake()), expected(&[2]));
+    writer.stop(broker);
 }
 
 #[test]
 fn wrong_settings_are_named() {
-    let home = Home::new();
+    let writer = SoleWriter::new();
     for (key, value, says) in
         [("lake.url", "ftp://bucket/lake", "file:// URL"), ("lake.namespace", "My Lake", "lower-case")]
     {
         let dir = tempfile::tempdir().unwrap();
         let config = lipno_tests::broker::config(dir.path(), &[(key, value)]);
-        let started = home.rt.block_on(lipno::run::start(config));
+        let started = writer.rt.block_on(lipno::run::start(config));
         let message = started.err().expect("must be refused").to_string();
         assert!(message.contains(key) && message.contains(says), "{message}");
     }

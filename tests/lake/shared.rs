@@ -1,6 +1,6 @@
 //! Quiet partitions share files: what readers, proofs, merges, wider columns, rebuilds, restarts and retention make of them.
 
-use crate::home::*;
+use crate::sole_writer::*;
 use lipno::run::Running;
 use lipno_tests::client::Client;
 use protocol::message::k20_delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
@@ -29,12 +29,12 @@ fn fill(c: &mut Client, topic: &str, ends: &mut [i64]) {
 
 #[test]
 fn quiet_partitions_share_files_for_all_of_their_life() {
-    let home = Home::new();
+    let writer = SoleWriter::new();
     let rare = [("lake.commit.interval.ms", "1000")];
-    let broker = home.start(&rare);
+    let broker = writer.start(&rare);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", PARTITIONS, &[]).unwrap();
-    let folder = home.lake().join("lipno/t");
+    let folder = writer.lake().join("lipno/t");
     let mut ends = vec![0; PARTITIONS as usize];
     for round in 1..=9 {
         fill(&mut c, "t", &mut ends);
@@ -45,17 +45,17 @@ fn quiet_partitions_share_files_for_all_of_their_life() {
     assert_eq!(rows(&folder), expected(&ends));
     assert_table_is(&broker, "t", &folder);
     assert_proved(&broker, "t");
-    home.stop(broker);
+    writer.stop(broker);
 
     // A kill may leave one that was stored and not committed: as if the broker had been killed before the last commit.
     let orphan = glob(&folder).into_iter().rfind(|f| is_shared(f)).unwrap();
     let stays = glob(&folder).len();
-    let broker = home.start(&rare);
+    let broker = writer.start(&rare);
     assert!(orphan.exists() && glob(&folder).len() == stays, "what is committed stays");
-    home.stop(broker);
+    writer.stop(broker);
 
     let often = [("lake.upkeep.interval.ms", "200"), ("lake.commit.interval.ms", "1000")];
-    let broker = home.start(&often);
+    let broker = writer.start(&often);
     let mut c = Client::connect(broker.addresses[0]);
     until("they are merged", || live(&folder).len() <= 3);
     assert_eq!(live_rows(&folder), expected(&ends));
@@ -85,24 +85,24 @@ fn quiet_partitions_share_files_for_all_of_their_life() {
         found == want
     });
     assert_proved(&broker, "t");
-    home.stop(broker);
+    writer.stop(broker);
 
-    let broker = home.start(&[&often[..], &[("lake.retention.ms", "1")]].concat());
+    let broker = writer.start(&[&often[..], &[("lake.retention.ms", "1")]].concat());
     until("old rows are out", || {
         let (metadata, files) = table(&folder);
         files.is_empty() && metadata.starts().get(&39) == Some(&ends[39])
     });
     assert_proved(&broker, "t");
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn columns_of_shared_files_become_wider_and_rows_outlive_the_log() {
-    let home = Home::new();
+    let writer = SoleWriter::new();
     let more = [("lake.commit.interval.ms", "500"), ("lake.upkeep.interval.ms", "200")];
     for format in ["raw+typed", "typed"] {
         let topic = format.replace('+', "_");
-        let broker = home.start(&more);
+        let broker = writer.start(&more);
         let mut c = Client::connect(broker.addresses[0]);
         c.create_topic(&topic, 20, &[("lake.format", format)]).unwrap();
         for (round, text) in [r#"{"price":10}"#, r#"{"price":10.5}"#, r#"{"price":3}"#].iter().enumerate() {
@@ -123,19 +123,19 @@ fn columns_of_shared_files_become_wider_and_rows_outlive_the_log() {
         let answer = ask(&broker, "POST", &format!("/lake/v1/topics/{topic}/rebuild"));
         assert!(answer.contains("\"version\""), "{answer}");
         assert_proved(&broker, &topic);
-        let folder = home.lake().join("lipno").join(&topic);
+        let folder = writer.lake().join("lipno").join(&topic);
         until("the newest version has all rows", || live_rows(&folder).len() == 60);
-        home.stop(broker);
+        writer.stop(broker);
     }
 }
 
 #[test]
 fn small_files_of_very_many_partitions_become_a_shared_one() {
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 70, &[]).unwrap();
-    let folder = home.lake().join("lipno/t");
+    let folder = writer.lake().join("lipno/t");
     let mut ends = vec![0; 70];
     // The first partition has files at both ends of the order, and no commit has news of eight.
     let groups = std::iter::once(vec![0]).chain((0..14).map(|g| (g * 5..g * 5 + 5).collect()));
@@ -147,31 +147,31 @@ fn small_files_of_very_many_partitions_become_a_shared_one() {
         wait_committed(&broker, "t", &ends);
     }
     assert!(glob(&folder).iter().all(|f| !is_shared(f)));
-    home.stop(broker);
-    let broker = home.start(&[("lake.upkeep.interval.ms", "200")]);
+    writer.stop(broker);
+    let broker = writer.start(&[("lake.upkeep.interval.ms", "200")]);
     until("they are merged", || live(&folder).len() == 1);
     assert_eq!(live_rows(&folder), expected(&ends));
     assert_proved(&broker, "t");
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn many_topics_that_are_deleted_at_once_take_their_last_rows_along() {
-    let home = Home::new();
-    let broker = home.start(&[("lake.commit.interval.ms", "3600000")]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[("lake.commit.interval.ms", "3600000")]);
     fill_and_delete_many(&broker);
     until("the logs are gone", || broker.broker.metadata.image().closed.is_empty());
-    assert_eq!(rows(&home.lake()).len(), 360, "nothing that was acknowledged is gone with the logs");
-    home.stop(broker);
+    assert_eq!(rows(&writer.lake()).len(), 360, "nothing that was acknowledged is gone with the logs");
+    writer.stop(broker);
 }
 
 #[test]
 fn until_all_brokers_know_of_closed_topics_a_deletion_answers_after_the_last_rows() {
-    let home = Home::new();
-    let broker = home.start(&[("lake.commit.interval.ms", "3600000"), ("level.max", "3")]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[("lake.commit.interval.ms", "3600000"), ("level.max", "3")]);
     fill_and_delete_many(&broker);
-    assert_eq!(rows(&home.lake()).len(), 360, "nothing that was acknowledged is gone with the logs");
-    home.stop(broker);
+    assert_eq!(rows(&writer.lake()).len(), 360, "nothing that was acknowledged is gone with the logs");
+    writer.stop(broker);
 }
 
 fn fill_and_delete_many(broker: &Running) {
@@ -193,11 +193,11 @@ fn fill_and_delete_many(broker: &Running) {
 
 #[test]
 fn a_deletion_that_waits_spares_a_newer_topic_of_the_name() {
-    let home = Home::new();
+    let writer = SoleWriter::new();
     // While this file is in the lake's way, the deletion waits for the rows of "slow".
-    std::fs::create_dir_all(home.lake()).unwrap();
-    std::fs::write(home.lake().join("lipno"), b"in the way").unwrap();
-    let broker = home.start(&[("level.max", "3")]);
+    std::fs::create_dir_all(writer.lake()).unwrap();
+    std::fs::write(writer.lake().join("lipno"), b"in the way").unwrap();
+    let broker = writer.start(&[("level.max", "3")]);
     let id = |name: &str| broker.broker.metadata.image().topic(name).map(|t| t.id);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("slow", 1, &[]).unwrap();
@@ -214,9 +214,9 @@ fn a_deletion_that_waits_spares_a_newer_topic_of_the_name() {
     until("the deletion waits", || broker.broker.hurry.has(slow));
     c.delete_topic("t").unwrap();
     let newer = c.create_topic("t", 1, &[]).unwrap();
-    std::fs::remove_file(home.lake().join("lipno")).unwrap();
+    std::fs::remove_file(writer.lake().join("lipno")).unwrap();
     let a: DeleteTopicsResponse = waiting.read_answer(20, 4).unwrap();
     assert_eq!(id("t").map(|t| t.0), Some(newer));
     assert_eq!(a.responses.iter().map(|r| r.error_code).collect::<Vec<_>>(), [0, 3]);
-    home.stop(broker);
+    writer.stop(broker);
 }

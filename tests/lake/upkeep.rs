@@ -1,6 +1,6 @@
 //! What the broker removes, merges and keeps: orphans, small files, old rows, dropped tables, full disks.
 
-use crate::home::*;
+use crate::sole_writer::*;
 use lipno::run::Running;
 use lipno_broker::broker::Broker;
 use lipno_tests::client::Client;
@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 #[test]
 fn what_nothing_refers_to_goes_and_rows_stay() {
-    let home = Home::new();
-    let table = home.lake().join("lipno/t");
-    let broker = home.start(&[("lake.upkeep.interval.ms", "100"), ("lake.orphan.age.ms", "300")]);
+    let writer = SoleWriter::new();
+    let table = writer.lake().join("lipno/t");
+    let broker = writer.start(&[("lake.upkeep.interval.ms", "100"), ("lake.orphan.age.ms", "300")]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
     for i in 0..40 {
@@ -36,12 +36,12 @@ fn what_nothing_refers_to_goes_and_rows_stay() {
     c.produce("t", 0, batch(200, 5, Codec::None)).unwrap();
     wait_committed(&broker, "t", &[205]);
     until("the newest version is copied", || live_rows(&table) == expected(&[205]));
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn small_files_become_large_ones_and_old_rows_go() {
-    let home = Home::new();
+    let writer = SoleWriter::new();
     let more = [
         ("lake.upkeep.interval.ms", "200"),
         ("lake.orphan.age.ms", "1"),
@@ -49,7 +49,7 @@ fn small_files_become_large_ones_and_old_rows_go() {
         ("lake.snapshot.retention.ms", "0"),
         ("lake.snapshot.hourly.days", "0"),
     ];
-    let broker = home.start(&more);
+    let broker = writer.start(&more);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
     let mut want = Vec::new();
@@ -58,7 +58,7 @@ fn small_files_become_large_ones_and_old_rows_go() {
         want.extend((n * 5..n * 5 + 5).map(|i| (0, i, format!("v{i}"))));
         wait_committed(&broker, "t", &[n * 5 + 5]);
     }
-    let folder = home.lake().join(location(&broker, "t"));
+    let folder = writer.lake().join(location(&broker, "t"));
     // 24 commits of one file each; merged, and what was replaced is swept away.
     until("few files", || glob(&folder).len() <= 8);
     until("nothing but the table's files is left", || live(&folder).len() == glob(&folder).len());
@@ -66,8 +66,8 @@ fn small_files_become_large_ones_and_old_rows_go() {
     let (metadata, _) = table(&folder);
     let summary = &metadata.current().unwrap().summary;
     assert_eq!((summary["total-records"].as_str(), metadata.offsets().unwrap()[&0]), ("120", 120));
-    home.stop(broker);
-    let broker = home.start(&[&more[..], &[("lake.retention.ms", "1")]].concat());
+    writer.stop(broker);
+    let broker = writer.start(&[&more[..], &[("lake.retention.ms", "1")]].concat());
     until("old rows are out", || {
         let (metadata, files) = table(&folder);
         files.is_empty() && metadata.starts().get(&0) == Some(&120)
@@ -75,13 +75,13 @@ fn small_files_become_large_ones_and_old_rows_go() {
     let mut c = Client::connect(broker.addresses[0]);
     c.produce("t", 0, batch(120, 5, Codec::None)).unwrap();
     wait_committed(&broker, "t", &[125]);
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 /// Values that make columns wider or come late, merges, a rebuild, restarts, and snapshots that are forgotten at once.
 #[test]
 fn every_row_is_there_once_after_every_kind_of_upkeep_and_no_other_file_is() {
-    let home = Home::new();
+    let writer = SoleWriter::new();
     let often = [
         ("lake.upkeep.interval.ms", "100"),
         ("lake.orphan.age.ms", "1"),
@@ -90,9 +90,9 @@ fn every_row_is_there_once_after_every_kind_of_upkeep_and_no_other_file_is() {
         ("lake.snapshot.hourly.days", "0"),
     ];
     let (mut ends, mut want) = ([0i64; 3], Vec::new());
-    let folder = home.lake().join("lipno/t");
+    let folder = writer.lake().join("lipno/t");
     for (round, text) in [r#"{"n":1}"#, r#"{"n":1.5}"#, r#"{"n":2,"late":true}"#].iter().enumerate() {
-        let broker = home.start(&often);
+        let broker = writer.start(&often);
         let mut c = Client::connect(broker.addresses[0]);
         if round == 0 {
             c.create_topic("t", 3, &[]).unwrap();
@@ -121,30 +121,30 @@ fn every_row_is_there_once_after_every_kind_of_upkeep_and_no_other_file_is() {
         });
         assert_eq!(live_rows(&folder), want, "round {round}");
         assert_proved(&broker, "t");
-        home.stop(broker);
+        writer.stop(broker);
     }
 }
 
 #[test]
 fn a_topic_takes_its_last_rows_into_the_table_that_stays() {
-    let home = Home::new();
+    let writer = SoleWriter::new();
     // Without the level at which its log stays.
-    let broker = home.start(&[("lake.commit.interval.ms", "3600000"), ("level.max", "3")]);
+    let broker = writer.start(&[("lake.commit.interval.ms", "3600000"), ("level.max", "3")]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 2, &[]).unwrap();
     for partition in 0..2 {
         c.produce("t", partition, batch(0, 50, Codec::None)).unwrap();
     }
-    let folder = home.lake().join("lipno/t");
+    let folder = writer.lake().join("lipno/t");
     c.delete_topic("t").unwrap();
     assert_eq!(rows(&folder).len(), 100, "nothing that was acknowledged is gone with the log");
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn a_deleted_topics_table_stays_under_another_name_or_goes() {
-    let home = Home::new();
-    let broker = home.start(&[("lake.upkeep.interval.ms", "100")]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[("lake.upkeep.interval.ms", "100")]);
     let mut c = Client::connect(broker.addresses[0]);
     let tables = |broker: &Running| {
         let image = broker.broker.metadata.image();
@@ -157,7 +157,7 @@ fn a_deleted_topics_table_stays_under_another_name_or_goes() {
         wait_committed(&broker, t, &[5]);
     }
     let (kept, gone) =
-        (home.lake().join(location(&broker, "kept")), home.lake().join(location(&broker, "gone")));
+        (writer.lake().join(location(&broker, "kept")), writer.lake().join(location(&broker, "gone")));
     c.delete_topic("kept").unwrap();
     c.delete_topic("gone").unwrap();
     until("the dropped table's files go", || !gone.exists() && tables(&broker).len() == 1);
@@ -169,21 +169,21 @@ fn a_deleted_topics_table_stays_under_another_name_or_goes() {
         wait_committed(&broker, t, &[7]);
         assert!(tables(&broker).contains(&t.to_string()), "the name is free again");
     }
-    assert_ne!(home.lake().join(location(&broker, "kept")), kept, "and files never mix");
+    assert_ne!(writer.lake().join(location(&broker, "kept")), kept, "and files never mix");
     assert_eq!(live_rows(&kept), expected(&[5]));
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn a_full_disk_makes_retention_go_on_without_the_lake() {
-    let home = Home::new();
+    let writer = SoleWriter::new();
     // The lake cannot be written: a file stands in the way.
-    std::fs::create_dir_all(home.lake()).unwrap();
-    std::fs::write(home.lake().join("lipno"), b"in the way").unwrap();
+    std::fs::create_dir_all(writer.lake()).unwrap();
+    std::fs::write(writer.lake().join("lipno"), b"in the way").unwrap();
     let small = [("log.segment.bytes", "1048576"), ("log.retention.bytes", "1048576")];
     let retention = [("log.retention.check.interval.ms", "100")];
     let waits: Vec<_> = small.into_iter().chain(retention).collect();
-    let broker = home.start(&waits);
+    let broker = writer.start(&waits);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
     let value = vec![b'x'; 500_000];
@@ -194,34 +194,34 @@ fn a_full_disk_makes_retention_go_on_without_the_lake() {
     }
     let log_start = |broker: &Running| broker.broker.replicas.local("t", 0).unwrap().ends().log_start;
     assert_eq!(log_start(&broker), 0, "nothing goes that the lake does not have");
-    home.stop(broker);
+    writer.stop(broker);
     // Every disk has less than 101 % free.
-    let broker = home.start(&[&waits[..], &[("lake.retention.hold.free.percent", "101")]].concat());
+    let broker = writer.start(&[&waits[..], &[("lake.retention.hold.free.percent", "101")]].concat());
     until("retention goes on", || log_start(&broker) > 0);
     let start = log_start(&broker);
-    home.stop(broker);
-    std::fs::remove_file(home.lake().join("lipno")).unwrap();
-    let broker = home.start(&waits);
+    writer.stop(broker);
+    std::fs::remove_file(writer.lake().join("lipno")).unwrap();
+    let broker = writer.start(&waits);
     wait_committed(&broker, "t", &[8]);
-    let folder = home.lake().join(location(&broker, "t"));
+    let folder = writer.lake().join(location(&broker, "t"));
     // The copy comes after the commit.
     until("the newest version is copied", || !live_rows(&folder).is_empty());
     let first = live_rows(&folder)[0].1;
     assert!(first >= start && first < 8);
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 /// A topic with 24 data files of 5 rows each in a table that nobody looks after; the folder of its table.
-fn with_small_files(home: &Home) -> PathBuf {
-    let broker = home.start(&[]);
+fn with_small_files(writer: &SoleWriter) -> PathBuf {
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
     for n in 0..24 {
         c.produce("t", 0, batch(n * 5, 5, Codec::None)).unwrap();
         wait_committed(&broker, "t", &[n * 5 + 5]);
     }
-    let folder = home.lake().join(location(&broker, "t"));
-    home.stop(broker);
+    let folder = writer.lake().join(location(&broker, "t"));
+    writer.stop(broker);
     assert_eq!(glob(&folder).len(), 24);
     folder
 }
@@ -249,55 +249,55 @@ async fn overtake(broker: Arc<Broker>, stop: Arc<AtomicBool>) -> usize {
 
 #[test]
 fn a_merge_that_loses_every_race_leaves_the_table_alone_and_is_done_later() {
-    let home = Home::new();
-    let folder = with_small_files(&home);
+    let writer = SoleWriter::new();
+    let folder = with_small_files(&writer);
     let often = ("lake.upkeep.interval.ms", "50");
-    let broker = home.start(&[often]);
+    let broker = writer.start(&[often]);
     let stop = Arc::new(AtomicBool::new(false));
     // Several, so that one is under way whenever a merge is proposed: what that was built on is old then.
     let others: Vec<_> =
-        (0..4).map(|_| home.rt.spawn(overtake(broker.broker.clone(), stop.clone()))).collect();
+        (0..4).map(|_| writer.rt.spawn(overtake(broker.broker.clone(), stop.clone()))).collect();
     // Each look merges three times eight files, and leaves what it made.
     until("three looks were in vain", || glob(&folder).len() >= 24 + 9);
     assert_eq!(live(&folder).len(), 24, "none was committed");
     assert_eq!(live_rows(&folder), expected(&[120]));
     stop.store(true, Ordering::Relaxed);
-    let versions: usize = others.into_iter().map(|o| home.rt.block_on(o).unwrap()).sum();
+    let versions: usize = others.into_iter().map(|o| writer.rt.block_on(o).unwrap()).sum();
     assert!(versions > 3);
     until("it is done when it is quiet", || live(&folder).len() <= 8);
     assert_eq!(live_rows(&folder), expected(&[120]));
-    home.stop(broker);
-    let broker = home.start(&[often, ("lake.orphan.age.ms", "1")]);
+    writer.stop(broker);
+    let broker = writer.start(&[often, ("lake.orphan.age.ms", "1")]);
     // Twenty snapshots at least are kept with their files; the files of merges that lost belong to none.
     until("what was lost is swept", || glob(&folder).len() <= 24 + live(&folder).len());
     assert_eq!(live_rows(&folder), expected(&[120]));
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn a_full_disk_stops_merges_and_not_the_end_of_old_rows() {
-    let home = Home::new();
-    let folder = with_small_files(&home);
+    let writer = SoleWriter::new();
+    let folder = with_small_files(&writer);
     let often = ("lake.upkeep.interval.ms", "50");
     // Old metadata files go, so that upkeep was there.
     let metadata_files = || std::fs::read_dir(folder.join("metadata")).unwrap().count();
     let before = metadata_files();
     // Every disk has less than 101 % free: each merge needs room that there is not.
-    let broker = home.start(&[often, ("lake.pause.free.percent", "101"), ("lake.orphan.age.ms", "1")]);
+    let broker = writer.start(&[often, ("lake.pause.free.percent", "101"), ("lake.orphan.age.ms", "1")]);
     until("upkeep swept", || metadata_files() < before);
-    home.stop(broker);
+    writer.stop(broker);
     assert_eq!(glob(&folder).len(), 24, "nothing was written");
     assert_eq!(live(&folder).len(), 24);
     let full = [often, ("lake.pause.free.percent", "101"), ("lake.retention.ms", "1")];
-    let broker = home.start(&full);
+    let broker = writer.start(&full);
     until("old rows are out", || live(&folder).is_empty());
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn small_files_of_dead_letters_become_large_ones() {
-    let home = Home::new();
-    let broker = home.start(&[("lake.upkeep.interval.ms", "200"), ("lake.orphan.age.ms", "2000")]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[("lake.upkeep.interval.ms", "200"), ("lake.orphan.age.ms", "2000")]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[("lake.bad.records", "dlq")]).unwrap();
     let mut want = Vec::new();
@@ -313,35 +313,35 @@ fn small_files_of_dead_letters_become_large_ones() {
     }
     let image = broker.broker.metadata.image();
     let table = &image.lake[&image.topic("t").unwrap().id];
-    let folder = home.lake().join(&table.location);
-    let dead = home.lake().join(&table.dead_letters.as_ref().unwrap().location);
+    let folder = writer.lake().join(&table.location);
+    let dead = writer.lake().join(&table.dead_letters.as_ref().unwrap().location);
     // Both are read by the copies of their newest versions, which come after the commit.
     let is_small = |folder: &Path, rows| live(folder).len() <= 8 && live_rows(folder).len() == rows;
     until("few files of both, with all rows", || is_small(&folder, 48) && is_small(&dead, 24));
     assert_eq!(live_rows(&dead), want);
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 /// The end of a retention that takes everything (`expired` with a time that is now): all tests have a retention of 1 ms.
 #[test]
 fn rows_that_are_younger_than_the_retention_stay() {
-    let home = Home::new();
-    let folder = with_small_files(&home);
-    let broker = home.start(&[("lake.upkeep.interval.ms", "50"), ("lake.retention.ms", "3600000")]);
+    let writer = SoleWriter::new();
+    let folder = with_small_files(&writer);
+    let broker = writer.start(&[("lake.upkeep.interval.ms", "50"), ("lake.retention.ms", "3600000")]);
     until("upkeep was there and merged", || live(&folder).len() <= 8);
     assert_eq!(live_rows(&folder), expected(&[120]));
     assert_eq!(table(&folder).0.starts(), Default::default());
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 /// `cleaner::clean_all` that does not ask `needed_by_lake`: older values of a key would never be in the table.
 #[test]
 fn compaction_waits_for_the_lake() {
-    let home = Home::new();
+    let writer = SoleWriter::new();
     // The lake cannot be written: a file stands in the way.
-    std::fs::create_dir_all(home.lake()).unwrap();
-    std::fs::write(home.lake().join("lipno"), b"in the way").unwrap();
-    let broker = home.start(&[("log.cleaner.backoff.ms", "20"), ("log.segment.bytes", "1048576")]);
+    std::fs::create_dir_all(writer.lake()).unwrap();
+    std::fs::write(writer.lake().join("lipno"), b"in the way").unwrap();
+    let broker = writer.start(&[("log.cleaner.backoff.ms", "20"), ("log.segment.bytes", "1048576")]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]).unwrap();
     let value = vec![b'x'; 500_000];
@@ -357,12 +357,12 @@ fn compaction_waits_for_the_lake() {
         looks > 100
     });
     assert_eq!(whole_from(), 0, "nothing goes that the lake does not have");
-    std::fs::remove_file(home.lake().join("lipno")).unwrap();
+    std::fs::remove_file(writer.lake().join("lipno")).unwrap();
     wait_committed(&broker, "t", &[8]);
     until("then it is compacted", || whole_from() > 0);
-    let folder = home.lake().join(location(&broker, "t"));
+    let folder = writer.lake().join(location(&broker, "t"));
     until("every value is in the table", || live_rows(&folder).len() == 8);
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 /// `sweep_and_tidy` that does not ask `rebuild::needed`: a rebuild that goes on after a day would put files into the table that
@@ -372,9 +372,9 @@ fn what_a_stopped_rebuild_has_made_is_not_swept() {
     use tiering::iceberg::commit::{Addition, Base, append};
     use tiering::iceberg::manifest::DataFile;
     use tiering::iceberg::metadata::TableMetadata;
-    let home = Home::new();
-    let folder = with_small_files(&home);
-    let root = home.lake().canonicalize().unwrap();
+    let writer = SoleWriter::new();
+    let folder = with_small_files(&writer);
+    let root = writer.lake().canonicalize().unwrap();
     let uri = |path: &str| format!("file://{}/{path}", root.display());
     // A file as a rebuild writes it, and the table of its own that names it.
     let some = glob(&folder)[0].clone();
@@ -383,7 +383,7 @@ fn what_a_stopped_rebuild_has_made_is_not_swept() {
     std::fs::copy(&some, &made).unwrap();
     let orphan = some.with_file_name(format!("{name}-0badf00d.parquet"));
     std::fs::copy(&some, &orphan).unwrap();
-    let broker = home.start(&[]);
+    let broker = writer.start(&[]);
     // What no record names goes at a start, or by the sweep; both of these end below what is committed.
     let image = broker.broker.metadata.image();
     let (topic, place) = (image.topic("t").unwrap().id, location(&broker, "t"));
@@ -420,19 +420,19 @@ fn what_a_stopped_rebuild_has_made_is_not_swept() {
         more: vec![],
     };
     for command in [start, step] {
-        assert!(matches!(home.rt.block_on(broker.broker.metadata.propose(command)), Ok(Outcome::Done)));
+        assert!(matches!(writer.rt.block_on(broker.broker.metadata.propose(command)), Ok(Outcome::Done)));
     }
-    home.stop(broker);
-    let broker = home.start(&[("lake.upkeep.interval.ms", "50"), ("lake.orphan.age.ms", "1")]);
+    writer.stop(broker);
+    let broker = writer.start(&[("lake.upkeep.interval.ms", "50"), ("lake.orphan.age.ms", "1")]);
     until("the sweep was there", || !orphan.exists());
     assert!(made.exists() && root.join(metadata).exists(), "a rebuild that goes on needs them");
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 /// `sweep_and_tidy` that leaves the table of dead letters out: what its merges replace would stay for ever.
 #[test]
 fn replaced_files_of_dead_letters_are_swept() {
-    let home = Home::new();
+    let writer = SoleWriter::new();
     let more = [
         ("lake.upkeep.interval.ms", "200"),
         ("lake.orphan.age.ms", "1"),
@@ -440,7 +440,7 @@ fn replaced_files_of_dead_letters_are_swept() {
         ("lake.snapshot.retention.ms", "0"),
         ("lake.snapshot.hourly.days", "0"),
     ];
-    let broker = home.start(&more);
+    let broker = writer.start(&more);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[("lake.bad.records", "dlq")]).unwrap();
     for n in 0..16 {
@@ -453,20 +453,20 @@ fn replaced_files_of_dead_letters_are_swept() {
     }
     let image = broker.broker.metadata.image();
     let table = &image.lake[&image.topic("t").unwrap().id];
-    let dead = home.lake().join(&table.dead_letters.as_ref().unwrap().location);
+    let dead = writer.lake().join(&table.dead_letters.as_ref().unwrap().location);
     until("they are merged, and nothing else is left", || {
         let files = live(&dead).len();
         files <= 8 && files == glob(&dead).len()
     });
     assert_eq!(live_rows(&dead).len(), 16);
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn the_table_of_a_deleted_topic_keeps_its_columns_as_they_are() {
     use metadata::{LakeRole, NewLakeColumn};
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
     let mut b = BatchBuilder::new(Codec::None);
@@ -492,11 +492,11 @@ fn the_table_of_a_deleted_topic_keeps_its_columns_as_they_are() {
         left_out: vec![],
         knows_passed: false,
     };
-    assert!(matches!(home.rt.block_on(broker.broker.metadata.propose(add)), Ok(Outcome::Done)));
+    assert!(matches!(writer.rt.block_on(broker.broker.metadata.propose(add)), Ok(Outcome::Done)));
     c.delete_topic("t").unwrap();
     until("its log is gone", || broker.broker.metadata.image().closed.is_empty());
-    home.stop(broker);
-    let broker = home.start(&[("lake.upkeep.interval.ms", "50")]);
+    writer.stop(broker);
+    let broker = writer.start(&[("lake.upkeep.interval.ms", "50")]);
     let mut looks = 0;
     until("it had time to go wrong", || {
         looks += 1;
@@ -505,54 +505,54 @@ fn the_table_of_a_deleted_topic_keeps_its_columns_as_they_are() {
     let image = broker.broker.metadata.image();
     let amount = image.lake[&topic].columns.iter().find(|c| c.name == "amount").unwrap();
     assert_eq!(amount.kind, "string", "nobody knows any more that it was to be converted");
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 /// One look makes 16 attempts, and a large table has more files than that which cannot be merged.
 #[test]
 fn files_behind_many_that_cannot_be_merged_are_merged() {
-    let home = Home::new();
-    let folder = with_small_files(&home);
+    let writer = SoleWriter::new();
+    let folder = with_small_files(&writer);
     let files = glob(&folder.canonicalize().unwrap());
     for path in &files[..16] {
         let bytes = std::fs::metadata(path).unwrap().len();
         std::fs::write(path, vec![0u8; bytes as usize]).unwrap();
     }
-    let broker = home.start(&[("lake.upkeep.interval.ms", "50")]);
+    let broker = writer.start(&[("lake.upkeep.interval.ms", "50")]);
     until("the last eight are one", || live(&folder).len() == 17);
     assert_eq!(live(&folder)[..16], files[..16], "the others stay");
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 /// A sweep has to list every object and to read every snapshot; merges and retention need only the newest one.
 #[test]
 fn a_table_that_cannot_be_swept_is_merged() {
-    let home = Home::new();
-    let folder = with_small_files(&home);
+    let writer = SoleWriter::new();
+    let folder = with_small_files(&writer);
     let list = table(&folder).0.snapshots[5].manifest_list.clone();
     std::fs::remove_file(list.strip_prefix("file://").unwrap()).unwrap();
-    let broker = home.start(&[("lake.upkeep.interval.ms", "50"), ("lake.orphan.age.ms", "1")]);
+    let broker = writer.start(&[("lake.upkeep.interval.ms", "50"), ("lake.orphan.age.ms", "1")]);
     until("small files are merged", || live(&folder).len() <= 8);
     assert_eq!(live_rows(&folder), expected(&[120]));
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn a_table_whose_version_hint_cannot_be_read_is_merged() {
-    let home = Home::new();
-    let folder = with_small_files(&home);
+    let writer = SoleWriter::new();
+    let folder = with_small_files(&writer);
     let hint = folder.join("metadata/version-hint.text");
     std::fs::write(&hint, [b'x'; 100]).unwrap();
-    let broker = home.start(&[("lake.upkeep.interval.ms", "50")]);
+    let broker = writer.start(&[("lake.upkeep.interval.ms", "50")]);
     until("a commit replaces the hint", || std::fs::read(&hint).is_ok_and(|h| h.len() < 100));
     until("small files are merged", || live(&folder).len() <= 8);
-    home.stop(broker);
+    writer.stop(broker);
 }
 
 #[test]
 fn the_version_hint_of_dead_letters_catches_up() {
-    let home = Home::new();
-    let broker = home.start(&[]);
+    let writer = SoleWriter::new();
+    let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[("lake.bad.records", "dlq")]).unwrap();
     let mut b = BatchBuilder::new(Codec::None);
@@ -563,14 +563,14 @@ fn the_version_hint_of_dead_letters_catches_up() {
     wait_committed(&broker, "t", &[3]);
     let image = broker.broker.metadata.image();
     let table = &image.lake[&image.topic("t").unwrap().id];
-    let dead = home.lake().join(&table.dead_letters.as_ref().unwrap().location);
+    let dead = writer.lake().join(&table.dead_letters.as_ref().unwrap().location);
     let hint = dead.join("metadata/version-hint.text");
     until("the commit is copied", || hint.exists());
-    home.stop(broker);
+    writer.stop(broker);
     // As after a kill between the commit and its copy.
     std::fs::remove_file(&hint).unwrap();
-    let broker = home.start(&[("lake.upkeep.interval.ms", "50")]);
+    let broker = writer.start(&[("lake.upkeep.interval.ms", "50")]);
     until("the hint is back", || hint.exists());
     assert_eq!(live_rows(&dead).len(), 1);
-    home.stop(broker);
+    writer.stop(broker);
 }

@@ -450,28 +450,28 @@ fn commands_say_what_is_missing() {
 }
 
 #[test]
-fn logins_hold_on_every_broker_and_on_the_way_to_the_home() {
-    let home = Secured::start(&SETS);
-    table(&home, "t");
-    let bi = user(&home, "bi");
-    home.admin().create_acls(&[Acl::allow("bi", Op::Read, On::Topic("t"))]).unwrap();
-    let join = format!("cluster.join={}", home.spec.data.display());
+fn logins_hold_on_every_broker_and_on_the_way_to_the_sole_writer() {
+    let writer = Secured::start(&SETS);
+    table(&writer, "t");
+    let bi = user(&writer, "bi");
+    writer.admin().create_acls(&[Acl::allow("bi", Op::Read, On::Topic("t"))]).unwrap();
+    let join = format!("cluster.join={}", writer.spec.data.display());
     let mut other = Secured::planned(&[&SETS[..], &[&join]].concat());
-    other.write("ca.pem", &format!("{}{}", other.ca.pem, home.ca.pem));
+    other.write("ca.pem", &format!("{}{}", other.ca.pem, writer.ca.pem));
     other.write("password", &password_of("bi"));
     other.run().unwrap();
-    let [of_home, of_other] =
-        [&home, &other].map(|s| token(s, &bi, "grant_type=client_credentials").bearer());
-    let (load, there) = (format!("GET {TABLES}/t"), format!("https://{}", home.http));
-    assert_eq!((ask(&home, &load, &of_other).status, ask(&other, &load, "").status), (200, 401));
-    let moved = ask(&other, &load, &of_home).head;
+    let [of_writer, of_other] =
+        [&writer, &other].map(|s| token(s, &bi, "grant_type=client_credentials").bearer());
+    let (load, there) = (format!("GET {TABLES}/t"), format!("https://{}", writer.http));
+    assert_eq!((ask(&writer, &load, &of_other).status, ask(&other, &load, "").status), (200, 401));
+    let moved = ask(&other, &load, &of_writer).head;
     let target = moved.lines().find_map(|line| line.strip_prefix(&format!("location: {there}"))).unwrap();
-    let follow = |method: &str, target: &str| ask(&home, &format!("{method} {target}"), "").status;
+    let follow = |method: &str, target: &str| ask(&writer, &format!("{method} {target}"), "").status;
     assert_eq!(
         [follow("GET", target), follow("POST", target), follow("GET", &target.replace("t?", "t_dlq?"))],
         [200, 401, 401]
     );
-    assert_eq!(ask(&other, "GET /v1/config", &of_home).json()["overrides"]["uri"], there);
+    assert_eq!(ask(&other, "GET /v1/config", &of_writer).json()["overrides"]["uri"], there);
     for words in
         ["lake snapshot t --partition 0 --offset 0", "lake verify t --user bi --password-file {dir}/password"]
     {
@@ -480,9 +480,9 @@ fn logins_hold_on_every_broker_and_on_the_way_to_the_home() {
     }
     other.kill();
     let admin = basic("admin", &password_of("admin"));
-    until("the broker is missed", || ask(&home, "GET /readyz", &admin).body.contains("is missing"));
-    assert_eq!([ask(&home, "GET /readyz", "").body, ask(&home, "GET /readyz", &bi).body], ["ready\n"; 2]);
-    home.admin().delete_user("bi").unwrap();
+    until("the broker is missed", || ask(&writer, "GET /readyz", &admin).body.contains("is missing"));
+    assert_eq!([ask(&writer, "GET /readyz", "").body, ask(&writer, "GET /readyz", &bi).body], ["ready\n"; 2]);
+    writer.admin().delete_user("bi").unwrap();
     assert_eq!(follow("GET", target), 401);
 }
 

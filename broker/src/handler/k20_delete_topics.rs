@@ -28,7 +28,7 @@ use std::time::Duration;
 const KEY: i16 = 20;
 const BY_ID: i16 = 6;
 /// How long the sole writer may take beyond its wait for the last rows.
-const HOME_WAIT: Duration = Duration::from_secs(15);
+const SOLE_WRITER_WAIT: Duration = Duration::from_secs(15);
 
 type Outcomes = BTreeMap<TopicId, Result<(), Failed>>;
 
@@ -53,7 +53,7 @@ fn find(access: Access<'_>, name: Option<&Str>, id: Uuid) -> Result<Arc<TopicEnt
 /// Asks the sole writer to delete these topics. A topic without an outcome did not reach it.
 async fn delete_at(
     broker: &Broker,
-    home: BrokerId,
+    writer: BrokerId,
     topics: &[&Arc<TopicEntry>],
     patience: Duration,
 ) -> Outcomes {
@@ -66,10 +66,12 @@ async fn delete_at(
         topics.iter().map(|t| (t.id, Err((ErrorCode::REQUEST_TIMED_OUT, why.clone())))).collect()
     };
     let answer: DeleteTopicsResponse =
-        match broker.calls.call(home, KEY, BY_ID, &request, patience + HOME_WAIT).await {
+        match broker.calls.call(writer, KEY, BY_ID, &request, patience + SOLE_WRITER_WAIT).await {
             Ok(answer) => answer,
             Err(CallError::NotSent(_)) => return Outcomes::new(),
-            Err(e) => return unknown(format!("broker {}, which has the lake, did not answer: {e}", home.0)),
+            Err(e) => {
+                return unknown(format!("broker {}, which has the lake, did not answer: {e}", writer.0));
+            }
         };
     // The client's next request to this broker must not find the topics.
     if let Err((_, why)) = topic_admin::catch_up(broker).await {
@@ -96,9 +98,10 @@ async fn last_rows(
 ) -> Outcomes {
     let image = broker.metadata.image();
     topics.retain(|t| keeps_table(t) && !may_close(&image));
-    let home = lake::other_home(broker).filter(|home| image.is_live(*home) && head.from.is_none());
-    let done = match home {
-        Some(home) if !topics.is_empty() => delete_at(broker, home, &topics, patience).await,
+    let writer =
+        lake::other_sole_writer(broker).filter(|writer| image.is_live(*writer) && head.from.is_none());
+    let done = match writer {
+        Some(writer) if !topics.is_empty() => delete_at(broker, writer, &topics, patience).await,
         _ => Outcomes::new(),
     };
     topics.retain(|t| !done.contains_key(&t.id));
@@ -106,8 +109,8 @@ async fn last_rows(
     done
 }
 
-async fn delete(broker: &Broker, t: &TopicEntry, at_home: &mut Outcomes) -> Result<(), Failed> {
-    if let Some(outcome) = at_home.remove(&t.id) {
+async fn delete(broker: &Broker, t: &TopicEntry, at_sole_writer: &mut Outcomes) -> Result<(), Failed> {
+    if let Some(outcome) = at_sole_writer.remove(&t.id) {
         return outcome;
     }
     let command = match keeps_table(t) && may_close(&broker.metadata.image()) {
@@ -154,12 +157,12 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteTopicsRequest) -> 
         });
     }
     let topics = found.iter().flatten().collect();
-    let mut at_home = last_rows(&broker, &head, topics, patience).await;
+    let mut at_sole_writer = last_rows(&broker, &head, topics, patience).await;
     let mut responses = Vec::with_capacity(found.len());
     for ((name, id), found) in times.into_keys().zip(found) {
         let (name, topic_id, result) = match found {
             Ok(t) => {
-                let result = delete(&broker, &t, &mut at_home).await;
+                let result = delete(&broker, &t, &mut at_sole_writer).await;
                 access.changed(Op::Delete, Kind::Topic, &t.name, "", topic_admin::code_of(&result));
                 (Some(Str::from(&*t.name)), t.id.0, result)
             }

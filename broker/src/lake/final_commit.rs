@@ -6,7 +6,7 @@
 //!
 //! Called by DeleteTopics, and in a shared lake by the other brokers. The lake write task reads `Hurry`.
 
-use super::{acknowledged, other_home, unread, wants};
+use super::{acknowledged, other_sole_writer, unread, wants};
 use crate::broker::Broker;
 use crate::topics::TopicEntry;
 use futures::future::BoxFuture;
@@ -77,8 +77,8 @@ pub async fn last_rows(broker: &Broker, topic: &TopicEntry, patience: Duration) 
     if !wants(topic) {
         return;
     }
-    let away =
-        other_home(broker).map(|home| format!("broker {}, which writes the lake, cannot be reached", home.0));
+    let away = other_sole_writer(broker)
+        .map(|writer| format!("broker {}, which writes the lake, cannot be reached", writer.0));
     if let Some(why) = away.clone().or_else(|| unread(&broker.metadata.image(), topic.id)) {
         tracing::warn!("topic {} is deleted, and its table may lack its last records: {why}", topic.name);
     }

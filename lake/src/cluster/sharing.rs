@@ -111,10 +111,10 @@ impl Joiner<'_> {
         if image.level < MOVES_LEVEL || !image.gives_roles(me, self.broker.incarnation) {
             return Ok(());
         }
-        match (&image.shared_lake, image.lake_home) {
+        match (&image.shared_lake, image.sole_writer) {
             (Some(_), _) if term(image, me).is_some() => Ok(()),
             (Some(shared), _) => self.join(image, shared).await,
-            (None, Some(home)) if home != me => self.compare(image, home).await,
+            (None, Some(writer)) if writer != me => self.compare(image, writer).await,
             (None, _) if image.registered().nth(1).is_some() => self.share(image).await,
             (None, _) => Ok(()),
         }
@@ -146,12 +146,12 @@ impl Joiner<'_> {
     }
 
     /// Warns once if this broker's `lake.url` or `lake.shared` has no effect, because the sole writer has other values.
-    async fn compare(&mut self, image: &Image, home: BrokerId) -> Result<(), Hindrance> {
+    async fn compare(&mut self, image: &Image, writer: BrokerId) -> Result<(), Hindrance> {
         let config = &self.broker.config.lake;
-        if self.has_compared || !image.is_live(home) || (config.url.is_none() && !config.is_shared) {
+        if self.has_compared || !image.is_live(writer) || (config.url.is_none() && !config.is_shared) {
             return Ok(());
         }
-        let theirs: Configured = ask::one(self.broker, home, &Question::Configured, SOON)
+        let theirs: Configured = ask::one(self.broker, writer, &Question::Configured, SOON)
             .await
             .map_err(|e| Hindrance::Passing(e.to_string()))?;
         self.has_compared = true;
@@ -162,7 +162,7 @@ impl Joiner<'_> {
                 "lake: lake.url and lake.shared of this broker ({}) have no effect, because broker {} has the lake in {} and \
                  does not share it. Give all brokers the same values",
                 own.uri,
-                home.0,
+                writer.0,
                 theirs.uri
             );
         }

@@ -22,7 +22,7 @@ pub fn members(image: &Image) -> impl Iterator<Item = BrokerId> {
 /// The broker that needs a replica of every partition with a table, because no other one reaches the lake.
 pub fn pinned(image: &Image) -> Option<BrokerId> {
     if image.shared_lake.is_none() {
-        return image.lake_home;
+        return image.sole_writer;
     }
     let mut all = members(image);
     all.next().filter(|_| all.next().is_none())
@@ -30,7 +30,7 @@ pub fn pinned(image: &Image) -> Option<BrokerId> {
 
 /// The writer term in which a broker's current incarnation may commit files, live or not. Read it before storing the first file.
 pub fn term(image: &Image, id: BrokerId) -> Option<u64> {
-    let Some(shared) = &image.shared_lake else { return (image.lake_home == Some(id)).then_some(0) };
+    let Some(shared) = &image.shared_lake else { return (image.sole_writer == Some(id)).then_some(0) };
     let term = (*shared.members.get(&id)?)?;
     (image.brokers.get(&id)?.epoch == term.epoch).then_some(term.number)
 }
@@ -61,7 +61,7 @@ pub fn converts(image: &Image, me: BrokerId, id: TopicPartition) -> Option<Leade
 /// converter of the lowest partition that has one, and otherwise the first writer.
 pub fn owner(image: &Image, topic: TopicId) -> Option<BrokerId> {
     if image.shared_lake.is_none() {
-        return image.lake_home;
+        return image.sole_writer;
     }
     let mut partitions = image.topics.get(&topic).into_iter().flat_map(|t| &t.partitions);
     partitions.find_map(|p| converter(image, p)).or_else(|| writers(image).next())
@@ -70,7 +70,7 @@ pub fn owner(image: &Image, topic: TopicId) -> Option<BrokerId> {
 /// Whether this broker knows by itself which files are about to be committed. In a shared lake no broker does: the owner lists
 /// files, proposes `SweepLakeTable`, asks the `keepers` for their uncommitted files, and only then reads the table.
 pub fn may_remove_files(image: &Image, me: BrokerId) -> bool {
-    (image.shared_lake.is_none() && image.lake_home == Some(me)) || wrong::is(Rule::OthersFilesRemoved)
+    (image.shared_lake.is_none() && image.sole_writer == Some(me)) || wrong::is(Rule::OthersFilesRemoved)
 }
 
 /// The other brokers that may still commit files. Not only live ones: one that was fenced after `SweepLakeTable` has kept its term.
@@ -91,7 +91,7 @@ pub fn last_append_ms(image: &Image, id: TopicPartition) -> Option<i64> {
 pub fn signed(id: BrokerId, epoch: i64, term: u64, command: Command) -> Command {
     let command = Box::new(command);
     match term {
-        0 => Command::FromLakeHome { id, epoch, command },
+        0 => Command::FromSoleWriter { id, epoch, command },
         _ => Command::FromLakeWriter { id, epoch, term, command },
     }
 }
@@ -116,7 +116,7 @@ pub fn fate(image: &Image, topic: TopicId, base: u64, metadata: &str, outcome: O
         | Some(Outcome::Refused(
             Refusal::LakeVersion { .. }
             | Refusal::StaleBrokerEpoch(_)
-            | Refusal::NotLakeHome(_)
+            | Refusal::NotSoleWriter(_)
             | Refusal::NotLakeWriter(_)
             | Refusal::NotLakeOwner(_),
         )) => next.map_or(Fate::Open, |t| if t.metadata == metadata { Fate::Committed } else { Fate::Lost }),

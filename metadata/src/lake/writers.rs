@@ -43,7 +43,7 @@ pub(crate) fn share(
     if matches!(change, LakeSharing::Leave { .. }) {
         shared.members.remove(&id);
         if owners::members(image).next().is_none() {
-            (image.shared_lake, image.lake_home) = (None, Some(id));
+            (image.shared_lake, image.sole_writer) = (None, Some(id));
         }
     }
     Ok(Outcome::Done)
@@ -60,8 +60,8 @@ fn begin(
     if image.shared_lake.is_some() {
         return Ok(Outcome::Done);
     }
-    if image.lake_home != Some(id) {
-        return Err(Refusal::NotLakeHome(id.0));
+    if image.sole_writer != Some(id) {
+        return Err(Refusal::NotSoleWriter(id.0));
     }
     // These append times are from an earlier period of sharing; the sole writer has written later rows since.
     for (topic, table) in image.lake.clone().iter().filter(|(_, t)| !t.append_ms.is_empty()) {
@@ -108,7 +108,9 @@ pub(crate) fn check(
 ) -> Result<(), Refusal> {
     brokers::state(image, id, epoch)?;
     if image.shared_lake.is_none() {
-        return (image.lake_home == Some(id) && term == 0).then_some(()).ok_or(Refusal::NotLakeHome(id.0));
+        return (image.sole_writer == Some(id) && term == 0)
+            .then_some(())
+            .ok_or(Refusal::NotSoleWriter(id.0));
     }
     if owners::term(image, id) != Some(term) && !wrong::is(Rule::EndedTermCounts) {
         return Err(Refusal::NotLakeWriter(id.0));

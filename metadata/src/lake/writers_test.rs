@@ -113,11 +113,11 @@ impl Cluster {
 }
 
 #[test]
-fn only_the_home_shares_the_lake_and_only_at_its_level() {
+fn only_the_sole_writer_shares_the_lake_and_only_at_its_level() {
     let mut old = cluster(MOVES_LEVEL - 1);
     assert!(matches!(old.refusal(&old.says(1, begin())), Refusal::Level { .. }));
     let mut c = cluster(MOVES_LEVEL);
-    assert_eq!(c.refusal(&c.says(2, begin())), Refusal::NotLakeHome(2));
+    assert_eq!(c.refusal(&c.says(2, begin())), Refusal::NotSoleWriter(2));
     assert_eq!(c.refusal(&c.says(2, LakeSharing::Join)), Refusal::NotLakeWriter(2));
     assert_eq!(c.roles(), (vec![1, 1, 0], 1, 1));
     let begun_alone = c.commit(1, Some(1), None);
@@ -167,7 +167,7 @@ fn a_sweep_voids_for_good_what_a_silent_broker_holds() {
 }
 
 #[test]
-fn every_start_joins_anew_and_the_last_to_leave_is_the_home() {
+fn every_start_joins_anew_and_the_last_to_leave_is_the_sole_writer() {
     let mut c = shared();
     c.restart(3);
     assert_eq!(c.roles(), (vec![1, 2, 0], 1, 0));
@@ -193,13 +193,13 @@ fn the_next_converter_knows_the_last_append_time() {
     };
     assert_eq!(last(&c), None);
     c.must(c.commit(1, Some(0), None));
-    assert_eq!(last(&c), Some(500), "the home had begun these rows alone");
+    assert_eq!(last(&c), Some(500), "the sole writer had begun these rows alone");
     c.must(c.commit(2, Some(0), Some(700)));
     assert_eq!(last(&c), Some(700));
 }
 
 #[test]
-fn the_home_can_be_decommissioned_once_another_broker_has_joined() {
+fn the_sole_writer_can_be_decommissioned_once_another_broker_has_joined() {
     let mut c = cluster(MOVES_LEVEL);
     c.must(c.says(1, begin()));
     c.must(Command::DeleteTopic { id: TOPIC, drop_table: false });

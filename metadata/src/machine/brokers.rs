@@ -83,7 +83,7 @@ pub(super) fn start(
     let raises = broker.raises.filter(|_| image.level >= MOVES_LEVEL);
     let duty = old.map(|o| o.duty).unwrap_or_default();
     // The broker of a folder of level 0 stays the lake's sole writer, even if another broker registers first.
-    image.lake_home.get_or_insert(image.brokers.keys().next().copied().unwrap_or(id));
+    image.sole_writer.get_or_insert(image.brokers.keys().next().copied().unwrap_or(id));
     put(image, id, Broker { state: BrokerState::Starting, has_lost_dirs, duty, raises, ..broker.clone() });
     partitions::end_epochs(image, id);
     Ok(Outcome::Done)
@@ -172,7 +172,7 @@ pub fn recover(image: &mut Image, survivor: BrokerId) {
         tables::put(image, *topic, LakeTable { is_in_doubt: true, ..(**table).clone() });
     }
     Arc::make_mut(&mut image.security).wishes.retain(|id, _| *id == survivor);
-    (image.lake_home, image.shared_lake) = (Some(survivor), None);
+    (image.sole_writer, image.shared_lake) = (Some(survivor), None);
     image.next_producer_id = image.next_producer_id.saturating_add(PRODUCER_IDS_SKIPPED);
     image.recoveries = image.recoveries.saturating_add(1);
     image.version += 1;

@@ -120,7 +120,7 @@ impl Cluster {
             passed_to: None,
             settled: vec![],
         };
-        Command::FromLakeHome { id: BrokerId(id), epoch: self.epoch(id), command: Box::new(command) }
+        Command::FromSoleWriter { id: BrokerId(id), epoch: self.epoch(id), command: Box::new(command) }
     }
 }
 
@@ -308,7 +308,7 @@ fn a_recovered_broker_serves_alone_until_others_have_caught_up() {
     c.restart(3, &[]);
     c.has(3, &[3]);
     assert_eq!((c.p().unclean_epoch, c.0.next_producer_id), (Some(LeaderEpoch(1_000)), 1_000_000));
-    assert_eq!((c.0.registered().count(), c.0.lake_home), (1, Some(BrokerId(3))));
+    assert_eq!((c.0.registered().count(), c.0.sole_writer), (1, Some(BrokerId(3))));
     c.restart(1, &[P]);
     assert_eq!(c.0.defaults().min_isr_of(c.p()), 1);
     c.must(c.isr(&[1, 3]));
@@ -336,10 +336,10 @@ fn rows_outlast_a_clean_election_but_not_an_unclean_one() {
 }
 
 #[test]
-fn only_the_present_start_of_the_home_commits_and_removes_files() {
+fn only_the_present_start_of_the_sole_writer_commits_and_removes_files() {
     let mut c = cluster(&[1, 2, 3]);
     assert_eq!([1, 2].map(|id| may_remove_files(&c.0, BrokerId(id))), [true, false]);
-    assert_eq!(c.refusal(&c.commit(2)), Refusal::NotLakeHome(2));
+    assert_eq!(c.refusal(&c.commit(2)), Refusal::NotSoleWriter(2));
     let late = c.commit(1);
     c.start(1);
     assert_eq!(c.refusal(&late), Refusal::StaleBrokerEpoch(1), "the start has removed its files");

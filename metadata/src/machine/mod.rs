@@ -32,7 +32,7 @@ pub fn apply(image: &mut Image, command: &Command) -> Outcome {
 fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
     match command {
         Command::Many(all) => Ok(Outcome::Many(all.iter().map(|c| apply(image, c)).collect())),
-        Command::FromLakeHome { id, epoch, command } => {
+        Command::FromSoleWriter { id, epoch, command } => {
             crate::lake::writers::check(image, *id, *epoch, 0, command).and_then(|()| change(image, command))
         }
         Command::FromLakeWriter { id, epoch, term, command } => {

@@ -134,7 +134,7 @@ pub(super) fn let_grow(image: &mut Image, id: TopicId) -> Result<Outcome, Refusa
 /// date from a single-broker cluster. Otherwise that is known only of topics with `number` 0. Internal topics always grow.
 pub(super) fn find_growing(image: &mut Image) {
     let was_alone =
-        image.brokers.keys().all(|id| Some(*id) == image.lake_home || image.sums.load(*id).0 == 0);
+        image.brokers.keys().all(|id| Some(*id) == image.sole_writer || image.sums.load(*id).0 == 0);
     let found =
         image.topics.values().filter(|t| (was_alone || t.number == 0 || is_internal(t)) && is_short(t));
     for id in found.map(|t| t.id).collect::<Vec<_>>() {
@@ -162,11 +162,11 @@ pub(super) fn set_duty(image: &mut Image, id: BrokerId, duty: Duty) -> Result<Ou
     image.brokers.get_mut(&id).ok_or(Refusal::UnknownBroker(id.0))?.duty = duty;
     // The sole writer gets a replica of each new topic with a table. While there is no table, any broker can take over that role.
     if duty != Duty::Serving
-        && image.lake_home == Some(id)
+        && image.sole_writer == Some(id)
         && image.shared_lake.is_none()
         && image.lake.is_empty()
     {
-        image.lake_home = heir(image).or(image.lake_home);
+        image.sole_writer = heir(image).or(image.sole_writer);
     }
     Ok(Outcome::Done)
 }
@@ -214,7 +214,7 @@ pub(super) fn remove_broker(image: &mut Image, id: BrokerId, epoch: i64) -> Resu
     if image.security.wishes.contains_key(&id) {
         Arc::make_mut(&mut image.security).wishes.remove(&id);
     }
-    image.lake_home = image.lake_home.map(|home| if home == id { heir } else { home });
+    image.sole_writer = image.sole_writer.map(|writer| if writer == id { heir } else { writer });
     writers::forget(image, id);
     // Internal topics may grow again, because they lost replicas only so that the cluster could shrink.
     if image.serving().count() < USUAL_REPLICAS {

@@ -51,9 +51,9 @@ pub fn place(
     has_table: bool,
 ) -> Result<Vec<Vec<BrokerId>>, Unplaced> {
     let mut all = Vec::new();
-    let home = metadata::lake::owners::pinned(image)
-        .filter(|home| has_table && (factor > 1 || image.is_live(*home)));
-    for (id, b) in image.registered().filter(|(id, b)| b.duty == Duty::Serving || Some(*id) == home) {
+    let writer = metadata::lake::owners::pinned(image)
+        .filter(|writer| has_table && (factor > 1 || image.is_live(*writer)));
+    for (id, b) in image.registered().filter(|(id, b)| b.duty == Duty::Serving || Some(*id) == writer) {
         let (replicas, leaders) = image.sums.load(id);
         all.push(Candidate {
             id,
@@ -69,11 +69,11 @@ pub fn place(
     if !all.iter().any(|c| c.is_live) {
         return Err(Unplaced::NobodyLive);
     }
-    Ok((0..partitions).map(|_| place_one(&mut all, factor, home)).collect())
+    Ok((0..partitions).map(|_| place_one(&mut all, factor, writer)).collect())
 }
 
-fn place_one(all: &mut [Candidate<'_>], factor: usize, home: Option<BrokerId>) -> Vec<BrokerId> {
-    let mut chosen: Vec<Candidate<'_>> = all.iter().filter(|c| Some(c.id) == home).copied().collect();
+fn place_one(all: &mut [Candidate<'_>], factor: usize, writer: Option<BrokerId>) -> Vec<BrokerId> {
+    let mut chosen: Vec<Candidate<'_>> = all.iter().filter(|c| Some(c.id) == writer).copied().collect();
     for turn in 0..factor - chosen.len() {
         // The first pick is a broker that leads few partitions. Other such brokers are saved to lead the next partitions.
         let led = |n: usize| if turn == 0 { n } else { usize::MAX - n };
@@ -111,7 +111,7 @@ mod tests {
         let brokers = racks.iter().map(|rack| Broker { rack: rack.map(String::from), ..Broker::default() });
         Image {
             brokers: (1..).map(BrokerId).zip(brokers).collect(),
-            lake_home: Some(BrokerId(1)),
+            sole_writer: Some(BrokerId(1)),
             ..Image::default()
         }
     }
@@ -153,11 +153,11 @@ mod tests {
     #[test]
     fn a_fenced_broker_gets_only_what_the_factor_or_the_lake_needs() {
         let mut image = cluster(&[None; 3]);
-        let at_home =
+        let on_sole_writer =
             |image: &Image, has_table| [1, 2, 3].map(|n| count(&place(image, 6, n, has_table).unwrap(), 1));
-        assert_eq!((at_home(&image, true), at_home(&image, false)), ([6, 6, 6], [2, 4, 6]));
+        assert_eq!((on_sole_writer(&image, true), on_sole_writer(&image, false)), ([6, 6, 6], [2, 4, 6]));
         image.brokers.get_mut(&BrokerId(1)).unwrap().state = BrokerState::Fenced;
-        assert_eq!((at_home(&image, true), at_home(&image, false)), ([0, 6, 6], [0, 0, 6]));
+        assert_eq!((on_sole_writer(&image, true), on_sole_writer(&image, false)), ([0, 6, 6], [0, 0, 6]));
         for factor in [0, 4] {
             assert_eq!(place(&image, 1, factor, false), Err(Unplaced::Factor { factor, brokers: 3 }));
         }

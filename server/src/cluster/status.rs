@@ -175,15 +175,15 @@ fn growth(image: &Image) -> Option<String> {
 
 /// Names the topics with a table that have a partition without a replica on the lake's sole writer.
 fn beyond_the_lake(broker: &Broker, image: &Image) -> Option<String> {
-    let home = metadata::lake::owners::pinned(image)?;
-    let is_beyond = |t: &metadata::Topic| t.partitions.iter().any(|p| !p.replicas.contains(&home));
+    let writer = metadata::lake::owners::pinned(image)?;
+    let is_beyond = |t: &metadata::Topic| t.partitions.iter().any(|p| !p.replicas.contains(&writer));
     let found = image.topics.values().filter(|t| is_beyond(t) && lipno_broker::moves::has_table(broker, t));
     let names: Vec<String> = found.map(|t| t.name.clone()).collect();
     (!names.is_empty()).then(|| {
         let names = named(names.iter().cloned(), names.len());
         format!(
             "tables get no rows of partitions without a replica on broker {}, until a rebalance: {names}",
-            home.0
+            writer.0
         )
     })
 }
@@ -192,9 +192,9 @@ fn beyond_the_lake(broker: &Broker, image: &Image) -> Option<String> {
 fn lake_on_one_disk(broker: &Broker, image: &Image) -> Option<String> {
     let is_in_bucket = broker.config.lake.url.as_deref().and_then(tiering::store::bucket_of).is_some();
     let is_so = !image.is_alone() && image.shared_lake.is_none() && !is_in_bucket && !image.lake.is_empty();
-    let home = troubles::name(image, image.lake_home.filter(|_| is_so)?);
+    let writer = troubles::name(image, image.sole_writer.filter(|_| is_so)?);
     Some(format!(
-        "the lake is in a folder of {home}, and its tables are lost with that disk: back it up, or use a bucket"
+        "the lake is in a folder of {writer}, and its tables are lost with that disk: back it up, or use a bucket"
     ))
 }
 

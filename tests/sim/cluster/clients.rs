@@ -236,14 +236,14 @@ async fn insist(w: &Rc<World>, command: impl Fn() -> Command, is_done: impl Fn(&
     }
 }
 
-/// Makes a topic and starts its clients. One with a table has a replica on the lake's home.
+/// Makes a topic and starts its clients. One with a table has a replica on the sole writer.
 async fn create(w: &Rc<World>, t: Topic) {
     let id = TopicId(uuid(w.fresh()));
     let place = |_| {
-        let home = w.image().lake_home.filter(|_| t.has_table);
+        let writer = w.image().sole_writer.filter(|_| t.has_table);
         let mut brokers: Vec<BrokerId> = w.image().brokers.keys().copied().collect();
         w.rng.borrow_mut().shuffle(&mut brokers);
-        brokers.sort_by_key(|b| Some(*b) != home);
+        brokers.sort_by_key(|b| Some(*b) != writer);
         brokers.truncate(if t.begins_alone { 1 } else { t.replicas });
         w.rng.borrow_mut().shuffle(&mut brokers);
         brokers

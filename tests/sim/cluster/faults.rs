@@ -145,8 +145,8 @@ impl World {
         }
     }
 
-    /// The lake's home has read rows that only it has, and sleeps through the election that gives them up.
-    pub fn aim_at_home(self: &Rc<World>, m: usize, l: &Ledger) {
+    /// The sole writer has read rows that only it has, and sleeps through the election that gives them up.
+    pub fn aim_at_sole_writer(self: &Rc<World>, m: usize, l: &Ledger) {
         if l.topic.allows_unclean && l.state.isr.len() == 1 && self.mishap(500) {
             self.strike(Fault::Freeze, m, self.within(3 * SECOND, 8 * SECOND));
         }

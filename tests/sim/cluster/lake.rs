@@ -91,7 +91,7 @@ impl Process {
         }
     }
 
-    /// The home shares the lake as soon as it may, while it has no commit open. Brokers without a term join.
+    /// The sole writer shares the lake as soon as it may, while it has no commit open. Brokers without a term join.
     async fn share(&self, epoch: i64) {
         let image = self.image();
         let change = match (&image.shared_lake, owners::term(&image, self.id)) {
@@ -175,7 +175,7 @@ impl Process {
         let (machine, held_by) = (self.machine, Some(self.incarnation));
         let file = File { partition: id, machine, offsets: start..to, rows, named_in: None, held_by };
         w.store.0.borrow_mut().insert(name.clone(), file);
-        w.aim_at_home(self.machine, &w.ledger(id).borrow());
+        w.aim_at_sole_writer(self.machine, &w.ledger(id).borrow());
         // The store is slow now and then, so that the table gets another owner meanwhile.
         let is_slow = image.shared_lake.is_some() && w.mishap(150);
         w.sleep(w.within(1, if is_slow { 10 * SECOND } else { SECOND })).await;

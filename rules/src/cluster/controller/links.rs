@@ -72,7 +72,7 @@ impl Links {
         loop {
             let links = |id: BrokerId| left.iter().filter(|(a, b)| *a == id || *b == id).count();
             let blame = |id: &BrokerId| {
-                (links(*id), before.contains(id), *id != me, image.lake_home != Some(*id), *id)
+                (links(*id), before.contains(id), *id != me, image.sole_writer != Some(*id), *id)
             };
             let Some(worst) = left.iter().flat_map(|(a, b)| [*a, *b]).max_by_key(blame) else { return };
             left.retain(|(a, b)| *a != worst && *b != worst);

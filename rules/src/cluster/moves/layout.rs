@@ -187,12 +187,12 @@ impl<'a> Layout<'a> {
     /// replicas.
     pub fn spread_replicas(&mut self) {
         for t in &mut self.topics {
-            let Some(home) = t.pinned.filter(|id| self.loads.open.contains(id)) else { continue };
-            for replicas in t.partitions.iter_mut().filter(|r| !r.contains(&home)) {
+            let Some(writer) = t.pinned.filter(|id| self.loads.open.contains(id)) else { continue };
+            for replicas in t.partitions.iter_mut().filter(|r| !r.contains(&writer)) {
                 let fullest =
-                    |id: &BrokerId| (self.loads.in_rack(&[home], None, *id), self.loads.replicas.get(*id));
+                    |id: &BrokerId| (self.loads.in_rack(&[writer], None, *id), self.loads.replicas.get(*id));
                 if let Some(from) = replicas.iter().copied().max_by_key(fullest) {
-                    self.loads.replace(replicas, &mut Counts::default(), from, home);
+                    self.loads.replace(replicas, &mut Counts::default(), from, writer);
                 }
             }
         }

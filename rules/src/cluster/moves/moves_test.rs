@@ -15,7 +15,7 @@ fn cluster(racks: &[&str]) -> Image {
         ..Broker::default()
     };
     let brokers = (1..).map(BrokerId).zip(racks.iter().map(broker)).collect();
-    Image { brokers, level: MOVES_LEVEL, lake_home: Some(BrokerId(1)), ..Image::default() }
+    Image { brokers, level: MOVES_LEVEL, sole_writer: Some(BrokerId(1)), ..Image::default() }
 }
 
 /// A topic whose partitions all have these replicas.
@@ -101,7 +101,7 @@ fn a_new_broker_gets_its_share_of_each_topic_and_nothing_else_moves() {
 }
 
 #[test]
-fn racks_and_the_lakes_home_count_more_than_load() {
+fn racks_and_the_sole_writer_count_more_than_load() {
     let mut image = cluster(&["a", "a", "a", "b"]);
     create(&mut image, "t", 9, &[2, 3]);
     let mut with_tables = image.clone();

@@ -30,10 +30,10 @@ use tiering::store::bucket_of;
 #[derive(Clone, Copy)]
 struct OutOfReach(BrokerId);
 
-/// The `host:port` of broker `home`, with `https://` if it has TLS; `None` if that address is of no use on this machine. An error
-/// says why the broker must not be asked.
-fn address(image: &Image, me: BrokerId, home: BrokerId) -> Result<Option<&str>, String> {
-    let (id, own) = (home.0, image.brokers.get(&me));
+/// The `host:port` of broker `writer`, with `https://` if it has TLS; `None` if that address is of no use on this machine. An
+/// error says why the broker must not be asked.
+fn address(image: &Image, me: BrokerId, writer: BrokerId) -> Result<Option<&str>, String> {
+    let (id, own) = (writer.0, image.brokers.get(&me));
     let has_tls = |b: &metadata::Broker| b.http.starts_with("https://");
     let is_local =
         |host: &str| host.starts_with("127.") || host.starts_with("localhost") || host.contains("::1");
@@ -45,7 +45,7 @@ fn address(image: &Image, me: BrokerId, home: BrokerId) -> Result<Option<&str>, 
             || own.is_some_and(|own| own.http == b.http)
             || (is_local(b.http.trim_start_matches("https://")) && is_elsewhere)
     };
-    match image.brokers.get(&home).filter(|b| b.is_live()) {
+    match image.brokers.get(&writer).filter(|b| b.is_live()) {
         None => Err(format!("broker {id} has the lake and is down: tables get no new rows until it is back")),
         Some(b) if is_hidden(b) => Ok(None),
         Some(b) if own.is_some_and(has_tls) && !has_tls(b) => {
@@ -65,7 +65,7 @@ fn ticket(request: &Request, target: &str) -> Option<String> {
 
 /// The broker to ask instead of this one: the sole writer, or any writer if this broker is not known to reach the shared lake.
 fn elsewhere(image: &Image, me: BrokerId) -> Option<BrokerId> {
-    let Some(shared) = &image.shared_lake else { return image.lake_home.filter(|home| *home != me) };
+    let Some(shared) = &image.shared_lake else { return image.sole_writer.filter(|writer| *writer != me) };
     if shared.members.contains_key(&me) && !shared.troubles.contains_key(&me) {
         return None;
     }
@@ -145,7 +145,7 @@ mod tests {
     use metadata::BrokerState::{Fenced, Live};
 
     #[test]
-    fn nobody_is_sent_to_a_dead_home_in_a_circle_or_out_of_tls() {
+    fn nobody_is_sent_to_a_dead_sole_writer_in_a_circle_or_out_of_tls() {
         let all = [("a:1", Live), ("b:1", Live), ("c:1", Fenced), ("a:1", Live), ("https://e:1", Live)];
         let all = all.map(|(http, state)| metadata::Broker {
             http: http.into(),
@@ -153,7 +153,7 @@ mod tests {
             ..metadata::Broker::default()
         });
         let image = Image { brokers: (1..).map(BrokerId).zip(all).collect(), ..Image::default() };
-        let to = |home| address(&image, BrokerId(1), BrokerId(home));
+        let to = |writer| address(&image, BrokerId(1), BrokerId(writer));
         assert_eq!(to(5), Ok(Some("https://e:1")));
         assert!(address(&image, BrokerId(5), BrokerId(2)).unwrap_err().contains("no TLS"));
         assert_eq!(to(2), Ok(Some("b:1")));

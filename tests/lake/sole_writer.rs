@@ -17,14 +17,14 @@ use tokio::runtime::Runtime;
 pub use lipno_tests::wait::until;
 
 /// A broker in this process with its own folder and a lake that commits often.
-pub struct Home {
+pub struct SoleWriter {
     pub rt: Runtime,
     pub dir: tempfile::TempDir,
 }
 
-impl Home {
-    pub fn new() -> Home {
-        Home { rt: Runtime::new().unwrap(), dir: tempfile::tempdir().unwrap() }
+impl SoleWriter {
+    pub fn new() -> SoleWriter {
+        SoleWriter { rt: Runtime::new().unwrap(), dir: tempfile::tempdir().unwrap() }
     }
 
     pub fn start(&self, more: &[(&str, &str)]) -> Running {
