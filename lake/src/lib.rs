@@ -360,7 +360,7 @@ async fn find_moved(lake: &Lake, image: &Image) -> Result<(), LakeError> {
 /// shared folder the files may be another broker's; there the sweep for orphan files removes them later.
 async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -> Result<(), LakeError> {
     let store = lake.store_of(image, layout::namespace(&table.location)).await?;
-    if !store.is_folder() || table.is_in_doubt {
+    if !store.is_folder() || table.is_unverified {
         return Ok(());
     }
     let Some(_alone) = cluster::role::alone(broker, lake).await else { return Ok(()) };

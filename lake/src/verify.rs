@@ -165,7 +165,7 @@ pub async fn prove(
         (end - r.end.max(log_start)).max(0)
     };
     let lag_offsets = logs.iter().zip(&reports).map(lag).sum();
-    if seen.table.is_in_doubt && reports.iter().all(Report::is_ok) {
+    if seen.table.is_unverified && reports.iter().all(Report::is_ok) {
         let trusted = broker.metadata.propose(Command::TrustLakeTable { topic: topic.id }).await;
         trusted.map_err(|e| {
             Retry(format!("the table equals its log, but that could not be noted: {e}. Run it again"))

@@ -62,7 +62,7 @@ pub enum Command {
     ShareLake { id: BrokerId, epoch: i64, uri: String, change: LakeSharing },
     /// A table's owner has listed possible orphan files. Brokers that are not live lose their writer terms.
     SweepLakeTable { topic: TopicId },
-    /// A table was verified against its log: clears `LakeTable::is_in_doubt`.
+    /// A table was verified against its log: clears `LakeTable::is_unverified`.
     TrustLakeTable { topic: TopicId },
     CreateTopic {
         name: String,

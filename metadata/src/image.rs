@@ -358,8 +358,8 @@ pub struct LakeTable {
     #[serde(default)]
     pub rebuild: Option<LakeRebuild>,
     /// A recovery may have lost newer versions of this record: no file is removed until the table was verified.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub is_in_doubt: bool,
+    #[serde(rename = "is_in_doubt", default, skip_serializing_if = "is_default")]
+    pub is_unverified: bool,
     /// How often the table was lost and has begun again at another location.
     #[serde(default, skip_serializing_if = "is_default")]
     pub generation: u32,

@@ -38,7 +38,7 @@ fn table() -> LakeTable {
         table: "t".into(),
         topic: "T".into(),
         dropped: true,
-        is_in_doubt: true,
+        is_unverified: true,
         generation: 0,
         location: "ns/t".into(),
         offsets: [(3, 40)].into(),

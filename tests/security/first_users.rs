@@ -52,7 +52,7 @@ fn only_kafkas_logins_are_made() {
 
 /// `compat: the cluster of aabb213 opens whole` does the same with users that aabb213 has imported.
 #[test]
-fn a_folder_with_data_starts_and_names_its_doubtful_users() {
+fn a_folder_with_data_starts_and_names_users_with_unused_passwords() {
     let mut s = with_file(
         "",
         &format!("KafkaServer {{ {MODULE} user_admin=\"a${{b\" user_bob=old user_ann=fine; }};"),

@@ -1,7 +1,7 @@
 //! Decides which users a start creates: those of `bootstrap.user.file`, and those that Kafka would let in with the same configs.
 //!
 //! Invariants:
-//! - A configured password that is not used is never dropped silently: it is `Doubtful`, so that a start can find a user who has
+//! - A configured password that is not used is never dropped silently: it is `Unused`, so that a start can find a user who has
 //!   it.
 //! - No message contains a password.
 //!
@@ -69,7 +69,7 @@ pub struct FirstUsers {
 
 /// A password in the configs that is not used.
 #[derive(Clone, Debug)]
-pub struct Doubtful {
+pub struct Unused {
     pub name: String,
     pub password: Secret,
     /// Follows "because".
@@ -80,7 +80,7 @@ pub struct Doubtful {
 pub struct Chosen {
     /// Each name once.
     pub users: BTreeMap<String, Secret>,
-    pub doubtful: Vec<Doubtful>,
+    pub unused: Vec<Unused>,
     /// Reasons why the configs cannot give the logins that they intend. A broker without data refuses to start on any. A broker
     /// with data only warns, because an earlier release may have started it with the same configs.
     pub faults: Vec<String>,
@@ -119,16 +119,18 @@ struct Choice {
 }
 
 impl Choice {
-    fn doubt(&mut self, name: &str, password: Secret, why: &'static str) {
+    fn leave_unused(&mut self, name: &str, password: Secret, why: &'static str) {
         // Kafka lets nobody in with an empty name or password.
         if !name.is_empty() && !password.reveal().is_empty() {
-            self.chosen.doubtful.push(Doubtful { name: name.into(), password, why });
+            self.chosen.unused.push(Unused { name: name.into(), password, why });
         }
     }
 
     fn pass_over(&mut self, entry: &Entry, why: &'static str) {
         let why = if is_class(entry, "ScramLoginModule") { SCRAM } else { why };
-        named(entry).into_iter().for_each(|(name, password)| self.doubt(name, Secret::new(password), why));
+        named(entry)
+            .into_iter()
+            .for_each(|(name, password)| self.leave_unused(name, Secret::new(password), why));
     }
 
     fn refuse(&mut self, jaas: &Jaas, fault: String) {
@@ -150,7 +152,7 @@ impl Choice {
             }
             for (name, password) in named(entry) {
                 if !seen.insert(name) {
-                    self.doubt(name, Secret::new(password), REPLACED);
+                    self.leave_unused(name, Secret::new(password), REPLACED);
                 } else if !name.is_empty() && !password.is_empty() {
                     users.push((name, password));
                 }
@@ -217,7 +219,7 @@ impl Choice {
             for (name, text) in self.read(of(section).into_iter(), false) {
                 let filled = first.java_options.fill(text);
                 if filled.as_deref() != Some(text) {
-                    self.doubt(name, Secret::new(text), PLACEHOLDER);
+                    self.leave_unused(name, Secret::new(text), PLACEHOLDER);
                 }
                 match filled {
                     Some(password) => self.offered.push((name.into(), Secret::new(password))),
@@ -257,7 +259,7 @@ impl Choice {
                     TWO
                 }
             };
-            passwords.into_iter().for_each(|password| self.doubt(&name, password, why));
+            passwords.into_iter().for_each(|password| self.leave_unused(&name, password, why));
         }
     }
 }
@@ -278,11 +280,11 @@ impl FirstUsers {
         let (offered, mut settled) = (std::mem::take(&mut choice.offered), BTreeSet::new());
         choice.settle(bootstrap, &mut settled);
         choice.settle(offered, &mut settled);
-        let Chosen { users, mut doubtful, mut faults } = choice.chosen;
-        doubtful.retain(|d| users.get(&d.name) != Some(&d.password));
-        if users.is_empty() && doubtful.iter().any(|d| d.why == UNPREFIXED) {
+        let Chosen { users, mut unused, mut faults } = choice.chosen;
+        unused.retain(|d| users.get(&d.name) != Some(&d.password));
+        if users.is_empty() && unused.iter().any(|d| d.why == UNPREFIXED) {
             faults.push(format!("sasl.jaas.config lets nobody in, because {UNPREFIXED}"));
         }
-        Chosen { users, doubtful, faults }
+        Chosen { users, unused, faults }
     }
 }

@@ -34,13 +34,13 @@ fn chosen(lines: &[&str], file: &str) -> Chosen {
     config(&[&[LISTENERS], lines].concat()).security.first_users.choose(Some(&spelled(file)), Vec::new())
 }
 
-/// The users that count, and after a bar those that are doubtful.
+/// The users that count, and after a bar those whose passwords are unused.
 fn told(chosen: &Chosen) -> String {
     let pair = |name: &str, password: &Secret| format!("{name}={}", password.reveal_text().unwrap());
     let users: Vec<_> = chosen.users.iter().map(|(name, password)| pair(name, password)).collect();
-    let mut doubtful: Vec<_> = chosen.doubtful.iter().map(|d| pair(&d.name, &d.password)).collect();
-    doubtful.sort();
-    format!("{}|{}", users.join(" "), doubtful.join(" "))
+    let mut unused: Vec<_> = chosen.unused.iter().map(|d| pair(&d.name, &d.password)).collect();
+    unused.sort();
+    format!("{}|{}", users.join(" "), unused.join(" "))
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn what_cannot_be_followed_is_a_fault_and_creates_nobody() {
             faults.contains(words) && !faults.contains("hunter2") && chosen.users.is_empty(),
             "{words}: {chosen:?}"
         );
-        assert!(chosen.doubtful.iter().any(|d| d.name == "a"), "{words}");
+        assert!(chosen.unused.iter().any(|d| d.name == "a"), "{words}");
     };
     for (file, words) in [
         ("KafkaServer { Plain user_a=\"x${hunter2}\"; };", "-DNAME"),

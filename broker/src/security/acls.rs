@@ -30,7 +30,7 @@ pub async fn alter(broker: &Broker, who: &Who, add: Vec<Acl>, remove: Vec<Acl>) 
         }
     }
     // One warning per request, however many of its ACLs are suspect.
-    if let Some((acl, why)) = add.iter().find_map(|acl| Some((acl, access::doubt(acl)?))) {
+    if let Some((acl, why)) = add.iter().find_map(|acl| Some((acl, access::warning_about(acl)?))) {
         tracing::warn!("the ACL {} may match nothing: {why}", logged(&acl.to_string()));
     }
     broker.audit.room().await;

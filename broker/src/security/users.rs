@@ -3,7 +3,7 @@
 //! Invariant: a password leaves this file only as SCRAM's keys, never in a command or a message.
 
 use crate::broker::Broker;
-use crate::config::first_users::{Chosen, Doubtful};
+use crate::config::first_users::{Chosen, Unused};
 use crate::config::secret::Secret;
 use crate::log_text::logged;
 use crate::topic_admin::Failed;
@@ -107,7 +107,7 @@ pub async fn remove(broker: &Broker, name: &str) -> Result<bool, Failed> {
 
 /// Makes the users that configs name, each name once in the life of the cluster. Returns the names that were new to this broker.
 pub async fn import(broker: &Broker, chosen: &Chosen) -> Result<Vec<String>, Failed> {
-    if chosen.users.is_empty() && chosen.doubtful.is_empty() {
+    if chosen.users.is_empty() && chosen.unused.is_empty() {
         return Ok(Vec::new());
     }
     let (security, chosen) = (broker.replicas.authorizer.security(), chosen.clone());
@@ -128,8 +128,8 @@ struct Plan {
 
 /// Warns of passwords without effect, because whoever edits one expects the old one to stop working.
 fn plan_import(users: &Users, chosen: &Chosen) -> Result<Plan, Failed> {
-    let (mut plan, mut doubted) = (Plan::default(), BTreeSet::new());
-    for Doubtful { name, password, why } in &chosen.doubtful {
+    let (mut plan, mut warned) = (Plan::default(), BTreeSet::new());
+    for Unused { name, password, why } in &chosen.unused {
         let shown = logged(name);
         let warning = match users.get(name) {
             None if !chosen.users.contains_key(name) && !users.was_imported(name) => format!(
@@ -147,11 +147,11 @@ fn plan_import(users: &Users, chosen: &Chosen) -> Result<Plan, Failed> {
             }
             _ => continue,
         };
-        plan.warnings.extend(doubted.insert(name).then_some(warning));
+        plan.warnings.extend(warned.insert(name).then_some(warning));
     }
     for (name, password) in &chosen.users {
         let stored = users.get(name).and_then(|u| u.credentials.last());
-        if !doubted.contains(name) && stored.is_some_and(|c| !scram::fits(c, password.reveal())) {
+        if !warned.contains(name) && stored.is_some_and(|c| !scram::fits(c, password.reveal())) {
             plan.warnings.push(format!(
                 "user '{name}' keeps a password other than that in the configs, because users are imported only once; \
                  `lipno user password` changes it"

@@ -53,7 +53,7 @@ pub fn may_sweep(broker: &Broker, topic: TopicId) -> bool {
     owns(broker, topic)
         && image.gives_roles(broker.me, broker.incarnation)
         && broker.metadata.controller_silent_ms() < STALE_MS
-        && image.lake.get(&topic).is_some_and(|t| !t.is_in_doubt)
+        && image.lake.get(&topic).is_some_and(|t| !t.is_unverified)
 }
 
 /// The answer to the last copy of a command.

@@ -42,7 +42,7 @@ pub async fn rebuild(
     let table = TableColumns { broker: broker.clone(), lake: lake.clone(), topic: topic.id };
     let format = widen::format_of(broker, topic.id);
     // If the table cannot be read, the rebuild says why.
-    let paths = doubted(&table, &format).await.unwrap_or_default();
+    let paths = outdated(&table, &format).await.unwrap_or_default();
     let done = super::rewrite(broker, lake, topic, stop, &is_stopped, progress).await?;
     let is_same = || widen::format_of(broker, topic.id) == format;
     if !paths.is_empty() && done.kept == 0 && is_same() {
@@ -66,7 +66,7 @@ async fn bytes_of(store: &Store, file: &DataFile) -> Result<Bytes, LakeError> {
 }
 
 /// The paths whose columns were written under other configs.
-async fn doubted(table: &TableColumns, format: &Format) -> Result<Paths, LakeError> {
+async fn outdated(table: &TableColumns, format: &Format) -> Result<Paths, LakeError> {
     let (all, mut out) = (table.columns().0, Paths::new());
     if all.is_empty() || !format.raw || !format.sees_all() {
         return Ok(out);
@@ -78,7 +78,7 @@ async fn doubted(table: &TableColumns, format: &Format) -> Result<Paths, LakeErr
     for file in files.iter().step_by(files.len().div_ceil(FILES_ASKED).max(1)) {
         // A damaged file may be the reason for the rebuild.
         if let Ok(bytes) = bytes_of(&store, file).await {
-            out.extend(anew::doubted(format, &all, bytes).unwrap_or_default());
+            out.extend(anew::outdated(format, &all, bytes).unwrap_or_default());
         }
     }
     Ok(out)

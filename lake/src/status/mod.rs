@@ -103,7 +103,7 @@ pub fn crowded(lake: &Lake, t: &TopicEntry, columns: &Columns) -> usize {
     }
 }
 
-const IN_DOUBT: &str =
+const UNVERIFIED: &str =
     "the cluster was recovered, so unused files stay until lipno lake verify has passed for this topic";
 
 fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
@@ -129,7 +129,7 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     }
     let format = entry.config.load().lake_format.clone();
     s.columns_max = format.columns_max;
-    s.warning = table.filter(|t| t.is_in_doubt).map(|_| IN_DOUBT).or_else(|| warning(&format, &columns));
+    s.warning = table.filter(|t| t.is_unverified).map(|_| UNVERIFIED).or_else(|| warning(&format, &columns));
     s.topic = Some(entry.name.to_string()).filter(|_| !entry.is_closed);
     s.partitions = entry.count() as usize;
     if entry.config.load().lake_mode == LakeMode::Copy {

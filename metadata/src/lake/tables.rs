@@ -117,7 +117,7 @@ pub(crate) fn begin_again(
 
 pub(crate) fn trust(image: &mut Image, topic: TopicId) -> Result<Outcome, Refusal> {
     let old = image.lake.get(&topic).ok_or(Refusal::UnknownTopic)?;
-    let table = LakeTable { is_in_doubt: false, ..(**old).clone() };
+    let table = LakeTable { is_unverified: false, ..(**old).clone() };
     put(image, topic, table);
     Ok(Outcome::Done)
 }

@@ -169,7 +169,7 @@ pub fn recover(image: &mut Image, survivor: BrokerId) {
         },
     );
     for (topic, table) in image.lake.clone().iter().filter(|(_, t)| !t.dropped) {
-        tables::put(image, *topic, LakeTable { is_in_doubt: true, ..(**table).clone() });
+        tables::put(image, *topic, LakeTable { is_unverified: true, ..(**table).clone() });
     }
     Arc::make_mut(&mut image.security).wishes.retain(|id, _| *id == survivor);
     (image.sole_writer, image.shared_lake) = (Some(survivor), None);

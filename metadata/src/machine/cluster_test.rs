@@ -313,9 +313,9 @@ fn a_recovered_broker_serves_alone_until_others_have_caught_up() {
     assert_eq!(c.0.defaults().min_isr_of(c.p()), 1);
     c.must(c.isr(&[1, 3]));
     assert_eq!(c.0.defaults().min_isr_of(c.p()), 2);
-    assert!(c.0.lake[&TOPIC].is_in_doubt);
+    assert!(c.0.lake[&TOPIC].is_unverified);
     c.must(Command::TrustLakeTable { topic: TOPIC });
-    assert!(!c.0.lake[&TOPIC].is_in_doubt);
+    assert!(!c.0.lake[&TOPIC].is_unverified);
 }
 
 #[test]

@@ -295,7 +295,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let has_epoch = batches.is_empty() || s.log.last_epoch() == Some(asked.current_leader_epoch);
         // Outside the ISR the log need not stay unverified, because the replica joins only by catching up.
         if has_epoch || !s.machine.view().is_in_isr {
-            s.machine.set_in_doubt(false);
+            s.machine.set_unverified(false);
         }
         let is_more = s.machine.told(answer.high_watermark);
         let (sync, upkeep) = (s.log.end() > end, needs_file || s.log.wants_upkeep());

@@ -108,8 +108,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     }
 
     /// Marks the log as unverified, because after a restart the broker cannot know whether it lost records.
-    pub(crate) fn doubt(&self) {
-        self.state.lock().machine.set_in_doubt(true);
+    pub(crate) fn mark_unverified(&self) {
+        self.state.lock().machine.set_unverified(true);
     }
 
     /// The role that the image gives it, and the leader epoch.

@@ -103,7 +103,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
         let folders = open::folders(&self.dirs)?;
         let unopened = image.topics.values().flat_map(|t| self.unopened(image, t, &folders, config_of));
         let opened = self.open_all(unopened.collect(), now)?;
-        opened.iter().for_each(|(p, _)| p.doubt());
+        opened.iter().for_each(|(p, _)| p.mark_unverified());
         self.insert(opened.iter().map(|(p, _)| p.clone()).collect());
         self.remove_strays(image, &folders)?;
         let is_new = self.give_roles(now, image, image.topics.values());

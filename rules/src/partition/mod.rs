@@ -119,7 +119,7 @@ pub struct PartitionMachine<A, F> {
     /// Set only on a leader: see `check_contact`.
     is_cut_off: bool,
     /// `Some` while the log is unverified.
-    doubt: Option<unverified_log::Doubt>,
+    unverified: Option<unverified_log::Unverified>,
     /// When this replica last proposed to step aside because its disk is unhealthy.
     resigned_ms: Option<i64>,
     /// The log is being truncated or reset. This flag, `is_writing` and `offline` each make `check_epoch` refuse.
@@ -158,7 +158,7 @@ impl<A, F> PartitionMachine<A, F> {
             epoch_start: log_end,
             epoch_ms: 0,
             is_cut_off: false,
-            doubt: None,
+            unverified: None,
             resigned_ms: None,
             is_repairing: false,
             is_writing: false,

@@ -120,13 +120,13 @@ impl<A, F> PartitionMachine<A, F> {
         if is_new {
             self.send_away(give);
             self.verifications.take_back();
-            self.set_in_doubt(self.doubt.is_some());
+            self.set_unverified(self.unverified.is_some());
             (self.isr, self.limit, self.is_cut_off) = (None, -1, false);
             (self.epoch_start, self.epoch_ms) = (self.ends.log_end, now_ms);
         }
         match self.view.role {
             Role::Leader if self.view.others.is_empty() => {
-                (self.isr, self.doubt, self.is_cut_off) = (None, None, false)
+                (self.isr, self.unverified, self.is_cut_off) = (None, None, false)
             }
             Role::Leader => self.isr.get_or_insert_default().follow(&self.view, now_ms),
             Role::Idle | Role::Follower(_) => {}
@@ -157,7 +157,7 @@ impl<A, F> PartitionMachine<A, F> {
         }
         match &self.isr {
             Some(isr) if wait_all && isr.is_short() => Err(Refuse::NotEnoughReplicas),
-            Some(_) if self.doubt.is_some() => Err(Refuse::NotLeader),
+            Some(_) if self.unverified.is_some() => Err(Refuse::NotLeader),
             _ => Ok(()),
         }
     }
@@ -186,9 +186,9 @@ impl<A, F> PartitionMachine<A, F> {
 
     /// Judges the followers as they are now. Returns whether readers can see more than before.
     pub fn review(&mut self, now_ms: i64) -> bool {
-        self.review_doubt(now_ms);
+        self.review_unverified(now_ms);
         if let Some(isr) = self.isr.as_mut().filter(|_| !self.is_repairing && !self.offline) {
-            isr.review(&self.ends, self.epoch_start, self.doubt.is_none(), now_ms);
+            isr.review(&self.ends, self.epoch_start, self.unverified.is_none(), now_ms);
             self.limit = isr.limit();
         } else if self.view.role == Role::Leader && self.view.others.is_empty() {
             self.limit = i64::MAX;
@@ -198,7 +198,7 @@ impl<A, F> PartitionMachine<A, F> {
 
     /// After `review`: true if no further one is needed until the log, the image or a follower changes, or contact is lost.
     pub fn rests(&mut self) -> bool {
-        let is_waiting = self.doubt.is_some() || self.is_cut_off || self.is_repairing;
+        let is_waiting = self.unverified.is_some() || self.is_cut_off || self.is_repairing;
         self.isr.as_mut().is_none_or(|isr| !is_waiting && isr.rests(&self.ends))
     }
 

@@ -14,7 +14,7 @@ use protocol::ids::BrokerId;
 
 /// What a leader with an unverified log has learned in this leader epoch.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Doubt {
+pub(super) struct Unverified {
     /// A member of the ISR whose log is ahead, and when it was last proposed as the leader.
     ahead: Option<BrokerId>,
     sent_ms: Option<i64>,
@@ -27,17 +27,17 @@ fn is_ahead(theirs: (i32, i64), own: (i32, i64)) -> bool {
 
 impl<A, F> PartitionMachine<A, F> {
     /// Marks the log as unverified: on after a start of the broker; off once a follower has all that its leader began with.
-    pub fn set_in_doubt(&mut self, on: bool) {
-        self.doubt = on.then(Doubt::default);
+    pub fn set_unverified(&mut self, on: bool) {
+        self.unverified = on.then(Unverified::default);
     }
 
     /// On the leader, for a follower that diverges: true if that follower must not truncate. `theirs` is its log's last epoch and
     /// end, `own_epoch` the last epoch of the leader's log; -1 without a record.
     pub fn spares(&mut self, by: BrokerId, theirs: (i32, i64), own_epoch: i32) -> bool {
         let (is_further, may_lead) = (is_ahead(theirs, (own_epoch, self.ends.log_end)), self.may_lead(by));
-        let Some(doubt) = self.doubt.as_mut().filter(|_| is_further) else { return false };
+        let Some(unverified) = self.unverified.as_mut().filter(|_| is_further) else { return false };
         if may_lead {
-            doubt.ahead = Some(by);
+            unverified.ahead = Some(by);
         }
         true
     }
@@ -45,11 +45,11 @@ impl<A, F> PartitionMachine<A, F> {
     /// Who should lead instead, if that is to be proposed now.
     pub fn successor(&mut self, now_ms: i64) -> Option<BrokerId> {
         let ahead = self.member_ahead()?;
-        let doubt = self.doubt.as_mut()?;
-        if doubt.sent_ms.is_some_and(|ms| now_ms.saturating_sub(ms) < REPEAT_MS) {
+        let unverified = self.unverified.as_mut()?;
+        if unverified.sent_ms.is_some_and(|ms| now_ms.saturating_sub(ms) < REPEAT_MS) {
             return None;
         }
-        doubt.sent_ms = Some(now_ms);
+        unverified.sent_ms = Some(now_ms);
         Some(ahead)
     }
 
@@ -58,15 +58,15 @@ impl<A, F> PartitionMachine<A, F> {
     }
 
     fn member_ahead(&self) -> Option<BrokerId> {
-        self.doubt?.ahead.filter(|id| self.may_lead(*id))
+        self.unverified?.ahead.filter(|id| self.may_lead(*id))
     }
 
     /// Marks a leader's log as verified if it can. Absent members are awaited for as long as any follower that lags.
-    pub(super) fn review_doubt(&mut self, now_ms: i64) {
-        let Some(isr) = self.isr().filter(|_| self.doubt.is_some()) else { return };
+    pub(super) fn review_unverified(&mut self, now_ms: i64) {
+        let Some(isr) = self.isr().filter(|_| self.unverified.is_some()) else { return };
         let is_late = now_ms.saturating_sub(self.epoch_ms) > self.view.lag_ms;
         if self.member_ahead().is_none() && (isr.confirms_leader() || is_late) {
-            self.doubt = None;
+            self.unverified = None;
         }
     }
 }

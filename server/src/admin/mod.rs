@@ -16,7 +16,7 @@ use lipno_broker::security::audit::{Event, Kind, Outcome};
 use lipno_broker::security::{Who, acls, users};
 use metadata::Acl;
 use metadata::machine::users::Hash;
-use rules::security::access::doubt;
+use rules::security::access::warning_about;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 
@@ -150,7 +150,7 @@ async fn answer(broker: &Broker, uid: u32, request: Request) -> Result<Reply, St
             let is_super_user =
                 |acl: &Acl| settings.as_ref().is_some_and(|s| s.super_users.contains(&acl.principal));
             for acl in &add {
-                let why = doubt(acl)
+                let why = warning_about(acl)
                     .or((!acl.allows && is_super_user(acl)).then_some("no DENY applies to a super user"));
                 reply.notes.extend(
                     why.map(|why| format!("{} may match nothing: {why}", printable(&acl.to_string()))),

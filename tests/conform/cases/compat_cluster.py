@@ -86,7 +86,7 @@ def check_rights(broker: Member, mechanism: str) -> None:
         seen = AdminClient({"bootstrap.servers": broker.for_users, **login}).list_topics(timeout=30).topics
         assert set(seen) & set(world.TOPICS) == world.SEEN[name], (name, sorted(seen))
         is_named = f"`lipno user password {name}`" in broker.log_text()
-        assert is_named == (name in world.DOUBTFUL), name
+        assert is_named == (name in world.UNUSED), name
 
 
 def check_audit(broker: Member) -> None:

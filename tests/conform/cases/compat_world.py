@@ -174,9 +174,9 @@ JAAS = """KafkaServer {
   org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="admin-secret";
 };
 """
-DOUBTFUL = {"ops": "${OPS_PASSWORD}", "bob": "old", "admin": "admin-secret"}
+UNUSED = {"ops": "${OPS_PASSWORD}", "bob": "old", "admin": "admin-secret"}
 # `ann` was added by the command.
-USERS = {"app": "the password of app", "ann": "the password of ann", **DOUBTFUL}
+USERS = {"app": "the password of app", "ann": "the password of ann", **UNUSED}
 # The flags of `lipno acl add`, and what `lipno acl list` shows of them.
 ACLS = {
     "--allow-principal User:ann --operation Read --topic pla --group old --resource-pattern-type prefixed": [

@@ -77,7 +77,7 @@ impl<'a> Link<'a> {
         if self.client.is_none() {
             let place = self.board.place()?;
             let client = Client::open(place.address, ANSWER_BOUND).ok()?;
-            self.client = Some(client.doubting(place.powerless));
+            self.client = Some(client.ignoring_answers_once(place.powerless));
         }
         self.client.as_mut()
     }

@@ -145,7 +145,7 @@ pub fn run(worker: &mut dyn Worker, phase: &Phase) {
             wait::pause(Duration::from_millis(5));
             continue;
         };
-        client = client.doubting(phase.powerless.clone());
+        client = client.ignoring_answers_once(phase.powerless.clone());
         match worker.turn(&mut client, phase) {
             Ok(Turn::Done) => return,
             Ok(Turn::Reconnect) => {}

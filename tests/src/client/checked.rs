@@ -91,13 +91,13 @@ pub(super) struct Pipeline {
     /// Key, version and correlation id of what was sent and not answered yet.
     pending: VecDeque<(i16, i16, i32)>,
     /// Once true, no answer counts any more.
-    doubt: Option<Arc<AtomicBool>>,
+    is_void: Option<Arc<AtomicBool>>,
 }
 
 impl Client {
-    /// Answers that arrive once `doubt` is true are as good as none.
-    pub fn doubting(mut self, doubt: Arc<AtomicBool>) -> Client {
-        self.pipeline.doubt = Some(doubt);
+    /// Answers that arrive once `is_void` is true are as good as none.
+    pub fn ignoring_answers_once(mut self, is_void: Arc<AtomicBool>) -> Client {
+        self.pipeline.is_void = Some(is_void);
         self
     }
 
@@ -128,7 +128,7 @@ impl Client {
         };
         assert_eq!(key, R::KEY, "answers come in the order of the requests");
         let frame = self.frame()?;
-        if self.pipeline.doubt.as_ref().is_some_and(|d| d.load(Ordering::Acquire)) {
+        if self.pipeline.is_void.as_ref().is_some_and(|d| d.load(Ordering::Acquire)) {
             return Err(io::Error::other("answered when the power was gone").into());
         }
         match decode(&frame, key, version).map_err(CallError::Broken)? {

@@ -38,7 +38,7 @@ fn is_unwanted_date(format: &Format, c: &Column) -> bool {
 }
 
 /// Paths whose columns this data file filled under settings that differ from `format`.
-pub fn doubted(format: &Format, all: &Columns, file: Bytes) -> Result<Paths, ParquetError> {
+pub fn outdated(format: &Format, all: &Columns, file: Bytes) -> Result<Paths, ParquetError> {
     let made = Made::of(ParquetRecordBatchReaderBuilder::try_new(file)?.metadata());
     let is_other = match (&made.format, &format.value) {
         (Some(ValueFormat::Csv(then)), ValueFormat::Csv(now)) => {
@@ -50,8 +50,8 @@ pub fn doubted(format: &Format, all: &Columns, file: Bytes) -> Result<Paths, Par
         _ => false,
     };
     let then = made.columns(free(format, all).into_iter());
-    let is_doubted = |c: &&Column| is_other || c.is_asked || is_unwanted_date(format, c);
-    Ok(then.living().filter(is_doubted).map(|c| c.path.clone()).collect())
+    let is_outdated = |c: &&Column| is_other || c.is_asked || is_unwanted_date(format, c);
+    Ok(then.living().filter(is_outdated).map(|c| c.path.clone()).collect())
 }
 
 /// The sorts of values that a data file has at these paths.

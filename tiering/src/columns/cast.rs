@@ -120,7 +120,7 @@ pub fn text(kind: Kind, text: &str) -> Option<Cell> {
 
 /// Whether digits are unlikely to be milliseconds or days since 1970: they look like a year (`2026`), a day or a time without
 /// separators (`260101`, `20260101100000`), or seconds (`1767225600`).
-pub fn is_doubtful(kind: Kind, text: &str) -> bool {
+pub fn is_unlikely_time(kind: Kind, text: &str) -> bool {
     let text = text.trim();
     let begins_with_year = text.starts_with("19") || text.starts_with("20");
     let looks_so = match (kind, text.len()) {

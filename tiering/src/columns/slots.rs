@@ -121,7 +121,7 @@ impl<'a> Value<'a> {
     /// The value as a type that a user asked for.
     fn cast(&self, kind: Kind, is_earlier: bool) -> Option<Cell> {
         let large = |t: &str| if kind == Kind::Double && !is_earlier { cast::large(t) } else { None };
-        let text = |t: &str| match !is_earlier && cast::is_doubtful(kind, t) {
+        let text = |t: &str| match !is_earlier && cast::is_unlikely_time(kind, t) {
             true => None,
             false => cast::text(kind, t).or_else(|| large(t)),
         };

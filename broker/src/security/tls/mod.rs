@@ -249,17 +249,17 @@ impl TrustFiles<'_> {
             return Ok(None);
         }
         let entries = entries::read(&trusted).map_err(|why| config.truststore.blame(why))?;
-        let (mut revoked, mut doubts) = (Revoked::default(), Vec::new());
+        let (mut revoked, mut warnings) = (Revoked::default(), Vec::new());
         for (store, blocks) in [(&config.revocations, &lists), (&config.truststore, &trusted)] {
             for list in blocks.iter().filter(is_list) {
-                let doubt = revoked.add(&list.der, &entries).ok_or_else(|| {
+                let warning = revoked.add(&list.der, &entries).ok_or_else(|| {
                     store.blame("a revocation list is damaged, or is an indirect one, which is not supported")
                 })?;
-                doubts.extend(doubt.map(|why| store.blame(why)));
+                warnings.extend(warning.map(|why| store.blame(why)));
             }
         }
         let trust = Trust::without(&entries, revoked).map_err(|why| config.truststore.blame(why))?;
-        doubts.iter().for_each(|why| tracing::warn!("listener {listener}: {why}"));
+        warnings.iter().for_each(|why| tracing::warn!("listener {listener}: {why}"));
         Ok(Some(trust))
     }
 }

@@ -34,7 +34,7 @@ impl Revoked {
         let named = trusted.iter().map(|entry| entry.certificate).filter(|c| c.subject == issuer);
         let verdicts: Vec<_> = named.map(|c| (c, is_signed_by(signed, c.key))).collect();
         let signer = verdicts.iter().find(|(_, verdict)| *verdict == Some(true)).map(|(c, _)| *c);
-        let doubt = signer.is_none().then(|| {
+        let warning = signer.is_none().then(|| {
             let why = match verdicts.as_slice() {
                 [] => "that authority is not in the trust store",
                 all if all.iter().any(|(_, verdict)| verdict.is_none()) => "its kind of signature is not supported",
@@ -48,7 +48,7 @@ impl Revoked {
         // Below a root, the list of an authority's new key also covers what its old one has issued (RFC 5280, 6.3.3).
         let signer = signer.filter(|c| is_root(c)).map(|c| c.key.to_vec());
         self.0.push(List { issuer: issuer.to_vec(), signer, serials });
-        Some(doubt)
+        Some(warning)
     }
 
     pub fn has(&self, certificate: &Certificate<'_>) -> bool {

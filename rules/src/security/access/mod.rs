@@ -5,15 +5,15 @@
 
 mod binding;
 mod compiled;
-mod doubts;
 mod memo;
 mod switch;
+mod warnings;
 
 pub use binding::{Binding, Filter, check, pattern_code, permission_code};
 pub use compiled::{Rules, is_host};
-pub use doubts::doubt;
 pub use memo::Memo;
 pub use switch::{remarks, wish};
+pub use warnings::warning_about;
 
 #[cfg(test)]
 mod access_test;

@@ -9,7 +9,7 @@ use metadata::{Acl, Kind, Op};
 const KEYWORDS: [&str; 9] = ["CN", "C", "L", "ST", "STREET", "O", "OU", "UID", "DC"];
 
 /// Why the ACL matches less than it seems to; `None` if nothing is odd about it.
-pub fn doubt(acl: &Acl) -> Option<&'static str> {
+pub fn warning_about(acl: &Acl) -> Option<&'static str> {
     if !super::is_host(&acl.host) {
         return Some("a host is one IP address, or *");
     }
@@ -94,7 +94,8 @@ mod tests {
 
     #[test]
     fn principals() {
-        let is_odd = |name: &str| doubt(&deny(&format!("User:{name}"), Op::Read, Kind::Topic, "t")).is_some();
+        let is_odd =
+            |name: &str| warning_about(&deny(&format!("User:{name}"), Op::Read, Kind::Topic, "t")).is_some();
         for name in [
             "*",
             "ann",
@@ -130,7 +131,7 @@ mod tests {
             of(Op::Read, Kind::Group, "a b"),
             of(Op::Write, Kind::TransactionalId, "t"),
         ] {
-            assert_eq!(doubt(&usual), None, "{usual}");
+            assert_eq!(warning_about(&usual), None, "{usual}");
         }
         for odd in [
             of(Op::All, Kind::Group, "billing-*"),
@@ -141,7 +142,7 @@ mod tests {
             Acl { is_prefix: true, ..of(Op::All, Kind::TransactionalId, "*") },
             Acl { host: "10.0.0.0/8".into(), ..of(Op::All, Kind::Topic, "t") },
         ] {
-            assert!(doubt(&odd).is_some(), "{odd}");
+            assert!(warning_about(&odd).is_some(), "{odd}");
         }
     }
 }
