@@ -59,7 +59,7 @@ pub struct Broker {
     pub audit: Audit,
     /// Topics that wait for their last rows to be in the lake.
     pub hurry: Hurry,
-    pub pacing: crate::slowness::Pacing,
+    pub slowness: crate::slowness::Slowness,
     /// The listeners as this broker registered them. They are kept because the image drops them on decommissioning, while its
     /// clients still need the addresses of the other brokers.
     listeners: Vec<Listener>,
@@ -118,7 +118,7 @@ impl Broker {
             passwords: Passwords::new(config.security.failed_delay_ms),
             audit: Audit::new(&config.audit, clock),
             hurry: Hurry::default(),
-            pacing: crate::slowness::Pacing::default(),
+            slowness: crate::slowness::Slowness::default(),
             config,
             producer_ids: tokio::sync::Mutex::new((0, 0)),
             internal_topics_lock: tokio::sync::Mutex::new(0),

@@ -70,9 +70,9 @@ impl Watched {
         self.syncs.median(clock.mono_ms())
     }
 
-    /// Updates the disk's health; call it at least once a second. `is_outpaced`: the controller has found the whole broker too
+    /// Updates the disk's health; call it at least once a second. `is_too_slow`: the controller has found the whole broker too
     /// slow.
-    pub fn look(&mut self, clock: Clock, is_outpaced: bool) {
+    pub fn look(&mut self, clock: Clock, is_too_slow: bool) {
         let (now_ms, health, before) = (clock.mono_ms(), &self.dir.health, self.watch.trouble());
         self.watch.look(now_ms, health.signs());
         let mut took_ms = health.take_sync_ms();
@@ -84,7 +84,7 @@ impl Watched {
         }
         took_ms.into_iter().for_each(|ms| self.syncs.add(now_ms, ms));
         let (trouble, path) = (self.watch.trouble(), &self.dir.path);
-        health.set_trouble(trouble.or(is_outpaced.then_some(Trouble::Outpaced)));
+        health.set_trouble(trouble.or(is_too_slow.then_some(Trouble::Outpaced)));
         if trouble != before {
             match trouble {
                 Some(t) => tracing::warn!(

@@ -39,8 +39,8 @@ async fn run(broker: Arc<Broker>) {
                 producers.look(&broker);
                 freed.look(broker.clock.mono_ms());
                 let sync_ms = disks.iter().filter_map(|disk| disk.sync_ms(broker.clock)).max();
-                let is_outpaced = crate::slowness::look(&broker, sync_ms);
-                disks.iter_mut().for_each(|disk| disk.look(broker.clock, is_outpaced));
+                let is_too_slow = crate::slowness::look(&broker, sync_ms);
+                disks.iter_mut().for_each(|disk| disk.look(broker.clock, is_too_slow));
             }
         }
     }

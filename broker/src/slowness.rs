@@ -24,21 +24,21 @@ const FRESH_MS: u64 = 2_000;
 struct State {
     turns: Recent,
     told_ms: Option<i64>,
-    pace: Latencies,
+    latencies: Latencies,
 }
 
 #[derive(Default)]
-pub struct Pacing(Mutex<State>);
+pub struct Slowness(Mutex<State>);
 
-fn in_words(pace: Latencies) -> String {
-    let [sync, turn] = [pace.sync_ms, pace.turn_ms].map(Option::unwrap_or_default);
+fn in_words(latencies: Latencies) -> String {
+    let [sync, turn] = [latencies.sync_ms, latencies.turn_ms].map(Option::unwrap_or_default);
     format!("syncs take {sync} ms, and requests wait {turn} ms for a thread")
 }
 
-impl Pacing {
+impl Slowness {
     /// This broker's latencies in words, while it has stepped aside.
     pub fn why_aside(&self) -> Option<String> {
-        Some(self.0.lock().pace).filter(|p| p.is_aside).map(in_words)
+        Some(self.0.lock().latencies).filter(|p| p.is_aside).map(in_words)
     }
 }
 
@@ -48,7 +48,7 @@ pub async fn time_turns(broker: Arc<Broker>) {
         let due_ms = broker.clock.mono_ms() + TURN_EVERY_MS;
         tokio::time::sleep(Duration::from_millis(TURN_EVERY_MS as u64)).await;
         let now_ms = broker.clock.mono_ms();
-        broker.pacing.0.lock().turns.add(now_ms, now_ms.abs_diff(due_ms));
+        broker.slowness.0.lock().turns.add(now_ms, now_ms.abs_diff(due_ms));
     }
 }
 
@@ -56,19 +56,19 @@ pub async fn time_turns(broker: Arc<Broker>) {
 pub fn look(broker: &Broker, sync_ms: Option<u32>) -> bool {
     let mut heard = broker.metadata.liveness().into_iter().filter(|l| l.silent_ms < FRESH_MS);
     let is_told = heard.any(|l| l.report.is_some_and(|r| r.too_slow == Some(broker.me)));
-    let (now_ms, mut s) = (broker.clock.mono_ms(), broker.pacing.0.lock());
+    let (now_ms, mut s) = (broker.clock.mono_ms(), broker.slowness.0.lock());
     s.told_ms = if is_told { Some(now_ms) } else { s.told_ms.filter(|ms| now_ms - ms < TOLD_MS) };
-    let pace = Latencies { sync_ms, turn_ms: s.turns.median(now_ms), is_aside: s.told_ms.is_some() };
-    let before = std::mem::replace(&mut s.pace, pace);
+    let latencies = Latencies { sync_ms, turn_ms: s.turns.median(now_ms), is_aside: s.told_ms.is_some() };
+    let before = std::mem::replace(&mut s.latencies, latencies);
     drop(s);
-    broker.metadata.report(|r| r.pace = pace);
-    match (before.is_aside, pace.is_aside) {
+    broker.metadata.report(|r| r.latencies = latencies);
+    match (before.is_aside, latencies.is_aside) {
         (false, true) => tracing::warn!(
             "this broker is much slower than the others ({}): partitions with enough other replicas in sync go on without it",
-            in_words(pace)
+            in_words(latencies)
         ),
         (true, false) => tracing::info!("this broker is as fast as the others again"),
         _ => {}
     }
-    pace.is_aside
+    latencies.is_aside
 }

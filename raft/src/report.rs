@@ -47,7 +47,8 @@ pub struct Report {
     pub unreached: Vec<BrokerId>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Finding>,
-    pub pace: Latencies,
+    #[serde(rename = "pace")]
+    pub latencies: Latencies,
     /// From the controller: the broker that is to step aside because it is slow.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub too_slow: Option<BrokerId>,

@@ -50,8 +50,8 @@ pub fn exchange(
         (false, false) => return Err(NoExchange::IsLearner),
         (true, false) if !fit.contains(&disk) => return Err(NoExchange::Unfit),
         (true, false) => {
-            let ailing = voters.iter().filter(|v| health(**v) > Health::Fit).max_by_key(|v| health(**v));
-            (*ailing.ok_or(NoExchange::NoVacancy)?, disk)
+            let unhealthy = voters.iter().filter(|v| health(**v) > Health::Fit).max_by_key(|v| health(**v));
+            (*unhealthy.ok_or(NoExchange::NoVacancy)?, disk)
         }
         (false, true) => (disk, *fit.first().ok_or(NoExchange::NoHeir)?),
     };

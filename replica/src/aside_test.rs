@@ -107,7 +107,7 @@ fn the_leader_learns_what_an_idle_follower_has_deleted() {
 }
 
 #[test]
-fn an_ailing_leader_leaves_lead_and_isr_in_one_entry_and_returns_when_it_is_well() {
+fn a_leader_with_an_unhealthy_disk_leaves_lead_and_isr_in_one_entry_and_returns_when_it_is_well() {
     let mut c = Cluster::new();
     c.put(1, "b");
     c.catch_up(3, 1);
@@ -127,7 +127,7 @@ fn an_ailing_leader_leaves_lead_and_isr_in_one_entry_and_returns_when_it_is_well
 }
 
 #[test]
-fn an_ailing_follower_leaves_an_idle_partition_and_returns_when_it_is_needed() {
+fn a_follower_with_an_unhealthy_disk_leaves_an_idle_partition_and_returns_when_it_is_needed() {
     let mut c = Cluster::new();
     ail(&c, 3, Some(Trouble::Slow));
     settle_long(&mut c);
@@ -150,7 +150,7 @@ fn a_damaged_follower_of_an_idle_partition_leaves_and_copies_anew() {
 }
 
 #[test]
-fn an_ailing_follower_leaves_at_once_but_of_two_only_one() {
+fn a_follower_with_an_unhealthy_disk_leaves_at_once_but_of_two_only_one() {
     let mut c = Cluster::new();
     [2, 3].into_iter().for_each(|n| ail(&c, n, Some(Trouble::Full)));
     let wishes = [c.tick(3, 1), c.tick(2, 1)].concat();
@@ -172,7 +172,7 @@ fn brokers_that_all_ail_keep_the_partition_going_and_the_lead_at_rest() {
 }
 
 #[test]
-fn an_ailing_leader_does_not_count_on_a_member_that_came_back_with_less() {
+fn a_leader_with_an_unhealthy_disk_does_not_count_on_a_member_that_came_back_with_less() {
     let mut c = Cluster::new();
     c.kill(2);
     std::fs::remove_dir_all(c.folder(2).parent().unwrap()).unwrap();

@@ -110,7 +110,9 @@ impl<D: Disk, W: Wake> Slot<D, W> {
         };
         match standing {
             Standing::InSync => None,
-            _ if is_listed() && replicas.paces.of(Lane::Throttled).lock().is_set() => Some(Lane::Throttled),
+            _ if is_listed() && replicas.throttles.of(Lane::Throttled).lock().is_set() => {
+                Some(Lane::Throttled)
+            }
             Standing::New => Some(Lane::Moves),
             Standing::Behind => None,
         }
@@ -129,11 +131,11 @@ impl<D: Disk, W: Wake> Slot<D, W> {
         // A last batch that came in part makes the lag no smaller.
         let copied = self.partition.appended().saturating_sub(self.appended);
         let me = replicas.identity().0;
-        let mut pace = replicas.paces.of(lane).lock();
+        let mut throttle = replicas.throttles.of(lane).lock();
         if lane == Lane::Moves {
-            bytes = self.produced.backlog(&pace, copied, answer.preferred_read_replica, now_ms);
+            bytes = self.produced.backlog(&throttle, copied, answer.preferred_read_replica, now_ms);
         }
-        if self.step.is_some() { pace.end_turn(bytes, me, now_ms) } else { pace.count(bytes, now_ms) }
+        if self.step.is_some() { throttle.end_turn(bytes, me, now_ms) } else { throttle.count(bytes, now_ms) }
     }
 }
 
@@ -285,7 +287,7 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
             let Some(line) = self.lines.get_mut(lane as usize).filter(|line| !line.is_empty()) else {
                 continue;
             };
-            let turns = line.turns(&mut self.replicas.paces.of(lane).lock(), now.mono_ms);
+            let turns = line.turns(&mut self.replicas.throttles.of(lane).lock(), now.mono_ms);
             match turns {
                 Ok((ids, bytes)) => {
                     due.extend(ids.into_iter().filter(|id| !self.name(now, *id, Some(bytes), &mut out)))
@@ -315,11 +317,12 @@ impl<D: Disk, W: Wake> Fetcher<D, W> {
                 let most = self.replicas.settings().fetch_max_bytes;
                 let most = if standing == Standing::InSync { most } else { most.min(CATCH_UP_BYTES_MAX) };
                 let free = if slot.lane == Some(Lane::Moves) { slot.produced.extra() } else { 0 };
-                let paced = turn.or((slot.lane.is_some() && slot.is_behind()).then_some(0));
+                let throttled = turn.or((slot.lane.is_some() && slot.is_behind()).then_some(0));
                 position.partition_max_bytes =
-                    paced.map_or(most, |bytes| bytes.saturating_add(free).min(most.into()) as i32);
+                    throttled.map_or(most, |bytes| bytes.saturating_add(free).min(most.into()) as i32);
                 slot.appended = slot.lane.map_or(0, |_| slot.partition.appended());
-                slot.step = turn.and(slot.lane).and_then(|lane| self.replicas.paces.of(lane).lock().step());
+                slot.step =
+                    turn.and(slot.lane).and_then(|lane| self.replicas.throttles.of(lane).lock().step());
                 if let Some(bytes) = slot.step {
                     parts::allow(&mut position, bytes.max(self.replicas.settings().part_min_bytes));
                 }

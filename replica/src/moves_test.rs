@@ -117,7 +117,7 @@ fn a_cached_log_is_synced_when_it_gets_followers() {
 }
 
 #[test]
-fn each_pace_holds_a_newcomer_back_but_no_member() {
+fn each_throttle_holds_a_newcomer_back_but_no_member() {
     let (none, slow) = (Rates::default(), Some(100));
     for (at, rates) in [
         (3, Rates { moves: slow, ..none }),
@@ -160,7 +160,7 @@ fn ms_of_a_move_beside(len: usize, moves_shared_with: u32) -> Option<i64> {
 }
 
 #[test]
-fn the_pace_is_kept_beside_small_records_and_beside_six_times_its_rate() {
+fn the_throttle_holds_beside_small_records_and_beside_six_times_its_rate() {
     for len in [1, 1_000] {
         let ms = ms_of_a_move_beside(len, 0);
         assert!(ms.is_some_and(|ms| (9_000..13_000).contains(&ms)), "{len}: {ms:?}");
@@ -168,7 +168,7 @@ fn the_pace_is_kept_beside_small_records_and_beside_six_times_its_rate() {
 }
 
 #[test]
-fn a_move_takes_longer_at_a_shared_pace() {
+fn a_move_takes_longer_at_a_shared_rate() {
     let [whole, half] = [0, 1].map(|others| ms_of_a_move_beside(1, others).unwrap());
     // Less than twice as long, because no pause follows the last piece.
     assert!((150..=200).contains(&(half * 100 / whole)), "{whole} and {half} ms");

@@ -130,10 +130,10 @@ fn parts_of_a_former_leader_epoch_or_connection_are_dropped() {
 #[test]
 fn no_other_leader_is_asked_between_the_first_part_and_the_last() {
     let mut c = at_second_answer();
-    let is_open = |c: &Cluster| c.nodes[&3].paces.of(Lane::Moves).lock().room(c.now.mono_ms).is_ok();
+    let is_open = |c: &Cluster| c.nodes[&3].throttles.of(Lane::Moves).lock().room(c.now.mono_ms).is_ok();
     assert!(!is_open(&c));
     last_parts(&mut c);
-    assert!(is_open(&c), "the pace has saved up enough for this batch");
+    assert!(is_open(&c), "the throttle has saved up enough for this batch");
 }
 
 #[test]

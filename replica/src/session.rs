@@ -385,9 +385,9 @@ impl<D: Disk, W: Wake> Session<D, W> {
         }
         let mut max = self.room.min(slot.asked.partition_max_bytes.max(0) as u32);
         let is_throttled = slot.partition.is_throttled(self.replicas.identity().0, self.link.follower);
-        let pace = &self.replicas.paces.leader;
+        let throttle = &self.replicas.throttles.leader;
         if is_throttled && slot.asked.fetch_offset < slot.partition.ends().log_end {
-            match pace.lock().room(now.mono_ms) {
+            match throttle.lock().room(now.mono_ms) {
                 Ok(room) => max = max.min(u32::try_from(room).unwrap_or(u32::MAX)),
                 Err(ms) => {
                     self.resume_ms = Some(now.mono_ms.saturating_add(ms));
@@ -414,7 +414,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
         }
         let bytes = slice.as_ref().map_or(0, |s| s.len() as u32);
         if is_throttled {
-            pace.lock().count(bytes.into(), now.mono_ms);
+            throttle.lock().count(bytes.into(), now.mono_ms);
         }
         if let Some(cold) = slice.as_ref().filter(|s| !(self.is_resident)(s)) {
             if self.loads_begun - self.loads_ended < LOADS_MAX

@@ -95,8 +95,8 @@ impl Line {
     }
 
     /// Those whose turn it is, with the bytes for each; or the milliseconds after which to ask again.
-    pub fn turns(&mut self, pace: &mut Throttle, now_ms: i64) -> Result<(Vec<TopicPartition>, i64), i64> {
-        let room = pace.room(now_ms)?;
+    pub fn turns(&mut self, throttle: &mut Throttle, now_ms: i64) -> Result<(Vec<TopicPartition>, i64), i64> {
+        let room = throttle.room(now_ms)?;
         // Fetch one partition at a time where possible, because each costs a sync. At a very low rate, too, so that only one gets
         // the whole batch that a fetch always allows.
         let is_known = self.waiting.first_key_value().is_some_and(|(_, is_known)| *is_known);
@@ -107,7 +107,7 @@ impl Line {
         self.asked.extend(&turns);
         let each = room.checked_div(turns.len() as i64).ok_or(REVIEW_MS)?;
         if is_known {
-            pace.begin_turn(CATCH_UP_BYTES_MAX as u64, now_ms);
+            throttle.begin_turn(CATCH_UP_BYTES_MAX as u64, now_ms);
         }
         Ok((turns, each))
     }

@@ -160,7 +160,7 @@ pub fn full_disk(program: &Path, dir: &Path, seed: u64) -> Result<(), String> {
     let fail = |e: String| format!("full disk, --seed {seed}: {e}\nlog: {}", log.display());
     let broker = spec.start_and_wait().map_err(fail)?;
     let mut world = World::new(&spec.data, &mut Rng::new(seed));
-    world.without_pace();
+    world.without_rate_limit();
     world.set_up(broker.address)?;
     let address = broker.address;
     let mut process = broker.process;

@@ -83,8 +83,8 @@ impl World {
     }
 
     /// The producers write until they are refused.
-    pub fn without_pace(&mut self) {
-        self.producers.iter_mut().for_each(Producer::without_pace);
+    pub fn without_rate_limit(&mut self) {
+        self.producers.iter_mut().for_each(Producer::without_rate_limit);
     }
 
     fn workers(&mut self) -> Vec<&mut dyn Worker> {

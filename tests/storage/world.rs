@@ -52,7 +52,7 @@ pub struct World<D: Machine> {
     dir: Arc<LogDir<D>>,
     logs: Vec<Option<Arc<Keeper<D>>>>,
     pub models: Vec<Model>,
-    pace: CheckpointTimer,
+    checkpoint_timer: CheckpointTimer,
     rng: Rng,
     now_ms: i64,
     epoch: i32,
@@ -79,7 +79,7 @@ impl<D: Machine> World<D> {
             dir,
             logs: vec![None, None],
             models: vec![Model::default(); 2],
-            pace: NEVER,
+            checkpoint_timer: NEVER,
             rng: Rng::new(seed),
             now_ms: 10_000,
             epoch: 0,
@@ -106,7 +106,7 @@ impl<D: Machine> World<D> {
     /// A turn of the dir's thread with all that is queued.
     fn step(&mut self) {
         let round = self.dir.queue.take();
-        self.dir.step(&mut self.pace, &|| Duration::ZERO, round);
+        self.dir.step(&mut self.checkpoint_timer, &|| Duration::ZERO, round);
         self.note_durable();
     }
 
@@ -472,7 +472,7 @@ impl<D: Machine> World<D> {
             }
         }
         let was_faulted = std::mem::take(&mut self.is_faulted);
-        self.pace = NEVER;
+        self.checkpoint_timer = NEVER;
         self.reopen().unwrap();
         let may_lose = how == Stop::PowerCut || was_faulted || crash_again_after.is_some();
         for (lost, may) in self.recovered() {

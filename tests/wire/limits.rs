@@ -105,7 +105,7 @@ fn connections_are_bounded_in_all_and_by_address() {
 }
 
 #[test]
-fn new_connections_are_paced_and_none_is_refused() {
+fn new_connections_are_throttled_and_none_is_refused() {
     let _alone = alone();
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(dir.path(), &[("max.connection.creation.rate", "40")]).unwrap();

@@ -45,7 +45,7 @@ pub struct Server {
     thread: Option<std::thread::JoinHandle<()>>,
 }
 
-/// What every case sets: small, local, and not paced.
+/// What every case sets: small, local, and not throttled.
 const BASE: &[(&str, &str)] = &[
     ("max.connection.creation.rate", "1000000"),
     ("num.network.threads", "2"),

@@ -141,7 +141,7 @@ pub enum Rule {
     /// A broker that has all of the metadata is fenced because it applies none.
     IdleBrokerIsStuck,
     /// A follower on an unhealthy disk leaves the ISR although the partition needs it.
-    AilingLeavesBelowMinIsr,
+    UnhealthyLeavesBelowMinIsr,
     /// A transaction counts as unknown to a coordinator that did not answer.
     HangingSilenceIsUnknown,
     /// The marker for a hanging transaction is written although its producer has begun another.
@@ -247,7 +247,7 @@ impl Rule {
         Rule::ReturnInSameGeneration,
         Rule::SlowAmongSlowStepsAside,
         Rule::IdleBrokerIsStuck,
-        Rule::AilingLeavesBelowMinIsr,
+        Rule::UnhealthyLeavesBelowMinIsr,
         Rule::HangingSilenceIsUnknown,
         Rule::HangingFirstOffsetIgnored,
         Rule::HangingAgeByTimestamp,

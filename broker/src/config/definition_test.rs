@@ -74,10 +74,10 @@ fn meanings_are_sentences() {
 }
 
 #[test]
-fn a_piece_of_a_move_at_the_default_pace_is_too_large_for_the_journal() {
+fn a_piece_of_a_move_at_the_default_rate_is_too_large_for_the_journal() {
     let rate = BROKER_DEFINITIONS.iter().find(|d| d.name == "replica.move.max.bytes.per.second").unwrap();
-    let mut pace = rules::cluster::moves::throttle::Throttle::default();
-    pace.set(rate.default.parse().ok(), 0);
+    let mut throttle = rules::cluster::moves::throttle::Throttle::default();
+    throttle.set(rate.default.parse().ok(), 0);
     // A piece is whole batches, so only more than half of it is certain.
-    assert!(pace.room(0).unwrap() / 2 >= i64::from(storage::journal::RUN_MAX));
+    assert!(throttle.room(0).unwrap() / 2 >= i64::from(storage::journal::RUN_MAX));
 }

@@ -24,7 +24,7 @@ const OWN: &[&str] = &[
     "max.connections",
     "max.connections.per.ip",
     "producer.id.expiration.ms",
-    PACE,
+    MOVE_RATE,
     "transaction.partition.verification.enable",
 ];
 
@@ -138,7 +138,7 @@ pub struct Dynamic {
     /// The replication throttles of this broker, before any sharing with other brokers.
     pub rates: Rates,
     /// An operator has set the throttle for moves, so it is not shared with other brokers.
-    pub is_pace_set: bool,
+    pub is_move_rate_set: bool,
     /// Topic configs whose default was set for this broker, for all, and before the start.
     topic_layers: [TopicDefaults; 3],
 }
@@ -163,12 +163,12 @@ impl From<BrokerConfig> for Dynamic {
             producer_id_expiration_ms: c.producer_id_expiration_ms,
             verify_partitions: c.transactions.verify_partitions,
             rates: Rates::default(),
-            is_pace_set: false,
+            is_move_rate_set: false,
         }
     }
 }
 
-const PACE: &str = "replica.move.max.bytes.per.second";
+const MOVE_RATE: &str = "replica.move.max.bytes.per.second";
 
 /// Topic configs that delete nothing.
 const KEEPS_ALL: &[(&str, &str)] =
@@ -221,12 +221,12 @@ impl Live {
             producer_id_expiration_ms: r.number("producer.id.expiration.ms")?,
             verify_partitions: r.flag("transaction.partition.verification.enable")?,
             rates: Rates {
-                moves: Some(r.number(PACE)?).filter(|rate| *rate > 0),
+                moves: Some(r.number(MOVE_RATE)?).filter(|rate| *rate > 0),
                 moves_shared_with: 0,
                 follower: rate(FOLLOWER_RATE),
                 leader: rate(LEADER_RATE),
             },
-            is_pace_set: values.contains_key(PACE),
+            is_move_rate_set: values.contains_key(MOVE_RATE),
             topic_layers: [of(own)?, of(of_all)?, topic_defaults(&self.set)?],
         })
     }
@@ -316,9 +316,9 @@ mod tests {
     }
 
     #[test]
-    fn a_pace_that_equals_the_default_counts_as_set() {
-        let set = [(PACE, "33554432")];
-        let is_set = |live: Live, of_all| live.with(of_all, None).unwrap().is_pace_set;
+    fn a_rate_that_equals_the_default_counts_as_set() {
+        let set = [(MOVE_RATE, "33554432")];
+        let is_set = |live: Live, of_all| live.with(of_all, None).unwrap().is_move_rate_set;
         let of_all = layer(&set);
         assert_eq!(
             [is_set(live(&[]), None), is_set(live(&set), None), is_set(live(&[]), Some(&of_all))],

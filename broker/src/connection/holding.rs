@@ -58,7 +58,7 @@ impl Holding {
         self.wanted.is_some()
     }
 
-    /// When `check_pace` is due.
+    /// When `check_rate` is due.
     pub fn deadline_ms(&self) -> i64 {
         self.window_ends_ms
     }
@@ -222,7 +222,7 @@ impl Connection {
 
     /// Called when the timer fires. If others wait for this connection's memory, a client that is too slow is disconnected, and a
     /// parked fetch is answered.
-    pub(super) fn check_pace(&mut self, now_ms: i64) -> Result<(), Closed> {
+    pub(super) fn check_rate(&mut self, now_ms: i64) -> Result<(), Closed> {
         if now_ms < self.holding.window_ends_ms {
             return Ok(());
         }

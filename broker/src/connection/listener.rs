@@ -114,7 +114,7 @@ async fn accept(
                 }
             }
         }
-        let early_ms = net.pace(now, listener_config.tls.is_some());
+        let early_ms = net.throttle(now, listener_config.tls.is_some());
         if early_ms > 0 {
             tokio::time::sleep(Duration::from_millis(early_ms)).await;
         }

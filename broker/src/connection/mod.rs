@@ -333,7 +333,7 @@ impl Connection {
         self.times.check_idle(now, config, busy)?;
         self.times.check_frame(now, config, paused)?;
         self.times.check_rest(now, config)?;
-        self.check_pace(now)?;
+        self.check_rate(now)?;
         if self.closing.as_ref().is_some_and(|c| c.by_ms <= now) {
             return Err(self.closing.take().map_or(Closed::Idle, |c| c.why));
         }

@@ -117,7 +117,7 @@ impl Net {
 
     /// Milliseconds that the next connection must wait to be accepted. TLS handshakes have their own limits, so only an
     /// explicitly configured rate delays them.
-    pub fn pace(&self, now_ms: i64, has_tls: bool) -> u64 {
+    pub fn throttle(&self, now_ms: i64, has_tls: bool) -> u64 {
         let NetConfig { connections_per_second_max: rate, is_rate_set, .. } = self.live.load().net;
         if has_tls && !is_rate_set {
             return 0;
@@ -214,8 +214,8 @@ mod tests {
     }
 
     #[test]
-    fn tls_is_paced_only_by_a_rate_that_was_set() {
-        let waits = |net: &Net, has_tls| (0..1000).any(|_| net.pace(0, has_tls) > 0);
+    fn tls_is_throttled_only_by_a_rate_that_was_set() {
+        let waits = |net: &Net, has_tls| (0..1000).any(|_| net.throttle(0, has_tls) > 0);
         assert!(!waits(&net(3, 3), true) && waits(&net(3, 3), false));
         let set = [("max.connection.creation.rate".to_string(), "500".to_string())];
         let live = Live::new(&BrokerConfig::from_values(set.into()).unwrap());

@@ -10,7 +10,7 @@ use rules::cluster::moves::copying_beside;
 pub(super) fn of(me: BrokerId, live: &Dynamic, image: &Image) -> Rates {
     // An equal host name proves nothing, because it may be that of a load balancer.
     let is_here = |b: &Broker| b.listeners.iter().all(|l| is_loopback(&l.host));
-    let moves_shared_with = if live.is_pace_set { 0 } else { copying_beside(image, me, is_here) };
+    let moves_shared_with = if live.is_move_rate_set { 0 } else { copying_beside(image, me, is_here) };
     Rates { moves_shared_with, ..live.rates }
 }
 
@@ -46,10 +46,10 @@ mod tests {
     }
 
     #[test]
-    fn only_the_default_pace_is_shared_and_only_on_loopback() {
-        let shared_with = |hosts, is_pace_set| {
+    fn only_the_default_rate_is_shared_and_only_on_loopback() {
+        let shared_with = |hosts, is_move_rate_set| {
             let mut live = Dynamic::from(BrokerConfig::from_values(Default::default()).unwrap());
-            live.is_pace_set = is_pace_set;
+            live.is_move_rate_set = is_move_rate_set;
             of(BrokerId(2), &live, &moving_to(hosts)).moves_shared_with
         };
         let local: [&[&str]; 2] = [&["localhost"], &["127.0.0.1", "::1"]];

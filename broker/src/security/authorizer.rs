@@ -82,9 +82,9 @@ impl Authorizer {
     /// If one more denial may be logged, returns how many were suppressed since the last line.
     pub(super) fn may_log(&self, now_ms: i64) -> Option<u64> {
         let mut lines = self.lines.lock();
-        let (pace, unlogged) =
+        let (rate_limit, unlogged) =
             lines.get_or_insert_with(|| (RateLimit::per_second(DENIALS_LOGGED_PER_SECOND), 0));
-        if pace.allows(now_ms) {
+        if rate_limit.allows(now_ms) {
             return Some(std::mem::take(unlogged));
         }
         *unlogged += 1;

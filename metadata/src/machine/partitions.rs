@@ -200,7 +200,7 @@ fn allowed_isr(
         p.replicas.iter().copied().filter(|r| proposed.iter().any(|(b, _)| b == r)).collect();
     let is_enough = isr.len() >= policy.min_isr_of(p).min(p.isr.len())
         || wrong::is(Rule::ShrinkBelowMinIsr)
-        || wrong::is(Rule::AilingLeavesBelowMinIsr);
+        || wrong::is(Rule::UnhealthyLeavesBelowMinIsr);
     let is_sound = isr.len() == proposed.len() && isr.contains(&p.leader);
     (is_sound && is_enough && proposed.iter().all(may_be_in)).then_some(isr)
 }

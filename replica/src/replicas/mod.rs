@@ -94,7 +94,7 @@ pub struct Replicas<D: Disk, W: Wake> {
     all: RwLock<BTreeMap<TopicPartition, Arc<Partition<D, W>>>>,
     /// Replicas that were moved away since the start. They have no role and no log.
     left: Mutex<BTreeMap<TopicPartition, Arc<Partition<D, W>>>>,
-    pub(crate) paces: Throttles,
+    pub(crate) throttles: Throttles,
     /// Replicas of partitions that have other replicas too.
     shared: RwLock<BTreeMap<TopicPartition, (Arc<Partition<D, W>>, Role, Term)>>,
     awake: Arc<Awake>,
@@ -119,7 +119,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
             settings,
             all: RwLock::default(),
             left: Mutex::default(),
-            paces: Throttles::default(),
+            throttles: Throttles::default(),
             shared: RwLock::default(),
             awake: Arc::default(),
             changes: AtomicU64::new(0),
@@ -156,7 +156,7 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
 
     /// How fast replicas outside the ISR are copied from now on.
     pub fn set_rates(&self, now: Now, rates: Rates) {
-        self.paces.set(rates, now.mono_ms);
+        self.throttles.set(rates, now.mono_ms);
     }
 
     pub fn all(&self) -> Vec<Arc<Partition<D, W>>> {

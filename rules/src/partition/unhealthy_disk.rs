@@ -27,7 +27,7 @@ impl<A, F> PartitionMachine<A, F> {
     pub fn step_aside(&self) -> Option<Aside> {
         let members = self.view.others.iter().filter(|p| p.is_in_isr && p.live_epoch.is_some());
         let how = if self.view.is_in_isr { Aside::Rests } else { Aside::StaysOut };
-        (members.count() >= self.view.min_isr.max(1) || wrong::is(Rule::AilingLeavesBelowMinIsr))
+        (members.count() >= self.view.min_isr.max(1) || wrong::is(Rule::UnhealthyLeavesBelowMinIsr))
             .then_some(how)
     }
 

@@ -38,7 +38,7 @@ fn contact(all: &[Liveness], id: BrokerId, now_ms: i64) -> Contact {
         refused_since_ms: l.refused_ms.map(ago),
         behind_at: l.behind_at,
         unreached: l.report.as_ref().map(|r| r.unreached.clone()).unwrap_or_default(),
-        pace: l.report.as_ref().map(|r| r.pace).unwrap_or_default(),
+        latencies: l.report.as_ref().map(|r| r.latencies).unwrap_or_default(),
     })
 }
 

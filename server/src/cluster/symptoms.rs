@@ -8,7 +8,8 @@
 //! Spawned by `run`. `troubles` turns the findings into sentences.
 
 use super::troubles::{
-    COORDINATOR, DAMAGE, FILES, FULL, HANGING, LOST, OFFLINE, PACE, SLOW, STORE, SUSPENDED, TABLE, WRITES,
+    COORDINATOR, DAMAGE, FILES, FULL, HANGING, LOST, OFFLINE, SLOW, SLOW_BROKER, STORE, SUSPENDED, TABLE,
+    WRITES,
 };
 use lake::Lake;
 use lake::status::view::{committed, has_new};
@@ -86,7 +87,7 @@ impl Symptoms {
             OFFLINE.of(replicas.iter().filter(|p| p.why_offline().is_some()).map(|p| named(p))),
             FULL.of(dirs(Trouble::Full)),
             SLOW.of(dirs(Trouble::Slow)),
-            PACE.of(broker.pacing.why_aside()),
+            SLOW_BROKER.of(broker.slowness.why_aside()),
         ];
         own.into_iter().chain(self.of_lake(broker, lake, &image, replicas)).flatten().collect()
     }

@@ -54,7 +54,7 @@ pub const LOST: Kind = kind(
 );
 pub const FULL: Kind = kind("full", "a disk is full on", "Make room there");
 pub const SLOW: Kind = kind("slow", "a disk is slow on", "Look for what else uses it");
-pub const PACE: Kind = kind(
+pub const SLOW_BROKER: Kind = kind(
     "pace",
     "partitions go on without the much slower",
     "Look for what else uses its disks or processors; it returns by itself",
@@ -85,7 +85,7 @@ pub const KINDS: &[Kind] = &[
     LOST,
     FULL,
     SLOW,
-    PACE,
+    SLOW_BROKER,
     STORE,
     TABLE,
     FILES,

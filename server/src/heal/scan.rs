@@ -29,15 +29,15 @@ async fn step(p: &Arc<Replica>, from: i64, via: Via) -> Result<Option<Scanned>, 
     tokio::task::spawn_blocking(move || p.scan(from, via)).await.map_err(|e| LogError::Io(e.into()))?
 }
 
-/// Scans these offsets, or about `most` bytes of them, at `pace` bytes a second.
-async fn scan(p: &Arc<Replica>, offsets: Range<i64>, via: Via, pace: u64, most: u64) -> Seen {
+/// Scans these offsets, or about `most` bytes of them, at `rate` bytes a second.
+async fn scan(p: &Arc<Replica>, offsets: Range<i64>, via: Via, rate: u64, most: u64) -> Seen {
     let (mut seen, mut bytes) = (Seen { next: offsets.start, is_sound: true }, 0);
     while seen.next < offsets.end && bytes < most {
         match step(p, seen.next, via).await {
             Ok(Some(step)) => {
                 seen = Seen { next: step.next, is_sound: seen.is_sound && step.is_sound };
                 bytes += u64::from(step.bytes);
-                tokio::time::sleep(Duration::from_micros(u64::from(step.bytes) * 1_000_000 / pace)).await;
+                tokio::time::sleep(Duration::from_micros(u64::from(step.bytes) * 1_000_000 / rate)).await;
             }
             Ok(None) => seen.next = offsets.end,
             // Retention or compaction has taken the segment.

@@ -57,7 +57,7 @@ pub struct Changes {
     /// Three brokers are upgraded, not the first one alone.
     is_rolling: bool,
     /// Of moves, in bytes a second: so little that kills meet moves.
-    pace: u64,
+    rate: u64,
 }
 
 impl Changes {
@@ -70,7 +70,7 @@ impl Changes {
             program: run.program.to_path_buf(),
             older: std::env::var_os("OLDER_LIPNO").map(PathBuf::from).filter(|_| seed % 4 < 2),
             is_rolling: seed % 2 == 1,
-            pace: rng.within(3, 16) << 20,
+            rate: rng.within(3, 16) << 20,
         };
         changes.fleet.members = vec![changes.add(true)?];
         Ok(changes)
@@ -92,7 +92,7 @@ impl Changes {
     fn upgraded(&self, mut spec: Spec) -> Spec {
         spec.sets.retain(|set| !set.starts_with("level.max="));
         Spec { program: self.program.clone(), ..spec }
-            .set(format!("replica.move.max.bytes.per.second={}", self.pace))
+            .set(format!("replica.move.max.bytes.per.second={}", self.rate))
     }
 
     /// Does one thing, names it in the logs and in an error, and counts it.

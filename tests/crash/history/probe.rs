@@ -25,7 +25,7 @@ const PROBE_PARTITIONS: i32 = 3;
 const LOAD_OPS: usize = 4;
 /// How long `straggle` waits for an answer, and before its next question.
 pub const STRAGGLER_BOUND: Duration = Duration::from_millis(300);
-pub const STRAGGLER_PACE: Duration = Duration::from_millis(50);
+pub const STRAGGLER_PAUSE: Duration = Duration::from_millis(50);
 
 pub fn ms(rng: &mut Rng, from: u64, to: u64) -> Duration {
     Duration::from_millis(rng.within(from, to))
@@ -100,6 +100,6 @@ pub fn straggle(board: &Board, address: SocketAddr) {
                 steps,
             });
         }
-        wait::pause(STRAGGLER_PACE);
+        wait::pause(STRAGGLER_PAUSE);
     }
 }

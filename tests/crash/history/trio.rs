@@ -7,7 +7,7 @@
 use super::board::{Board, group, leader};
 use super::fault::Fault;
 use super::probe::{
-    self, PROBE, STRAGGLER_BOUND, STRAGGLER_PACE, at, batch, mark, ms, router, sees_fenced, straggle,
+    self, PROBE, STRAGGLER_BOUND, STRAGGLER_PAUSE, at, batch, mark, ms, router, sees_fenced, straggle,
 };
 use super::{Run, Stage, note};
 use crate::disk::{Disk, FileSystem};
@@ -113,7 +113,7 @@ impl Trio {
             let commits = |op: &Op| op.steps.iter().any(|s| matches!(s, Step::Commit { .. }));
             board.done_since(before, commits) >= 2
         })?;
-        wait::pass(STRAGGLER_BOUND + STRAGGLER_PACE)
+        wait::pass(STRAGGLER_BOUND + STRAGGLER_PAUSE)
     }
 
     /// Of several, the first one leads a partition that is written to.

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Between two operations, so that a history can be judged quickly.
-const PACE: Duration = Duration::from_millis(3);
+const PAUSE: Duration = Duration::from_millis(3);
 /// Once nothing goes wrong any more, everything must work within it.
 const HEAL_BOUND: Duration = Duration::from_secs(20);
 /// Without anything new the last polls have come to a stop.
@@ -96,7 +96,7 @@ impl<'a> Worker<'a> {
     pub fn run(&mut self) {
         while !self.board.stopped() {
             self.turn();
-            wait::pause(PACE);
+            wait::pause(PAUSE);
         }
     }
 

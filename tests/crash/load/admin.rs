@@ -40,7 +40,7 @@ pub struct Admin {
 }
 
 /// Between two steps, so that the number of topics stays small.
-const PACE: Duration = Duration::from_millis(60);
+const PAUSE: Duration = Duration::from_millis(60);
 
 impl Admin {
     pub fn new(prefix: &str, rng: Rng) -> Admin {
@@ -172,7 +172,7 @@ impl Worker for Admin {
             };
             self.repeated = result.is_err();
             result?;
-            wait::pause(PACE);
+            wait::pause(PAUSE);
         }
     }
 }

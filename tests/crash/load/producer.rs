@@ -68,7 +68,7 @@ pub struct Producer {
     queue: VecDeque<Pending>,
     notes: Vec<Note>,
     /// Most bytes a second, so that checking stays quick.
-    pace: u64,
+    rate: u64,
     /// Bytes made in this life of the broker.
     spent: u64,
 }
@@ -85,7 +85,7 @@ impl Producer {
             next: vec![Next::default(); partitions as usize],
             queue: VecDeque::new(),
             notes: Vec::new(),
-            pace: 3 << 20,
+            rate: 3 << 20,
             spent: 0,
         };
         if kind == Kind::Idempotent {
@@ -95,13 +95,13 @@ impl Producer {
     }
 
     /// Writes until it is refused.
-    pub fn without_pace(&mut self) {
-        self.pace = u64::MAX;
+    pub fn without_rate_limit(&mut self) {
+        self.rate = u64::MAX;
     }
 
     fn may_make(&self, phase: &Phase) -> bool {
         let ms = phase.elapsed().as_millis() as u64;
-        !phase.draining() && self.spent < (self.pace / 1000).saturating_mul(ms).saturating_add(256 << 10)
+        !phase.draining() && self.spent < (self.rate / 1000).saturating_mul(ms).saturating_add(256 << 10)
     }
 
     fn promise_gapless(&mut self) {

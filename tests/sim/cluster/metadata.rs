@@ -117,7 +117,7 @@ impl World {
                     p.controller_heard_ms.set(Some(p.now().mono_ms));
                 }
                 if controller.too_slow() == Some(p.id) {
-                    p.outpaced_until.set(self.now_us() + SECOND);
+                    p.too_slow_until.set(self.now_us() + SECOND);
                 }
             }
             let contact = |id| {
@@ -132,7 +132,7 @@ impl World {
                     refused_since_ms: refused.map(|us| me.mono_ms(us)),
                     behind_at: applied.filter(|version| *version < image.version),
                     unreached,
-                    pace: self.process(m).map(|p| p.pace()).unwrap_or_default(),
+                    latencies: self.process(m).map(|p| p.latencies()).unwrap_or_default(),
                 }
             };
             let before = controller.too_slow();
@@ -141,7 +141,8 @@ impl World {
                 self.commit_at(self.now_us() + self.latency(), command);
             }
             let chosen = controller.too_slow().filter(|id| Some(*id) != before);
-            if let Some(p) = chosen.and_then(|id| self.process(machine_of(id))).filter(|p| !p.pace().is_aside)
+            if let Some(p) =
+                chosen.and_then(|id| self.process(machine_of(id))).filter(|p| !p.latencies().is_aside)
             {
                 self.log(|| format!("broker {} is too slow", p.machine));
                 if self.processes().all(|p| p.is_slow()) {
@@ -185,12 +186,12 @@ impl World {
 }
 
 impl Process {
-    fn pace(&self) -> Latencies {
+    fn latencies(&self) -> Latencies {
         let us = if self.is_slow() { SLOW_SYNC_US } else { self.w.options.sync_us };
         Latencies {
             sync_ms: Some((us / MILLI) as u32),
             turn_ms: None,
-            is_aside: self.w.now_us() < self.outpaced_until.get(),
+            is_aside: self.w.now_us() < self.too_slow_until.get(),
         }
     }
 

@@ -57,7 +57,7 @@ pub struct Running {
     pub had_disk_fault: Cell<bool>,
     pub frozen_until: Cell<u64>,
     /// A controller has told it to step aside.
-    pub outpaced_until: Cell<u64>,
+    pub too_slow_until: Cell<u64>,
     pub controller_heard_ms: Cell<Option<i64>>,
     /// For each other machine: when its newest request was sent, its newest connection for fetches, and whether
     /// this process fetches from it.
@@ -249,7 +249,7 @@ impl Process {
             let own = self.dir.health.trouble().filter(|t| *t != Trouble::Outpaced);
             self.dir
                 .health
-                .set_trouble(own.or((w.now_us() < self.outpaced_until.get()).then_some(Trouble::Outpaced)));
+                .set_trouble(own.or((w.now_us() < self.too_slow_until.get()).then_some(Trouble::Outpaced)));
             self.tick();
         }
     }
@@ -310,12 +310,13 @@ impl Process {
     /// The dir's thread. Other tasks run during each of its syncs.
     async fn serve_dir(self: Rc<Process>) {
         let (w, queue) = (&self.w, &self.dir.queue);
-        let mut pace = CheckpointTimer::new(Duration::from_micros(w.options.checkpoint_us), 64 << 20);
+        let mut checkpoint_timer =
+            CheckpointTimer::new(Duration::from_micros(w.options.checkpoint_us), 64 << 20);
         loop {
             self.is_turning.set(true);
             w.syncing.set(Some(self.clone()));
             let now = || Duration::from_micros(w.now_us() - self.started_us);
-            let has_stopped = self.dir.step(&mut pace, &now, queue.take());
+            let has_stopped = self.dir.step(&mut checkpoint_timer, &now, queue.take());
             w.syncing.set(None);
             self.is_turning.set(false);
             if has_stopped {

@@ -113,7 +113,7 @@ pub struct Node {
     pub parts: Vec<Arc<Replica>>,
     pub coordinator: RefCell<Coordinator<u64>>,
     pub calls: RefCell<BTreeMap<u64, CallInfo>>,
-    pace: RefCell<Option<CheckpointTimer>>,
+    checkpoint_timer: RefCell<Option<CheckpointTimer>>,
     parked: RefCell<BTreeMap<u64, Parked>>,
     /// Acks under way: (partition, what must be below the high watermark).
     waiting: RefCell<BTreeMap<u64, (usize, i64)>>,
@@ -233,7 +233,7 @@ impl Node {
         let mut config =
             GroupConfig { initial_rebalance_delay_ms: w.options.initial_delay_ms, ..GroupConfig::default() };
         config.consumer.session_timeout_ms = w.options.session_ms;
-        let pace =
+        let checkpoint_timer =
             CheckpointTimer::new(Duration::from_micros(w.options.checkpoint_us), w.options.checkpoint_bytes);
         let node = Node {
             incarnation,
@@ -243,7 +243,7 @@ impl Node {
             parts,
             coordinator: RefCell::new(Coordinator::new(config, OFFSETS, 1 << 30)),
             calls: RefCell::default(),
-            pace: RefCell::new(Some(pace)),
+            checkpoint_timer: RefCell::new(Some(checkpoint_timer)),
             parked: RefCell::default(),
             waiting: RefCell::default(),
             blocked: RefCell::default(),
@@ -301,11 +301,11 @@ impl Node {
     /// One turn of the dir's thread.
     pub fn turn(&self, w: &World) {
         let round = self.dir.queue.take();
-        let Some(mut pace) = self.pace.take() else { return };
+        let Some(mut checkpoint_timer) = self.checkpoint_timer.take() else { return };
         let started = self.started_us;
         let now = || Duration::from_micros(world().now_us() - started);
-        self.dir.step(&mut pace, &now, round);
-        self.pace.replace(Some(pace));
+        self.dir.step(&mut checkpoint_timer, &now, round);
+        self.checkpoint_timer.replace(Some(checkpoint_timer));
         self.note_listed();
         w.note(&[self.disk.calls()]);
     }

@@ -66,7 +66,7 @@ pub struct Contact {
     pub behind_at: Option<u64>,
     /// The brokers that it says it cannot reach.
     pub unreached: Vec<BrokerId>,
-    pub pace: Latencies,
+    pub latencies: Latencies,
 }
 
 /// One state of one incarnation of a broker, and when this controller first saw it.
@@ -130,10 +130,10 @@ impl Controller {
         }
         let (me, incarnation) = self.me;
         let own = || {
-            let Contact { unreached, pace, .. } = contact(me);
-            Contact { heard: Some((incarnation, now_ms)), unreached, pace, ..Contact::default() }
+            let Contact { unreached, latencies, .. } = contact(me);
+            Contact { heard: Some((incarnation, now_ms)), unreached, latencies, ..Contact::default() }
         };
-        let (mut commands, mut steady, mut paces) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
+        let (mut commands, mut steady, mut latencies) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         for (id, broker) in image.registered() {
             let contact = if id == me { own() } else { contact(id) };
             commands.extend(self.judge(now_ms, id, broker, &contact));
@@ -141,13 +141,13 @@ impl Controller {
             let is_settled = |w: &Watched| now_ms - w.since_ms >= self.settings.session_timeout_ms;
             let is_heard =
                 contact.heard.is_some_and(|(who, ms)| who == broker.incarnation && now_ms - ms < FRESH_MS);
-            paces.extend((broker.is_live() && is_heard).then_some((id, contact.pace)));
+            latencies.extend((broker.is_live() && is_heard).then_some((id, contact.latencies)));
             if broker.is_live() && is_heard && self.watched.get(&id).is_some_and(is_settled) {
                 steady.insert(id, contact.unreached);
             }
         }
         if let Some(patience_ms) = self.settings.slow_ms {
-            self.slow.tick(now_ms, patience_ms, &paces);
+            self.slow.tick(now_ms, patience_ms, &latencies);
         }
         let reported = steady.iter().flat_map(|(a, unreached)| unreached.iter().map(|b| (*a, *b)));
         commands.extend(self.links.tick(now_ms, me, image, reported.filter(|(_, b)| steady.contains_key(b))));

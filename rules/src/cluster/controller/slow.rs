@@ -46,13 +46,13 @@ fn median(all: impl Iterator<Item = u32>) -> Option<u32> {
     all.get(all.len() / 2).copied()
 }
 
-fn is_slow(id: BrokerId, paces: &BTreeMap<BrokerId, Latencies>) -> bool {
+fn is_slow(id: BrokerId, latencies: &BTreeMap<BrokerId, Latencies>) -> bool {
     let by = |of: fn(&Latencies) -> Option<u32>| {
-        let others = median(paces.iter().filter(|(other, _)| **other != id).filter_map(|(_, p)| of(p)));
+        let others = median(latencies.iter().filter(|(other, _)| **other != id).filter_map(|(_, p)| of(p)));
         let is_worse = |(own, others): (u32, u32)| {
             own > SLOW_MS && (own > others.saturating_mul(TIMES) || wrong::is(Rule::SlowAmongSlowStepsAside))
         };
-        paces.get(&id).and_then(of).zip(others).is_some_and(is_worse)
+        latencies.get(&id).and_then(of).zip(others).is_some_and(is_worse)
     };
     by(|p| p.sync_ms) || by(|p| p.turn_ms)
 }
@@ -71,11 +71,11 @@ impl Slow {
         self.aside
     }
 
-    /// `paces` has the latencies of the live brokers that are heard. A slow broker steps aside after `patience_ms`, and returns
+    /// `latencies` are those of the live brokers that are heard. A slow broker steps aside after `patience_ms`, and returns
     /// after half as long.
-    pub(super) fn tick(&mut self, now_ms: i64, patience_ms: i64, paces: &BTreeMap<BrokerId, Latencies>) {
+    pub(super) fn tick(&mut self, now_ms: i64, patience_ms: i64, latencies: &BTreeMap<BrokerId, Latencies>) {
         let since = |id: &BrokerId| (*id, self.since_ms.get(id).copied().unwrap_or(now_ms));
-        self.since_ms = paces.keys().filter(|id| is_slow(**id, paces)).map(since).collect();
+        self.since_ms = latencies.keys().filter(|id| is_slow(**id, latencies)).map(since).collect();
         self.records.retain(|_, (_, slow_ms)| now_ms - *slow_ms < FORGIVEN_MS);
         if let Some((id, (before, slow_ms))) =
             self.aside.and_then(|id| Some((id, self.records.get_mut(&id)?)))
@@ -88,7 +88,7 @@ impl Slow {
             }
         }
         // A broker that an earlier controller has set aside.
-        let inherited = paces.iter().find(|(id, p)| p.is_aside && !self.records.contains_key(id));
+        let inherited = latencies.iter().find(|(id, p)| p.is_aside && !self.records.contains_key(id));
         let due = || self.since_ms.iter().find(|(_, ms)| now_ms - **ms >= patience_ms).map(|(id, _)| *id);
         self.aside = inherited.map(|(id, _)| *id).or_else(due);
         if let Some(id) = self.aside {
@@ -113,11 +113,11 @@ mod tests {
     fn run(
         s: &mut Slow,
         seconds: std::ops::Range<i64>,
-        paces: &BTreeMap<BrokerId, Latencies>,
+        latencies: &BTreeMap<BrokerId, Latencies>,
     ) -> Vec<(i64, Option<i32>)> {
         let tick = |second: i64| {
             let before = s.aside();
-            s.tick(second * 1_000, 60_000, paces);
+            s.tick(second * 1_000, 60_000, latencies);
             (s.aside() != before).then(|| (second, s.aside().map(|id| id.0)))
         };
         seconds.filter_map(tick).collect()
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn only_one_that_is_slow_beside_the_others_and_only_one_at_a_time() {
-        let chosen = |paces| run(&mut Slow::default(), 0..300, &paces);
+        let chosen = |latencies| run(&mut Slow::default(), 0..300, &latencies);
         for ms in [[300, 300, 300], [300, 300, 2], [100, 1, 1], [300, 30, 2]] {
             assert_eq!(chosen(syncs(ms)), [], "{ms:?}");
         }
@@ -150,9 +150,9 @@ mod tests {
 
     #[test]
     fn the_next_controller_keeps_it_aside_and_lets_it_return_once() {
-        let mut paces = syncs([2, 2, 2]);
-        paces.entry(BrokerId(3)).or_default().is_aside = true;
-        assert_eq!(run(&mut Slow::default(), 0..100, &paces), [(0, Some(3)), (30, None)]);
+        let mut latencies = syncs([2, 2, 2]);
+        latencies.entry(BrokerId(3)).or_default().is_aside = true;
+        assert_eq!(run(&mut Slow::default(), 0..100, &latencies), [(0, Some(3)), (30, None)]);
     }
 
     #[test]

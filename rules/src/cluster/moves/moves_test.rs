@@ -169,7 +169,7 @@ fn a_drain_that_cannot_end_is_refused_with_the_reason() {
 }
 
 #[test]
-fn brokers_of_one_machine_share_the_pace_unless_copies_are_lacking() {
+fn brokers_of_one_machine_share_the_rate_unless_copies_are_lacking() {
     // Broker 5 is on another machine.
     let mut image = cluster(&["", "", "", "", "far"]);
     let beside = |image: &Image| [2, 3, 5].map(|n| copying_beside(image, BrokerId(n), |b| b.rack.is_none()));

@@ -153,11 +153,12 @@ impl Produced {
     }
 
     /// How many of the bytes `copied` from a response the throttle applies to. `counter` is negative if the response has none.
-    pub fn backlog(&mut self, pace: &Throttle, copied: u64, counter: i32, now_ms: i64) -> u64 {
+    pub fn backlog(&mut self, throttle: &Throttle, copied: u64, counter: i32, now_ms: i64) -> u64 {
         if counter < 0 {
             return copied;
         }
-        let until_ms = pace.time_of(pace.cost(copied)).saturating_mul(2).saturating_add(now_ms + STANDING_MS);
+        let until_ms =
+            throttle.time_of(throttle.cost(copied)).saturating_mul(2).saturating_add(now_ms + STANDING_MS);
         // What was produced while this partition waited for others is backlog, or hours of it would be copied at full speed.
         let before = self.last.replace((counter, until_ms)).filter(|(_, until_ms)| now_ms <= *until_ms);
         self.lately = before.map_or(0, |(before, _)| (counter - before) & i32::MAX) as u32;
@@ -197,12 +198,12 @@ mod tests {
     #[test]
     fn batches_of_any_size_keep_the_rate() {
         for batch in [1, 900, 50_000] {
-            let (mut pace, mut now_ms, mut sent) = (Throttle::default(), 7_000, 0);
-            pace.set(Some(10_000), now_ms);
+            let (mut throttle, mut now_ms, mut sent) = (Throttle::default(), 7_000, 0);
+            throttle.set(Some(10_000), now_ms);
             while now_ms < 107_000 {
-                match pace.room(now_ms) {
+                match throttle.room(now_ms) {
                     Ok(room) => {
-                        pace.count(room.max(batch) as u64, now_ms);
+                        throttle.count(room.max(batch) as u64, now_ms);
                         sent += room.max(batch);
                     }
                     Err(ms) => now_ms += ms,
@@ -215,62 +216,62 @@ mod tests {
     #[test]
     fn a_shared_rate_makes_turns_rarer_and_no_smaller() {
         let turn = |others| {
-            let mut pace = Throttle::default();
-            pace.set(Some(256_000), 0);
-            pace.share_with(others);
-            let piece = pace.room(0);
-            pace.count(2_560, 0);
-            (piece, pace.step(), pace.room(0))
+            let mut throttle = Throttle::default();
+            throttle.set(Some(256_000), 0);
+            throttle.share_with(others);
+            let piece = throttle.room(0);
+            throttle.count(2_560, 0);
+            (piece, throttle.step(), throttle.room(0))
         };
         assert_eq!([0, 2].map(turn), [10, 30].map(|ms| (Ok(2_048), Some(1_000), Err(ms))));
     }
 
     #[test]
     fn a_pause_saves_little_and_a_new_rate_counts_at_once() {
-        let mut pace = Throttle::default();
-        assert_eq!(pace.room(0), Ok(i64::MAX));
-        pace.count(1 << 40, 0);
-        pace.set(Some(1_000), 0);
-        pace.count(1_100, 60_000);
-        assert_eq!(pace.room(60_000), Err(1_000));
-        pace.set(Some(100_000), 60_000);
-        assert_eq!((pace.room(60_000), pace.room(60_010)), (Err(10), Ok(800)));
-        assert_eq!((pace.room(60_020), pace.room(61_000)), (Ok(1_000), Ok(2_000)));
-        pace.set(Some(0), 61_000);
-        assert_eq!(pace.room(i64::MAX), Err(i64::MAX));
-        pace.set(Some(i64::MAX), 0);
-        assert!(pace.room(i64::MAX).is_ok());
+        let mut throttle = Throttle::default();
+        assert_eq!(throttle.room(0), Ok(i64::MAX));
+        throttle.count(1 << 40, 0);
+        throttle.set(Some(1_000), 0);
+        throttle.count(1_100, 60_000);
+        assert_eq!(throttle.room(60_000), Err(1_000));
+        throttle.set(Some(100_000), 60_000);
+        assert_eq!((throttle.room(60_000), throttle.room(60_010)), (Err(10), Ok(800)));
+        assert_eq!((throttle.room(60_020), throttle.room(61_000)), (Ok(1_000), Ok(2_000)));
+        throttle.set(Some(0), 61_000);
+        assert_eq!(throttle.room(i64::MAX), Err(i64::MAX));
+        throttle.set(Some(i64::MAX), 0);
+        assert!(throttle.room(i64::MAX).is_ok());
     }
 
     fn at_rate(rate: i64) -> Throttle {
-        let mut pace = Throttle::default();
-        pace.set(Some(rate), 0);
-        pace
+        let mut throttle = Throttle::default();
+        throttle.set(Some(rate), 0);
+        throttle
     }
 
     #[test]
     fn a_turn_keeps_others_waiting_until_it_is_counted_or_overdue() {
-        let mut pace = at_rate(10_000);
-        pace.begin_turn(1 << 20, 500);
-        assert_eq!((pace.room(505), pace.room(520).is_ok()), (Err(15), true));
-        pace.begin_turn(30, 600);
-        assert_eq!(pace.room(600), Err(3), "no longer than the largest piece takes");
-        pace.end_turn(30, BrokerId(1), 601);
-        assert!(pace.room(601).is_ok());
-        pace.end_turn(1 << 30, BrokerId(1), 601);
-        pace.set(Some(i64::MAX), 601);
-        assert!(pace.room(602).is_ok(), "a new rate counts at once");
+        let mut throttle = at_rate(10_000);
+        throttle.begin_turn(1 << 20, 500);
+        assert_eq!((throttle.room(505), throttle.room(520).is_ok()), (Err(15), true));
+        throttle.begin_turn(30, 600);
+        assert_eq!(throttle.room(600), Err(3), "no longer than the largest piece takes");
+        throttle.end_turn(30, BrokerId(1), 601);
+        assert!(throttle.room(601).is_ok());
+        throttle.end_turn(1 << 30, BrokerId(1), 601);
+        throttle.set(Some(i64::MAX), 601);
+        assert!(throttle.room(602).is_ok(), "a new rate counts at once");
     }
 
     #[test]
     fn brokers_that_begin_together_fall_out_of_step_and_keep_the_rate() {
         let turns = |id| {
-            let (mut pace, mut now_ms, mut turns) = (at_rate(32_000), 0, BTreeSet::new());
+            let (mut throttle, mut now_ms, mut turns) = (at_rate(32_000), 0, BTreeSet::new());
             while now_ms < 32_000 {
-                match pace.room(now_ms) {
+                match throttle.room(now_ms) {
                     Ok(_) => {
                         turns.insert(now_ms);
-                        pace.end_turn(1_024, BrokerId(id), now_ms);
+                        throttle.end_turn(1_024, BrokerId(id), now_ms);
                     }
                     Err(ms) => now_ms += ms,
                 }
@@ -284,9 +285,9 @@ mod tests {
 
     #[test]
     fn what_is_produced_meanwhile_is_free() {
-        let (pace, mut produced) = (at_rate(10_000), Produced::default());
+        let (throttle, mut produced) = (at_rate(10_000), Produced::default());
         let mut counted = |copied, appended: u64, now_ms| {
-            let bytes = produced.backlog(&pace, copied, counter((1 << 32) - 500 + appended), now_ms);
+            let bytes = produced.backlog(&throttle, copied, counter((1 << 32) - 500 + appended), now_ms);
             (bytes, produced.is_owed(), produced.extra())
         };
         assert_eq!([counted(1_000, 0, 0), counted(1_000, 400, 100)], [(1_000, false, 0), (600, false, 800)]);
@@ -301,17 +302,17 @@ mod tests {
             (10, false, 0),
             "but not what came while others had their turns"
         );
-        assert_eq!(produced.backlog(&pace, 7, -1, 7_306), 7);
+        assert_eq!(produced.backlog(&throttle, 7, -1, 7_306), 7);
     }
 
     #[test]
     fn the_longer_pause_of_a_shared_rate_is_no_wait_for_other_partitions() {
         let counted = |others| {
-            let (mut pace, mut produced) = (at_rate(10_000), Produced::default());
-            pace.share_with(others);
-            produced.backlog(&pace, 10_000, 0, 0);
+            let (mut throttle, mut produced) = (at_rate(10_000), Produced::default());
+            throttle.share_with(others);
+            produced.backlog(&throttle, 10_000, 0, 0);
             // A third of the rate gives those bytes 3 s.
-            produced.backlog(&pace, 10_000, 4_000, 3_100)
+            produced.backlog(&throttle, 10_000, 4_000, 3_100)
         };
         assert_eq!([0, 2].map(counted), [10_000, 6_000]);
     }
