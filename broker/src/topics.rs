@@ -30,18 +30,18 @@ pub fn is_internal(topic: &str) -> bool {
 }
 
 /// Where a partition is, seen from this broker.
-pub enum Place {
+pub enum PartitionLocation {
     /// A replica is here, in any role.
     Here(Arc<Replica>),
     /// No replica is here. The value is the leader, if there is one.
     At(Option<BrokerId>),
 }
 
-impl Place {
+impl PartitionLocation {
     fn local(&self) -> Option<&Arc<Replica>> {
         match self {
-            Place::Here(replica) => Some(replica),
-            Place::At(_) => None,
+            PartitionLocation::Here(replica) => Some(replica),
+            PartitionLocation::At(_) => None,
         }
     }
 }
@@ -58,17 +58,18 @@ pub struct TopicEntry {
     pub counters: Arc<TopicCounters>,
     /// Replicas, leader and ISR of each partition.
     pub state: Arc<metadata::Topic>,
-    places: Vec<Place>,
+    locations: Vec<PartitionLocation>,
 }
 
-fn places(state: &metadata::Topic, locals: Vec<Arc<Replica>>) -> Vec<Place> {
-    let mut places: Vec<Place> = state.partitions.iter().map(|p| Place::At(p.led_by())).collect();
+fn locations(state: &metadata::Topic, locals: Vec<Arc<Replica>>) -> Vec<PartitionLocation> {
+    let mut locations: Vec<PartitionLocation> =
+        state.partitions.iter().map(|p| PartitionLocation::At(p.led_by())).collect();
     for replica in locals {
-        if let Some(place) = places.get_mut(replica.id.partition.0 as usize) {
-            *place = Place::Here(replica);
+        if let Some(location) = locations.get_mut(replica.id.partition.0 as usize) {
+            *location = PartitionLocation::Here(replica);
         }
     }
-    places
+    locations
 }
 
 impl TopicEntry {
@@ -83,7 +84,7 @@ impl TopicEntry {
             config: Arc::new(ArcSwap::from_pointee(config)),
             counters: Arc::default(),
             state: state.clone(),
-            places: places(state, locals),
+            locations: locations(state, locals),
         }
     }
 
@@ -97,39 +98,39 @@ impl TopicEntry {
             config: self.config.clone(),
             counters: self.counters.clone(),
             state: state.clone(),
-            places: places(state, locals),
+            locations: locations(state, locals),
         }
     }
 
     /// The number of partitions, wherever they are.
     pub fn count(&self) -> i32 {
-        self.places.len() as i32
+        self.locations.len() as i32
     }
 
     /// True if the partition exists, on whichever broker.
     pub fn has(&self, index: i32) -> bool {
-        self.place(index).is_some()
+        self.location(index).is_some()
     }
 
     /// `None` if the topic has no such partition.
-    pub fn place(&self, index: i32) -> Option<&Place> {
-        self.places.get(usize::try_from(index).ok()?)
+    pub fn location(&self, index: i32) -> Option<&PartitionLocation> {
+        self.locations.get(usize::try_from(index).ok()?)
     }
 
     /// The replica on this broker, in any role. `None` does not mean that the partition is gone.
     pub fn local(&self, index: i32) -> Option<&Arc<Replica>> {
-        self.place(index)?.local()
+        self.location(index)?.local()
     }
 
     /// The replicas on this broker by ascending partition. There may be gaps between them.
     pub fn locals(&self) -> impl Iterator<Item = &Arc<Replica>> {
-        self.places.iter().filter_map(Place::local)
+        self.locations.iter().filter_map(PartitionLocation::local)
     }
 
     /// As `local`, with what a client is told otherwise: UNKNOWN_TOPIC_OR_PARTITION or NOT_LEADER_OR_FOLLOWER.
     pub fn replica(&self, index: i32) -> Result<&Arc<Replica>, ErrorCode> {
-        let place = self.place(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-        place.local().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+        let location = self.location(index).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+        location.local().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
     }
 
     /// As `replica`, and NOT_LEADER_OR_FOLLOWER unless it leads at this moment.

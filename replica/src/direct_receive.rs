@@ -30,16 +30,16 @@ pub enum Room<'a> {
 pub type BufferFor<'a> = &'a mut (dyn FnMut(TopicPartition, usize) -> Option<Buffer> + Send);
 
 /// The state of receiving one response.
-pub struct Arrival<'a> {
+pub struct IncomingResponse<'a> {
     buffer_for: BufferFor<'a>,
     walk: Walk,
     /// Records that were taken out: their partition's position in the response, their buffer, and the bytes received so far.
     apart: Vec<(usize, Buffer, usize)>,
 }
 
-impl<'a> Arrival<'a> {
-    pub fn new(buffer_for: BufferFor<'a>) -> Arrival<'a> {
-        Arrival { buffer_for, walk: Walk::default(), apart: Vec::new() }
+impl<'a> IncomingResponse<'a> {
+    pub fn new(buffer_for: BufferFor<'a>) -> IncomingResponse<'a> {
+        IncomingResponse { buffer_for, walk: Walk::default(), apart: Vec::new() }
     }
 
     /// Takes large records out of `input`, which begins with the frame's length. The frame is whole when `input` has as much as

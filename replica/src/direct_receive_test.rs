@@ -43,10 +43,10 @@ fn frame_of(response: &FetchResponse, version: i16) -> Vec<u8> {
 }
 
 /// Reads at most `each` bytes at a time until the frame is whole or `sent` ends; gives the input.
-fn read(arrival: &mut Arrival<'_>, mut input: BytesMut, mut sent: &[u8], each: usize) -> BytesMut {
+fn read(incoming: &mut IncomingResponse<'_>, mut input: BytesMut, mut sent: &[u8], each: usize) -> BytesMut {
     loop {
         let most = sent.len().min(each);
-        let n = match arrival.room(&mut input) {
+        let n = match incoming.room(&mut input) {
             _ if sent.is_empty() => return input,
             Room::Input(room) => {
                 input.extend_from_slice(&sent[..most.min(room)]);
@@ -55,7 +55,7 @@ fn read(arrival: &mut Arrival<'_>, mut input: BytesMut, mut sent: &[u8], each: u
             Room::Apart(room) => {
                 let n = most.min(room.len());
                 room[..n].copy_from_slice(&sent[..n]);
-                arrival.received(n);
+                incoming.received(n);
                 n
             }
         };
@@ -74,13 +74,13 @@ fn large_records_land_in_their_buffers_and_the_answer_stays_the_same() {
             asked.push((id.topic.0.0[0], id.partition.0, len));
             Buffer::new(100 + id.partition.0 as u64, len).filter(|_| id.partition.0 != 7)
         };
-        let (mut arrival, (first, rest)) =
-            (Arrival::new(&mut buffer_for), frame.split_at(at_once.min(frame.len())));
-        let mut input = read(&mut arrival, first.into(), rest, each).freeze();
+        let (mut incoming, (first, rest)) =
+            (IncomingResponse::new(&mut buffer_for), frame.split_at(at_once.min(frame.len())));
+        let mut input = read(&mut incoming, first.into(), rest, each).freeze();
         let len = input.get_u32() as usize;
         assert_eq!((&input[len..], len / LARGE), (&b"next"[..], 2), "{at_once} {each}");
         let mut got = FetchResponse::decode(&mut Reader::new(&input.slice(5..len)), version).unwrap();
-        arrival.complete(&mut got);
+        incoming.complete(&mut got);
         assert!(got == sent, "{at_once} {each}");
         assert_eq!(
             got.responses[1].partitions[3].records.as_ref().unwrap().bytes().as_ptr().addr() % 4096,
@@ -98,7 +98,8 @@ fn a_damaged_frame_is_read_to_its_end_and_no_further() {
         let mut frame = [&whole[..], b"next"].concat();
         frame[at] = byte;
         let mut buffer_for = |_, len| Buffer::new(0, len);
-        let mut input = read(&mut Arrival::new(&mut buffer_for), BytesMut::new(), &frame, usize::MAX);
+        let mut input =
+            read(&mut IncomingResponse::new(&mut buffer_for), BytesMut::new(), &frame, usize::MAX);
         let len = input.get_u32() as usize;
         assert_eq!(&input[len..], b"next", "{byte} at {at}");
     }

@@ -72,7 +72,7 @@ impl fmt::Display for BrokenSession {
 impl std::error::Error for BrokenSession {}
 
 /// What the partitions of a session share with it.
-pub(crate) struct Link {
+pub(crate) struct SessionInbox {
     pub follower: BrokerId,
     heard_ms: AtomicI64,
     /// Partitions with news that end a wait.
@@ -81,7 +81,7 @@ pub(crate) struct Link {
     noted: Mutex<BTreeSet<TopicPartition>>,
 }
 
-impl Link {
+impl SessionInbox {
     /// True if the session must be woken.
     pub fn call(&self, id: TopicPartition) -> bool {
         let mut called = self.called.lock();
@@ -174,7 +174,7 @@ impl<D: Disk, W: Wake> Slot<D, W> {
 
 pub struct Session<D: Disk, W: Wake> {
     replicas: Arc<Replicas<D, W>>,
-    link: Arc<Link>,
+    inbox: Arc<SessionInbox>,
     token: W::Fetch,
     watch: usize,
     slots: BTreeMap<TopicPartition, Slot<D, W>>,
@@ -199,7 +199,7 @@ pub struct Session<D: Disk, W: Wake> {
 impl<D: Disk, W: Wake> Session<D, W> {
     /// `follower` is the broker that the connection has proved to be. `token` is woken when a poll may have something.
     pub fn new(replicas: Arc<Replicas<D, W>>, follower: BrokerId, token: W::Fetch) -> Session<D, W> {
-        let link = Link {
+        let inbox = SessionInbox {
             follower,
             heard_ms: AtomicI64::new(i64::MIN),
             called: Mutex::default(),
@@ -208,7 +208,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
         Session {
             watch: replicas.watch(token.clone()),
             replicas,
-            link: Arc::new(link),
+            inbox: Arc::new(inbox),
             token,
             slots: BTreeMap::new(),
             postponed: Vec::new(),
@@ -226,7 +226,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
 
     /// Takes a request; `poll` gives its response.
     pub fn begin(&mut self, now: Now, request: &FetchRequest) -> Result<(), BrokenSession> {
-        let (follower, named) = (self.link.follower.0, request.replica_state.replica_id);
+        let (follower, named) = (self.inbox.follower.0, request.replica_state.replica_id);
         if named != follower {
             return Err(BrokenSession(format!(
                 "broker {follower} sent a fetch in the name of broker {named}"
@@ -251,7 +251,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
             }
         }
         // Use the time of the last response, because the request may have waited in the socket while this process was frozen.
-        self.link.heard_ms.store(self.answered_ms, Ordering::Release);
+        self.inbox.heard_ms.store(self.answered_ms, Ordering::Release);
         Ok(())
     }
 
@@ -268,15 +268,15 @@ impl<D: Disk, W: Wake> Session<D, W> {
             old.filter(|s| s.asked.current_leader_epoch == asked.current_leader_epoch).and_then(|s| s.told);
         let partition = old.map(|s| s.partition.clone()).or_else(|| self.replicas.get(id));
         let partition = partition.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-        let agreement = Some(partition.fetched(now, (&self.link, &self.token), broker_epoch, asked)?);
+        let agreement = Some(partition.fetched(now, (&self.inbox, &self.token), broker_epoch, asked)?);
         self.slots.insert(id, Slot { partition, asked: asked.clone(), agreement, told, held });
-        self.link.call(id);
+        self.inbox.call(id);
         Ok(())
     }
 
     fn forget(&mut self, id: TopicPartition) {
         if let Some(slot) = self.slots.remove(&id) {
-            slot.partition.detach(&self.link);
+            slot.partition.detach(&self.inbox);
         }
     }
 
@@ -301,7 +301,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
     pub fn poll(&mut self, now: Now) -> Option<Served> {
         self.resume_ms = None;
         let deadline_ms = self.deadline_ms()?;
-        let mut called = std::mem::take(&mut *self.link.called.lock());
+        let mut called = std::mem::take(&mut *self.inbox.called.lock());
         for id in std::mem::take(&mut self.postponed) {
             called.remove(&id);
             self.look_at(now, id, false);
@@ -310,7 +310,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
         if self.out.response.responses.is_empty() && now.mono_ms < deadline_ms {
             return None;
         }
-        let mut noted = std::mem::take(&mut *self.link.noted.lock());
+        let mut noted = std::mem::take(&mut *self.inbox.noted.lock());
         for id in &self.postponed {
             noted.remove(id);
         }
@@ -338,7 +338,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
             held.data = refusal(id, ErrorCode::KAFKA_STORAGE_ERROR);
             Slice::Bytes(Bytes::new())
         }));
-        self.link.call(id);
+        self.inbox.call(id);
     }
 
     /// How long the follower took to ask again.
@@ -384,7 +384,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
             return self.postponed.push(id);
         }
         let mut max = self.room.min(slot.asked.partition_max_bytes.max(0) as u32);
-        let is_throttled = slot.partition.is_throttled(self.replicas.identity().0, self.link.follower);
+        let is_throttled = slot.partition.is_throttled(self.replicas.identity().0, self.inbox.follower);
         let throttle = &self.replicas.throttles.leader;
         if is_throttled && slot.asked.fetch_offset < slot.partition.ends().log_end {
             match throttle.lock().room(now.mono_ms) {
@@ -396,7 +396,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
             }
         }
         let (data, slice) = match slot.partition.offer(
-            self.link.follower,
+            self.inbox.follower,
             &slot.asked,
             agreement,
             max,
@@ -409,7 +409,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
         let is_plain = agreement == Agreement::Agrees && data.error_code == 0;
         match slot.told.filter(|(start, _)| is_plain && slice.is_none() && *start == data.log_start_offset) {
             Some((_, high_watermark)) if high_watermark == data.high_watermark => return,
-            Some(_) if !is_leaving && !is_prompt(&slot.asked) => return self.link.note(id),
+            Some(_) if !is_leaving && !is_prompt(&slot.asked) => return self.inbox.note(id),
             _ => {}
         }
         let bytes = slice.as_ref().map_or(0, |s| s.len() as u32);
@@ -418,7 +418,7 @@ impl<D: Disk, W: Wake> Session<D, W> {
         }
         if let Some(cold) = slice.as_ref().filter(|s| !(self.is_resident)(s)) {
             if self.loads_begun - self.loads_ended < LOADS_MAX
-                && !slot.partition.is_member(self.link.follower)
+                && !slot.partition.is_member(self.inbox.follower)
             {
                 self.loads_begun += 1;
                 let ticket = Ticket(id, self.loads_begun);
@@ -440,6 +440,6 @@ impl<D: Disk, W: Wake> Session<D, W> {
 impl<D: Disk, W: Wake> Drop for Session<D, W> {
     fn drop(&mut self) {
         self.replicas.unwatch(self.watch);
-        self.slots.values().for_each(|s| s.partition.detach(&self.link));
+        self.slots.values().for_each(|s| s.partition.detach(&self.inbox));
     }
 }

@@ -365,7 +365,7 @@ fn compaction_waits_for_the_lake() {
     writer.stop(broker);
 }
 
-/// `sweep_and_tidy` that does not ask `rebuild::needed`: a rebuild that goes on after a day would put files into the table that
+/// `sweep_and_merge` that does not ask `rebuild::needed`: a rebuild that goes on after a day would put files into the table that
 /// are gone, and the log may have their rows no more.
 #[test]
 fn what_a_stopped_rebuild_has_made_is_not_swept() {
@@ -429,7 +429,7 @@ fn what_a_stopped_rebuild_has_made_is_not_swept() {
     writer.stop(broker);
 }
 
-/// `sweep_and_tidy` that leaves the table of dead letters out: what its merges replace would stay for ever.
+/// `sweep_and_merge` that leaves the table of dead letters out: what its merges replace would stay for ever.
 #[test]
 fn replaced_files_of_dead_letters_are_swept() {
     let writer = SoleWriter::new();

@@ -13,8 +13,8 @@ use rustix::fs::{CWD, FileType, Mode};
 
 pub const WITH_LAKE: [&str; 2] = ["lake.mode=copy", "lake.pause.free.percent=0"];
 
-/// The seats of a broker that this process starts. The process gets the same limit on files, which a flood needs.
-fn seats() -> usize {
+/// The HTTP connection slots of a broker that this process starts. The process gets the same limit on files, which a flood needs.
+fn slots() -> usize {
     open_files::raise_files_max();
     limits::http_connections()
 }
@@ -73,7 +73,7 @@ pub fn long_series(admin: &mut Client, groups: usize) {
 
 #[test]
 fn jobs_and_requests_that_wait_take_only_their_senders_share() {
-    let (seats, s) = (seats(), Secured::start(&WITH_LAKE));
+    let (slots, s) = (slots(), Secured::start(&WITH_LAKE));
     let ((shop, metadata), admin) = (shop(&s), user(&s, "admin"));
     // Whoever opens a pipe without a writer waits for ever, as for a store that is away.
     rustix::fs::mknodat(CWD, s.path("pipe"), FileType::Fifo, Mode::RWXU, 0).unwrap();
@@ -86,8 +86,8 @@ fn jobs_and_requests_that_wait_take_only_their_senders_share() {
     let others = flood(&s, 1, &request(verify, &admin));
     assert_eq!(status(&others[0]), 200);
 
-    let _loads = flood(&s, seats, &request(&format!("{TABLES}/shop_1"), &shop));
-    until("half of the places are taken", || refused(&s, "requests") >= waiting + seats - seats * 3 / 8);
+    let _loads = flood(&s, slots, &request(&format!("{TABLES}/shop_1"), &shop));
+    until("half of the places are taken", || refused(&s, "requests") >= waiting + slots - slots * 3 / 8);
     let again = ask_plainly(&s, &format!("GET {TABLES}"), &shop);
     assert!(again.status == 503 && again.head.contains("retry-after: 1"), "{again:?}");
     for (path, login) in [("/healthz", ""), ("/readyz", &shop), ("/v1/config", &shop), (TABLES, &admin)] {
@@ -97,7 +97,7 @@ fn jobs_and_requests_that_wait_take_only_their_senders_share() {
 
 #[test]
 fn probes_are_served_behind_floods_of_slow_clients_from_their_own_address() {
-    let (seats, s) = (seats(), Secured::start(&[]));
+    let (slots, s) = (slots(), Secured::start(&[]));
     let bi = user(&s, "bi");
     assert_eq!(ask_plainly(&s, "GET /v1/config", &bi).status, 200);
     for (kind, text) in [
@@ -107,9 +107,9 @@ fn probes_are_served_behind_floods_of_slow_clients_from_their_own_address() {
         ("not reading", request("/v1/config", "").repeat(100)),
         ("guessing", request("/v1/config", &basic("bi", "a guess"))),
     ] {
-        let (_flood, began) = (flood(&s, 3 * seats, &text), now());
+        let (_flood, began) = (flood(&s, 3 * slots, &text), now());
         assert_eq!(ask_plainly(&s, "GET /healthz", "").status, 200);
-        println!("/healthz behind {} connections, {kind}: {:.2?}", 3 * seats, began.elapsed());
+        println!("/healthz behind {} connections, {kind}: {:.2?}", 3 * slots, began.elapsed());
         assert_eq!(ask_plainly(&s, "GET /v1/config", &bi).status, 200);
     }
     assert!(refused(&s, "connections") > 0);

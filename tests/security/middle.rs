@@ -49,15 +49,15 @@ impl Middle {
         for id in 1..=count {
             let listener =
                 runtime.block_on(TcpListener::bind((Ports::fresh().unwrap().peer.ip(), 0))).unwrap();
-            let door = match listener.local_addr().unwrap() {
+            let proxy_address = match listener.local_addr().unwrap() {
                 SocketAddr::V4(a) if seems_far => {
                     format!("127.{}:{}", a.ip().to_bits() & 0xff_ffff, a.port())
                 }
                 address => address.to_string(),
             };
-            b.set(id, &format!("advertised.peer.listener={door}"));
+            b.set(id, &format!("advertised.peer.listener={proxy_address}"));
             b.cluster[id].spec.join = first.clone();
-            first.get_or_insert(door);
+            first.get_or_insert(proxy_address);
             let (state, behind) = (state.clone(), b.cluster[id].ports.peer);
             runtime.spawn(async move {
                 while let Ok((near, _)) = listener.accept().await {

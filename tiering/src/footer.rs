@@ -1,7 +1,7 @@
 //! The Parquet footer keys that record how a data file's values were decoded into its typed columns.
 //!
 //! Invariants:
-//! - Decoding the values again with what `Made` gives yields the same columns.
+//! - Decoding the values again with what `Provenance` gives yields the same columns.
 //! - Footers of format version 1 are recognised, because that version put a value only into the first column that it fitted.
 //!
 //! Written by the conversion, kept by merges, read by `verify` and by the code that adds columns to a file.
@@ -21,13 +21,13 @@ const FORMAT: &str = "lipno.value.format";
 const CSV_HEADER: &str = "lipno.csv.header";
 const CSV_DELIMITER: &str = "lipno.csv.delimiter";
 const CSV_DECIMAL: &str = "lipno.csv.decimal";
-/// Comma-separated ids of the columns that cast values to a type the user named; `DERIVED` lists `Made::derived`.
+/// Comma-separated ids of the columns that cast values to a type the user named; `DERIVED` lists `Provenance::derived`.
 const ASKED: &str = "lipno.columns.asked";
 const DERIVED: &str = "lipno.columns.derived";
 
 /// How a file's rows were made.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Made {
+pub struct Provenance {
     /// `None`: the values were not decoded.
     pub format: Option<ValueFormat>,
     asked: BTreeSet<i32>,
@@ -49,11 +49,11 @@ fn ruled(file: &ParquetMetaData, asked: &BTreeSet<i32>) -> BTreeSet<i32> {
     typed.filter(|f| asked.contains(&f.id()) || is_time(f.converted_type())).map(|f| f.id()).collect()
 }
 
-impl Made {
+impl Provenance {
     /// Describes rows that are decoded in this format into these columns.
-    pub fn by(format: &ValueFormat, columns: &Columns) -> Made {
+    pub fn by(format: &ValueFormat, columns: &Columns) -> Provenance {
         let asked = columns.list().iter().filter(|c| c.is_asked).map(|c| c.id).collect();
-        Made {
+        Provenance {
             format: Some(format.clone()),
             asked,
             derived: BTreeSet::new(),
@@ -63,7 +63,7 @@ impl Made {
     }
 
     /// What a footer says.
-    pub fn of(file: &ParquetMetaData) -> Made {
+    pub fn of(file: &ParquetMetaData) -> Provenance {
         let pairs = file.file_metadata().key_value_metadata();
         let pair = |key: &str| pairs?.iter().find(|p| p.key == key)?.value.clone();
         let one = |key: &str| pair(key).and_then(|v| v.chars().next());
@@ -81,7 +81,7 @@ impl Made {
         let asked: BTreeSet<i32> = ids(ASKED);
         let is_said = pair(EARLIER).is_some() || pair(RULES).as_deref() == Some(TODAY);
         let earlier = if is_said { ids(EARLIER) } else { ruled(file, &asked) };
-        Made { format, asked, derived: ids(DERIVED), is_old, earlier }
+        Provenance { format, asked, derived: ids(DERIVED), is_old, earlier }
     }
 
     /// Whether `key` is one of the footer keys that `pairs` writes.

@@ -8,7 +8,7 @@
 
 use super::{Closed, Connection, Current};
 use crate::broker::Broker;
-use crate::connection::listener::{Arrival, ListenerConfig};
+use crate::connection::listener::{ListenerConfig, NewClient};
 use crate::limits;
 use crate::net::strangers::Stranger;
 use crate::security::Who;
@@ -29,14 +29,14 @@ pub(super) struct Guard {
 
 impl Guard {
     /// `None` if the connection has neither a login nor a client certificate to check.
-    pub(super) fn of(arrival: &mut Arrival) -> Option<Box<Guard>> {
-        let listener_config = &arrival.listener_config;
+    pub(super) fn of(client: &mut NewClient) -> Option<Box<Guard>> {
+        let listener_config = &client.listener_config;
         let login = listener_config
             .sasl
             .as_ref()
-            .map(|sasl| Login::new(sasl, &listener_config.name, arrival.who.address));
-        let stranger = arrival.stranger.take().filter(|_| login.is_some());
-        let certified = arrival.certified.take();
+            .map(|sasl| Login::new(sasl, &listener_config.name, client.who.address));
+        let stranger = client.stranger.take().filter(|_| login.is_some());
+        let certified = client.certified.take();
         (login.is_some() || certified.is_some())
             .then(|| Box::new(Guard { listener_config: listener_config.clone(), certified, login, stranger }))
     }

@@ -5,7 +5,7 @@
 //! - Only a few handshakes compute between two polls of the thread's other sockets.
 //! - A handshake that waits for its client delays no other handshake.
 
-use super::listener::Arrival;
+use super::listener::NewClient;
 use super::{Closed, Connection};
 use crate::broker::Broker;
 use crate::limits;
@@ -36,57 +36,57 @@ thread_local! {
 }
 
 /// Runs the handshake, then spawns the connection as a new task, so that it does not keep this task's memory.
-pub async fn serve(broker: Arc<Broker>, tls: Arc<Tls>, socket: TcpStream, mut arrival: Arrival) {
+pub async fn serve(broker: Arc<Broker>, tls: Arc<Tls>, socket: TcpStream, mut client: NewClient) {
     let loaded = tls.current();
     let mut stream = match rustls::ServerConnection::new(loaded.server.clone()) {
         Ok(session) => Box::new(Encrypted::new(socket, session.into())),
-        Err(e) => return report(&broker, &arrival, &Closed::Handshake(e.to_string())),
+        Err(e) => return report(&broker, &client, &Closed::Handshake(e.to_string())),
     };
     let shaken = tokio::select! {
         biased;
-        why = given_up(&broker, &arrival) => return report(&broker, &arrival, &why),
-        shaken = shake(&mut stream, &arrival) => shaken,
+        why = given_up(&broker, &client) => return report(&broker, &client, &why),
+        shaken = shake(&mut stream, &client) => shaken,
     };
-    let why = match shaken.map(|()| identify(&tls, &loaded, &stream, &arrival)) {
+    let why = match shaken.map(|()| identify(&tls, &loaded, &stream, &client)) {
         Ok(Ok((certified, who))) => {
-            arrival.certified = certified;
+            client.certified = certified;
             if let Some(who) = who {
-                audit(&broker, &arrival, Outcome::Allowed, &who.principal, "certificate");
-                arrival.who = who;
+                audit(&broker, &client, Outcome::Allowed, &who.principal, "certificate");
+                client.who = who;
             }
-            return drop(tokio::spawn(Connection::new(broker, Transport::Tls(stream), arrival)));
+            return drop(tokio::spawn(Connection::new(broker, Transport::Tls(stream), client)));
         }
         Ok(Err(CloseConnection(why))) => {
-            audit(&broker, &arrival, Outcome::Failed, "", &why);
+            audit(&broker, &client, Outcome::Failed, "", &why);
             why
         }
         // A probe that only connects is no failure.
-        Err(e) if e.kind() != io::ErrorKind::InvalidData => return report(&broker, &arrival, &e.into()),
+        Err(e) if e.kind() != io::ErrorKind::InvalidData => return report(&broker, &client, &e.into()),
         Err(e) => {
             let why = tls::explain(&e);
             if tls::is_about_certificate(&e) {
-                audit(&broker, &arrival, Outcome::Failed, "", &why);
+                audit(&broker, &client, Outcome::Failed, "", &why);
             }
             why
         }
     };
-    table::TLS_HANDSHAKES_FAILED.counter(&[&arrival.listener_config.name]).increment(1);
-    report(&broker, &arrival, &Closed::Handshake(why));
+    table::TLS_HANDSHAKES_FAILED.counter(&[&client.listener_config.name]).increment(1);
+    report(&broker, &client, &Closed::Handshake(why));
     tokio::select! {
-        _ = given_up(&broker, &arrival) => {}
+        _ = given_up(&broker, &client) => {}
         _ = tokio::time::timeout(Duration::from_millis(limits::LINGER_MS as u64), linger(&mut stream)) => {}
     }
 }
 
 /// Ends when the client has finished. The broker's last messages may still be unsent then.
-async fn shake(stream: &mut Encrypted, arrival: &Arrival) -> io::Result<()> {
+async fn shake(stream: &mut Encrypted, client: &NewClient) -> io::Result<()> {
     let steps = STEPS.with(Arc::clone);
     let mut bytes = 0;
     while stream.session().is_handshaking() {
         if bytes > BYTES_MAX {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the client sent too much"));
         }
-        arrival.stranger.iter().for_each(|stranger| stranger.holds(SESSION_BYTES + 2 * bytes));
+        client.stranger.iter().for_each(|stranger| stranger.holds(SESSION_BYTES + 2 * bytes));
         poll_fn(|cx| stream.poll_flush(cx)).await?;
         poll_fn(|cx| stream.poll_readable(cx)).await?;
         let _step = steps.acquire().await.map_err(io::Error::other)?;
@@ -104,16 +104,16 @@ fn identify(
     tls: &Tls,
     loaded: &Loaded,
     stream: &Encrypted,
-    arrival: &Arrival,
+    client: &NewClient,
 ) -> Result<(Option<Certified>, Option<Arc<Who>>), CloseConnection> {
     let certified = loaded.certified(stream.session()).map_err(CloseConnection)?;
     let name = certified
         .as_ref()
-        .filter(|_| arrival.listener_config.sasl.is_none())
+        .filter(|_| client.listener_config.sasl.is_none())
         .map(|c| tls.principal(c))
         .transpose()
         .map_err(CloseConnection)?;
-    Ok((certified, name.map(|name| Who::user(&name, arrival.who.address, &arrival.listener_config.name))))
+    Ok((certified, name.map(|name| Who::user(&name, client.who.address, &client.listener_config.name))))
 }
 
 /// Discards the client's bytes, because closing with unread ones would reset the connection before the client has read why it was
@@ -123,8 +123,8 @@ async fn linger(stream: &mut Encrypted) -> io::Result<u64> {
     tokio::io::copy(stream.socket(), &mut tokio::io::sink()).await
 }
 
-async fn given_up(broker: &Broker, arrival: &Arrival) -> Closed {
-    let (ticket, stranger) = (&arrival.ticket, arrival.stranger.as_ref());
+async fn given_up(broker: &Broker, client: &NewClient) -> Closed {
+    let (ticket, stranger) = (&client.ticket, client.stranger.as_ref());
     let told = async {
         loop {
             if ticket.net().is_draining() {
@@ -140,12 +140,12 @@ async fn given_up(broker: &Broker, arrival: &Arrival) -> Closed {
     tokio::time::timeout_at(by, told).await.unwrap_or(Closed::Unknown)
 }
 
-fn report(broker: &Broker, arrival: &Arrival, why: &Closed) {
-    why.report(arrival.who.address, arrival.ticket.net(), broker.clock.mono_ms());
+fn report(broker: &Broker, client: &NewClient, why: &Closed) {
+    why.report(client.who.address, client.ticket.net(), broker.clock.mono_ms());
 }
 
-fn audit(broker: &Broker, arrival: &Arrival, outcome: Outcome, principal: &str, detail: &str) {
-    let (address, listener) = (Some(arrival.who.address.ip()), arrival.listener_config.name.as_str());
+fn audit(broker: &Broker, client: &NewClient, outcome: Outcome, principal: &str, detail: &str) {
+    let (address, listener) = (Some(client.who.address.ip()), client.listener_config.name.as_str());
     broker.audit.record(&Event {
         kind: Kind::Login,
         outcome,

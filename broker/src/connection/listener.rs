@@ -36,7 +36,7 @@ pub struct ListenerConfig {
 }
 
 /// What is known of a client before its first request.
-pub struct Arrival {
+pub struct NewClient {
     pub listener_config: Arc<ListenerConfig>,
     pub who: Arc<Who>,
     pub certified: Option<Certified>,
@@ -46,7 +46,7 @@ pub struct Arrival {
 }
 
 /// A socket on its way to a network thread.
-type Accepted = (std::net::TcpStream, Arrival);
+type Accepted = (std::net::TcpStream, NewClient);
 
 /// A handle on a network thread. The thread ends when the last handle is dropped.
 #[derive(Clone)]
@@ -96,14 +96,14 @@ async fn accept(
                 let stranger = (listener_config.tls.is_some() || listener_config.sasl.is_some())
                     .then(|| ticket.stranger(now));
                 let who = Who::anonymous(address, &listener_config.name);
-                let arrival = Arrival {
+                let client = NewClient {
                     listener_config: listener_config.clone(),
                     who,
                     certified: None,
                     stranger,
                     ticket,
                 };
-                if let Err(e) = hand_over(stream, arrival, thread).await {
+                if let Err(e) = hand_over(stream, client, thread).await {
                     tracing::debug!("{address}: {e}");
                 }
             }
@@ -121,10 +121,10 @@ async fn accept(
     }
 }
 
-async fn hand_over(stream: TcpStream, arrival: Arrival, thread: &NetworkThread) -> io::Result<()> {
+async fn hand_over(stream: TcpStream, client: NewClient, thread: &NetworkThread) -> io::Result<()> {
     stream.set_nodelay(true)?;
     unpace_loopback(&stream);
-    let accepted = (stream.into_std()?, arrival);
+    let accepted = (stream.into_std()?, client);
     thread.clients.send(accepted).await.map_err(|_| io::Error::other("the network thread is gone"))
 }
 
@@ -153,10 +153,10 @@ pub fn network_thread(broker: Arc<Broker>, index: usize) -> io::Result<NetworkTh
 }
 
 /// The connection itself is the task: nothing is wrapped around it.
-fn serve(broker: Arc<Broker>, (socket, arrival): Accepted) {
-    match (TcpStream::from_std(socket), arrival.listener_config.tls.clone()) {
-        (Ok(socket), None) => drop(tokio::spawn(Connection::new(broker, Transport::Plain(socket), arrival))),
-        (Ok(socket), Some(tls)) => drop(tokio::spawn(handshake::serve(broker, tls, socket, arrival))),
-        (Err(e), _) => tracing::debug!("{}: {e}", arrival.who.address),
+fn serve(broker: Arc<Broker>, (socket, client): Accepted) {
+    match (TcpStream::from_std(socket), client.listener_config.tls.clone()) {
+        (Ok(socket), None) => drop(tokio::spawn(Connection::new(broker, Transport::Plain(socket), client))),
+        (Ok(socket), Some(tls)) => drop(tokio::spawn(handshake::serve(broker, tls, socket, client))),
+        (Err(e), _) => tracing::debug!("{}: {e}", client.who.address),
     }
 }

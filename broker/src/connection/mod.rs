@@ -34,7 +34,7 @@ use closing::Closing;
 use deadline::Deadlines;
 use guard::Guard;
 use holding::Holding;
-use listener::Arrival;
+use listener::NewClient;
 use protocol::frame::{self, Cut};
 use replica::partition::wake::AckMail;
 use std::collections::VecDeque;
@@ -115,13 +115,13 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn new(broker: Arc<Broker>, stream: Transport, mut arrival: Arrival) -> Connection {
-        let mut times = Deadlines::new(&broker.clock, &arrival.ticket.net().config);
-        if let Some(stranger) = arrival.stranger.as_ref().filter(|_| arrival.listener_config.sasl.is_some()) {
+    pub fn new(broker: Arc<Broker>, stream: Transport, mut client: NewClient) -> Connection {
+        let mut times = Deadlines::new(&broker.clock, &client.ticket.net().config);
+        if let Some(stranger) = client.stranger.as_ref().filter(|_| client.listener_config.sasl.is_some()) {
             times.arm(&broker.clock, stranger.by_ms);
         }
-        let guard = Guard::of(&mut arrival);
-        let Arrival { listener_config, who, ticket, .. } = arrival;
+        let guard = Guard::of(&mut client);
+        let NewClient { listener_config, who, ticket, .. } = client;
         let holding = Holding::new(ticket.net().memory.account(who.owner()));
         Connection {
             broker,

@@ -6,7 +6,7 @@
 //! (`rules::cluster::departures`).
 
 use super::authorized;
-use super::shown_partition::Sight;
+use super::shown_partition::ClusterView;
 use crate::broker::Broker;
 use crate::request::{Head, old_metadata};
 use crate::room::{Items, Report};
@@ -29,13 +29,13 @@ type Found<'a> = Result<Arc<TopicEntry>, (Option<&'a Str>, Uuid, ErrorCode)>;
 /// The first version whose clients know LISTENER_NOT_FOUND.
 const KNOWS_LISTENERS: i16 = 6;
 
-fn topic(sight: &Sight<'_>, version: i16, t: &TopicEntry) -> MetadataResponseTopic {
+fn topic(view: &ClusterView<'_>, version: i16, t: &TopicEntry) -> MetadataResponseTopic {
     let partition = |(p, partition_index): (&Partition, i32)| {
-        let mut s = sight.show(t, partition_index, p);
+        let mut s = view.show(t, partition_index, p);
         // Clients of version 0 need an address for every replica that is named.
         if version == 0 {
-            s.replicas.retain(|b| sight.listed.contains(b));
-            s.isr.retain(|b| sight.listed.contains(b));
+            s.replicas.retain(|b| view.listed.contains(b));
+            s.isr.retain(|b| view.listed.contains(b));
         }
         let error = match s.error {
             ErrorCode::LISTENER_NOT_FOUND if version < KNOWS_LISTENERS => ErrorCode::LEADER_NOT_AVAILABLE,
@@ -183,12 +183,12 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: MetadataRequest) -> Repo
     let brokers = brokers(&broker, &image, &head, &q);
     let (listed, is_outvoted) =
         (brokers.iter().map(|b| b.node_id).collect(), old_metadata::is_outvoted(&broker));
-    let sight = Sight { image: &image, me: broker.me, listed, is_outvoted };
+    let view = ClusterView { image: &image, me: broker.me, listed, is_outvoted };
     let operations = |name: &str| authorized::topic(access, name, q.include_topic_authorized_operations);
     let answer = |found: Found<'_>| match found {
         Ok(t) => MetadataResponseTopic {
             topic_authorized_operations: operations(&t.name),
-            ..topic(&sight, head.version, &t)
+            ..topic(&view, head.version, &t)
         },
         Err((name, topic_id, error)) => {
             let missing = MetadataResponseTopic {

@@ -89,7 +89,7 @@ pub async fn handle(
         client_id: text(&head.client_id).unwrap_or_default(),
         client_host: format!("/{}", head.address.ip()),
         connection: u64::from(head.address.port()),
-        sight: head.access(&broker).sight(),
+        visible_topics: head.access(&broker).visible_topics(),
         rebalance_timeout_ms: Some(q.rebalance_timeout_ms).filter(|ms| *ms != -1),
         topics: q.subscribed_topic_names.map(|ts| ts.iter().map(|t| t.to_string()).collect()),
         regex: text(&q.subscribed_topic_regex),

@@ -2,7 +2,7 @@
 //!
 //! The ELR lists are never null: Java's admin client cannot read that.
 
-use super::shown_partition::Sight;
+use super::shown_partition::ClusterView;
 use crate::broker::Broker;
 use crate::request::Head;
 use crate::room::Report;
@@ -22,13 +22,13 @@ use std::sync::Arc;
 const PARTITIONS_MAX: usize = 2000;
 
 fn described(
-    sight: &Sight<'_>,
+    view: &ClusterView<'_>,
     t: &TopicEntry,
     skip: usize,
     most: usize,
 ) -> Vec<DescribeTopicPartitionsResponsePartition> {
     let one = |(p, partition_index): (&Partition, i32)| {
-        let s = sight.show(t, partition_index, p);
+        let s = view.show(t, partition_index, p);
         DescribeTopicPartitionsResponsePartition {
             // Unlike Metadata, Kafka has no error here for a partition without a leader.
             error_code: if s.leader < 0 { 0 } else { s.error.0 },
@@ -66,7 +66,7 @@ pub async fn handle(
 ) -> Report<DescribeTopicPartitionsResponse> {
     let (access, image) = (head.access(&broker), broker.metadata.image());
     let listed = broker.endpoints(&image, head.listener).map(|(id, ..)| id).collect();
-    let sight = Sight {
+    let view = ClusterView {
         image: &image,
         me: broker.me,
         listed,
@@ -116,7 +116,7 @@ pub async fn handle(
         // Always included, because the request has no flag for it.
         a.topic_authorized_operations = super::authorized::topic(access, &name, true);
         a.is_internal = is_internal(&name);
-        a.partitions = described(&sight, &t, skip, left);
+        a.partitions = described(&view, &t, skip, left);
         let next = skip + a.partitions.len();
         left -= a.partitions.len();
         response.topics.push(a);

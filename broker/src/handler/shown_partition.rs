@@ -19,7 +19,7 @@ pub struct Shown {
 }
 
 /// The cluster as a client of one listener of this broker sees it.
-pub struct Sight<'a> {
+pub struct ClusterView<'a> {
     pub image: &'a Image,
     pub me: BrokerId,
     /// The brokers whose addresses the client is told.
@@ -32,7 +32,7 @@ fn ids(all: &[BrokerId], is_meant: impl Fn(BrokerId) -> bool) -> Vec<i32> {
     all.iter().filter(|b| is_meant(**b)).map(|b| b.0).collect()
 }
 
-impl Sight<'_> {
+impl ClusterView<'_> {
     /// `p` is partition `index` of `t`.
     pub fn show(&self, t: &TopicEntry, index: i32, p: &Partition) -> Shown {
         let shown = self.of(p, t.local(index).is_some_and(|r| r.why_offline().is_some()));
@@ -75,7 +75,7 @@ mod tests {
         let image = Image { brokers: brokers.collect(), ..Image::default() };
         let show = |leader, listed: &[i32], has_failed| {
             let p = Partition { leader: BrokerId(leader), ..Partition::new(&[1, 2, 3].map(BrokerId)) };
-            Sight { image: &image, me: BrokerId(1), listed: listed.to_vec(), is_outvoted: false }
+            ClusterView { image: &image, me: BrokerId(1), listed: listed.to_vec(), is_outvoted: false }
                 .of(&p, has_failed)
         };
         let s = show(2, &[1, 2], true);

@@ -102,7 +102,7 @@ impl LakeMetrics {
     }
 
     /// Counts data files that were merged into larger ones, and those that expired.
-    pub fn tidied(&self, merged: u64, expired: u64) {
+    pub fn merged_and_expired(&self, merged: u64, expired: u64) {
         table::LAKE_COMPACTED_FILES.counter(&[]).increment(merged);
         table::LAKE_EXPIRED_FILES.counter(&[]).increment(expired);
     }

@@ -11,7 +11,7 @@ use crate::clock::Clock;
 use bytes::Bytes;
 use protocol::ids::BrokerId;
 use protocol::message::k01_fetch::FetchResponse;
-use replica::direct_receive::Arrival;
+use replica::direct_receive::IncomingResponse;
 use replica::fetcher::{Fetcher, Next, PROMPT_VERSION, VERSION};
 use replica::partition::wake::Mailbox;
 use std::convert::Infallible;
@@ -80,18 +80,18 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
         correlation = correlation.wrapping_add(1);
         wire.send(form.request(correlation, &request));
         let mut buffer_for = |id, len| fetcher.buffer(id, len);
-        let mut arrival = Arrival::new(&mut buffer_for);
+        let mut incoming = IncomingResponse::new(&mut buffer_for);
         let frame =
-            match answer(&mut wire, &mut arrival, clock, i64::from(request.max_wait_ms) + LATE_MS).await {
+            match answer(&mut wire, &mut incoming, clock, i64::from(request.max_wait_ms) + LATE_MS).await {
                 Err(e) if e.kind() == io::ErrorKind::TimedOut => {
                     broker.metadata.peers().suspect(leader);
-                    answer(&mut wire, &mut arrival, clock, broker.config.cluster.session_timeout_ms as i64)
+                    answer(&mut wire, &mut incoming, clock, broker.config.cluster.session_timeout_ms as i64)
                         .await?
                 }
                 frame => frame?,
             };
         let mut response: FetchResponse = form.read_answer(correlation, &frame)?;
-        arrival.complete(&mut response);
+        incoming.complete(&mut response);
         fetcher.apply(clock.now(), &response).map_err(invalid)?;
         if std::mem::take(failures) >= FAILURES_TOLD {
             tracing::info!("copying records from broker {} again", leader.0);
@@ -102,14 +102,14 @@ async fn copy(broker: &Broker, leader: BrokerId, failures: &mut u32) -> io::Resu
 /// The next frame. The timeout counts only silence, so that a large response also arrives over a slow link.
 async fn answer(
     wire: &mut Wire,
-    arrival: &mut Arrival<'_>,
+    incoming: &mut IncomingResponse<'_>,
     clock: Clock,
     silence_ms: i64,
 ) -> io::Result<Bytes> {
     let mut since_ms = clock.mono_ms();
     loop {
         let until = clock.instant(since_ms + silence_ms);
-        if let Ok(frame) = tokio::time::timeout_at(until, wire.next_fetched(arrival)).await {
+        if let Ok(frame) = tokio::time::timeout_at(until, wire.next_fetched(incoming)).await {
             return frame;
         }
         if wire.heard_ms() <= since_ms {

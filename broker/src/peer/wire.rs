@@ -15,7 +15,7 @@ use protocol::api::{self, Api};
 use protocol::message::header::{RequestHeader, ResponseHeader};
 use protocol::primitive::{Reader, Writer};
 use raft::Socket;
-use replica::direct_receive::{Arrival, Room};
+use replica::direct_receive::{IncomingResponse, Room};
 use std::future::poll_fn;
 use std::io;
 use std::task::{Context, Poll, ready};
@@ -151,16 +151,16 @@ impl Wire {
         poll_fn(|cx| self.poll_next(cx, None)).await
     }
 
-    /// Like `next`, for a fetch response, without the records that `arrival` receives directly. After a cancelled wait, call it
-    /// again with the same `arrival`.
-    pub async fn next_fetched(&mut self, arrival: &mut Arrival<'_>) -> io::Result<Bytes> {
-        poll_fn(|cx| self.poll_next(cx, Some(arrival))).await
+    /// Like `next`, for a fetch response, without the records that `incoming` receives directly. After a cancelled wait, call it
+    /// again with the same `incoming`.
+    pub async fn next_fetched(&mut self, incoming: &mut IncomingResponse<'_>) -> io::Result<Bytes> {
+        poll_fn(|cx| self.poll_next(cx, Some(incoming))).await
     }
 
     fn poll_next(
         &mut self,
         cx: &mut Context<'_>,
-        mut arrival: Option<&mut Arrival<'_>>,
+        mut incoming: Option<&mut IncomingResponse<'_>>,
     ) -> Poll<io::Result<Bytes>> {
         while self.unsent() > 0 && self.transport.poll_write(cx, &mut self.out)?.is_ready() {}
         if self.serves && self.is_clogged() {
@@ -168,14 +168,14 @@ impl Wire {
         }
         loop {
             let mut room = usize::MAX;
-            if let Some(arrival) = &mut arrival {
-                // Check the frame's length first, because `arrival` shortens the frame.
+            if let Some(incoming) = &mut incoming {
+                // Check the frame's length first, because `incoming` shortens the frame.
                 self.frame_len()?;
-                match arrival.room(&mut self.input) {
+                match incoming.room(&mut self.input) {
                     Room::Input(bytes) => room = bytes,
                     Room::Apart(mut into) => {
                         let bytes = ready!(self.transport.poll_read(cx, &mut into))?;
-                        arrival.received(self.heard(bytes)?);
+                        incoming.received(self.heard(bytes)?);
                         continue;
                     }
                 }

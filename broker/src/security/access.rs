@@ -16,7 +16,7 @@ use crate::topics::TopicEntry;
 use metadata::CLUSTER_NAME;
 use protocol::ErrorCode;
 use protocol::ids::TopicId;
-use rules::groups::consumer::Sight;
+use rules::groups::consumer::VisibleTopics;
 use rules::security::access::Rules;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -306,9 +306,11 @@ impl<'a> Access<'a> {
     }
 
     /// What a group needs to resolve this client's pattern; `None` while ACLs are off.
-    pub fn sight(&self) -> Option<Sight> {
+    pub fn visible_topics(&self) -> Option<VisibleTopics> {
         let who = || (self.who.principal.clone(), self.who.address.ip());
-        self.authorizer().is_on().then(|| Sight { rules: Arc::clone(&self.authorizer().rules()), who: who() })
+        self.authorizer()
+            .is_on()
+            .then(|| VisibleTopics { rules: Arc::clone(&self.authorizer().rules()), who: who() })
     }
 
     /// Records an administrator's change with its response code. Denials are skipped, because they were recorded already.

@@ -39,7 +39,7 @@ const CHANGES_MAX: usize = 16;
 
 /// What was done to a table.
 #[derive(Clone, Debug, Default)]
-pub struct Tidied {
+pub struct Merged {
     pub merged: u64,
     pub expired: u64,
     /// There is more to do.
@@ -113,7 +113,7 @@ impl Files {
     }
 }
 
-pub(super) struct Tidying<'a> {
+pub(super) struct MergeJob<'a> {
     pub(super) broker: &'a Arc<Broker>,
     pub(super) lake: &'a Lake,
     pub(super) store: Arc<Store>,
@@ -124,17 +124,17 @@ pub(super) struct Tidying<'a> {
     pub(super) stop: &'a StopFlag,
 }
 
-/// Merges and expires files, up to `CHANGES_MAX` changes. `apart` is the `Tidied::apart` of the last pass. Fails with `Stopped`
+/// Merges and expires files, up to `CHANGES_MAX` changes. `apart` is the `Merged::apart` of the last pass. Fails with `Stopped`
 /// if the broker stops.
-pub async fn tidy(
+pub async fn merge_and_expire(
     broker: &Arc<Broker>,
     lake: &Lake,
     topic: TopicId,
     apart: BTreeSet<String>,
     stop: &StopFlag,
-) -> Result<Tidied, LakeError> {
+) -> Result<Merged, LakeError> {
     let (store, held) = (lake.store()?, lake.held.job(topic));
-    Tidying { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop }
+    MergeJob { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop }
         .run(apart)
         .await
 }
@@ -145,7 +145,7 @@ pub(crate) async fn begin_history(broker: &Arc<Broker>, lake: &Lake, topic: Topi
     let Ok(store) = lake.store() else { return };
     let held = lake.held.job(topic);
     let t =
-        Tidying { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop };
+        MergeJob { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop };
     if let Err(why) = t.commit(Change::default()).await
         && why != LakeError::Stopped
     {
@@ -230,10 +230,10 @@ fn too_old(files: &Files, before_us: i64, spans: &BTreeMap<String, Vec<Span>>) -
     change
 }
 
-impl Tidying<'_> {
-    async fn run(&self, apart: BTreeSet<String>) -> Result<Tidied, LakeError> {
+impl MergeJob<'_> {
+    async fn run(&self, apart: BTreeSet<String>) -> Result<Merged, LakeError> {
         let known = apart.len();
-        let (mut done, mut merges) = (Tidied { apart, ..Tidied::default() }, Change::default());
+        let (mut done, mut merges) = (Merged { apart, ..Merged::default() }, Change::default());
         for _ in 0..CHANGES_MAX {
             let image = self.broker.metadata.image();
             let Some(table) = image.lake.get(&self.topic).filter(|t| !t.metadata.is_empty()) else {

@@ -9,7 +9,7 @@
 //! Spawned by `crate::start`.
 
 use crate::cluster::role;
-use crate::maintain::merge::{Tidied, tidy};
+use crate::maintain::merge::{Merged, merge_and_expire};
 use crate::maintain::{orphans, widen};
 use crate::publish::version_hint;
 use crate::{Lake, verify};
@@ -38,7 +38,7 @@ struct Looked {
 /// The result of maintaining a table once.
 struct Look {
     swept: Swept,
-    tidied: Tidied,
+    files: Merged,
     /// Nothing failed or is left to do; otherwise the next pass visits the table again.
     is_done: bool,
 }
@@ -96,14 +96,14 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
             }
             let (_, known) = apart.entry(*id).or_insert_with(|| (now_ms, BTreeSet::new()));
             match look_after(&broker, &lake, *id, &table.location, known.clone()).await {
-                Ok(Look { swept, tidied, is_done }) => {
-                    broker.metrics.lake.tidied(tidied.merged, tidied.expired);
+                Ok(Look { swept, files, is_done }) => {
+                    broker.metrics.lake.merged_and_expired(files.merged, files.expired);
                     count_swept(&broker, table, swept);
-                    is_unfinished |= tidied.is_unfinished;
+                    is_unfinished |= files.is_unfinished;
                     let orphan_ms = if is_done { broker.config.lake.orphan_age_ms } else { 0 };
                     let again_ms = now_ms.saturating_add(orphan_ms);
                     looked.insert(*id, Looked { version: table.version, again_ms });
-                    *known = tidied.apart;
+                    *known = files.apart;
                 }
                 Err(Stopped) => return,
                 Err(why) => {
@@ -225,7 +225,7 @@ async fn remove(broker: Arc<Broker>, lake: Arc<Lake>, topic: TopicId, table: Arc
     }
 }
 
-/// Runs `sweep_and_tidy` for one table on the pool.
+/// Runs `sweep_and_merge` for one table on the pool.
 async fn look_after(
     broker: &Arc<Broker>,
     lake: &Arc<Lake>,
@@ -235,12 +235,12 @@ async fn look_after(
 ) -> Result<Look, LakeError> {
     let stop = lake.pool.stop_flag();
     let (broker, of, location) = (broker.clone(), lake.clone(), location.to_string());
-    on_the_pool(lake, async move || sweep_and_tidy(&broker, &of, topic, &location, apart, &stop).await).await
+    on_the_pool(lake, async move || sweep_and_merge(&broker, &of, topic, &location, apart, &stop).await).await
 }
 
 /// Removes a table's orphan files, then merges and expires. The sweep needs every object and snapshot, so it may fail where the
 /// rest does not. Such a failure is counted and leaves `is_done` false.
-async fn sweep_and_tidy(
+async fn sweep_and_merge(
     broker: &Arc<Broker>,
     lake: &Lake,
     topic: TopicId,
@@ -259,7 +259,7 @@ async fn sweep_and_tidy(
         }
     };
     let is_copied = version_hint::mend(broker, lake, &store, topic).await;
-    let tidied = tidy(broker, lake, topic, apart, stop).await?;
-    let is_done = swept.is_some() && is_copied && !tidied.is_unfinished;
-    Ok(Look { swept: swept.unwrap_or_default(), tidied, is_done })
+    let files = merge_and_expire(broker, lake, topic, apart, stop).await?;
+    let is_done = swept.is_some() && is_copied && !files.is_unfinished;
+    Ok(Look { swept: swept.unwrap_or_default(), files, is_done })
 }

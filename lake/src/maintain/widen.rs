@@ -10,7 +10,7 @@
 //!
 //! Called before rows are committed, and by the maintenance task.
 
-use super::merge::{Change, Tidying, named};
+use super::merge::{Change, MergeJob, named};
 use crate::cluster::questions::Question;
 use crate::cluster::role;
 use crate::{Lake, columns, record};
@@ -181,11 +181,19 @@ async fn widen(
     stop: &StopFlag,
 ) -> Result<usize, LakeError> {
     let (store, held) = (lake.store()?, lake.held.job(topic));
-    run(&Tidying { broker, lake, store, topic, term: role::term(broker), attempts: held.names.clone(), stop })
-        .await
+    run(&MergeJob {
+        broker,
+        lake,
+        store,
+        topic,
+        term: role::term(broker),
+        attempts: held.names.clone(),
+        stop,
+    })
+    .await
 }
 
-async fn run(t: &Tidying<'_>) -> Result<usize, LakeError> {
+async fn run(t: &MergeJob<'_>) -> Result<usize, LakeError> {
     // `apart` has the files that cannot be read; the others are filled without them.
     let (mut apart, mut replaced, mut tries) = (BTreeSet::new(), 0, 0);
     loop {
@@ -256,7 +264,7 @@ async fn run(t: &Tidying<'_>) -> Result<usize, LakeError> {
 }
 
 async fn filled(
-    t: &Tidying<'_>,
+    t: &MergeJob<'_>,
     location: &str,
     (name, file): &Named,
     all: &Columns,

@@ -66,7 +66,7 @@ enum TableState {
     RetryAt(i64),
 }
 
-struct Link {
+struct WriteTask {
     broker: Arc<Broker>,
     lake: Arc<Lake>,
     watch: Watch,
@@ -102,7 +102,7 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
     }
     let _running = lake.running.lock().await;
     let (reports, mut arrived) = mpsc::channel(REPORTS_MAX);
-    let mut link = Link {
+    let mut task = WriteTask {
         broker,
         lake: lake.clone(),
         watch: Watch::default(),
@@ -121,29 +121,29 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
         effects: JoinSet::new(),
     };
     'running: loop {
-        let wait = Duration::from_millis(link.observe_all() as u64);
-        lake.pool.stop_starved(link.broker.clock.mono_ms());
-        link.start_conversions();
+        let wait = Duration::from_millis(task.observe_all() as u64);
+        lake.pool.stop_starved(task.broker.clock.mono_ms());
+        task.start_conversions();
         let timer = tokio::time::sleep(wait);
         tokio::pin!(timer);
         loop {
             tokio::select! {
                 () = lake.stopping.notified() => break 'running,
                 () = &mut timer => break,
-                () = link.broker.hurry.wait() => break,
-                Some(_) = link.effects.join_next(), if !link.effects.is_empty() => {}
+                () = task.broker.hurry.wait() => break,
+                Some(_) = task.effects.join_next(), if !task.effects.is_empty() => {}
                 Some(report) = arrived.recv() => {
-                    link.take(report);
-                    link.make_tables();
-                    link.start_conversions();
+                    task.take(report);
+                    task.make_tables();
+                    task.start_conversions();
                 }
             }
         }
     }
-    link.effects.shutdown().await;
+    task.effects.shutdown().await;
 }
 
-impl Link {
+impl WriteTask {
     /// Polls the partitions that have work; returns the milliseconds until the next poll.
     fn observe_all(&mut self) -> i64 {
         let image = self.broker.metadata.image();

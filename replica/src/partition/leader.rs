@@ -8,7 +8,7 @@
 use super::follower::GIVES_UP;
 use super::open::behind_lake;
 use super::{Awake, Partition, Readable, Released, State, Wake, inherit};
-use crate::session::{Link, is_prompt};
+use crate::session::{SessionInbox, is_prompt};
 use bytes::Bytes;
 use metadata::IsrChange;
 use protocol::ErrorCode;
@@ -68,7 +68,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         s.in_lake = in_lake.unwrap_or(0);
         if is_new {
             self.call_followers(s, &mut wake);
-            s.links.clear();
+            s.inboxes.clear();
             s.copy.begin_epoch(s.machine.view().role, before.high_watermark);
             wake.extend(s.unready.drain(..).chain(s.unverified.drain(..)));
         }
@@ -96,7 +96,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             }
             s.machine.commit(&h, done.base_offset, done.end_offset, now.mono_ms);
             // The append that follows may fail.
-            s.links.iter().for_each(|(link, _)| link.note(self.id));
+            s.inboxes.iter().for_each(|(inbox, _)| inbox.note(self.id));
             self.request_sync();
         }
         let (topic, partition) = (&self.topic, self.id.partition.0);
@@ -180,22 +180,22 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     #[inline]
     pub(super) fn call_followers(&self, s: &State<D, W>, wake: &mut Readable<W>) {
         self.stir(s);
-        for (link, token) in &s.links {
-            if link.call(self.id) {
+        for (inbox, token) in &s.inboxes {
+            if inbox.call(self.id) {
                 wake.push(token.clone());
             }
         }
     }
 
-    /// Records a follower's fetch. If the logs agree, `link` is notified of every change from now on.
+    /// Records a follower's fetch. If the logs agree, `inbox` is notified of every change from now on.
     pub(crate) fn fetched(
         &self,
         now: Now,
-        (link, token): (&Arc<Link>, &W::Fetch),
+        (inbox, token): (&Arc<SessionInbox>, &W::Fetch),
         broker_epoch: i64,
         q: &FetchPartition,
     ) -> Result<Agreement, ErrorCode> {
-        let by = link.follower;
+        let by = inbox.follower;
         let mut s = self.state.lock();
         self.stir(&s);
         if q.current_leader_epoch < q.last_fetched_epoch.max(0) || q.fetch_offset < GIVES_UP {
@@ -226,9 +226,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             s.machine.follower_left(by);
             return Ok(agreement);
         }
-        if !s.links.iter().any(|(l, _)| Arc::ptr_eq(l, link)) {
-            s.links.retain(|(l, _)| l.follower != by);
-            s.links.push((link.clone(), token.clone()));
+        if !s.inboxes.iter().any(|(l, _)| Arc::ptr_eq(l, inbox)) {
+            s.inboxes.retain(|(l, _)| l.follower != by);
+            s.inboxes.push((inbox.clone(), token.clone()));
         }
         s.prompt.retain(|id| *id != by);
         s.prompt.extend(is_prompt(q).then_some(by));
@@ -240,11 +240,11 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     }
 
     /// The follower's session does not ask for the partition any more.
-    pub(crate) fn detach(&self, link: &Arc<Link>) {
+    pub(crate) fn detach(&self, inbox: &Arc<SessionInbox>) {
         let mut s = self.state.lock();
-        if let Some(at) = s.links.iter().position(|(l, _)| Arc::ptr_eq(l, link)) {
-            s.links.swap_remove(at);
-            s.machine.follower_left(link.follower);
+        if let Some(at) = s.inboxes.iter().position(|(l, _)| Arc::ptr_eq(l, inbox)) {
+            s.inboxes.swap_remove(at);
+            s.machine.follower_left(inbox.follower);
             self.stir(&s);
         }
     }
@@ -354,8 +354,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
         let (heard_ms, since_ms) =
             (s.members_heard_ms().max(controller_heard_ms), now.mono_ms.saturating_sub(cut_off_ms));
-        let State { links, machine, .. } = &mut *s;
-        links
+        let State { inboxes, machine, .. } = &mut *s;
+        inboxes
             .iter()
             .filter_map(|(l, _)| Some((l.follower, l.heard_ms()?)))
             .for_each(|(id, ms)| machine.follower_heard(id, ms));
@@ -394,7 +394,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
 impl<D: Disk, W: Wake> State<D, W> {
     /// See `Leading::heard_ms`.
     fn members_heard_ms(&self) -> Option<i64> {
-        let heard = |m: &Fetched| self.links.iter().find(|(l, _)| l.follower == m.by)?.0.heard_ms();
+        let heard = |m: &Fetched| self.inboxes.iter().find(|(l, _)| l.follower == m.by)?.0.heard_ms();
         self.machine.isr().and_then(|isr| isr.members().map(heard).min()).unwrap_or(Some(i64::MAX))
     }
 

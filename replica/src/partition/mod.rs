@@ -39,7 +39,7 @@ pub(crate) use rest::Awake;
 pub use transactions::producers_added;
 
 use crate::config::PartitionConfig;
-use crate::session::Link;
+use crate::session::SessionInbox;
 use arc_swap::ArcSwap;
 use follower::Copying;
 use parking_lot::{Mutex, MutexGuard};
@@ -85,7 +85,7 @@ struct State<D: Disk, W: Wake> {
     unsynced_since_ms: Option<i64>,
     why_offline: String,
     /// As a leader: the sessions of its followers, and how many compactions it began.
-    links: Vec<(Arc<Link>, W::Fetch)>,
+    inboxes: Vec<(Arc<SessionInbox>, W::Fetch)>,
     cleanings: i32,
     /// Set while the partition is not ticked: the set to join when it needs ticks again.
     resting: Cell<Option<Arc<Awake>>>,
@@ -155,7 +155,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             unsynced_records: 0,
             unsynced_since_ms: None,
             why_offline: String::new(),
-            links: Vec::new(),
+            inboxes: Vec::new(),
             cleanings: 0,
             resting: Cell::new(None),
             in_lake: 0,
@@ -198,10 +198,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         self.stir(s);
         if is_more {
             readable.extend(s.machine.parked().cloned());
-            for (link, token) in &s.links {
-                if !s.prompt.contains(&link.follower) {
-                    link.note(self.id);
-                } else if link.call(self.id) {
+            for (inbox, token) in &s.inboxes {
+                if !s.prompt.contains(&inbox.follower) {
+                    inbox.note(self.id);
+                } else if inbox.call(self.id) {
                     readable.push(token.clone());
                 }
             }

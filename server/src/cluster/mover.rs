@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Between two plans, each of which walks all partitions.
 const PAUSE: Duration = Duration::from_millis(250);
 /// A decommissioned broker keeps serving this long, so that clients and the operator's command learn that it is done.
-const FAREWELL: Duration = Duration::from_secs(2);
+const SERVE_AFTER_REMOVAL: Duration = Duration::from_secs(2);
 
 fn tell(command: &Command) {
     match command {
@@ -65,5 +65,5 @@ pub async fn left(broker: &Broker) {
             return std::future::pending().await;
         }
     }
-    tokio::time::sleep(FAREWELL).await;
+    tokio::time::sleep(SERVE_AFTER_REMOVAL).await;
 }

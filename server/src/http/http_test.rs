@@ -28,7 +28,7 @@ fn count_everything(topic: &str) {
     fetched_cold();
     all.lake.committed(topic, 1, 1, Duration::from_millis(1));
     all.lake.swept(1, 1);
-    all.lake.tidied(1, 1);
+    all.lake.merged_and_expired(1, 1);
     all.lake.sampled(1, 0);
     all.lake.failed("a test");
     table::LOGINS.counter(&["listener", "result"]).increment(1);

@@ -10,7 +10,7 @@
 use super::api::catalog;
 use super::auth::rights::{Caller, Refusal};
 use super::is_probe;
-use super::listener::connection::{Arrival, PIECE_BYTES};
+use super::listener::connection::{ConnectionInfo, PIECE_BYTES};
 use super::share::{Limit, Sender, Share, Shares, Turns};
 use axum::body::HttpBody;
 use axum::extract::{Request, State};
@@ -70,7 +70,7 @@ impl Work {
         let place = self.places.take(sender, 1).ok_or(Refusal::Crowded("too many requests are under way"))?;
         let turn = self.turns.wait(sender).await;
         // The work may outlive the connection, and must not keep its slot.
-        request.extensions_mut().remove::<Arc<Arrival>>();
+        request.extensions_mut().remove::<Arc<ConnectionInfo>>();
         let only_reads = request.method().is_safe();
         let mut task = JoinSet::new();
         let work = async move {

@@ -68,12 +68,12 @@ def compare(found, sent, what):
         assert got == want and error is None, f"{what}: {p}/{offset}: {got}, {error} instead of {want}"
 
 
-def check_table(http, name, sent, door=None):
-    """`door` is the way to a store in S3."""
+def check_table(http, name, sent, endpoint=None):
+    """`endpoint` is the way to a store in S3."""
     table = name.replace("-", "_")
-    d = engines.attached(http, door and door.secret)
+    d = engines.attached(http, endpoint and endpoint.secret)
     compare(engines.rows_of_duckdb(d, f"lake.lipno.{table}"), sent, f"DuckDB {table}")
-    catalog = engines.catalog(http, **(door.own if door else {}))
+    catalog = engines.catalog(http, **(endpoint.own if endpoint else {}))
     compare(engines.rows_of_pyiceberg(catalog.load_table(f"lipno.{table}")), sent, f"PyIceberg {table}")
 
 
@@ -130,9 +130,9 @@ def on_s3(context):
             send(broker.bootstrap, "large", values, **{"message.max.bytes": 8_000_000})
             for name in ("corpus", "large"):
                 wait_for_lake(broker.lake_command, name)
-            for door in s3.doors(broker, moto.port):
-                check_table(broker.http, "corpus", sent, door)
-                d = engines.attached(broker.http, door.secret)
+            for endpoint in s3.endpoints(broker, moto.port):
+                check_table(broker.http, "corpus", sent, endpoint)
+                d = engines.attached(broker.http, endpoint.secret)
                 found = d.execute("SELECT kafka_value FROM lake.lipno.large ORDER BY kafka_offset").fetchall()
                 assert [v for (v,) in found] == values
             for name in ("corpus", "large"):

@@ -114,8 +114,8 @@ def on_s3(context):
             send(broker.bootstrap, "large", values, **{"message.max.bytes": 8_000_000})
             for name in ("corpus", "large"):
                 wait_for_lake(broker.lake_command, name)
-            for door in s3.doors(broker, moto.port):
-                with Spark(context, broker.http, **door.own) as spark:
+            for endpoint in s3.endpoints(broker, moto.port):
+                with Spark(context, broker.http, **endpoint.own) as spark:
                     check_table(spark, "corpus", sent)
                     for vectorised in (True, False):
                         spark.set(vectorised=vectorised)

@@ -94,8 +94,8 @@ def on_s3(context):
             send(broker.bootstrap, "large", values, **{"message.max.bytes": 8_000_000})
             for name in ("corpus", "large"):
                 wait_for_lake(broker.lake_command, name)
-            for door in s3.doors(broker, moto.port):
-                with Trino(context, broker.http, **of_s3(door.proxy.port, door.keys)) as trino:
+            for endpoint in s3.endpoints(broker, moto.port):
+                with Trino(context, broker.http, **of_s3(endpoint.proxy.port, endpoint.keys)) as trino:
                     check_table(trino, "corpus", sent)
                     # Not the values themselves: for a row of 5 MB the client in Trino's process waits without end.
                     digest = "length(kafka_value), lower(to_hex(sha256(kafka_value)))"

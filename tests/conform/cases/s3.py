@@ -237,7 +237,7 @@ def own_of(broker):
     return {"s3.access-key-id": READER["aws_access_key_id"], "s3.secret-access-key": READER["aws_secret_access_key"]}
 
 
-class Door:
+class Endpoint:
     """How engines come to the store: by a proxy of their own that lets one key in, theirs or the broker's."""
 
     def __init__(self, port, gives_keys):
@@ -271,15 +271,15 @@ class Door:
         return None if self.gives_keys else secret(self.proxy.port, self.keys)
 
 
-def doors(broker, port):
+def endpoints(broker, port):
     """Restarts the broker with each of its ways to treat clients; ends with the default one."""
     for gives_keys in (True, False):
-        door = Door(port, gives_keys)
+        endpoint = Endpoint(port, gives_keys)
         assert broker.stop() == 0
         before = broker.settings
-        broker.settings = [*before, *door.settings]
+        broker.settings = [*before, *endpoint.settings]
         broker.start()
-        yield door
-        assert door.proxy.requests and not door.proxy.refused, f"{door.proxy.refused} requests were not signed as they should"
-        door.proxy.stop()
+        yield endpoint
+        assert endpoint.proxy.requests and not endpoint.proxy.refused, f"{endpoint.proxy.refused} requests were not signed as they should"
+        endpoint.proxy.stop()
         broker.settings = before

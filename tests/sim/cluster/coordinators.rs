@@ -42,7 +42,7 @@ pub struct Coordinators {
 }
 
 /// Where the two coordinators differ.
-pub trait Seated: Machine<u64> + 'static {
+pub trait CoordinatorKind: Machine<u64> + 'static {
     fn desk(all: &Coordinators) -> &Desk<Self>;
     fn read(replica: &Replica, epoch: i32) -> Result<(i64, Self::Records), Unread>;
     fn with_producer_id(request: Self::Request, _id: i64) -> Self::Request {
@@ -50,7 +50,7 @@ pub trait Seated: Machine<u64> + 'static {
     }
 }
 
-impl Seated for Groups {
+impl CoordinatorKind for Groups {
     fn desk(all: &Coordinators) -> &Desk<Groups> {
         &all.groups
     }
@@ -59,7 +59,7 @@ impl Seated for Groups {
     }
 }
 
-impl Seated for Txns {
+impl CoordinatorKind for Txns {
     fn desk(all: &Coordinators) -> &Desk<Txns> {
         &all.txns
     }
@@ -71,7 +71,7 @@ impl Seated for Txns {
     }
 }
 
-fn desk<M: Seated>(me: BrokerId, machine: M) -> Desk<M> {
+fn desk<M: CoordinatorKind>(me: BrokerId, machine: M) -> Desk<M> {
     let (askers, appends, timer) = Default::default();
     Desk { runtime: RefCell::new(Runtime::new(me, machine)), askers, appends, timer }
 }
@@ -106,12 +106,15 @@ impl Process {
     }
 
     /// There is a new image.
-    pub fn show_seats(self: &Rc<Process>) {
+    pub fn tell_coordinators_of_image(self: &Rc<Process>) {
         self.tell::<Groups>(Event::Image);
         self.tell::<Txns>(Event::Image);
     }
 
-    pub async fn ask<M: Seated>(self: Rc<Process>, request: M::Request) -> Result<M::Reply, ErrorCode> {
+    pub async fn ask<M: CoordinatorKind>(
+        self: Rc<Process>,
+        request: M::Request,
+    ) -> Result<M::Reply, ErrorCode> {
         let (token, reply) = (self.w.fresh(), Pipe::default());
         M::desk(&self.coordinators).askers.borrow_mut().insert(token, reply.clone());
         self.tell::<M>(Event::Request(request, token));
@@ -126,19 +129,19 @@ impl Process {
         }
     }
 
-    fn seat_deadline<M: Seated>(&self) -> u64 {
+    fn coordinator_deadline<M: CoordinatorKind>(&self) -> u64 {
         self.time_of(M::desk(&self.coordinators).runtime.borrow().next_deadline())
             .max(self.w.now_us() + 10 * MILLI)
     }
 
-    async fn time_runtime<M: Seated>(self: Rc<Process>) {
+    async fn time_runtime<M: CoordinatorKind>(self: Rc<Process>) {
         loop {
-            self.w.nap(self.seat_deadline::<M>()).await;
+            self.w.nap(self.coordinator_deadline::<M>()).await;
             self.tell::<M>(Event::Tick);
         }
     }
 
-    fn tell<M: Seated>(self: &Rc<Process>, event: Event<M, u64>) {
+    fn tell<M: CoordinatorKind>(self: &Rc<Process>, event: Event<M, u64>) {
         let (w, desk, mut out) = (&self.w, M::desk(&self.coordinators), Vec::new());
         let standing =
             |index| load::standing(&*self.local(M::TOPIC, index).ok()?, self.controller_heard_ms.get());
@@ -172,10 +175,10 @@ impl Process {
                 }
             }
         }
-        w.wake_at(desk.timer.get(), self.seat_deadline::<M>());
+        w.wake_at(desk.timer.get(), self.coordinator_deadline::<M>());
     }
 
-    async fn load<M: Seated>(self: Rc<Process>, term: Term) {
+    async fn load<M: CoordinatorKind>(self: Rc<Process>, term: Term) {
         let w = &self.w;
         let read =
             self.local(M::TOPIC, term.partition).map_or(Err(Unread::NotYet), |r| M::read(&r, term.epoch));
@@ -188,7 +191,7 @@ impl Process {
     }
 
     /// Begins appends in their order. Their outcomes may overtake each other.
-    async fn append_for<M: Seated>(self: Rc<Process>) {
+    async fn append_for<M: CoordinatorKind>(self: Rc<Process>) {
         let desk = M::desk(&self.coordinators);
         while let Some((term, number, (bytes, h))) = desk.appends.take(&self.w, NEVER).await {
             let Ok(replica) = self.local(M::TOPIC, term.partition) else {

@@ -296,7 +296,7 @@ impl Process {
                 self.spawn(self.clone().fetch_from(leader));
             }
         }
-        self.show_seats();
+        self.tell_coordinators_of_image();
         self.tick();
     }
 

@@ -54,7 +54,7 @@ pub struct Member {
     pub spec: Spec,
     pub ports: Ports,
     /// The address of its proxy, if it has one.
-    door: Option<SocketAddr>,
+    proxy_address: Option<SocketAddr>,
     running: Option<Starting>,
 }
 
@@ -85,13 +85,14 @@ impl Cluster {
         spec = spec.env("LIPNO_CLUSTER_SECRET", SECRET);
         // At an address of its own, or it could get one of the ports that the broker has not bound yet.
         let ip = Ports::fresh()?.peer.ip();
-        let door =
-            proxy.map(|p| p.door(id, ip, ports.peer)).transpose().map_err(|e| format!("proxy: {e}"))?;
-        if let Some(door) = door {
-            spec = spec.set(format!("advertised.peer.listener={door}"));
+        let proxy_address =
+            proxy.map(|p| p.listen_for(id, ip, ports.peer)).transpose().map_err(|e| format!("proxy: {e}"))?;
+        if let Some(proxy_address) = proxy_address {
+            spec = spec.set(format!("advertised.peer.listener={proxy_address}"));
         }
-        spec.join = self.members.first().map(|first| first.door.unwrap_or(first.ports.peer).to_string());
-        self.members.push(Member { spec, ports, door, running: None });
+        spec.join =
+            self.members.first().map(|first| first.proxy_address.unwrap_or(first.ports.peer).to_string());
+        self.members.push(Member { spec, ports, proxy_address, running: None });
         Ok(id)
     }
 

@@ -29,7 +29,7 @@ pub enum Trouble {
 #[derive(Default)]
 struct State {
     /// Where the others reach each broker.
-    doors: BTreeMap<i32, SocketAddr>,
+    fronts: BTreeMap<i32, SocketAddr>,
     troubles: BTreeMap<(i32, i32), Trouble>,
     /// Who dialled whom, and the sockets towards both.
     open: Vec<([i32; 2], Weak<[TcpStream; 2]>)>,
@@ -50,10 +50,10 @@ pub struct Proxy(Arc<Shared>);
 
 impl Proxy {
     /// Listens on `ip` for broker `id`, whose peer port is `behind`. Gives the address that the broker must advertise.
-    pub fn door(&self, id: i32, ip: IpAddr, behind: SocketAddr) -> io::Result<SocketAddr> {
+    pub fn listen_for(&self, id: i32, ip: IpAddr, behind: SocketAddr) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind((ip, 0))?;
-        let door = listener.local_addr()?;
-        self.0.state.lock().doors.insert(id, door);
+        let front = listener.local_addr()?;
+        self.0.state.lock().fronts.insert(id, front);
         let shared = self.0.clone();
         std::thread::spawn(move || {
             for near in listener.incoming().flatten().take_while(|_| !shared.state.lock().is_closed) {
@@ -62,7 +62,7 @@ impl Proxy {
                 std::thread::spawn(move || shared.serve(near, id, behind));
             }
         });
-        Ok(door)
+        Ok(front)
     }
 
     /// Troubles what `from` sends to `to`, whoever dialled.
@@ -97,9 +97,9 @@ impl Drop for Proxy {
         self.heal();
         let mut state = self.0.state.lock();
         state.is_closed = true;
-        for door in state.doors.values() {
+        for front in state.fronts.values() {
             // Wakes the thread that accepts there.
-            drop(TcpStream::connect_timeout(door, Duration::from_secs(1)));
+            drop(TcpStream::connect_timeout(front, Duration::from_secs(1)));
         }
     }
 }
@@ -111,8 +111,8 @@ impl Shared {
         let mut hello = len.to_vec();
         (&near).take(HELLO_BYTES_MAX.min(u32::from_be_bytes(len).into())).read_to_end(&mut hello)?;
         let text = String::from_utf8_lossy(&hello);
-        let doors = self.state.lock().doors.clone();
-        let named = doors.into_iter().find(|(id, door)| *id != to && text.contains(&door.to_string()));
+        let fronts = self.state.lock().fronts.clone();
+        let named = fronts.into_iter().find(|(id, front)| *id != to && text.contains(&front.to_string()));
         let (from, _) = named.ok_or_else(|| io::Error::other("the hello names no broker"))?;
         self.pass(from, to);
         let far = TcpStream::connect(behind).inspect_err(|_| self.pass(to, from))?;
@@ -181,7 +181,7 @@ mod tests {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let behind = server.local_addr().unwrap();
         let proxy = Proxy::default();
-        let [one, two] = [1, 2].map(|id| proxy.door(id, behind.ip(), behind).unwrap());
+        let [one, two] = [1, 2].map(|id| proxy.listen_for(id, behind.ip(), behind).unwrap());
         let mut near = TcpStream::connect(two).unwrap();
         let mut hello = framed(one.to_string().as_bytes());
         near.write_all(&hello).unwrap();

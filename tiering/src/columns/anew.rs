@@ -13,7 +13,7 @@ use super::list::{Column, Columns, EVERY_KEY, Kind, NewColumn, Role};
 use super::names::Names;
 use super::observed::{Observed, Sort};
 use super::tree::ROOT;
-use crate::footer::Made;
+use crate::footer::Provenance;
 use crate::rewrite::compact::BATCH_ROWS;
 use crate::schema;
 use arrow_array::cast::AsArray;
@@ -39,17 +39,17 @@ fn is_unwanted_date(format: &Format, c: &Column) -> bool {
 
 /// Paths whose columns this data file filled under settings that differ from `format`.
 pub fn outdated(format: &Format, all: &Columns, file: Bytes) -> Result<Paths, ParquetError> {
-    let made = Made::of(ParquetRecordBatchReaderBuilder::try_new(file)?.metadata());
-    let is_other = match (&made.format, &format.value) {
+    let provenance = Provenance::of(ParquetRecordBatchReaderBuilder::try_new(file)?.metadata());
+    let is_other = match (&provenance.format, &format.value) {
         (Some(ValueFormat::Csv(then)), ValueFormat::Csv(now)) => {
             // Format version 1 did not say whether its delimiter was set.
-            let delimiter = if made.is_old { now.delimiter } else { then.delimiter };
+            let delimiter = if provenance.is_old { now.delimiter } else { then.delimiter };
             *now != CsvFormat { delimiter, ..then.clone() }
         }
         (Some(ValueFormat::Csv(_)), _) | (Some(_), ValueFormat::Csv(_)) => true,
         _ => false,
     };
-    let then = made.columns(free(format, all).into_iter());
+    let then = provenance.columns(free(format, all).into_iter());
     let is_outdated = |c: &&Column| is_other || c.is_asked || is_unwanted_date(format, c);
     Ok(then.living().filter(is_outdated).map(|c| c.path.clone()).collect())
 }

@@ -279,12 +279,12 @@ pub struct Slot {
     is_asked: bool,
     is_used: bool,
     id: i32,
-    /// Values are read by the rules before version 3, to match an existing file (`Made::earlier`).
+    /// Values are read by the rules before version 3, to match an existing file (`Provenance::earlier`).
     is_earlier: bool,
 }
 
 impl Decoder {
-    /// Fills the columns with these ids by the rules before version 3 (`Made::earlier`).
+    /// Fills the columns with these ids by the rules before version 3 (`Provenance::earlier`).
     pub(crate) fn with_earlier(mut self, ids: &BTreeSet<i32>) -> Decoder {
         for slot in &mut self.slots {
             slot.is_earlier = ids.contains(&slot.id);

@@ -9,7 +9,7 @@
 //! Called by table maintenance on a thread of the pool.
 
 use crate::columns::Columns;
-use crate::footer::Made;
+use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
 use crate::layout::{Day, FileName};
@@ -196,7 +196,7 @@ pub async fn merge(
         }
         said = Some(says.made_of);
     }
-    for (key, value) in said.iter().flat_map(Made::pairs) {
+    for (key, value) in said.iter().flat_map(Provenance::pairs) {
         out.say(key, value);
     }
     if dropped > 0 {
@@ -213,7 +213,7 @@ pub async fn merge(
 
 /// What a footer says of how its rows were made.
 struct Says {
-    made_of: Made,
+    made_of: Provenance,
     dropped: u64,
 }
 
@@ -228,7 +228,7 @@ fn copy<T: ChunkReader + 'static>(
     let builder = ParquetRecordBatchReaderBuilder::try_new(input).map_err(broken)?;
     let pairs = builder.metadata().file_metadata().key_value_metadata().cloned().unwrap_or_default();
     let pair = |key: &str| pairs.iter().find(|p| p.key == key).and_then(|p| p.value.clone());
-    let made_of = Made::of(builder.metadata());
+    let made_of = Provenance::of(builder.metadata());
     let dropped = pair(DROPPED).and_then(|n| n.parse().ok()).unwrap_or(0);
     let rows = batch_rows(builder.metadata(), BATCH_ROWS);
     for batch in builder.with_batch_size(rows).build().map_err(broken)? {
@@ -276,7 +276,7 @@ mod tests {
             "a large one is not written again for the sake of seven small ones"
         );
         let over = [file(0, 9, 0, 10, 50 << 20, 2), file(0, 9, 10, 11, 10, 2)];
-        assert_eq!(planned(&over), Some(vec![0, 10]), "a day that is over is tidied");
+        assert_eq!(planned(&over), Some(vec![0, 10]), "a day that is over is merged");
         assert_eq!(planned(&[file(0, 9, 0, 10, 1, 2), file(1, 9, 10, 11, 1, 2)]), None, "other partitions");
     }
 

@@ -8,7 +8,7 @@
 //! Called by the rebuild of a table, on a thread of its own.
 
 use crate::columns::{ColumnSource, Columns, Shaper};
-use crate::footer::Made;
+use crate::footer::Provenance;
 use crate::layout::{Day, FileName};
 use crate::pool::StopFlag;
 use crate::rewrite::compact::{BATCH_ROWS, INPUT_BYTES_MAX};
@@ -99,7 +99,7 @@ impl Retyping<'_> {
         let pairs = builder.metadata().file_metadata().key_value_metadata().cloned().unwrap_or_default();
         let pair = |key: &str| pairs.iter().find(|p| p.key == key).and_then(|p| p.value.clone());
         let dropped = pair(DROPPED).and_then(|n| n.parse().ok()).unwrap_or(0);
-        c.begin_file(self.day, dropped, Made::of(builder.metadata()));
+        c.begin_file(self.day, dropped, Provenance::of(builder.metadata()));
         let rows = batch_rows(builder.metadata(), BATCH_ROWS);
         let spans = shared::of_footer(builder.metadata()).unwrap_or_default();
         let is_ours = |s: &Span| s.partition == self.partition && s.base < self.to && self.start < s.end;

@@ -9,7 +9,7 @@
 
 use crate::LakeError::{self, Damaged};
 use crate::columns::{Columns, Decoder};
-use crate::footer::Made;
+use crate::footer::Provenance;
 use crate::iceberg::schema::id_of;
 use crate::schema;
 use crate::store::{Store, StoreError};
@@ -164,7 +164,7 @@ pub async fn open(
 /// What a file says of how its rows were made.
 pub struct Facts {
     columns: Columns,
-    made: Made,
+    provenance: Provenance,
     dropped: u64,
 }
 
@@ -181,23 +181,23 @@ impl Facts {
                     .ok_or_else(|| Damaged(format!("the table has no column with the id {id}")))?,
             );
         }
-        let made = Made::of(file);
-        let columns = made.columns(mine.into_iter());
+        let provenance = Provenance::of(file);
+        let columns = provenance.columns(mine.into_iter());
         let dropped = pair(DROPPED).and_then(|n| n.parse().ok()).unwrap_or(0);
-        Ok(Facts { columns, made, dropped })
+        Ok(Facts { columns, provenance, dropped })
     }
 
     /// Rows of the file, to be compared.
     pub fn rows(&self, reader: Reader) -> Result<DataFileRows, LakeError> {
-        let Facts { columns, made, dropped } = self;
-        let decoder = || made.decoder(columns).transpose().map_err(LakeError::damaged);
+        let Facts { columns, provenance, dropped } = self;
+        let decoder = || provenance.decoder(columns).transpose().map_err(LakeError::damaged);
         // A file of format version 1 without typed columns records only how its dropped values were decoded.
-        let (decoder, parser) = match made.is_old && columns.is_empty() {
+        let (decoder, parser) = match provenance.is_old && columns.is_empty() {
             true => (None, decoder()?),
             false => (decoder()?, decoder()?),
         };
-        let (columns, dropped, is_old) = (columns.clone(), *dropped, made.is_old);
-        let derived = made.derived.clone();
+        let (columns, dropped, is_old) = (columns.clone(), *dropped, provenance.is_old);
+        let derived = provenance.derived.clone();
         Ok(DataFileRows { reader, columns, decoder, parser, dropped, is_old, derived })
     }
 }

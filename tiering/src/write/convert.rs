@@ -11,7 +11,7 @@
 
 use crate::columns::{BadRecords, ColumnSource, Columns, ShapeError, Shaper};
 use crate::crash_points;
-use crate::footer::Made;
+use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
 use crate::layout::{self, Day, FileName};
@@ -108,7 +108,7 @@ pub(crate) struct Conversion<'a, S> {
     /// Records dropped in the range that the open file covers.
     file_dropped: u64,
     /// How the dropped records were decoded, for the footer of a file whose rows are not decoded.
-    dropped_as: Option<Made>,
+    dropped_as: Option<Provenance>,
     /// Records that did not parse, as rows of the table of dead letters.
     dead: Option<FileBuilder>,
     dead_start: i64,
@@ -178,9 +178,9 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
         Ok(self.done)
     }
 
-    /// Announces rows of `day` from an existing file, which dropped `dropped` records when it was decoded as `made` says.
-    pub(crate) fn begin_file(&mut self, day: Day, dropped: u64, made: Made) {
-        (self.day, self.file_dropped, self.dropped_as) = (day, dropped, (dropped > 0).then_some(made));
+    /// Announces rows of `day` from an existing file, which dropped `dropped` records when it was decoded as `provenance` says.
+    pub(crate) fn begin_file(&mut self, day: Day, dropped: u64, provenance: Provenance) {
+        (self.day, self.file_dropped, self.dropped_as) = (day, dropped, (dropped > 0).then_some(provenance));
     }
 
     /// Adds rows of another file.
@@ -281,11 +281,11 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
                 let id = &self.range.id;
                 let mut file = FileBuilder::new(id.topic, id.partition.0, self.file_start, &columns)?;
                 // Record the format whenever values were decoded, even if there are no typed columns.
-                let made = match typed.is_some() {
-                    true => Some(Made::by(&self.shaper.format().value, &columns)),
+                let provenance = match typed.is_some() {
+                    true => Some(Provenance::by(&self.shaper.format().value, &columns)),
                     false => self.dropped_as.clone(),
                 };
-                made.iter().flat_map(Made::pairs).for_each(|(key, value)| file.say(key, value));
+                provenance.iter().flat_map(Provenance::pairs).for_each(|(key, value)| file.say(key, value));
                 &mut none.insert((columns, typed.is_some(), file)).2
             }
         };

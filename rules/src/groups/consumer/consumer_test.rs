@@ -846,7 +846,10 @@ fn a_pattern_stands_for_what_all_its_members_may_describe() {
     };
     let asks = |rules: &Arc<Rules>, who: &str| HeartbeatRequest {
         regex: Some("t.*".into()),
-        sight: Some(Sight { rules: rules.clone(), who: (who.into(), [127, 0, 0, 1].into()) }),
+        visible_topics: Some(VisibleTopics {
+            rules: rules.clone(),
+            who: (who.into(), [127, 0, 0, 1].into()),
+        }),
         ..join(who, &[])
     };
     let subscribed = |r: &Rig| Vec::from_iter(r.g.subscribed());

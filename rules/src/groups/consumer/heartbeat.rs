@@ -3,7 +3,7 @@
 //! Heartbeats that arrive together are all applied first and get one target assignment, so a group that many members join at once
 //! is not reassigned for each. Part of `ConsumerGroup`.
 
-use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Current, Facts, Parts, Sight, Topics};
+use super::{Assignor, Change, ConsumerConfig, ConsumerGroup, Current, Facts, Parts, Topics, VisibleTopics};
 use crate::clock::Now;
 use crate::pattern::Pattern;
 use protocol::ErrorCode;
@@ -25,7 +25,7 @@ pub struct HeartbeatRequest {
     /// Tells the connections of one client apart.
     pub connection: u64,
     /// `None` while ACLs are off.
-    pub sight: Option<Sight>,
+    pub visible_topics: Option<VisibleTopics>,
     /// Fields that a steady member leaves out.
     pub rebalance_timeout_ms: Option<i32>,
     pub topics: Option<Vec<String>>,
@@ -160,7 +160,7 @@ impl ConsumerGroup {
             self.resolve(now, topics, &pattern);
         }
         if facts.regex.is_some() {
-            self.note_sight(&r.member_id, r.sight.as_ref(), subscribes_anew);
+            self.note_visible_topics(&r.member_id, r.visible_topics.as_ref(), subscribes_anew);
         }
         if before.as_ref() != Some(&facts) {
             self.change(Change::Member(r.member_id.clone(), Some(Box::new(facts))));

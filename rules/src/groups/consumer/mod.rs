@@ -26,7 +26,7 @@ pub use heartbeat::{HeartbeatAnswer, HeartbeatRequest, Refused};
 pub use migrate::can_upgrade;
 pub use parts::Parts;
 pub use target::Topics;
-pub use visible_topics::Sight;
+pub use visible_topics::VisibleTopics;
 
 use super::MemberSize;
 use crate::clock::Now;
@@ -227,7 +227,7 @@ pub struct ConsumerGroup {
     targets: BTreeMap<String, Parts>,
     current: BTreeMap<String, Current>,
     regexes: BTreeMap<String, Resolved>,
-    sights: visible_topics::Sights,
+    visible_topics: visible_topics::VisibleTopicsByMember,
     /// Member of each instance id.
     static_ids: BTreeMap<String, String>,
     /// The member that holds each partition, or has yet to revoke it.

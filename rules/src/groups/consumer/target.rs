@@ -134,7 +134,7 @@ impl ConsumerGroup {
 
     /// Removes the patterns that no member uses any more.
     pub(super) fn forget_regexes(&mut self) {
-        self.forget_sights();
+        self.forget_visible_topics();
         let used: BTreeSet<&String> = self.facts.values().filter_map(|f| f.regex.as_ref()).collect();
         let gone: Vec<String> = self.regexes.keys().filter(|r| !used.contains(r)).cloned().collect();
         gone.into_iter().for_each(|r| self.change(Change::Regex(r, None)));

@@ -273,7 +273,7 @@ async fn snapshot(
 ) -> Result<Response, Failure> {
     let entry = api.topic(&topic)?;
     let partition: i32 = needed("partition", number(&q, "partition")?)?;
-    entry.place(partition).ok_or_else(|| snapshots::no_partition(&entry, partition))?;
+    entry.location(partition).ok_or_else(|| snapshots::no_partition(&entry, partition))?;
     let offset = match (number(&q, "offset")?, number(&q, "time")?) {
         (Some(offset), None) => offset,
         (None, Some(time)) => snapshots::offset_of_time(&api.broker, &entry, partition, time).await?,

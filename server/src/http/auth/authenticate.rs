@@ -10,7 +10,7 @@
 use super::oauth;
 use super::rights::{Caller, Refusal};
 use crate::http::api::catalog;
-use crate::http::listener::connection::Arrival;
+use crate::http::listener::connection::ConnectionInfo;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::AUTHORIZATION;
@@ -84,8 +84,8 @@ pub fn basic(headers: &HeaderMap) -> Result<Option<(String, Secret)>, Refusal> {
 
 impl Authenticator {
     /// Writes a login to the audit log.
-    pub fn record(&self, arrival: &Arrival, outcome: Outcome, principal: &str, detail: &str) {
-        let (kind, address, listener, api) = (Kind::Login, Some(arrival.from.ip()), LISTENER, "HTTP");
+    pub fn record(&self, connection: &ConnectionInfo, outcome: Outcome, principal: &str, detail: &str) {
+        let (kind, address, listener, api) = (Kind::Login, Some(connection.from.ip()), LISTENER, "HTTP");
         self.broker.audit.record(&Event {
             kind,
             outcome,
@@ -98,47 +98,54 @@ impl Authenticator {
         });
     }
 
-    fn failed(&self, arrival: &Arrival, user: &str, why: &str) -> Refusal {
+    fn failed(&self, connection: &ConnectionInfo, user: &str, why: &str) -> Refusal {
         // People type passwords as names.
         let is_user = self.broker.replicas.authorizer.security().users.get(user).is_some();
         let principal = if is_user { format!("User:{user}") } else { String::new() };
-        self.record(arrival, Outcome::Failed, &principal, why);
+        self.record(connection, Outcome::Failed, &principal, why);
         Refusal::Stranger(why.into())
     }
 
     /// The stamp of a password that is right in one of these readings.
-    pub async fn password(&self, arrival: &Arrival, user: &str, readings: &[Secret]) -> Result<u64, Refusal> {
+    pub async fn password(
+        &self,
+        connection: &ConnectionInfo,
+        user: &str,
+        readings: &[Secret],
+    ) -> Result<u64, Refusal> {
         let refusal = |checked| match checked {
             Checked::Busy => Refusal::Busy,
             _ => Refusal::Stranger("the user or the password is wrong".into()),
         };
-        let record = |checked| drop(self.failed(arrival, user, &refusal(checked).to_string()));
-        let check = passwords::check(&self.broker, arrival.from.ip(), user, readings, record);
-        match arrival.slot.stalled_by(check).await {
+        let record = |checked| drop(self.failed(connection, user, &refusal(checked).to_string()));
+        let check = passwords::check(&self.broker, connection.from.ip(), user, readings, record);
+        match connection.slot.stalled_by(check).await {
             Checked::Good { stamp } => Ok(stamp),
             other => Err(refusal(other)),
         }
     }
 
     /// What a token says, if it is good now.
-    pub fn token(&self, arrival: &Arrival, text: &str) -> Result<Token, Refusal> {
+    pub fn token(&self, connection: &ConnectionInfo, text: &str) -> Result<Token, Refusal> {
         let (security, now) = (self.broker.replicas.authorizer.security(), self.broker.clock.now());
-        self.still_good(arrival, Token::read(text, security.users.key(), now.wall_ms))
+        self.still_good(connection, Token::read(text, security.users.key(), now.wall_ms))
     }
 
-    fn still_good(&self, arrival: &Arrival, read: Result<Token, &str>) -> Result<Token, Refusal> {
-        let token = read.map_err(|why| self.failed(arrival, "", why))?;
+    fn still_good(&self, connection: &ConnectionInfo, read: Result<Token, &str>) -> Result<Token, Refusal> {
+        let token = read.map_err(|why| self.failed(connection, "", why))?;
         match self.broker.replicas.authorizer.security().users.holds(&token.user, token.stamp) {
             true => Ok(token),
-            false => {
-                Err(self.failed(arrival, &token.user, "the token's user was deleted or has a new password"))
-            }
+            false => Err(self.failed(
+                connection,
+                &token.user,
+                "the token's user was deleted or has a new password",
+            )),
         }
     }
 
     /// The user of the client's certificate. The handshake does not insist on one, because probes have none.
-    pub fn certificate(&self, arrival: &Arrival) -> Result<Option<String>, Refusal> {
-        let found = match (&arrival.tls, &arrival.certified) {
+    pub fn certificate(&self, connection: &ConnectionInfo) -> Result<Option<String>, Refusal> {
+        let found = match (&connection.tls, &connection.certified) {
             (Some(tls), Some(certified)) => {
                 let mut certified = certified.lock();
                 let checked = tls.recheck(&mut certified, self.broker.clock.now().wall_ms);
@@ -149,54 +156,59 @@ impl Authenticator {
             }
             _ => Ok(None),
         };
-        found.map_err(|why| self.failed(arrival, "", &why))
+        found.map_err(|why| self.failed(connection, "", &why))
     }
 
     /// Who has logged in, and how. As with SASL, a name that the client gives wins over the certificate's.
-    async fn login(&self, arrival: &Arrival, head: &Parts) -> Result<Option<Login>, Refusal> {
+    async fn login(&self, connection: &ConnectionInfo, head: &Parts) -> Result<Option<Login>, Refusal> {
         // Other tokens count as none: proxies pass theirs on, and PyIceberg without one sends `Bearer None`.
         let bearer = |kind: &str| given(&head.headers, "Bearer").filter(|text| text.starts_with(kind));
         let (target, now_ms) =
             (head.uri.path_and_query().map_or("", |p| p.as_str()), self.broker.clock.now().wall_ms);
         if let Some(pass) = bearer(tokens::PASS) {
             tokens::check_pass(pass, &self.secret, head.method.as_str(), target, now_ms)
-                .map_err(|why| self.failed(arrival, "", why))?;
-            let who = Who::trusted(OWNER, arrival.from, LISTENER);
+                .map_err(|why| self.failed(connection, "", why))?;
+            let who = Who::trusted(OWNER, connection.from, LISTENER);
             return Ok(Some(Login { who, how: "cluster.secret", token: None }));
         }
         let (certified, who) =
-            (self.certificate(arrival)?, |user: &str| Who::user(user, arrival.from, LISTENER));
+            (self.certificate(connection)?, |user: &str| Who::user(user, connection.from, LISTENER));
         let ticket = Token::of_ticket(target, self.broker.replicas.authorizer.security().users.key(), now_ms);
         let (token, how) = if let Some(text) = bearer(tokens::TOKEN) {
-            (self.token(arrival, text)?, "token")
+            (self.token(connection, text)?, "token")
         } else if let Some((user, password)) = basic(&head.headers)? {
-            let stamp = self.password(arrival, &user, &[password]).await?;
+            let stamp = self.password(connection, &user, &[password]).await?;
             (Token::new(user, stamp, now_ms), "Basic")
         } else if let Some(read) = ticket.filter(|_| head.method.is_safe()) {
-            (self.still_good(arrival, read)?, "ticket")
+            (self.still_good(connection, read)?, "ticket")
         } else {
             return Ok(certified.map(|user| Login { who: who(&user), how: "certificate", token: None }));
         };
         Ok(Some(Login { who: who(&token.user), how, token: Some(token) }))
     }
 
-    async fn caller(&self, arrival: &Arrival, head: &Parts, is_probe: bool) -> Result<Caller, Refusal> {
-        let login = if is_watched(&self.broker) { self.login(arrival, head).await? } else { None };
+    async fn caller(
+        &self,
+        connection: &ConnectionInfo,
+        head: &Parts,
+        is_probe: bool,
+    ) -> Result<Caller, Refusal> {
+        let login = if is_watched(&self.broker) { self.login(connection, head).await? } else { None };
         let (who, how, token) = match login {
             Some(Login { who, how, token }) => (who, Some(how), token),
             None if self.broker.config.security.http_login_required => {
                 return Err(Refusal::Stranger(NO_LOGIN.into()));
             }
-            None => (Who::anonymous(arrival.from, LISTENER), None, None),
+            None => (Who::anonymous(connection.from, LISTENER), None, None),
         };
-        let mut last = arrival.who.lock();
+        let mut last = connection.who.lock();
         let who = match last.as_ref().filter(|last| last.principal == who.principal) {
             Some(same) => same.clone(),
             // Probes would fill the audit log.
             None if is_probe => who,
             None => {
                 if let Some(how) = how {
-                    self.record(arrival, Outcome::Allowed, &who.principal, how);
+                    self.record(connection, Outcome::Allowed, &who.principal, how);
                 }
                 last.insert(who).clone()
             }
@@ -208,21 +220,21 @@ impl Authenticator {
 /// Gives the request its `Caller`, or refuses it. A route that needs nothing may get none.
 pub async fn admit(
     State(authenticator): State<Arc<Authenticator>>,
-    Extension(arrival): Extension<Arc<Arrival>>,
+    Extension(connection): Extension<Arc<ConnectionInfo>>,
     request: Request,
     next: Next,
 ) -> Response {
     let (mut head, body) = request.into_parts();
     if head.method == Method::POST && head.uri.path() == catalog::TOKENS && is_watched(&authenticator.broker)
     {
-        return oauth::answer(&authenticator, &arrival, &head.headers, body).await;
+        return oauth::answer(&authenticator, &connection, &head.headers, body).await;
     }
     // The health check skips the login: its answer is the same for all, and a password check could queue behind guessers.
     if head.uri.path() == crate::http::HEALTH {
         return next.run(Request::from_parts(head, body)).await;
     }
     let is_probe = crate::http::is_probe(head.uri.path());
-    match authenticator.caller(&arrival, &head, is_probe).await {
+    match authenticator.caller(&connection, &head, is_probe).await {
         Ok(caller) => drop(head.extensions.insert(caller)),
         Err(_) if is_probe => {}
         Err(refusal) => return refusal.answer(head.uri.path()),

@@ -7,7 +7,7 @@
 //!
 //! Pure except for reading headers. Mounted before every route.
 
-use crate::http::listener::connection::Arrival;
+use crate::http::listener::connection::ConnectionInfo;
 use crate::listen::host_name;
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -77,12 +77,12 @@ fn refusal(method: &Method, headers: &HeaderMap, at_loopback: bool, names: &Name
 /// Answers 403 to what a page sends without its user knowing.
 pub async fn check(
     State(names): State<Names>,
-    Extension(arrival): Extension<Arc<Arrival>>,
+    Extension(connection): Extension<Arc<ConnectionInfo>>,
     request: Request,
     next: Next,
 ) -> Response {
     // With TLS the browser itself refuses a name that is not the certificate's.
-    let checks_name = arrival.at_loopback && arrival.tls.is_none();
+    let checks_name = connection.at_loopback && connection.tls.is_none();
     match refusal(request.method(), request.headers(), checks_name, &names) {
         None => next.run(request).await,
         Some(why) => {

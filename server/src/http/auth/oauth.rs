@@ -9,7 +9,7 @@
 
 use super::authenticate::{self, Authenticator};
 use super::rights::{CHALLENGE, Refusal};
-use crate::http::listener::connection::{Arrival, FORM_BYTES_MAX};
+use crate::http::listener::connection::{ConnectionInfo, FORM_BYTES_MAX};
 use axum::Json;
 use axum::body::Body;
 use axum::http::header::{CACHE_CONTROL, WWW_AUTHENTICATE};
@@ -38,15 +38,15 @@ fn bad(word: &'static str, why: impl ToString) -> Failure {
 
 pub async fn answer(
     authenticator: &Authenticator,
-    arrival: &Arrival,
+    connection: &ConnectionInfo,
     headers: &HeaderMap,
     body: Body,
 ) -> Response {
     let now_ms = authenticator.broker.clock.now().wall_ms;
-    let (status, body) = match grant(authenticator, arrival, headers, body, now_ms).await {
+    let (status, body) = match grant(authenticator, connection, headers, body, now_ms).await {
         Ok(token) => {
             authenticator.record(
-                arrival,
+                connection,
                 Outcome::Allowed,
                 &format!("User:{}", token.user),
                 "a token was given out",
@@ -81,12 +81,12 @@ fn readings(authenticator: &Authenticator, user: String, password: Secret) -> (S
 
 async fn grant(
     authenticator: &Authenticator,
-    arrival: &Arrival,
+    connection: &ConnectionInfo,
     headers: &HeaderMap,
     body: Body,
     now_ms: i64,
 ) -> Result<Token, Failure> {
-    authenticator.certificate(arrival)?;
+    authenticator.certificate(connection)?;
     let form = axum::body::to_bytes(body, FORM_BYTES_MAX).await;
     let form =
         form.map_err(|_| bad("invalid_request", format!("the form is larger than {FORM_BYTES_MAX} bytes")))?;
@@ -113,11 +113,11 @@ async fn grant(
     match (credentials, field("subject_token")) {
         // Java's client asks for an exchange with its password, too, once its token is no longer renewed.
         (Some((user, readings)), _) => {
-            let stamp = authenticator.password(arrival, &user, &readings).await?;
+            let stamp = authenticator.password(connection, &user, &readings).await?;
             Ok(Token::new(user, stamp, now_ms))
         }
         (None, Some(old)) if is_exchange => {
-            let old = authenticator.token(arrival, &old).map_err(|why| bad("invalid_grant", why))?;
+            let old = authenticator.token(connection, &old).map_err(|why| bad("invalid_grant", why))?;
             old.renewed(now_ms).map_err(|why| bad("invalid_grant", why))
         }
         _ => {

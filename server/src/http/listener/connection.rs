@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - The handshake runs in the connection's own task, so a slow one delays no other.
-//! - The router gets a request only when it is complete and within the limits, and with its `Arrival`.
+//! - The router gets a request only when it is complete and within the limits, and with its `ConnectionInfo`.
 //! - A connection's own buffers are bounded.
 //!
 //! Started by `HttpThread`.
@@ -61,7 +61,7 @@ const NOT_PLAIN: &str = "HTTP/1.1 400 Bad Request\r\ncontent-type: application/j
                          {\"error\":\"this port has TLS: the address must begin with https://\"}\n";
 
 /// What routes know about a request's connection.
-pub struct Arrival {
+pub struct ConnectionInfo {
     pub from: SocketAddr,
     /// Whether it came to an address that only this machine has.
     pub at_loopback: bool,
@@ -146,9 +146,10 @@ impl Port {
         };
         let stream = Guarded::new(stream, slot.clone(), Duration::from_millis(limits::HTTP_SILENCE_MS_MAX));
         let (tls, certified) = (self.tls.clone(), certified.map(Mutex::new));
-        let arrival = Arc::new(Arrival { from, at_loopback, tls, certified, who: Mutex::default(), slot });
+        let connection =
+            Arc::new(ConnectionInfo { from, at_loopback, tls, certified, who: Mutex::default(), slot });
         let port = self.clone();
-        let service = service_fn(move |request| port.clone().answer(arrival.clone(), request));
+        let service = service_fn(move |request| port.clone().answer(connection.clone(), request));
         let mut http = hyper::server::conn::http1::Builder::new();
         // With room for what `refusal` does not count: the method, and the signs between headers.
         let served =
@@ -187,7 +188,7 @@ impl Port {
 
     async fn answer(
         self: Arc<Self>,
-        arrival: Arc<Arrival>,
+        connection: Arc<ConnectionInfo>,
         request: Request<Incoming>,
     ) -> Result<Response<Owed>, Infallible> {
         let (mut head, body) = request.into_parts();
@@ -196,16 +197,16 @@ impl Port {
             Ok(start) => Body::from(start),
             Err(e) => Body::from_stream(futures::stream::iter([Err::<Bytes, _>(e)])),
         };
-        let _working = arrival.slot.work();
+        let _working = connection.slot.work();
         // A client that sends many requests at once gets one answer in each round of all connections.
         tokio::task::yield_now().await;
-        head.extensions.insert(arrival.clone());
+        head.extensions.insert(connection.clone());
         let mut answer = match refusal(&head) {
             Some(refusal) => refusal.answer(head.uri.path()),
             None => self.router.call(Request::from_parts(head, body)).await?,
         };
         // Closes because only a new connection can present a new certificate, and busy clients would otherwise keep all slots.
-        let is_spent = arrival.certified.is_some() && answer.status() == StatusCode::UNAUTHORIZED;
+        let is_spent = connection.certified.is_some() && answer.status() == StatusCode::UNAUTHORIZED;
         if is_spent || self.slots.are_wanted() {
             answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }

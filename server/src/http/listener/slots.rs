@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_silent_connection_ends_and_frees_its_seat() {
+    async fn a_silent_connection_ends_and_frees_its_slot() {
         let slots = Slots::new(1, LONG);
         let (mut client, stream) = tokio::io::duplex(8);
         let mut served = Guarded::new(Box::new(stream), slots.take(HERE).await.unwrap(), SHORT);

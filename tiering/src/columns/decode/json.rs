@@ -6,7 +6,7 @@
 //! - A value goes into every column of its path whose type can hold it.
 //! - Of duplicate keys the last wins, with everything below it. Null equals a missing key.
 //! - Objects are flattened to `DEPTH_MAX` keys; deeper ones and arrays are JSON text. A string column also takes a whole object.
-//! - A string with escapes can be a date or time, except by the rules before version 3 (`Made::earlier`).
+//! - A string with escapes can be a date or time, except by the rules before version 3 (`Provenance::earlier`).
 //! - A record allocates nothing but what it adds to the columns.
 //!
 //! A batch takes memory for rows times used columns, so decode a few thousand rows at a time. Called by the writers of tables.

@@ -12,7 +12,7 @@ mod splice;
 mod written;
 
 use crate::columns::{Column, Columns, Decoded, Decoder, Kind, NO_RECORD, Observed, Role, ValueFormat};
-use crate::footer::Made;
+use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{id_by_name, id_of};
 use crate::iceberg::stats;
@@ -111,20 +111,21 @@ impl Filling<'_> {
     ) -> Result<(Finished, Observed), FillError> {
         let broken = |e: ParquetError| FillError::Parquet(self.path.to_string(), e);
         let file = splice::metadata(source).map_err(broken)?;
-        let mut made = Made::of(&file);
+        let mut provenance = Provenance::of(&file);
         // The values were never decoded, so `kafka_error` does not yet say which of them fail to parse.
-        let is_unread = made.format.is_none();
-        made.add(&self.wanted.lacking, self.wanted.format);
+        let is_unread = provenance.format.is_none();
+        provenance.add(&self.wanted.lacking, self.wanted.format);
         if splice::ids(&file).any(|id| self.wanted.table.by_id(id).is_some_and(|c| c.path.is_empty())) {
             // Without raw values, 2026 and "2026" look the same, so use the earlier rules, which treat them alike.
             let is_time = |c: &&Column| c.is_asked && matches!(c.kind, Kind::Timestamptz | Kind::Date);
-            made.earlier.extend(self.wanted.lacking.iter().filter(is_time).map(|c| c.id));
+            provenance.earlier.extend(self.wanted.lacking.iter().filter(is_time).map(|c| c.id));
         }
         let columns = Columns::new(self.wanted.lacking.clone());
         let has_news = is_unread || has_news(&columns, &file, self.wanted.table);
         let mut out = splice::Added::new(&columns, has_news).map_err(broken)?;
-        let all = if has_news { told(&made, &columns, &file, self.wanted.table) } else { columns.clone() };
-        let mut values = Values::new(&made, (&all, &columns), &file, self.wanted, has_news);
+        let all =
+            if has_news { told(&provenance, &columns, &file, self.wanted.table) } else { columns.clone() };
+        let mut values = Values::new(&provenance, (&all, &columns), &file, self.wanted, has_news);
         for group in 0..file.num_row_groups() {
             let builder =
                 ParquetRecordBatchReaderBuilder::try_new(open().map_err(broken)?).map_err(broken)?;
@@ -149,9 +150,9 @@ impl Filling<'_> {
             }
             out.end_group().map_err(broken)?;
         }
-        made.derived.extend(values.derived());
+        provenance.derived.extend(values.derived());
         let retired = |id: i32| self.wanted.table.by_id(id).is_some_and(|c| c.is_retired);
-        let new = splice::join(source, &file, out, retired, &made).map_err(broken)?;
+        let new = splice::join(source, &file, out, retired, &provenance).map_err(broken)?;
         // Report only new plain columns: a value that an extra column cannot hold says nothing about the existing plain one.
         let mut unfit = values.unfit;
         let is_plain = |c: &Column, path: &[String]| c.role == Role::Plain && c.path == path;
@@ -169,12 +170,12 @@ fn has_news(added: &Columns, file: &ParquetMetaData, table: &Columns) -> bool {
 }
 
 /// All typed columns that the file will have. `kafka_error` reports the reasons of these.
-fn told(made: &Made, added: &Columns, file: &ParquetMetaData, table: &Columns) -> Columns {
+fn told(provenance: &Provenance, added: &Columns, file: &ParquetMetaData, table: &Columns) -> Columns {
     let has: BTreeSet<i32> = splice::ids(file).collect();
     let stays = |c: &&Column| has.contains(&c.id) && !c.is_retired && !c.path.is_empty();
     let is_new = |c: &&Column| added.by_id(c.id).is_some();
     let stay = table.list().iter().filter(stays).filter(|c| !is_new(c));
-    made.columns(stay.chain(added.list()).cloned())
+    provenance.columns(stay.chain(added.list()).cloned())
 }
 
 /// Where the new columns' values come from.
@@ -193,7 +194,7 @@ struct Values<'a> {
 
 impl<'a> Values<'a> {
     fn new(
-        made: &Made,
+        provenance: &Provenance,
         (all, columns): (&'a Columns, &'a Columns),
         file: &ParquetMetaData,
         wanted: &Wanted<'_>,
@@ -202,11 +203,11 @@ impl<'a> Values<'a> {
         let (has, table): (BTreeSet<i32>, _) = (splice::ids(file).collect(), wanted.table);
         let rest =
             table.rest().and_then(|at| table.list().get(at)).map(|c| c.id).filter(|id| has.contains(id));
-        let others = rest.map(|id| (id, Written::new(all, table, &has, made.is_old)));
+        let others = rest.map(|id| (id, Written::new(all, table, &has, provenance.is_old)));
         let decoder = match others {
             // Both sources are JSON, whatever the original format.
-            Some(_) => Some(Decoder::json(all, false).with_earlier(&made.earlier)),
-            None => made.decoder(all).and_then(Result::ok),
+            Some(_) => Some(Decoder::json(all, false).with_earlier(&provenance.earlier)),
+            None => provenance.decoder(all).and_then(Result::ok),
         };
         let decoder = decoder.map(Decoder::closed);
         Values { decoder, all, columns, others, has_news, unfit: Observed::default() }

@@ -8,7 +8,7 @@
 //! Called by `fill`.
 
 use crate::columns::Columns;
-use crate::footer::Made;
+use crate::footer::Provenance;
 use crate::schema;
 use crate::write::parquet::{Finished, PROPERTIES, Pieces};
 use arrow_array::{ArrayRef, RecordBatch};
@@ -136,7 +136,7 @@ pub fn join<T: ChunkReader>(
     file: &ParquetMetaData,
     added: Added,
     dropped: impl Fn(i32) -> bool,
-    made: &Made,
+    provenance: &Provenance,
 ) -> Result<Finished, ParquetError> {
     let new = Bytes::from(added.writer.into_inner()?);
     let new_file = metadata(&new)?;
@@ -163,8 +163,8 @@ pub fn join<T: ChunkReader>(
         writer.close()?;
     }
     let had = file.file_metadata().key_value_metadata().into_iter().flatten();
-    let pairs = made.pairs().into_iter().map(|(key, value)| KeyValue::new(key.to_string(), value));
-    had.filter(|p| !Made::has_key(&p.key))
+    let pairs = provenance.pairs().into_iter().map(|(key, value)| KeyValue::new(key.to_string(), value));
+    had.filter(|p| !Provenance::has_key(&p.key))
         .cloned()
         .chain(pairs)
         .for_each(|p| out.append_key_value_metadata(p));

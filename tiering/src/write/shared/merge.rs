@@ -9,7 +9,7 @@
 
 use super::{FILE_BYTES_MAX, RANGES, Span, joined, of_footer, rows_of, text};
 use crate::columns::Columns;
-use crate::footer::Made;
+use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::stats;
 use crate::layout::{Day, FileName, SHARED};
@@ -96,7 +96,7 @@ pub async fn merge(
     stop: &StopFlag,
 ) -> Result<(DataFile, BTreeSet<String>), CompactError> {
     let Some((first, file)) = inputs.first() else { return Err(CompactError::Gone(location.to_string())) };
-    let (mut batches, mut spans, mut made, mut bytes) = (Vec::new(), Vec::new(), None, 0);
+    let (mut batches, mut spans, mut provenance, mut bytes) = (Vec::new(), Vec::new(), None, 0);
     let mut merged = BTreeSet::new();
     for (_, input) in inputs {
         if stop.is_set() {
@@ -107,14 +107,14 @@ pub async fn merge(
             Err(CompactError::Mixed(_)) => continue,
             part => part?,
         };
-        if made.as_ref().is_some_and(|m| *m != part.made) {
+        if provenance.as_ref().is_some_and(|m| *m != part.provenance) {
             continue;
         }
         bytes += part.rows.iter().map(RecordBatch::get_array_memory_size).sum::<usize>();
         if bytes > ROWS_BYTES_MAX {
             return Err(CompactError::Large(path));
         }
-        made = Some(part.made);
+        provenance = Some(part.provenance);
         spans.extend(part.spans);
         batches.extend(part.rows);
         merged.insert(input.path.clone());
@@ -131,7 +131,7 @@ pub async fn merge(
     drop(batches);
     out.say(RANGES, text(&joined(spans)));
     let name = FileName { day: first.day, partition: SHARED, base, end, leader_epoch: 0, random };
-    Ok((put(store, out, name, location, made, attempts).await?, merged))
+    Ok((put(store, out, name, location, provenance, attempts).await?, merged))
 }
 
 /// Writes a partition's part of a shared file as a file of its own, which is stored and not committed.
@@ -151,7 +151,7 @@ pub async fn extract(
     let columns = Columns::new(columns.list().iter().filter(|c| part.ids.contains(&c.id)).cloned().collect());
     let mut out = FileBuilder::new(topic, name.partition, name.base, &columns).map_err(failed)?;
     part.rows.iter().try_for_each(|b| out.write_again(b)).map_err(failed)?;
-    put(store, out, FileName { random, ..*name }, location, Some(part.made), attempts).await
+    put(store, out, FileName { random, ..*name }, location, Some(part.provenance), attempts).await
 }
 
 fn columns_of(file: &DataFile, all: &Columns) -> Columns {
@@ -163,10 +163,10 @@ async fn put(
     mut out: FileBuilder,
     name: FileName,
     location: &str,
-    made: Option<Made>,
+    provenance: Option<Provenance>,
     attempts: &Attempts,
 ) -> Result<DataFile, CompactError> {
-    made.iter().flat_map(Made::pairs).for_each(|(key, value)| out.say(key, value));
+    provenance.iter().flat_map(Provenance::pairs).for_each(|(key, value)| out.say(key, value));
     let path = name.path(location);
     let Finished { parts, footer, .. } =
         out.finish(name.end).map_err(|e| CompactError::Parquet(path.clone(), e))?;
@@ -180,7 +180,7 @@ async fn put(
 struct Part {
     rows: Vec<RecordBatch>,
     spans: Vec<Span>,
-    made: Made,
+    provenance: Provenance,
     /// Field ids of the file's columns.
     ids: BTreeSet<i32>,
 }
@@ -213,7 +213,7 @@ fn read_from<T: ChunkReader + 'static>(
     // Refuse a file with dropped records, because their count applies to a single partition's file as a whole.
     let spans = of_footer(builder.metadata()).filter(|_| !pairs.any(says_dropped));
     let spans = spans.ok_or_else(|| CompactError::Mixed(path.to_string()))?;
-    let made = Made::of(builder.metadata());
+    let provenance = Provenance::of(builder.metadata());
     let ids = builder.schema().fields().iter().map(|f| crate::iceberg::schema::id_of(f)).collect();
     let rows = batch_rows(builder.metadata(), BATCH_ROWS);
     let selection = rows_of(&spans, &wanted);
@@ -226,5 +226,5 @@ fn read_from<T: ChunkReader + 'static>(
         }
         all.push(batch);
     }
-    Ok(Part { rows: all, spans: spans.into_iter().filter(wanted).collect(), made, ids })
+    Ok(Part { rows: all, spans: spans.into_iter().filter(wanted).collect(), provenance, ids })
 }
