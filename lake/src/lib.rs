@@ -170,6 +170,13 @@ impl Lake {
         broker.metrics.lake.failed(&format!("table of {}: {why}", name_of(&image, topic)));
     }
 
+    /// Like `failed`, for a `LakeError::Suspended`.
+    pub(crate) fn suspended(&self, broker: &Broker, topic: TopicId, why: &str) {
+        let image = broker.metadata.image();
+        self.failures.keep_suspended(&image, topic, why);
+        broker.metrics.lake.failed(&format!("table of {}: {why}", name_of(&image, topic)));
+    }
+
     /// The store failure or full disk that affects all tables, if any.
     pub fn trouble(&self) -> Option<String> {
         let full = || self.must_pause().then(|| FULL.to_string());

@@ -3,6 +3,7 @@
 //! The errors of single jobs, such as `CompactError`, say more. Callers that act on them match first, and convert the rest.
 
 use crate::claim::ClaimError;
+use crate::columns::shape::ShapeError;
 use crate::import::ImportError;
 use crate::orphans::sweep::SweepError;
 use crate::rewrite::compact::CompactError;
@@ -29,12 +30,16 @@ pub enum LakeError {
     /// A config, a right or the topic's state forbids this. Trying again does not help until that changes.
     #[error("{0}")]
     Refused(String),
+    /// A record does not fit the format, and `lake.bad.records=suspend` makes its partition wait. Try again later, and tell the
+    /// operator.
+    #[error("{0}")]
+    Suspended(String),
     /// The broker is stopping. End the work without a report.
     #[error("it was interrupted")]
     Stopped,
 }
 
-use LakeError::{Conflict, Damaged, Refused, Retry, Stopped};
+use LakeError::{Conflict, Damaged, Refused, Retry, Stopped, Suspended};
 
 impl LakeError {
     /// The same kind of error, with a message that is made of this one's.
@@ -44,6 +49,7 @@ impl LakeError {
             Conflict(why) => Conflict(text(why)),
             Damaged(why) => Damaged(text(why)),
             Refused(why) => Refused(text(why)),
+            Suspended(why) => Suspended(text(why)),
             Stopped => Stopped,
         }
     }
@@ -87,6 +93,7 @@ fn of_log(e: &LogError) -> Kind {
 fn of_conversion(e: &ConvertError) -> Kind {
     match e {
         ConvertError::Log(e) => of_log(e),
+        ConvertError::Shape(ShapeError::Suspended(..)) => Suspended,
         ConvertError::Missing { .. } | ConvertError::Put(..) | ConvertError::Shape(_) => Retry,
         ConvertError::Parquet(_) | ConvertError::Arrow(_) => Damaged,
         ConvertError::Stopped => |_| Stopped,

@@ -14,6 +14,8 @@ use tiering::LakeError;
 
 struct Failure {
     why: String,
+    /// It was a `LakeError::Suspended`.
+    is_suspended: bool,
     /// The table's version at the time of the failure.
     version: u64,
 }
@@ -30,8 +32,17 @@ fn version(image: &Image, topic: TopicId) -> u64 {
 
 impl Failures {
     pub fn keep(&self, image: &Image, topic: TopicId, why: &str) {
+        self.insert(image, topic, why, false);
+    }
+
+    /// Like `keep`, for a `LakeError::Suspended`.
+    pub fn keep_suspended(&self, image: &Image, topic: TopicId, why: &str) {
+        self.insert(image, topic, why, true);
+    }
+
+    fn insert(&self, image: &Image, topic: TopicId, why: &str, is_suspended: bool) {
         let mut tables = self.tables.lock();
-        tables.insert(topic, Failure { why: why.to_string(), version: version(image, topic) });
+        tables.insert(topic, Failure { why: why.to_string(), is_suspended, version: version(image, topic) });
         if tables.len() > image.topics.len() + image.lake.len() {
             tables.retain(|id, _| image.topics.contains_key(id) || image.lake.contains_key(id));
         }
@@ -51,6 +62,11 @@ impl Failures {
     /// The last failure of a topic's table, whatever was committed to it since.
     pub fn last(&self, topic: TopicId) -> Option<String> {
         self.tables.lock().get(&topic).map(|f| f.why.clone())
+    }
+
+    /// Whether that failure was a record that suspends its partition.
+    pub fn is_suspended(&self, topic: TopicId) -> bool {
+        self.tables.lock().get(&topic).is_some_and(|f| f.is_suspended)
     }
 
     /// Notes the result of a store request that all tables depend on, and returns it.

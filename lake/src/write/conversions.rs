@@ -267,8 +267,12 @@ struct ConversionReport {
 }
 
 impl ConversionReport {
+    fn named(&self, why: &str) -> String {
+        format!("partition {}: {why}", self.id.partition.0)
+    }
+
     fn tell(&self, why: &str) {
-        self.lake.failed(&self.broker, self.id.topic, &format!("partition {}: {why}", self.id.partition.0));
+        self.lake.failed(&self.broker, self.id.topic, &self.named(why));
     }
 
     fn failed(&self) -> Report {
@@ -280,8 +284,12 @@ impl ConversionReport {
         let report = match result {
             Ok(c) => Report::Converted(self.id, c),
             Err(why) => {
-                if why != Stopped {
-                    self.tell(&why.to_string());
+                match why {
+                    Stopped => {}
+                    LakeError::Suspended(why) => {
+                        self.lake.suspended(&self.broker, self.id.topic, &self.named(&why))
+                    }
+                    why => self.tell(&why.to_string()),
                 }
                 self.failed()
             }

@@ -112,9 +112,9 @@ impl Symptoms {
         for (topic, ms) in behind {
             let (config, failure) =
                 (topic.config.load(), lake.failures.last(topic.id).filter(|_| ms >= STILL_MS));
-            let is_wanted = |why: &String| why.contains("lake.bad.records=suspend");
+            let is_suspended = failure.is_some() && lake.failures.is_suspended(topic.id);
             let patience_ms = config.lake_commit_interval_ms.saturating_mul(2).saturating_add(TABLE_STILL_MS);
-            if config.lake_format.bad == BadRecords::Suspend && failure.as_ref().is_some_and(is_wanted) {
+            if config.lake_format.bad == BadRecords::Suspend && is_suspended {
                 suspended.insert(topic.name.to_string());
             } else if failure.is_some() || ms >= patience_ms {
                 still.insert(topic.name.to_string());
