@@ -1,8 +1,10 @@
-//! What followers leave in the page cache.
+//! What replicas leave in the page cache.
 
 use crate::rig_test::Cluster;
 use bytes::Bytes;
 use protocol::records::{BatchBuilder, Codec, NewRecord};
+use std::time::Duration;
+use storage::dir::{CHECKPOINT_BYTES, CheckpointTimer};
 use storage::disk::direct::Buffer;
 use storage::disk::{Steps, write_all_at};
 use storage::{Disk, DiskFile, LogConfig, RealDisk};
@@ -79,4 +81,19 @@ fn a_follower_keeps_all_for_consumers_the_lake_and_compaction() {
     let consumed = copied(LARGE, false, |c| assert!(c.at(3).lend(c.now.mono_ms, -1, 0).is_some()));
     let converted = copied(LARGE, false, |c| c.at(3).note_conversion(c.now.mono_ms));
     assert_eq!([consumed, converted, copied(LARGE, true, |_| {})].map(|c| c.is_cached(3, 1)), [true; 3]);
+}
+
+#[test]
+fn only_a_burst_of_cached_writes_defers_the_checkpoint() {
+    for write_caching in [true, false] {
+        let (c, mut timer) = (Cluster::of(1), CheckpointTimer::default());
+        c.reconfigure(1, |config| (config.write_caching, config.log) = (write_caching, LogConfig::default()));
+        c.produce(1, &one_record(CHECKPOINT_BYTES as usize));
+        let dir = &c.nodes[&1].dirs()[0];
+        let mut is_written_at = |seconds| {
+            dir.step(&mut timer, &|| Duration::from_secs(seconds), dir.queue.take());
+            dir.is_listed(&crate::rig_test::ID)
+        };
+        assert_eq!([is_written_at(0), is_written_at(1)], [!write_caching, true]);
+    }
 }

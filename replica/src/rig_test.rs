@@ -93,6 +93,14 @@ pub fn batch(mut b: BatchBuilder, keys: &str) -> Bytes {
 impl Cluster {
     /// Broker 1 leads, and all have the record "a".
     pub fn new() -> Cluster {
+        let mut c = Cluster::of(3);
+        c.put(1, "a");
+        c.settle();
+        c
+    }
+
+    /// So many brokers, each with an empty replica.
+    pub fn of(brokers: i32) -> Cluster {
         let mut c = Cluster {
             image: Image::default(),
             now: Now::default(),
@@ -102,11 +110,9 @@ impl Cluster {
             new_disks: BTreeMap::new(),
             temp: tempfile::tempdir().unwrap(),
         };
-        (1..=3).for_each(|n| c.start(n));
-        let assignment = vec![(1..=3).map(BrokerId).collect()];
+        (1..=brokers).for_each(|n| c.start(n));
+        let assignment = vec![(1..=brokers).map(BrokerId).collect()];
         c.apply(Command::CreateTopic { name: "t".into(), id: ID.topic, assignment, configs: Vec::new() });
-        c.put(1, "a");
-        c.settle();
         c
     }
 

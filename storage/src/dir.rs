@@ -12,8 +12,10 @@
 
 mod health;
 mod threads;
+mod timer;
 
 pub use health::{Health, Signs, Trouble};
+pub use timer::{CHECKPOINT_BYTES, CheckpointTimer};
 
 use crate::checkpoint::{Checkpoints, LogCheckpoint};
 use crate::disk::{Disk, RealDisk, read_file, replace_file};
@@ -39,9 +41,7 @@ pub type DirTarget = Target;
 
 const META_FILE: &str = "meta.properties";
 const LOCK_FILE: &str = ".lock";
-/// Bytes appended in a dir, or time, after which a checkpoint is written.
-pub const CHECKPOINT_BYTES: u64 = 64 << 20;
-pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
+
 #[derive(Debug, thiserror::Error)]
 pub enum DirError {
     #[error(
@@ -161,36 +161,6 @@ impl Meta {
     }
 }
 
-/// When checkpoints are due, as time since any fixed moment.
-#[derive(Clone, Copy, Debug)]
-pub struct CheckpointTimer {
-    interval: Duration,
-    bytes: u64,
-    last: Duration,
-}
-
-impl Default for CheckpointTimer {
-    fn default() -> Self {
-        CheckpointTimer::new(CHECKPOINT_INTERVAL, CHECKPOINT_BYTES)
-    }
-}
-
-impl CheckpointTimer {
-    /// A checkpoint after this time, or after so many bytes.
-    pub const fn new(interval: Duration, bytes: u64) -> CheckpointTimer {
-        CheckpointTimer { interval, bytes, last: Duration::ZERO }
-    }
-
-    /// How long the thread may sleep if nothing is queued.
-    pub fn wait(&self, now: Duration) -> Duration {
-        (self.last + self.interval).saturating_sub(now).max(Duration::from_millis(1))
-    }
-
-    fn is_due(&self, now: Duration, appended: u64) -> bool {
-        now.saturating_sub(self.last) >= self.interval || appended >= self.bytes
-    }
-}
-
 /// An open log dir.
 pub struct LogDir<D: Disk> {
     pub disk: Arc<D>,
@@ -208,6 +178,8 @@ pub struct LogDir<D: Disk> {
     placed: AtomicUsize,
     /// Bytes appended since the last checkpoint.
     appended: AtomicU64,
+    /// Those of them that nobody will sync before the checkpoint (`write.caching`).
+    cached: AtomicU64,
     /// Held from capturing checkpoint records until they are written, so that an older record never follows a newer one.
     capturing: Mutex<()>,
     failed: AtomicBool,
@@ -245,6 +217,7 @@ impl<D: Disk> LogDir<D> {
             logs: Mutex::new(BTreeMap::new()),
             placed: AtomicUsize::new(0),
             appended: AtomicU64::new(0),
+            cached: AtomicU64::new(0),
             capturing: Mutex::new(()),
             failed: AtomicBool::new(false),
             on_failure: Box::new(on_failure),
@@ -313,6 +286,11 @@ impl<D: Disk> LogDir<D> {
     /// One more partition lives here.
     pub fn place(&self) {
         self.placed.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Told of an append that is not synced, before `note_appended`.
+    pub fn note_cached(&self, bytes: u64) {
+        self.cached.fetch_add(bytes, Ordering::Relaxed);
     }
 
     /// Told of every append, so that a checkpoint comes after so many bytes.
@@ -404,6 +382,7 @@ impl<D: Disk> LogDir<D> {
         // Wait for other checkpoints, because their logs look clean before they are synced.
         let _one_at_a_time = self.capturing.lock();
         self.appended.store(0, Ordering::Relaxed);
+        self.cached.store(0, Ordering::Relaxed);
         let file = self.journal.lock().release_begins();
         let all: Vec<Target> = self.logs.lock().values().cloned().collect();
         let dirty: Vec<Target> = all.into_iter().filter(|t| t.dirty_bytes() > 0).collect();

@@ -214,16 +214,6 @@ fn a_stop_writes_what_is_dirty_and_a_record_brings_durability() {
 }
 
 #[test]
-fn bytes_or_time_make_a_checkpoint_due() {
-    let second = Duration::from_secs(1);
-    let mut p = CheckpointTimer::new(10 * second, 100);
-    assert!(!p.is_due(9 * second, 99) && p.is_due(9 * second, 100) && p.is_due(10 * second, 0));
-    p.last = 5 * second;
-    assert_eq!(p.wait(7 * second), 8 * second);
-    assert!(p.wait(99 * second) > Duration::ZERO);
-}
-
-#[test]
 fn a_dir_in_use_is_refused_with_the_pid_and_a_foreign_one_by_name() {
     let temp = tempfile::tempdir().unwrap();
     let held = lock(temp.path()).unwrap();

@@ -142,6 +142,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if done.rolled {
             s.log.note_base_producers(s.machine.producers.encode(&Aborted::default()));
         }
+        if s.machine.write_caching() {
+            self.dir.note_cached(batch.len() as u64);
+        }
         self.dir.note_appended(batch.len() as u64);
         s.unsynced_records += i64::from(h.records_count);
         s.unsynced_since_ms.get_or_insert(now.mono_ms);

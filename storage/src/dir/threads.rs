@@ -6,7 +6,8 @@
 //! - A failed log dir is no longer served, and every waiter is told.
 //! - Work that is due at shutdown is done before the last checkpoint.
 
-use super::{CHECKPOINT_BYTES, CheckpointTimer, LogDir};
+use super::timer::DEFERRED_BYTES_MAX;
+use super::{CheckpointTimer, LogDir};
 use crate::disk::Disk;
 use crate::error::LogError;
 use crate::flush::{HELPERS_MAX, Round, Target, Work};
@@ -58,7 +59,7 @@ impl<D: Disk> LogDir<D> {
         // Too many open files also force a checkpoint, because segments stay open until they are synced.
         let is_crowded = journal.take_crowded() || self.files.is_crowded();
         drop(journal);
-        if is_crowded && self.appended.fetch_max(CHECKPOINT_BYTES, Ordering::Relaxed) < CHECKPOINT_BYTES {
+        if is_crowded && self.appended.fetch_max(DEFERRED_BYTES_MAX, Ordering::Relaxed) < DEFERRED_BYTES_MAX {
             self.queue.poke();
         }
         match self.fail_if_fatal(done) {
@@ -124,11 +125,11 @@ impl<D: Disk> LogDir<D> {
             let mut helpers = vec![scope.spawn(|| self.help()), scope.spawn(|| self.help())];
             self.prepare_journal();
             let started = monotonic();
-            let mut pace = CheckpointTimer::default();
+            let mut timer = CheckpointTimer::default();
             let mut retried = None;
             let mut is_growing = false;
             loop {
-                let mut wait = pace.wait(started.elapsed());
+                let mut wait = timer.wait(started.elapsed());
                 if retried.is_some() {
                     wait = wait.min(RETRY);
                 }
@@ -151,7 +152,7 @@ impl<D: Disk> LogDir<D> {
                 if due.stop {
                     break;
                 }
-                if self.checkpoint_if_due(&mut pace, now) {
+                if self.checkpoint_if_due(&mut timer, now) {
                     self.files.sweep();
                 }
             }
@@ -174,12 +175,12 @@ impl<D: Disk> LogDir<D> {
 
     /// One turn in one thread: all targets, a checkpoint if one is due, the calls. `now` counts from any fixed moment.
     /// True when there should be no further turn. The simulator's way to do what `run` does.
-    pub fn step(&self, pace: &mut CheckpointTimer, now: &dyn Fn() -> Duration, round: Round) -> bool {
+    pub fn step(&self, timer: &mut CheckpointTimer, now: &dyn Fn() -> Duration, round: Round) -> bool {
         self.prepare_checkpoints();
         self.prepare_journal();
         self.round(&round.targets);
         self.queue.singles().iter().for_each(|t| self.serve(t));
-        self.checkpoint_if_due(pace, now());
+        self.checkpoint_if_due(timer, now());
         if round.stop {
             self.close();
         }
@@ -187,11 +188,11 @@ impl<D: Disk> LogDir<D> {
         round.stop
     }
 
-    fn checkpoint_if_due(&self, pace: &mut CheckpointTimer, now: Duration) -> bool {
-        let due = pace.is_due(now, self.appended.load(Ordering::Relaxed));
+    fn checkpoint_if_due(&self, timer: &mut CheckpointTimer, now: Duration) -> bool {
+        let due =
+            timer.take_due(now, self.appended.load(Ordering::Relaxed), self.cached.load(Ordering::Relaxed));
         if due {
             self.checkpoint_now();
-            pace.last = now;
         }
         due
     }
