@@ -84,7 +84,7 @@ impl Watched {
         }
         took_ms.into_iter().for_each(|ms| self.syncs.add(now_ms, ms));
         let (trouble, path) = (self.watch.trouble(), &self.dir.path);
-        health.set_trouble(trouble.or(is_too_slow.then_some(Trouble::Outpaced)));
+        health.set_trouble(trouble.or(is_too_slow.then_some(Trouble::SlowerThanPeers)));
         if trouble != before {
             match trouble {
                 Some(t) => tracing::warn!(

@@ -240,7 +240,7 @@ impl Status {
         for dir in broker.replicas.dirs() {
             let said =
                 |t: Trouble| format!("the disk of {} on this broker is {}", dir.path.display(), t.word());
-            status.problems.extend(dir.health.trouble().filter(|t| *t != Trouble::Outpaced).map(said));
+            status.problems.extend(dir.health.trouble().filter(|t| *t != Trouble::SlowerThanPeers).map(said));
         }
         status.is_healthy = status.problems.is_empty();
         status

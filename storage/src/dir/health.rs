@@ -16,7 +16,7 @@ pub enum Trouble {
     Full = 1,
     Slow = 2,
     /// The broker is much slower than the others. The cause may also be another disk or the CPU.
-    Outpaced = 3,
+    SlowerThanPeers = 3,
 }
 
 impl Trouble {
@@ -24,7 +24,7 @@ impl Trouble {
     pub fn word(self) -> &'static str {
         match self {
             Trouble::Full => "full",
-            Trouble::Slow | Trouble::Outpaced => "slow",
+            Trouble::Slow | Trouble::SlowerThanPeers => "slow",
         }
     }
 }
@@ -86,7 +86,7 @@ impl Health {
 
     pub fn trouble(&self) -> Option<Trouble> {
         let now = self.trouble.load(Ordering::Relaxed);
-        [Trouble::Full, Trouble::Slow, Trouble::Outpaced].into_iter().find(|t| *t as u8 == now)
+        [Trouble::Full, Trouble::Slow, Trouble::SlowerThanPeers].into_iter().find(|t| *t as u8 == now)
     }
 
     pub fn set_trouble(&self, trouble: Option<Trouble>) {

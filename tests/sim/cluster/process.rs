@@ -246,10 +246,10 @@ impl Process {
         self.spawn(self.clone().end_hanging());
         loop {
             w.sleep(w.within(200 * MILLI, 600 * MILLI)).await;
-            let own = self.dir.health.trouble().filter(|t| *t != Trouble::Outpaced);
-            self.dir
-                .health
-                .set_trouble(own.or((w.now_us() < self.too_slow_until.get()).then_some(Trouble::Outpaced)));
+            let own = self.dir.health.trouble().filter(|t| *t != Trouble::SlowerThanPeers);
+            self.dir.health.set_trouble(
+                own.or((w.now_us() < self.too_slow_until.get()).then_some(Trouble::SlowerThanPeers)),
+            );
             self.tick();
         }
     }
