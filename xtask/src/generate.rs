@@ -318,6 +318,7 @@ fn read_field(m: &Message, f: &Field) -> String {
     e
 }
 
+/// Both methods are `#[inline]`, so that only those that a program uses are compiled.
 fn emit_decode(s: &Shape) -> String {
     let m = s.m;
     let mut code = String::new();
@@ -372,7 +373,7 @@ fn emit_decode(s: &Shape) -> String {
     let mutable = if code.contains("m.") { "let mut m" } else { "let m" };
     let r = if code.contains("r.") || code.contains("(r,") { "r" } else { "_r" };
     format!(
-        "    fn decode({r}: &mut Reader<'_>, {v}: i16) -> Result<Self, DecodeError> {{\n{}        {mutable} = Self::default();\n{code}        Ok(m)\n    }}\n\n",
+        "    #[inline]\n    fn decode({r}: &mut Reader<'_>, {v}: i16) -> Result<Self, DecodeError> {{\n{}        {mutable} = Self::default();\n{code}        Ok(m)\n    }}\n\n",
         flex_let(m, &code)
     )
 }
@@ -549,5 +550,5 @@ fn emit_encode(s: &Shape) -> String {
         || flex.contains('v');
     let v = if uses_v { "v" } else { "_v" };
     let w = if code.contains("w.") || code.contains("(w,") { "w" } else { "_w" };
-    format!("    fn encode(&self, {w}: &mut Writer<'_>, {v}: i16) {{\n{flex}{code}    }}\n")
+    format!("    #[inline]\n    fn encode(&self, {w}: &mut Writer<'_>, {v}: i16) {{\n{flex}{code}    }}\n")
 }

@@ -25,6 +25,7 @@ pub mod consumer_protocol_assignment {
     }
 
     impl Message for ConsumerProtocolAssignment {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.assigned_partitions = r
@@ -34,6 +35,7 @@ pub mod consumer_protocol_assignment {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(false, Some(&self.assigned_partitions), |w, x| {
                 x.encode(w, v);
@@ -55,6 +57,7 @@ pub mod consumer_protocol_assignment {
     }
 
     impl Message for TopicPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -62,6 +65,7 @@ pub mod consumer_protocol_assignment {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.topic));
             w.array(false, Some(&self.partitions), |w, x| {
@@ -97,6 +101,7 @@ pub mod consumer_protocol_subscription {
     }
 
     impl Message for ConsumerProtocolSubscription {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topics = r
@@ -117,6 +122,7 @@ pub mod consumer_protocol_subscription {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(false, Some(&self.topics), |w, x| {
                 w.string(false, Some(x));
@@ -149,6 +155,7 @@ pub mod consumer_protocol_subscription {
     }
 
     impl Message for TopicPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             if v >= 1 {
@@ -160,6 +167,7 @@ pub mod consumer_protocol_subscription {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             if v >= 1 {
                 w.string(false, Some(&self.topic));
@@ -188,12 +196,14 @@ pub mod control_record_type_schema {
     }
 
     impl Message for ControlRecordTypeSchema {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.type_ = r.i16()?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i16(self.type_);
         }
@@ -217,6 +227,7 @@ pub mod default_principal_data {
     }
 
     impl Message for DefaultPrincipalData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.type_ = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -226,6 +237,7 @@ pub mod default_principal_data {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.type_));
             w.string(true, Some(&self.name));
@@ -250,12 +262,14 @@ pub mod end_txn_marker {
     }
 
     impl Message for EndTxnMarker {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.coordinator_epoch = r.i32()?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.coordinator_epoch);
         }

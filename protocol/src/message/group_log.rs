@@ -64,6 +64,7 @@ pub mod legacy_offset_commit_key {
     }
 
     impl Message for LegacyOffsetCommitKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -72,6 +73,7 @@ pub mod legacy_offset_commit_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group));
             w.string(false, Some(&self.topic));
@@ -97,6 +99,7 @@ pub mod legacy_offset_commit_value {
     }
 
     impl Message for LegacyOffsetCommitValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.offset = r.i64()?;
@@ -105,6 +108,7 @@ pub mod legacy_offset_commit_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i64(self.offset);
             w.string(false, Some(&self.metadata));
@@ -130,6 +134,7 @@ pub mod offset_commit_key {
     }
 
     impl Message for OffsetCommitKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -138,6 +143,7 @@ pub mod offset_commit_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group));
             w.string(false, Some(&self.topic));
@@ -173,6 +179,7 @@ pub mod offset_commit_value {
     }
 
     impl Message for OffsetCommitValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -197,6 +204,7 @@ pub mod offset_commit_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.i64(self.offset);
@@ -235,12 +243,14 @@ pub mod group_metadata_key {
     }
 
     impl Message for GroupMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group));
         }
@@ -275,6 +285,7 @@ pub mod group_metadata_value {
     }
 
     impl Message for GroupMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -294,6 +305,7 @@ pub mod group_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.string(flex, Some(&self.protocol_type));
@@ -340,6 +352,7 @@ pub mod group_metadata_value {
     }
 
     impl Message for MemberMetadata {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -361,6 +374,7 @@ pub mod group_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.string(flex, Some(&self.member_id));
@@ -397,12 +411,14 @@ pub mod consumer_group_metadata_key {
     }
 
     impl Message for ConsumerGroupMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
         }
@@ -425,6 +441,7 @@ pub mod consumer_group_metadata_value {
     }
 
     impl Message for ConsumerGroupMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.epoch = r.i32()?;
@@ -438,6 +455,7 @@ pub mod consumer_group_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.epoch);
             w.uvarint(0 + u32::from(self.metadata_hash != 0));
@@ -465,12 +483,14 @@ pub mod consumer_group_partition_metadata_key {
     }
 
     impl Message for ConsumerGroupPartitionMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
         }
@@ -492,6 +512,7 @@ pub mod consumer_group_partition_metadata_value {
     }
 
     impl Message for ConsumerGroupPartitionMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topics = r
@@ -501,6 +522,7 @@ pub mod consumer_group_partition_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.topics), |w, x| {
                 x.encode(w, v);
@@ -529,6 +551,7 @@ pub mod consumer_group_partition_metadata_value {
     }
 
     impl Message for TopicMetadata {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -541,6 +564,7 @@ pub mod consumer_group_partition_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.uuid(&self.topic_id);
             w.string(true, Some(&self.topic_name));
@@ -565,6 +589,7 @@ pub mod consumer_group_partition_metadata_value {
     }
 
     impl Message for PartitionMetadata {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition = r.i32()?;
@@ -575,6 +600,7 @@ pub mod consumer_group_partition_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition);
             w.array(true, Some(&self.racks), |w, x| {
@@ -601,6 +627,7 @@ pub mod consumer_group_member_metadata_key {
     }
 
     impl Message for ConsumerGroupMemberMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -608,6 +635,7 @@ pub mod consumer_group_member_metadata_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.string(false, Some(&self.member_id));
@@ -649,6 +677,7 @@ pub mod consumer_group_member_metadata_value {
     }
 
     impl Message for ConsumerGroupMemberMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.instance_id = r.string(true)?;
@@ -674,6 +703,7 @@ pub mod consumer_group_member_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, self.instance_id.as_ref());
             w.string(true, self.rack_id.as_ref());
@@ -711,6 +741,7 @@ pub mod consumer_group_member_metadata_value {
     }
 
     impl Message for ClassicMemberMetadata {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.session_timeout_ms = r.i32()?;
@@ -721,6 +752,7 @@ pub mod consumer_group_member_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.session_timeout_ms);
             w.array(true, Some(&self.supported_protocols), |w, x| {
@@ -743,6 +775,7 @@ pub mod consumer_group_member_metadata_value {
     }
 
     impl Message for ClassicProtocol {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -751,6 +784,7 @@ pub mod consumer_group_member_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.name));
             w.bytes(true, Some(&self.metadata));
@@ -774,12 +808,14 @@ pub mod consumer_group_target_assignment_metadata_key {
     }
 
     impl Message for ConsumerGroupTargetAssignmentMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
         }
@@ -801,6 +837,7 @@ pub mod consumer_group_target_assignment_metadata_value {
     }
 
     impl Message for ConsumerGroupTargetAssignmentMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.assignment_epoch = r.i32()?;
@@ -808,6 +845,7 @@ pub mod consumer_group_target_assignment_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.assignment_epoch);
             w.no_tags();
@@ -831,6 +869,7 @@ pub mod consumer_group_target_assignment_member_key {
     }
 
     impl Message for ConsumerGroupTargetAssignmentMemberKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -838,6 +877,7 @@ pub mod consumer_group_target_assignment_member_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.string(false, Some(&self.member_id));
@@ -860,6 +900,7 @@ pub mod consumer_group_target_assignment_member_value {
     }
 
     impl Message for ConsumerGroupTargetAssignmentMemberValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_partitions = r
@@ -869,6 +910,7 @@ pub mod consumer_group_target_assignment_member_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.topic_partitions), |w, x| {
                 x.encode(w, v);
@@ -890,6 +932,7 @@ pub mod consumer_group_target_assignment_member_value {
     }
 
     impl Message for TopicPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -898,6 +941,7 @@ pub mod consumer_group_target_assignment_member_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -924,6 +968,7 @@ pub mod consumer_group_current_member_assignment_key {
     }
 
     impl Message for ConsumerGroupCurrentMemberAssignmentKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -931,6 +976,7 @@ pub mod consumer_group_current_member_assignment_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.string(false, Some(&self.member_id));
@@ -963,6 +1009,7 @@ pub mod consumer_group_current_member_assignment_value {
     }
 
     impl Message for ConsumerGroupCurrentMemberAssignmentValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.member_epoch = r.i32()?;
@@ -978,6 +1025,7 @@ pub mod consumer_group_current_member_assignment_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.member_epoch);
             w.i32(self.previous_member_epoch);
@@ -1005,6 +1053,7 @@ pub mod consumer_group_current_member_assignment_value {
     }
 
     impl Message for TopicPartitions {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -1013,6 +1062,7 @@ pub mod consumer_group_current_member_assignment_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -1039,6 +1089,7 @@ pub mod share_group_member_metadata_key {
     }
 
     impl Message for ShareGroupMemberMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -1046,6 +1097,7 @@ pub mod share_group_member_metadata_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.string(false, Some(&self.member_id));
@@ -1076,6 +1128,7 @@ pub mod share_group_member_metadata_value {
     }
 
     impl Message for ShareGroupMemberMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.rack_id = r.string(true)?;
@@ -1088,6 +1141,7 @@ pub mod share_group_member_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, self.rack_id.as_ref());
             w.string(true, Some(&self.client_id));
@@ -1115,12 +1169,14 @@ pub mod share_group_metadata_key {
     }
 
     impl Message for ShareGroupMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
         }
@@ -1143,6 +1199,7 @@ pub mod share_group_metadata_value {
     }
 
     impl Message for ShareGroupMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.epoch = r.i32()?;
@@ -1151,6 +1208,7 @@ pub mod share_group_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.epoch);
             w.i64(self.metadata_hash);
@@ -1174,12 +1232,14 @@ pub mod share_group_target_assignment_metadata_key {
     }
 
     impl Message for ShareGroupTargetAssignmentMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
         }
@@ -1201,6 +1261,7 @@ pub mod share_group_target_assignment_metadata_value {
     }
 
     impl Message for ShareGroupTargetAssignmentMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.assignment_epoch = r.i32()?;
@@ -1208,6 +1269,7 @@ pub mod share_group_target_assignment_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.assignment_epoch);
             w.no_tags();
@@ -1231,6 +1293,7 @@ pub mod share_group_target_assignment_member_key {
     }
 
     impl Message for ShareGroupTargetAssignmentMemberKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -1238,6 +1301,7 @@ pub mod share_group_target_assignment_member_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.string(false, Some(&self.member_id));
@@ -1260,6 +1324,7 @@ pub mod share_group_target_assignment_member_value {
     }
 
     impl Message for ShareGroupTargetAssignmentMemberValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_partitions = r
@@ -1269,6 +1334,7 @@ pub mod share_group_target_assignment_member_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.topic_partitions), |w, x| {
                 x.encode(w, v);
@@ -1290,6 +1356,7 @@ pub mod share_group_target_assignment_member_value {
     }
 
     impl Message for TopicPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -1298,6 +1365,7 @@ pub mod share_group_target_assignment_member_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -1324,6 +1392,7 @@ pub mod share_group_current_member_assignment_key {
     }
 
     impl Message for ShareGroupCurrentMemberAssignmentKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -1331,6 +1400,7 @@ pub mod share_group_current_member_assignment_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.string(false, Some(&self.member_id));
@@ -1361,6 +1431,7 @@ pub mod share_group_current_member_assignment_value {
     }
 
     impl Message for ShareGroupCurrentMemberAssignmentValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.member_epoch = r.i32()?;
@@ -1373,6 +1444,7 @@ pub mod share_group_current_member_assignment_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.member_epoch);
             w.i32(self.previous_member_epoch);
@@ -1397,6 +1469,7 @@ pub mod share_group_current_member_assignment_value {
     }
 
     impl Message for TopicPartitions {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -1405,6 +1478,7 @@ pub mod share_group_current_member_assignment_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -1430,12 +1504,14 @@ pub mod share_group_state_partition_metadata_key {
     }
 
     impl Message for ShareGroupStatePartitionMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
         }
@@ -1463,6 +1539,7 @@ pub mod share_group_state_partition_metadata_value {
     }
 
     impl Message for ShareGroupStatePartitionMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.initializing_topics = r
@@ -1477,6 +1554,7 @@ pub mod share_group_state_partition_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.initializing_topics), |w, x| {
                 x.encode(w, v);
@@ -1505,6 +1583,7 @@ pub mod share_group_state_partition_metadata_value {
     }
 
     impl Message for TopicPartitionsInfo {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -1514,6 +1593,7 @@ pub mod share_group_state_partition_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.string(true, Some(&self.topic_name));
@@ -1537,6 +1617,7 @@ pub mod share_group_state_partition_metadata_value {
     }
 
     impl Message for TopicInfo {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -1545,6 +1626,7 @@ pub mod share_group_state_partition_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.string(true, Some(&self.topic_name));
@@ -1569,6 +1651,7 @@ pub mod consumer_group_regular_expression_key {
     }
 
     impl Message for ConsumerGroupRegularExpressionKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -1576,6 +1659,7 @@ pub mod consumer_group_regular_expression_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.string(false, Some(&self.regular_expression));
@@ -1600,6 +1684,7 @@ pub mod consumer_group_regular_expression_value {
     }
 
     impl Message for ConsumerGroupRegularExpressionValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topics = r
@@ -1611,6 +1696,7 @@ pub mod consumer_group_regular_expression_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.array(true, Some(&self.topics), |w, x| {
                 w.string(true, Some(x));
@@ -1637,12 +1723,14 @@ pub mod streams_group_metadata_key {
     }
 
     impl Message for StreamsGroupMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
         }
@@ -1672,6 +1760,7 @@ pub mod streams_group_metadata_value {
     }
 
     impl Message for StreamsGroupMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.epoch = r.i32()?;
@@ -1690,6 +1779,7 @@ pub mod streams_group_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.epoch);
             w.i64(self.metadata_hash);
@@ -1725,6 +1815,7 @@ pub mod streams_group_metadata_value {
     }
 
     impl Message for LastAssignmentConfig {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.key = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -1733,6 +1824,7 @@ pub mod streams_group_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.key));
             w.string(true, Some(&self.value));
@@ -1757,6 +1849,7 @@ pub mod streams_group_member_metadata_key {
     }
 
     impl Message for StreamsGroupMemberMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -1764,6 +1857,7 @@ pub mod streams_group_member_metadata_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.string(false, Some(&self.member_id));
@@ -1804,6 +1898,7 @@ pub mod streams_group_member_metadata_value {
     }
 
     impl Message for StreamsGroupMemberMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.instance_id = r.string(true)?;
@@ -1820,6 +1915,7 @@ pub mod streams_group_member_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, self.instance_id.as_ref());
             w.string(true, self.rack_id.as_ref());
@@ -1855,6 +1951,7 @@ pub mod streams_group_member_metadata_value {
     }
 
     impl Message for Endpoint {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.host = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -1863,6 +1960,7 @@ pub mod streams_group_member_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.host));
             w.u16(self.port);
@@ -1883,6 +1981,7 @@ pub mod streams_group_member_metadata_value {
     }
 
     impl Message for KeyValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.key = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -1891,6 +1990,7 @@ pub mod streams_group_member_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.key));
             w.string(true, Some(&self.value));
@@ -1914,12 +2014,14 @@ pub mod streams_group_target_assignment_metadata_key {
     }
 
     impl Message for StreamsGroupTargetAssignmentMetadataKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
         }
@@ -1941,6 +2043,7 @@ pub mod streams_group_target_assignment_metadata_value {
     }
 
     impl Message for StreamsGroupTargetAssignmentMetadataValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.assignment_epoch = r.i32()?;
@@ -1948,6 +2051,7 @@ pub mod streams_group_target_assignment_metadata_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.assignment_epoch);
             w.no_tags();
@@ -1971,6 +2075,7 @@ pub mod streams_group_target_assignment_member_key {
     }
 
     impl Message for StreamsGroupTargetAssignmentMemberKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -1978,6 +2083,7 @@ pub mod streams_group_target_assignment_member_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.string(false, Some(&self.member_id));
@@ -2006,6 +2112,7 @@ pub mod streams_group_target_assignment_member_value {
     }
 
     impl Message for StreamsGroupTargetAssignmentMemberValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.active_tasks =
@@ -2018,6 +2125,7 @@ pub mod streams_group_target_assignment_member_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.active_tasks), |w, x| {
                 x.encode(w, v);
@@ -2045,6 +2153,7 @@ pub mod streams_group_target_assignment_member_value {
     }
 
     impl Message for TaskIds {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.subtopology_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -2053,6 +2162,7 @@ pub mod streams_group_target_assignment_member_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.subtopology_id));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -2079,6 +2189,7 @@ pub mod streams_group_current_member_assignment_key {
     }
 
     impl Message for StreamsGroupCurrentMemberAssignmentKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -2086,6 +2197,7 @@ pub mod streams_group_current_member_assignment_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.string(false, Some(&self.member_id));
@@ -2126,6 +2238,7 @@ pub mod streams_group_current_member_assignment_value {
     }
 
     impl Message for StreamsGroupCurrentMemberAssignmentValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.member_epoch = r.i32()?;
@@ -2147,6 +2260,7 @@ pub mod streams_group_current_member_assignment_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.member_epoch);
             w.i32(self.previous_member_epoch);
@@ -2191,6 +2305,7 @@ pub mod streams_group_current_member_assignment_value {
     }
 
     impl Message for TaskIds {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.subtopology_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -2205,6 +2320,7 @@ pub mod streams_group_current_member_assignment_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.subtopology_id));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -2237,12 +2353,14 @@ pub mod streams_group_topology_key {
     }
 
     impl Message for StreamsGroupTopologyKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
         }
@@ -2265,6 +2383,7 @@ pub mod streams_group_topology_value {
     }
 
     impl Message for StreamsGroupTopologyValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.epoch = r.i32()?;
@@ -2274,6 +2393,7 @@ pub mod streams_group_topology_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.epoch);
             w.array(true, Some(&self.subtopologies), |w, x| {
@@ -2309,6 +2429,7 @@ pub mod streams_group_topology_value {
     }
 
     impl Message for Subtopology {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.subtopology_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -2332,6 +2453,7 @@ pub mod streams_group_topology_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.subtopology_id));
             w.array(true, Some(&self.source_topics), |w, x| {
@@ -2374,6 +2496,7 @@ pub mod streams_group_topology_value {
     }
 
     impl Message for CopartitionGroup {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.source_topics = r.array(true, 2, |r| Ok(r.i16()?))?.ok_or(DecodeError::NullNotAllowed)?;
@@ -2384,6 +2507,7 @@ pub mod streams_group_topology_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.array(true, Some(&self.source_topics), |w, x| {
                 w.i16(*x);
@@ -2411,6 +2535,7 @@ pub mod streams_group_topology_value {
     }
 
     impl Message for TopicConfig {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.key = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -2419,6 +2544,7 @@ pub mod streams_group_topology_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.key));
             w.string(true, Some(&self.value));
@@ -2446,6 +2572,7 @@ pub mod streams_group_topology_value {
     }
 
     impl Message for TopicInfo {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -2457,6 +2584,7 @@ pub mod streams_group_topology_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.name));
             w.i32(self.partitions);

@@ -28,6 +28,7 @@ pub mod request_header {
     }
 
     impl Message for RequestHeader {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -41,6 +42,7 @@ pub mod request_header {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.i16(self.request_api_key);
@@ -69,6 +71,7 @@ pub mod response_header {
     }
 
     impl Message for ResponseHeader {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -79,6 +82,7 @@ pub mod response_header {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.i32(self.correlation_id);

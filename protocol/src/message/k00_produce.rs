@@ -23,6 +23,7 @@ pub mod request {
     }
 
     impl Message for ProduceRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -38,6 +39,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             w.string(flex, self.transactional_id.as_ref());
@@ -66,6 +68,7 @@ pub mod request {
     }
 
     impl Message for TopicProduceData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -85,6 +88,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             if v <= 12 {
@@ -115,6 +119,7 @@ pub mod request {
     }
 
     impl Message for PartitionProduceData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -126,6 +131,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             w.i32(self.index);
@@ -154,6 +160,7 @@ pub mod response {
     }
 
     impl Message for ProduceResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -177,6 +184,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             w.array(flex, Some(&self.responses), |w, x| {
@@ -214,6 +222,7 @@ pub mod response {
     }
 
     impl Message for TopicProduceResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -232,6 +241,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             if v <= 12 {
@@ -277,6 +287,7 @@ pub mod response {
     }
 
     impl Message for PartitionProduceResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -307,6 +318,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             w.i32(self.index);
@@ -348,6 +360,7 @@ pub mod response {
     }
 
     impl Message for BatchIndexAndErrorMessage {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -363,6 +376,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             if v >= 8 {
@@ -390,6 +404,7 @@ pub mod response {
     }
 
     impl Message for LeaderIdAndEpoch {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -405,6 +420,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             if v >= 10 {
@@ -434,6 +450,7 @@ pub mod response {
     }
 
     impl Message for NodeEndpoint {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -455,6 +472,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             if v >= 10 {

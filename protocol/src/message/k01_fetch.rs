@@ -44,6 +44,7 @@ pub mod request {
     }
 
     impl Message for FetchRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -83,6 +84,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             if v <= 14 {
@@ -141,6 +143,7 @@ pub mod request {
     }
 
     impl Message for ReplicaState {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -156,6 +159,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             if v >= 15 {
@@ -184,6 +188,7 @@ pub mod request {
     }
 
     impl Message for FetchTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -203,6 +208,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             if v <= 12 {
@@ -248,6 +254,7 @@ pub mod request {
     }
 
     impl Message for FetchPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -276,6 +283,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             w.i32(self.partition);
@@ -323,6 +331,7 @@ pub mod request {
     }
 
     impl Message for ForgottenTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -342,6 +351,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             if (7..=12).contains(&v) {
@@ -387,6 +397,7 @@ pub mod response {
     }
 
     impl Message for FetchResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -416,6 +427,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             w.i32(self.throttle_time_ms);
@@ -455,6 +467,7 @@ pub mod response {
     }
 
     impl Message for FetchableTopicResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -473,6 +486,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             if v <= 12 {
@@ -524,6 +538,7 @@ pub mod response {
     }
 
     impl Message for PartitionData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -553,6 +568,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             w.i32(self.partition_index);
@@ -607,6 +623,7 @@ pub mod response {
     }
 
     impl Message for EpochEndOffset {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -622,6 +639,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             if v >= 12 {
@@ -649,6 +667,7 @@ pub mod response {
     }
 
     impl Message for LeaderIdAndEpoch {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -664,6 +683,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             if v >= 12 {
@@ -691,6 +711,7 @@ pub mod response {
     }
 
     impl Message for SnapshotId {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -702,6 +723,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             w.i64(self.end_offset);
@@ -725,6 +747,7 @@ pub mod response {
     }
 
     impl Message for AbortedTransaction {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -736,6 +759,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             w.i64(self.producer_id);
@@ -761,6 +785,7 @@ pub mod response {
     }
 
     impl Message for NodeEndpoint {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 12;
             let mut m = Self::default();
@@ -782,6 +807,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 12;
             if v >= 16 {

@@ -23,6 +23,7 @@ pub mod request {
     }
 
     impl Message for ListOffsetsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -42,6 +43,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             w.i32(self.replica_id);
@@ -73,6 +75,7 @@ pub mod request {
     }
 
     impl Message for ListOffsetsTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -86,6 +89,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             w.string(flex, Some(&self.name));
@@ -112,6 +116,7 @@ pub mod request {
     }
 
     impl Message for ListOffsetsPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -126,6 +131,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             w.i32(self.partition_index);
@@ -156,6 +162,7 @@ pub mod response {
     }
 
     impl Message for ListOffsetsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -171,6 +178,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v >= 2 {
@@ -198,6 +206,7 @@ pub mod response {
     }
 
     impl Message for ListOffsetsTopicResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -211,6 +220,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             w.string(flex, Some(&self.name));
@@ -239,6 +249,7 @@ pub mod response {
     }
 
     impl Message for ListOffsetsPartitionResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -255,6 +266,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             w.i32(self.partition_index);

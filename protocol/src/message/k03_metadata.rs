@@ -28,6 +28,7 @@ pub mod request {
     }
 
     impl Message for MetadataRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -53,6 +54,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             w.array(flex, Writer::slice_or_empty(self.topics.as_deref(), v >= 1), |w, x| {
@@ -86,6 +88,7 @@ pub mod request {
     }
 
     impl Message for MetadataRequestTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -105,6 +108,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             if v >= 10 {
@@ -147,6 +151,7 @@ pub mod response {
     }
 
     impl Message for MetadataResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -177,6 +182,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             if v >= 3 {
@@ -221,6 +227,7 @@ pub mod response {
     }
 
     impl Message for MetadataResponseBroker {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -236,6 +243,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             w.i32(self.node_id);
@@ -274,6 +282,7 @@ pub mod response {
     }
 
     impl Message for MetadataResponseTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -303,6 +312,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             w.i16(self.error_code);
@@ -351,6 +361,7 @@ pub mod response {
     }
 
     impl Message for MetadataResponsePartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 9;
             let mut m = Self::default();
@@ -372,6 +383,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 9;
             w.i16(self.error_code);

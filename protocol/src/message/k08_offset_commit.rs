@@ -32,6 +32,7 @@ pub mod request {
     }
 
     impl Message for OffsetCommitRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 8;
             let mut m = Self::default();
@@ -53,6 +54,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 8;
             w.string(flex, Some(&self.group_id));
@@ -87,6 +89,7 @@ pub mod request {
     }
 
     impl Message for OffsetCommitRequestTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 8;
             let mut m = Self::default();
@@ -106,6 +109,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 8;
             if v <= 9 {
@@ -143,6 +147,7 @@ pub mod request {
     }
 
     impl Message for OffsetCommitRequestPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 8;
             let mut m = Self::default();
@@ -158,6 +163,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 8;
             w.i32(self.partition_index);
@@ -189,6 +195,7 @@ pub mod response {
     }
 
     impl Message for OffsetCommitResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 8;
             let mut m = Self::default();
@@ -204,6 +211,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 8;
             if v >= 3 {
@@ -232,6 +240,7 @@ pub mod response {
     }
 
     impl Message for OffsetCommitResponseTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 8;
             let mut m = Self::default();
@@ -250,6 +259,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 8;
             if v <= 9 {
@@ -280,6 +290,7 @@ pub mod response {
     }
 
     impl Message for OffsetCommitResponsePartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 8;
             let mut m = Self::default();
@@ -291,6 +302,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 8;
             w.i32(self.partition_index);

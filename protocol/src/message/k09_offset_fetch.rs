@@ -28,6 +28,7 @@ pub mod request {
     }
 
     impl Message for OffsetFetchRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -58,6 +59,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v <= 7 {
@@ -99,6 +101,7 @@ pub mod request {
     }
 
     impl Message for OffsetFetchRequestTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -116,6 +119,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v <= 7 {
@@ -152,6 +156,7 @@ pub mod request {
     }
 
     impl Message for OffsetFetchRequestGroup {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -174,6 +179,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v >= 8 {
@@ -210,6 +216,7 @@ pub mod request {
     }
 
     impl Message for OffsetFetchRequestTopics {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -230,6 +237,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if (8..=9).contains(&v) {
@@ -273,6 +281,7 @@ pub mod response {
     }
 
     impl Message for OffsetFetchResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -298,6 +307,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v >= 3 {
@@ -335,6 +345,7 @@ pub mod response {
     }
 
     impl Message for OffsetFetchResponseTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -352,6 +363,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v <= 7 {
@@ -390,6 +402,7 @@ pub mod response {
     }
 
     impl Message for OffsetFetchResponsePartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -420,6 +433,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v <= 7 {
@@ -457,6 +471,7 @@ pub mod response {
     }
 
     impl Message for OffsetFetchResponseGroup {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -477,6 +492,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v >= 8 {
@@ -510,6 +526,7 @@ pub mod response {
     }
 
     impl Message for OffsetFetchResponseTopics {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -530,6 +547,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if (8..=9).contains(&v) {
@@ -571,6 +589,7 @@ pub mod response {
     }
 
     impl Message for OffsetFetchResponsePartitions {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -595,6 +614,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v >= 8 {

@@ -37,6 +37,7 @@ pub mod request {
     }
 
     impl Message for JoinGroupRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -62,6 +63,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             w.string(flex, Some(&self.group_id));
@@ -99,6 +101,7 @@ pub mod request {
     }
 
     impl Message for JoinGroupRequestProtocol {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -110,6 +113,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             w.string(flex, Some(&self.name));
@@ -155,6 +159,7 @@ pub mod response {
     }
 
     impl Message for JoinGroupResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -187,6 +192,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             if v >= 2 {
@@ -226,6 +232,7 @@ pub mod response {
     }
 
     impl Message for JoinGroupResponseMember {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 6;
             let mut m = Self::default();
@@ -240,6 +247,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 6;
             w.string(flex, Some(&self.member_id));

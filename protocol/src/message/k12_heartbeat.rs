@@ -28,6 +28,7 @@ pub mod request {
     }
 
     impl Message for HeartbeatRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -43,6 +44,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.string(flex, Some(&self.group_id));
@@ -74,6 +76,7 @@ pub mod response {
     }
 
     impl Message for HeartbeatResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -87,6 +90,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             if v >= 1 {

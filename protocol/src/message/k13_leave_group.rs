@@ -22,6 +22,7 @@ pub mod request {
     }
 
     impl Message for LeaveGroupRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -40,6 +41,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.string(flex, Some(&self.group_id));
@@ -71,6 +73,7 @@ pub mod request {
     }
 
     impl Message for MemberIdentity {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -89,6 +92,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             if v >= 3 {
@@ -124,6 +128,7 @@ pub mod response {
     }
 
     impl Message for LeaveGroupResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -142,6 +147,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             if v >= 1 {
@@ -173,6 +179,7 @@ pub mod response {
     }
 
     impl Message for MemberResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -191,6 +198,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             if v >= 3 {

@@ -35,6 +35,7 @@ pub mod request {
     }
 
     impl Message for SyncGroupRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -59,6 +60,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.string(flex, Some(&self.group_id));
@@ -95,6 +97,7 @@ pub mod request {
     }
 
     impl Message for SyncGroupRequestAssignment {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -106,6 +109,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.string(flex, Some(&self.member_id));
@@ -143,6 +147,7 @@ pub mod response {
     }
 
     impl Message for SyncGroupResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -163,6 +168,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             if v >= 1 {

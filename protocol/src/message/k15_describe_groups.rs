@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for DescribeGroupsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
@@ -38,6 +39,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             w.array(flex, Some(&self.groups), |w, x| {
@@ -70,6 +72,7 @@ pub mod response {
     }
 
     impl Message for DescribeGroupsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
@@ -85,6 +88,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             if v >= 1 {
@@ -127,6 +131,7 @@ pub mod response {
     }
 
     impl Message for DescribedGroup {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
@@ -150,6 +155,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             w.i16(self.error_code);
@@ -196,6 +202,7 @@ pub mod response {
     }
 
     impl Message for DescribedGroupMember {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
@@ -213,6 +220,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             w.string(flex, Some(&self.member_id));

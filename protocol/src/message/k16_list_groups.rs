@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for ListGroupsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -40,6 +41,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             if v >= 4 {
@@ -76,6 +78,7 @@ pub mod response {
     }
 
     impl Message for ListGroupsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -91,6 +94,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             if v >= 1 {
@@ -126,6 +130,7 @@ pub mod response {
     }
 
     impl Message for ListedGroup {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -143,6 +148,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             w.string(flex, Some(&self.group_id));

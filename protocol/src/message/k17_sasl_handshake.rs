@@ -20,12 +20,14 @@ pub mod request {
     }
 
     impl Message for SaslHandshakeRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.mechanism = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.mechanism));
         }
@@ -48,6 +50,7 @@ pub mod response {
     }
 
     impl Message for SaslHandshakeResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.error_code = r.i16()?;
@@ -57,6 +60,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i16(self.error_code);
             w.array(false, Some(&self.mechanisms), |w, x| {

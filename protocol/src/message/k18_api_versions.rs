@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for ApiVersionsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -36,6 +37,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             if v >= 3 {
@@ -80,6 +82,7 @@ pub mod response {
     }
 
     impl Message for ApiVersionsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -112,6 +115,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             w.i16(self.error_code);
@@ -170,6 +174,7 @@ pub mod response {
     }
 
     impl Message for ApiVersion {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -182,6 +187,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             w.i16(self.api_key);
@@ -207,6 +213,7 @@ pub mod response {
     }
 
     impl Message for SupportedFeatureKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -225,6 +232,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             if v >= 3 {
@@ -256,6 +264,7 @@ pub mod response {
     }
 
     impl Message for FinalizedFeatureKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -274,6 +283,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             if v >= 3 {

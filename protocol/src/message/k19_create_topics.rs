@@ -22,6 +22,7 @@ pub mod request {
     }
 
     impl Message for CreateTopicsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
@@ -36,6 +37,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             w.array(flex, Some(&self.topics), |w, x| {
@@ -71,6 +73,7 @@ pub mod request {
     }
 
     impl Message for CreatableTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
@@ -89,6 +92,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             w.string(flex, Some(&self.name));
@@ -119,6 +123,7 @@ pub mod request {
     }
 
     impl Message for CreatableReplicaAssignment {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
@@ -130,6 +135,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             w.i32(self.partition_index);
@@ -155,6 +161,7 @@ pub mod request {
     }
 
     impl Message for CreatableTopicConfig {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
@@ -166,6 +173,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             w.string(flex, Some(&self.name));
@@ -193,6 +201,7 @@ pub mod response {
     }
 
     impl Message for CreateTopicsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
@@ -206,6 +215,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             w.i32(self.throttle_time_ms);
@@ -246,6 +256,7 @@ pub mod response {
     }
 
     impl Message for CreatableTopicResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
@@ -276,6 +287,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             w.string(flex, Some(&self.name));
@@ -328,6 +340,7 @@ pub mod response {
     }
 
     impl Message for CreatableTopicConfigs {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 5;
             let mut m = Self::default();
@@ -352,6 +365,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 5;
             if v >= 5 {

@@ -22,6 +22,7 @@ pub mod request {
     }
 
     impl Message for DeleteTopicsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -45,6 +46,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             if v >= 6 {
@@ -77,6 +79,7 @@ pub mod request {
     }
 
     impl Message for DeleteTopicState {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -92,6 +95,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             if v >= 6 {
@@ -123,6 +127,7 @@ pub mod response {
     }
 
     impl Message for DeleteTopicsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -136,6 +141,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.i32(self.throttle_time_ms);
@@ -168,6 +174,7 @@ pub mod response {
     }
 
     impl Message for DeletableTopicResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -191,6 +198,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.string_or_empty(flex, self.name.as_ref(), v >= 6);

@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for OffsetForLeaderEpochRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -36,6 +37,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             if v >= 3 {
@@ -63,6 +65,7 @@ pub mod request {
     }
 
     impl Message for OffsetForLeaderTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -76,6 +79,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.string(flex, Some(&self.topic));
@@ -102,6 +106,7 @@ pub mod request {
     }
 
     impl Message for OffsetForLeaderPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -114,6 +119,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.i32(self.partition);
@@ -142,6 +148,7 @@ pub mod response {
     }
 
     impl Message for OffsetForLeaderEpochResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -155,6 +162,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.i32(self.throttle_time_ms);
@@ -180,6 +188,7 @@ pub mod response {
     }
 
     impl Message for OffsetForLeaderTopicResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -193,6 +202,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.string(flex, Some(&self.topic));
@@ -220,6 +230,7 @@ pub mod response {
     }
 
     impl Message for EpochEndOffset {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 4;
             let mut m = Self::default();
@@ -233,6 +244,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 4;
             w.i16(self.error_code);

@@ -30,6 +30,7 @@ pub mod request {
     }
 
     impl Message for AddPartitionsToTxnRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -60,6 +61,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             if v >= 4 {
@@ -109,6 +111,7 @@ pub mod request {
     }
 
     impl Message for AddPartitionsToTxnTransaction {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -137,6 +140,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             if v >= 4 {
@@ -175,6 +179,7 @@ pub mod request {
     }
 
     impl Message for AddPartitionsToTxnTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -186,6 +191,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             w.string(flex, Some(&self.name));
@@ -222,6 +228,7 @@ pub mod response {
     }
 
     impl Message for AddPartitionsToTxnResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -245,6 +252,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             w.i32(self.throttle_time_ms);
@@ -280,6 +288,7 @@ pub mod response {
     }
 
     impl Message for AddPartitionsToTxnResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -297,6 +306,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             if v >= 4 {
@@ -326,6 +336,7 @@ pub mod response {
     }
 
     impl Message for AddPartitionsToTxnTopicResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -339,6 +350,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             w.string(flex, Some(&self.name));
@@ -364,6 +376,7 @@ pub mod response {
     }
 
     impl Message for AddPartitionsToTxnPartitionResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -375,6 +388,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             w.i32(self.partition_index);

@@ -28,6 +28,7 @@ pub mod request {
     }
 
     impl Message for AddOffsetsToTxnRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -42,6 +43,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             w.string(flex, Some(&self.transactional_id));
@@ -71,6 +73,7 @@ pub mod response {
     }
 
     impl Message for AddOffsetsToTxnResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -82,6 +85,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             w.i32(self.throttle_time_ms);

@@ -23,6 +23,7 @@ pub mod request {
     }
 
     impl Message for EndTxnRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -37,6 +38,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             w.string(flex, Some(&self.transactional_id));
@@ -68,6 +70,7 @@ pub mod response {
     }
 
     impl Message for EndTxnResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 3;
             let mut m = Self::default();
@@ -85,6 +88,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 3;
             w.i32(self.throttle_time_ms);

@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for WriteTxnMarkersRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.markers = r
@@ -29,6 +30,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.markers), |w, x| {
                 x.encode(w, v);
@@ -65,6 +67,7 @@ pub mod request {
     }
 
     impl Message for WritableTxnMarker {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.producer_id = r.i64()?;
@@ -91,6 +94,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i64(self.producer_id);
             w.i16(self.producer_epoch);
@@ -134,6 +138,7 @@ pub mod request {
     }
 
     impl Message for WritableTxnMarkerTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -142,6 +147,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.name));
             w.array(true, Some(&self.partition_indexes), |w, x| {
@@ -167,6 +173,7 @@ pub mod response {
     }
 
     impl Message for WriteTxnMarkersResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.markers = r
@@ -176,6 +183,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.markers), |w, x| {
                 x.encode(w, v);
@@ -197,6 +205,7 @@ pub mod response {
     }
 
     impl Message for WritableTxnMarkerResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.producer_id = r.i64()?;
@@ -207,6 +216,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i64(self.producer_id);
             w.array(true, Some(&self.topics), |w, x| {
@@ -229,6 +239,7 @@ pub mod response {
     }
 
     impl Message for WritableTxnMarkerTopicResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -239,6 +250,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.name));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -261,6 +273,7 @@ pub mod response {
     }
 
     impl Message for WritableTxnMarkerPartitionResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -269,6 +282,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition_index);
             w.i16(self.error_code);

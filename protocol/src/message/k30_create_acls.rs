@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for CreateAclsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -31,6 +32,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.array(flex, Some(&self.creations), |w, x| {
@@ -68,6 +70,7 @@ pub mod request {
     }
 
     impl Message for AclCreation {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -84,6 +87,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.i8(self.resource_type);
@@ -116,6 +120,7 @@ pub mod response {
     }
 
     impl Message for CreateAclsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -129,6 +134,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.i32(self.throttle_time_ms);
@@ -154,6 +160,7 @@ pub mod response {
     }
 
     impl Message for AclCreationResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -165,6 +172,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.i16(self.error_code);

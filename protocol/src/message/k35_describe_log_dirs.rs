@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for DescribeLogDirsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -30,6 +31,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.array(flex, self.topics.as_deref(), |w, x| {
@@ -54,6 +56,7 @@ pub mod request {
     }
 
     impl Message for DescribableLogDirTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -65,6 +68,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.string(flex, Some(&self.topic));
@@ -95,6 +99,7 @@ pub mod response {
     }
 
     impl Message for DescribeLogDirsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -111,6 +116,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.i32(self.throttle_time_ms);
@@ -150,6 +156,7 @@ pub mod response {
     }
 
     impl Message for DescribeLogDirsResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -173,6 +180,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.i16(self.error_code);
@@ -208,6 +216,7 @@ pub mod response {
     }
 
     impl Message for DescribeLogDirsTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -221,6 +230,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.string(flex, Some(&self.name));
@@ -248,6 +258,7 @@ pub mod response {
     }
 
     impl Message for DescribeLogDirsPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -261,6 +272,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.i32(self.partition_index);

@@ -22,6 +22,7 @@ pub mod request {
     }
 
     impl Message for CreatePartitionsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -36,6 +37,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.array(flex, Some(&self.topics), |w, x| {
@@ -63,6 +65,7 @@ pub mod request {
     }
 
     impl Message for CreatePartitionsTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -75,6 +78,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.string(flex, Some(&self.name));
@@ -100,6 +104,7 @@ pub mod request {
     }
 
     impl Message for CreatePartitionsAssignment {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -110,6 +115,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.array(flex, Some(&self.broker_ids), |w, x| {
@@ -138,6 +144,7 @@ pub mod response {
     }
 
     impl Message for CreatePartitionsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -151,6 +158,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.i32(self.throttle_time_ms);
@@ -177,6 +185,7 @@ pub mod response {
     }
 
     impl Message for CreatePartitionsTopicResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -189,6 +198,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.string(flex, Some(&self.name));

@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for DescribeDelegationTokenRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -30,6 +31,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.array(flex, self.owners.as_deref(), |w, x| {
@@ -54,6 +56,7 @@ pub mod request {
     }
 
     impl Message for DescribeDelegationTokenOwner {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -65,6 +68,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.string(flex, Some(&self.principal_type));
@@ -94,6 +98,7 @@ pub mod response {
     }
 
     impl Message for DescribeDelegationTokenResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -108,6 +113,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.i16(self.error_code);
@@ -153,6 +159,7 @@ pub mod response {
     }
 
     impl Message for DescribedDelegationToken {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -178,6 +185,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.string(flex, Some(&self.principal_type));
@@ -215,6 +223,7 @@ pub mod response {
     }
 
     impl Message for DescribedDelegationTokenRenewer {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -226,6 +235,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.string(flex, Some(&self.principal_type));

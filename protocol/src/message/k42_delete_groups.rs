@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for DeleteGroupsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -34,6 +35,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.array(flex, Some(&self.groups_names), |w, x| {
@@ -62,6 +64,7 @@ pub mod response {
     }
 
     impl Message for DeleteGroupsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -75,6 +78,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.i32(self.throttle_time_ms);
@@ -100,6 +104,7 @@ pub mod response {
     }
 
     impl Message for DeletableGroupResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 2;
             let mut m = Self::default();
@@ -111,6 +116,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 2;
             w.string(flex, Some(&self.group_id));

@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for IncrementalAlterConfigsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -34,6 +35,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.array(flex, Some(&self.resources), |w, x| {
@@ -60,6 +62,7 @@ pub mod request {
     }
 
     impl Message for AlterConfigsResource {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -74,6 +77,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.i8(self.resource_type);
@@ -101,6 +105,7 @@ pub mod request {
     }
 
     impl Message for AlterableConfig {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -113,6 +118,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.string(flex, Some(&self.name));
@@ -141,6 +147,7 @@ pub mod response {
     }
 
     impl Message for IncrementalAlterConfigsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -154,6 +161,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.i32(self.throttle_time_ms);
@@ -186,6 +194,7 @@ pub mod response {
     }
 
     impl Message for AlterConfigsResourceResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -199,6 +208,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.i16(self.error_code);

@@ -22,6 +22,7 @@ pub mod request {
     }
 
     impl Message for AlterPartitionReassignmentsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.timeout_ms = r.i32()?;
@@ -35,6 +36,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.timeout_ms);
             if v >= 1 {
@@ -60,6 +62,7 @@ pub mod request {
     }
 
     impl Message for ReassignableTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -70,6 +73,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.name));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -92,6 +96,7 @@ pub mod request {
     }
 
     impl Message for ReassignablePartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -100,6 +105,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition_index);
             w.array(true, self.replicas.as_deref(), |w, x| {
@@ -135,6 +141,7 @@ pub mod response {
     }
 
     impl Message for AlterPartitionReassignmentsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -150,6 +157,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             if v >= 1 {
@@ -177,6 +185,7 @@ pub mod response {
     }
 
     impl Message for ReassignableTopicResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -187,6 +196,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.name));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -210,6 +220,7 @@ pub mod response {
     }
 
     impl Message for ReassignablePartitionResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -219,6 +230,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition_index);
             w.i16(self.error_code);

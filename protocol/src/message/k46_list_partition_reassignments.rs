@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for ListPartitionReassignmentsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.timeout_ms = r.i32()?;
@@ -29,6 +30,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.timeout_ms);
             w.array(true, self.topics.as_deref(), |w, x| {
@@ -51,6 +53,7 @@ pub mod request {
     }
 
     impl Message for ListPartitionReassignmentsTopics {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -59,6 +62,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.name));
             w.array(true, Some(&self.partition_indexes), |w, x| {
@@ -92,6 +96,7 @@ pub mod response {
     }
 
     impl Message for ListPartitionReassignmentsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -104,6 +109,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -128,6 +134,7 @@ pub mod response {
     }
 
     impl Message for OngoingTopicReassignment {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -138,6 +145,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.name));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -167,6 +175,7 @@ pub mod response {
     }
 
     impl Message for OngoingPartitionReassignment {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -177,6 +186,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition_index);
             w.array(true, Some(&self.replicas), |w, x| {

@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for OffsetDeleteRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.name(false, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -30,6 +31,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(false, Some(&self.group_id));
             w.array(false, Some(&self.topics), |w, x| {
@@ -51,6 +53,7 @@ pub mod request {
     }
 
     impl Message for OffsetDeleteRequestTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.name(false, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -60,6 +63,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(false, Some(&self.name));
             w.array(false, Some(&self.partitions), |w, x| {
@@ -80,12 +84,14 @@ pub mod request {
     }
 
     impl Message for OffsetDeleteRequestPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition_index);
         }
@@ -109,6 +115,7 @@ pub mod response {
     }
 
     impl Message for OffsetDeleteResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.error_code = r.i16()?;
@@ -119,6 +126,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i16(self.error_code);
             w.i32(self.throttle_time_ms);
@@ -141,6 +149,7 @@ pub mod response {
     }
 
     impl Message for OffsetDeleteResponseTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -150,6 +159,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(false, Some(&self.name));
             w.array(false, Some(&self.partitions), |w, x| {
@@ -171,6 +181,7 @@ pub mod response {
     }
 
     impl Message for OffsetDeleteResponsePartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -178,6 +189,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition_index);
             w.i16(self.error_code);

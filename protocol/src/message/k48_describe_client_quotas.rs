@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for DescribeClientQuotasRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -33,6 +34,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.array(flex, Some(&self.components), |w, x| {
@@ -59,6 +61,7 @@ pub mod request {
     }
 
     impl Message for ComponentData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -71,6 +74,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.string(flex, Some(&self.entity_type));
@@ -106,6 +110,7 @@ pub mod response {
     }
 
     impl Message for DescribeClientQuotasResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -119,6 +124,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.i32(self.throttle_time_ms);
@@ -146,6 +152,7 @@ pub mod response {
     }
 
     impl Message for EntryData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -159,6 +166,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.array(flex, Some(&self.entity), |w, x| {
@@ -186,6 +194,7 @@ pub mod response {
     }
 
     impl Message for EntityData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -197,6 +206,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.string(flex, Some(&self.entity_type));
@@ -220,6 +230,7 @@ pub mod response {
     }
 
     impl Message for ValueData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -231,6 +242,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.string(flex, Some(&self.key));

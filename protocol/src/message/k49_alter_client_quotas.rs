@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for AlterClientQuotasRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -33,6 +34,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.array(flex, Some(&self.entries), |w, x| {
@@ -58,6 +60,7 @@ pub mod request {
     }
 
     impl Message for EntryData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -70,6 +73,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.array(flex, Some(&self.entity), |w, x| {
@@ -97,6 +101,7 @@ pub mod request {
     }
 
     impl Message for EntityData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -108,6 +113,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.string(flex, Some(&self.entity_type));
@@ -132,6 +138,7 @@ pub mod request {
     }
 
     impl Message for OpData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -144,6 +151,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.string(flex, Some(&self.key));
@@ -172,6 +180,7 @@ pub mod response {
     }
 
     impl Message for AlterClientQuotasResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -184,6 +193,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.i32(self.throttle_time_ms);
@@ -210,6 +220,7 @@ pub mod response {
     }
 
     impl Message for EntryData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -223,6 +234,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.i16(self.error_code);
@@ -249,6 +261,7 @@ pub mod response {
     }
 
     impl Message for EntityData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -260,6 +273,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.string(flex, Some(&self.entity_type));

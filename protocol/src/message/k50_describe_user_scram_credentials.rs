@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for DescribeUserScramCredentialsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.users = r.array(true, 2, |r| Ok(UserName::decode(r, v)?))?;
@@ -27,6 +28,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, self.users.as_deref(), |w, x| {
                 x.encode(w, v);
@@ -47,6 +49,7 @@ pub mod request {
     }
 
     impl Message for UserName {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -54,6 +57,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.name));
             w.no_tags();
@@ -84,6 +88,7 @@ pub mod response {
     }
 
     impl Message for DescribeUserScramCredentialsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -96,6 +101,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -127,6 +133,7 @@ pub mod response {
     }
 
     impl Message for DescribeUserScramCredentialsResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.user = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -139,6 +146,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.user));
             w.i16(self.error_code);
@@ -163,6 +171,7 @@ pub mod response {
     }
 
     impl Message for CredentialInfo {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.mechanism = r.i8()?;
@@ -171,6 +180,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i8(self.mechanism);
             w.i32(self.iterations);

@@ -22,6 +22,7 @@ pub mod request {
     }
 
     impl Message for AlterUserScramCredentialsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.deletions = r
@@ -34,6 +35,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.deletions), |w, x| {
                 x.encode(w, v);
@@ -58,6 +60,7 @@ pub mod request {
     }
 
     impl Message for ScramCredentialDeletion {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -66,6 +69,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.name));
             w.i8(self.mechanism);
@@ -95,6 +99,7 @@ pub mod request {
     }
 
     impl Message for ScramCredentialUpsertion {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -106,6 +111,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.name));
             w.i8(self.mechanism);
@@ -133,6 +139,7 @@ pub mod response {
     }
 
     impl Message for AlterUserScramCredentialsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -143,6 +150,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.array(true, Some(&self.results), |w, x| {
@@ -166,6 +174,7 @@ pub mod response {
     }
 
     impl Message for AlterUserScramCredentialsResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.user = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -175,6 +184,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.user));
             w.i16(self.error_code);

@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for DescribeQuorumRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topics =
@@ -28,6 +29,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.topics), |w, x| {
                 x.encode(w, v);
@@ -49,6 +51,7 @@ pub mod request {
     }
 
     impl Message for TopicData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_name =
@@ -59,6 +62,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.topic_name));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -80,6 +84,7 @@ pub mod request {
     }
 
     impl Message for PartitionData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -87,6 +92,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition_index);
             w.no_tags();
@@ -117,6 +123,7 @@ pub mod response {
     }
 
     impl Message for DescribeQuorumResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.error_code = r.i16()?;
@@ -133,6 +140,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i16(self.error_code);
             if v >= 2 {
@@ -163,6 +171,7 @@ pub mod response {
     }
 
     impl Message for TopicData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -173,6 +182,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.topic_name));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -210,6 +220,7 @@ pub mod response {
     }
 
     impl Message for PartitionData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -228,6 +239,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.partition_index);
             w.i16(self.error_code);
@@ -260,6 +272,7 @@ pub mod response {
     }
 
     impl Message for Node {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             if v >= 2 {
@@ -273,6 +286,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             if v >= 2 {
                 w.i32(self.node_id);
@@ -300,6 +314,7 @@ pub mod response {
     }
 
     impl Message for Listener {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             if v >= 2 {
@@ -315,6 +330,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             if v >= 2 {
                 w.string(true, Some(&self.name));
@@ -351,6 +367,7 @@ pub mod response {
     }
 
     impl Message for ReplicaState {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.replica_id = r.i32()?;
@@ -368,6 +385,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.replica_id);
             if v >= 2 {

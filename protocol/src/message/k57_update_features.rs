@@ -22,6 +22,7 @@ pub mod request {
     }
 
     impl Message for UpdateFeaturesRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.timeout_ms = r.i32()?;
@@ -35,6 +36,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.timeout_ms);
             w.array(true, Some(&self.feature_updates), |w, x| {
@@ -62,6 +64,7 @@ pub mod request {
     }
 
     impl Message for FeatureUpdateKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.feature = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -76,6 +79,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.feature));
             w.i16(self.max_version_level);
@@ -113,6 +117,7 @@ pub mod response {
     }
 
     impl Message for UpdateFeaturesResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -127,6 +132,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -154,6 +160,7 @@ pub mod response {
     }
 
     impl Message for UpdatableFeatureResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.feature = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -163,6 +170,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.feature));
             w.i16(self.error_code);

@@ -26,6 +26,7 @@ pub mod request {
     }
 
     impl Message for DescribeClusterRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.include_cluster_authorized_operations = r.bool()?;
@@ -39,6 +40,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.bool(self.include_cluster_authorized_operations);
             if v >= 1 {
@@ -83,6 +85,7 @@ pub mod response {
     }
 
     impl Message for DescribeClusterResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -101,6 +104,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -134,6 +138,7 @@ pub mod response {
     }
 
     impl Message for DescribeClusterBroker {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.broker_id = r.i32()?;
@@ -147,6 +152,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.broker_id);
             w.string(true, Some(&self.host));

@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for UnregisterBrokerRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.broker_id = r.i32()?;
@@ -27,6 +28,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.broker_id);
             w.no_tags();
@@ -51,6 +53,7 @@ pub mod response {
     }
 
     impl Message for UnregisterBrokerResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -60,6 +63,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);

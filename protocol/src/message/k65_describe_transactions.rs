@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for DescribeTransactionsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.transactional_ids = r
@@ -32,6 +33,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.array(true, Some(&self.transactional_ids), |w, x| {
                 w.string(true, Some(x));
@@ -57,6 +59,7 @@ pub mod response {
     }
 
     impl Message for DescribeTransactionsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -67,6 +70,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.array(true, Some(&self.transaction_states), |w, x| {
@@ -104,6 +108,7 @@ pub mod response {
     }
 
     impl Message for TransactionState {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.error_code = r.i16()?;
@@ -119,6 +124,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i16(self.error_code);
             w.string(true, Some(&self.transactional_id));
@@ -147,6 +153,7 @@ pub mod response {
     }
 
     impl Message for TopicData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -155,6 +162,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.topic));
             w.array(true, Some(&self.partitions), |w, x| {

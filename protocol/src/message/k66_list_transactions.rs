@@ -28,6 +28,7 @@ pub mod request {
     }
 
     impl Message for ListTransactionsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.state_filters = r
@@ -44,6 +45,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.state_filters), |w, x| {
                 w.string(true, Some(x));
@@ -85,6 +87,7 @@ pub mod response {
     }
 
     impl Message for ListTransactionsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -99,6 +102,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -126,6 +130,7 @@ pub mod response {
     }
 
     impl Message for TransactionState {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.transactional_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -135,6 +140,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.transactional_id));
             w.i64(self.producer_id);

@@ -40,6 +40,7 @@ pub mod request {
     }
 
     impl Message for ConsumerGroupHeartbeatRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -60,6 +61,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.group_id));
             w.string(true, Some(&self.member_id));
@@ -94,6 +96,7 @@ pub mod request {
     }
 
     impl Message for TopicPartitions {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -102,6 +105,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -141,6 +145,7 @@ pub mod response {
     }
 
     impl Message for ConsumerGroupHeartbeatResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -154,6 +159,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -184,6 +190,7 @@ pub mod response {
     }
 
     impl Message for Assignment {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_partitions = r
@@ -193,6 +200,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.topic_partitions), |w, x| {
                 x.encode(w, v);
@@ -214,6 +222,7 @@ pub mod response {
     }
 
     impl Message for TopicPartitions {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -222,6 +231,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {

@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for ConsumerGroupDescribeRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_ids = r
@@ -33,6 +34,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.array(true, Some(&self.group_ids), |w, x| {
                 w.string(true, Some(x));
@@ -59,6 +61,7 @@ pub mod response {
     }
 
     impl Message for ConsumerGroupDescribeResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -69,6 +72,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.array(true, Some(&self.groups), |w, x| {
@@ -108,6 +112,7 @@ pub mod response {
     }
 
     impl Message for DescribedGroup {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.error_code = r.i16()?;
@@ -124,6 +129,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i16(self.error_code);
             w.string(true, self.error_message.as_ref());
@@ -174,6 +180,7 @@ pub mod response {
     }
 
     impl Message for Member {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.member_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -195,6 +202,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.member_id));
             w.string(true, self.instance_id.as_ref());
@@ -229,6 +237,7 @@ pub mod response {
     }
 
     impl Message for TopicPartitions {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -238,6 +247,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.string(true, Some(&self.topic_name));
@@ -260,6 +270,7 @@ pub mod response {
     }
 
     impl Message for Assignment {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_partitions = r
@@ -269,6 +280,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.topic_partitions), |w, x| {
                 x.encode(w, v);

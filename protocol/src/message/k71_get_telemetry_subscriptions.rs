@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for GetTelemetrySubscriptionsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.client_instance_id = r.uuid()?;
@@ -27,6 +28,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.client_instance_id);
             w.no_tags();
@@ -67,6 +69,7 @@ pub mod response {
     }
 
     impl Message for GetTelemetrySubscriptionsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -85,6 +88,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);

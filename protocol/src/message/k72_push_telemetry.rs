@@ -31,6 +31,7 @@ pub mod request {
     }
 
     impl Message for PushTelemetryRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.client_instance_id = r.uuid()?;
@@ -42,6 +43,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.client_instance_id);
             w.i32(self.subscription_id);
@@ -69,6 +71,7 @@ pub mod response {
     }
 
     impl Message for PushTelemetryResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -77,6 +80,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);

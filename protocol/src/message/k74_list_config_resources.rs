@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for ListConfigResourcesRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             if v >= 1 {
@@ -29,6 +30,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             if v >= 1 {
                 w.array(true, Some(&self.resource_types), |w, x| {
@@ -57,6 +59,7 @@ pub mod response {
     }
 
     impl Message for ListConfigResourcesResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -68,6 +71,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -91,6 +95,7 @@ pub mod response {
     }
 
     impl Message for ConfigResource {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.resource_name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -101,6 +106,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.resource_name));
             if v >= 1 {

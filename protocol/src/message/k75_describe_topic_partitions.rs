@@ -22,6 +22,7 @@ pub mod request {
     }
 
     impl Message for DescribeTopicPartitionsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topics =
@@ -32,6 +33,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.topics), |w, x| {
                 x.encode(w, v);
@@ -60,6 +62,7 @@ pub mod request {
     }
 
     impl Message for TopicRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -67,6 +70,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.name));
             w.no_tags();
@@ -86,6 +90,7 @@ pub mod request {
     }
 
     impl Message for Cursor {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_name =
@@ -95,6 +100,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.topic_name));
             w.i32(self.partition_index);
@@ -120,6 +126,7 @@ pub mod response {
     }
 
     impl Message for DescribeTopicPartitionsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -131,6 +138,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.array(true, Some(&self.topics), |w, x| {
@@ -171,6 +179,7 @@ pub mod response {
     }
 
     impl Message for DescribeTopicPartitionsResponseTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.error_code = r.i16()?;
@@ -185,6 +194,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i16(self.error_code);
             w.string(true, self.name.as_ref());
@@ -228,6 +238,7 @@ pub mod response {
     }
 
     impl Message for DescribeTopicPartitionsResponsePartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.error_code = r.i16()?;
@@ -243,6 +254,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i16(self.error_code);
             w.i32(self.partition_index);
@@ -280,6 +292,7 @@ pub mod response {
     }
 
     impl Message for Cursor {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -288,6 +301,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.topic_name));
             w.i32(self.partition_index);

@@ -30,6 +30,7 @@ pub mod request {
     }
 
     impl Message for ShareGroupHeartbeatRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -43,6 +44,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.group_id));
             w.string(true, Some(&self.member_id));
@@ -85,6 +87,7 @@ pub mod response {
     }
 
     impl Message for ShareGroupHeartbeatResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -98,6 +101,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -128,6 +132,7 @@ pub mod response {
     }
 
     impl Message for Assignment {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_partitions = r
@@ -137,6 +142,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.topic_partitions), |w, x| {
                 x.encode(w, v);
@@ -158,6 +164,7 @@ pub mod response {
     }
 
     impl Message for TopicPartitions {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -166,6 +173,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {

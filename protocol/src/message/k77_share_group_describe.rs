@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for ShareGroupDescribeRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_ids = r
@@ -33,6 +34,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.array(true, Some(&self.group_ids), |w, x| {
                 w.string(true, Some(x));
@@ -59,6 +61,7 @@ pub mod response {
     }
 
     impl Message for ShareGroupDescribeResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -69,6 +72,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.array(true, Some(&self.groups), |w, x| {
@@ -108,6 +112,7 @@ pub mod response {
     }
 
     impl Message for DescribedGroup {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.error_code = r.i16()?;
@@ -124,6 +129,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i16(self.error_code);
             w.string(true, self.error_message.as_ref());
@@ -166,6 +172,7 @@ pub mod response {
     }
 
     impl Message for Member {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.member_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -181,6 +188,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.member_id));
             w.string(true, self.rack_id.as_ref());
@@ -209,6 +217,7 @@ pub mod response {
     }
 
     impl Message for TopicPartitions {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -218,6 +227,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.string(true, Some(&self.topic_name));
@@ -240,6 +250,7 @@ pub mod response {
     }
 
     impl Message for Assignment {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_partitions = r
@@ -249,6 +260,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.topic_partitions), |w, x| {
                 x.encode(w, v);

@@ -44,6 +44,7 @@ pub mod request {
     }
 
     impl Message for ShareFetchRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?;
@@ -69,6 +70,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, self.group_id.as_ref());
             w.string(true, self.member_id.as_ref());
@@ -107,6 +109,7 @@ pub mod request {
     }
 
     impl Message for FetchTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -117,6 +120,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -140,6 +144,7 @@ pub mod request {
     }
 
     impl Message for FetchPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -150,6 +155,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.partition_index);
             w.array(true, Some(&self.acknowledgement_batches), |w, x| {
@@ -173,6 +179,7 @@ pub mod request {
     }
 
     impl Message for AcknowledgementBatch {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.first_offset = r.i64()?;
@@ -182,6 +189,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i64(self.first_offset);
             w.i64(self.last_offset);
@@ -205,6 +213,7 @@ pub mod request {
     }
 
     impl Message for ForgottenTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -213,6 +222,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -250,6 +260,7 @@ pub mod response {
     }
 
     impl Message for ShareFetchResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -265,6 +276,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -293,6 +305,7 @@ pub mod response {
     }
 
     impl Message for ShareFetchableTopicResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -303,6 +316,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -340,6 +354,7 @@ pub mod response {
     }
 
     impl Message for PartitionData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -356,6 +371,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.partition_index);
             w.i16(self.error_code);
@@ -384,6 +400,7 @@ pub mod response {
     }
 
     impl Message for LeaderIdAndEpoch {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.leader_id = r.i32()?;
@@ -392,6 +409,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.leader_id);
             w.i32(self.leader_epoch);
@@ -413,6 +431,7 @@ pub mod response {
     }
 
     impl Message for AcquiredRecords {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.first_offset = r.i64()?;
@@ -422,6 +441,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i64(self.first_offset);
             w.i64(self.last_offset);
@@ -445,6 +465,7 @@ pub mod response {
     }
 
     impl Message for NodeEndpoint {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.node_id = r.i32()?;
@@ -455,6 +476,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.node_id);
             w.string(true, Some(&self.host));

@@ -30,6 +30,7 @@ pub mod request {
     }
 
     impl Message for ShareAcknowledgeRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?;
@@ -45,6 +46,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, self.group_id.as_ref());
             w.string(true, self.member_id.as_ref());
@@ -72,6 +74,7 @@ pub mod request {
     }
 
     impl Message for AcknowledgeTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -82,6 +85,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -104,6 +108,7 @@ pub mod request {
     }
 
     impl Message for AcknowledgePartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -114,6 +119,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.partition_index);
             w.array(true, Some(&self.acknowledgement_batches), |w, x| {
@@ -137,6 +143,7 @@ pub mod request {
     }
 
     impl Message for AcknowledgementBatch {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.first_offset = r.i64()?;
@@ -146,6 +153,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i64(self.first_offset);
             w.i64(self.last_offset);
@@ -184,6 +192,7 @@ pub mod response {
     }
 
     impl Message for ShareAcknowledgeResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -201,6 +210,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -231,6 +241,7 @@ pub mod response {
     }
 
     impl Message for ShareAcknowledgeTopicResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -241,6 +252,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -270,6 +282,7 @@ pub mod response {
     }
 
     impl Message for PartitionData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -280,6 +293,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.partition_index);
             w.i16(self.error_code);
@@ -302,6 +316,7 @@ pub mod response {
     }
 
     impl Message for LeaderIdAndEpoch {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.leader_id = r.i32()?;
@@ -310,6 +325,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.leader_id);
             w.i32(self.leader_epoch);
@@ -332,6 +348,7 @@ pub mod response {
     }
 
     impl Message for NodeEndpoint {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.node_id = r.i32()?;
@@ -342,6 +359,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.node_id);
             w.string(true, Some(&self.host));

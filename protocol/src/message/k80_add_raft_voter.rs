@@ -32,6 +32,7 @@ pub mod request {
     }
 
     impl Message for AddRaftVoterRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.cluster_id = r.string(true)?;
@@ -47,6 +48,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, self.cluster_id.as_ref());
             w.i32(self.timeout_ms);
@@ -76,6 +78,7 @@ pub mod request {
     }
 
     impl Message for Listener {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -85,6 +88,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.name));
             w.string(true, Some(&self.host));
@@ -111,6 +115,7 @@ pub mod response {
     }
 
     impl Message for AddRaftVoterResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -120,6 +125,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);

@@ -22,6 +22,7 @@ pub mod request {
     }
 
     impl Message for RemoveRaftVoterRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.cluster_id = r.string(true)?;
@@ -31,6 +32,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, self.cluster_id.as_ref());
             w.i32(self.voter_id);
@@ -57,6 +59,7 @@ pub mod response {
     }
 
     impl Message for RemoveRaftVoterResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -66,6 +69,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);

@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for WriteShareGroupStateRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -31,6 +32,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.group_id));
             w.array(true, Some(&self.topics), |w, x| {
@@ -53,6 +55,7 @@ pub mod request {
     }
 
     impl Message for WriteStateData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -63,6 +66,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -96,6 +100,7 @@ pub mod request {
     }
 
     impl Message for PartitionData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition = r.i32()?;
@@ -111,6 +116,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.partition);
             w.i32(self.state_epoch);
@@ -141,6 +147,7 @@ pub mod request {
     }
 
     impl Message for StateBatch {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.first_offset = r.i64()?;
@@ -151,6 +158,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i64(self.first_offset);
             w.i64(self.last_offset);
@@ -176,6 +184,7 @@ pub mod response {
     }
 
     impl Message for WriteShareGroupStateResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.results = r
@@ -185,6 +194,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.results), |w, x| {
                 x.encode(w, v);
@@ -206,6 +216,7 @@ pub mod response {
     }
 
     impl Message for WriteStateResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -216,6 +227,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -239,6 +251,7 @@ pub mod response {
     }
 
     impl Message for PartitionResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition = r.i32()?;
@@ -248,6 +261,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition);
             w.i16(self.error_code);

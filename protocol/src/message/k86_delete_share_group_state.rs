@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for DeleteShareGroupStateRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -31,6 +32,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.group_id));
             w.array(true, Some(&self.topics), |w, x| {
@@ -53,6 +55,7 @@ pub mod request {
     }
 
     impl Message for DeleteStateData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -62,6 +65,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -83,6 +87,7 @@ pub mod request {
     }
 
     impl Message for PartitionData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition = r.i32()?;
@@ -90,6 +95,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition);
             w.no_tags();
@@ -112,6 +118,7 @@ pub mod response {
     }
 
     impl Message for DeleteShareGroupStateResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.results = r
@@ -121,6 +128,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.results), |w, x| {
                 x.encode(w, v);
@@ -142,6 +150,7 @@ pub mod response {
     }
 
     impl Message for DeleteStateResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -152,6 +161,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -175,6 +185,7 @@ pub mod response {
     }
 
     impl Message for PartitionResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition = r.i32()?;
@@ -184,6 +195,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition);
             w.i16(self.error_code);

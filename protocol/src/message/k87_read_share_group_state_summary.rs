@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for ReadShareGroupStateSummaryRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -31,6 +32,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.group_id));
             w.array(true, Some(&self.topics), |w, x| {
@@ -53,6 +55,7 @@ pub mod request {
     }
 
     impl Message for ReadStateSummaryData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -62,6 +65,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -84,6 +88,7 @@ pub mod request {
     }
 
     impl Message for PartitionData {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition = r.i32()?;
@@ -92,6 +97,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition);
             w.i32(self.leader_epoch);
@@ -115,6 +121,7 @@ pub mod response {
     }
 
     impl Message for ReadShareGroupStateSummaryResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.results = r
@@ -124,6 +131,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.results), |w, x| {
                 x.encode(w, v);
@@ -145,6 +153,7 @@ pub mod response {
     }
 
     impl Message for ReadStateSummaryResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_id = r.uuid()?;
@@ -155,6 +164,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.uuid(&self.topic_id);
             w.array(true, Some(&self.partitions), |w, x| {
@@ -190,6 +200,7 @@ pub mod response {
     }
 
     impl Message for PartitionResult {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition = r.i32()?;
@@ -205,6 +216,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.partition);
             w.i16(self.error_code);

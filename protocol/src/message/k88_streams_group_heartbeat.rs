@@ -54,6 +54,7 @@ pub mod request {
     }
 
     impl Message for StreamsGroupHeartbeatRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -77,6 +78,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.group_id));
             w.string(true, Some(&self.member_id));
@@ -136,6 +138,7 @@ pub mod request {
     }
 
     impl Message for Topology {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.epoch = r.i32()?;
@@ -145,6 +148,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.epoch);
             w.array(true, Some(&self.subtopologies), |w, x| {
@@ -180,6 +184,7 @@ pub mod request {
     }
 
     impl Message for Subtopology {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.subtopology_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -207,6 +212,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.subtopology_id));
             w.array(true, Some(&self.source_topics), |w, x| {
@@ -249,6 +255,7 @@ pub mod request {
     }
 
     impl Message for CopartitionGroup {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.source_topics = r.array(true, 2, |r| Ok(r.i16()?))?.ok_or(DecodeError::NullNotAllowed)?;
@@ -259,6 +266,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.array(true, Some(&self.source_topics), |w, x| {
                 w.i16(*x);
@@ -286,6 +294,7 @@ pub mod request {
     }
 
     impl Message for KeyValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.key = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -294,6 +303,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.key));
             w.string(true, Some(&self.value));
@@ -321,6 +331,7 @@ pub mod request {
     }
 
     impl Message for TopicInfo {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.name(true, crate::primitive::TOPIC_NAME_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -332,6 +343,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.name));
             w.i32(self.partitions);
@@ -356,6 +368,7 @@ pub mod request {
     }
 
     impl Message for Endpoint {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.host = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -364,6 +377,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.host));
             w.u16(self.port);
@@ -385,6 +399,7 @@ pub mod request {
     }
 
     impl Message for TaskOffset {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.subtopology_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -394,6 +409,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.subtopology_id));
             w.i32(self.partition);
@@ -415,6 +431,7 @@ pub mod request {
     }
 
     impl Message for TaskIds {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.subtopology_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -423,6 +440,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.subtopology_id));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -476,6 +494,7 @@ pub mod response {
     }
 
     impl Message for StreamsGroupHeartbeatResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -496,6 +515,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -543,6 +563,7 @@ pub mod response {
     }
 
     impl Message for EndpointToPartitions {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.user_endpoint = Endpoint::decode(r, v)?;
@@ -556,6 +577,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             self.user_endpoint.encode(w, v);
             w.array(true, Some(&self.active_partitions), |w, x| {
@@ -581,6 +603,7 @@ pub mod response {
     }
 
     impl Message for Status {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.status_code = r.i8()?;
@@ -589,6 +612,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i8(self.status_code);
             w.string(true, Some(&self.status_detail));
@@ -609,6 +633,7 @@ pub mod response {
     }
 
     impl Message for TopicPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -617,6 +642,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.topic));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -639,6 +665,7 @@ pub mod response {
     }
 
     impl Message for TaskIds {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.subtopology_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -647,6 +674,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.subtopology_id));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -669,6 +697,7 @@ pub mod response {
     }
 
     impl Message for Endpoint {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.host = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -677,6 +706,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.host));
             w.u16(self.port);

@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for StreamsGroupDescribeRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_ids = r
@@ -33,6 +34,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.array(true, Some(&self.group_ids), |w, x| {
                 w.string(true, Some(x));
@@ -59,6 +61,7 @@ pub mod response {
     }
 
     impl Message for StreamsGroupDescribeResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -69,6 +72,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.array(true, Some(&self.groups), |w, x| {
@@ -108,6 +112,7 @@ pub mod response {
     }
 
     impl Message for DescribedGroup {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.error_code = r.i16()?;
@@ -124,6 +129,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i16(self.error_code);
             w.string(true, self.error_message.as_ref());
@@ -159,6 +165,7 @@ pub mod response {
     }
 
     impl Message for Topology {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.epoch = r.i32()?;
@@ -167,6 +174,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.epoch);
             w.array(true, self.subtopologies.as_deref(), |w, x| {
@@ -198,6 +206,7 @@ pub mod response {
     }
 
     impl Message for Subtopology {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.subtopology_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -215,6 +224,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.subtopology_id));
             w.array(true, Some(&self.source_topics), |w, x| {
@@ -275,6 +285,7 @@ pub mod response {
     }
 
     impl Message for Member {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.member_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -299,6 +310,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.member_id));
             w.i32(self.member_epoch);
@@ -344,6 +356,7 @@ pub mod response {
     }
 
     impl Message for Endpoint {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.host = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -352,6 +365,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.host));
             w.u16(self.port);
@@ -373,6 +387,7 @@ pub mod response {
     }
 
     impl Message for TaskOffset {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.subtopology_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -382,6 +397,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.subtopology_id));
             w.i32(self.partition);
@@ -408,6 +424,7 @@ pub mod response {
     }
 
     impl Message for Assignment {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.active_tasks =
@@ -420,6 +437,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.active_tasks), |w, x| {
                 x.encode(w, v);
@@ -447,6 +465,7 @@ pub mod response {
     }
 
     impl Message for TaskIds {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.subtopology_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -455,6 +474,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.subtopology_id));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -477,6 +497,7 @@ pub mod response {
     }
 
     impl Message for KeyValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.key = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -485,6 +506,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.key));
             w.string(true, Some(&self.value));
@@ -512,6 +534,7 @@ pub mod response {
     }
 
     impl Message for TopicInfo {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -523,6 +546,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.name));
             w.i32(self.partitions);

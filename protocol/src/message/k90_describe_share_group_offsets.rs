@@ -20,6 +20,7 @@ pub mod request {
     }
 
     impl Message for DescribeShareGroupOffsetsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.groups = r
@@ -29,6 +30,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.array(true, Some(&self.groups), |w, x| {
                 x.encode(w, v);
@@ -50,6 +52,7 @@ pub mod request {
     }
 
     impl Message for DescribeShareGroupOffsetsRequestGroup {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -58,6 +61,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.group_id));
             w.array(true, self.topics.as_deref(), |w, x| {
@@ -80,6 +84,7 @@ pub mod request {
     }
 
     impl Message for DescribeShareGroupOffsetsRequestTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_name =
@@ -89,6 +94,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(true, Some(&self.topic_name));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -115,6 +121,7 @@ pub mod response {
     }
 
     impl Message for DescribeShareGroupOffsetsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -125,6 +132,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.array(true, Some(&self.groups), |w, x| {
@@ -149,6 +157,7 @@ pub mod response {
     }
 
     impl Message for DescribeShareGroupOffsetsResponseGroup {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -161,6 +170,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.group_id));
             w.array(true, Some(&self.topics), |w, x| {
@@ -186,6 +196,7 @@ pub mod response {
     }
 
     impl Message for DescribeShareGroupOffsetsResponseTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -197,6 +208,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.topic_name));
             w.uuid(&self.topic_id);
@@ -231,6 +243,7 @@ pub mod response {
     }
 
     impl Message for DescribeShareGroupOffsetsResponsePartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -245,6 +258,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.partition_index);
             w.i64(self.start_offset);

@@ -21,6 +21,7 @@ pub mod request {
     }
 
     impl Message for AlterShareGroupOffsetsRequest {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.name(true, crate::primitive::GROUP_ID_MAX)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -31,6 +32,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.group_id));
             w.array(true, Some(&self.topics), |w, x| {
@@ -53,6 +55,7 @@ pub mod request {
     }
 
     impl Message for AlterShareGroupOffsetsRequestTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_name =
@@ -64,6 +67,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.topic_name));
             w.array(true, Some(&self.partitions), |w, x| {
@@ -86,6 +90,7 @@ pub mod request {
     }
 
     impl Message for AlterShareGroupOffsetsRequestPartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -94,6 +99,7 @@ pub mod request {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition_index);
             w.i64(self.start_offset);
@@ -120,6 +126,7 @@ pub mod response {
     }
 
     impl Message for AlterShareGroupOffsetsResponse {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.throttle_time_ms = r.i32()?;
@@ -132,6 +139,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.throttle_time_ms);
             w.i16(self.error_code);
@@ -157,6 +165,7 @@ pub mod response {
     }
 
     impl Message for AlterShareGroupOffsetsResponseTopic {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.topic_name = r.string(true)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -168,6 +177,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.string(true, Some(&self.topic_name));
             w.uuid(&self.topic_id);
@@ -192,6 +202,7 @@ pub mod response {
     }
 
     impl Message for AlterShareGroupOffsetsResponsePartition {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.partition_index = r.i32()?;
@@ -201,6 +212,7 @@ pub mod response {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i32(self.partition_index);
             w.i16(self.error_code);

@@ -418,7 +418,8 @@ macro_rules! codec {
     };
 }
 
-pub static CODECS: &[Codec] = &[
+/// A `const`, because a `static` would be compiled with this crate even if no test is built.
+pub const CODECS: &[Codec] = &[
     codec!(ProduceRequest, k00_produce::request, (3, 13)),
     codec!(ProduceResponse, k00_produce::response, (3, 13)),
     codec!(FetchRequest, k01_fetch::request, (4, 18)),

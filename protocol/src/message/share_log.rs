@@ -24,6 +24,7 @@ pub mod share_snapshot_key {
     }
 
     impl Message for ShareSnapshotKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -32,6 +33,7 @@ pub mod share_snapshot_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.uuid(&self.topic_id);
@@ -71,6 +73,7 @@ pub mod share_snapshot_value {
     }
 
     impl Message for ShareSnapshotValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.snapshot_epoch = r.i32()?;
@@ -91,6 +94,7 @@ pub mod share_snapshot_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.snapshot_epoch);
             w.i32(self.state_epoch);
@@ -125,6 +129,7 @@ pub mod share_snapshot_value {
     }
 
     impl Message for StateBatch {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.first_offset = r.i64()?;
@@ -135,6 +140,7 @@ pub mod share_snapshot_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i64(self.first_offset);
             w.i64(self.last_offset);
@@ -162,6 +168,7 @@ pub mod share_update_key {
     }
 
     impl Message for ShareUpdateKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.group_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
@@ -170,6 +177,7 @@ pub mod share_update_key {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.group_id));
             w.uuid(&self.topic_id);
@@ -203,6 +211,7 @@ pub mod share_update_value {
     }
 
     impl Message for ShareUpdateValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.snapshot_epoch = r.i32()?;
@@ -220,6 +229,7 @@ pub mod share_update_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             w.i32(self.snapshot_epoch);
             w.i32(self.leader_epoch);
@@ -251,6 +261,7 @@ pub mod share_update_value {
     }
 
     impl Message for StateBatch {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.first_offset = r.i64()?;
@@ -261,6 +272,7 @@ pub mod share_update_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.i64(self.first_offset);
             w.i64(self.last_offset);

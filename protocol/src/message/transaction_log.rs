@@ -20,12 +20,14 @@ pub mod transaction_log_key {
     }
 
     impl Message for TransactionLogKey {
+        #[inline]
         fn decode(r: &mut Reader<'_>, _v: i16) -> Result<Self, DecodeError> {
             let mut m = Self::default();
             m.transactional_id = r.string(false)?.ok_or(DecodeError::NullNotAllowed)?;
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, _v: i16) {
             w.string(false, Some(&self.transactional_id));
         }
@@ -69,6 +71,7 @@ pub mod transaction_log_value {
     }
 
     impl Message for TransactionLogValue {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -94,6 +97,7 @@ pub mod transaction_log_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.i64(self.producer_id);
@@ -149,6 +153,7 @@ pub mod transaction_log_value {
     }
 
     impl Message for PartitionsSchema {
+        #[inline]
         fn decode(r: &mut Reader<'_>, v: i16) -> Result<Self, DecodeError> {
             let flex = v >= 1;
             let mut m = Self::default();
@@ -160,6 +165,7 @@ pub mod transaction_log_value {
             Ok(m)
         }
 
+        #[inline]
         fn encode(&self, w: &mut Writer<'_>, v: i16) {
             let flex = v >= 1;
             w.string(flex, Some(&self.topic));

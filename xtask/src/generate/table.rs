@@ -115,7 +115,8 @@ macro_rules! codec {
     };
 }
 
-pub static CODECS: &[Codec] = &[
+/// A `const`, because a `static` would be compiled with this crate even if no test is built.
+pub const CODECS: &[Codec] = &[
 "#;
 
 pub fn mod_file(
