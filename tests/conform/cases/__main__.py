@@ -151,7 +151,7 @@ def run_one(c, values, logs):
     started = time.monotonic()
     with (work / "output.txt").open("wb") as out:
         process = subprocess.Popen(
-            [sys.executable, "-m", "cases.run_case", c.name, str(work)],
+            [sys.executable, "-m", "cases.run_case", c.module, c.name, str(work)],
             stdin=subprocess.DEVNULL,
             stdout=out,
             stderr=subprocess.STDOUT,

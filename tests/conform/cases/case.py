@@ -5,6 +5,7 @@ with a bound on its time. A warning in a client's log fails its case unless the 
 needless retries and odd answers show there first.
 """
 
+import inspect
 import json
 import logging
 import re
@@ -15,10 +16,20 @@ from pathlib import Path
 CASES = {}
 
 
+def _importing() -> str:
+    """The module whose top level is running. Importing it alone registers the case that is being made."""
+    frame = inspect.currentframe()
+    while frame and frame.f_code.co_name != "<module>":
+        frame = frame.f_back
+    assert frame, "a case is registered when its module is imported"
+    return str(frame.f_globals["__name__"])
+
+
 class Case:
     def __init__(self, name, run, needs, limit, alone, corpora, full, full_limit):
         self.name = name
         self.run = run
+        self.module = _importing()
         self.needs = needs
         self.limit = limit
         self.alone = alone

@@ -15,6 +15,11 @@ from . import records
 MODULES = {"confluent-kafka": "confluent", "kafka-python": "kafka_python", "aiokafka": "aiokafka_client"}
 
 
+def module_of(client: str) -> ModuleType:
+    """Our module for a library. It is imported only now, because some libraries take half a second to load."""
+    return importlib.import_module(f"cases.clients.{MODULES[client]}")
+
+
 class Events:
     """Prints events; `has` only when it changed."""
 
@@ -102,7 +107,7 @@ def acls(library: ModuleType, a: dict[str, str], event: Events) -> None:
 
 def main(client, operation, arguments):
     logging.basicConfig(stream=sys.stderr, level=logging.WARNING, format="%(levelname)s %(name)s: %(message)s")
-    library = importlib.import_module(f"cases.clients.{MODULES[client]}")
+    library = module_of(client)
     event = Events()
     event(event="client", version=f"{client} {library.version()}")
     operations = {"produce": produce, "consume": consume, "member": member, "copy": copy, "admin": admin, "acls": acls}

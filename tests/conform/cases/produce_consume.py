@@ -9,10 +9,10 @@ from pathlib import Path
 from . import records
 from .broker import wait_for
 from .case import case
-from .clients import aiokafka_client, confluent, kafka_python, kcat, produce
+from .clients import kcat, produce
+from .driver import MODULES, module_of
 from .drivers import CLIENTS
 
-PYTHON = {"confluent-kafka": confluent, "kafka-python": kafka_python, "aiokafka": aiokafka_client}
 # Each codec with and without an idempotent producer.
 IDEMPOTENT = {"confluent-kafka": ("lz4",), "kafka-python": ("none", "zstd"), "aiokafka": ("gzip", "snappy")}
 SEED = {"confluent-kafka": 1, "kafka-python": 2, "aiokafka": 3, "java": 4, "kcat": 5}
@@ -54,7 +54,7 @@ def sent_by(client):
     """The records that a client's producing case sends."""
     if client == "kcat":
         return [r for _, _, rows in kcat.corpus(SEED["kcat"]) for r in rows]
-    flags = (CLIENTS[client].both_null, CLIENTS[client].null_header_values) if client in PYTHON else ()
+    flags = (CLIENTS[client].both_null, CLIENTS[client].null_header_values) if client in MODULES else ()
     return records.corpus(SEED[client], *flags)
 
 
@@ -65,7 +65,7 @@ def without_time(client, rows):
 def produce_python(client):
     @tells(client)
     def run(context):
-        module = PYTHON[client]
+        module = module_of(client)
         context.version(f"{client} {module.version()}")
         create(context, topic(client), records.PARTITIONS)
         sent = sent_by(client)
@@ -82,7 +82,7 @@ def wait_for_topic(context, client):
     assert marker.read_text() == "complete", f"{topic(client)} could not be produced"
 
 
-for _client in PYTHON:
+for _client in MODULES:
     case(f"produce: {_client}")(produce_python(_client))
 
 
@@ -135,7 +135,7 @@ def compare_kcat(context, client):
 
 def produced(context):
     """Clients whose topics this run has."""
-    here = list(PYTHON) + (["java"] if context.java_port else [])
+    here = list(MODULES) + (["java"] if context.java_port else [])
     return here + (["kcat"] if context.values["kcat"] else [])
 
 
@@ -153,9 +153,9 @@ def consume_with(read):
     return run
 
 
-for _client in PYTHON:
+for _client in MODULES:
     case(f"consume: {_client} reads every client's", corpora=True)(
-        consume_with(lambda context, name, c=_client: PYTHON[c].consume(context.bootstrap, name))
+        consume_with(lambda context, name, c=_client: module_of(c).consume(context.bootstrap, name))
     )
 
 

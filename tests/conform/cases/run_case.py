@@ -1,5 +1,6 @@
-"""Runs one case: `python -m cases.run_case NAME FOLDER`. The result goes to FOLDER/result.json."""
+"""Runs one case: `python -m cases.run_case MODULE NAME FOLDER`. The result goes to FOLDER/result.json."""
 
+import importlib
 import json
 import os
 import sys
@@ -7,7 +8,6 @@ import traceback
 from pathlib import Path
 
 from . import case
-from .__main__ import load_cases
 from .java import complaints
 
 
@@ -17,13 +17,15 @@ def last_complaints(folder: Path) -> str:
     return "".join(f"{name}: {line[:300]}\n" for name, lines in found.items() for line in lines)
 
 
-def main(name, folder):
+def main(module, name, folder):
     folder = Path(folder)
     context = case.Context(json.loads((folder / "context.json").read_text()))
     error = ""
     case.watch_logs()
     try:
-        load_cases()[name].run(context)
+        # Only this module, because importing all client libraries takes a second of processor time.
+        importlib.import_module(module)
+        case.CASES[name].run(context)
         unexpected = context.unexpected_warnings()
         if unexpected:
             error = "the client warned:\n" + "\n".join(unexpected[:20])
