@@ -5,8 +5,8 @@
 use crate::broker::Broker;
 use crate::conn::Conn;
 use crate::produce::{Load, Producer, Until};
-use crate::rows::Context;
-use crate::{admin, clock, report};
+use crate::row::Context;
+use crate::{admin, clock, results};
 use metadata::{Acl, Kind, Op, Security};
 use protocol::message::k30_create_acls::request::AclCreation;
 use protocol::message::k30_create_acls::{CreateAclsRequest, CreateAclsResponse};
@@ -102,7 +102,7 @@ impl Side {
 
     fn finish(self) -> Result<f64, String> {
         self.broker.stop()?;
-        report::median(&self.costs).ok_or_else(|| "nothing was measured".into())
+        results::median(&self.costs).ok_or_else(|| "nothing was measured".into())
     }
 }
 

@@ -1,11 +1,12 @@
 //! What one broker's work in the background costs its clients: a table on a busy core, the scan for damage, a deletion.
 //!
-//! Invariant: a row fails if that work did not happen, because its figure would flatter us. Called by `compare`.
+//! Invariant: a row fails if that work did not happen, because its figure would flatter us.
 
 use crate::broker::{Broker, Recipe, System};
 use crate::lake::{ROWS as TABLE_ROWS, metric as exported};
+use crate::probe::Stall;
 use crate::produce::{Content, Load, Pace, Producer, Until};
-use crate::rows::{Context, Row, Run, metric, most, ms};
+use crate::row::{Context, Row, Run, metric, ms};
 use crate::{admin, clock, system};
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +15,7 @@ use std::time::Duration;
 const REQUESTS_A_SECOND: f64 = 1_000.0;
 const RECORDS_A_REQUEST: usize = 5;
 const TABLE: [(&str, &str); 2] = [("lake.mode", "copy"), ("lake.commit.interval.ms", "1000")];
-/// Half of the default pace.
+/// Half of the default rate.
 const SCANNED_A_SECOND_MIN: f64 = 4e6;
 
 pub static ROWS: &[Row] = &[
@@ -22,8 +23,8 @@ pub static ROWS: &[Row] = &[
         name: "lake-busy",
         title: "5,000 records a second become a table, with a busy process on the broker's only core",
         metrics: &[
-            metric("largest lag", "s").relaxed(most(10.0), most(3.0)).durable(most(10.0), most(3.0)),
-            metric("p99 over without", "x").relaxed(most(2.0), most(1.5)).durable(most(2.0), most(1.5)),
+            metric("largest lag", "s"),
+            metric("p99 with ÷ p99 without", "x"),
             metric("p99 without", "ms"),
             metric("p99 with", "ms"),
         ],
@@ -35,7 +36,7 @@ pub static ROWS: &[Row] = &[
         name: "scan-beside",
         title: "produce at 1,000/s of 1 KiB while a log is scanned for damage",
         metrics: &[
-            metric("p99 over without", "x").relaxed(most(2.0), most(1.5)).durable(most(2.0), most(1.5)),
+            metric("p99 with ÷ p99 without", "x"),
             metric("p99 without", "ms"),
             metric("p99 with", "ms"),
         ],
@@ -46,9 +47,7 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "delete-topic",
         title: "DeleteTopics while a producer writes as fast as it can",
-        metrics: &[metric("slowest of five", "ms")
-            .relaxed(most(500.0), most(40.0))
-            .durable(most(500.0), most(40.0))],
+        metrics: &[metric("slowest of five", "ms")],
         only_lipno: false,
         once: false,
         run: Run::Own(delete_topic),
@@ -60,7 +59,7 @@ fn flights(topic: &str) -> Load {
 }
 
 fn pace(c: &Context<'_>) -> Pace {
-    Pace { rate: REQUESTS_A_SECOND, warm_up: c.seconds(2, 1), time: c.seconds(20, 3) }
+    Pace { rate: REQUESTS_A_SECOND, warm_up: c.seconds(2, 1), time: c.seconds(10, 3) }
 }
 
 /// Runs `f` on the last of this thread's cores. Threads and processes that it starts stay there.
@@ -100,8 +99,8 @@ fn lake_busy(c: &Context<'_>) -> Result<Vec<f64>, String> {
         admin::create_serving(&mut broker.connect()?, "plain", 1)?;
         system::calm(&recipe.dir)?;
         let mut producer = Producer::open(&broker.address, &flights("plain"), 0)?;
-        let without = producer.paced(&pace(c), |_| {})?.latency.ms(99.0);
-        let (with, lag) = with_table(&broker, &pace(c))?;
+        let without = c.probed(Stall::SpoilsThePass, || producer.paced(&pace(c), |_| {}))?.latency.ms(99.0);
+        let (with, lag) = c.probed(Stall::IsOfTheLoad, || with_table(&broker, &pace(c)))?;
         broker.stop().map(|()| vec![lag, with / without, without, with])
     };
     std::thread::scope(|s| {
@@ -120,13 +119,13 @@ fn lake_busy(c: &Context<'_>) -> Result<Vec<f64>, String> {
 }
 
 /// The p99 of produce in milliseconds, and the bytes a second that the broker read from its disk meanwhile.
-fn while_running(recipe: &Recipe, pace: &Pace) -> Result<(f64, f64), String> {
-    let broker = recipe.start()?;
+fn while_running(c: &Context<'_>, recipe: &Recipe, stall: Stall) -> Result<(f64, f64), String> {
+    let (broker, pace) = (recipe.start()?, &pace(c));
     admin::wait_serving(&mut broker.connect()?, "beside", 1)?;
     let mut producer = Producer::open(&broker.address, &Load::singles("beside", 1024), 0)?;
     system::calm(&recipe.dir)?;
     let before = system::read_bytes(broker.pid())?;
-    let done = producer.paced(pace, |_| {})?;
+    let done = c.probed(stall, || producer.paced(pace, |_| {}))?;
     let read = (system::read_bytes(broker.pid())? - before) as f64 / (pace.warm_up + pace.time).as_secs_f64();
     broker.stop().map(|()| (done.latency.ms(99.0), read))
 }
@@ -140,8 +139,9 @@ fn scan_beside(c: &Context<'_>) -> Result<Vec<f64>, String> {
     Producer::open(&broker.address, &Load::batches("old", 1, 1_000_000, 1024), 0)?
         .saturate(Until::bytes(300_000_000))?;
     broker.stop()?;
-    let (without, _) = while_running(&recipe.clone().with("log.scan.interval.ms=-1"), &pace(c))?;
-    let (with, read) = while_running(&recipe.with("log.scan.interval.ms=400"), &pace(c))?;
+    let (without, _) =
+        while_running(c, &recipe.clone().with("log.scan.interval.ms=-1"), Stall::SpoilsThePass)?;
+    let (with, read) = while_running(c, &recipe.with("log.scan.interval.ms=400"), Stall::IsOfTheLoad)?;
     if read < SCANNED_A_SECOND_MIN {
         return Err(format!("the scan read only {read:.0} bytes a second"));
     }

@@ -2,15 +2,15 @@
 //! long a lone broker's topic takes to grow.
 //!
 //! Invariant: the producers run through all steps of a row, and a record counts for the step in which it was acknowledged.
-//! Called by `compare`.
 
 use crate::broker::{Broker, System};
 use crate::cluster::{start, whole};
 use crate::conn::Conn;
 use crate::histogram::Histogram;
+use crate::probe::Stall;
 use crate::produce::{Load, Producer, Until};
 use crate::retrying::{BACKOFF, PATIENCE, Retrying};
-use crate::rows::{ANY, Context, Row, Run, metric, most, ms};
+use crate::row::{Context, Row, Run, metric, ms};
 use crate::{admin, clock, system};
 use protocol::message::k43_elect_leaders::request::TopicPartitions;
 use protocol::message::k43_elect_leaders::{ElectLeadersRequest, ElectLeadersResponse};
@@ -37,11 +37,11 @@ const ON_FOUR: [[i32; 3]; 8] =
 pub static ROWS: &[Row] = &[
     Row {
         name: "cluster-restart",
-        title: "three replicas: longest time without an ack in a clean restart",
+        title: "longest time without an ack in a clean restart",
         metrics: &[
-            metric("of a broker", "ms").always(most(300.0), most(100.0)),
-            metric("of the Raft leader", "ms").always(most(300.0), most(100.0)),
-            metric("while preferred leaders return", "ms").always(most(300.0), most(100.0)),
+            metric("of a broker", "ms"),
+            metric("of the Raft leader", "ms"),
+            metric("while preferred leaders return", "ms"),
             metric("without a change", "ms"),
         ],
         only_lipno: false,
@@ -50,10 +50,10 @@ pub static ROWS: &[Row] = &[
     },
     Row {
         name: "cluster-moves",
-        title: "three replicas: p99 of produce at 1,000/s while replicas move",
+        title: "p99 of produce at 1,000/s while replicas move",
         metrics: &[
-            metric("a broker is added, over without", "x").always(most(2.0), most(1.3)),
-            metric("it is drained, over without", "x").always(most(2.0), most(1.3)),
+            metric("a broker is added, ÷ p99 without", "x"),
+            metric("it is drained, ÷ p99 without", "x"),
             metric("p99 without", "ms"),
             metric("p99 while it is added", "ms"),
             metric("p99 while it is drained", "ms"),
@@ -67,7 +67,7 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "cluster-growth",
         title: "one broker with 1 GB in one partition gets two more",
-        metrics: &[metric("from their start until three replicas are in sync", "s").always(most(60.0), ANY)],
+        metrics: &[metric("from their start until three replicas are in sync", "s")],
         only_lipno: true,
         once: true,
         run: Run::Own(growth),
@@ -234,7 +234,7 @@ fn moves(c: &Context<'_>) -> Result<Vec<f64>, String> {
     clock::poll("four brokers", PATIENCE, || Ok(admin::metadata(&mut conn, None)?.brokers.len() == 4))?;
     system::calm(&guide.recipe.dir)?;
     let mut took = Vec::new();
-    let seen = under_load(producers, Duration::from_millis(8), |begin| {
+    let steps = |begin: &dyn Fn(usize)| {
         clock::sleep(c.seconds(8, 1));
         begin(0);
         clock::sleep(c.seconds(8, 3));
@@ -258,7 +258,10 @@ fn moves(c: &Context<'_>) -> Result<Vec<f64>, String> {
         begin(3);
         clock::sleep(c.seconds(8, 3));
         Ok(())
-    })?;
+    };
+    // Also when relaxed, because Lipno's replicas always sync.
+    let load = || under_load(producers, Duration::from_millis(8), steps);
+    let seen = c.probe.beside(c.scratch.path(), Stall::IsOfTheLoad, load)?;
     let [before, added, drained, after] = seen.map(|seen| seen.latency.ms(99.0));
     // The lower one, because a stall of the machine in one of them would make the moves look harmless.
     let without = before.min(after);

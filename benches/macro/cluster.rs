@@ -1,13 +1,14 @@
 //! Rows on three brokers of one machine: acknowledgements of three replicas, and failover.
 //!
-//! Invariant: nothing is measured before three brokers vote and every replica is in sync. Called by `compare`.
+//! Invariant: nothing is measured before three brokers vote and every replica is in sync.
 
 use crate::broker::{Broker, Recipe};
 use crate::conn::Conn;
-use crate::histogram::Histogram;
+use crate::probe::Stall;
 use crate::produce::{Load, Producer};
+use crate::records::{PERCENTILES, pace, percentiles, warm_up_jvm};
 use crate::retrying::{BACKOFF, PATIENCE, Retrying};
-use crate::rows::{ANY, Context, Goal, Metric, Row, Run, metric, most, ms, of_kafka, pace};
+use crate::row::{Context, Row, Run, metric, ms};
 use crate::{admin, clock, system};
 use protocol::message::k55_describe_quorum::request::{PartitionData, TopicData};
 use protocol::message::k55_describe_quorum::{DescribeQuorumRequest, DescribeQuorumResponse};
@@ -17,37 +18,21 @@ use std::time::{Duration, Instant};
 /// Producers go on for this long after a kill, because a second pause may follow the first.
 const WATCHED: Duration = Duration::from_secs(4);
 
-impl Metric {
-    /// The same goals, relaxed or durable.
-    pub const fn always(self, floor: Goal, aim: Goal) -> Metric {
-        self.relaxed(floor, aim).durable(floor, aim)
-    }
-}
-
 pub static ROWS: &[Row] = &[
     Row {
         name: "cluster-ack",
-        title: "three replicas: ack at 1,000/s of 1 KiB, acks=all",
-        metrics: &[
-            metric("p50", "ms"),
-            metric("p99", "ms").durable(of_kafka(0.3), ANY),
-            metric("p50 over F + round trip", "x").durable(most(2.0), most(1.5)),
-            metric("p50 over F of three + round trip", "x"),
-            metric("F of three at once, p50", "ms"),
-            metric("F p50", "ms"),
-            metric("F p99", "ms"),
-            metric("round trip p50", "ms"),
-        ],
+        title: "ack at 1,000/s of 1 KiB",
+        metrics: PERCENTILES,
         only_lipno: false,
         once: false,
         run: Run::Own(ack),
     },
     Row {
         name: "cluster-failover",
-        title: "three replicas: longest time without an ack after kill -9",
+        title: "longest time without an ack after kill -9",
         metrics: &[
-            metric("of a broker", "ms").always(most(3e3), most(1e3)),
-            metric("of the Raft leader", "ms").always(most(4e3), most(1.5e3)),
+            metric("of a broker", "ms"),
+            metric("of the Raft leader", "ms"),
             metric("errors of a partition without a replica there", ""),
         ],
         only_lipno: false,
@@ -80,31 +65,6 @@ pub fn whole(conn: &mut Conn) -> Result<i32, String> {
     Ok(leader)
 }
 
-/// The smallest request and its answer, at the pace of the load: both ends sleep in between, as they do then.
-fn round_trip(conn: &mut Conn) -> Result<Histogram, String> {
-    let mut times = Histogram::default();
-    for _ in 0..1_000 {
-        clock::sleep(Duration::from_millis(1));
-        let began = clock::now();
-        admin::metadata(conn, None)?;
-        times.record(began.elapsed());
-    }
-    Ok(times)
-}
-
-/// The median time of one sync while all three folders are synced: on one machine the replicas queue for the same disk.
-fn shared_sync_ms(brokers: &[Broker]) -> Result<f64, String> {
-    let mut all = Histogram::default();
-    std::thread::scope(|s| {
-        let dirs = brokers.iter().map(|b| &b.recipe.dir);
-        let threads: Vec<_> = dirs.map(|dir| s.spawn(|| system::sync_time(dir))).collect();
-        for t in threads {
-            all.merge(&t.join().map_err(|_| "a thread that syncs panicked")??);
-        }
-        Ok(all.ms(50.0))
-    })
-}
-
 fn ack(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let brokers = start(c)?;
     let leader = brokers.first().ok_or("no broker")?;
@@ -113,12 +73,10 @@ fn ack(c: &Context<'_>) -> Result<Vec<f64>, String> {
     admin::create_on(&mut conn, "ack", &[1, 2, 3])?;
     admin::wait_serving(&mut conn, "ack", 1)?;
     let mut p = Producer::open(&leader.address, &Load::singles("ack", 1024), 0)?;
+    warm_up_jvm(c, &leader.address, "ack", 20)?;
     system::calm(&leader.recipe.dir)?;
-    let (f, trip) = (system::sync_time(&leader.recipe.dir)?, round_trip(&mut conn)?.ms(50.0));
-    let shared = shared_sync_ms(&brokers)?;
-    let h = p.paced(&pace(c), |_| {})?.latency;
-    let over = |sync_ms: f64| h.ms(50.0) / (sync_ms + trip);
-    Ok(vec![h.ms(50.0), h.ms(99.0), over(f.ms(50.0)), over(shared), shared, f.ms(50.0), f.ms(99.0), trip])
+    let done = c.probed(Stall::SpoilsThePass, || p.paced(&pace(c), |_| {}))?;
+    Ok(percentiles(&done.latency))
 }
 
 /// The longest time between two acknowledgements, and the number of errors.

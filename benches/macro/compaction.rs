@@ -6,7 +6,7 @@
 use crate::broker::Broker;
 use crate::conn::Conn;
 use crate::produce::{Content, Load, Producer, Until};
-use crate::rows::Context;
+use crate::row::Context;
 use crate::{admin, clock, system};
 use protocol::message::k35_describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 use std::time::Duration;

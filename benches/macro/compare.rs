@@ -1,70 +1,75 @@
-//! Runs the table on one broker or on two in turn, and keeps every pass.
+//! Runs rows on one system, or on two in turn, and keeps every pass.
 //!
-//! Invariants: systems alternate, and who goes first alternates too; a row that fails is reported and the rest goes
-//! on; results are written after each pair, so that a stopped run leaves what it has. Called by the command line.
+//! Invariants:
+//! - The systems take turns within each row, and who goes first alternates, so that both meet the same state of the machine.
+//! - A pass that the sync probe finds spoiled is repeated. The last try counts, and the number of repeats is reported.
+//! - A pass that fails is reported, and the rest goes on.
 
 use crate::broker::{Broker, Flavour, Scratch, System};
-use crate::report::{self, Head, Table};
-use crate::rows::{Context, ROWS, Row, Run};
-use crate::{bad_days, changes, cluster, replicated, security};
+use crate::probe::Probe;
+use crate::report::short;
+use crate::results::{Figure, Results};
+use crate::row::{Context, Row, Run};
+use crate::{admin, bad_days, changes, cluster, records, replicated, scale, security};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+
+const REPEATS_MAX: u32 = 2;
 
 pub struct Options {
-    /// Names of rows; empty: all.
+    /// Names of rows, in the order in which they run; empty: all.
     pub rows: Vec<String>,
     pub systems: Vec<System>,
     pub flavours: Vec<Flavour>,
     pub pairs: usize,
     pub quick: bool,
-    /// Where the report goes; none: only to the terminal.
-    pub out: Option<PathBuf>,
 }
 
-fn chosen(names: &[String]) -> Result<Vec<&'static Row>, String> {
-    let all = || {
-        [ROWS, cluster::ROWS, replicated::ROWS, changes::ROWS, security::ROWS, bad_days::ROWS]
-            .into_iter()
-            .flatten()
-    };
+pub fn chosen(names: &[String]) -> Result<Vec<&'static Row>, String> {
+    let groups = [
+        records::ROWS,
+        scale::ROWS,
+        cluster::ROWS,
+        replicated::ROWS,
+        changes::ROWS,
+        security::ROWS,
+        bad_days::ROWS,
+    ];
+    let all = || groups.into_iter().flatten();
     let known = || all().map(|r| r.name).collect::<Vec<_>>().join(", ");
-    if let Some(n) = names.iter().find(|n| !all().any(|r| r.name == n.as_str())) {
-        return Err(format!("no row '{n}'; there are {}", known()));
-    }
-    Ok(all().filter(|r| names.is_empty() || names.iter().any(|n| n == r.name)).collect())
+    let find = |name: &String| {
+        all().find(|r| r.name == name).ok_or_else(|| format!("no row '{name}'; there are {}", known()))
+    };
+    if names.is_empty() { Ok(all().collect()) } else { names.iter().map(find).collect() }
 }
 
-fn runs(row: &Row, system: System, flavour: Flavour, first: Flavour) -> bool {
-    (system != System::Kafka || !row.only_lipno) && (!row.once || flavour == first)
-}
+/// The brokers that rows share. While one is measured, the other is idle.
+#[derive(Default)]
+struct Shared(BTreeMap<System, Broker>);
 
-/// The broker that rows share; started when first needed and again if it died.
-struct Shared<'a> {
-    context: &'a Context<'a>,
-    broker: Option<Broker>,
-}
-
-impl Shared<'_> {
-    fn running(&mut self, is_encrypted: bool) -> Result<&Broker, String> {
-        if !self.broker.as_mut().is_some_and(Broker::is_alive) {
-            let recipe = self.context.recipe("shared")?;
-            self.broker = Some(if is_encrypted { recipe.encrypted()? } else { recipe }.start()?);
+impl Shared {
+    /// Starts the broker when it is first needed, and again if it died.
+    fn running(&mut self, c: &Context<'_>, is_encrypted: bool) -> Result<&Broker, String> {
+        if !self.0.get_mut(&c.system).is_some_and(|b| b.is_alive() && b.recipe.is_encrypted == is_encrypted) {
+            self.0.remove(&c.system);
+            let recipe = c.recipe("shared")?;
+            let broker = if is_encrypted { recipe.encrypted()? } else { recipe }.start()?;
+            admin::create_serving(&mut broker.connect()?, "warm-up", 1)?;
+            records::warm_up_jvm(c, &broker.address, "warm-up", 20)?;
+            admin::delete(&mut broker.connect()?, "warm-up")?;
+            self.0.insert(c.system, broker);
         }
-        self.broker.as_ref().ok_or_else(|| "no broker".into())
+        self.0.get(&c.system).ok_or_else(|| "no broker".into())
     }
 
-    fn run(&mut self, row: &Row) -> Result<Vec<f64>, String> {
-        let c = self.context;
+    fn stop(&mut self) -> Result<(), String> {
+        std::mem::take(&mut self.0).into_values().try_for_each(Broker::stop)
+    }
+
+    fn run(&mut self, c: &Context<'_>, row: &Row) -> Result<Vec<f64>, String> {
         let values = match row.run {
-            Run::Own(pass) => {
-                // Not beside an idle broker: two of them would share the machine.
-                if let Some(b) = self.broker.take() {
-                    b.stop()?;
-                }
-                pass(c)?
-            }
+            Run::Own(pass) => self.stop().and_then(|()| pass(c))?,
             Run::Shared(pass) | Run::Encrypted(pass) => {
-                let broker = Some(self.running(matches!(row.run, Run::Encrypted(_)))?);
+                let broker = Some(self.running(c, matches!(row.run, Run::Encrypted(_)))?);
                 pass(&Context { broker, ..*c })?
             }
         };
@@ -72,71 +77,74 @@ impl Shared<'_> {
     }
 }
 
-/// One pass of one system. A broker with TLS comes from `kept` and goes back there.
-fn session(
-    c: &Context<'_>,
-    rows: &[&'static Row],
-    first: Flavour,
-    table: &mut Table,
-    kept: &mut Option<Broker>,
-) -> Result<(), String> {
-    let mut shared = Shared { context: c, broker: kept.take() };
-    let (together, own): (Vec<&Row>, Vec<&Row>) = rows
-        .iter()
-        .copied()
-        .filter(|r| runs(r, c.system, c.flavour, first))
-        .partition(|r| !matches!(r.run, Run::Own(_)));
-    for row in together.into_iter().chain(own) {
-        let result = shared.run(row);
-        let shown = match &result {
-            Ok(values) => report::line(row, values),
-            Err(e) => format!("FAILED: {e}"),
-        };
-        println!("{:5} {:7} {:16} {shown}", c.system.name(), c.flavour.name(), row.name);
-        table.add(row.name, c.flavour, c.system, result);
+/// One pass of one system, with its repeats.
+fn pass(shared: &mut Shared, c: &Context<'_>, row: &Row) -> Result<Vec<Figure>, String> {
+    let (mut repeats, mut probe) = (0, Probe::default());
+    let mut values = shared.run(&Context { probe: &probe, ..*c }, row)?;
+    while probe.is_spoiled() && repeats < REPEATS_MAX {
+        (repeats, probe) = (repeats + 1, Probe::default());
+        values = shared.run(&Context { probe: &probe, is_first_pass: false, ..*c }, row)?;
     }
-    *kept = shared.broker.take_if(|b| b.recipe.is_encrypted);
-    match shared.broker.take() {
-        Some(b) => b.stop(),
-        None => Ok(()),
+    let figure = |metric: &str, unit: &str, is_of_machine, value| Figure {
+        row: row.name.into(),
+        what: row.title.into(),
+        mode: if row.once { "" } else { c.flavour.name() }.into(),
+        metric: metric.into(),
+        unit: unit.into(),
+        system: c.system.name().into(),
+        is_of_machine,
+        passes: vec![value],
+    };
+    let mut figures: Vec<_> =
+        row.metrics.iter().zip(values).map(|(m, v)| figure(m.name, m.unit, false, v)).collect();
+    figures.extend(probe.metrics().into_iter().map(|(name, ms)| figure(name, "ms", true, ms)));
+    if repeats > 0 {
+        figures.push(figure("repeats of a pass after a stall", "", true, repeats.into()));
+    }
+    Ok(figures)
+}
+
+fn keep(results: &mut Results, name: &str, pass: Result<Vec<Figure>, String>) {
+    match pass {
+        Ok(figures) => {
+            let shown = |f: &Figure| {
+                format!("{} {} {}", f.metric, f.passes.iter().copied().map(short).collect::<String>(), f.unit)
+            };
+            println!("{name}: {}", figures.iter().map(shown).collect::<Vec<_>>().join("; "));
+            figures.into_iter().for_each(|f| results.add(f));
+        }
+        Err(why) => {
+            println!("{name}: FAILED: {why}");
+            results.failures.push(format!("{name}: {why}"));
+        }
     }
 }
 
-pub fn run(o: &Options, head: &Head) -> Result<(), String> {
-    let rows = chosen(&o.rows)?;
-    let scratch = Scratch::new()?;
-    let head = &Head { machine: crate::system::describe(scratch.path())?, ..head.clone() };
-    println!("{}\ncommit {}", head.machine, head.commit);
-    let first = *o.flavours.first().ok_or("no flavour")?;
-    let mut table = Table::default();
-    // Rows over TLS come last, so that their brokers do not idle beside other rows.
-    let (encrypted, plain): (Vec<&Row>, Vec<&Row>) =
-        rows.iter().partition(|r| matches!(r.run, Run::Encrypted(_)));
-    let groups = [&plain, &encrypted].into_iter().filter(|group| !group.is_empty());
-    let mut kept = BTreeMap::new();
-    for (group, pair) in groups.flat_map(|group| (0..o.pairs).map(move |pair| (group, pair))) {
-        for flavour in &o.flavours {
-            let mut systems = o.systems.clone();
-            if pair % 2 == 1 {
+pub fn run(o: &Options, results: &mut Results) -> Result<(), String> {
+    let (rows, scratch, probe) = (chosen(&o.rows)?, &Scratch::new()?, &Probe::default());
+    for (nth, flavour) in o.flavours.iter().copied().enumerate() {
+        let mut shared = Shared::default();
+        for row in rows.iter().filter(|row| !row.once || nth == 0) {
+            let mut systems: Vec<_> =
+                o.systems.iter().copied().filter(|s| *s != System::Kafka || !row.only_lipno).collect();
+            for pair in 0..o.pairs {
+                for system in systems.iter().copied() {
+                    let c = Context {
+                        system,
+                        flavour,
+                        scratch,
+                        quick: o.quick,
+                        is_first_pass: pair == 0,
+                        broker: None,
+                        probe,
+                    };
+                    let name = format!("{}, {}, {}", row.name, flavour.name(), system.name());
+                    keep(results, &name, pass(&mut shared, &c, row));
+                }
                 systems.reverse();
             }
-            for system in systems {
-                println!("-- pass {} of {}: {}, {}", pair + 1, o.pairs, system.name(), flavour.name());
-                let c = Context {
-                    system,
-                    flavour: *flavour,
-                    scratch: &scratch,
-                    quick: o.quick,
-                    is_first_pass: pair == 0,
-                    broker: None,
-                };
-                session(&c, group, first, &mut table, kept.entry(system).or_default())?;
-            }
         }
-        if let Some(out) = &o.out {
-            report::write(out, head, &rows, &table)?;
-        }
+        shared.stop()?;
     }
-    println!("\n{}", report::markdown(head, &rows, &table));
-    if table.failures() > 0 { Err(format!("{} passes failed", table.failures())) } else { Ok(()) }
+    Ok(())
 }

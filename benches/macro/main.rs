@@ -1,9 +1,10 @@
 //! `load`: a load generator and benchmark for anything that speaks Kafka's protocol. `cargo xtask bench` and
 //! `cargo xtask compare` build and call it.
 //!
-//! One mode a file: `produce`, `fetch` (with delivery to a waiting consumer), `crowd`, `transactions`, `members`,
-//! `compaction`, `lake`, `security`, `bad_days`, and on three brokers `cluster`, `replicated` and `changes`; `rows` is the table,
-//! `compare` runs it, `report` and `plot` show it. `wire`, `conn` and `tls` are the client, `system` reads /proc.
+//! - Loads: `produce`, `fetch`, `crowd`, `transactions`, `members`, `compaction`, `lake`.
+//! - Rows: `records` and `scale` on one broker; `cluster`, `replicated` and `changes` on three; `security`, `bad_days`.
+//! - `compare` runs rows, `suites` says which are published, `results` keeps them and `report` shows them.
+//! - `wire`, `conn` and `tls` are the client; `system` and `probe` watch the machine.
 
 mod acls;
 mod admin;
@@ -21,13 +22,17 @@ mod histogram;
 mod lake;
 mod many;
 mod members;
-mod plot;
+mod probe;
 mod produce;
+mod records;
 mod replicated;
 mod report;
+mod results;
 mod retrying;
-mod rows;
+mod row;
+mod scale;
 mod security;
+mod suites;
 mod system;
 mod tls;
 mod transactions;
@@ -54,6 +59,10 @@ enum Mode {
     Delivery,
     /// What one fdatasync takes in the target folder now
     Sync,
+    /// Measure a --suite of the published figures, or take its figures from --file
+    Figures,
+    /// Print the page --file with its tables made from benches/results
+    Page,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -140,9 +149,15 @@ struct Args {
     /// rows, compare: only relaxed or only durable
     #[arg(long, value_enum)]
     only: Option<Only>,
-    /// rows, compare: folder for the report (compare: benches/results)
+    /// rows, compare: folder for compare.json, which has every pass
     #[arg(long)]
     out: Option<PathBuf>,
+    /// figures: which suite
+    #[arg(long, default_value = "")]
+    suite: String,
+    /// figures, page: the file to read
+    #[arg(long)]
+    file: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -161,6 +176,8 @@ fn main() -> ExitCode {
     let args = Args::parse();
     let result = match args.mode {
         Mode::Rows | Mode::Compare => table(&args),
+        Mode::Figures => suites::run(&args.suite, args.file.as_deref()),
+        Mode::Page => args.file.as_deref().ok_or_else(|| "which --file?".into()).and_then(report::print_page),
         _ => single(&args),
     };
     match result {
@@ -169,22 +186,6 @@ fn main() -> ExitCode {
             eprintln!("{e}");
             ExitCode::FAILURE
         }
-    }
-}
-
-fn head() -> report::Head {
-    let git = |args: &[&str]| {
-        let out = std::process::Command::new("git").args(args).current_dir(broker::project()).output();
-        out.map(|o| String::from_utf8_lossy(&o.stdout).trim().to_string()).unwrap_or_default()
-    };
-    let dirty =
-        if git(&["status", "--porcelain", "--untracked-files=no"]).is_empty() { "" } else { "-dirty" };
-    let typed: Vec<String> = std::env::args().skip(1).collect();
-    report::Head {
-        date: clock::date(),
-        commit: format!("{}{dirty}", git(&["rev-parse", "--short=10", "HEAD"])),
-        command: std::env::var("LIPNO_COMMAND").unwrap_or_else(|_| format!("load {}", typed.join(" "))),
-        machine: String::new(),
     }
 }
 
@@ -202,9 +203,10 @@ fn table(a: &Args) -> Result<(), String> {
         flavours,
         pairs: a.pairs.unwrap_or(if compare { 3 } else { 1 }),
         quick: if compare { a.quick } else { !a.full },
-        out: a.out.clone().or_else(|| compare.then(|| broker::project().join("benches/results"))),
     };
-    compare::run(&options, &head())
+    let mut results = results::Results::begin()?;
+    compare::run(&options, &mut results)?;
+    results.finish(a.out.as_ref().map(|folder| folder.join("compare.json")).as_deref())
 }
 
 /// The broker that a single load goes to.

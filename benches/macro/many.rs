@@ -3,7 +3,7 @@
 //! Invariant: one connection asks for one after the other, as tools and applications do. Called by the rows.
 
 use crate::conn::Conn;
-use crate::rows::{Context, MIB, ms};
+use crate::row::{Context, MIB, ms};
 use crate::{admin, clock, system};
 use protocol::message::k08_offset_commit::request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use protocol::message::k08_offset_commit::{OffsetCommitRequest, OffsetCommitResponse};

@@ -4,7 +4,7 @@
 
 use crate::broker::Broker;
 use crate::conn::Conn;
-use crate::rows::Context;
+use crate::row::Context;
 use crate::{admin, clock, wire};
 use protocol::Uuid;
 use protocol::message::k68_consumer_group_heartbeat::request::TopicPartitions;

@@ -1,13 +1,13 @@
 //! What three replicas cost: processor time for a GB, and 10,000 partitions.
 //!
-//! Invariant: CPU is the sum over all brokers, unless a metric says otherwise. Called by `compare`.
+//! Invariant: CPU is the sum over all brokers, unless a metric says otherwise.
 
 use crate::broker::Broker;
 use crate::cluster::{start, whole};
 use crate::many::AT_ONCE;
 use crate::produce::{Load, Producer, Until};
-use crate::report::median;
-use crate::rows::{CPU_GB, Context, Row, Run, metric, most, ms, of_kafka};
+use crate::results::median;
+use crate::row::{CPU_GB, Context, Row, Run, metric, ms};
 use crate::{admin, clock, fetch, system};
 use std::time::Duration;
 
@@ -20,12 +20,12 @@ const SERVED_MAX: Duration = Duration::from_secs(420);
 pub static ROWS: &[Row] = &[
     Row {
         name: "cluster-cpu",
-        title: "three replicas: 1 MB batches, CPU of all brokers",
+        title: "1 MB batches, CPU of all brokers",
         metrics: &[
-            metric("produce", CPU_GB).always(of_kafka(0.5), of_kafka(0.35)),
-            metric("with one consumer", CPU_GB).always(of_kafka(0.5), of_kafka(0.35)),
-            metric("produce, over one broker", "x").always(most(4.7), most(3.6)),
-            metric("with one consumer, over one broker", "x").always(most(3.5), most(2.8)),
+            metric("produce", CPU_GB),
+            metric("with one consumer", CPU_GB),
+            metric("produce, ÷ one broker", "x"),
+            metric("with one consumer, ÷ one broker", "x"),
             metric("one broker, produce", CPU_GB),
             metric("one broker with one consumer", CPU_GB),
         ],
@@ -35,11 +35,11 @@ pub static ROWS: &[Row] = &[
     },
     Row {
         name: "cluster-partitions",
-        title: "three replicas: 10,000 partitions",
+        title: "10,000 partitions",
         metrics: &[
-            metric("created until served", "ms").always(most(10e3), most(3e3)),
-            metric("idle CPU of the busiest broker, of a core", "%").always(most(3.0), most(1.0)),
-            metric("kill -9 of the Raft leader until served", "ms").always(most(5e3), most(2e3)),
+            metric("created until served", "ms"),
+            metric("idle CPU of the busiest broker, of a core", "%"),
+            metric("kill -9 of the Raft leader until served", "ms"),
         ],
         only_lipno: false,
         once: true,

@@ -1,78 +1,30 @@
-//! What a run measured, as JSON, as a table for people, and as plots.
+//! Shows results as Markdown tables, in the terminal and in the manual.
 //!
-//! Invariant: a number is a median of passes whose values the JSON keeps, with the command and the commit that gave
-//! it. Called by `compare`.
+//! Invariants:
+//! - A page shows figures of one commit and one machine.
+//! - Every figure of a suite is in its table, and one in which Lipno is behind is marked.
 
-use crate::broker::{Flavour, System};
-use crate::plot;
-use crate::rows::{Goal, Row};
-use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use std::fs;
+use crate::results::{Figure, Results, median};
+use crate::suites;
 use std::path::Path;
 
-#[derive(Clone, Default)]
-pub struct Head {
-    pub date: String,
-    pub commit: String,
-    pub command: String,
-    pub machine: String,
-}
+/// In a page, a line `<!-- figures: SUITE -->` begins a generated part, and `END` ends it.
+const BEGIN: &str = "<!-- figures: ";
+const END: &str = "<!-- end -->";
+const LIPNO: &str = "Lipno";
 
-#[derive(Default)]
-struct Cell {
-    passes: Vec<Vec<f64>>,
-    failures: Vec<String>,
-}
-
-/// Passes by row, flavour and system.
-#[derive(Default)]
-pub struct Table(BTreeMap<(&'static str, Flavour, System), Cell>);
-
-pub fn median(values: &[f64]) -> Option<f64> {
-    let mut v = values.to_vec();
-    v.sort_by(f64::total_cmp);
-    let upper = v.get(v.len() / 2).copied()?;
-    if v.len() % 2 == 1 {
-        return Some(upper);
-    }
-    Some((v.get((v.len() / 2).checked_sub(1)?)? + upper) / 2.0)
-}
-
-impl Table {
-    pub fn add(
-        &mut self,
-        row: &'static str,
-        flavour: Flavour,
-        system: System,
-        result: Result<Vec<f64>, String>,
-    ) {
-        let cell = self.0.entry((row, flavour, system)).or_default();
-        match result {
-            Ok(values) => cell.passes.push(values),
-            Err(e) => cell.failures.push(e),
-        }
-    }
-
-    /// What Lipno was compared with.
-    fn peer(&self) -> System {
-        let is_before = self.0.keys().any(|(_, _, s)| *s == System::Before);
-        if is_before { System::Before } else { System::Kafka }
-    }
-
-    pub fn failures(&self) -> usize {
-        self.0.values().map(|c| c.failures.len()).sum()
-    }
-
-    fn all(&self, row: &'static str, flavour: Flavour, system: System, metric: usize) -> Vec<f64> {
-        let passes = self.0.get(&(row, flavour, system)).map(|c| c.passes.as_slice()).unwrap_or_default();
-        passes.iter().filter_map(|p| p.get(metric).copied()).collect()
-    }
-
-    pub fn median(&self, row: &'static str, flavour: Flavour, system: System, metric: usize) -> Option<f64> {
-        median(&self.all(row, flavour, system, metric))
-    }
-}
+/// The README's rows: suite, row, mode and metric.
+const HEADLINES: &[[&str; 4]] = &[
+    ["broker", "produce-1mb-p6", "relaxed", "CPU"],
+    ["broker", "produce-1mb-p6", "relaxed", "p99"],
+    ["broker", "produce-1mb-p6", "durable", "CPU"],
+    ["broker", "fetch-1mib", "", "CPU"],
+    ["broker", "ack", "durable", "p50"],
+    ["broker", "ack", "durable", "p99"],
+    ["broker", "ack", "durable", crate::probe::P99],
+    ["scale", "idle", "", "RSS"],
+    ["scale", "start", "", "restart"],
+];
 
 /// Three significant digits.
 pub fn short(v: f64) -> String {
@@ -94,207 +46,146 @@ fn thousands(whole: &str) -> String {
     out
 }
 
-/// One pass of a row.
-pub fn line(row: &Row, values: &[f64]) -> String {
-    let parts: Vec<String> = row
-        .metrics
-        .iter()
-        .zip(values)
-        .map(|(m, v)| format!("{} {} {}", m.name, short(*v), m.unit).trim().to_string())
-        .collect();
-    parts.join(", ")
+/// The median with its unit, and with `has_range` the lowest and highest pass.
+fn cell(figure: Option<&Figure>, has_range: bool) -> String {
+    let Some((f, median)) = figure.and_then(|f| Some((f, median(&f.passes)?))) else { return String::new() };
+    let value = format!("{} {}", short(median), f.unit).trim().to_string();
+    let ends = [f64::min, f64::max].map(|pick| short(f.passes.iter().copied().fold(median, pick)));
+    if has_range && ends.first() != ends.last() { format!("{value} ({})", ends.join("-")) } else { value }
 }
 
-fn goal_text(g: Goal) -> String {
-    let mut out = Vec::new();
-    if g.most.is_finite() {
-        out.push(format!("<= {}", short(g.most)));
-    }
-    if g.least > 0.0 {
-        out.push(format!(">= {}", short(g.least)));
-    }
-    if g.of_kafka.is_finite() {
-        out.push(format!("<= {}x Kafka", short(g.of_kafka)));
-    }
-    out.join(" and ")
+/// Lipno's median divided by the peer's.
+fn ratio(peer: Option<&Figure>, ours: Option<&Figure>) -> Option<String> {
+    let (peer, ours) = peer.zip(ours).filter(|(f, _)| !f.is_of_machine)?;
+    let ratio = Some(median(&ours.passes)? / median(&peer.passes)?).filter(|r| r.is_finite())?;
+    let is_behind = if ours.unit.ends_with("/s") { ratio < 1.0 } else { ratio > 1.0 };
+    let text = if ratio < 0.1 { format!("{ratio:.3}") } else { format!("{ratio:.2}") };
+    Some(if is_behind { format!("**{text}, behind**") } else { text })
 }
 
-fn holds(g: Goal, ours: f64, kafka: Option<f64>) -> Option<bool> {
-    if goal_text(g).is_empty() {
-        return None;
-    }
-    let beside = match kafka {
-        Some(k) => ours <= k * g.of_kafka,
-        // Nothing is known of a goal that is only a share of Kafka's.
-        None if g.most.is_infinite() && g.least == 0.0 => return None,
-        None => true,
+/// One line for each metric of these figures, in their order. A short table has no ranges and no counts of passes.
+pub fn table(figures: &[&Figure], is_short: bool) -> String {
+    let peer = figures.iter().map(|f| f.system.as_str()).find(|system| *system != LIPNO);
+    let line = |what: &str, metric: &str, [theirs, ours, ratio]: [&str; 3], passes: &str| {
+        let cells = [Some(what), Some(metric), peer.and(Some(theirs)), Some(ours), peer.and(Some(ratio))];
+        let cells: Vec<&str> = cells.into_iter().chain([(!is_short).then_some(passes)]).flatten().collect();
+        format!("| {} |\n", cells.join(" | "))
     };
-    Some(ours <= g.most && ours >= g.least && beside)
-}
-
-fn reached(goals: (Goal, Goal), ours: Option<f64>, kafka: Option<f64>) -> String {
-    let Some(ours) = ours else { return String::new() };
-    match (holds(goals.0, ours, kafka), holds(goals.1, ours, kafka)) {
-        (_, Some(true)) => "aim".into(),
-        (Some(true), None) => "yes".into(),
-        (Some(true), Some(false)) => "floor".into(),
-        (Some(false), _) | (None, Some(false)) => "no".into(),
-        (None, None) => String::new(),
+    let mut out = line("what", "", [peer.unwrap_or_default(), LIPNO, "ratio"], "passes");
+    out += &line("---", "---", ["---"; 3], "---");
+    let mut shown: Vec<&Figure> = Vec::new();
+    for f in figures {
+        if shown.iter().any(|s| s.key() == f.key()) {
+            continue;
+        }
+        let same = || figures.iter().copied().filter(|other| other.key() == f.key());
+        let (theirs, ours) = (same().find(|f| f.system != LIPNO), same().find(|f| f.system == LIPNO));
+        let is_continued = shown.last().is_some_and(|s| (&s.row, &s.mode) == (&f.row, &f.mode));
+        let what = match (is_continued, f.mode.as_str()) {
+            (true, _) => String::new(),
+            (false, "") => f.what.clone(),
+            (false, mode) => format!("{}, {mode}", f.what),
+        };
+        let ratio = ratio(theirs, ours).unwrap_or_default();
+        let passes = same().map(|f| f.passes.len()).min().unwrap_or(0).to_string();
+        out += &line(&what, &f.metric, [&cell(theirs, !is_short), &cell(ours, !is_short), &ratio], &passes);
+        shown.push(f);
     }
+    out
 }
 
-fn cell(v: Option<f64>) -> String {
-    v.map_or_else(String::new, short)
-}
-
-fn table_of(flavour: Flavour, rows: &[&'static Row], t: &Table) -> String {
-    let peer = t.peer();
-    let mut out = format!("| what | | unit | {} | Lipno | share | asked | aim | reached |\n", peer.name());
-    out.push_str("|---|---|---|---|---|---|---|---|---|\n");
-    for row in rows {
-        for (i, m) in row.metrics.iter().enumerate() {
-            let of = |s| t.median(row.name, flavour, s, i);
-            let (kafka, ours) = (of(peer), of(System::Lipno));
-            if kafka.is_none() && ours.is_none() {
-                continue;
+/// The generated part of this name: a suite's table, `headlines`, or `run`, which says what was measured where.
+fn part(name: &str, all: &[(&str, Results)]) -> Result<String, String> {
+    let suite =
+        |name: &str| all.iter().find(|s| s.0 == name).map(|s| &s.1).ok_or(format!("no suite '{name}'"));
+    match name {
+        "run" => {
+            let (_, first) = all.first().ok_or("no suite")?;
+            match all.iter().find(|(_, r)| (&r.commit, &r.machine) != (&first.commit, &first.machine)) {
+                Some((name, _)) => {
+                    Err(format!("the suite '{name}' is of another commit or machine than the first"))
+                }
+                None => {
+                    Ok(format!("Commit {}, measured on {} on {}.\n", first.commit, first.date, first.machine))
+                }
             }
-            let share = kafka.zip(ours).map(|(k, o)| o / k).filter(|s| s.is_finite());
-            let goals = m.goals(flavour);
-            out.push_str(&format!(
-                "| {} | {} | {} | {} | {} | {} | {} | {} | {} |\n",
-                if i == 0 { row.title } else { "" },
-                m.name,
-                m.unit,
-                cell(kafka),
-                cell(ours),
-                cell(share),
-                goal_text(goals.0),
-                goal_text(goals.1),
-                reached(goals, ours, kafka.filter(|_| peer == System::Kafka)),
-            ));
         }
+        "headlines" => {
+            let mut figures = Vec::new();
+            for [name, row, mode, metric] in HEADLINES {
+                let before = figures.len();
+                figures.extend(suite(name)?.figures.iter().filter(|f| f.key() == [*row, *mode, *metric]));
+                if figures.len() == before {
+                    return Err(format!("the suite '{name}' has no figure '{row} {mode} {metric}'"));
+                }
+            }
+            Ok(table(&figures, true))
+        }
+        _ => Ok(suite(name)?.shown()),
     }
-    out
 }
 
-pub fn markdown(head: &Head, rows: &[&'static Row], t: &Table) -> String {
-    let mut out = format!(
-        "# Measured {}, commit {}\n\n`{}`\n\n{}\n\nMedians; every pass is in the JSON beside this. GB and MB are 10^9 and 10^6 \
-         bytes of record batches, CPU is user + system of the broker process.\n",
-        head.date, head.commit, head.command, head.machine
-    );
-    let about = [
-        (Flavour::Relaxed, "acks from the page cache: Kafka's default, Lipno with `write.caching=true`"),
-        (Flavour::Durable, "acks after a sync: Lipno's default, Kafka with `log.flush.interval.messages=1`"),
-    ];
-    for (flavour, what) in about {
-        if t.0.keys().any(|(_, f, _)| *f == flavour) {
-            out.push_str(&format!("\n## {}: {what}\n\n{}", flavour.name(), table_of(flavour, rows, t)));
-        }
+fn filled(page: &str, all: &[(&str, Results)]) -> Result<String, String> {
+    let (mut out, mut rest) = (String::new(), page);
+    while let Some((before, marked)) = rest.split_once(BEGIN) {
+        let (name, old) = marked.split_once(" -->").ok_or("a mark does not end")?;
+        rest = old.split_once(END).ok_or_else(|| format!("the figures '{name}' have no {END}"))?.1;
+        out += &format!("{before}{BEGIN}{name} -->\n\n{}\n{END}", part(name, all)?);
     }
-    let failed: Vec<String> =
-        t.0.iter()
-            .flat_map(|((row, f, s), c)| {
-                c.failures.iter().map(move |e| format!("- {row}, {}, {}: {e}\n", s.name(), f.name()))
-            })
-            .collect();
-    if !failed.is_empty() {
-        out.push_str(&format!("\n## Passes that failed\n\n{}", failed.concat()));
-    }
-    out
+    Ok(out + rest)
 }
 
-fn json_of(head: &Head, rows: &[&'static Row], t: &Table) -> Value {
-    let mut out = Vec::new();
-    for ((name, flavour, system), c) in &t.0 {
-        let metrics = rows.iter().find(|r| r.name == *name).map(|r| r.metrics).unwrap_or_default();
-        for (i, m) in metrics.iter().enumerate() {
-            let passes = t.all(name, *flavour, *system, i);
-            out.push(json!({
-                "row": name, "metric": m.name, "unit": m.unit, "flavour": flavour.name(),
-                "system": system.name(), "median": median(&passes), "passes": passes,
-            }));
-        }
-        for e in &c.failures {
-            out.push(json!({
-                "row": name, "flavour": flavour.name(), "system": system.name(), "failed": e,
-            }));
-        }
-    }
-    json!({
-        "date": head.date, "commit": head.commit, "command": head.command, "machine": head.machine,
-        "results": out,
-    })
-}
-
-/// Writes `<date>-<commit>.json`, `.md` and the plots.
-pub fn write(dir: &Path, head: &Head, rows: &[&'static Row], t: &Table) -> Result<(), String> {
-    fs::create_dir_all(dir).map_err(|e| format!("{}: {e}", dir.display()))?;
-    let stem = format!("{}-{}", head.date, head.commit);
-    let put = |name: String, text: String| {
-        let path = dir.join(name);
-        fs::write(&path, text).map_err(|e| format!("{}: {e}", path.display()))
-    };
-    let json = serde_json::to_string_pretty(&json_of(head, rows, t)).map_err(|e| e.to_string())?;
-    put(format!("{stem}.json"), json + "\n")?;
-    let mut text = markdown(head, rows, t);
-    for (name, svg) in plot::figures(head, rows, t) {
-        let file = format!("{stem}-{name}.svg");
-        text.push_str(&format!("\n![{name}]({file})\n"));
-        put(file, svg)?;
-    }
-    put(format!("{stem}.md"), text)
+/// Prints a page with its generated parts made anew.
+pub fn print_page(path: &Path) -> Result<(), String> {
+    let page = std::fs::read_to_string(path).map_err(|e| format!("{}: {e}", path.display()))?;
+    let all = suites::NAMES.iter().map(|name| Ok((*name, Results::read(&suites::file(name))?)));
+    print!("{}", filled(&page, &all.collect::<Result<Vec<_>, String>>()?)?);
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rows::ROWS;
+
+    fn figure(system: &str, metric: &str, unit: &str, passes: &[f64]) -> Figure {
+        let [row, what, mode, system, metric, unit] =
+            ["r", "a load", "durable", system, metric, unit].map(String::from);
+        Figure { row, what, mode, system, metric, unit, is_of_machine: false, passes: passes.to_vec() }
+    }
+
+    fn results(commit: &str) -> Results {
+        let figures = vec![
+            figure("Kafka", "p99", "ms", &[2.0]),
+            figure("Kafka", "rate", "MB/s", &[100.0]),
+            figure("Lipno", "p99", "ms", &[5.0, 1.0, 3.0]),
+            figure("Lipno", "rate", "MB/s", &[150.0]),
+        ];
+        Results { commit: commit.into(), figures, ..Results::default() }
+    }
 
     #[test]
-    fn medians_and_digits() {
-        assert_eq!(
-            (median(&[3.0, 1.0, 2.0]), median(&[1.0, 2.0]), median(&[])),
-            (Some(2.0), Some(1.5), None)
-        );
-        let shown: Vec<String> =
-            [0.0, 0.1234, 1.005, 12.34, 345.6, 17_400.0].iter().map(|v| short(*v)).collect();
+    fn numbers_have_three_digits() {
+        let shown = [0.0, 0.1234, 1.005, 12.34, 345.6, 17_400.0].map(short);
         assert_eq!(shown, ["0", "0.123", "1.00", "12.3", "346", "17,400"]);
     }
 
     #[test]
-    fn a_share_of_kafka_is_not_judged_without_kafka() {
-        let half = crate::rows::of_kafka(0.5);
-        assert_eq!(reached((half, half), Some(1.0), None), "");
+    fn a_page_gets_medians_and_says_where_lipno_is_behind() {
+        let page = "before\n<!-- figures: a -->\nold\n<!-- end -->\nafter\n";
+        let wanted = "before\n<!-- figures: a -->\n
+| what |  | Kafka | Lipno | ratio | passes |
+| --- | --- | --- | --- | --- | --- |
+| a load, durable | p99 | 2.00 ms | 3.00 ms (1.00-5.00) | **1.50, behind** | 1 |
+|  | rate | 100 MB/s | 150 MB/s | 1.50 | 1 |
+
+<!-- end -->\nafter\n";
+        assert_eq!(filled(page, &[("a", results("abc"))]).unwrap(), wanted);
+        assert_eq!(filled(wanted, &[("a", results("abc"))]).unwrap(), wanted);
     }
 
     #[test]
-    fn goals_are_judged() {
-        let goals = ROWS[0].metrics[0].goals(Flavour::Relaxed);
-        let judged = |ours, kafka| reached(goals, Some(ours), Some(kafka));
-        assert_eq!(judged(0.4, 1.0), "aim");
-        assert_eq!(judged(0.6, 1.0), "floor");
-        assert_eq!(judged(0.6, 0.7), "no", "the share of Kafka's counts too");
-        assert_eq!(judged(0.7, 2.0), "no");
-    }
-
-    #[test]
-    fn reports_hold_what_was_measured() {
-        let rows: Vec<&'static Row> = ROWS.iter().collect();
-        let mut t = Table::default();
-        for v in [0.5, 0.7, 0.6] {
-            t.add(ROWS[0].name, Flavour::Relaxed, System::Lipno, Ok(vec![v, 1_000.0]));
-        }
-        t.add(ROWS[0].name, Flavour::Relaxed, System::Kafka, Ok(vec![1.2, 900.0]));
-        t.add(ROWS[1].name, Flavour::Durable, System::Kafka, Err("no disk".into()));
-        let head = Head { commit: "abc".into(), ..Head::default() };
-        let text = markdown(&head, &rows, &t);
-        assert!(text.contains("| 1.20 | 0.600 | 0.500 |"), "{text}");
-        assert!(text.contains("Kafka, durable: no disk"), "{text}");
-        let json = json_of(&head, &rows, &t);
-        let ours = json["results"].as_array().unwrap().iter().find(|r| r["system"] == "Lipno").unwrap();
-        assert_eq!((ours["median"].as_f64(), ours["passes"].as_array().unwrap().len()), (Some(0.6), 3));
-        let figures = plot::figures(&head, &rows, &t);
-        assert!(figures.iter().any(|(n, svg)| *n == "cpu-large" && svg.contains("0.600")));
+    fn suites_of_two_commits_make_no_page() {
+        assert!(part("run", &[("a", results("abc")), ("b", results("abc"))]).is_ok());
+        assert!(part("run", &[("a", results("abc")), ("b", results("abd"))]).unwrap_err().contains("'b'"));
     }
 }

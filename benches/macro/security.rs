@@ -1,25 +1,22 @@
 //! Rows for what security costs: records and handshakes over TLS, and decisions among many ACLs.
 //!
-//! Invariant: the rows over TLS share one broker, in this order, so each warms Kafka's compiler for the next. Called by `compare`.
+//! Invariant: the rows over TLS share one broker, in this order, so each warms Kafka's compiler for the next.
 
-use crate::broker::{Broker, System};
+use crate::broker::Broker;
 use crate::fetch::Fetcher;
 use crate::produce::{Load, Producer, Until};
-use crate::rows::{Context, Metric, Row, Run, measured, metric, most, of_kafka};
+use crate::records::measured;
+use crate::row::{CPU_GB, Context, Metric, Row, Run, metric};
 use crate::{acls, admin, clock, system};
 use std::time::Duration;
 
-const LARGE: &[Metric] =
-    &[metric("cpu", "CPU-s/GB").relaxed(of_kafka(0.7), of_kafka(0.5)), metric("rate", "MB/s")];
+const LARGE: &[Metric] = &[metric("CPU", CPU_GB), metric("rate", "MB/s")];
 
 pub static ROWS: &[Row] = &[
     Row {
         name: "tls-single",
         title: "TLS 1.3: produce, one 100 B record a request, 5 in flight",
-        metrics: &[
-            metric("cpu a request", "us").relaxed(of_kafka(0.35), of_kafka(0.25)),
-            metric("requests", "1/s"),
-        ],
+        metrics: &[metric("CPU per request", "us"), metric("requests", "1/s")],
         only_lipno: false,
         once: true,
         run: Run::Encrypted(single),
@@ -43,10 +40,7 @@ pub static ROWS: &[Row] = &[
     Row {
         name: "tls-handshakes",
         title: "TLS 1.3: full handshakes with P-256, each with one ApiVersions",
-        metrics: &[
-            metric("cpu a handshake", "us").relaxed(of_kafka(0.5), of_kafka(0.2)),
-            metric("handshakes a core-second", "1/s"),
-        ],
+        metrics: &[metric("CPU per handshake", "us"), metric("handshakes a core-second", "1/s")],
         only_lipno: false,
         once: true,
         run: Run::Encrypted(handshakes),
@@ -55,10 +49,10 @@ pub static ROWS: &[Row] = &[
         name: "acls",
         title: "10,000 ACLs of 1,000 users",
         metrics: &[
-            metric("of a core for 50,000 decisions a second", "%").relaxed(most(1.0), most(0.1)),
+            metric("of a core for 50,000 decisions a second", "%"),
             metric("the same if no connection remembered any", "%"),
-            metric("cpu a produce request without ACLs", "us"),
-            metric("cpu a produce request with them", "us"),
+            metric("CPU per produce request without ACLs", "us"),
+            metric("CPU per produce request with them", "us"),
         ],
         only_lipno: true,
         once: true,
@@ -66,20 +60,15 @@ pub static ROWS: &[Row] = &[
     },
 ];
 
-/// Only Kafka compiles while it runs, and gets these seconds for it in its first pass.
-fn warm_up(c: &Context<'_>, seconds: u64) -> Duration {
-    c.seconds(if c.system == System::Kafka && c.is_first_pass { seconds } else { 1 }, 1)
-}
-
 fn single(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let load = Load { in_flight: 5, ..Load::singles("tls-single", 100) };
-    let (done, cpu) = measured(c, &load, Until::time(warm_up(c, 60)), 1, Until::time(c.seconds(3, 1)))?;
+    let (done, cpu) = measured(c, &load, Until::time(c.warm_up(60)), 1, Until::time(c.seconds(3, 1)))?;
     Ok(vec![cpu * 1e6 / done.requests as f64, done.requests as f64 / done.time.as_secs_f64()])
 }
 
 fn produce(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let load = Load::batches("tls-large", 1, 1_000_000, 1024);
-    let warm = Until { bytes: 3_000_000_000, time: warm_up(c, 12) };
+    let warm = Until { bytes: 3_000_000_000, time: c.warm_up(12) };
     let (done, cpu) = measured(c, &load, warm, 1, Until { bytes: 800_000_000, time: c.seconds(4, 1) })?;
     Ok(vec![cpu / done.gb(), done.mb_per_second()])
 }
@@ -91,7 +80,7 @@ fn fetch(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let load = Load::batches(topic, 1, 1_000_000, 1024);
     Producer::open(&broker.address, &load, 0)?.saturate(Until::bytes(c.pick(320_000_000, 32_000_000)))?;
     let mut f = Fetcher::open(&broker.address, topic, 1, 16 << 20)?;
-    f.run(Until::time(warm_up(c, 8)))?;
+    f.run(Until::time(c.warm_up(8)))?;
     system::sync(&broker.recipe.dir)?;
     let (done, cpu) = broker.cpu_of(|| f.run(Until::time(c.seconds(3, 1))))?;
     admin::delete(&mut conn, topic)?;
@@ -110,7 +99,7 @@ fn connect_for(broker: &Broker, time: Duration) -> Result<f64, String> {
 
 fn handshakes(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let broker = c.shared()?;
-    connect_for(broker, warm_up(c, 60))?;
+    connect_for(broker, c.warm_up(60))?;
     let (count, cpu) = broker.cpu_of(|| connect_for(broker, c.seconds(3, 1)))?;
     Ok(vec![cpu * 1e6 / count, count / cpu])
 }

@@ -15,7 +15,8 @@ const SYNC_TIME_MAX: Duration = Duration::from_secs(2);
 const TOUCH_BYTES: u64 = 2_500_000_000;
 /// Linux gives free memory back to its host every 2 s, and the disk stands still for 100 ms and more each time.
 const CALM: Duration = Duration::from_millis(2_500);
-const STALL_MS: f64 = 30.0;
+/// A sync of 4 KiB that takes longer is a stall of the disk.
+pub const STALL_MS: f64 = 30.0;
 const CALM_WAIT_MAX: Duration = Duration::from_secs(90);
 const PAGE: usize = 4096;
 
@@ -59,6 +60,15 @@ pub fn rss(pid: u32) -> Result<u64, String> {
 pub fn read_bytes(pid: u32) -> Result<u64, String> {
     number_after(&read(&format!("/proc/{pid}/io"))?, "read_bytes:")
         .ok_or_else(|| format!("no read_bytes of {pid}"))
+}
+
+/// Bytes that the device under `dir` was given so far, by anybody.
+pub fn device_written(dir: &Path) -> Result<u64, String> {
+    let device = rustix::fs::stat(dir).map_err(|e| format!("{}: {e}", dir.display()))?.st_dev;
+    let path = format!("/sys/dev/block/{}:{}/stat", rustix::fs::major(device), rustix::fs::minor(device));
+    // The seventh field counts sectors, which have 512 bytes here whatever the device uses.
+    let sectors = read(&path)?.split_whitespace().nth(6).and_then(|n| n.parse::<u64>().ok());
+    sectors.map(|n| n * 512).ok_or_else(|| format!("{path} has another form"))
 }
 
 pub fn open_files(pid: u32) -> Result<usize, String> {

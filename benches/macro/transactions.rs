@@ -7,7 +7,8 @@ use crate::admin::{self, is_early, is_fine};
 use crate::clock;
 use crate::conn::Conn;
 use crate::histogram::Histogram;
-use crate::rows::Context;
+use crate::probe::Stall;
+use crate::row::Context;
 use crate::system;
 use crate::wire::{self, Produce};
 use protocol::message::k22_init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
@@ -98,10 +99,10 @@ pub fn row(c: &Context<'_>) -> Result<Vec<f64>, String> {
     admin::create_serving(&mut admin, TOPIC, 10)?;
     let all = (0..10).map(|p| Producer::open(&broker.address, TOPIC, p, 100));
     let mut crowd = Crowd(all.collect::<Result<_, _>>()?);
-    crowd.run(c.seconds(6, 1))?;
-    system::settle(&broker.recipe.dir)?;
-    let time = c.seconds(10, 3);
-    let (done, cpu) = broker.cpu_of(|| crowd.run(time))?;
+    crowd.run(c.warm_up(15))?;
+    system::calm(&broker.recipe.dir)?;
+    let time = c.seconds(4, 3);
+    let (done, cpu) = c.probed(Stall::SpoilsThePass, || broker.cpu_of(|| crowd.run(time)))?;
     admin::delete(&mut admin, TOPIC)?;
     let n = done.transactions as f64;
     Ok(vec![cpu * 1e6 / n, n / time.as_secs_f64(), done.latency.ms(99.0)])

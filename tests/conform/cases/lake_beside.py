@@ -1,4 +1,4 @@
-"""Lipno's lake beside what it replaces: `cargo xtask bench-lake --beside [--full] [--out FOLDER]`.
+"""Lipno's lake beside what it replaces: `cargo xtask bench-lake --beside [--full] [--out FILE]`.
 
 The other side is Apache Kafka, a Kafka Connect worker and Apache Iceberg's sink connector with a catalog in a folder, all
 in one machine's memory and on its disk as Lipno is. Both get the same records and are read by the same DuckDB. Measures,
@@ -20,15 +20,16 @@ import threading
 import time
 import urllib.error
 import urllib.request
+from functools import partial
 from pathlib import Path
 
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
-from . import engines
+from . import engines, figures
 from .broker import Broker, wait_for
 from .lake_engines import create
-from .lake_speed import cpu_of, freshness, report
+from .lake_speed import cpu_of, freshness, percentiles
 from .ports import free_port
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[3] / "examples" / "flights"))
@@ -322,40 +323,27 @@ def main():
     p.add_argument("--out", type=Path)
     p.add_argument("--full", action="store_true")
     a = p.parse_args()
-    found = {}
     # In turns would be fairer to both; but each has its own machine while it runs, and the differences are not small.
     for make in (lambda folder: Lipno(folder, a.broker), Sink):
         folder = tempfile.mkdtemp(prefix="lipno-bench-")
         side = make(folder)
         try:
-            of = found.setdefault(side.name, {})
-
-            def told(name, value, of=of, side=side):
-                of[name] = value
-                print(f"{side.name}: {name}: {json.dumps(value)}", flush=True)
-
+            told = partial(figures.write, a.out, side.name)
             # A first one warms the JVM up.
-            told("first backlog", backlog(side, "first", 1))
-            told("backlog", backlog(side, "second", 3 if a.full else 1))
-
+            backlog(side, "first", 2)
+            cpu = sum(v for k, v in backlog(side, "second", 3 if a.full else 1).items() if k.endswith("per_gb"))
+            told("flights as JSON become a typed table", [("CPU", cpu, "CPU-s/GB")])
             side.create("fresh")
             side.switch_on("fresh", 1_000)
-            told("freshness", freshness(side.bootstrap, side.newest, 60 if a.full else 20))
-            told("kills", kills(side, 10 if a.full else 3))
+            what = "from produce to a row in DuckDB, typed columns alone, with commits each second"
+            told(what, percentiles(freshness(side.bootstrap, side.newest, 30 if a.full else 15)))
+            killed = kills(side, 3)
+            after = [("until new rows, median", killed["back_s_median"], "s")]
+            after += [("rows missing", killed["missing"], ""), ("rows twice", killed["duplicated"], "")]
+            told("three times kill -9 of the table's writer", after)
         finally:
             side.stop()
             shutil.rmtree(folder, ignore_errors=True)
-    rows = []
-    for name, of in found.items():
-        b = of["backlog"]
-        rows += [
-            (f"{name}: processor, flights as JSON to a table", sum(v for k, v in b.items() if k.endswith("per_gb")), "s/GB", 60),
-            (f"{name}: produce to a row in DuckDB, p99", of["freshness"]["p99_ms"] / 1000, "s", 3),
-            (f"{name}: rows missing after kills", of["kills"]["missing"], "rows", 1),
-            (f"{name}: rows twice after kills", of["kills"]["duplicated"], "rows", 1),
-            (f"{name}: back after a kill, median", of["kills"]["back_s_median"], "s", 10),
-        ]
-    report(found, rows, a.out, "lake-beside")
 
 
 if __name__ == "__main__":

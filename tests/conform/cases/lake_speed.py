@@ -1,24 +1,23 @@
-"""What the lake costs and how fresh it is: `cargo xtask bench-lake [--full] [--out FOLDER]`.
+"""What the lake costs and how fresh it is: `cargo xtask bench-lake [--full] [--out FILE]`.
 
 Measures, asserts nothing: how long a record takes to be a row for DuckDB, what a commit costs in requests and time, what
-a thousand idle topics cost. Writes JSON and a plot into the folder, and a table to stdout.
+a thousand idle topics cost. The figures are printed and added to FILE.
 """
 
 import argparse
 import json
 import os
-import subprocess
 import tempfile
 import threading
 import time
 import urllib.request
-from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from . import engines, s3
+from . import engines, figures, s3
 from .broker import Broker, wait_for
 from .lake_engines import create, send, wait_for_lake
 
@@ -145,34 +144,8 @@ def idle(context, topics, mode, seconds):
             return {"cpu_percent": (cpu_of(broker.process.pid) - before) / seconds * 100, "memory": memory(broker)}
 
 
-def plot(rows, to):
-    """Bars, one for each row, as long as its share of the bound that it has."""
-    height, label = 22, 430
-    parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" width="900" height="{(len(rows) + 1) * height}" font-family="sans-serif"',
-        ' font-size="12"><rect width="100%" height="100%" fill="white"/>',
-        f'<line x1="{label + 200}" x2="{label + 200}" y1="0" y2="{len(rows) * height}" stroke="#c00"/>',
-        f'<text x="{label + 170}" y="{len(rows) * height + 14}" fill="#c00">the bound</text>',
-    ]
-    for n, (name, value, unit, bound) in enumerate(rows):
-        width = min(400, 200 * value / bound)
-        parts.append(
-            f'<text x="4" y="{n * height + 15}">{name}</text><rect x="{label}" y="{n * height + 4}" width="{width:.1f}" '
-            f'height="14" fill="#48c"/><text x="{label + width + 6}" y="{n * height + 15}">{value:.3g} {unit}</text>'
-        )
-    to.write_text("".join(parts) + "</svg>\n")
-
-
-def report(found, rows, out, kind):
-    """A table to stdout; JSON and a plot into the folder."""
-    print("\n| what | measured | bound |\n|---|---|---|")
-    for name, value, unit, bound in rows:
-        print(f"| {name} | {value:.3g} {unit} | {bound} |")
-    if out:
-        commit = subprocess.run(["git", "rev-parse", "--short=10", "HEAD"], capture_output=True, text=True, check=False).stdout
-        at = out / f"{datetime.now(UTC):%Y-%m-%d}-{commit.strip() or 'unknown'}-{kind}"
-        at.with_suffix(".json").write_text(json.dumps(found, indent=1) + "\n")
-        plot(rows, at.with_suffix(".svg"))
+def percentiles(of: dict[str, float]) -> list[tuple[str, float, str]]:
+    return [(p, of[f"{p}_ms"], "ms") for p in ("p50", "p99")]
 
 
 def main():
@@ -181,41 +154,32 @@ def main():
     p.add_argument("--out", type=Path)
     p.add_argument("--full", action="store_true")
     context = p.parse_args()
-    seconds, found = (60 if context.full else 15), {}
+    seconds, count, topics = (20, 40, 1_000) if context.full else (10, 10, 200)
     interval = ["lake.commit.interval.ms=1000"]
-
-    def told(name, value):
-        found[name] = value
-        print(f"{name}: {json.dumps(value)}", flush=True)
-
+    told = partial(figures.write, context.out, "Lipno")
     with tempfile.TemporaryDirectory(prefix="lipno-bench-") as folder, Broker(context.broker, folder, interval) as broker:
         create(broker.bootstrap, "fresh")
-        told("freshness, folder", freshness(broker.bootstrap, newest_of(broker), seconds))
-        told("commit, folder", commits(broker, 40 if context.full else 10))
+        what = "from produce to a row in DuckDB through the catalog, with commits each second"
+        told(what, percentiles(freshness(broker.bootstrap, newest_of(broker), seconds)))
+        told("a commit of one record to a folder", percentiles(commits(broker, count)))
     moto = s3.Moto()
     proxy = s3.Proxy(moto.port)
     try:
         settings = interval + s3.settings(proxy.port, "speed")
         with tempfile.TemporaryDirectory(prefix="lipno-bench-") as folder, Broker(context.broker, folder, settings) as broker:
             # Empty looks of the broker into its store would be counted, too; there are none between two commits.
-            told("commit, S3", commits(broker, 40 if context.full else 10, lambda: proxy.requests))
+            requests = commits(broker, count, lambda: proxy.requests)["requests"]
+            told("a commit of one record to S3", [("requests, median", requests, "")])
     finally:
         proxy.stop()
         moto.stop()
-    topics = 1_000 if context.full else 200
     off, on = (idle(context, topics, mode, seconds) for mode in ("off", "copy"))
-    per_topic = (on["memory"] - off["memory"]) / topics
-    told("idle", {"topics": topics, "off": off, "on": on, "bytes_a_topic": per_topic})
-    rows = [
-        ("produce to a row in DuckDB, interval 1 s, folder: p50", found["freshness, folder"]["p50_ms"] / 1000, "s", 3),
-        ("the same: p99", found["freshness, folder"]["p99_ms"] / 1000, "s", 3),
-        ("commit of one record, folder: p50", found["commit, folder"]["p50_ms"], "ms", 100),
-        ("the same: p99", found["commit, folder"]["p99_ms"], "ms", 100),
-        ("requests of a commit with one file, S3, copies included", found["commit, S3"]["requests"], "requests", 6),
-        (f"{topics} idle topics with lake on: processor", on["cpu_percent"], "% of a core", 1),
-        ("memory of a topic's table", per_topic / 1000, "KB", 20),
+    costs = [
+        ("CPU of a core", on["cpu_percent"], "%"),
+        ("CPU of a core without tables", off["cpu_percent"], "%"),
+        ("memory for each table", (on["memory"] - off["memory"]) / topics / 1024, "KiB"),
     ]
-    report(found, rows, context.out, "lake")
+    told(f"{topics:,} idle topics with tables", costs)
 
 
 if __name__ == "__main__":

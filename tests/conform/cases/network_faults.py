@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from . import hosts, records
+from . import figures, hosts, records
 from .broker import wait_for
 from .case import Context, case
 from .drivers import Driver
@@ -257,7 +257,7 @@ def under_load(context: Context, binary: str, work: Path) -> Iterator[tuple[Host
         yield c, probes
         for probe in probes:
             probe.stop()
-        # An older release is only timed, because it can lose a record of a committed transaction.
+        # Another build is only timed, because an older release can lose a record of a committed transaction.
         if binary != context.binary:
             return
         for probe in probes:
@@ -292,6 +292,27 @@ def a_few(context: Context) -> None:
 
 for _name in FAULTS:
     case(f"hosts: {_name}", needs=["java", hosts.NEEDS], full=True, limit=400)(lambda context, n=_name: run(context, [n]))
+
+
+PUBLISHED = [
+    *IN_THE_GATE,
+    "the controller is cut off from its peers",
+    "the link between the controller and a broker is cut",
+    "kill -9 of the controller",
+    "a host is a black hole",
+]
+CLIENTS = {"default": "records", "java": "records of Java", "transactions": "transactions", "offsets": "offsets"}
+
+
+@case("hosts: the published pauses", needs=["java", hosts.NEEDS], full=True, limit=400)
+def published(context: Context) -> None:
+    """`cargo xtask figures` names a file for them in FIGURES_FILE, and an optimised program in FIGURES_BROKER."""
+    hosts.enter()
+    file = os.environ.get("FIGURES_FILE")
+    with under_load(context, os.environ.get("FIGURES_BROKER", context.binary), context.work) as (c, probes):
+        for name in PUBLISHED:
+            pauses = suffer(c, name, probes)
+            figures.write(Path(file) if file else None, "Lipno", name, [(shown, pauses[p], "s") for p, shown in CLIENTS.items()])
 
 
 def four_kills(context: Context, binary: str, work: Path) -> list[dict[str, float]]:

@@ -280,6 +280,8 @@ def endpoints(broker, port):
         broker.settings = [*before, *endpoint.settings]
         broker.start()
         yield endpoint
-        assert endpoint.proxy.requests and not endpoint.proxy.refused, f"{endpoint.proxy.refused} requests were not signed as they should"
+        assert endpoint.proxy.requests and not endpoint.proxy.refused, (
+            f"{endpoint.proxy.refused} requests were not signed as they should"
+        )
         endpoint.proxy.stop()
         broker.settings = before
