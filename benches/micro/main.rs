@@ -1,5 +1,5 @@
 //! The hot paths by themselves: checking a batch, decoding a produce request, encoding its answer, appending to a log
-//! and slicing it for a fetch. `cargo bench -p lipno-benches`.
+//! and slicing it for a fetch. `cargo bench -p lipno-benches --features micro`.
 //!
 //! With `LIPNO_ONCE=<name>` a path runs 1,000 times without criterion, for `valgrind --tool=callgrind`, whose
 //! instruction counts do not depend on what else the machine does (`cargo xtask bench --help` is for loads).

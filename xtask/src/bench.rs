@@ -1,28 +1,80 @@
-//! `xtask bench`: load on one broker over a real socket. Builds the broker and the load generator as
-//! packages have them (the profile `dist`) and hands all options to the latter; without any it runs the benchmark's rows on a fresh Lipno.
+//! `xtask bench`, `compare`, `bench-lake` and `figures`: measure the broker of `cargo build --release`, or that of LIPNO_BINARY.
 //!
-//! Called by the command line; `compare` shares `load`.
+//! `benches/macro` has the load generator and its options. Kafka needs Java 17 and, the first time, Maven.
 
-use crate::process::{check, root};
+use crate::conform;
+use crate::process::{check, run as call, target};
+use std::path::PathBuf;
 use std::process::Command;
 
-/// Builds, then runs `benches`' load generator. `typed` is what the report says was called.
-pub fn load(typed: &str, mode: &[&str], args: &[String]) -> Result<(), String> {
-    check(Command::new("cargo").args([
-        "build",
-        "--profile",
-        "dist",
-        "--package",
-        "lipno",
-        "--package",
-        "lipno-benches",
-    ]))?;
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), Into::into);
-    let mut command = Command::new(target.join("dist/load"));
-    let command_line = format!("cargo xtask {typed} {}", args.join(" "));
-    check(command.args(mode).args(args).env("LIPNO_COMMAND", command_line.trim()))
+/// The files of benches/results. The load generator measures all but the last two.
+const SUITES: [&str; 7] = ["broker", "scale", "cluster", "security", "background", "lake", "faults"];
+
+/// Builds the broker alone, because together with the load generator its dependencies would get other features.
+fn broker() -> Result<PathBuf, String> {
+    match std::env::var_os("LIPNO_BINARY") {
+        Some(given) => Ok(given.into()),
+        None => call("cargo", &["build", "--release", "--locked"]).map(|()| target().join("release/lipno")),
+    }
+}
+
+/// Runs the load generator. `typed` is the command that its results name.
+fn load(typed: &str, args: &[String]) -> Result<(), String> {
+    let broker = broker()?;
+    call("cargo", &["build", "--release", "--locked", "--package", "lipno-benches"])?;
+    let mut command = Command::new(target().join("release/load"));
+    check(
+        command
+            .args(args)
+            .env("LIPNO_BINARY", broker)
+            .env("LIPNO_COMMAND", format!("cargo xtask {typed}").trim()),
+    )
 }
 
 pub fn run(args: &[String]) -> Result<(), String> {
-    load("bench", &[], args)
+    load(&format!("bench {}", args.join(" ")), args)
+}
+
+/// The benchmark's rows on Apache Kafka and on Lipno in turn.
+pub fn compare(args: &[String]) -> Result<(), String> {
+    let args = [&["compare".to_string()], args].concat();
+    load(&args.join(" "), &args)
+}
+
+/// Measures the lake with the engines of the client suite; with `--beside`, also Kafka and a sink connector.
+pub fn lake(args: &[String]) -> Result<(), String> {
+    let (beside, args): (Vec<&String>, Vec<&String>) = args.iter().partition(|a| *a == "--beside");
+    let module = if beside.is_empty() { "cases.lake_speed" } else { "cases.lake_beside" };
+    check(conform::module(module)?.arg("--broker").arg(broker()?).args(args))
+}
+
+fn suite(name: &str) -> Result<(), String> {
+    let file = target().join("figures.json");
+    let shown = file.to_string_lossy();
+    std::fs::create_dir_all(target())
+        .and_then(|()| std::fs::write(&file, "[]"))
+        .map_err(|e| format!("{shown}: {e}"))?;
+    if name == "lake" {
+        lake(&["--beside", "--full", "--out", &shown].map(String::from))?;
+        lake(&["--full", "--out", &shown].map(String::from))?;
+    }
+    if name == "faults" {
+        let args = ["--full", "--only", "the published pauses"].map(String::from);
+        conform::build()?;
+        conform::run_built(&args, &[("FIGURES_FILE", &file), ("FIGURES_BROKER", &broker()?)])?;
+    }
+    load(&format!("figures {name}"), &["figures", "--suite", name, "--file", &shown].map(String::from))
+}
+
+/// Measures these suites, or all, and writes their files. One that fails does not stop the others.
+pub fn figures(names: &[String]) -> Result<(), String> {
+    if !names.iter().all(|name| SUITES.contains(&name.as_str())) {
+        return Err(format!("usage: cargo xtask figures [{}]...", SUITES.join(" | ")));
+    }
+    let chosen =
+        SUITES.into_iter().filter(|suite| names.is_empty() || names.iter().any(|name| name == suite));
+    let failed: Vec<String> =
+        chosen.filter_map(|name| Some(format!("{name}: {}", suite(name).err()?))).collect();
+    println!("`cargo xtask gen` writes the pages from the files in benches/results");
+    if failed.is_empty() { Ok(()) } else { Err(failed.join("\n")) }
 }

@@ -270,7 +270,18 @@ pub fn prepare(full: bool) -> Result<(), String> {
     equip(&mut Command::new(python(&conform)?), &conform, lacks, full)
 }
 
+pub fn build() -> Result<(), String> {
+    check(Command::new("cargo").args(["build", "--quiet", "--workspace", "--bins"]))
+}
+
 pub fn run(args: &[String]) -> Result<(), String> {
+    passed_on(args)?;
+    build()?;
+    run_built(args, &[])
+}
+
+/// Runs the suite without building the broker. `env` are further variables for its cases.
+pub fn run_built(args: &[String], env: &[(&str, &Path)]) -> Result<(), String> {
     let passed_on = passed_on(args)?;
     let missing = missing();
     let lacks = |name: &str| missing.iter().any(|(n, _)| *n == name);
@@ -282,15 +293,14 @@ pub fn run(args: &[String]) -> Result<(), String> {
         println!("conform: SKIPPED, not installed: {}", named.join("; "));
         return Ok(());
     }
-    check(Command::new("cargo").args(["build", "--quiet", "--workspace", "--bins"]))?;
     let conform = root().join("tests/conform");
     let logs = logs();
     if logs.exists() {
         std::fs::remove_dir_all(&logs).map_err(|e| format!("{}: {e}", logs.display()))?;
     }
-    let mut runner = Command::new(python(&conform)?);
-    runner.args(["-m", "cases", "--broker"]).arg(broker()).arg("--logs").arg(&logs).args(&passed_on);
-    runner.env("PYTHONPATH", &conform).env("PYTHONDONTWRITEBYTECODE", "1");
+    let mut runner = module("cases")?;
+    runner.arg("--broker").arg(broker()).arg("--logs").arg(&logs).args(&passed_on);
+    runner.envs(env.iter().copied());
     equip(&mut runner, &conform, lacks, passed_on.iter().any(|a| a == "--full"))?;
     for what in named {
         runner.args(["--missing", what]);
@@ -308,21 +318,15 @@ pub fn times() -> PathBuf {
     logs().join("times")
 }
 
-/// Measures the lake with engines of the client suite's own environment, on a broker as packages have it; with `--beside`, also Kafka
-/// and a sink connector.
-pub fn bench_lake(args: &[String]) -> Result<(), String> {
-    let (beside, args): (Vec<&String>, Vec<&String>) = args.iter().partition(|a| *a == "--beside");
-    let module = if beside.is_empty() { "cases.lake_speed" } else { "cases.lake_beside" };
-    check(Command::new("cargo").args(["build", "--quiet", "--profile", "dist", "--package", "lipno"]))?;
+/// Runs a module of `tests/conform` in the client suite's environment.
+pub fn module(name: &str) -> Result<Command, String> {
     let conform = root().join("tests/conform");
-    let packaged = broker().with_file_name("").join("../dist/lipno");
-    let mut tool = Command::new(python(&conform)?);
-    tool.args(["-m", module, "--broker"]).arg(packaged).args(args);
-    check(tool.env("PYTHONPATH", &conform).env("PYTHONDONTWRITEBYTECODE", "1"))
+    let mut command = Command::new(python(&conform)?);
+    command.args(["-m", name]).env("PYTHONPATH", conform);
+    Ok(command)
 }
 
 /// Where cargo puts the broker of the dev profile.
 pub fn broker() -> PathBuf {
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from);
-    target.join("debug/lipno")
+    process::target().join("debug/lipno")
 }

@@ -4,7 +4,7 @@
 //! Power cuts and the full disk need root, loop devices, mkfs.ext4 and mkfs.xfs (Debian: xfsprogs); failed syncs
 //! need a C compiler. What cannot run is skipped by name, and fails under CI. Called by `check` and by people.
 
-use crate::process::{check, root, run as call};
+use crate::process::{check, run as call, target};
 use std::process::Command;
 
 /// What `check` runs.
@@ -37,11 +37,22 @@ pub fn run(args: &[String]) -> Result<(), String> {
         return Ok(());
     }
     call("cargo", &["build", "--workspace", "--bin", "lipno", "--bin", "crash"])?;
-    let target = std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), Into::into);
-    let mut c = Command::new(target.join("debug/crash"));
-    c.arg("--broker").arg(target.join("debug/lipno")).arg("--dir").arg(target.join("crash"));
+    check(&mut harness("crash", args))
+}
+
+/// The same without the build, in a folder that no run of another kind uses.
+pub fn beside_others(args: &[&str]) -> Command {
+    harness(
+        &format!("crash-{}", args.first().unwrap_or(&"").trim_matches('-')),
+        &args.iter().map(ToString::to_string).collect::<Vec<_>>(),
+    )
+}
+
+fn harness(folder: &str, args: &[String]) -> Command {
+    let mut c = Command::new(target().join("debug/crash"));
+    c.arg("--broker").arg(target().join("debug/lipno")).arg("--dir").arg(target().join(folder));
     c.args(harness_args(args));
-    check(&mut c)
+    c
 }
 
 /// The harness's arguments for ours: each part is on unless something narrower was asked for.

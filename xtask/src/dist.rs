@@ -68,7 +68,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
         return Ok(());
     }
     let options = options(args)?;
-    let folder = binary::target().join("packages");
+    let folder = crate::process::target().join("packages");
     std::fs::create_dir_all(&folder).map_err(|e| format!("{}: {e}", folder.display()))?;
     let version = options.version.unwrap_or_else(|| env!("CARGO_PKG_VERSION").into());
     let mut release = release(version, binary::make(options.binary.as_deref(), &folder)?)?;

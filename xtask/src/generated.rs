@@ -54,7 +54,7 @@ fn is_stale(path: &Path, wanted: &str, check: bool) -> Result<bool, String> {
 /// Prints each page with the broker's own command, so that this program need not be built with the broker. Returns the stale ones.
 fn pages(check: bool) -> Result<Vec<String>, String> {
     // With the features of the whole workspace, or its next build would compile all again.
-    process::run("cargo", &["build", "--quiet", "--workspace", "--locked", "--bin", "lipno"])?;
+    process::run("cargo", &["build", "--quiet", "--workspace", "--locked", "--bins"])?;
     let dir = root().join("docs/reference");
     std::fs::create_dir_all(&dir).map_err(|e| format!("{}: {e}", dir.display()))?;
     let mut stale = Vec::new();

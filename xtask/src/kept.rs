@@ -8,11 +8,11 @@
 //! Invariant: a part counts once it passed whole. Another commit starts anew, and with changes that are not committed
 //! nothing is kept, because nobody could say what was tested. Called by `check`.
 
-use crate::process::{output, root};
+use crate::process::{output, target};
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::PathBuf;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Kept {
     folder: Option<PathBuf>,
     commit: String,
@@ -33,9 +33,7 @@ impl Kept {
             return Ok(Kept::nothing());
         }
         let commit = output("git", &["rev-parse", "HEAD"])?.trim().to_string();
-        let target =
-            std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from);
-        let folder = target.join("check-full");
+        let folder = target().join("check-full");
         let text = std::fs::read_to_string(folder.join("passed")).unwrap_or_default();
         let passed = parse(&text, &commit);
         if passed.is_none() && folder.exists() {

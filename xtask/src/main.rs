@@ -3,14 +3,15 @@
 mod bench;
 mod changed;
 mod check;
-mod compare;
 mod conform;
 mod crash;
 mod dist;
+mod gate;
 mod generated;
 mod kept;
 mod lint;
 mod process;
+mod programs;
 mod sim;
 mod times;
 
@@ -37,9 +38,10 @@ const USAGE: &str = "usage: cargo xtask <task>
                       the same with three brokers, and faults of disks and network
   bench [OPTIONS]     load on one broker; `bench --help` lists them
   compare [OPTIONS]   the same load on Apache Kafka, side by side
+  figures [SUITE...]  measures what the manual publishes, into benches/results; takes an hour
   dist [--binary FILE] [--version VERSION] [--try]
                       tar ball, Debian package and container image; --try: installs and runs them
-  bench-lake [--beside] [--full] [--out FOLDER]
+  bench-lake [--beside] [--full] [--out FILE]
                       how fresh the lake is, and what it costs";
 
 fn main() -> ExitCode {
@@ -54,9 +56,10 @@ fn main() -> ExitCode {
         "conform" => conform::run(rest),
         "crash" => crash::run(rest),
         "bench" => bench::run(rest),
-        "compare" => compare::run(rest),
+        "compare" => bench::compare(rest),
         "dist" => dist::run(rest),
-        "bench-lake" => conform::bench_lake(rest),
+        "bench-lake" => bench::lake(rest),
+        "figures" => bench::figures(rest),
         "help" | "--help" | "-h" => {
             println!("{USAGE}");
             Ok(())

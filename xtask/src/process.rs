@@ -1,13 +1,17 @@
 //! Running other programs: where the project is, cargo calls, exit codes as errors. Used by every task.
 
-use std::io::{BufRead as _, BufReader};
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
-use std::thread::JoinHandle;
+use std::process::{Command, ExitStatus, Stdio};
 
 /// The project's root.
 pub fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().map(Path::to_path_buf).unwrap_or_default()
+}
+
+/// Where cargo builds.
+pub fn target() -> PathBuf {
+    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }
 
 /// Where tasks keep what they install: `LIPNO_CACHE`, or `target/cache`.
@@ -33,7 +37,10 @@ fn as_from_a_shell(command: &mut Command) -> &mut Command {
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_ours)) {
         command.env_remove(name);
     }
-    command.current_dir(root()).stdin(Stdio::null())
+    if command.get_current_dir().is_none() {
+        command.current_dir(root());
+    }
+    command.stdin(Stdio::null())
 }
 
 /// Runs a command in the project's root with its output shown.
@@ -48,66 +55,41 @@ pub fn check(command: &mut Command) -> Result<(), String> {
     if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
 }
 
-/// The same, with each line of its output also given to `each`. Both of its streams come in the order of writing.
-pub fn check_lines(command: &mut Command, mut each: impl FnMut(&str)) -> Result<(), String> {
+/// Runs a command to its end. Returns its status, and both of its streams in the order of writing.
+pub fn collect(mut command: Command) -> Result<(ExitStatus, String), String> {
     let shown = format!("{command:?}");
     let failed = |e: std::io::Error| format!("{shown}: {e}");
-    let (reader, writer) = std::io::pipe().map_err(failed)?;
+    let (mut reader, writer) = std::io::pipe().map_err(failed)?;
     command.stdout(writer.try_clone().map_err(failed)?).stderr(writer);
-    let mut child = as_from_a_shell(command).spawn().map_err(failed)?;
-    // The command holds the pipe's other end, and its end is the end of the output only once ours is closed.
-    command.stdout(Stdio::null()).stderr(Stdio::null());
-    for line in BufReader::new(reader).split(b'\n') {
-        let line = line.map_err(failed)?;
-        let line = String::from_utf8_lossy(&line);
-        println!("{line}");
-        each(&line);
-    }
-    let status = child.wait().map_err(failed)?;
-    if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
+    let mut child = as_from_a_shell(&mut command).spawn().map_err(failed)?;
+    // The command holds the pipe's other end, and the output ends only once that is closed.
+    drop(command);
+    let mut bytes = Vec::new();
+    reader.read_to_end(&mut bytes).map_err(failed)?;
+    Ok((child.wait().map_err(failed)?, String::from_utf8_lossy(&bytes).into_owned()))
 }
 
-/// A command that gets only the processor time which nothing else wants.
-pub struct Background(JoinHandle<std::io::Result<Output>>);
-
-impl Background {
-    /// Without `chrt`, the command has the usual priority.
-    pub fn start(program: &str, args: &[&str]) -> Background {
-        let mut command = Command::new(if has("chrt") { "chrt" } else { program });
-        if has("chrt") {
-            command.args(["--idle", "0", program]);
-        }
-        as_from_a_shell(command.args(args));
-        Background(std::thread::spawn(move || command.output()))
+/// A command that gets only the processor time which nothing else wants. Without `chrt`, it has the usual priority.
+pub fn in_idle_time(program: &str) -> Command {
+    let mut command = Command::new(if has("chrt") { "chrt" } else { program });
+    if has("chrt") {
+        command.args(["--idle", "0", program]);
     }
-
-    /// Waits for its end, and shows what it wrote. A non-zero exit is an error.
-    pub fn finish(self) -> Result<(), String> {
-        let out = self.0.join().map_err(|_| "its thread panicked")?.map_err(|e| e.to_string())?;
-        print!("{}{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
-        if out.status.success() { Ok(()) } else { Err(out.status.to_string()) }
-    }
+    command
 }
 
 /// The standard output of a command.
 pub fn output(program: &str, args: &[&str]) -> Result<String, String> {
-    let out = as_from_a_shell(Command::new(program).args(args))
-        .stderr(Stdio::inherit())
-        .output()
-        .map_err(|e| format!("{program}: {e}"))?;
-    if !out.status.success() {
-        return Err(format!("{program} {}: {}", args.join(" "), out.status));
-    }
-    String::from_utf8(out.stdout).map_err(|e| e.to_string())
+    output_of(Command::new(program).args(args))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_command_in_the_background_fails_as_any_other() {
-        assert_eq!(Background::start("sh", &["-c", "exit 0"]).finish(), Ok(()));
-        assert_eq!(Background::start("sh", &["-c", "exit 3"]).finish(), Err("exit status: 3".into()));
+/// The same for a prepared command.
+pub fn output_of(command: &mut Command) -> Result<String, String> {
+    let shown = format!("{command:?}");
+    let out =
+        as_from_a_shell(command).stderr(Stdio::inherit()).output().map_err(|e| format!("{shown}: {e}"))?;
+    if !out.status.success() {
+        return Err(format!("{shown}: {}", out.status));
     }
+    String::from_utf8(out.stdout).map_err(|e| e.to_string())
 }

@@ -1,5 +1,5 @@
-//! How long the parts of `check` took, and the ten slowest of them. A step that tells the times of its own parts (test
-//! programs, cases of the client suite) stands in the list with these parts instead of itself. Called by `check`.
+//! How long the parts of `check` took, and the ten slowest of them. A step that tells the times of its own parts (the
+//! cases of the client suite) stands in the list with these parts instead of itself. Called by `check`.
 
 use std::path::Path;
 
@@ -64,31 +64,6 @@ pub fn read(file: &Path) -> Vec<(String, f64)> {
     text.lines().filter_map(line).collect()
 }
 
-/// Reads the output of `cargo test` line by line: which program runs, and how long it took.
-#[derive(Debug, Default)]
-pub struct TestPrograms {
-    running: Option<String>,
-}
-
-impl TestPrograms {
-    /// The program that this line says has ended, with its seconds.
-    pub fn line(&mut self, line: &str) -> Option<(String, f64)> {
-        let line = line.trim();
-        if let Some(program) = line.strip_prefix("Running ") {
-            // "unittests src/lib.rs (target/debug/deps/lipno_storage-0123456789abcdef)"
-            let file = program.rsplit('/').next()?.trim_end_matches(')');
-            self.running = Some(file.rsplit_once('-').map_or(file, |(name, _)| name).to_string());
-            return None;
-        }
-        if let Some(package) = line.strip_prefix("Doc-tests ") {
-            self.running = Some(format!("{package}, documentation"));
-            return None;
-        }
-        let seconds = line.strip_prefix("test result: ")?.rsplit_once("finished in ")?.1;
-        Some((self.running.take()?, seconds.strip_suffix('s')?.parse().ok()?))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -110,24 +85,5 @@ mod tests {
         let later = Processors::parse("cpu  160 0 80 890 70 0 0 0 0 0");
         assert_eq!(later.busy_since(&then), 45);
         assert_eq!(then.busy_since(&then), 0);
-    }
-
-    #[test]
-    fn test_programs_by_name() {
-        let mut programs = TestPrograms::default();
-        let output = "   Running unittests src/lib.rs (target/debug/deps/lipno_storage-0123456789abcdef)
-
-running 2 tests
-test a::b ... ok
-
-test result: ok. 2 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 3.20s
-
-     Running sim/main.rs (target/debug/deps/sim-0123456789abcdef)
-test result: FAILED. 1 passed; 1 failed; 0 ignored; 0 measured; 0 filtered out; finished in 61.05s
-   Doc-tests lipno_protocol
-test result: ok. 0 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.00s";
-        let found: Vec<(String, f64)> = output.lines().filter_map(|l| programs.line(l)).collect();
-        let wanted = [("lipno_storage", 3.2), ("sim", 61.05), ("lipno_protocol, documentation", 0.0)];
-        assert_eq!(found, wanted.map(|(name, seconds)| (name.to_string(), seconds)));
     }
 }

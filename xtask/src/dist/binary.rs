@@ -17,7 +17,7 @@ pub struct Binary {
 
 /// Builds, unless there is a binary already, and writes it to `folder` without symbols.
 pub fn make(given: Option<&Path>, folder: &Path) -> Result<Binary, String> {
-    let built = target().join("dist/lipno");
+    let built = process::target().join("dist/lipno");
     if given.is_none() {
         process::run("cargo", &["build", "--profile", "dist", "--package", "lipno", "--locked"])?;
     }
@@ -29,10 +29,6 @@ pub fn make(given: Option<&Path>, folder: &Path) -> Result<Binary, String> {
     }
     let listed = process::output("ldd", &[&out.to_string_lossy()])?;
     Ok(Binary { libraries: libraries(&listed), glibc: glibc(&bytes)?, bytes })
-}
-
-pub fn target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| process::root().join("target"), Into::into)
 }
 
 /// `ldd` says `name => path (address)`, and of the loader only its path.
