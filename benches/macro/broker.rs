@@ -175,8 +175,9 @@ fn kafka_command(r: &Recipe) -> Result<Vec<String>, String> {
     let mut c = Command::new(&script);
     c.args(["--print-command", &r.ports.0.to_string()]).arg(&r.dir).args(&r.settings);
     c.env("CONTROLLER_PORT", r.ports.1.to_string());
-    // By default a deleted topic's files go a minute later, which would stall the disk in another pass.
-    c.arg("log.segment.delete.delay.ms=0");
+    // By default a deleted topic's files go a minute later, which would stall the disk in another pass. With a delay of
+    // 0, Kafka would wake up every millisecond.
+    c.args(["log.segment.delete.delay.ms=1000", "log.initial.task.delay.ms=1000"]);
     if r.flavour == Flavour::Durable {
         c.arg("log.flush.interval.messages=1");
     }

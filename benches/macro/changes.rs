@@ -9,6 +9,7 @@ use crate::conn::Conn;
 use crate::histogram::Histogram;
 use crate::probe::Stall;
 use crate::produce::{Load, Producer, Until};
+use crate::records::warm_up_jvm;
 use crate::retrying::{BACKOFF, PATIENCE, Retrying};
 use crate::row::{Context, Row, Run, metric, ms};
 use crate::{admin, clock, system};
@@ -221,6 +222,14 @@ fn moves(c: &Context<'_>) -> Result<Vec<f64>, String> {
     let guide = brokers.first().ok_or("no broker")?;
     let mut conn = guide.connect()?;
     whole(&mut conn)?;
+    for (broker, replicas @ [leader, ..]) in
+        brokers.iter().zip(ON_THREE).filter(|_| c.system == System::Kafka)
+    {
+        let topic = format!("warm-up-{leader}");
+        admin::create_on(&mut conn, &topic, &replicas)?;
+        admin::wait_serving(&mut broker.connect()?, &topic, 1)?;
+        warm_up_jvm(c, &broker.address, &topic, 10)?;
+    }
     let topics: Vec<String> = (0..ON_THREE.len()).map(|i| format!("moved-{i}")).collect();
     let mut producers = Vec::new();
     for (topic, replicas @ [leader, ..]) in topics.iter().zip(ON_THREE) {

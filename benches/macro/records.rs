@@ -15,7 +15,7 @@ pub const PERCENTILES: &[Metric] = &[metric("p50", "ms"), metric("p99", "ms"), m
 pub static ROWS: &[Row] = &[
     Row {
         name: "produce-1mb-p1",
-        title: "produce, 1 MB batches of 1 KiB records, 1 partition",
+        title: "produce, bursts of 1 MB batches, 1 partition",
         metrics: LARGE,
         only_lipno: false,
         once: false,
@@ -23,11 +23,24 @@ pub static ROWS: &[Row] = &[
     },
     Row {
         name: "produce-1mb-p6",
-        title: "produce, 1 MB batches of 1 KiB records, 6 partitions",
+        title: "produce, bursts of 1 MB batches, 6 partitions",
         metrics: LARGE,
         only_lipno: false,
         once: false,
         run: Run::Shared(|c| produce_large(c, 6)),
+    },
+    Row {
+        name: "produce-sustained",
+        title: "produce, 10 GB of 1 MB batches without a pause, 6 partitions",
+        metrics: &[
+            metric("CPU", CPU_GB),
+            metric("rate", "MB/s"),
+            metric("p99", "ms"),
+            metric("longest", "ms"),
+        ],
+        only_lipno: false,
+        once: false,
+        run: Run::Shared(produce_sustained),
     },
     Row {
         name: "produce-16kb",
@@ -138,6 +151,19 @@ fn produce_large(c: &Context<'_>, partitions: i32) -> Result<Vec<f64>, String> {
     let warm = Until { bytes: c.pick(2_000_000_000, 300_000_000), time: c.warm_up(6) };
     let (done, cpu) = measured(c, &load, warm, c.pick(2, 1), Until::bytes(c.pick(800_000_000, 600_000_000)))?;
     Ok(vec![cpu / done.gb(), done.mb_per_second(), done.latency.ms(50.0), done.latency.ms(99.0)])
+}
+
+/// So much that the kernel writes back and Lipno writes checkpoints while it is measured.
+fn produce_sustained(c: &Context<'_>) -> Result<Vec<f64>, String> {
+    let load = Load::batches("sustained", 6, 1_000_000, 1024);
+    let (done, cpu) = measured(
+        c,
+        &load,
+        Until::bytes(300_000_000),
+        1,
+        Until::bytes(c.pick(10_000_000_000, 1_000_000_000)),
+    )?;
+    Ok(vec![cpu / done.gb(), done.mb_per_second(), done.latency.ms(99.0), done.latency.max_ms()])
 }
 
 fn produce_small(c: &Context<'_>, load: Load) -> Result<Vec<f64>, String> {

@@ -57,10 +57,15 @@ fn cell(figure: Option<&Figure>, has_range: bool) -> String {
 /// Lipno's median divided by the peer's.
 fn ratio(peer: Option<&Figure>, ours: Option<&Figure>) -> Option<String> {
     let (peer, ours) = peer.zip(ours).filter(|(f, _)| !f.is_of_machine)?;
-    let ratio = Some(median(&ours.passes)? / median(&peer.passes)?).filter(|r| r.is_finite())?;
-    let is_behind = if ours.unit.ends_with("/s") { ratio < 1.0 } else { ratio > 1.0 };
+    let (theirs, value) = (median(&peer.passes)?, median(&ours.passes)?);
+    let is_behind = if ours.unit.ends_with("/s") { value < theirs } else { value > theirs };
+    let ratio = value / theirs;
     let text = if ratio < 0.1 { format!("{ratio:.3}") } else { format!("{ratio:.2}") };
-    Some(if is_behind { format!("**{text}, behind**") } else { text })
+    match (ratio.is_finite(), is_behind) {
+        (true, true) => Some(format!("**{text}, behind**")),
+        (true, false) => Some(text),
+        (false, _) => is_behind.then(|| "**behind**".into()),
+    }
 }
 
 /// One line for each metric of these figures, in their order. A short table has no ranges and no counts of passes.
@@ -94,22 +99,26 @@ pub fn table(figures: &[&Figure], is_short: bool) -> String {
     out
 }
 
+/// Says what was measured where. It is an error unless all suites are of one commit and one machine.
+fn one_run(all: &[(&str, Results)]) -> Result<String, String> {
+    let (_, first) = all.first().ok_or("no suite")?;
+    if let Some((name, _)) =
+        all.iter().find(|(_, r)| (&r.commit, &r.machine) != (&first.commit, &first.machine))
+    {
+        return Err(format!("the suite '{name}' is of another commit or machine than the first"));
+    }
+    if first.commit.is_empty() || first.commit.ends_with("-dirty") {
+        return Err("the figures are of changes that were not committed".into());
+    }
+    Ok(format!("Commit {}, measured on {} on {}.\n", first.commit, first.date, first.machine))
+}
+
 /// The generated part of this name: a suite's table, `headlines`, or `run`, which says what was measured where.
 fn part(name: &str, all: &[(&str, Results)]) -> Result<String, String> {
     let suite =
         |name: &str| all.iter().find(|s| s.0 == name).map(|s| &s.1).ok_or(format!("no suite '{name}'"));
     match name {
-        "run" => {
-            let (_, first) = all.first().ok_or("no suite")?;
-            match all.iter().find(|(_, r)| (&r.commit, &r.machine) != (&first.commit, &first.machine)) {
-                Some((name, _)) => {
-                    Err(format!("the suite '{name}' is of another commit or machine than the first"))
-                }
-                None => {
-                    Ok(format!("Commit {}, measured on {} on {}.\n", first.commit, first.date, first.machine))
-                }
-            }
-        }
+        "run" => one_run(all),
         "headlines" => {
             let mut figures = Vec::new();
             for [name, row, mode, metric] in HEADLINES {
@@ -126,6 +135,7 @@ fn part(name: &str, all: &[(&str, Results)]) -> Result<String, String> {
 }
 
 fn filled(page: &str, all: &[(&str, Results)]) -> Result<String, String> {
+    one_run(all)?;
     let (mut out, mut rest) = (String::new(), page);
     while let Some((before, marked)) = rest.split_once(BEGIN) {
         let (name, old) = marked.split_once(" -->").ok_or("a mark does not end")?;
@@ -185,7 +195,8 @@ mod tests {
 
     #[test]
     fn suites_of_two_commits_make_no_page() {
-        assert!(part("run", &[("a", results("abc")), ("b", results("abc"))]).is_ok());
-        assert!(part("run", &[("a", results("abc")), ("b", results("abd"))]).unwrap_err().contains("'b'"));
+        assert!(filled("", &[("a", results("abc")), ("b", results("abc"))]).is_ok());
+        assert!(filled("", &[("a", results("abc")), ("b", results("abd"))]).unwrap_err().contains("'b'"));
+        assert!(filled("", &[("a", results("abc-dirty"))]).is_err());
     }
 }

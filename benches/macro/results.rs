@@ -57,10 +57,17 @@ pub fn median(values: &[f64]) -> Option<f64> {
 
 /// The output of git for the files that the broker is built from.
 fn git(args: &[&str]) -> String {
-    let others =
-        ["benches", "docs", "examples", "tests", "xtask", ".ci", "*.md"].map(|path| format!(":!{path}"));
+    let sources = [
+        "Cargo.toml",
+        "Cargo.lock",
+        ":(glob)*/Cargo.toml",
+        ":(glob)*/src/**",
+        ":!benches",
+        ":!tests",
+        ":!xtask",
+    ];
     let out =
-        std::process::Command::new("git").args(args).arg("--").args(others).current_dir(project()).output();
+        std::process::Command::new("git").args(args).arg("--").args(sources).current_dir(project()).output();
     out.map(|o| String::from_utf8_lossy(&o.stdout).trim().to_string()).unwrap_or_default()
 }
 

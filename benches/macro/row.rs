@@ -77,9 +77,10 @@ impl Context<'_> {
         Duration::from_secs(self.pick(full, quick))
     }
 
-    /// The warm-up of a shared broker. Only Kafka compiles while it runs, and gets these seconds for it in a row's first pass.
+    /// Only Kafka compiles while it runs, and gets these seconds for it, unless its process has had this load before.
     pub fn warm_up(&self, seconds: u64) -> Duration {
-        self.seconds(if self.system == System::Kafka && self.is_first_pass { seconds } else { 1 }, 1)
+        let is_cold = self.is_first_pass || self.broker.is_none();
+        self.seconds(if self.system == System::Kafka && is_cold { seconds } else { 1 }, 1)
     }
 
     /// Runs a load whose latency is reported. If its acknowledgements wait for syncs, the probe runs beside it.

@@ -15,7 +15,7 @@ const LARGE: &[Metric] = &[metric("CPU", CPU_GB), metric("rate", "MB/s")];
 pub static ROWS: &[Row] = &[
     Row {
         name: "tls-single",
-        title: "TLS 1.3: produce, one 100 B record a request, 5 in flight",
+        title: "TLS 1.3: relaxed produce, one 100 B record a request, 5 in flight",
         metrics: &[metric("CPU per request", "us"), metric("requests", "1/s")],
         only_lipno: false,
         once: true,
@@ -23,7 +23,7 @@ pub static ROWS: &[Row] = &[
     },
     Row {
         name: "tls-produce",
-        title: "TLS 1.3: produce, 1 MB batches of 1 KiB records",
+        title: "TLS 1.3: relaxed produce, 1 MB batches of 1 KiB records",
         metrics: LARGE,
         only_lipno: false,
         once: true,

@@ -20,6 +20,7 @@ const PARTS: &[(&str, Flavour, usize, &[&str])] = &[
         &["ack", "delivery", "transactions", "produce-single", "produce-16kb", "produce-1mb-p1"],
     ),
     ("broker", Relaxed, 5, &["fetch-1mib", "fetch-16mib", "produce-1mb-p6"]),
+    ("broker", Relaxed, 3, &["produce-sustained"]),
     ("scale", Relaxed, 3, &["start", "idle", "members-1000", "crash"]),
     ("scale", Relaxed, 1, &["connections", "partitions-10000", "topics-1000", "groups-10000", "compaction"]),
     ("cluster", Durable, 3, &["cluster-ack"]),

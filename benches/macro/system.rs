@@ -65,6 +65,12 @@ pub fn read_bytes(pid: u32) -> Result<u64, String> {
 /// Bytes that the device under `dir` was given so far, by anybody.
 pub fn device_written(dir: &Path) -> Result<u64, String> {
     let device = rustix::fs::stat(dir).map_err(|e| format!("{}: {e}", dir.display()))?.st_dev;
+    if rustix::fs::major(device) == 0 {
+        return Err(format!(
+            "{} is not on a single block device, as with btrfs, ZFS or overlayfs",
+            dir.display()
+        ));
+    }
     let path = format!("/sys/dev/block/{}:{}/stat", rustix::fs::major(device), rustix::fs::minor(device));
     // The seventh field counts sectors, which have 512 bytes here whatever the device uses.
     let sectors = read(&path)?.split_whitespace().nth(6).and_then(|n| n.parse::<u64>().ok());

@@ -102,7 +102,7 @@ pub fn row(c: &Context<'_>) -> Result<Vec<f64>, String> {
     crowd.run(c.warm_up(15))?;
     system::calm(&broker.recipe.dir)?;
     let time = c.seconds(4, 3);
-    let (done, cpu) = c.probed(Stall::SpoilsThePass, || broker.cpu_of(|| crowd.run(time)))?;
+    let (done, cpu) = c.probed(Stall::IsOfTheLoad, || broker.cpu_of(|| crowd.run(time)))?;
     admin::delete(&mut admin, TOPIC)?;
     let n = done.transactions as f64;
     Ok(vec![cpu * 1e6 / n, n / time.as_secs_f64(), done.latency.ms(99.0)])

@@ -71,6 +71,9 @@ pub fn figures(names: &[String]) -> Result<(), String> {
     if !names.iter().all(|name| SUITES.contains(&name.as_str())) {
         return Err(format!("usage: cargo xtask figures [{}]...", SUITES.join(" | ")));
     }
+    if std::env::var_os("LIPNO_BINARY").is_some() {
+        return Err("published figures name this checkout's commit, so LIPNO_BINARY must not be set".into());
+    }
     let chosen =
         SUITES.into_iter().filter(|suite| names.is_empty() || names.iter().any(|name| name == suite));
     let failed: Vec<String> =
