@@ -111,8 +111,6 @@ const CRASHES: [(&str, &[&str]); 4] = [
     ("three brokers: every fault once", &["--cluster", "11"]),
     ("a cluster that changes: every change once", &["--changes", "1"]),
 ];
-const GENERATED: &str = "generated code is up to date";
-const REAL_CLIENTS: &str = "real clients";
 
 fn clippy() -> Job {
     let mut command = process::in_idle_time("cargo");
@@ -129,11 +127,11 @@ fn clippy() -> Job {
     Job { name: "clippy".into(), needs: &["cargo-clippy"], command }
 }
 
-/// Builds the programs and the tests, unless no chosen step needs them. Returns the tests that wait and those that compute.
+/// Builds the programs and the tests, unless only a linter is chosen. Returns the tests that wait and those that compute.
 fn build(gate: &Gate) -> (Vec<Job>, Vec<Job>) {
-    let mut users = CRASHES.iter().map(|c| c.0).chain(["build", GENERATED, REAL_CLIENTS, programs::PREFIX]);
     let mut tests = (Vec::new(), Vec::new());
-    if users.any(|name| gate.wants(name)) || gate.only().starts_with(programs::PREFIX) {
+    // The names of the test programs are known only after the build, so any other text may mean one.
+    if !["format", "lint", "clippy"].contains(&gate.only()) {
         gate.needed_step("build", &[], |_| programs::build().map(|built| tests = built));
     }
     tests
@@ -151,11 +149,14 @@ pub fn run(args: &[String]) -> Result<(), String> {
         quick_parts(&gate)?;
         return gate.end();
     }
+    if gate.only().is_empty() {
+        process::build_for_one_run();
+    }
     let mut tools = gate.only().is_empty().then(|| std::thread::spawn(move || drop(conform::prepare(full))));
     gate.step("lint: Python, shell, Go, JavaScript", &["python3"], |_| lint::run());
     gate.step("one copy of arrow, parquet, object_store, rustls", &[], |_| single_copies());
     let (mut waiting, computing) = build(&gate);
-    gate.step(GENERATED, &["rustfmt"], |_| generated::run(true));
+    gate.step("generated code is up to date", &["rustfmt"], |_| generated::run(true));
     if !full {
         let crashes = CRASHES.map(|(name, args)| Job {
             name: name.into(),
@@ -169,7 +170,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
         s.spawn(|| gate.jobs(1, computing.into_iter().chain([clippy()]).collect()));
         gate.jobs(2, waiting);
         if !full {
-            gate.step(REAL_CLIENTS, &["python3"], |step| real_clients(step, tools.take(), &[]));
+            gate.step("real clients", &["python3"], |step| real_clients(step, tools.take(), &[]));
         }
     });
     if full {

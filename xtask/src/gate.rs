@@ -11,8 +11,10 @@ use std::time::Instant;
 
 /// So many last lines of a failed job are shown again at the end, because a CI service keeps only the end of the output.
 const LINES_REPEATED: usize = 60;
+/// A job that hangs is stopped, so that its output is shown. One in the idle class may have to wait for all others.
+const JOB_SECONDS_MAX: u64 = 45 * 60;
 
-/// A step that is one command, and can run beside others. Its output is shown when it ends.
+/// A step that is one command, and can run beside others. Its output goes to a file in `target/check`, and is shown when it ends.
 pub struct Job {
     pub name: String,
     /// Programs that must be installed.
@@ -153,11 +155,14 @@ impl Gate {
 }
 
 fn run_job(name: &str, command: Command) -> Result<(), String> {
-    let (status, output) = process::collect(command)?;
+    let log = process::target().join("check").join(name.replace(|c: char| !c.is_alphanumeric(), "-"));
+    let result = process::logged(command, &log, JOB_SECONDS_MAX);
+    let output = std::fs::read(&log).map_err(|e| format!("{}: {e}", log.display()))?;
+    let output = String::from_utf8_lossy(&output);
     print!("\n-- output of {name}\n{output}");
     let lines: Vec<&str> = output.lines().collect();
     let last = &lines[lines.len().saturating_sub(LINES_REPEATED)..];
-    if status.success() { Ok(()) } else { Err(format!("{status}\n{}", last.join("\n"))) }
+    result.map_err(|why| format!("{why}\n{}", last.join("\n")))
 }
 
 #[cfg(test)]
@@ -182,6 +187,15 @@ mod tests {
         assert_eq!(run("good"), Ok(()));
         assert_eq!(run("step"), Err("the gate is closed".into()));
         assert_eq!(run("other"), Err("no step has 'other' in its name:\na good step\na bad step".into()));
+    }
+
+    #[test]
+    fn a_job_that_hangs_is_stopped() {
+        let log = process::target().join("check/hanging");
+        assert_eq!(
+            process::logged(job("", "exec sleep 600").command, &log, 0),
+            Err("no end within 0 s".into())
+        );
     }
 
     #[test]

@@ -1,8 +1,10 @@
 //! Running other programs: where the project is, cargo calls, exit codes as errors. Used by every task.
 
-use std::io::Read as _;
+use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus, Stdio};
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 /// The project's root.
 pub fn root() -> PathBuf {
@@ -30,12 +32,26 @@ pub fn has(program: &str) -> bool {
     std::env::split_paths(&path).any(|d| d.join(program).is_file())
 }
 
+static IS_FOR_ONE_RUN: AtomicBool = AtomicBool::new(false);
+
+/// From now on, cargo builds our crates in the way that is fastest from nothing. It keeps nothing for an incremental build and no
+/// debug information, and compiles few parts, because each part optimises its own copy of the generic functions.
+pub fn build_for_one_run() {
+    IS_FOR_ONE_RUN.store(true, Ordering::Relaxed);
+}
+
 /// Takes away what cargo told this program about itself. Build scripts look at it, and would run again, with all that needs
 /// them, whenever a build from here follows one from a shell.
 fn as_from_a_shell(command: &mut Command) -> &mut Command {
     let is_ours = |name: &str| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_");
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_ours)) {
         command.env_remove(name);
+    }
+    if IS_FOR_ONE_RUN.load(Ordering::Relaxed) {
+        command
+            .env("CARGO_INCREMENTAL", "0")
+            .env("CARGO_PROFILE_DEV_CODEGEN_UNITS", "2")
+            .env("CARGO_PROFILE_DEV_DEBUG", "false");
     }
     if command.get_current_dir().is_none() {
         command.current_dir(root());
@@ -55,18 +71,27 @@ pub fn check(command: &mut Command) -> Result<(), String> {
     if status.success() { Ok(()) } else { Err(format!("{shown}: {status}")) }
 }
 
-/// Runs a command to its end. Returns its status, and both of its streams in the order of writing.
-pub fn collect(mut command: Command) -> Result<(ExitStatus, String), String> {
+/// Runs a command with both of its streams in a file. It is killed, and an error, if it has not ended after `seconds`.
+pub fn logged(mut command: Command, log: &Path, seconds: u64) -> Result<(), String> {
     let shown = format!("{command:?}");
     let failed = |e: std::io::Error| format!("{shown}: {e}");
-    let (mut reader, writer) = std::io::pipe().map_err(failed)?;
-    command.stdout(writer.try_clone().map_err(failed)?).stderr(writer);
+    let file = log
+        .parent()
+        .map_or(Ok(()), std::fs::create_dir_all)
+        .and_then(|()| File::create(log))
+        .map_err(failed)?;
+    command.stdout(file.try_clone().map_err(failed)?).stderr(file);
     let mut child = as_from_a_shell(&mut command).spawn().map_err(failed)?;
-    // The command holds the pipe's other end, and the output ends only once that is closed.
-    drop(command);
-    let mut bytes = Vec::new();
-    reader.read_to_end(&mut bytes).map_err(failed)?;
-    Ok((child.wait().map_err(failed)?, String::from_utf8_lossy(&bytes).into_owned()))
+    for _ in 0..seconds * 10 {
+        match child.try_wait().map_err(failed)? {
+            Some(status) if status.success() => return Ok(()),
+            Some(status) => return Err(status.to_string()),
+            #[expect(clippy::disallowed_methods, reason = "std cannot wait for a child with a timeout")]
+            None => std::thread::sleep(Duration::from_millis(100)),
+        }
+    }
+    child.kill().and_then(|()| child.wait()).map_err(failed)?;
+    Err(format!("no end within {seconds} s"))
 }
 
 /// A command that gets only the processor time which nothing else wants. Without `chrt`, it has the usual priority.

@@ -7,12 +7,13 @@ use std::path::Path;
 use std::process::Command;
 
 /// The jobs' names begin with this.
-pub const PREFIX: &str = "tests: ";
-/// Programs in which no test waits for real time, so that they cannot fail for lack of processor time.
-const COMPUTING: [&str; 9] =
-    ["sim", "storage", "golden", "fuzz", "loom", "tidy", "lipno-rules", "lipno-protocol", "lipno-metadata"];
+const PREFIX: &str = "tests: ";
+/// Programs in which no test has a time limit, so that they cannot fail for lack of processor time.
+const COMPUTING: [&str; 7] =
+    ["golden", "fuzz", "loom", "tidy", "lipno-rules", "lipno-protocol", "lipno-metadata"];
 /// These start first, so that none of them is left for the end.
-const LONGEST: [&str; 7] = ["cluster", "wire", "lake", "security", "bounds", "lipno-tiering", "lipno-raft"];
+const LONGEST: [&str; 8] =
+    ["cluster", "wire", "lake", "security", "bounds", "lipno-tiering", "sim", "lipno-raft"];
 
 /// A test program's name, its package's folder and its file, if this message of cargo announces one. Unit tests of a library
 /// have the name of their package.
