@@ -1,6 +1,6 @@
-//! What decisions cost among 10,000 ACLs: timed in this process, and as part of a broker's produce requests.
+//! Measures the cost of authorization among 10,000 ACLs, both in this process and as part of a broker's produce requests.
 //!
-//! Invariant: every question that is timed must be allowed by an ACL, never for a super user. Called by `security`.
+//! Invariant: every check that is timed must be allowed by an ACL, never because the user is a super user.
 
 use crate::broker::Broker;
 use crate::conn::Conn;

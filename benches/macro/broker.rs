@@ -1,7 +1,9 @@
-//! Brokers as child processes: Lipno from the same build, Apache Kafka from benches/peers/kafka.
+//! Runs brokers as child processes: Lipno from the same build, Apache Kafka from benches/peers/kafka.
 //!
-//! Invariants: a broker never outlives its handle (killed on drop; where `setpriv` exists the kernel also kills it
-//! with us); its folder lies in a scratch folder that is removed at the end. Called by the rows.
+//! Invariants:
+//! - A broker never outlives its handle. It is killed on drop, and where `setpriv` exists the kernel also kills it with this
+//!   process.
+//! - A broker's folder is inside a scratch folder that is removed at the end.
 
 use crate::clock;
 use crate::conn::Conn;

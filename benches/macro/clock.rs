@@ -1,6 +1,6 @@
-//! The load generator's one reader of a clock, and waiting that is exact enough for latencies below 0.1 ms.
+//! Reads the clock for the load generator, and waits precisely enough for latencies below 0.1 ms.
 //!
-//! Invariant: nobody else here reads time, so a measurement has one place that can be wrong. Called by every mode.
+//! Invariant: no other module here reads the time, so a measurement has only one place that can be wrong.
 
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

@@ -1,7 +1,8 @@
-//! What compaction of a topic costs: a backlog of keyed records, then the topic's lag is lifted.
+//! Measures the cost of compacting a topic: produces a backlog of keyed records, then lifts the topic's compaction lag.
 //!
-//! Invariant: nothing else runs while CPU is counted; the log must have shrunk to about its newest records, and have
-//! stood still for a while. Called by the rows.
+//! Invariants:
+//! - Nothing else runs while CPU time is counted.
+//! - The log must have shrunk to about its newest records, and must have stayed unchanged for a while.
 
 use crate::broker::Broker;
 use crate::conn::Conn;

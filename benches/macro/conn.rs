@@ -1,7 +1,9 @@
-//! A blocking connection that speaks Kafka's frames, cheap enough that one core of client can fill a broker.
+//! Sends and receives Kafka frames on a blocking connection, cheaply enough that a client on one core can saturate a broker.
 //!
-//! Invariants: one write per request and as few reads as the kernel allows; the read buffer is reused, so the
-//! steady state allocates nothing; every read ends after `TIMEOUT`, so a dead broker never hangs a benchmark.
+//! Invariants:
+//! - Each request takes one write, and as few reads as the kernel allows.
+//! - The read buffer is reused, so the steady state allocates nothing.
+//! - Every read times out after `TIMEOUT`, so a dead broker never hangs a benchmark.
 
 use crate::{tls, wire};
 use protocol::Message;

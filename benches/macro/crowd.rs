@@ -1,6 +1,6 @@
-//! A thousand connections at once: idle ones, and long polls that wait for a record.
+//! Holds a thousand connections at once: idle ones, and long polls that wait for a record.
 //!
-//! Invariant: one thread of ours serves them all, so that the client's share stays small. Called by the rows.
+//! Invariant: one client thread serves them all, so that the client's share of the load stays small.
 
 use crate::admin;
 use crate::broker::Broker;

@@ -1,7 +1,8 @@
-//! Fetch load: reads a topic from its start again and again, and the wait of a consumer for single records.
+//! Generates fetch load: reads a topic from its start repeatedly, and measures how long a consumer waits for single records.
 //!
-//! Invariants: one fetch in flight, as real consumers have per broker; what was fetched is counted by whole batches.
-//! Called by the command line and the rows.
+//! Invariants:
+//! - One fetch is in flight, as real consumers have per broker.
+//! - Fetched data is counted in whole batches.
 
 use crate::admin;
 use crate::clock;

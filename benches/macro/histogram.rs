@@ -1,7 +1,9 @@
-//! A histogram of nanoseconds with a fixed relative error, after the idea of HdrHistogram.
+//! Records nanoseconds in a histogram with a fixed relative error, after the idea of HdrHistogram.
 //!
-//! Invariants: values below 256 are exact, larger ones are kept to 1/128; recording allocates nothing; percentiles
-//! are upper ends of buckets, so they never flatter. Called by every mode that reports a latency.
+//! Invariants:
+//! - Values below 256 are exact, and larger ones are kept to 1/128.
+//! - Recording allocates nothing.
+//! - A percentile is the upper end of its bucket, so it is never too low.
 
 use std::time::Duration;
 

@@ -1,7 +1,9 @@
-//! What turning logs into Parquet costs, and what it does to producers meanwhile. Lipno only.
+//! Measures the cost of converting logs to Parquet, and its effect on producers meanwhile. Lipno only.
 //!
-//! Invariant: the backlog is produced with lake.mode=off, so that conversion starts when it is switched on and
-//! nothing else runs while its CPU is counted. Progress is read from /metrics. Called by the rows.
+//! Invariant: the backlog is produced with lake.mode=off, so that conversion starts when it is switched on and nothing else runs
+//! while its CPU time is counted.
+//!
+//! Progress is read from /metrics.
 
 use crate::broker::Broker;
 use crate::clock;

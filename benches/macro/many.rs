@@ -1,6 +1,6 @@
-//! Thousands of topics, partitions and groups: how long it takes until they are there, and what they cost.
+//! Measures how long it takes to create thousands of topics, partitions and groups, and what they cost.
 //!
-//! Invariant: one connection asks for one after the other, as tools and applications do. Called by the rows.
+//! Invariant: one connection requests them one after the other, as tools and applications do.
 
 use crate::conn::Conn;
 use crate::row::{Context, MIB, ms};

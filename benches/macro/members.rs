@@ -1,6 +1,8 @@
-//! Members of a consumer group (KIP-848) that join all at once and answer without delay, until everybody has a share.
+//! Runs members of a consumer group (KIP-848) that all join at once and answer without delay, until each has an assignment.
 //!
-//! Invariants: members wait for nothing but the broker, a hundred at a time; the group counts as stable when a whole round changed nothing and every partition has one owner. Called by the rows.
+//! Invariants:
+//! - Members wait only for the broker, a hundred at a time.
+//! - The group counts as stable when a whole round changed nothing and every partition has one owner.
 
 use crate::broker::Broker;
 use crate::conn::Conn;

@@ -1,7 +1,9 @@
-//! Produce load: as fast as acks come back, or at a fixed rate with latency from the intended send time.
+//! Generates produce load: as fast as acks come back, or at a fixed rate with latency measured from the intended send time.
 //!
-//! Invariants: requests are encoded before the measurement; each is one write, as real clients do; at a fixed rate
-//! a late send counts against the broker (no coordinated omission). Called by the command line and the rows.
+//! Invariants:
+//! - Requests are encoded before the measurement.
+//! - Each request is one write, as in real clients.
+//! - At a fixed rate, a late send counts against the broker (no coordinated omission).
 
 use crate::clock;
 use crate::conn::{Conn, Receiver, Sender};

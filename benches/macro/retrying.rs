@@ -1,6 +1,6 @@
-//! A producer of one partition that follows its leader from broker to broker, as client libraries do.
+//! Produces to one partition and follows its leader from broker to broker, as client libraries do.
 //!
-//! Invariant: one record is on its way, and it is sent until it is acknowledged. Called by the rows on three brokers.
+//! Invariant: one record is in flight, and it is retried until it is acknowledged.
 
 use crate::broker::Broker;
 use crate::conn::Conn;

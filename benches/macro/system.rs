@@ -1,6 +1,7 @@
-//! What the machine says: a process's CPU and memory from /proc, one sync's time, memory handed to us beforehand.
+//! Reads a process's CPU time and memory from /proc, times one sync, and pre-faults memory before a measurement.
 //!
-//! Invariant: broker CPU is user + system time of all its threads, as /proc/<pid>/stat counts it (10 ms steps).
+//! Invariant: a broker's CPU time is the user + system time of all its threads, as /proc/<pid>/stat counts it (10 ms steps).
+//!
 //! Called around every measured pass.
 
 use crate::clock;

@@ -1,7 +1,8 @@
-//! TLS for the load generator and for the brokers that it starts.
+//! Sets up TLS for the load generator and for the brokers that it starts. `conn` uses it for an address that begins with
+//! `SCHEME`.
 //!
-//! Invariant: every broker does the same work. All get one P-256 certificate, and the client offers only TLS 1.3, X25519 and
-//! AES-128-GCM and resumes no session. Called by `conn` for an address that begins with `SCHEME`.
+//! Invariant: every broker does the same work, because all get one P-256 certificate, and the client offers only TLS 1.3, X25519
+//! and AES-128-GCM and resumes no session.
 
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};

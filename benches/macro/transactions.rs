@@ -1,7 +1,8 @@
-//! Transactions of several producers at once, as clients of `transaction.version` 2 run them: produce, wait, end.
+//! Runs transactions of several producers at once, as clients of `transaction.version` 2 do: produce, wait, end.
 //!
-//! Invariant: every end is a new epoch, so batches are patched and not made anew; an error ends the run. Called by the
-//! rows.
+//! Invariants:
+//! - Batches are patched for the new epoch that follows every transaction, and are not encoded again.
+//! - An error ends the run.
 
 use crate::admin::{self, is_early, is_fine};
 use crate::clock;

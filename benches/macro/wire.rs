@@ -1,7 +1,10 @@
-//! Requests as bytes: encoded once, then only patched; and the few fields of answers that a load needs.
+//! Encodes requests once and then only patches their bytes, and parses the few response fields that a load needs.
 //!
-//! Invariant: what is patched (correlation id, fetch offset, sequence and CRC of a batch) was found in the encoded
-//! bytes, not assumed. Answers are parsed without allocating; an error code in one is an error here.
+//! Invariants:
+//! - The position of each patched field (correlation id, fetch offset, a batch's sequence and CRC) is found in the encoded bytes,
+//!   not assumed.
+//! - Responses are parsed without allocating.
+//! - An error code in a response is an error here.
 
 use bytes::{Bytes, BytesMut};
 use protocol::message::k00_produce::request::{PartitionProduceData, TopicProduceData};

@@ -138,8 +138,8 @@ fn each_throttle_holds_a_newcomer_back_but_no_member() {
     }
 }
 
-/// The milliseconds that 107,000 bytes in batches of one record take to move at 10,000 a second, shared with so many brokers, while
-/// a record of `len` bytes is produced in each round trip of 16 ms; `None` if it is more than 32 s.
+/// The milliseconds that 107,000 bytes in batches of one record take to move at 10,000 a second, shared with so many brokers,
+/// while a record of `len` bytes is produced in each round trip of 16 ms; `None` if it is more than 32 s.
 fn ms_of_a_move_beside(len: usize, moves_shared_with: u32) -> Option<i64> {
     let mut c = Cluster::without_third();
     // An answer ends with its segment.

@@ -1,4 +1,5 @@
-//! What every replica knows of a producer that has gone quiet, after chains of copying, retention, compaction, cuts and elections.
+//! What every replica knows of a producer that has gone quiet, after chains of copying, retention, compaction, cuts and
+//! elections.
 
 use crate::rig_test::{Cluster, ID, batch};
 use bytes::Bytes;

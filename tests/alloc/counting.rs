@@ -1,7 +1,8 @@
-//! The counting allocator: the system's, with two counters and, if asked, backtraces of a sample.
+//! Wraps the system allocator for the allocation test, with two counters and, on request, backtraces of a sample.
 //!
-//! Invariant: counting itself allocates nothing; a trace does, but on a thread that is marked and not counted then.
-//! Used by the allocation test only.
+//! Invariants:
+//! - Counting allocates nothing.
+//! - A backtrace allocates, but its thread is marked and not counted meanwhile.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::backtrace::Backtrace;

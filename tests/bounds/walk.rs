@@ -61,8 +61,9 @@ fn once(rig: &Rig, sender: Sender, frame: &[u8]) -> Cost {
     Cost { request: frame.len(), answer, memory, cpu: rig.cpu().saturating_sub(before) }
 }
 
-/// Processor time of a request over that of one with a quarter of its items; 0 if it is too short to tell. Both are sent anew, because
-/// the first request may have deleted or made what it names. The least of up to four times counts, since the lake works meanwhile.
+/// Processor time of a request over that of one with a quarter of its items; 0 if it is too short to tell. Both are sent anew,
+/// because the first request may have deleted or made what it names. The least of up to four times counts, since the lake works
+/// meanwhile.
 fn growth(rig: &Rig, sender: Sender, frames: [&[u8]; 2]) -> f64 {
     let (mut whole, mut quarter) = (Duration::MAX, Duration::MAX);
     for _ in 0..4 {

@@ -1,4 +1,5 @@
-//! A change through one broker counts at once for admin requests at another, also at one that hears of it late. Nothing is retried.
+//! A change through one broker counts at once for admin requests at another, also at one that hears of it late. Nothing is
+//! retried.
 
 use crate::admin::{TOPIC, config};
 use crate::clients::{committed, write};

@@ -1,8 +1,9 @@
-//! Clusters of real processes, one scenario a test: how they form, how members come and go, and what clients and operators
-//! see when a broker is lost.
+//! Tests clusters of real processes, one scenario per test: how they form, how members join and leave, and what clients and
+//! operators see when a broker is lost. Faults under load are in `tests/crash`.
 //!
-//! Invariant: tests wait for events, never for times. One that fails prints the ends of its brokers' logs. Faults under
-//! load are in `tests/crash`.
+//! Invariants:
+//! - Tests wait for events, never for fixed times.
+//! - A test that fails prints the ends of its brokers' logs.
 
 mod admin;
 mod answers;

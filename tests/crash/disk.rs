@@ -1,7 +1,9 @@
-//! File systems whose power can be cut: an image file, loop-mounted, shut down without writing anything more.
+//! Provides file systems whose power can be cut: a loop-mounted image file that is shut down without any further write. Needs
+//! root and loop devices.
 //!
-//! Invariants: whatever is mounted is unmounted again (`Drop`; `sweep` removes what a killed run left); an image is
-//! removed unless it is kept for inspection. Needs root and loop devices.
+//! Invariants:
+//! - Whatever is mounted is unmounted again: by `Drop`, or by `sweep` if the run was killed.
+//! - An image is removed unless it is kept for inspection.
 
 use crate::process::has;
 use crate::wait;

@@ -1,8 +1,10 @@
-//! Faults of the disk under a broker that lives: a sync that fails once, a disk that is full.
+//! Injects disk faults under a running broker: a sync that fails once, and a full disk.
 //!
-//! Invariants: after a failed sync of the only log dir, or of Raft's, the process ends with an error; with a second
-//! log dir the other one serves on. A full disk refuses what needs space and nothing else, and heals by itself.
-//! In every case what was acknowledged is there after a restart.
+//! Invariants:
+//! - After a failed sync of the only log dir, or of Raft's, the process exits with an error.
+//! - With a second log dir, the one that did not fail continues to serve.
+//! - With a full disk, the broker refuses only what needs space, and recovers by itself.
+//! - In every case, what was acknowledged is there after a restart.
 
 use crate::disk::{Disk, FileSystem};
 use crate::load::{self, Phase};

@@ -1,8 +1,11 @@
-//! The lake's folder after a crash: a glob over it must count each offset once, with the log's own values.
+//! Checks the lake's folder after a crash: a glob over it must count each offset once, with the same values as the log.
 //!
-//! Invariants: every row of every file is read, whoever wrote the file and whether or not it was ever committed;
-//! a table's rows are a prefix of its topic without a hole. The names are built here from the documented layout, not
-//! by the product's code. Called by `World::check` and at the end of a data folder's life.
+//! Invariants:
+//! - Every row of every file is read, whoever wrote the file and whether or not it was ever committed.
+//! - A table's rows are a prefix of its topic, without a gap.
+//! - Names are built here from the documented layout, not by the product's code.
+//!
+//! Runs in `World::check` and at the end of a data folder's life.
 
 use crate::model::{Existence, Model, Problem};
 use crate::value::{self, Value};

@@ -1,9 +1,14 @@
-//! `crash`: real brokers, real deaths. kill -9, power cuts, failed syncs, a full disk, and histories of all of it; run by
-//! `cargo xtask crash`.
+//! `crash` tests real brokers with kill -9, power cuts, failed syncs and a full disk, and records histories under all of these.
+//! `cargo xtask crash` runs it.
 //!
-//! Invariants: what was acknowledged is there after any death, nothing is there twice, nothing that was read
-//! changes, committed offsets never go back (`model` has the whole list). Everything made is removed again, unless
-//! a failure needs it.
+//! Invariants:
+//! - What was acknowledged is there after any crash.
+//! - Nothing is there twice.
+//! - Nothing that was read changes.
+//! - Committed offsets never go back.
+//! - Everything that a run creates is removed again, unless it is needed to examine a failure.
+//!
+//! `model` has the whole list of what a broker must preserve.
 
 mod disk;
 mod faults;

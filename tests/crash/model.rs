@@ -1,8 +1,10 @@
-//! What the clients know, and what a broker that came back must therefore show.
+//! Tracks what the clients know, and so what a restarted broker must show. `load` and `verify` feed the model, and it is checked
+//! after each crash. It does no IO.
 //!
-//! Invariants: a fact is noted only after the broker said so (an ack, an answer to a read); what has an unknown
-//! outcome is no fact, it may be there or not; whatever was read stays as it was read. Fed by `load` and `verify`,
-//! judged after each crash. No IO.
+//! Invariants:
+//! - A fact is recorded only after the broker confirmed it, by an ack or by the response to a read.
+//! - A write of unknown outcome is not a fact: it may be there or not.
+//! - Whatever was read stays as it was read.
 
 use crate::value::Value;
 use std::collections::{BTreeMap, HashMap, HashSet};

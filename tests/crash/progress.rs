@@ -1,11 +1,14 @@
-//! How far a long run is, on the screen and in the file of `--resume`.
+//! Reports the progress of a long run, on the screen and in the file of `--resume`.
 //!
 //! ```text
 //!  kills=37
 //!  power-cuts=4
 //!  ...
 //! ```
-//! Invariant: a round counts once it was checked; the file is replaced as a whole after each.
+//!
+//! Invariants:
+//! - A round counts once it was checked.
+//! - The file is replaced as a whole after each round.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

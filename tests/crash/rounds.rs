@@ -1,7 +1,8 @@
-//! The rounds: load, death, restart, check. One function for kills, one for power cuts.
+//! Runs the rounds of load, crash, restart and check. One function does kills, and one does power cuts.
 //!
-//! Invariants: a data folder lives through several rounds, so that what one recovery left is what the next one
-//! finds; a failure names the seed and keeps the folder (or the image) and the broker's log.
+//! Invariants:
+//! - A data folder lasts for several rounds, so that each recovery finds what the previous one left.
+//! - A failure names the seed, and keeps the folder (or the image) and the broker's log.
 
 use crate::disk::{Disk, FileSystem};
 use crate::load::Phase;

@@ -1,10 +1,11 @@
-//! The value of a record: who wrote it as its how-manieth, and a body that follows from that.
+//! Encodes and decodes a record's value: its producer, that producer's counter, and a body that is derived from them.
 //!
 //! ```text
 //!  | producer u16 | partition u16 | counter u32 | body length u32 | body, 8 bytes repeated |
 //! ```
-//! Invariant: a value read back is either exactly what was written or `None`, so that a mixed-up or damaged record
-//! is noticed. Used by `load` (writes) and `verify` (reads).
+//!
+//! Invariant: a value that is read back is either exactly what was written or `None`, so that a mixed-up or damaged record is
+//! noticed.
 
 use std::fmt;
 

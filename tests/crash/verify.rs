@@ -1,7 +1,9 @@
 //! Reads everything that a restarted broker shows and hands it to the model.
 //!
-//! Invariants: nobody writes meanwhile; every partition is read from its start to the end that ListOffsets told, so
-//! a log that shows less than it says is noticed. Called by `World::check`.
+//! Invariants:
+//! - Nobody writes meanwhile.
+//! - Every partition is read from its start to the end that ListOffsets returned, so a log that has less than it reports is
+//!   noticed.
 
 use crate::model::{Crash, Existence, Model, Problem};
 use crate::value::{self, Value};

@@ -1,6 +1,8 @@
-//! A data folder's life: the clients that load its brokers, and the model that judges what each restart shows.
+//! Holds what lasts as long as a data folder: the clients that load its brokers, and the model that checks each restart.
 //!
-//! Invariants: workers run only inside `load`; a check reads everything while nobody writes. Driven by `rounds`.
+//! Invariants:
+//! - Workers run only inside `load`.
+//! - A check reads everything while nobody writes.
 
 use crate::lake;
 use crate::load::admin::Admin;

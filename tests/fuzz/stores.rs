@@ -14,8 +14,8 @@ use std::time::Duration;
 /// In the year 2096, so within the hundred years of the certificates whenever they were made.
 const NOW: Duration = Duration::from_secs(4_000_000_000);
 const PASSWORD: &str = "hunter2";
-/// Each with the config that gets the password. A sum over the whole store would stop all damage at the door, so the first two
-/// have none, and the next two are read without the store's password.
+/// Each store with the config that gets the password. The first two have no checksum over the whole store, because it would
+/// reject all damage before parsing. The next two are read without the store's password.
 const STORES: [(&str, &[u8]); 6] = [
     ("ssl.keystore.password", include_bytes!("stores/new.p12")),
     ("ssl.keystore.password", include_bytes!("stores/old.p12")),

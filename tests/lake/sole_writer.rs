@@ -1,4 +1,4 @@
-//! A broker with a lake of its own, and what its folder shows to a reader that knows nothing of the broker. Used by every test here.
+//! A broker with a lake of its own, and what its folder shows to a reader that knows nothing of the broker.
 
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};

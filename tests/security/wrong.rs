@@ -1,6 +1,6 @@
-//! Seven promises, each checked twice: a broker keeps it, and a broker with one rule wrong on purpose is caught.
+//! Checks seven guarantees twice each: a broker keeps the guarantee, and a broker with one rule wrong on purpose is caught.
 //!
-//! Invariant: only the broken promise is an `Err`. All other trouble panics, so it cannot pass for a find.
+//! Invariant: only a violated guarantee is an `Err`. Any other failure panics, so it cannot be mistaken for a detection.
 
 use crate::cves::code;
 use lipno_tests::client::requests::{batch, fetch, produce};

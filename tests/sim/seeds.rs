@@ -11,7 +11,7 @@ use std::thread;
 use std::time::Duration;
 use wrong::Rule;
 
-/// Real time after which a run that has not ended stands still: a lock that nobody lets go.
+/// The real time after which a run that has not ended counts as stuck, on a lock that nobody releases.
 const STUCK: Duration = Duration::from_secs(100);
 /// Lines of the log that the first failure comes with.
 const LINES_SHOWN: usize = 60;
@@ -50,7 +50,7 @@ pub fn caught(run: impl FnOnce() -> Result<Report, String>) -> Result<Report, St
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Err(PANIC.into()))
 }
 
-/// Does the jobs on all cores; what they give, in their order. One that never ends is a failure with its name.
+/// Runs the jobs on all cores and returns their results in order. A job that never ends is a failure that names it.
 fn on_all_cores<J, R>(jobs: Vec<J>, work: impl Fn(&J) -> R + Copy + Send + 'static) -> Vec<R>
 where
     J: Debug + Send + Sync + 'static,

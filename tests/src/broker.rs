@@ -4,7 +4,7 @@ use lipno_broker::config::BrokerConfig;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// A broker with its data in `dir`, at ports that are free, and with what is `set`: of a key that is set twice, the last.
+/// A broker with its data in `dir`, on free ports, and with the configs in `set`. If a key is set twice, the last value counts.
 pub fn config(dir: &Path, set: &[(&str, &str)]) -> BrokerConfig {
     let dir = dir.to_str().expect("a temporary folder has a plain name");
     let own = [

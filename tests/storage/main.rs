@@ -1,9 +1,13 @@
-//! A log dir on a disk that tears, reorders, shortens, fills up, rots and lies, against a model in memory.
+//! Tests a log dir against a model in memory, on a disk that tears, reorders, shortens, fills up, rots and lies.
 //!
-//! Every case is a list of operations on two logs of one dir. What must hold: whatever was reported durable is there
-//! after any crash; whatever is there is a prefix of what was appended; nobody reads past the published end; damage
-//! below the recovery point is an error, never a silently shorter log. The same operations, without the faults, run
-//! on the real disk. `LIPNO_SEED` and `LIPNO_CASES` choose what is run; a failure prints its smallest case.
+//! Every case is a list of operations on two logs of one dir. The same operations, without the faults, run on the real disk.
+//! `LIPNO_SEED` and `LIPNO_CASES` choose what is run. A failure prints its smallest case.
+//!
+//! Invariants:
+//! - Whatever was reported durable is there after any crash.
+//! - Whatever is there is a prefix of what was appended.
+//! - Nobody reads past the published end.
+//! - Damage below the recovery point is an error, never a silently shorter log.
 
 mod compaction;
 mod keeper;

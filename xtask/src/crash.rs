@@ -1,8 +1,8 @@
-//! `xtask crash`: kill -9, power cuts, failed syncs and a full disk under load, and histories under all of it that are
-//! judged, by tests/crash with one real broker or three.
+//! `xtask crash` runs tests/crash with one real broker or three: kill -9, power cuts, failed syncs and a full disk under load,
+//! and checked histories under all of these.
 //!
-//! Power cuts and the full disk need root, loop devices, mkfs.ext4 and mkfs.xfs (Debian: xfsprogs); failed syncs
-//! need a C compiler. What cannot run is skipped by name, and fails under CI. Called by `check` and by people.
+//! Power cuts and the full disk need root, loop devices, mkfs.ext4 and mkfs.xfs (Debian: xfsprogs). Failed syncs need a C
+//! compiler. A part that cannot run is skipped by name, and fails under CI. `check` runs this command too.
 
 use crate::process::{check, run as call, target};
 use std::process::Command;

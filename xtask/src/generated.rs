@@ -51,7 +51,8 @@ fn is_stale(path: &Path, wanted: &str, check: bool) -> Result<bool, String> {
     Ok(true)
 }
 
-/// Prints each page with the broker's own command, so that this program need not be built with the broker. Returns the stale ones.
+/// Prints each page with the broker's own command, so that this program need not be built with the broker. Returns the stale
+/// ones.
 fn pages(check: bool) -> Result<Vec<String>, String> {
     // With the features of the whole workspace, or its next build would compile all again.
     process::run("cargo", &["build", "--quiet", "--workspace", "--locked", "--bins"])?;

@@ -1,12 +1,15 @@
-//! What `check --full` has behind it: parts that passed, for one commit, so that a stopped run goes on where it was.
+//! Records which parts of `check --full` have passed for one commit, so that a stopped run resumes where it was.
 //!
 //! ```text
 //!  target/check-full/passed        commit 1f0c..., then a line for each part: seconds, a tab, its name
 //!  target/check-full/seed          the first seed of the run
 //!  target/check-full/<part>        the progress that a long part keeps itself (--resume)
 //! ```
-//! Invariant: a part counts once it passed whole. Another commit starts anew, and with changes that are not committed
-//! nothing is kept, because nobody could say what was tested. Called by `check`.
+//!
+//! Invariants:
+//! - A part counts once all of it has passed.
+//! - Another commit starts from the beginning.
+//! - Nothing is kept while there are uncommitted changes, because nobody could say what was tested.
 
 use crate::process::{output, target};
 use std::hash::{BuildHasher as _, RandomState};

@@ -1,4 +1,4 @@
-//! Running other programs: where the project is, cargo calls, exit codes as errors. Used by every task.
+//! Runs other programs: finds the project's root, calls cargo, and turns exit codes into errors.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

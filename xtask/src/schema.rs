@@ -1,7 +1,7 @@
-//! The message facts (`protocol/schema/messages.kmn`) as values. The grammar is at the top of that file.
+//! Parses the message facts (`protocol/schema/messages.kmn`) for `gen` and for the tests that make random wire bytes. The grammar
+//! is at the top of that file.
 //!
-//! Invariant: parsing is strict; a line that is not understood is an error that names it, so that a new
-//! fact file cannot be half read. Called by `gen` and by the tests that make random wire bytes from it.
+//! Invariant: a line that is not understood is an error that names it, so that a new fact file cannot be half read.
 
 use std::collections::BTreeMap;
 
@@ -95,8 +95,8 @@ impl Field {
     pub fn present(&self, v: i16) -> bool {
         self.versions.contains(v) || self.tag.is_some_and(|(_, r)| r.contains(v))
     }
-    /// Whether this list of a request only describes one of its items, so that no answer has an entry for each of its elements. All
-    /// other lists count towards the items that a request may have.
+    /// Whether this list of a request only describes one of its items, so that no answer has an entry for each of its elements.
+    /// All other lists count towards the items that a request may have.
     pub fn is_detail(&self) -> bool {
         let of_replicas = ["CreatableReplicaAssignment", "CreatePartitionsAssignment"];
         matches!(self.name.as_str(), "Configs" | "ConfigurationKeys")

@@ -1,5 +1,5 @@
-//! How long the parts of `check` took, and the ten slowest of them. A step that tells the times of its own parts (the
-//! cases of the client suite) stands in the list with these parts instead of itself. Called by `check`.
+//! Reports how long the parts of `check` took, and the ten slowest of them. A step that reports the times of its own parts (the
+//! cases of the client suite) is listed as these parts.
 
 use std::path::Path;
 

@@ -1,7 +1,8 @@
-//! What the clients of one history share: where the brokers are, which keys there are, and the history itself.
+//! Holds what the clients of one history share: the brokers' addresses, the keys, and the history itself.
 //!
-//! Invariants: every value and every process has its own number; an operation is written down once, when it has ended.
-//! Used by all of this folder.
+//! Invariants:
+//! - Every value and every process has a unique number.
+//! - An operation is recorded once, when it has ended.
 
 use crate::value::Value;
 use crate::wait;

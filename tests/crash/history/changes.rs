@@ -1,8 +1,10 @@
-//! What an operator does to a cluster in one history, with kills in the middle of each step.
+//! Changes a cluster in one history as an operator does, with kills in the middle of each step. Runs on the main thread.
 //!
-//! Invariants: the cluster begins as one broker of the last release, with data, and becomes three of this one. Then it has each
-//! change at least once. After a change nothing moves, all is in sync and no broker has a folder that it does not need; at the
-//! end replicas and metadata are equal. Driven by the main thread.
+//! Invariants:
+//! - The cluster begins as one broker of the last release, with data, and becomes three brokers of this release.
+//! - It then goes through each change at least once.
+//! - After a change, no replica is moving, all are in sync, and no broker has a folder that it does not need.
+//! - At the end, replicas and metadata are equal on all brokers.
 
 use super::board::{Board, topic_name};
 use super::fleet::{AMID_MOVES, Fleet, Leaving, Scene, row_of};

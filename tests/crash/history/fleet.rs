@@ -1,7 +1,10 @@
-//! The brokers of a cluster that changes: who is a member, how members are killed, and when the cluster has come to rest.
+//! Manages the brokers of a changing cluster for `changes`: tracks the members, kills them, and tells when the cluster has
+//! settled.
 //!
-//! Invariants: after a strike every member runs again and the clients get acknowledgements, so that each kill meets load. Only
-//! a broker that is leaving may end by itself. The first broker stays, because it has the lake. Driven by `changes`.
+//! Invariants:
+//! - After a strike, every member runs again and the clients get acknowledgements, so that each kill happens under load.
+//! - Only a broker that is leaving may exit by itself.
+//! - The first broker stays, because it has the lake.
 
 use super::board::Board;
 use super::probe::{self, at, mark, ms, sees_fenced};

@@ -1,7 +1,6 @@
-//! The broker of a history, and everything that is done to it: kill -9, kills at its start, SIGSTOP, power cuts.
+//! Runs the broker of a history and injects its faults from the main thread: kill -9, kills during startup, SIGSTOP, power cuts.
 //!
-//! Invariant: after each fault the broker serves again before the next one, so that every recovery is loaded. Driven by
-//! the main thread.
+//! Invariant: after each fault the broker serves again before the next one, so that every recovery is put under load.
 
 use super::board::{Board, Place};
 use super::{Stage, note};

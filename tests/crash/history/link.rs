@@ -1,7 +1,8 @@
-//! A client's connections, made anew as often as it takes, and requests that are sent until their fate is known.
+//! Reconnects a client as often as necessary, and retries requests until their outcome is known.
 //!
-//! Invariant: a request that may have left is unknown until an answer says otherwise; one that found nobody is not a try.
-//! Used by `producer` and `reader`.
+//! Invariants:
+//! - A request that may have been sent has an unknown outcome until a response says otherwise.
+//! - A request that found no broker does not count as a try.
 
 use super::board::{Board, leader};
 use crate::wait;

@@ -1,8 +1,12 @@
-//! Histories: clients that do everything at once while one broker (`host`) or three (`trio`) are killed, frozen and lose
-//! their power, or while a cluster grows and shrinks (`changes`), judged in the manner of Jepsen's Kafka workload.
+//! Records histories and judges them in the manner of Jepsen's Kafka workload. Clients do everything at once while one broker
+//! (`host`) or three (`trio`) are killed, frozen and lose power, or while a cluster grows and shrinks (`changes`).
 //!
-//! Invariants: a history has its own data folder and seed; after its last fault everything is read again, and only then is
-//! it judged. One with a broken promise is kept as text, for `crash --judge`. The judge is `lipno_tests::history`.
+//! Invariants:
+//! - Each history has its own data folder and seed.
+//! - A history is judged only after everything was read again following its last fault.
+//! - A history that violates a guarantee is kept as text, for `crash --judge`.
+//!
+//! The judge is `lipno_tests::history`.
 
 mod board;
 mod changes;

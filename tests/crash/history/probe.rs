@@ -1,6 +1,6 @@
-//! How the harness itself asks a cluster whether it goes on, beside the clients of a history.
+//! Lets the harness itself check that a cluster makes progress, apart from the clients of a history.
 //!
-//! Invariant: everything here waits for an event, not for a time. Used by `trio` and `fleet`.
+//! Invariant: everything here waits for an event, not for a fixed time.
 
 use super::board::{Board, GROUP, GROUP_NAME};
 use super::reader;

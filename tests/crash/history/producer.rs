@@ -1,9 +1,10 @@
-//! A producer with sequence numbers, and transactions of both generations.
+//! Produces with sequence numbers, and runs transactions of both generations.
 //!
-//! Invariants: a batch is sent again unchanged, with its sequence, until its fate is known; nothing follows one whose fate
-//! is not. Old transactions (before `transaction.version` 2) keep their epoch from one to the next, so whenever a
-//! request of one may still be on its way the producer is given up: the next one's epoch keeps the late request out.
-//! Driven by `worker`.
+//! Invariants:
+//! - A batch is retried unchanged, with its sequence, until its outcome is known.
+//! - Nothing is sent after a batch whose outcome is unknown.
+//! - The producer is abandoned whenever a request of an old transaction (before `transaction.version` 2) may still be in flight,
+//!   because old transactions keep their epoch from one to the next. The next producer's epoch fences the late request.
 
 use super::board::{GROUP_NAME, PARTITIONS, group, leader, topic_name};
 use super::link::{Link, Settled};

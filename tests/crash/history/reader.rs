@@ -1,7 +1,8 @@
-//! A consumer: positions, what it may see of what it fetches, and membership in the group.
+//! Acts as a consumer: keeps positions, filters fetched records down to those that it may see, and is a member of the group.
 //!
-//! Invariants: it goes on behind whatever was in an answer, also behind what it may not see; offsets that the broker tells
-//! are written down when they have changed. Driven by `worker`.
+//! Invariants:
+//! - The consumer continues after everything that a response held, including records that it may not see.
+//! - Offsets that the broker reports are recorded when they have changed.
 
 use super::board::{By, GROUP, GROUP_NAME, group, leader, topic_name};
 use super::link::Link;

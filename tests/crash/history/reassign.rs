@@ -1,7 +1,7 @@
-//! Random reassignments by AlterPartitionReassignments: started, given other targets and cancelled.
+//! Starts, retargets and cancels random reassignments with AlterPartitionReassignments.
 //!
-//! Invariant: each partition ends on replicas that the answers allow: those of the last target that was accepted, and after a
-//! cancellation those that it had before. A request without a clear answer may count or not. Driven by `changes`.
+//! Invariant: each partition ends on replicas that the responses allow: those of the last accepted target or, after a
+//! cancellation, those that it had before. A request without a clear response may or may not count.
 
 use super::fleet::{Fleet, Scene};
 use super::probe::router;

@@ -1,8 +1,11 @@
-//! The three brokers of a history, and everything that is done to them, their disks and the network between them.
+//! Runs the three brokers of a history, and injects faults into them, their disks and their network from the main thread.
 //!
-//! Invariants: two brokers must go on without the third; after each fault every partition of the probe takes a write and
-//! the clients get acknowledgements again, so that each fault meets load. Rounds wait for such events, not for times. At
-//! the end all replicas are in sync and equal. Driven by the main thread.
+//! Invariants:
+//! - Two brokers must make progress without the third.
+//! - After each fault, every partition of the probe accepts a write and the clients get acknowledgements again, so that each
+//!   fault happens under load.
+//! - Rounds wait for such events, not for fixed times.
+//! - At the end, all replicas are in sync and equal.
 
 use super::board::{Board, group, leader};
 use super::fault::Fault;

@@ -1,7 +1,7 @@
-//! What a consumer may see of the records in an answer to Fetch.
+//! Selects the records of a Fetch response that a consumer may see.
 //!
-//! Invariant: records of transactions that the answer's list calls aborted are left out, up to their marker; an answer to
-//! a reader of uncommitted records has no such list. Called by `reader`.
+//! Invariant: records of transactions that the response lists as aborted are left out, up to their marker. A response to a reader
+//! of uncommitted records has no such list.
 
 use super::board::number_of;
 use crate::value;

@@ -1,7 +1,8 @@
-//! A client thread: draws operations, does them as a correct client would, and writes down what it saw.
+//! Runs one client on its own thread: draws operations, performs them as a correct client would, and records what it saw.
 //!
-//! Invariants: an operation that may or may not have happened is the last of its process; the thread goes on as a new
-//! one. A transaction fails for certain if nobody asked to commit it. One thread each, run by `run`.
+//! Invariants:
+//! - An operation that may or may not have happened is the last of its process. The thread continues as a new process.
+//! - A transaction has certainly failed if nobody asked to commit it.
 
 use super::board::{Board, GROUP, GROUP_NAME, group, number_of, topic_name};
 use super::link::Link;

@@ -1,7 +1,6 @@
-//! Brokers that are wrong on purpose: histories must find each of them, or they prove nothing.
+//! Runs brokers that are wrong on purpose, for `crash --wrong`. Histories must detect each of them, or they prove nothing.
 //!
-//! Each rule is switched wrong in the whole process by `wrong`, or its syncs by `storage::disk`; only debug
-//! builds can. Called by `crash --wrong`.
+//! `wrong` breaks a rule in the whole process, or `storage::disk` breaks its syncs. Only debug builds can do that.
 
 use super::{Run, fault};
 use crate::progress::Progress;

@@ -1,7 +1,10 @@
-//! Topics that come and go while the broker dies: made, written to at once, sometimes deleted.
+//! Creates topics while the broker is being killed, writes to them at once, and sometimes deletes them.
 //!
-//! Invariants: a step whose outcome is unknown is done again; "exists already" after an unknown creation and
-//! "unknown topic" after an unknown deletion mean that it had happened. Each new topic gets a new producer id.
+//! Invariants:
+//! - A step whose outcome is unknown is retried.
+//! - "Exists already" after a creation of unknown outcome, or "unknown topic" after such a deletion, means that the step
+//!   happened.
+//! - Each new topic gets a new producer id.
 
 use super::{Note, Phase, Turn, Worker};
 use crate::model::{Existence, Fact, Strength};

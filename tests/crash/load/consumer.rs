@@ -1,7 +1,9 @@
-//! Consumers: a group's member that reads and commits, and one that only commits.
+//! Runs two kinds of consumer: a group member that reads and commits, and one that only commits.
 //!
-//! Invariants: the member commits what it has read, so its offsets only grow; what it reads is below the high
-//! watermark and therefore must stay. A commit is noted before it is sent (it may happen) and after its answer.
+//! Invariants:
+//! - The member commits what it has read, so its offsets only grow.
+//! - What the member reads must stay in the log, because it is below the high watermark.
+//! - A commit is recorded before it is sent, because it may happen from then on, and again after its response.
 
 use super::{Note, Phase, Turn, Worker};
 use crate::model::{Fact, Problem, Strength};

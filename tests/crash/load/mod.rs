@@ -1,8 +1,10 @@
-//! The load: clients that keep their state over the broker's deaths, and what they learn.
+//! Generates the load, with clients that keep their state across the broker's crashes and record what they learn. `world` runs
+//! each worker on its own thread.
 //!
-//! Invariants: a worker never waits without a bound; a lost connection makes what was in flight unknown; an error
-//! that no correct broker gives, or no answer at all from one that lives, is a problem. Run by `world`, one thread
-//! each.
+//! Invariants:
+//! - A worker never waits without a timeout.
+//! - A lost connection makes the outcome of all requests in flight unknown.
+//! - An error that no correct broker returns, or no response at all from a live broker, is reported as a problem.
 
 pub mod admin;
 pub mod consumer;

@@ -1,8 +1,10 @@
-//! Producers: idempotent ones with acks=all that never give up, plain ones with acks=1 that never repeat.
+//! Runs idempotent producers with acks=all that never give up, and plain producers with acks=1 that never retry.
 //!
-//! Invariants: at most five requests are in flight; an idempotent batch is sent again, unchanged and in order, until
-//! it is acknowledged; a plain batch is sent once, so it is in the log once or not at all. Counters and sequences are
-//! per partition.
+//! Invariants:
+//! - At most five requests are in flight.
+//! - An idempotent batch is retried, unchanged and in order, until it is acknowledged.
+//! - A plain batch is sent once, so it is in the log once or not at all.
+//! - Counters and sequences are per partition.
 
 use super::{Note, Phase, Turn, Worker, is_retriable};
 use crate::model::{Fact, Strength};

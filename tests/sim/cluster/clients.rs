@@ -38,7 +38,7 @@ pub struct Client {
     failures: u64,
 }
 
-/// What client libraries answer with the same request, some time later.
+/// Whether client libraries retry the same request after this error, some time later.
 pub fn is_passing(code: ErrorCode) -> bool {
     use ErrorCode as E;
     matches!(
@@ -136,7 +136,7 @@ impl Client {
         answer
     }
 
-    /// Sends batches without waiting between them. Returns how many of the first are stored: one at least.
+    /// Sends batches without waiting between them. Returns how many of the first batches are stored, which is at least one.
     pub async fn send(
         &mut self,
         id: TopicPartition,

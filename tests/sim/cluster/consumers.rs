@@ -1,6 +1,9 @@
-//! Members of a group of the consumer protocol (KIP-848), whose coordinator moves from broker to broker.
+//! Simulates members of a group of the consumer protocol (KIP-848), whose coordinator moves from broker to broker.
 //!
-//! What must hold: a member that was answered is not forgotten, its epoch does not go back, and no two have the partition in one epoch.
+//! Invariants:
+//! - A member that got a response is not forgotten.
+//! - A member's epoch never goes back.
+//! - No two members own the partition in one epoch.
 
 use super::clients::{Client, To, is_passing};
 use super::options::PAIRS;

@@ -28,7 +28,7 @@ pub const HOLD_US: u64 = 4_500 * MILLI;
 pub type Groups = Coordinator<Asker<u64>>;
 pub type Txns = Transactions<Asker<u64>>;
 
-/// A runtime with those who wait for it.
+/// A runtime and the tasks that wait for it.
 pub struct Desk<M: Machine<u64>> {
     runtime: RefCell<Runtime<M, u64>>,
     askers: RefCell<BTreeMap<u64, Pipe<Result<M::Reply, ErrorCode>>>>,

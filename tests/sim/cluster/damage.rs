@@ -1,7 +1,9 @@
-//! Bits that flip in logs, and the brokers' healing of them: production's scans, mends and `Search`.
+//! Flips bits in logs, and lets the brokers repair them with production's scans, mends and `Search`.
 //!
-//! Invariants: each batch keeps a sound copy, so nothing may be given up; a bit behind the recovery point ends with the process, as
-//! one in the page cache does, because a start takes it for a torn write.
+//! Invariants:
+//! - Each batch keeps an intact copy, so no batch may be given up.
+//! - A flipped bit past the recovery point lasts only as long as the process, like one in the page cache, because a start would
+//!   take it for a torn write.
 
 use super::faults::{Fault, has_spare_copy};
 use super::ledger::walk;
@@ -73,7 +75,7 @@ impl World {
         }
     }
 
-    /// Where batches stay as they were written, another replica may be damaged at another one.
+    /// In a topic whose batches stay as they were written, another replica may be damaged at a different batch.
     fn damage(&self, p: &Process, id: TopicPartition) {
         let ledger = self.ledger(id);
         let mut l = ledger.borrow_mut();
@@ -125,7 +127,7 @@ impl Process {
         Some(h.base_offset)
     }
 
-    /// The slow scan comes to a damaged log after a while. Sound ones are left out, which saves time.
+    /// The slow scan reaches a damaged log after a while. It skips intact logs to save time.
     pub async fn heal_logs(self: Rc<Process>) {
         let (w, m) = (&self.w, self.machine);
         loop {

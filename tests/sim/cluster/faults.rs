@@ -1,7 +1,7 @@
-//! What goes wrong: at random moments, and at those in which it hurts most.
+//! Injects faults, both at random moments and at those in which they do the most harm.
 //!
-//! Invariant: data is destroyed only where the topic's configs promise to survive that, or the topic is expendable. All
-//! other faults may hit any number of brokers at once.
+//! Invariant: data is destroyed only where the topic's configs promise to survive that, or the topic is expendable. All other
+//! faults may hit any number of brokers at once.
 
 use super::ledger::Ledger;
 use super::process::Process;
@@ -152,8 +152,8 @@ impl World {
         }
     }
 
-    /// Whether a coordinator's markers are held up while it is replaced. That hurts most where the producer's epoch does not
-    /// make them harmless.
+    /// Whether a coordinator's markers are delayed while it is replaced. The delay is most dangerous where the producer's epoch
+    /// does not make late markers harmless.
     pub fn aim_at_coordinator(self: &Rc<World>, m: usize, moves_epoch: bool) -> bool {
         let is_held = self.mishap(self.options.aimed / if moves_epoch { 30 } else { 3 });
         if is_held {
@@ -272,7 +272,8 @@ impl World {
         }
     }
 
-    /// Before a process opens its logs: one that the checkpoint speaks of may be missing, and the start may be its end.
+    /// Runs before a process opens its logs. A log that the checkpoint lists may be missing, and the process may die while it
+    /// starts.
     pub fn disturb_start(&self, p: &Process) {
         if p.host().loses_log.take()
             && let Some(id) = self.pick(&p.dir.listed())
@@ -295,7 +296,7 @@ impl World {
         }
     }
 
-    /// Ends all faults. What is frozen or under way takes its time.
+    /// Ends all faults. A freeze or a fault that is under way still runs to its end.
     pub fn heal(self: &Rc<World>) {
         self.log(|| "everything is healed".into());
         self.is_healing.set(true);

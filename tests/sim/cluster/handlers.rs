@@ -77,7 +77,7 @@ impl Process {
         Ok(Appending { replica: replica.clone(), epoch: replica.role().1, ack })
     }
 
-    /// The answer to an append that waits for all replicas: what it says is stored must be committed.
+    /// Answers an append that waits for all replicas. Whatever the response reports as stored must be committed.
     pub async fn end_append(&self, a: Appending, is_it: impl Fn(&BatchHeader) -> bool) -> Ack {
         let ack = a.ack.take(&self.w, NEVER).await.unwrap_or(Ack::Lost);
         if let Ack::Stored { base_offset } = ack {
@@ -122,7 +122,7 @@ impl Process {
         Ok(answers)
     }
 
-    /// Waits until the partition has the coordinator's word on a transaction's batch.
+    /// Waits until the coordinator has verified a transaction's batch for the partition, or refused it.
     pub async fn verify(&self, replica: &Replica, h: &BatchHeader, origin: Origin, (id, generation): InTxn) {
         loop {
             let number = match replica.verify(self.now(), h, origin, &self.w.task()) {

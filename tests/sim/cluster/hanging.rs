@@ -1,7 +1,10 @@
-//! Transactions that no coordinator knows, as a recovery leaves them, and the leaders that end them by production's `Hanging`.
+//! Creates transactions that no coordinator knows, as a recovery leaves them. Leaders end them with production's `Hanging`.
 //!
-//! What must hold: only such a transaction gets a marker unasked, only after two intervals, and only the one that was judged. `end`
-//! sees to it that none stays open.
+//! Invariants:
+//! - Only such a transaction gets a marker that nobody requested.
+//! - It gets the marker only after two intervals.
+//! - Only the transaction that was judged gets the marker.
+//! - None stays open, which `end` checks.
 
 use super::clients::{Client, To, first_partition};
 use super::coordinators::Txns;

@@ -13,8 +13,9 @@ fn numbers(ids: &[BrokerId]) -> Vec<i32> {
 }
 
 impl World {
-    /// A closed topic's end covers all that is committed when it is told, and the topic goes when its table is there. A later leader
-    /// may commit more: records that it took in an earlier epoch, whose producers never heard of success and can no longer repeat them.
+    /// A closed topic's end covers all that is committed when it is told, and the topic goes when its table is there. A later
+    /// leader may commit more: records that it took in an earlier epoch, whose producers never heard of success and can no longer
+    /// repeat them.
     fn check_closed(
         self: &Rc<World>,
         id: TopicPartition,

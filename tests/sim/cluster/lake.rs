@@ -1,7 +1,11 @@
-//! The lake without Parquet: a file is a list of batches, and a commit names one file.
+//! Simulates the lake without Parquet: a file is a list of batches, and a commit names one file.
 //!
-//! Who converts, what became of a commit and who may remove files are production's decisions. What must hold: a table has
-//! every committed record once, and every file that it names is there. With an odd seed the brokers share the lake.
+//! Production's code decides who converts, what became of a commit and who may remove files. With an odd seed the brokers share
+//! the lake.
+//!
+//! Invariants:
+//! - A table has every committed record once.
+//! - Every file that a table names exists.
 
 use super::handlers::Batch;
 use super::ledger::rows_by;
@@ -21,7 +25,7 @@ struct File {
     machine: usize,
     offsets: Range<i64>,
     rows: Vec<Batch>,
-    /// The table's version from which on it is named.
+    /// The first version of the table that names this file.
     named_in: Option<u64>,
     /// The start of a broker that may still propose it.
     held_by: Option<Uuid>,
@@ -77,7 +81,7 @@ impl Process {
         }
     }
 
-    /// Says where the closed topics end that it leads.
+    /// Reports the end offsets of the closed topics that this broker leads.
     fn tell_ends(&self) {
         for replica in self.image().closed.keys().flat_map(|topic| self.replicas.of_topic(*topic)) {
             let Some((leader_epoch, e)) = replica.final_ends() else { continue };

@@ -8,13 +8,13 @@ use lipno_sim::timeline::SECOND;
 use rules::coordinator::route::TRANSACTIONS_TOPIC;
 use std::rc::Rc;
 
-/// After so long the cluster has got round the fault.
+/// The time in which the cluster must have worked around the fault.
 const NOTICED_US: u64 = 12 * SECOND;
 /// Then a transaction takes no longer than this, with the load of its coordinator.
 const SERVED_US: u64 = 8 * SECOND;
 
 impl World {
-    /// Call it on a cluster at rest; it leaves it so. Nothing happens unless transactions can do without any one broker.
+    /// The cluster must be at rest, and is left at rest. Does nothing unless transactions can survive the loss of any one broker.
     pub fn outlast_fault(self: &Rc<World>) -> Result<(), String> {
         if self.options.lasting.is_some() {
             // A marker that is still held may be for a partition with two replicas, which the fault takes away.

@@ -40,7 +40,7 @@ pub struct Copy {
     seen: (Uuid, u32),
     /// Up to here it was compared with what is committed.
     compared: i64,
-    /// The data is destroyed, and the first process that can know that has not said so yet.
+    /// The data is destroyed, and the first process that can know that has not reported it yet.
     pub lost_for: Option<Uuid>,
     /// Its folder was taken away, and it has not begun anew.
     pub is_damaged: bool,
@@ -59,7 +59,7 @@ pub struct Ledger {
     /// The table has the rows below it.
     pub in_lake: i64,
     pub copies: [Copy; BROKERS_MAX],
-    /// Images below this version have min ISR 1, and some broker may still go by one.
+    /// Images below this version have min ISR 1, and some broker may still use one of them.
     pub lowered_below: Option<u64>,
     /// Machine and base offset of each batch that had a bit flipped, and whether it may still have.
     pub flips: BTreeMap<(usize, i64), bool>,
@@ -71,7 +71,7 @@ pub struct Ledger {
     writers: BTreeMap<i32, Uuid>,
     /// The next committed sequence of each producer id and epoch.
     sequences: BTreeMap<(i64, i16), i32>,
-    /// Committed batches whose marker is not, each with the number of its transaction.
+    /// Committed batches whose marker is not committed yet, each with the number of its transaction.
     open: Vec<(usize, i64)>,
     /// The highest log start that DeleteRecords answered.
     deleted: i64,
@@ -183,7 +183,7 @@ impl Ledger {
         self.flips.iter().any(|((machine, _), is_there)| *machine == m && *is_there)
     }
 
-    /// What is committed from this offset on is so no more.
+    /// Marks everything from this offset on as no longer committed.
     pub fn give_up(&mut self, from: i64) {
         self.committed.truncate(from as usize);
         self.copies.iter_mut().for_each(|c| c.compared = 0);
@@ -416,7 +416,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Whoever can be elected has all that is committed on its disk, and nothing that was deleted.
+    /// Checks that every replica that can be elected has all committed records on its disk, and nothing that was deleted.
     pub fn check_isr(&self) -> Result<(), String> {
         for m in
             self.state.isr.iter().map(|id| machine_of(*id)).filter(|m| self.copies[*m].lost_for.is_none())

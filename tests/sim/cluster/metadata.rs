@@ -195,7 +195,7 @@ impl Process {
         }
     }
 
-    /// The outcome, once the own image has the entry; `None` if it is unknown.
+    /// The outcome, once this broker's image has the entry; `None` if it is unknown.
     pub async fn propose(&self, command: Command) -> Option<Outcome> {
         let until = self.w.now_us() + SECOND / 2;
         let (outcome, version) = self.w.send(self.machine, command).take(&self.w, until).await?;

@@ -1,7 +1,8 @@
 //! The world of a cluster: three or five brokers, the network between them, and a metadata log that loses answers.
 //!
-//! `tasks` runs everything, `net` and `metadata` carry messages, `faults` breaks things, `moves` moves replicas. A broker is a `process` with its
-//! `copying`, `handlers`, `coordinators`, `lake`, `damage` and `hanging`. `ledger`, `images`, `story`, `lasting` and `end` judge.
+//! `tasks` runs everything, `net` and `metadata` carry messages, `faults` breaks things, `moves` moves replicas. A broker is a
+//! `process` with its `copying`, `handlers`, `coordinators`, `lake`, `damage` and `hanging`. `ledger`, `images`, `story`,
+//! `lasting` and `end` judge.
 
 mod clients;
 mod consumers;

@@ -1,7 +1,9 @@
-//! The operator who moves replicas, and what the cluster moves by itself: production's plans for growth, drains and rebalancing.
+//! Moves replicas, both as an operator and by production's own plans for growth, drains and rebalancing.
 //!
-//! Invariant: where disks are lost, a partition keeps its number of replicas once it has grown, so that the promises of its configs
-//! hold. Commands come late and twice, like all others.
+//! Invariant: in a run that loses disks, a partition keeps its number of replicas once it has grown, so that the guarantees of
+//! its configs hold.
+//!
+//! These commands arrive late and twice, like all others.
 
 use super::faults::Fault;
 use super::world::{World, machine_of};

@@ -254,7 +254,7 @@ impl Process {
         }
     }
 
-    /// Waits until the locks of the dir's thread are free, which on one stack nobody can do by taking them.
+    /// Waits until the dir's thread has released its locks. A task cannot block on the locks, because all tasks share one stack.
     async fn between_turns(&self) {
         while self.is_turning.get() {
             self.w.sleep(self.w.options.sync_us * 2).await;
@@ -365,7 +365,7 @@ impl Process {
         }
     }
 
-    /// Judges all replicas anew, because roles change without ends.
+    /// Checks all replicas again, because a role can change while the log's ends do not.
     fn watch(&self) {
         let watch = |replica: Arc<Replica>| Watched {
             ledger: self.w.ledger(replica.id),

@@ -14,7 +14,7 @@ pub struct Story {
     pub wanted: BTreeSet<i64>,
     /// Whether a transaction committed, and who said so first.
     outcomes: BTreeMap<i64, (bool, String)>,
-    /// No two commits of groups have the same offset. This is where the committed record of each lies.
+    /// The position of each offset commit's committed record. No two commits of groups have the same offset.
     commits: BTreeMap<i64, i64>,
     /// The member that was given the partition in each generation of the group that has members.
     pub owners: BTreeMap<i32, String>,

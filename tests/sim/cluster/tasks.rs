@@ -1,8 +1,11 @@
-//! Tasks in virtual time: every thread, connection and client is one, and an event is one step of one task.
+//! Runs tasks in virtual time. Every thread, connection and client is a task, and an event is one step of one task.
 //!
-//! Invariants: a task may be woken for no reason, so it looks again at what it waits for; the tasks of a process stand
-//! still while it is frozen and end with it; after each step of a process its replicas are judged. A sync lets time pass
-//! from within its call, so steps nest on one stack, and no `RefCell` stays borrowed over a call that syncs.
+//! Invariants:
+//! - A task may be woken spuriously, so it checks again what it waits for.
+//! - The tasks of a process pause while it is frozen, and end with it.
+//! - The replicas of a process are checked after each of its steps.
+//! - No `RefCell` stays borrowed across a call that syncs, because a sync lets time pass inside its call, so steps nest on one
+//!   stack.
 
 use super::process::Process;
 use super::world::{World, world};
@@ -138,7 +141,7 @@ impl World {
         }
     }
 
-    /// Tasks hold the world that holds them.
+    /// Drops all tasks, because they and the world hold each other in a reference cycle.
     pub fn end_tasks(&self) {
         drop(self.tasks.all.take());
     }

@@ -48,13 +48,14 @@ pub fn start(w: &Rc<World>, topic: Option<&'static str>) {
     }
 }
 
-/// A late copy of a read does no harm, nor one of a batch, which has its sequence.
+/// A late duplicate of a read is harmless. So is that of a batch, because the batch has its sequence.
 fn harmless(code: ErrorCode) -> ErrorCode {
     if code == SILENCE { ErrorCode::REQUEST_TIMED_OUT } else { code }
 }
 
 impl Transactor {
-    /// When it is fenced, or its transaction runs into the time-out, it does not know how that ended, and starts anew.
+    /// A producer that is fenced, or whose transaction times out, starts again, because it does not know how the transaction
+    /// ended.
     async fn run(mut self) {
         while let Err(code) = self.live().await {
             use ErrorCode as E;
@@ -116,7 +117,7 @@ impl Transactor {
         }
     }
 
-    /// Repeats a request as long as its error passes.
+    /// Retries a request as long as its error is transient.
     async fn insist<T>(
         &mut self,
         request: impl AsyncFn(&mut Client) -> Result<T, ErrorCode>,

@@ -63,7 +63,8 @@ pub struct World {
     pub clients: RefCell<BTreeMap<String, TaskId>>,
     /// Processes so far.
     pub lives: Cell<u64>,
-    /// The process whose dir's thread runs at this moment. Only its syncs take time: others hold locks over theirs.
+    /// The process whose dir's thread runs at this moment. Only its syncs take time, because other callers sync while they hold
+    /// locks.
     pub syncing: Cell<Option<Rc<Process>>>,
     pub is_healing: Cell<bool>,
     /// The one machine whose wall clock is wrong, by how many milliseconds, and until when.
@@ -125,7 +126,7 @@ impl World {
         })
     }
 
-    /// Runs `f` with this as the thread's world, then lets go of all that holds it.
+    /// Runs `f` with this as the thread's world, then drops everything that holds the world.
     pub fn enter<R>(self: &Rc<World>, f: impl FnOnce() -> R) -> R {
         WORLD.set(Some(self.clone()));
         let result = f();

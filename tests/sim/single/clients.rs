@@ -107,7 +107,7 @@ impl Producer {
         }
     }
 
-    /// The broker lost what it had acknowledged (it was allowed to): a new epoch, sequences from 0.
+    /// The broker lost acknowledged records, as it was allowed to. The producer starts a new epoch, with sequences from 0.
     fn bump_epoch(&mut self, w: &World) {
         self.epoch += 1;
         self.sequence = 0;

@@ -32,9 +32,9 @@ pub struct Owners {
     told: BTreeMap<String, Partitions>,
     /// What its client has.
     held: BTreeMap<String, Partitions>,
-    /// The newest request that was heard of each: what comes after it and is older is not believed.
+    /// The newest request received from each member. An older request that arrives after it is not believed.
     newest: BTreeMap<String, u64>,
-    /// A join of theirs came late; until they have heard of it they have more than the broker can know.
+    /// Members whose join arrived late. Until they learn of it, they hold more partitions than the broker can know.
     restarted: BTreeSet<String>,
 }
 
@@ -105,7 +105,7 @@ pub struct Consumer {
     says_all: bool,
     /// What the broker was told that it has.
     said: Option<Partitions>,
-    /// Its last word in each epoch. The network may bring one that is long past once more.
+    /// The member's last heartbeat in each epoch. The network may deliver a very old one again.
     words: Vec<HeartbeatRequest>,
     number: Option<u64>,
     /// Timers of an earlier life do not count.
@@ -173,8 +173,9 @@ impl Consumer {
         w.after(TIMEOUT_US, Event::Timer { client: self.id, what: u64::MAX - number });
     }
 
-    /// One that speaks of less than it has: who believes it gives partitions away that are still in use. The one before the
-    /// last may yet be believed: its answer can have been lost.
+    /// Resends an old heartbeat that lacks partitions that the member holds. A broker that believes it reassigns partitions that
+    /// are still in use. The heartbeat before the last is not resent: it may still be believed, because its response may have
+    /// been lost.
     fn repeat_old_word(&mut self, w: &World) {
         let speaks_of_less = |r: &HeartbeatRequest| {
             let said: Partitions = r.owned.iter().flat_map(|o| o.all().map(|(_, p)| p)).collect();
@@ -207,7 +208,7 @@ impl Consumer {
         self.beat_again(w, us);
     }
 
-    /// A turn of fate: leave, fall silent, or start anew.
+    /// Picks at random what the member does next: leave, fall silent, or start again.
     fn live(&mut self, w: &World) {
         self.timers += 1;
         let mut away = w.within(10 * MILLI, 3 * SECOND);

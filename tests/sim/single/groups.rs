@@ -57,7 +57,7 @@ pub struct Groups {
     owners: BTreeMap<(String, i32, i32), String>,
     stable_generation: BTreeMap<String, i32>,
     rosters: BTreeMap<String, Roster>,
-    /// Members, and instances, that the request at hand may put out.
+    /// Members, and instances, that the current request may remove from the group.
     leaving: BTreeSet<String>,
 }
 
@@ -176,7 +176,7 @@ impl Groups {
         }
     }
 
-    /// What an answer of "done" speaks of must be durable, and stands from now on.
+    /// Whatever a successful response confirms must be durable, and holds from now on.
     fn on_answered(&mut self, w: &World, node: &Node, info: &CallInfo) {
         let Some(made) = info.append.and_then(|n| self.of_append.get(&n)) else {
             // A commit of nothing, and the end of a group without offsets, have no such record.

@@ -238,7 +238,7 @@ impl Member {
         self.commit = self.send(w, c::Request::Commit { group: self.group.into(), request }, TIMEOUT_US);
     }
 
-    /// A turn of fate: leave, fall silent, restart, or go on.
+    /// Picks at random what the member does next: leave, fall silent, restart, or continue.
     fn live(&mut self, w: &World) {
         if w.is_healing.get() {
             return;

@@ -111,7 +111,7 @@ fn every_wrong_rule_is_found() {
     SINGLE.find_wrong_rules(60, 20);
 }
 
-/// A client whose timer rings at once, again and again.
+/// A client whose timer fires at once, again and again.
 struct Spinner;
 
 impl Client for Spinner {

@@ -283,7 +283,7 @@ impl Model {
         p.start_max = p.start_max.max(log_start);
     }
 
-    /// The broker is gone; with the power everything that was not promised may be, too.
+    /// The broker is gone. After a power cut, everything that was not promised may be gone too.
     pub fn on_crash(&mut self, with_power: bool) {
         for p in &mut self.parts {
             let ran = p.ends.take().is_some();

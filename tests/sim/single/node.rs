@@ -1,9 +1,9 @@
-//! The broker of the simulation: production's partitions, log dir and coordinator, with the simulator as their
-//! threads, sockets and timers.
+//! Simulates the broker: production's partitions, log dir and coordinator, with the simulator as their threads, sockets and
+//! timers.
 //!
-//! What a handler decides is short here and long in production; what the partition, the log, recovery and the
-//! coordinator decide is the same code. Invariant: no `RefCell` stays borrowed over a call into that code, since a
-//! disk call may let any other event run.
+//! The handlers are short versions of production's. The partition, the log, recovery and the coordinator are the same code.
+//!
+//! Invariant: no `RefCell` stays borrowed across a call into that code, because a disk call may let any other event run.
 
 use super::compaction::DELETE_RETENTION_MS;
 use super::model::Commit;
@@ -122,7 +122,7 @@ pub struct Node {
     wanted: RefCell<Vec<VecDeque<Wanted>>>,
     pub txns: Txns,
     tick_at: Cell<Option<u64>>,
-    /// Partitions whose record in the checkpoint speaks of data.
+    /// Partitions whose record in the checkpoint says that they have data.
     listed: RefCell<Vec<usize>>,
 }
 
@@ -440,7 +440,7 @@ impl Node {
         }
     }
 
-    /// An answer of acks=all leaves: what it speaks of must be safe.
+    /// An acks=all response is sent, so the records that it acknowledges must be safe.
     pub fn check_ack(&self, w: &World, part: usize, ack: Ack, end: i64) {
         let Ack::Stored { base_offset } = ack else { return };
         let e = self.parts[part].ends();

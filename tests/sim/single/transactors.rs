@@ -44,7 +44,7 @@ pub struct Transactor {
     is_settled: bool,
 }
 
-/// What a client answers with the same request, some time later.
+/// Whether a client retries the same request after this error, some time later.
 fn is_passing(e: ErrorCode) -> bool {
     matches!(
         e,

@@ -1,7 +1,9 @@
-//! The transaction coordinator of the simulated broker: production's machine, with the simulator as its task.
+//! Runs the transaction coordinator of the simulated broker: production's machine, with the simulator as its task.
 //!
-//! Appends, markers and fresh producer ids come back as events of their own, late and in any order, as they do from
-//! production's tasks. Invariant: as in `node`, no `RefCell` stays borrowed over a call into the broker's code.
+//! Appends, markers and fresh producer ids come back as separate events, late and in any order, as they do from production's
+//! tasks.
+//!
+//! Invariant: as in `node`, no `RefCell` stays borrowed across a call into the broker's code.
 
 use super::node::{AckToken, CallInfo, FetchToken, Node};
 use super::options::{DATA, MILLI, OFFSETS, SECOND, TXNS};

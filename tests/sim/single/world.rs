@@ -1,9 +1,10 @@
-//! The loop of the simulation and the network between clients and broker.
+//! Runs the loop of the simulation and the network between clients and broker.
 //!
-//! Everything runs on one thread. The dir's thread of the broker is an event like any other, but each of its disk
-//! calls lets time pass and other events run, as they would beside a real thread; so a produce can fall into the
-//! middle of a sync, and a crash between any two calls. Invariant: nothing reads a clock, an address or a hash order,
-//! so a seed gives the same trace every time.
+//! Everything runs on one thread. A turn of the log dir's thread is an event like any other, but each of its disk calls lets time
+//! pass and other events run, as they would beside a real thread. So a produce can happen in the middle of a sync, and a crash
+//! between any two calls.
+//!
+//! Invariant: nothing reads a clock, an address or a hash order, so a seed gives the same trace every time.
 
 use super::clients::Client;
 use super::faults::Fault;
@@ -330,7 +331,7 @@ impl World {
         }
     }
 
-    /// Where a wrong rule let go of a lock: the dir's thread gets its turn, if it has none already.
+    /// Runs where a wrong rule released a lock. The dir's thread gets a turn, unless it is in one already.
     pub fn gap() {
         let w = world();
         if !w.is_turning.get() {

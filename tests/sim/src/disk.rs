@@ -59,9 +59,9 @@ pub enum Verdict {
 #[derive(Clone, Debug)]
 pub struct Fault {
     pub op: Op,
-    /// Part of the path; empty fits all.
+    /// A substring of the path. An empty one matches every path.
     pub path: String,
-    /// Fitting calls that still pass.
+    /// The number of matching calls that still succeed.
     pub skip: u32,
     pub times: u32,
     pub error: io::ErrorKind,

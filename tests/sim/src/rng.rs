@@ -73,7 +73,7 @@ impl Rng {
         }
     }
 
-    /// A generator of its own for a part, so that its use does not shift the others.
+    /// A separate generator for one part of a test, so that its draws do not shift those of the other parts.
     pub fn fork(&mut self) -> Rng {
         Rng::new(self.next())
     }

@@ -1,7 +1,10 @@
-//! Virtual time for a simulation: one heap of events, one source of chance, the trace and the first broken rule.
+//! Keeps a simulation's virtual time, in microseconds: one heap of events, one random generator, the trace and the first broken
+//! rule.
 //!
-//! Invariants: time never goes back; events of one moment come in the order in which they were planned; writing the
-//! log changes nothing, so a seed gives the same run with and without it. Times are microseconds.
+//! Invariants:
+//! - Time never goes back.
+//! - Events of the same moment run in the order in which they were scheduled.
+//! - Writing the log changes nothing, so a seed gives the same run with and without it.
 
 use crate::rng::Rng;
 use std::cell::{Cell, RefCell};
@@ -15,7 +18,7 @@ pub const MILLI: u64 = 1_000;
 /// Hundreds are usual, thousands come with a busy dir's thread.
 const EVENTS_PER_SECOND_MAX: u64 = 100_000;
 
-/// Events lie apart from the heap, so that it moves only numbers.
+/// Events are stored outside the heap, so that the heap moves only numbers.
 struct Planned<E> {
     /// Time in 64 bits, then the event's number and its slot in 32 each.
     heap: BinaryHeap<Reverse<u128>>,
@@ -160,7 +163,7 @@ impl<E: Debug> Timeline<E> {
         Some(event)
     }
 
-    /// Time must go on: so many events in one second are a circle of them.
+    /// Time must advance. This many events in one second mean that they trigger each other in a loop.
     fn count(&self, event: &E) {
         let now = self.now_us() / SECOND;
         let (second, n) = self.second.get();

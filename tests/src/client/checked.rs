@@ -1,8 +1,12 @@
-//! Calls with an outcome: for tests that kill brokers, and for whoever wants to know why something was refused.
+//! Makes calls that return their outcome, for tests that kill brokers or need to know why a request was refused.
 //!
-//! Invariants: answers are matched by correlation id and in order; a time-out or a lost connection is `Unknown`
-//! (the broker may or may not have done it) and never a failure; nothing is retried here. Topics go by name, so
-//! the versions in use are the newest that do.
+//! Invariants:
+//! - Responses are matched by correlation id and in order.
+//! - A timeout or a lost connection is `Unknown` and never a failure, because the broker may or may not have carried out the
+//!   request.
+//! - Nothing is retried here.
+//!
+//! Topics are addressed by name, so the calls use the newest versions that allow that.
 
 use super::{Client, Request, decode, encode, framed};
 use bytes::Bytes;
@@ -95,7 +99,7 @@ pub(super) struct Pipeline {
 }
 
 impl Client {
-    /// Answers that arrive once `is_void` is true are as good as none.
+    /// Responses that arrive once `is_void` is true are treated as lost.
     pub fn ignoring_answers_once(mut self, is_void: Arc<AtomicBool>) -> Client {
         self.pipeline.is_void = Some(is_void);
         self
@@ -439,8 +443,8 @@ impl Client {
         self.join(group, before, 6_000, all).map(|(me, _)| me)
     }
 
-    /// Joins and takes the assignment that the leader made. `assign` is asked if that is this member; it is given all
-    /// members. A member that is silent for `timeout_ms`, or does not join again within it, is out.
+    /// Joins and takes the assignment that the leader made. If this member is the leader, `assign` is called with all members. A
+    /// member that is silent for `timeout_ms`, or does not rejoin within it, is removed from the group.
     pub fn join(
         &mut self,
         group: &str,

@@ -22,9 +22,9 @@ use std::time::Duration;
 
 /// No answer takes so long unless the broker hangs, however busy the machine is.
 pub const PATIENCE: Duration = Duration::from_secs(120);
-/// Answers larger than this are a broken broker.
+/// A larger response means that the broker is broken.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
-/// Who asks one thing at a time needs no other.
+/// A caller with one request in flight at a time needs no other correlation id.
 const CORRELATION: i32 = 7;
 
 /// A whole request without its length, of any API that Kafka has.
@@ -190,7 +190,7 @@ impl Client {
         assert!(rest.is_empty(), "{why}: answered with {rest:?}");
     }
 
-    /// Whatever comes, until the end.
+    /// Reads whatever arrives until the connection ends.
     pub fn drain(&mut self) -> Vec<u8> {
         let mut rest = Vec::new();
         match self.read_to_end(&mut rest) {
@@ -201,7 +201,7 @@ impl Client {
         rest
     }
 
-    /// Whatever comes to a client that says no more.
+    /// Reads whatever arrives after the client has stopped sending.
     pub fn drain_after_end(&mut self) -> Vec<u8> {
         self.finish_sending();
         self.drain()

@@ -1,7 +1,9 @@
-//! A cluster of broker processes: started, killed, asked how it is, and compared.
+//! Starts, kills, queries and compares the broker processes of a cluster.
 //!
-//! Invariants: brokers have the ids 1, 2, 3 and so on. Each has a loopback address of its own, so that nobody else gets
-//! its ports while it is down, and a client with an old address never reaches another test's broker.
+//! Invariants:
+//! - Brokers have the ids 1, 2, 3 and so on.
+//! - Each broker has its own loopback address, so that nobody else gets its ports while it is down, and a client with an old
+//!   address never reaches another test's broker.
 
 use super::process::{Process, Spec, Starting};
 use super::proxy::Proxy;

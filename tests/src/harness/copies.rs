@@ -1,7 +1,8 @@
-//! The replicas of a partition as their files have them: they must be equal, batch by batch.
+//! Checks that the replicas of a partition are equal in their files, batch by batch. `cluster` calls it when nobody writes.
 //!
-//! Invariant: the files are read, not the brokers asked, because a follower serves only consumers of its rack. Each broker compacts
-//! at its own time, so only what none has compacted is compared. Called by `cluster` when nobody writes.
+//! Invariants:
+//! - It reads the files and does not ask the brokers, because a follower serves only consumers of its rack.
+//! - It compares only what no broker has compacted, because each broker compacts at its own time.
 
 use protocol::records::BatchHeader;
 use std::collections::BTreeSet;

@@ -1,6 +1,8 @@
-//! Brokers as real processes, alone and as a cluster: what `tests/crash` and `tests/cluster` share.
+//! Runs brokers as real processes, alone and as a cluster, for `tests/crash` and `tests/cluster`.
 //!
-//! Invariant: nothing here panics or waits without a bound; an error is a sentence for whoever reads the failed test.
+//! Invariants:
+//! - Nothing here panics or waits without a timeout.
+//! - An error is a sentence for whoever reads the failed test.
 
 pub mod cluster;
 pub mod copies;

@@ -1,7 +1,8 @@
-//! The broker as a process: started from its binary, killed without warning, its words kept in a file.
+//! Runs a broker as a process: starts it from its binary, kills it without warning, and keeps its output in a file.
 //!
-//! Invariants: no broker outlives the harness (`Drop`, and the kernel's parent-death signal where `setpriv` is
-//! there); `ready` has a bound and shows the log's end when it is missed.
+//! Invariants:
+//! - No broker outlives the harness, because of `Drop` and, where `setpriv` exists, the kernel's parent-death signal.
+//! - `ready` has a timeout, and shows the end of the log when that expires.
 
 use super::wait;
 use rustix::process::Signal;
@@ -118,7 +119,7 @@ pub fn has(program: &str) -> bool {
 pub struct Process {
     child: Child,
     log: PathBuf,
-    /// Length of the log file before this broker's first word.
+    /// The length of the log file before this broker wrote to it.
     said: u64,
 }
 
@@ -183,7 +184,7 @@ impl Process {
         kib.map(|n: u64| n << 10).ok_or_else(|| "the process has no VmHWM".into())
     }
 
-    /// What this broker said so far.
+    /// What this broker has logged so far.
     pub fn words(&self) -> String {
         let bytes = std::fs::read(&self.log).unwrap_or_default();
         String::from_utf8_lossy(bytes.get(self.said as usize..).unwrap_or_default()).into_owned()

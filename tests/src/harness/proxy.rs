@@ -1,8 +1,10 @@
-//! The network between brokers: a proxy before each peer port that cuts, delays and resets, by direction.
+//! Puts a proxy in front of each peer port, which cuts, delays and resets the traffic between brokers, by direction.
 //!
-//! Invariants: it does only what TCP can do. Bytes are never changed or dropped from the middle: a cut holds them, and the
-//! end of the connection too, and they arrive late when it is healed. A broker that dials is known by its advertised
-//! address in its first frame. Used by `cluster`.
+//! Invariants:
+//! - The proxy does only what TCP can do.
+//! - Bytes are never changed or dropped from the middle. A cut holds back both the bytes and the end of the connection, and they
+//!   arrive late when it is healed.
+//! - A broker that dials is identified by the advertised address in its first frame.
 
 use super::wait;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -33,7 +35,7 @@ struct State {
     troubles: BTreeMap<(i32, i32), Trouble>,
     /// Who dialled whom, and the sockets towards both.
     open: Vec<([i32; 2], Weak<[TcpStream; 2]>)>,
-    /// How often a trouble met something that was sent.
+    /// How often a trouble affected traffic.
     hits: u64,
     is_closed: bool,
 }
@@ -83,7 +85,7 @@ impl Proxy {
         }
     }
 
-    /// Ends all troubles. Gives how often they and resets met anything, because a fault that met nothing tested nothing.
+    /// Ends all troubles. Returns how often they and resets affected traffic, because a fault that affected none tested nothing.
     pub fn heal(&self) -> u64 {
         let mut state = self.0.state.lock();
         state.troubles.clear();

@@ -1,6 +1,6 @@
-//! A client of a cluster: it finds leaders and coordinators as Kafka's clients do, and follows them when they move.
+//! Finds the leaders and coordinators of a cluster as Kafka's clients do, and follows them when they move.
 //!
-//! Invariant: it keeps a route until a broker refuses or fails to answer, and believes whichever broker it asks for a new
+//! Invariant: the router keeps a route until a broker refuses or fails to answer, and believes whichever broker it asks for a new
 //! one. So it does talk to leaders that were replaced, as real clients do.
 
 use super::wait;
@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// A cluster that can go on does so within it, however busy the machine is.
+/// A cluster that can make progress does so within this time, however busy the machine is.
 pub const PATIENCE: Duration = Duration::from_secs(45);
 
 /// Whom a request is for.
@@ -37,7 +37,7 @@ pub struct Route {
     pub epoch: i32,
 }
 
-/// True for what Kafka's clients answer by looking for the right broker and asking again.
+/// True for errors after which Kafka's clients look for the right broker and retry.
 pub fn is_retriable(code: ErrorCode) -> bool {
     const CODES: &[ErrorCode] = &[
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -97,7 +97,7 @@ impl Router {
         self.routes.get(to).copied()
     }
 
-    /// Routes are asked of one broker for as long as its answers are of use.
+    /// The router asks the same broker for routes as long as its responses are useful.
     fn guide(&self) -> To {
         To::At(self.seeds[0])
     }

@@ -1,6 +1,6 @@
 //! The names of what can be wrong with a history, each with its rule.
 //!
-//! Names without a remark are those of Jepsen's Kafka workload. Used by every part of the judge.
+//! Names without a remark are those of Jepsen's Kafka workload.
 
 use super::{Key, Op, Step};
 

@@ -1,13 +1,13 @@
-//! Circles in a graph of operations: strongly connected parts, and a short way round each.
+//! Finds cycles in a graph of operations: the strongly connected components, and a short cycle in each.
 //!
-//! Invariant: no recursion, so that a history's length is no matter. Used by `transactions`.
+//! Invariant: nothing recurses, so a history may have any length.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// From -> to, between operations.
 pub type Graph = BTreeMap<usize, Vec<usize>>;
 
-/// A short circle of each strongly connected part, through one of the edges of `through`; none where it has no such edge.
+/// A short cycle in each strongly connected component, through an edge of `through`. A component without such an edge gives none.
 pub fn circles(graph: &Graph, through: &Graph) -> Vec<Vec<usize>> {
     let part = parts(graph);
     let mut done = BTreeSet::new();
@@ -41,7 +41,7 @@ fn way(graph: &Graph, from: usize, to: usize) -> Vec<usize> {
     way
 }
 
-/// The strongly connected part of each node, by Kosaraju's two passes.
+/// The strongly connected component of each node, by Kosaraju's two passes.
 fn parts(graph: &Graph) -> BTreeMap<usize, usize> {
     let mut back = Graph::new();
     for (from, to) in graph {

@@ -1,7 +1,6 @@
-//! Groups: who owns what, and how often a value is consumed.
+//! Checks groups: which member owns which partition, and how often a value is consumed.
 //!
-//! Invariant: offsets that are committed in a transaction make its reads count once; other polls may repeat. Called by
-//! `judge`.
+//! Invariant: offsets that are committed in a transaction make its reads count once. Other polls may repeat.
 
 use super::{Anomaly, History, Key, Kind, Name, Op, Outcome, Step, Verdict};
 use std::collections::BTreeMap;

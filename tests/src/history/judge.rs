@@ -1,7 +1,9 @@
-//! The judge: every anomaly of a history, by its name and with its evidence.
+//! Finds every anomaly of a history, and reports it with its name and evidence.
 //!
-//! Invariant: time and memory grow with the history's length (sorting aside); nothing is searched but circles. Called by
-//! the workload after each history, and by `crash --judge` for one that was kept.
+//! Invariant: apart from sorting, time and memory grow in proportion to the history's length, because the only search is for
+//! cycles.
+//!
+//! The workload calls it after each history, and `crash --judge` calls it for a history that was kept.
 
 use super::versions::Versions;
 use super::{Anomaly, History, Verdict, groups, lag, offsets, order, transactions};

@@ -1,8 +1,10 @@
-//! How stale a poll can be: how long had there been something when a poll got nothing?
+//! Measures how stale a poll can be: how long a record had been available when a poll returned nothing.
 //!
-//! Invariants: a partition that got nothing in an answer with other records does not count, since an answer has room for
-//! so much; an open transaction holds back what comes after it, so a lag is only wrong beyond what transactions and
-//! restarts can take together; while the harness kept the broker away, which takes long on a busy machine, no time passes. Called by `judge`.
+//! Invariants:
+//! - A partition that got nothing in a response with other records does not count, because a response has limited room.
+//! - A lag is an error only beyond what transactions and restarts can take together, because an open transaction holds back what
+//!   follows it.
+//! - Time in which the harness kept the broker down does not count, because that takes long on a busy machine.
 
 use super::versions::Versions;
 use super::{Anomaly, History, Key, Kind, Name, Op, Outcome, Step, Verdict};

@@ -1,8 +1,12 @@
-//! A history checker in the manner of Jepsen's Kafka workload: what clients did and saw, and the judge of it.
+//! Checks histories of what clients did and saw, in the manner of Jepsen's Kafka workload.
 //!
-//! Invariants: nothing here reads files, clocks or random numbers, and the same history gives the same findings in the
-//! same order. A value is sent once, so it names its record. An operation of unknown outcome (`Info`) is the last
-//! of its process. The workload (`tests/crash/history`) writes histories; docs/internals/histories.md lists what `judge` finds.
+//! Invariants:
+//! - Nothing here reads files, clocks or random numbers.
+//! - The same history gives the same findings in the same order.
+//! - A value is sent once, so it identifies its record.
+//! - An operation of unknown outcome (`Info`) is the last of its process.
+//!
+//! The workload (`tests/crash/history`) writes histories. docs/internals/histories.md lists what `judge` finds.
 
 mod anomaly;
 mod cycles;

@@ -1,7 +1,7 @@
-//! Offsets that the broker told, of partitions and of groups: they never go back, and none is made up.
+//! Checks that the offsets that the broker reported, of partitions and of groups, never go back and are never made up.
 //!
-//! Invariant: two answers are compared only if the one had come before the other was asked for, by whatever client; then
-//! real time orders them. Called by `judge`.
+//! Invariant: two responses are compared only if one had arrived before the other was requested, by any client, because real time
+//! then orders them.
 
 use super::{Anomaly, End, History, Key, Kind, Name, Op, Outcome, Step};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ impl Seen {
     }
 }
 
-/// Each of `later` that is below one of `known` which had been told before the question; with the highest such.
+/// Each offset of `later` that is below an offset of `known` reported before its request, paired with the highest such offset.
 fn below(known: &[Seen], later: &[Seen]) -> Vec<(Seen, Seen)> {
     let (mut known, mut later) = (known.to_vec(), later.to_vec());
     known.sort_by_key(|s| (s.ended, s.op));
@@ -118,7 +118,7 @@ fn judge_group(group: u32, key: Key, g: &Group, out: &mut Vec<Anomaly>) {
     }
 }
 
-/// Transactions that nobody ends: after the heal the last word on both ends must be the same.
+/// Finds transactions that nobody ends. After the heal, the last reported values of both ends must be equal.
 fn judge_stuck(history: &History, out: &mut Vec<Anomaly>) {
     let healed = history.ops.iter().position(|op| op.kind == Kind::Heal).unwrap_or(history.ops.len());
     let mut last: BTreeMap<(Key, End), (i64, usize)> = BTreeMap::new();

@@ -1,8 +1,9 @@
-//! The order in which a process got what it read: forwards, and nothing left out.
+//! Checks that each process read its records in ascending order and skipped none.
 //!
-//! Invariants: what a read left out although it was asked for is the broker's fault in every mode. Where a process went
-//! on from another position than it had come to, that is bad if it chooses its partitions itself, and what a rebalance
-//! does if its group chooses. Called by `judge`.
+//! Invariants:
+//! - If a read skips a record that was requested, that is the broker's fault in every mode.
+//! - If a process continues from another position than it had reached, that is an error when it chooses its own partitions, and
+//!   the normal effect of a rebalance when its group chooses them.
 
 use super::versions::Versions;
 use super::{Anomaly, History, Key, Kind, Name, Op, Record, Step, Verdict};

@@ -1,8 +1,12 @@
-//! What an answer, or none, says about whether something happened.
+//! Decides what a response, or the lack of one, says about whether a request took effect.
 //!
-//! Invariant: `Fail` means that it certainly did not and never will. Whatever the broker may have done before the answer
-//! went wrong is `Info`; a code that is not listed is `Info`, too. The lists follow Apache Kafka's code, not only this
-//! broker's. Codes have their names in `protocol`, which is all that the checker takes from outside of std.
+//! Invariants:
+//! - `Fail` means that the request certainly did not take effect and never will.
+//! - Whatever the broker may have done before the response went wrong is `Info`.
+//! - An error code that is not listed is `Info`, too.
+//!
+//! The lists follow Apache Kafka's code, not only this broker's. The names of the codes come from `protocol`, and are all that
+//! the checker uses outside of std.
 
 use protocol::ErrorCode;
 
@@ -28,8 +32,8 @@ pub enum Asked {
     Abort,
 }
 
-/// Refused by Produce before the append. Not here, since they also come after it: NOT_LEADER_OR_FOLLOWER,
-/// UNKNOWN_TOPIC_OR_PARTITION and KAFKA_STORAGE_ERROR end the wait for acks when the partition moves, goes or breaks.
+/// Errors that Produce returns only before the append. NOT_LEADER_OR_FOLLOWER, UNKNOWN_TOPIC_OR_PARTITION and KAFKA_STORAGE_ERROR
+/// are not listed, because they also end the wait for acks when the partition moves, is deleted or fails.
 const PRODUCE: &[ErrorCode] = &[
     ErrorCode::CORRUPT_MESSAGE,
     ErrorCode::MESSAGE_TOO_LARGE,
@@ -67,8 +71,8 @@ const ADD: &[ErrorCode] = &[
     ErrorCode::CONCURRENT_TRANSACTIONS,
 ];
 
-/// Refused by a group's coordinator before the append. Not here, since failed appends are told as these:
-/// COORDINATOR_NOT_AVAILABLE (also for a time-out) and NOT_COORDINATOR.
+/// Errors that a group's coordinator returns only before the append. COORDINATOR_NOT_AVAILABLE (also for a timeout) and
+/// NOT_COORDINATOR are not listed, because failed appends are reported as these.
 const OFFSETS: &[ErrorCode] = &[
     ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     ErrorCode::OFFSET_METADATA_TOO_LARGE,
@@ -106,7 +110,7 @@ impl Outcome {
         Outcome::ALL.iter().find(|(o, _)| *o == self).map_or("?", |(_, n)| n)
     }
 
-    /// What one request came to; `None` is a time-out or a lost connection.
+    /// The outcome of one request; `None` is a timeout or a lost connection.
     pub fn of(asked: Asked, answer: Option<ErrorCode>) -> Outcome {
         match answer {
             None => Outcome::Info,
@@ -118,7 +122,7 @@ impl Outcome {
         }
     }
 
-    /// What the same request, sent several times, came to: a refusal says nothing about the tries before it.
+    /// The outcome of a request that was sent several times. A refusal says nothing about the tries before it.
     pub fn of_tries(tries: impl IntoIterator<Item = Outcome>) -> Outcome {
         let mut all = Outcome::Fail;
         for one in tries {
@@ -131,8 +135,8 @@ impl Outcome {
         all
     }
 
-    /// What a transaction came to whose producer asked for a commit with this outcome; `None` is not at all. Then it can
-    /// never be committed, whatever became of the abort: the next producer of its id has a higher epoch.
+    /// The outcome of a transaction, given that of its commit request. `None` means that no commit was requested. The transaction
+    /// can then never commit, whatever became of the abort, because the next producer of its id has a higher epoch.
     pub fn of_txn(commit: Option<Outcome>) -> Outcome {
         commit.unwrap_or(Outcome::Fail)
     }

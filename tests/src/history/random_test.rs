@@ -181,7 +181,7 @@ fn each_read(history: &mut History, mut f: impl FnMut(&mut Vec<Record>)) {
     }
 }
 
-/// Some acknowledged value that is not a log's first, of which an answer of 0 would say nothing.
+/// An acknowledged value that is not the first of its log, because an offset of 0 in the response would say nothing.
 fn some_value(history: &History, rng: &mut Rng) -> u64 {
     let acked = history.ops.iter().filter(|op| op.outcome == Outcome::Ok);
     let all: Vec<u64> = acked.flat_map(Op::sends).filter(|s| s.2 != Some(0)).map(|s| s.1).collect();

@@ -1,8 +1,8 @@
-//! Operations as a whole: nothing of a failed one is read, all of a committed one can be, and they read each other in
-//! one direction.
+//! Checks operations as a whole: nothing of a failed one is read, all of a committed one can be read, and operations read from
+//! each other in one direction only.
 //!
-//! Invariant: transactions that only write around each other are Kafka's way (each partition orders them anew), so only
-//! a circle of reads alone is bad. Called by `judge`.
+//! Invariant: only a cycle of reads alone is an error. Kafka allows transactions that only interleave their writes, because each
+//! partition orders them independently.
 
 use super::cycles::{Graph, circles};
 use super::versions::Versions;

@@ -1,8 +1,10 @@
-//! The version order: what each partition's log holds, as far as anybody can know.
+//! Builds the version order: what each partition's log holds, as far as any client can know. `judge` builds it for its other
+//! parts.
 //!
-//! Invariants: a fact is an offset that a reader got, or that the answer to a send told which certainly happened (it was
-//! acknowledged, or something of its operation was read). Without its gaps a log is a dense list, so that all further
-//! judging is index arithmetic. Made by `judge`, asked by its other parts.
+//! Invariants:
+//! - A fact is an offset that a reader got, or that was returned for a send that certainly happened (the send was acknowledged,
+//!   or something of its operation was read).
+//! - A log is kept as a dense list without its gaps, so that all further checks are index arithmetic.
 
 use super::{Anomaly, History, Key, Kind, Name, Outcome, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
@@ -121,7 +123,7 @@ impl Versions {
         facts
     }
 
-    /// Offsets that answers to sends told: they become facts, if they can be. Here is seen who is there twice.
+    /// Turns the offsets that were returned for sends into facts, where possible. Duplicates are detected here.
     fn take_answers(&mut self, history: &History, facts: &mut Vec<Fact>, out: &mut Vec<Anomaly>) {
         for (value, w) in &mut self.writes {
             let mut places: Vec<(i64, usize)> = w.read.into_iter().chain(w.again).collect();

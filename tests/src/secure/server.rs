@@ -1,6 +1,8 @@
-//! A broker's process with a listener of each kind, on loopback and in a temporary folder.
+//! Runs a broker process with a listener of each kind, on loopback and in a temporary folder.
 //!
-//! Invariant: a panic of the broker fails the test, and a failed test shows the end of the broker's log.
+//! Invariants:
+//! - A panic of the broker fails the test.
+//! - A failed test shows the end of the broker's log.
 
 use super::{Authority, Identity, SCRAM_512, password_of};
 use crate::client::Client;

@@ -1,7 +1,8 @@
-//! A store that speaks as much of S3 as the lake needs, on a port of this machine, and remembers who asked for what.
+//! Mocks as much of S3 as the lake needs, on a local port, and records who requested what.
 //!
-//! Invariants: it answers what the script says first, then as S3 would; objects are known by the path of their request,
-//! so that a name that was written in another way is another object.
+//! Invariants:
+//! - The mock gives the scripted responses first, and then answers as S3 would.
+//! - An object is identified by the path of its request, so a name that is spelled another way is another object.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{BufRead, BufReader, Read, Write};

@@ -1,7 +1,8 @@
-//! Files on their way into a package: a tree in memory, written as a tar ball (POSIX ustar).
+//! Collects the files of a package as a tree in memory, and writes it as a tarball (POSIX ustar).
 //!
-//! Invariants: the same tree gives the same bytes on any machine and by any user; folders come before what is in them. Called by
-//! the writers of packages.
+//! Invariants:
+//! - The same tree gives the same bytes on any machine and for any user.
+//! - A folder comes before its contents.
 
 use std::collections::BTreeMap;
 

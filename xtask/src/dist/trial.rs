@@ -1,7 +1,7 @@
 //! `xtask dist --try`: installs and runs the packages as their users would.
 //!
-//! Each trial has mounts, processes and a network of its own, all of which end with it: nothing is installed on this machine,
-//! and the ports are nobody else's. Called by `dist`.
+//! Each trial has its own mounts, processes and network, all of which end with it. So nothing is installed on this machine, and
+//! no other program shares the ports.
 
 use crate::process::{check, has, root};
 use std::path::{Path, PathBuf};

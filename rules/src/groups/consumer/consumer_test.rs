@@ -1,5 +1,5 @@
-//! Tests of consumer groups: joins, rebalances that take one step at a time, lost answers, fencing, patterns, static members, members of
-//! the classic protocol, and random histories in which no partition ever has two owners.
+//! Tests of consumer groups: joins, rebalances that take one step at a time, lost answers, fencing, patterns, static members,
+//! members of the classic protocol, and random histories in which no partition ever has two owners.
 
 use super::heartbeat::{LEAVES, LEAVES_FOR_NOW};
 use super::*;
@@ -796,7 +796,8 @@ fn a_classic_member_has_the_session_that_it_asked_for() {
     assert_eq!(r.g.len(), 1);
 }
 
-/// Mistakes: `upgrade` that forgets what members have; `can_upgrade` without the policy. Only the client suite with a JVM would see the first.
+/// Mistakes: `upgrade` that forgets what members have; `can_upgrade` without the policy. Only the client suite with a JVM would
+/// see the first.
 #[test]
 fn members_of_a_classic_group_keep_what_they_have_when_it_changes_its_protocol() {
     use crate::groups::classic::{Group, Persist, PersistedMember};
