@@ -14,7 +14,7 @@ from . import data
 REPORT_EVERY = 1000
 
 
-class Pace:
+class RateLimit:
     """Holds a producer to a rate, so that all three are still busy when something happens to the broker."""
 
     def __init__(self, rate):
@@ -40,7 +40,7 @@ class Acks:
 def confluent(bootstrap, topic, options):
     from confluent_kafka import Producer
 
-    acks, pace = Acks(), Pace(options["rate"])
+    acks, limit = Acks(), RateLimit(options["rate"])
 
     def delivered(error, _message):
         if error:
@@ -66,7 +66,8 @@ def confluent(bootstrap, topic, options):
             except BufferError:
                 p.poll(0.1)
         p.poll(0)
-        time.sleep(pace.wait_seconds())
+        if pause := limit.wait_seconds():
+            time.sleep(pause)
     left = p.flush(120)
     assert left == 0, f"{left} records were not acknowledged"
     return acks.count
@@ -75,7 +76,7 @@ def confluent(bootstrap, topic, options):
 def kafka_python(bootstrap, topic, options):
     from kafka import KafkaProducer
 
-    acks, pace = Acks(), Pace(options["rate"])
+    acks, limit = Acks(), RateLimit(options["rate"])
     failed = []
     p = KafkaProducer(
         bootstrap_servers=bootstrap,
@@ -87,7 +88,8 @@ def kafka_python(bootstrap, topic, options):
     for _, key, value in data.share("kafka-python", options["sample"]):
         sent = p.send(topic, key=key, value=value, headers=[("producer", b"kafka-python")])
         sent.add_callback(lambda _: acks.one()).add_errback(failed.append)
-        time.sleep(pace.wait_seconds())
+        if pause := limit.wait_seconds():
+            time.sleep(pause)
         assert not failed, failed[0]
     p.flush(120)
     p.close()
@@ -99,7 +101,7 @@ def aiokafka(bootstrap, topic, options):
     from aiokafka import AIOKafkaProducer
 
     async def run():
-        acks, pace = Acks(), Pace(options["rate"])
+        acks, limit = Acks(), RateLimit(options["rate"])
         waiting = set()
 
         def done(future):
@@ -119,7 +121,7 @@ def aiokafka(bootstrap, topic, options):
             future = await p.send(topic, key=key, value=value, headers=[("producer", b"aiokafka")])
             waiting.add(future)
             future.add_done_callback(done)
-            if pause := pace.wait_seconds():
+            if pause := limit.wait_seconds():
                 await asyncio.sleep(pause)
         await asyncio.gather(*waiting)
         await p.stop()
