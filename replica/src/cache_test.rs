@@ -3,8 +3,9 @@
 use crate::rig_test::Cluster;
 use bytes::Bytes;
 use protocol::records::{BatchBuilder, Codec, NewRecord};
+use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
-use storage::dir::{CHECKPOINT_BYTES, CheckpointTimer};
+use storage::dir::{BACKLOG_BYTES, CHECKPOINT_BYTES, CheckpointTimer};
 use storage::disk::direct::Buffer;
 use storage::disk::{Steps, write_all_at};
 use storage::{Disk, DiskFile, LogConfig, RealDisk};
@@ -96,4 +97,21 @@ fn only_a_burst_of_cached_writes_defers_the_checkpoint() {
         };
         assert_eq!([is_written_at(0), is_written_at(1)], [!write_caching, true]);
     }
+}
+
+#[test]
+fn no_blocks_are_reserved_until_a_backlog_is_synced() {
+    let c = Cluster::of(1);
+    c.reconfigure(1, |config| config.log = LogConfig::default());
+    let dir = &c.nodes[&1].dirs()[0];
+    let reserves_ahead = || {
+        c.produce(1, &large());
+        dir.step(&mut CheckpointTimer::default(), &|| Duration::ZERO, dir.queue.take());
+        let files = std::fs::read_dir(dir.folder(&crate::rig_test::ID)).unwrap();
+        files.map(|f| f.unwrap().metadata().unwrap()).any(|m| m.blocks() * 512 > m.len() + (1 << 20))
+    };
+    dir.note_cached(BACKLOG_BYTES);
+    assert!(!reserves_ahead());
+    dir.checkpoint().unwrap();
+    assert!(reserves_ahead());
 }

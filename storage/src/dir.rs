@@ -15,7 +15,7 @@ mod threads;
 mod timer;
 
 pub use health::{Health, Signs, Trouble};
-pub use timer::{CHECKPOINT_BYTES, CheckpointTimer};
+pub use timer::{BACKLOG_BYTES, CHECKPOINT_BYTES, CheckpointTimer};
 
 use crate::checkpoint::{Checkpoints, LogCheckpoint};
 use crate::disk::{Disk, RealDisk, read_file, replace_file};
@@ -180,6 +180,8 @@ pub struct LogDir<D: Disk> {
     appended: AtomicU64,
     /// Those of them that nobody will sync before the checkpoint (`write.caching`).
     cached: AtomicU64,
+    /// The cached bytes that the running checkpoint syncs.
+    syncing: AtomicU64,
     /// Held from capturing checkpoint records until they are written, so that an older record never follows a newer one.
     capturing: Mutex<()>,
     failed: AtomicBool,
@@ -218,6 +220,7 @@ impl<D: Disk> LogDir<D> {
             placed: AtomicUsize::new(0),
             appended: AtomicU64::new(0),
             cached: AtomicU64::new(0),
+            syncing: AtomicU64::new(0),
             capturing: Mutex::new(()),
             failed: AtomicBool::new(false),
             on_failure: Box::new(on_failure),
@@ -291,6 +294,11 @@ impl<D: Disk> LogDir<D> {
     /// Told of an append that is not synced, before `note_appended`.
     pub fn note_cached(&self, bytes: u64) {
         self.cached.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// True while so many cached bytes wait for the disk that any other request to it may wait for seconds.
+    pub fn is_backlogged(&self) -> bool {
+        self.cached.load(Ordering::Relaxed) + self.syncing.load(Ordering::Relaxed) >= BACKLOG_BYTES
     }
 
     /// Told of every append, so that a checkpoint comes after so many bytes.
@@ -382,11 +390,13 @@ impl<D: Disk> LogDir<D> {
         // Wait for other checkpoints, because their logs look clean before they are synced.
         let _one_at_a_time = self.capturing.lock();
         self.appended.store(0, Ordering::Relaxed);
-        self.cached.store(0, Ordering::Relaxed);
+        self.syncing.store(self.cached.swap(0, Ordering::Relaxed), Ordering::Relaxed);
         let file = self.journal.lock().release_begins();
         let all: Vec<Target> = self.logs.lock().values().cloned().collect();
         let dirty: Vec<Target> = all.into_iter().filter(|t| t.dirty_bytes() > 0).collect();
-        self.capture_logs(&dirty)?;
+        let captured = self.capture_logs(&dirty);
+        self.syncing.store(0, Ordering::Relaxed);
+        captured?;
         if let Some(file) = file {
             self.journal.lock().release(file);
         }

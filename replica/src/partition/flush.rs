@@ -39,7 +39,7 @@ impl<D: Disk, W: Wake> FlushTarget for Partition<D, W> {
                 plan.map(|p| p.with_producers(|| s.machine.producers.encode(&Aborted::default())))
             };
             let Some(plan) = plan else { return Ok(()) };
-            let done = plan.run();
+            let done = plan.with_backlog(self.dir.is_backlogged()).run();
             let (result, unready) = {
                 let mut s = self.state.lock();
                 let s = &mut *s;

@@ -13,6 +13,8 @@ use std::time::Duration;
 pub const CHECKPOINT_BYTES: u64 = 64 << 20;
 /// The same in a burst. It bounds what the start after a crash has to read.
 pub(super) const DEFERRED_BYTES_MAX: u64 = 4 << 30;
+/// From this many unsynced bytes on, the kernel or a checkpoint may fill the disk's queue with them.
+pub const BACKLOG_BYTES: u64 = 1 << 30;
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 /// A burst lasts as long as each `BURST_STEP` brings `BURST_BYTES` of cached writes, which is 128 MiB a second.
 const BURST_STEP: Duration = Duration::from_millis(250);

@@ -37,6 +37,7 @@ pub struct Upkeep<D: Disk> {
     /// The active segment is to be closed when this ends: the next file is opened for it here.
     roll: bool,
     reserve: Option<(Arc<Segment<D>>, u64, u64)>,
+    skips_reserve: bool,
 }
 
 /// What an upkeep achieved.
@@ -82,6 +83,7 @@ impl<D: Disk> Log<D> {
             make_next,
             roll,
             reserve,
+            skips_reserve: false,
         };
         let idle = up.make_active.is_none()
             && up.name.is_none()
@@ -178,6 +180,11 @@ impl<D: Disk> Upkeep<D> {
         self
     }
 
+    /// Reserves no blocks if the disk `is_backlogged`, because `fallocate` may have to read from it, and appends wait meanwhile.
+    pub fn with_backlog(self, is_backlogged: bool) -> Upkeep<D> {
+        Upkeep { skips_reserve: is_backlogged, ..self }
+    }
+
     /// Does the work. On error the plan comes back so that nothing is forgotten.
     pub fn run(self) -> Result<UpkeepDone<D>, Box<(LogError, Upkeep<D>)>> {
         match self.try_run() {
@@ -233,7 +240,9 @@ impl<D: Disk> Upkeep<D> {
         }
         if let Some((segment, from, to)) = &self.reserve {
             // Blocks ahead only make appends cheaper: a full disk shows at the append that needs them.
-            if let Err(e) = segment.file()?.allocate(*from, to - from) {
+            if !self.skips_reserve
+                && let Err(e) = segment.file()?.allocate(*from, to - from)
+            {
                 tracing::debug!("no blocks reserved ahead in {}: {e}", self.dir.display());
             }
             done.reserved = Some((segment.clone(), *to));
