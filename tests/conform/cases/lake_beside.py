@@ -23,7 +23,7 @@ import urllib.request
 from functools import partial
 from pathlib import Path
 
-from confluent_kafka import Producer
+from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from . import engines, figures
@@ -108,13 +108,18 @@ class Sink(Side):
         self.port, self.rest = free_port(), free_port()
         self.logs = (self.folder / "peers.log").open("ab")
         self.kafka = self.run(PEERS / "kafka" / "start", self.port, self.folder / "kafka")
-        wait_for("Kafka", lambda: AdminClient({"bootstrap.servers": self.bootstrap, "log_level": 0}).list_topics(timeout=5), 120)
+        wait_for("Kafka", self.answers, 120)
         create(self.bootstrap, "control-iceberg")
         self.worker = None
         self.connectors = []
         self.start()
 
     bootstrap = property(lambda self: f"127.0.0.1:{self.port}")
+
+    def answers(self):
+        with contextlib.suppress(KafkaException):
+            return AdminClient({"bootstrap.servers": self.bootstrap, "log_level": 0}).list_topics(timeout=5)
+        return None
 
     def run(self, *command):
         env = {**os.environ, "CONTROLLER_PORT": str(free_port())}
