@@ -1,5 +1,5 @@
 //! `xtask gen`: writes the messages of protocol/src/message from the facts in protocol/schema, and the pages of docs/reference
-//! from the broker's tables. `--check` compares.
+//! from the broker's tables and from benches/results. `--check` compares.
 
 use crate::conform::broker;
 use crate::process::{self, root};
@@ -28,6 +28,8 @@ fn rustfmt(text: &str) -> Result<String, String> {
 
 /// The pages of docs/reference, as `lipno reference` names them.
 const PAGES: [&str; 5] = ["configs", "metrics", "apis", "cli", "http"];
+/// The pages whose tables are made from benches/results.
+const WITH_FIGURES: [&str; 2] = ["README.md", "docs/reference/performance.md"];
 
 /// Writes what is generated, or with `check` compares it with what is committed.
 pub fn run(check: bool) -> Result<(), String> {
@@ -64,6 +66,13 @@ fn pages(check: bool) -> Result<Vec<String>, String> {
         let name = format!("{page}.md");
         if is_stale(&dir.join(&name), &wanted, check)? {
             stale.push(format!("docs/reference/{name}"));
+        }
+    }
+    let load = process::target().join("debug/load");
+    for page in WITH_FIGURES {
+        let wanted = process::output(&load.to_string_lossy(), &["page", "--file", page])?;
+        if is_stale(&root().join(page), &wanted, check)? {
+            stale.push(page.to_string());
         }
     }
     Ok(stale)
