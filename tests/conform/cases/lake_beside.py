@@ -117,9 +117,10 @@ class Sink(Side):
     bootstrap = property(lambda self: f"127.0.0.1:{self.port}")
 
     def answers(self):
-        with contextlib.suppress(KafkaException):
+        try:
             return AdminClient({"bootstrap.servers": self.bootstrap, "log_level": 0}).list_topics(timeout=5)
-        return None
+        except KafkaException:
+            return None
 
     def run(self, *command):
         env = {**os.environ, "CONTROLLER_PORT": str(free_port())}
