@@ -66,6 +66,9 @@ WARNINGS = _Warnings()
 OF_THE_MACHINE = [
     # kafka-python measures how long its own event loop was held up; on a machine with few cores it often is.
     r"blocking the event loop",
+    # librdkafka closes its bootstrap connection when the first metadata comes. If it was slow to ask there for a producer id, it
+    # gives up its own request and asks again.
+    r"GETPID .*/bootstrap: Local: Broker handle destroyed",
 ]
 
 
