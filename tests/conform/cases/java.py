@@ -16,6 +16,8 @@ QUIET = [
     r"groupId=restart\] .*(could not be established|disconnected|Connection to node)",
     # A case unregisters a broker that does not exist, and one that a topic still needs.
     r"Unregister broker request for broker ID \d+ failed: (there is no broker|topic .* would remain)",
+    # Members close one after the other, so one may be given the partitions of another just as it closes itself.
+    r"Reconciliation failed\.\n.*PartitionsAssignedEvent could not be completed before the consumer closed",
 ]
 
 
@@ -35,9 +37,8 @@ def java_command(java, jars, classes):
 
 
 def complaints(log, quiet):
-    """The lines of a JVM's log that speak of trouble, but for those that these patterns have."""
-    lines = Path(log).read_text(errors="replace").splitlines()
-    bad = [line for line in lines if re.search(r" (WARN|ERROR|FATAL) ", line)]
+    """The lines of a JVM's log that speak of trouble, each with its exception, but for those that these patterns have."""
+    bad = re.findall(r"(?m)^.* (?:WARN|ERROR|FATAL) .*(?:\n(?:java|org)\.\S+Exception.*)?", Path(log).read_text(errors="replace"))
     return [line for line in bad if not any(re.search(q, line) for q in quiet)]
 
 
