@@ -17,6 +17,8 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from confluent_kafka.admin import AdminClient
+
 from . import figures, hosts, records
 from .broker import wait_for
 from .case import Context, case
@@ -266,6 +268,13 @@ def under_load(context: Context, binary: str, work: Path) -> Iterator[tuple[Host
         assert not any("panicked" in line for broker in c.brokers for line in broker.complaints())
 
 
+def has_preferred_leaders(c: Hosts, topic: str) -> bool:
+    """Whether they lead, and every broker knows it."""
+    partitions = AdminClient({"bootstrap.servers": c.bootstrap}).list_topics(topic, timeout=30).topics[topic].partitions
+    known = {tuple(b["leaders"] for b in c.status(broker)["brokers"]) for broker in c.brokers}
+    return all(p.leader == p.replicas[0] for p in partitions.values()) and len(known) == 1
+
+
 def run(context: Context, names: list[str]) -> None:
     hosts.enter()
     with under_load(context, context.binary, context.work) as (c, probes):
@@ -273,6 +282,8 @@ def run(context: Context, names: list[str]) -> None:
             context.note(f"{name}: {listed(suffer(c, name, probes))}")
         for probe in probes:
             probe.stop()
+        # A table's owner changes with its leaders, and that ends a rebuild.
+        wait_for("the preferred leaders", lambda: has_preferred_leaders(c, "java"))
         first = c.brokers[0]
         wait_for("complete tables", lambda: not any(t["lag_offsets"] for t in first.lake_command("status")["tables"]))
         for topic in TOPICS:
