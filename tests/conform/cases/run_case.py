@@ -1,5 +1,6 @@
 """Runs one case: `python -m cases.run_case MODULE NAME FOLDER`. The result goes to FOLDER/result.json."""
 
+import faulthandler
 import importlib
 import json
 import os
@@ -25,7 +26,10 @@ def main(module, name, folder):
     try:
         # Only this module, because importing all client libraries takes a second of processor time.
         importlib.import_module(module)
-        case.CASES[name].run(context)
+        c = case.CASES[name]
+        # A case that hangs is killed at its limit, so its output must say before where it is.
+        faulthandler.dump_traceback_later((c.full_limit if context.full else c.limit) * 0.95)
+        c.run(context)
         unexpected = context.unexpected_warnings()
         if unexpected:
             error = "the client warned:\n" + "\n".join(unexpected[:20])
