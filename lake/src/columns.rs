@@ -7,14 +7,17 @@
 
 use crate::{Lake, record};
 use lipno_broker::broker::Broker;
-use metadata::{Command, LakeRole, LakeTable, NewLakeColumn, Outcome, Refusal};
+use metadata::{
+    COLUMN_ID_FIRST, Command, LakeDetails, LakeRole, LakeTable, NewLakeColumn, Outcome, Refusal, TYPES_LEVEL,
+};
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tiering::LakeError::{self, Refused, Retry};
+use tiering::LakeError::{self, Conflict, Refused, Retry};
 use tiering::columns::{
-    Column, ColumnSource, Columns, Kind, NewColumn, Observed, Passed, Role, Tally, widened,
+    Change, Column, ColumnSource, Columns, Format, Kind, Mark, Nesting, Observed, Passed, Reading, Role,
+    Sorts, Tally, Unit, widened,
 };
 use tiering::iceberg::manifest::DataFile;
 use tiering::read;
@@ -55,19 +58,26 @@ impl Tallies {
     }
 }
 
-/// The typed columns that the record of a table has, retired ones included.
+/// The typed columns that the record of a table has, retired ones included. The metadata level ensures that all names are known.
 pub fn of_table(t: &LakeTable) -> Columns {
-    let mut paths = BTreeSet::new();
-    let one = |c: &metadata::LakeColumn| {
-        let is_first = paths.insert(c.path.clone());
-        Some(Column {
+    let (mut paths, mut all) = (BTreeSet::new(), Vec::<Column>::new());
+    for c in &t.columns {
+        let Some(kind) = Kind::from_name(&c.kind) else {
+            tracing::error!("lake: column {} of table {} has the unknown type {}", c.name, t.table, c.kind);
+            continue;
+        };
+        let (d, is_first) = (&c.details, paths.insert(&c.path));
+        let parent = d.parent.and_then(|id| all.iter().rfind(|p| p.id == id)).zip(c.path.last());
+        all.push(Column {
             id: c.id,
+            parent: d.parent,
             name: c.name.clone(),
-            path: c.path.clone(),
-            kind: Kind::from_name(&c.kind)?,
+            path: parent.map_or_else(|| c.path.clone(), |(parent, key)| parent.path_of(key)),
+            kind,
             role: match c.role {
                 Some(LakeRole::Plain) => Role::Plain,
                 Some(LakeRole::Text) => Role::Text,
+                Some(LakeRole::List) => Role::List,
                 None if is_first => Role::Plain,
                 Some(LakeRole::Extra) | None => Role::Extra,
             },
@@ -76,26 +86,66 @@ pub fn of_table(t: &LakeTable) -> Columns {
             is_late: c.late,
             is_open: c.open,
             is_retired: c.retired,
-            is_asked: false,
-        })
-    };
-    Columns::new(t.columns.iter().filter_map(one).collect())
+            reading: Reading {
+                unit: Unit::from_name(&d.unit),
+                is_guess: d.guessed,
+                mark: Mark::from_name(&d.mark),
+            },
+            sorts: Sorts(d.sorts),
+            nesting: Nesting::from_name(&d.nesting),
+            ..Column::default()
+        });
+    }
+    Columns::new(all)
 }
 
-fn new_column(c: NewColumn) -> NewLakeColumn {
+fn new_column(c: &Column) -> NewLakeColumn {
     let role = match c.role {
         Role::Plain => LakeRole::Plain,
         Role::Text => LakeRole::Text,
         Role::Extra => LakeRole::Extra,
+        Role::List => LakeRole::List,
     };
     NewLakeColumn {
-        name: c.name,
-        path: c.path,
-        kind: c.kind.name().to_string(),
+        name: c.name.clone(),
+        path: if c.parent.is_some() { c.path.last().cloned().into_iter().collect() } else { c.path.clone() },
+        kind: c.kind.to_string(),
         role: Some(role),
         after: c.after,
         takes_name: c.takes_name,
         late: c.is_late,
+        details: LakeDetails {
+            parent: c.parent,
+            unit: c.reading.unit.map_or("", Unit::name).into(),
+            guessed: c.reading.is_guess,
+            mark: c.reading.mark.map_or("", Mark::name).into(),
+            nesting: c.nesting.map_or("", Nesting::name).into(),
+            sorts: c.sorts.0,
+        },
+    }
+}
+
+/// The topic's current format, as far as all brokers support it.
+pub fn format_of(broker: &Broker, topic: TopicId) -> Arc<Format> {
+    let format = broker.topics.by_id(topic).map(|t| t.config.load().lake_format.clone()).unwrap_or_default();
+    if broker.metadata.image().supports(TYPES_LEVEL) { format } else { Arc::new(format.held_back()) }
+}
+
+/// Raises the metadata level if files in this format need it.
+pub async fn upgrade_for(broker: &Broker, format: &Format) -> Result<(), LakeError> {
+    if format.is_held_back { Ok(()) } else { upgrade(broker).await }
+}
+
+/// Raises the metadata level before a file or a column needs it.
+async fn upgrade(broker: &Broker) -> Result<(), LakeError> {
+    if broker.metadata.image().level >= TYPES_LEVEL {
+        return Ok(());
+    }
+    match broker.metadata.propose(Command::RaiseLevel { level: TYPES_LEVEL }).await {
+        // An older broker has just joined, so the next attempt gets another format.
+        Ok(Outcome::Refused(e)) => Err(Conflict(e.to_string())),
+        Ok(_) => Ok(()),
+        Err(e) => Err(Retry(e.to_string())),
     }
 }
 
@@ -112,6 +162,11 @@ pub async fn files(broker: &Broker, store: &Store, topic: TopicId) -> Result<Vec
 
 /// Whether a double represents every integer in this column exactly.
 async fn is_exact(broker: &Broker, store: &Store, topic: TopicId, id: i32) -> Result<bool, LakeError> {
+    // Columns in lists and maps have no bounds. If one has larger integers, its fill finds them and adds a text column.
+    let all = broker.metadata.image().lake.get(&topic).map(|t| of_table(t)).unwrap_or_default();
+    if all.by_id(id).is_some_and(|c| all.upwards(c).any(|c| matches!(c.kind, Kind::List | Kind::Map))) {
+        return Ok(true);
+    }
     let files = files(broker, store, topic).await?;
     let bound = |b: Option<&Vec<u8>>| b.and_then(|b| b.first_chunk()).map(|b| i64::from_le_bytes(*b));
     Ok(files.iter().filter(|f| f.value_counts.contains_key(&id)).all(|f| {
@@ -127,14 +182,27 @@ async fn add(
     broker: &Broker,
     topic: TopicId,
     have: usize,
-    new: Vec<NewColumn>,
+    change: Change,
     passed: &Passed,
-    left_out: Vec<i32>,
 ) -> Result<(), LakeError> {
-    let names: Vec<String> = new.iter().map(|c| c.name.clone()).collect();
-    let columns = new.into_iter().map(new_column).collect();
-    let passed = passed.words().to_vec();
-    let add = Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed: true };
+    let image = broker.metadata.image();
+    let table = image.lake.get(&topic).ok_or_else(|| Refused(Refusal::UnknownTopic.to_string()))?;
+    if table.columns.len() != have {
+        return Ok(());
+    }
+    // The command is refused unless the table has exactly these columns, so the ids of the new ones are known.
+    let first = table.columns.last().map_or(COLUMN_ID_FIRST, |c| c.id + 1);
+    let all = of_table(table).with(&change.new, first);
+    let new = || all.list().iter().filter(|c| c.id >= first);
+    if new().any(Column::is_new) || !change.sorts.is_empty() {
+        upgrade(broker).await?;
+    }
+    let names: Vec<String> =
+        new().filter(|c| c.parent.is_none_or(|id| id < first)).map(|c| all.full_name(c)).collect();
+    let (columns, passed, left_out) =
+        (new().map(new_column).collect(), passed.words().to_vec(), change.left_out);
+    let sorts = change.sorts.iter().map(|s| (s.id, s.from.0, s.to.0)).collect();
+    let add = Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed: true, sorts };
     match broker.metadata.propose(add).await {
         // Another writer was faster; the caller reads that writer's columns.
         Ok(Outcome::Refused(Refusal::LakeColumns { .. } | Refusal::LakePassed)) => Ok(()),
@@ -157,13 +225,14 @@ pub async fn widen(
     topic: TopicId,
     unfit: &Observed,
 ) -> Result<bool, LakeError> {
-    if unfit.seen.is_empty() {
+    if unfit.seen.is_empty() && unfit.taken.is_empty() {
         return Ok(false);
     }
     for _ in 0..TRIES {
         let image = broker.metadata.image();
         let Some(table) = image.lake.get(&topic) else { return Ok(false) };
-        let all = of_table(table);
+        let format = format_of(broker, topic);
+        let all = format.marked(&of_table(table));
         let is_met = |c: &&Column| c.kind == Kind::Long && unfit.seen.iter().any(|s| s.path == c.path);
         let mut exact = BTreeSet::new();
         for c in all.living().filter(is_met) {
@@ -171,12 +240,19 @@ pub async fn widen(
                 exact.insert(c.id);
             }
         }
-        let new = widened(&all, unfit, |id| exact.contains(&id));
-        if new.is_empty() {
+        // Without inference only the readings of named columns change.
+        let named = Observed { taken: unfit.taken.clone(), ..Observed::default() };
+        let unfit = if format.infers() { unfit } else { &named };
+        let found = widened(&all, unfit, format.options(&all), |id| exact.contains(&id));
+        let (had, mut passed) = (Passed::of(&table.passed), Passed::of(&table.passed));
+        found.passed.iter().for_each(|path| passed.add(path));
+        let change = Change { new: found.new, left_out: found.left_out, sorts: found.sorts };
+        let has_new = !change.new.is_empty();
+        if !has_new && change.left_out.is_empty() && change.sorts.is_empty() && had.covers(&passed) {
             return Ok(false);
         }
-        add(broker, topic, all.len(), new, &Passed::of(&table.passed), Vec::new()).await?;
-        if broker.metadata.image().lake.get(&topic).is_some_and(|t| t.columns.len() > all.len()) {
+        add(broker, topic, all.len(), change, &passed).await?;
+        if has_new && broker.metadata.image().lake.get(&topic).is_some_and(|t| t.columns.len() > all.len()) {
             return Ok(true);
         }
     }
@@ -216,12 +292,15 @@ impl ColumnSource for TableColumns {
     async fn add(
         &self,
         have: usize,
-        new: Vec<NewColumn>,
+        change: Change,
         passed: &Passed,
-        left_out: Vec<i32>,
     ) -> Result<(Columns, Passed), LakeError> {
-        add(&self.broker, self.topic, have, new, passed, left_out).await?;
+        add(&self.broker, self.topic, have, change, passed).await?;
         Ok(self.columns())
+    }
+
+    async fn upgrade(&self) -> Result<(), LakeError> {
+        upgrade(&self.broker).await
     }
 
     fn crowded(&self, keys: usize) {

@@ -164,6 +164,9 @@ pub enum Command {
         /// values for them. Older releases do not set it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         knows_passed: bool,
+        /// Of some columns: the id, the `sorts` that it must have, and those that it gets.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        sorts: Vec<(i32, u64, u64)>,
     },
     /// Changes users, ACLs, or whether ACLs are on. Check `machine::may_secure` before proposing it.
     Secure(SecurityChange),
@@ -281,6 +284,8 @@ pub struct NewLakeColumn {
     pub takes_name: bool,
     #[serde(default)]
     pub late: bool,
+    #[serde(default, skip_serializing_if = "crate::image::is_default")]
+    pub details: crate::image::LakeDetails,
 }
 
 fn shown(offset: &Option<i64>) -> String {

@@ -17,5 +17,6 @@ mod sums;
 pub use command::*;
 pub use image::*;
 pub use lake::shared::{LakeSharing, SharedLake, WriterTerm};
+pub use lake::tables::COLUMN_ID_FIRST;
 pub use latencies::Latencies;
 pub use security::{Acl, AclSettings, AclWish, CLUSTER_NAME, Kind, Op, Security, SecurityChange};

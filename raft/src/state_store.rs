@@ -8,7 +8,7 @@
 use crate::folder::Folder;
 use crate::types::{Entry, LogId, NodeId, SnapshotMeta, StorageError, StoredMembership, TypeConfig, end_of};
 use metadata::command::Outcome;
-use metadata::image::{CLOSING_LEVEL, Image, MOVES_LEVEL, SECURITY_LEVEL};
+use metadata::image::{CLOSING_LEVEL, Image, MOVES_LEVEL, SECURITY_LEVEL, TYPES_LEVEL};
 use metadata::machine;
 use metadata::security::NOTICE;
 use openraft::storage::{RaftStateMachine, Snapshot};
@@ -26,6 +26,8 @@ const FILE_MAX: u64 = 1 << 30;
 const MOVES_NOTICE: &str =
     "this folder is of a cluster whose replicas move (metadata level 3): use a newer release of Lipno";
 const CLOSING_NOTICE: &str = "in this folder deleted topics can wait for their tables (metadata level 4): use a newer release of Lipno";
+const TYPES_NOTICE: &str =
+    "in this folder tables can have decimals and lists (metadata level 5): use a newer release of Lipno";
 
 #[derive(Serialize, Deserialize)]
 pub struct Stored<I = Image> {
@@ -48,7 +50,8 @@ fn seal(stored: &Stored) -> io::Result<Vec<u8>> {
     let mut json = Vec::new();
     if stored.image.level >= SECURITY_LEVEL {
         let notice = match stored.image.level {
-            CLOSING_LEVEL.. => CLOSING_NOTICE,
+            TYPES_LEVEL.. => TYPES_NOTICE,
+            CLOSING_LEVEL => CLOSING_NOTICE,
             MOVES_LEVEL => MOVES_NOTICE,
             _ => NOTICE,
         };
@@ -65,9 +68,9 @@ fn unseal<I: DeserializeOwned>(bytes: &[u8]) -> io::Result<Stored<I>> {
     if crc32c::crc32c(json) != u32::from_be_bytes(*crc) {
         return Err(io::Error::other("the snapshot fails its CRC"));
     }
-    let notices =
-        [serde_json::to_vec(NOTICE)?, serde_json::to_vec(MOVES_NOTICE)?, serde_json::to_vec(CLOSING_NOTICE)?];
-    Ok(serde_json::from_slice(notices.iter().find_map(|n| json.strip_prefix(n.as_slice())).unwrap_or(json))?)
+    let after = |notice: &str| json.strip_prefix(b"\"")?.strip_prefix(notice.as_bytes())?.strip_prefix(b"\"");
+    let object = [NOTICE, MOVES_NOTICE, CLOSING_NOTICE, TYPES_NOTICE].into_iter().find_map(after);
+    Ok(serde_json::from_slice(object.unwrap_or(json))?)
 }
 
 fn error(e: io::Error) -> StorageError {

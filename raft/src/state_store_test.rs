@@ -30,6 +30,7 @@ fn column(id: i32, role: LakeRole) -> LakeColumn {
         late: true,
         open: true,
         retired: true,
+        details: metadata::LakeDetails::default(),
     }
 }
 

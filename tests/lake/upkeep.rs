@@ -483,8 +483,10 @@ fn the_table_of_a_deleted_topic_keeps_its_columns_as_they_are() {
         after: Some(100),
         takes_name: true,
         late: false,
+        ..NewLakeColumn::default()
     };
     let add = Command::AddLakeColumns {
+        sorts: Vec::new(),
         topic,
         have: 1,
         columns: vec![column],

@@ -1,7 +1,7 @@
 //! Measures the conversion of log to Parquet: `cargo run --release -p lipno-tiering --example convert [MB]
-//! [raw|typed|raw+typed] [none|gzip|snappy|lz4|zstd]`.
+//! [raw|typed|raw+typed] [none|gzip|snappy|lz4|zstd] [FILE]`.
 //!
-//! Makes batches of JSON like flights (about 1,000 records of 300 bytes each), converts them on one
+//! Makes batches of JSON like flights (about 1,000 records of 300 bytes each), or of the lines of FILE, converts them on one
 //! thread, and prints megabytes of log per second of CPU time, and how much smaller the files are.
 
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition, Uuid};
@@ -54,6 +54,8 @@ fn flight(seed: u64) -> (String, String) {
 
 /// Batches until their keys and values have `bytes`, as the log's reader gives them; the next offset; and those bytes.
 fn log(bytes: usize, codec: Codec) -> Result<(Vec<(i64, Chunk)>, i64, usize), Box<dyn std::error::Error>> {
+    let lines = std::env::args().nth(4).map(std::fs::read_to_string).transpose()?.unwrap_or_default();
+    let mut lines = lines.lines().cycle().map(|line| (String::new(), line.to_string()));
     let (mut chunks, mut next, mut total) = (Vec::new(), 0i64, 0);
     while total < bytes {
         let base = next;
@@ -61,7 +63,7 @@ fn log(bytes: usize, codec: Codec) -> Result<(Vec<(i64, Chunk)>, i64, usize), Bo
         while chunk.len() < 1 << 20 {
             let mut b = BatchBuilder::new(codec).placed(next, 0);
             for i in 0..1_000 {
-                let (key, value) = flight((next + i) as u64);
+                let (key, value) = lines.next().unwrap_or_else(|| flight((next + i) as u64));
                 let record = NewRecord {
                     timestamp: 1_773_100_799_000 + (next + i) / 20,
                     key: Some(key.as_bytes()),

@@ -6,14 +6,17 @@
 //!
 //! Written by the conversion, kept by merges, read by `verify` and by the code that adds columns to a file.
 
-use crate::columns::{Column, Columns, CsvFormat, Decoder, HeaderError, ValueFormat};
+use crate::columns::{Column, Columns, CsvFormat, Decoder, Format, HeaderError, ValueFormat};
 use parquet::basic::ConvertedType;
 use parquet::file::metadata::ParquetMetaData;
 use std::collections::BTreeSet;
 
 /// Footer key: the version of the rules by which values go into columns. A file without it follows format version 1.
 const RULES: &str = "lipno.value.rules";
-const TODAY: &str = "3";
+const TODAY: &str = "4";
+const INEXACT: &str = "3";
+/// In a file of earlier rules: comma-separated ids of the columns that were added by today's.
+const LATER: &str = "lipno.columns.later";
 /// Comma-separated ids of the columns that were filled by the rules before version 3.
 const EARLIER: &str = "lipno.columns.earlier";
 /// `json` or `csv`. The `CSV_` keys go with the latter.
@@ -21,6 +24,8 @@ const FORMAT: &str = "lipno.value.format";
 const CSV_HEADER: &str = "lipno.csv.header";
 const CSV_DELIMITER: &str = "lipno.csv.delimiter";
 const CSV_DECIMAL: &str = "lipno.csv.decimal";
+const CSV_QUOTE: &str = "lipno.csv.quote";
+const CSV_NULL: &str = "lipno.csv.null";
 /// Comma-separated ids of the columns that cast values to a type the user named; `DERIVED` lists `Provenance::derived`.
 const ASKED: &str = "lipno.columns.asked";
 const DERIVED: &str = "lipno.columns.derived";
@@ -38,6 +43,9 @@ pub struct Provenance {
     /// Columns filled by the rules before version 3: a time with escapes is not a time, any number in a string counts from 1970,
     /// and a double takes only 64-bit integers that it holds exactly.
     pub earlier: BTreeSet<i32>,
+    /// By the rules before version 4, apart from the columns in `later`: values may be null or rounded without a reason.
+    pub is_inexact: bool,
+    later: BTreeSet<i32>,
 }
 
 /// The file's typed columns for which the rules before version 3 differ. Only these are marked, so that other files still merge
@@ -51,10 +59,12 @@ fn ruled(file: &ParquetMetaData, asked: &BTreeSet<i32>) -> BTreeSet<i32> {
 
 impl Provenance {
     /// Describes rows that are decoded in this format into these columns.
-    pub fn by(format: &ValueFormat, columns: &Columns) -> Provenance {
+    pub fn by(format: &Format, columns: &Columns) -> Provenance {
         let asked = columns.list().iter().filter(|c| c.is_asked).map(|c| c.id).collect();
         Provenance {
-            format: Some(format.clone()),
+            format: Some(format.value.clone()),
+            is_inexact: format.is_held_back,
+            later: BTreeSet::new(),
             asked,
             derived: BTreeSet::new(),
             is_old: false,
@@ -73,26 +83,43 @@ impl Provenance {
             (Some("csv"), Some(header)) => {
                 // Format version 1 defaults to a comma.
                 let delimiter = one(CSV_DELIMITER).or(is_old.then_some(','));
-                Some(ValueFormat::Csv(CsvFormat { header, delimiter, decimal: one(CSV_DECIMAL) }))
+                let [quote, null] = [CSV_QUOTE, CSV_NULL].map(|key| pair(key).unwrap_or_default());
+                Some(ValueFormat::Csv(CsvFormat {
+                    header,
+                    delimiter,
+                    decimal: one(CSV_DECIMAL),
+                    quote,
+                    null,
+                }))
             }
             (Some(_), _) => Some(ValueFormat::Json),
         };
         let ids = |key| pair(key).unwrap_or_default().split(',').filter_map(|id| id.parse().ok()).collect();
         let asked: BTreeSet<i32> = ids(ASKED);
-        let is_said = pair(EARLIER).is_some() || pair(RULES).as_deref() == Some(TODAY);
+        let is_inexact = pair(RULES).as_deref() != Some(TODAY);
+        let is_said = pair(EARLIER).is_some() || !is_inexact || pair(RULES).as_deref() == Some(INEXACT);
         let earlier = if is_said { ids(EARLIER) } else { ruled(file, &asked) };
-        Provenance { format, asked, derived: ids(DERIVED), is_old, earlier }
+        Provenance { format, asked, derived: ids(DERIVED), is_old, earlier, is_inexact, later: ids(LATER) }
     }
 
     /// Whether `key` is one of the footer keys that `pairs` writes.
     pub fn has_key(key: &str) -> bool {
-        [RULES, FORMAT, CSV_HEADER, CSV_DELIMITER, CSV_DECIMAL, ASKED, DERIVED, EARLIER].contains(&key)
+        [RULES, FORMAT, ASKED, DERIVED, EARLIER, LATER].contains(&key) || key.starts_with("lipno.csv.")
     }
 
     /// Notes added columns. `format` applies if the file's values were not decoded before.
-    pub fn add(&mut self, columns: &[Column], format: &ValueFormat) {
-        self.asked.extend(columns.iter().filter(|c| c.is_asked).map(|c| c.id));
-        self.format.get_or_insert_with(|| format.clone());
+    pub fn add(&mut self, columns: &[Column], format: &Format) {
+        if self.format.is_none() {
+            *self = Provenance::by(format, &Columns::default());
+        }
+        for c in columns {
+            // A container keeps its id when it is written again.
+            for (ids, is_in) in
+                [(&mut self.asked, c.is_asked), (&mut self.later, self.is_inexact && !c.is_inexact)]
+            {
+                let _ = if is_in { ids.insert(c.id) } else { ids.remove(&c.id) };
+            }
+        }
     }
 
     /// The footer's key-value pairs.
@@ -100,7 +127,7 @@ impl Provenance {
         let mut out = Vec::new();
         let Some(format) = &self.format else { return out };
         if !self.is_old {
-            out.push((RULES, TODAY.to_string()));
+            out.push((RULES, if self.is_inexact { INEXACT } else { TODAY }.to_string()));
         }
         match format {
             ValueFormat::Auto | ValueFormat::Json => out.push((FORMAT, "json".to_string())),
@@ -110,9 +137,12 @@ impl Provenance {
                 let delimiter = csv.delimiter.filter(|_| !self.is_old);
                 out.extend(delimiter.map(|d| (CSV_DELIMITER, d.to_string())));
                 out.extend(csv.decimal.map(|d| (CSV_DECIMAL, d.to_string())));
+                let set = [(CSV_QUOTE, &csv.quote), (CSV_NULL, &csv.null)].into_iter();
+                out.extend(set.filter(|(_, text)| !text.is_empty()).map(|(key, text)| (key, text.clone())));
             }
         }
-        let lists = [(ASKED, &self.asked), (DERIVED, &self.derived), (EARLIER, &self.earlier)];
+        let lists =
+            [(ASKED, &self.asked), (DERIVED, &self.derived), (EARLIER, &self.earlier), (LATER, &self.later)];
         // A footer without `RULES` needs `EARLIER` even if it is empty, because `of` would otherwise derive the list.
         for (key, ids) in
             lists.into_iter().filter(|(key, ids)| !ids.is_empty() || (self.is_old && *key == EARLIER))
@@ -124,7 +154,10 @@ impl Provenance {
 
     /// The file's columns as they were filled.
     pub fn columns(&self, columns: impl Iterator<Item = Column>) -> Columns {
-        let one = |c: Column| Column { is_asked: self.asked.contains(&c.id), is_retired: false, ..c };
+        let one = |c: Column| {
+            let is_inexact = self.is_inexact && !self.later.contains(&c.id);
+            Column { is_asked: self.asked.contains(&c.id), is_inexact, is_retired: false, ..c }
+        };
         Columns::new(columns.map(one).collect())
     }
 
@@ -135,6 +168,6 @@ impl Provenance {
             ValueFormat::Csv(format) => Decoder::csv(columns, rest, format),
             ValueFormat::Auto | ValueFormat::Json => Ok(Decoder::json(columns, rest)),
         };
-        Some(decoder.map(|d| d.with_earlier(&self.earlier)))
+        Some(decoder.map(|d| d.with_earlier(&self.earlier).inexact(self.is_inexact)))
     }
 }

@@ -168,6 +168,8 @@ fn lake_format<'a>(text: impl Fn(&str) -> &'a str) -> Format {
                 header: text("lake.csv.header").to_string(),
                 delimiter: delimiter(text("lake.csv.delimiter")),
                 decimal: text("lake.csv.decimal").chars().next(),
+                quote: text("lake.csv.quote").to_string(),
+                null: text("lake.csv.null").to_string(),
             }),
             "json" => ValueFormat::Json,
             _ => ValueFormat::Auto,
@@ -181,5 +183,7 @@ fn lake_format<'a>(text: impl Fn(&str) -> &'a str) -> Format {
         dates: text("lake.infer.dates").eq_ignore_ascii_case("true"),
         pinned: columns::parse_explicit(text("lake.columns")).ok(),
         columns_max: text("lake.columns.max").parse().unwrap_or(columns::COLUMNS_USUAL),
+        nesting: columns::Nesting::from_name(text("lake.nesting")),
+        is_held_back: false,
     }
 }

@@ -13,6 +13,7 @@
 use super::merge::{Change, MergeJob, named};
 use crate::cluster::questions::Question;
 use crate::cluster::role;
+use crate::columns::format_of;
 use crate::{Lake, columns, record};
 use lipno_broker::broker::Broker;
 use lipno_broker::peer::ask::{self, SOON};
@@ -44,11 +45,6 @@ const TRIES: usize = 8;
 /// The table's columns that a file lacks.
 pub fn lacking(all: &Columns, f: &DataFile) -> Vec<Column> {
     all.lacking(|id| f.value_counts.contains_key(&id)).into_iter().cloned().collect()
-}
-
-/// The topic's current format, which says how its values become columns.
-pub fn format_of(broker: &Broker, topic: TopicId) -> Arc<Format> {
-    broker.topics.by_id(topic).map(|t| t.config.load().lake_format.clone()).unwrap_or_default()
 }
 
 /// Like `lacking`, but only the columns that the topic's format fills.
@@ -169,7 +165,7 @@ pub async fn repair(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> R
     }
     let new = overdue(&all, |id| exact.contains(&id));
     if !new.is_empty() {
-        source.add(all.len(), new, &passed, Vec::new()).await?;
+        source.add(all.len(), new.into(), &passed).await?;
     }
     Ok(())
 }
@@ -219,6 +215,7 @@ async fn run(t: &MergeJob<'_>) -> Result<usize, LakeError> {
             is_first || bytes <= COMMIT_BYTES
         });
         let some: Vec<Named> = some.collect();
+        columns::upgrade_for(t.broker, &format).await?;
         let (mut change, mut unfit) = (Change::default(), Observed::default());
         for file in &some {
             match filled(t, &table.location, file, &all, &format).await {
@@ -241,7 +238,7 @@ async fn run(t: &MergeJob<'_>) -> Result<usize, LakeError> {
             }
         }
         // If older values do not fit, add a wider column and fill again, so that no reader sees a column without them.
-        if format.infers() && columns::widen(t.broker, &t.store, t.topic, &unfit).await? {
+        if columns::widen(t.broker, &t.store, t.topic, &unfit).await? {
             continue;
         }
         let n = change.add.len();
@@ -272,7 +269,7 @@ async fn filled(
 ) -> Result<(DataFile, Observed), FillError> {
     let random = u32::from_be_bytes(*t.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
     let path = FileName { random, ..*name }.path(location);
-    let wanted = Wanted { table: all, lacking: to_fill(format, all, file), format: &format.value };
+    let wanted = Wanted { table: all, lacking: to_fill(format, all, file), format };
     fill(file, &path, &wanted, &t.store, &t.attempts, t.stop).await
 }
 
@@ -296,9 +293,10 @@ pub async fn complete(
         let name = store.path_of(&file.path).and_then(|path| FileName::parse(&path));
         match name.filter(|_| !lacks.is_empty()) {
             Some(name) => {
+                columns::upgrade_for(broker, &format).await?;
                 let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
                 let path = FileName { random, ..name }.path(&table.location);
-                let wanted = Wanted { table: &all, lacking: lacks, format: &format.value };
+                let wanted = Wanted { table: &all, lacking: lacks, format: &format };
                 let done = fill(&file, &path, &wanted, store, attempts, &StopFlag::default()).await;
                 let (done, more) = done.map_err(|e| Retry(e.to_string()))?;
                 unfit.add(more);
@@ -307,7 +305,7 @@ pub async fn complete(
             None => out.push(file),
         }
     }
-    if format.infers() && columns::widen(broker, store, topic, &unfit).await? {
+    if columns::widen(broker, store, topic, &unfit).await? {
         return Err(Conflict(WIDER.into()));
     }
     Ok(out)

@@ -186,7 +186,7 @@ async fn begin<'a, P: FnMut(Progress)>(
     let table = table.ok_or_else(|| Refused(format!("topic {} has no table yet", topic.name)))?;
     let (term, logs) = (role::term(broker), logs::all(broker, lake, topic).await?.into());
     let store = lake.store_of(&image, tiering::layout::namespace(&table.location)).await?;
-    let format = topic.config.load().lake_format.clone();
+    let format = columns::format_of(broker, topic.id);
     let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
     let start = Command::StartLakeRebuild {
         topic: topic.id,
@@ -292,7 +292,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         }
         role::unread(&self.broker.metadata.image(), self.topic.id).map(Retry).map_or(Ok(()), Err)?;
         // With different formats, new rows and the rebuild would keep renaming each other's columns.
-        match self.topic.config.load().lake_format == self.format {
+        match columns::format_of(self.broker, self.topic.id) == self.format {
             true => Ok(()),
             false => Err(Stop::Anew(CHANGED)),
         }

@@ -8,7 +8,7 @@
 
 use super::Rebuilt;
 use crate::Lake;
-use crate::columns::{TableColumns, files};
+use crate::columns::{TableColumns, files, format_of};
 use crate::maintain::widen;
 use crate::verify::Progress;
 use bytes::Bytes;
@@ -40,11 +40,11 @@ pub async fn rebuild(
 ) -> Result<Rebuilt, LakeError> {
     crate::cluster::role::unread(&broker.metadata.image(), topic.id).map(Retry).map_or(Ok(()), Err)?;
     let table = TableColumns { broker: broker.clone(), lake: lake.clone(), topic: topic.id };
-    let format = widen::format_of(broker, topic.id);
+    let format = format_of(broker, topic.id);
     // If the table cannot be read, the rebuild says why.
     let paths = outdated(&table, &format).await.unwrap_or_default();
     let done = super::rewrite(broker, lake, topic, stop, &is_stopped, progress).await?;
-    let is_same = || widen::format_of(broker, topic.id) == format;
+    let is_same = || format_of(broker, topic.id) == format;
     if !paths.is_empty() && done.kept == 0 && is_same() {
         let is_stopped = || stop.is_set() || is_stopped() || !is_same();
         retype(&table, &format, &paths, is_stopped).await.map_err(|e| {
@@ -105,7 +105,7 @@ async fn retype(
             widen::before_rows(&table.broker, &table.lake, table.topic).await?;
             return Ok(());
         }
-        let (now, _) = table.add(all.len(), new, &passed, Vec::new()).await?;
+        let (now, _) = table.add(all.len(), new.into(), &passed).await?;
         // Retype each path only once, because rows that came meanwhile may need a wider type than these values.
         seen.seen.retain(|s| now.list().iter().skip(all.len()).all(|c| c.path != s.path));
     }

@@ -6,6 +6,7 @@
 //!
 //! Called by the HTTP API.
 
+pub mod doubts;
 pub(crate) mod failures;
 pub(crate) mod lags;
 pub(crate) mod lost;
@@ -24,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError::{self, Retry};
-use tiering::columns::{COLUMNS_MAX, Column, Columns, Format, Kind, Role, ValueFormat};
+use tiering::columns::{COLUMNS_MAX, Column, Columns, Format, Kind, Nesting, Role, ValueFormat};
 use tiering::iceberg::metadata::TableMetadata;
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -56,6 +57,8 @@ pub struct Status {
     pub columns_max: usize,
     /// Columns that lack some values of their path, each with an explanation.
     pub columns_incomplete: BTreeMap<String, String>,
+    /// Guesses, and columns that look wrong.
+    pub columns_doubtful: Vec<doubts::Doubtful>,
     /// The most keys in one batch since the start that got no column because of the column limit; 0 once there is room.
     pub keys_without_column: usize,
     /// A setting that has no effect, and why.
@@ -92,7 +95,8 @@ pub struct Overview {
 
 /// Whether more columns may be added to a table automatically.
 fn has_room(columns: &Columns, columns_max: usize) -> bool {
-    columns.living().filter(|c| !c.path.is_empty()).count() < columns_max.min(COLUMNS_MAX)
+    columns.outer().filter(|c| !c.path.is_empty() && c.role != Role::List).count()
+        < columns_max.min(COLUMNS_MAX)
 }
 
 /// How many keys got no column because of the column limit, if the table is still at that limit.
@@ -106,6 +110,9 @@ pub fn crowded(lake: &Lake, t: &TopicEntry, columns: &Columns) -> usize {
 const UNVERIFIED: &str =
     "the cluster was recovered, so unused files stay until lipno lake verify has passed for this topic";
 
+const HELD_BACK: &str = "some of its types or configs need metadata level 5 and have no effect yet: upgrade all brokers, and \
+                         remove level.max";
+
 fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     let mut s = Status { topic_id: id.to_string(), mode: "off", ..Status::default() };
     let table = image.lake.get(&id);
@@ -113,7 +120,7 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     if let Some(t) = table {
         s.table.clone_from(&t.table);
         s.location.clone_from(&t.location);
-        (s.version, s.columns) = (t.version, columns.living().count());
+        (s.version, s.columns) = (t.version, columns.outer().count());
         s.columns_incomplete = incomplete(&columns);
         s.gaps = t.gaps.values().map(Vec::len).sum();
     }
@@ -129,7 +136,18 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     }
     let format = entry.config.load().lake_format.clone();
     s.columns_max = format.columns_max;
-    s.warning = table.filter(|t| t.is_unverified).map(|_| UNVERIFIED).or_else(|| warning(&format, &columns));
+    let is_held_back = || {
+        let usable = Format {
+            nesting: format.nesting.filter(|n| *n == Nesting::Flat),
+            is_held_back: false,
+            ..format.held_back()
+        };
+        (usable != *format).then_some(HELD_BACK)
+    };
+    s.warning = table.filter(|t| t.is_unverified).map(|_| UNVERIFIED);
+    s.warning = s.warning.or_else(|| is_held_back().filter(|_| !image.supports(metadata::TYPES_LEVEL)));
+    s.warning = s.warning.or_else(|| warning(&format, &columns));
+    s.columns_doubtful = doubts::of(&entry.name, &format, &columns);
     s.topic = Some(entry.name.to_string()).filter(|_| !entry.is_closed);
     s.partitions = entry.count() as usize;
     if entry.config.load().lake_mode == LakeMode::Copy {
@@ -162,7 +180,7 @@ pub fn incomplete(columns: &Columns) -> BTreeMap<String, String> {
     columns
         .living()
         .filter(is_one)
-        .filter_map(|c| Some((c.name.clone(), notes.get(&c.id)?.clone())))
+        .filter_map(|c| Some((columns.full_name(c), notes.get(&c.id)?.clone())))
         .collect()
 }
 

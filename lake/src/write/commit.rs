@@ -18,10 +18,11 @@ use protocol::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
-use tiering::columns::{ALL, Column, Columns};
+use tiering::columns::{ALL, Columns};
 use tiering::iceberg::commit::{Addition, Base, Object, Prepared, append, to_merge};
 use tiering::iceberg::manifest::{self, DataFile, Entry, Status};
 use tiering::iceberg::metadata::TableMetadata;
+use tiering::iceberg::schema::ids_in;
 use tiering::import::committed_files;
 use tiering::machine::commit::{Answer, CommitMachine, Piece, Record};
 use tiering::store::Store;
@@ -309,7 +310,7 @@ pub async fn write(w: Write) -> Result<Stored, LakeError> {
     let all = columns::of_table(table);
     let mut full = settled(&w.store, &base, &all, &w.removed, &files).await?;
     // These columns stay open, because future rows will lack them.
-    let left_out = widen::format_of(&w.broker, w.topic).leaves_out(&all);
+    let left_out = columns::format_of(&w.broker, w.topic).leaves_out(&all);
     full.retain(|id| !left_out.contains(id));
     let settled = all.in_turn(&full);
     let mut offsets = table.offsets.clone();
@@ -349,10 +350,8 @@ pub async fn write(w: Write) -> Result<Stored, LakeError> {
 
 /// The columns in the table's schema. A column that some files lack is included only if it was before, or with `shows_open`.
 fn shown(all: &Columns, before: &TableMetadata, shows_open: bool) -> Columns {
-    let fields = before.current_schema().and_then(|s| s["fields"].as_array());
-    let had = |id: i32| fields.is_some_and(|f| f.iter().any(|f| f["id"] == id));
-    let one = |c: &&Column| !c.is_open || shows_open || had(c.id);
-    Columns::new(all.living().filter(one).cloned().collect())
+    let had: BTreeSet<i64> = before.current_schema().map(ids_in).into_iter().flatten().collect();
+    all.only(|c| !c.is_retired && (!c.is_open || shows_open || had.contains(&c.id.into())))
 }
 
 /// The columns that no file lacks once `removed` are gone and `added` are there.

@@ -234,9 +234,8 @@ async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> 
 }
 
 fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Shaper<AnyColumns> {
-    let format = broker.topics.by_id(topic).map(|t| t.config.load().lake_format.clone());
     let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
-    Shaper::new(format.unwrap_or_default(), AnyColumns::new(source))
+    Shaper::new(crate::columns::format_of(broker, topic), AnyColumns::new(source))
 }
 
 /// Converts one range.

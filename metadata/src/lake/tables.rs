@@ -141,7 +141,7 @@ pub(crate) fn commit(
 }
 
 /// Ids of typed columns count from here; those below are the frozen columns'.
-const COLUMN_ID_FIRST: i32 = 100;
+pub const COLUMN_ID_FIRST: i32 = 100;
 /// The most gaps kept per partition; further ones widen the last.
 const GAPS_MAX: usize = 1_000;
 
@@ -229,7 +229,7 @@ pub(crate) fn add_columns(
     have: usize,
     columns: &[NewLakeColumn],
     (passed, knows_passed): (&[u64], bool),
-    left_out: &[i32],
+    (left_out, sorts): (&[i32], &[(i32, u64, u64)]),
 ) -> Result<Outcome, Refusal> {
     let table = image.lake.get(&topic).ok_or(Refusal::UnknownTopic)?;
     if table.columns.len() != have {
@@ -241,13 +241,18 @@ pub(crate) fn add_columns(
         return Err(Refusal::LakePassed);
     }
     let mut table = (**table).clone();
+    for (id, from, to) in sorts {
+        // Another writer has seen further sorts, which may need another type together with these.
+        let column = table.columns.iter_mut().find(|c| c.id == *id && c.details.sorts == *from);
+        column.ok_or(Refusal::LakePassed)?.details.sorts = *to;
+    }
     let left = table.columns.iter_mut().filter(|c| left_out.contains(&c.id) && !c.retired);
     left.for_each(|c| (c.late, c.open) = (true, true));
     let first = table.columns.last().map_or(COLUMN_ID_FIRST, |c| c.id + 1);
     let new = columns.iter().cloned().zip(first..).map(|(c, id)| {
-        let NewLakeColumn { name, path, kind, role, after, takes_name, late } = c;
+        let NewLakeColumn { name, path, kind, role, after, takes_name, late, details } = c;
         let open = late || after.is_some();
-        LakeColumn { id, name, path, kind, role, after, takes_name, late, open, retired: false }
+        LakeColumn { id, name, path, kind, role, after, takes_name, late, open, retired: false, details }
     });
     table.columns.extend(new);
     table.passed.resize(table.passed.len().max(passed.len()), 0);

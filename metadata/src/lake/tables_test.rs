@@ -172,6 +172,7 @@ fn columns_are_only_added() {
         ..NewLakeColumn::default()
     };
     let add = |have, names: &[&str]| Command::AddLakeColumns {
+        sorts: Vec::new(),
         topic,
         have,
         columns: names.iter().map(|n| new(n)).collect(),
@@ -189,6 +190,7 @@ fn columns_are_only_added() {
     assert_eq!(t.version, 0, "columns alone are no commit");
     let (columns, passed) = (vec![], vec![]);
     let leave = Command::AddLakeColumns {
+        sorts: Vec::new(),
         topic,
         have: 3,
         columns,
@@ -213,6 +215,7 @@ fn a_name_moves_with_the_commit_that_fills_the_last_file() {
         ..NewLakeColumn::default()
     };
     let add = |have, column, passed: &[u64]| Command::AddLakeColumns {
+        sorts: Vec::new(),
         topic,
         have,
         columns: vec![column],
@@ -273,6 +276,7 @@ fn two_keys_swap_their_names() {
         after,
         takes_name: after.is_some(),
         late: after.is_some(),
+        details: Default::default(),
     };
     let columns = vec![
         column("x", "x", None),
@@ -284,6 +288,7 @@ fn two_keys_swap_their_names() {
         apply(
             &mut i,
             &Command::AddLakeColumns {
+                sorts: Vec::new(),
                 topic,
                 have: 0,
                 columns,
@@ -316,6 +321,7 @@ fn two_keys_swap_their_names() {
 fn a_column_is_refused_whose_proposer_had_not_heard_of_all_that_was_passed_over() {
     let (mut i, topic) = with_table();
     let add = |have, names: &[&str], passed: &[u64], knows_passed| Command::AddLakeColumns {
+        sorts: Vec::new(),
         topic,
         have,
         columns: names

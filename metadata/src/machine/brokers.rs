@@ -130,7 +130,7 @@ pub(super) fn retire(image: &mut Image, id: BrokerId, epoch: i64) -> Result<Outc
     Ok(Outcome::Done)
 }
 
-pub(super) fn all_know(image: &Image, level: u32) -> Result<(), Refusal> {
+pub(crate) fn all_know(image: &Image, level: u32) -> Result<(), Refusal> {
     image.registered().try_for_each(|(id, b)| knows(id, b.level, level))
 }
 

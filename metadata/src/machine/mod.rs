@@ -87,8 +87,9 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
             crate::lake::rebuild::start(image, *topic, location, format)
         }
         Command::EndLakeRebuild { topic, location } => crate::lake::rebuild::end(image, *topic, location),
-        Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed } => {
-            crate::lake::tables::add_columns(image, *topic, *have, columns, (passed, *knows_passed), left_out)
+        Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed, sorts } => {
+            let marks = (left_out.as_slice(), sorts.as_slice());
+            crate::lake::tables::add_columns(image, *topic, *have, columns, (passed, *knows_passed), marks)
         }
     }
 }

@@ -347,6 +347,11 @@ fn remarks(t: &Value, of_all: Option<&str>) -> Vec<String> {
     for (column, why) in t.get("columns_incomplete").and_then(Value::as_object).into_iter().flatten() {
         out.push(format!("{name}.{column}: {}\n", why.as_str().unwrap_or_default()));
     }
+    for doubt in t.get("columns_doubtful").and_then(Value::as_array).into_iter().flatten() {
+        let [column, why, repair] =
+            ["column", "why", "repair"].map(|key| one_line(doubt[key].as_str().unwrap_or_default()));
+        out.push(format!("{name}.{column}: {why}. To settle it: {repair}\n"));
+    }
     if let Some(topic) = t.get("waits_for").and_then(Value::as_str) {
         out.push(format!(
             "{name}: topic {topic} is deleted, and its log stays until the table has its last records\n"

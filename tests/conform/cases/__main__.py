@@ -92,6 +92,7 @@ def load_cases():
         lake_trino,
         lake_truth,
         lake_truth_engines,
+        lake_types,
         lake_widening,
         logins,
         matrix,

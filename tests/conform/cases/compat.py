@@ -180,7 +180,7 @@ def opens(context, name):
         check_logs(broker)
         check_tables(broker)
         if name not in WITHOUT_COLUMNS:
-            Held(broker, list(old_tables().values()), sent=True).check()
+            Held(broker, list(old_tables(name).values()), sent=True).check()
             check_kept(broker)
         go_on(broker)
         # And once more, after a stop in order.
@@ -191,8 +191,12 @@ def opens(context, name):
     context.note(f"{sum(len(sent) for _, _, sent in world.TOPICS.values()):,} records")
 
 
-def old_tables():
+def old_tables(name=""):
     out = {t.topic: t for t in world.old_tables()}
+    if name == "f2c0137":
+        # That version no longer made a second column for what did not fit the first.
+        del out["old_prices"].columns["price__2"]
+        out["old_days"].columns = {"due": ["2026-01-02", "soon", "2026-01-03"]}
     for t in out.values():
         t.lies_in((0, n) for n in range(sum(map(len, t.commits))))
     return out
@@ -203,6 +207,8 @@ def columns(context, name):
     with opened(context, name) as broker:
         old = old_tables()
         more = list(world.more_rows())
+        if name == "f2c0137":
+            del more[0].columns["price__2"]
         for t in more:
             t.lies_in(old[t.topic].places)
         held = Held(broker, more, sent=True)

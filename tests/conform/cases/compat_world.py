@@ -135,7 +135,7 @@ def more_rows():
         [{"item": "d", "price": 0.25}, {"item": "e", "price": 3}],
         columns={"item": list("abcde"), "price": [10, 10.5, 12, 0.25, 3], "price__2": [_, 10.5, _, _, _]},
     )
-    yield Truth("old ids", [{"id": 7}, {"id": "B1"}], texts={"id": ["5", "A7", "6", "7", "B1"]})
+    yield Truth("old ids", [{"id": 7}, {"id": "B1"}], texts={"id": ["5", "A7", "6", "7", "B1"]}, errors={4: "is not a long"})
     yield Truth("old days", [{"due": "2026-01-04"}], columns={"due": ["2026-01-02", "soon", "2026-01-03", "2026-01-04"]})
     yield Truth(
         "old typed",
@@ -147,6 +147,7 @@ def more_rows():
         [b"01067,Dresden,1,2026-01-04"],
         columns={"amount": [12.5, 7, 1]},
         texts={"zip": ["10115", "80331", "01067"]},
+        errors={2: "is not a long"},
     )
     yield Truth(
         "old named",

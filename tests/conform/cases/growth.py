@@ -8,7 +8,7 @@ import os
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from . import compat, programs
+from . import compat, engines, programs
 from . import compat_world as world
 from .broker import Broker, wait_for
 from .case import Context, case
@@ -80,12 +80,25 @@ def fill_and_delete(cluster: Cluster, topic: str) -> None:
     admin.delete_topics([topic], operation_timeout=60)[topic].result(90)
 
 
+def add_typed(cluster: Cluster, stage: int) -> None:
+    """Values that the last release reads by other rules, in each partition. The table takes them and equals its log."""
+    producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True})
+    for n in range(3 * PARTITIONS):
+        amount = [str(n), f'"{n}"', str(10**20)][n // PARTITIONS]
+        producer.produce("typed", f'{{"amount":{amount},"items":[{stage}],"new{stage}":0.5}}', partition=n % PARTITIONS)
+    assert producer.flush(60) == 0
+    wait_for_lake(cluster.brokers[0].lake_command, "typed")
+    verdict = cluster.brokers[0].lake_command("verify", "typed")
+    assert sum(p["rows"] for p in verdict["partitions"]) == 3 * PARTITIONS * (stage + 1), verdict
+
+
 def upgrade(context: Context, cluster: Cluster, goes_on) -> None:
     """One broker after the other, as docs/operate/cluster.md says it. The level rises with the last one, and no sooner. A
     topic is deleted at each stage."""
     first_level = max(2, *(s.get("level", 0) for s in cluster.statuses()))
     for stage, broker in enumerate(cluster.brokers):
         fill_and_delete(cluster, f"brief{stage}")
+        add_typed(cluster, stage)
         # The last release does not tell its level.
         levels = [s.get("level", 0) for s in cluster.statuses()]
         assert max(levels) <= first_level, levels
@@ -97,6 +110,11 @@ def upgrade(context: Context, cluster: Cluster, goes_on) -> None:
     wait_for("the new level", lambda: all(s["level"] > 2 for s in cluster.statuses()))
     fill_and_delete(cluster, "brief3")
     wait_for("the level of closed topics", lambda: all(s["level"] > 3 for s in cluster.statuses()))
+
+    add_typed(cluster, 3)
+    cluster.brokers[0].lake_command("rebuild", "typed")
+    total = engines.attached(cluster.brokers[0].http).execute("SELECT sum(amount) FROM lake.lipno_live.typed").fetchone()
+    assert total == (4 * (sum(range(2 * PARTITIONS)) + PARTITIONS * 10**20),), total
 
     def left() -> list[int]:
         return [t["rows"] for t in cluster.brokers[0].lake_command("status")["tables"] if t["table"].startswith("brief")]
@@ -112,7 +130,7 @@ def rolling_upgrade(context: Context) -> None:
     settings = ["lake.commit.interval.ms=500", *([] if older else [HELD_BACK])]
     with Cluster(older or context.binary, context.work, settings) as cluster:
         own = Context({**context.values, "bootstrap": cluster.bootstrap})
-        create(own, "source", "target", replicas=3)
+        create(own, "source", "target", "typed", replicas=3)
         copying = {"topic": "source", "to": "target", "group": "copying", "id": "copying", "pause": 20}
         with (
             Driver(own, "confluent-kafka", "produce", topic="source") as producer,

@@ -30,8 +30,8 @@ def pin(columns):
 
 @case("lake truth: columns: text beside a column that becomes wider has one number")
 def one_number(context):
-    commits = each("a", ["10", 20]), each("a", [0.5])
-    hold(context, Repair("unpinned", *commits, columns={"a__3": ["10", "20", "0.5"]}, lake_columns="a long", then=pin("*")))
+    commits, texts = (each("a", ["ten", 20]), each("a", [0.5])), {"a__3": ["ten", "20", "0.5"]}
+    hold(context, Repair("unpinned", *commits, columns=texts, errors={0: "is not a"}, lake_columns="a long", then=pin("*")))
 
 
 @case("lake truth: columns: rows from before the CSV header have their values")
@@ -59,7 +59,14 @@ def late(context):
         context,
         Truth("text", first, each("a", ["x"]), columns={"a": [text, "x"], "a_v": [1, None]}),
         Truth("typed", first, each("a", ["x"]), columns={"a": [text, "x"]}, lake_format="typed"),
-        Truth("number", first, each("a", [5]), each("a", ["x"]), columns={"a__2": [text, "5", "x"]}),
+        Truth(
+            "number",
+            first,
+            each("a", [5]),
+            each("a", ["x"]),
+            columns={"a__2": [text, "5", "x"]},
+            errors=dict.fromkeys((0, 2), "is not a long"),
+        ),
         Repair("named", first, first, columns={"a": [text, text]}, then=pin("a string, *")),
         Repair("one more", *two, columns={"b": [2, 4]}, lake_columns="a long", then=pin("a long, b long")),
     )

@@ -1,4 +1,4 @@
-"""What a table owes its readers, as a naive program: every value is in the plain column, or the table says where.
+"""What a table owes its readers, as a naive program: every value is exact in the plain column, or its row says why not.
 
 Invariant: it knows nothing of how the broker chooses types; it asks the table for a column's type and then what a column
 of that type has to show of each value. Used by `lake_random.py`.
@@ -13,6 +13,7 @@ from .truth import plain
 
 # A value that a type cannot hold.
 LOST = object()
+NO_VALUE = ("", "-", "\\N", "NULL", "null", "NaN", "NA", "0000-00-00")
 GRAMMAR = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?")
 TIME = re.compile(r"(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?(Z|[+-]\d\d(?::?\d\d)?)")
 
@@ -54,13 +55,20 @@ def compact(value):
 
 def number(value, kind, of_csv):
     value = value.replace(",", ".") if of_csv else value
-    if not GRAMMAR.fullmatch(value):
+    # In CSV, 12E3 is a code unless the column has fractions.
+    if not GRAMMAR.fullmatch(value) or (of_csv and kind != "double" and re.fullmatch(r"\d+[eE]\d+", value)):
         return LOST
     exact = Decimal(value)
-    is_whole = exact == exact.to_integral_value()
-    if kind == "long":
-        return int(exact) if is_whole and -(2**63) <= exact < 2**63 else LOST
-    return LOST if is_whole and abs(exact) > 2**53 else float(exact)
+    if kind == "double":
+        return LOST if re.fullmatch(r"-?\d+", value) and Decimal(float(exact)) != exact else float(exact)
+    limit = 2**63 if kind == "long" else 10**38
+    return int(exact) if exact == exact.to_integral_value() and -limit <= exact < limit else LOST
+
+
+def is_rounded(value, found):
+    """Whether a double does not give back the digits that a number was written with."""
+    exact = Decimal(value.replace(",", "."))
+    return exact not in (Decimal(repr(found)), Decimal(f"{found:.{len(exact.as_tuple().digits) - 1}e}"))
 
 
 def time(value):
@@ -81,8 +89,10 @@ def held(value, kind, of_csv):
         return as_text(value)
     if isinstance(value, (bool, list, dict)):
         return value if kind == "boolean" and isinstance(value, bool) else LOST
-    if kind in ("long", "double"):
-        return number(value, kind, of_csv) if isinstance(value, Number) or of_csv else LOST
+    if value in NO_VALUE:
+        return None
+    if kind in ("long", "double") or kind.startswith("decimal"):
+        return number(value, kind, of_csv)
     if isinstance(value, Number):
         return LOST
     if kind == "boolean":
@@ -126,8 +136,12 @@ def of_column(values, table, name, of_csv, has_objects, docs):
         if (isinstance(value, dict) and not has_objects) or (isinstance(value, Word) and found == value):
             continue
         wanted = held(value, kind, of_csv)
+        needs_reason = wanted is LOST or (isinstance(wanted, float) and is_rounded(value, wanted))
+        if needs_reason and not table.rows[row]["kafka_error"]:
+            yield f"{name} ({kind}) of row {row} is {found!r} for {value!r}, without a reason"
         if wanted is LOST:
-            lost.append(row)
+            # A word for "no value" makes no column of times text, so it is only in the reason.
+            lost += [] if value == "n/a" else [row]
             wanted = None
         if not equal(found, wanted):
             yield f"{name} ({kind}) of row {row} is {found!r}, not {wanted!r}"

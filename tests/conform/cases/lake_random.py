@@ -27,7 +27,7 @@ from .lake_engines import create
 from .truth import Table, fields_of, of_pyiceberg
 
 TOPICS, COMMITS = 9, 6
-WORDS = ["", "a", "n/a", "Plzeň", "城市", "x y", "-", "2026-13-01", "1.2.3", "null", "007"]
+WORDS = ["", "a", "n/a", "Plzeň", "城市", "x y", "-", "2026-13-01", "1.2.3", "null", "007", "NA", "\\N", "0000-00-00"]
 
 
 def moment(r):
@@ -52,6 +52,8 @@ NUMBERS = {
     "exponent": lambda r: f"{r.randrange(1, 9)}e{r.randrange(-3, 4)}",
     "beyond doubles": lambda r: str(r.choice([-1, 1]) * r.randrange(2**53 + 1, 2**63)),
     "beyond longs": lambda r: str(r.randrange(2**64, 2**90)),
+    "beyond decimals": lambda r: str(r.randrange(10**37, 10**39)),
+    "many digits": lambda r: f"{r.randrange(10**15)}.{r.randrange(10**5):05}",
 }
 OTHERS = {
     "word": lambda r: quote(r.choice(WORDS)),
@@ -175,7 +177,7 @@ class Topic:
 
 
 def wanted_names(fields):
-    return [name for name, _, _ in fields if name == "kafka_key" or not name.startswith("kafka_")]
+    return [name for name, _, _ in fields if name in ("kafka_key", "kafka_error") or not name.startswith("kafka_")]
 
 
 class Engines:
@@ -201,6 +203,7 @@ def by_duckdb(topic, seen, is_all=True):
     """Types come with the rows, so that both are of one moment; the comments do not."""
     found = seen.duckdb.execute(f"SELECT * EXCLUDE (kafka_headers) FROM lake.lipno.{topic.name}")
     kinds = {"BIGINT": "long", "DOUBLE": "double", "VARCHAR": "string", "BOOLEAN": "boolean", "DATE": "date"}
+    kinds["DECIMAL(38,0)"] = "decimal(38,0)"
     fields = [(c[0], kinds.get(str(c[1]), "timestamptz"), None) for c in found.description]
     rows = [dict(zip([f[0] for f in fields], map(lake_model.plain, row), strict=True)) for row in found.fetchall()]
     yield from topic.faults(fields, rows, docs=False, is_all=is_all)

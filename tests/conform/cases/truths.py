@@ -62,12 +62,19 @@ def numbers():
 
 
 def numbers_and_text():
-    yield Truth("a number first and text later", each("id", [5, 17]), each("id", ["A7", 6]), texts={"id": ["5", "17", "A7", "6"]})
+    yield Truth(
+        "a number first and text later",
+        each("id", [5, 17]),
+        each("id", ["A7", 6]),
+        texts={"id": ["5", "17", "A7", "6"]},
+        errors={2: "is not a long"},
+    )
     yield Truth(
         "fractions first and text later",
         raw('{"x":1.50}', '{"x":2}'),
         raw('{"x":"n/a"}', '{"x":1e3}'),
         texts={"x": ["1.50", "2", "n/a", "1e3"]},
+        errors={2: "is not a double"},
     )
     yield Truth(
         "whole numbers and fractions and text",
@@ -75,25 +82,29 @@ def numbers_and_text():
         raw('{"x":2.50}'),
         raw('{"x":"none"}', '{"x":3}'),
         texts={"x": ["1", "2.50", "none", "3"]},
+        errors={2: "is not a double"},
     )
-    yield Truth("a number in quotes later", each("n", [10]), each("n", ["10.5"]), texts={"n": ["10", "10.5"]})
+    yield Truth("a number in quotes later", each("n", [10]), each("n", ["10.5"]), columns={"n": [10, 10.5]})
     yield Truth(
-        "a number that no column of numbers holds",
+        "a whole number beyond 64 bits",
         raw('{"n":5}'),
         raw('{"n":123456789012345678901234567890}'),
-        texts={"n": ["5", "123456789012345678901234567890"]},
+        columns={"n": [5, 123456789012345678901234567890]},
+        types={"n": "decimal(38, 0)"},
     )
     yield Truth(
         "a whole number that no double holds and then a fraction",
         raw('{"n":9007199254740993}'),
         raw('{"n":0.5}'),
         texts={"n": ["9007199254740993", "0.5"]},
+        errors={1: "is not a long"},
     )
     yield Truth(
         "numbers and some text at once",
         each("n", [1, 2, 3, "x"]),
         each("n", ["y", 4]),
         texts={"n": ["1", "2", "3", "x", "y", "4"]},
+        errors={3: "is not a long", 4: "is not a long"},
     )
     yield Truth(
         "text and some numbers at once", each("n", [1, "a", "b", "c"]), each("n", [2]), columns={"n": ["1", "a", "b", "c", "2"]}
@@ -190,6 +201,7 @@ def odd_tokens():
     yield Truth(
         "not a number within an array",
         raw('{"a":[1,NaN],"b":7}', '{"b":8}'),
+        errors={0: "NaN is not a JSON value"},
         columns={"b": [7, 8]},
     )
     yield Truth(
@@ -309,10 +321,10 @@ def named():
         lake_columns="at timestamptz, day date",
     )
     yield Truth(
-        "a double takes large numbers whose digits it keeps",
+        "a double takes large numbers, and says if it rounds them",
         each("n", [10**25, str(-(10**25)), 1234567890123450000, 10**25 + 1, 10**400]),
-        columns={"n": [1e25, -1e25, 1.23456789012345e18, None, None]},
-        errors={3: "not a double", 4: "not a double"},
+        columns={"n": [1e25, -1e25, 1.23456789012345e18, 1e25, None]},
+        errors={3: "it is rounded", 4: "not a double"},
         lake_columns="n double",
     )
     yield Truth("only the named ones", [{"a": 1, "b": 2}], columns={"a": ["1"]}, lacks=["b"], lake_columns="a string")
@@ -390,6 +402,7 @@ def csv_files():
         [f"{c},x" for c in codes[:3]],
         [f"{c},x" for c in codes[3:]],
         texts={"code": codes},
+        errors={3: "is not a long", 4: "is not a long"},
     )
     yield csv(
         "codes with leading zeros first",
@@ -400,7 +413,13 @@ def csv_files():
     )
     yield csv("codes with and without leading zeros", "code,city", [f"{c},x" for c in codes], texts={"code": codes})
     money = ["12.50", "7", "$12.50", "1 234.50", "n/a", "3"]
-    yield csv("sums with signs among numbers", "id,amount", [f"{n},{m}" for n, m in enumerate(money)], texts={"amount": money})
+    yield csv(
+        "sums with signs among numbers",
+        "id,amount",
+        [f"{n},{m}" for n, m in enumerate(money)],
+        texts={"amount": money},
+        errors={2: "is not a double", 4: "is not a double"},
+    )
     titles = ["Alien", "1776", "Brazil", "1941", "Up", "007"]
     yield csv(
         "titles that are numbers",

@@ -6,12 +6,13 @@
 //!
 //! Called by the rebuild of a table.
 
+use super::decide::{self, Type};
 use super::decode::json::CsvFormat;
 use super::format::{Format, ValueFormat};
-use super::infer::{NUMBERS, Options, after, first_kinds};
-use super::list::{Column, Columns, EVERY_KEY, Kind, NewColumn, Role};
-use super::names::Names;
+use super::kind::Kind;
+use super::list::{Column, Columns, EVERY_KEY, NewColumn, Role};
 use super::observed::{Observed, Sort};
+use super::revise::after;
 use super::tree::ROOT;
 use crate::footer::Provenance;
 use crate::rewrite::compact::BATCH_ROWS;
@@ -30,7 +31,7 @@ fn free(format: &Format, all: &Columns) -> Vec<Column> {
     let has_heir = |c: &Column| all.living().any(|h| h.takes_name && h.after == Some(c.id));
     let is_key = |c: &Column| c.path.last().is_some_and(|k| k != EVERY_KEY);
     let is_free = |c: &&Column| c.role == Role::Plain && !c.is_asked && is_key(c) && !has_heir(c);
-    format.marked(all).living().filter(is_free).cloned().collect()
+    format.marked(all).outer().filter(is_free).filter(|c| !c.kind.is_container()).cloned().collect()
 }
 
 fn is_unwanted_date(format: &Format, c: &Column) -> bool {
@@ -50,7 +51,9 @@ pub fn outdated(format: &Format, all: &Columns, file: Bytes) -> Result<Paths, Pa
         _ => false,
     };
     let then = provenance.columns(free(format, all).into_iter());
-    let is_outdated = |c: &&Column| is_other || c.is_asked || is_unwanted_date(format, c);
+    let is_outdated = |c: &&Column| {
+        is_other || c.is_asked || (c.is_inexact && !format.is_held_back) || is_unwanted_date(format, c)
+    };
     Ok(then.living().filter(is_outdated).map(|c| c.path.clone()).collect())
 }
 
@@ -77,20 +80,21 @@ pub fn sorts(format: &Format, paths: &Paths, file: Bytes) -> Result<Observed, Pa
 
 /// Replacement columns for those that need another type. `seen` covers all of their values.
 pub fn retyped(format: &Format, all: &Columns, seen: &Observed) -> Vec<NewColumn> {
-    let mut names = Names::new(all.list().iter().map(|c| c.name.as_str()));
-    let options = Options { dates: format.dates, columns_max: format.columns_max };
+    let (mut names, options) = (all.names(None), format.options(all));
     let one = |c: &Column| {
         let counts = &seen.seen.iter().find(|s| s.path == c.path)?.counts;
-        let (kind, has_text) = first_kinds(counts, options);
+        let (new, has_text) = decide::first(counts, options);
         // Only a string column can hold these values.
-        let kind = if has_text || counts.sum(&[Sort::Object, Sort::Word]) > 0 { Kind::String } else { kind };
+        let new = if has_text || counts.sum(&[Sort::Object, Sort::Word]) > 0 { Type::default() } else { new };
         let is_wrong = match c.kind {
             // Keep a numeric column that has any numbers, because queries may sum them.
-            Kind::Long | Kind::Double => counts.sum(&NUMBERS) == 0,
+            kind if kind.is_number() => decide::numbers(counts, options) == 0,
             Kind::String => true,
-            Kind::Boolean | Kind::Date | Kind::Timestamptz => is_unwanted_date(format, c),
+            _ => is_unwanted_date(format, c),
         };
-        (is_wrong && kind != c.kind).then(|| after(c, kind, &mut names))
+        let turns = c.kind.is_number() && new.reading.mark.is_some_and(|mark| Some(mark) != c.reading.mark);
+        ((is_wrong && new.kind != c.kind) || (turns && counts.sum(&super::notes::AMBIGUOUS) > 0))
+            .then(|| after(c, new, &mut names))
     };
     free(format, all).iter().filter_map(one).collect()
 }

@@ -1,6 +1,6 @@
 //! A type-erased `ColumnSource`, so that `jobs` need not be generic.
 
-use super::{ColumnSource, Columns, NewColumn, Passed, Tally};
+use super::{Change, ColumnSource, Columns, Passed, Tally};
 use crate::LakeError;
 use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
@@ -14,13 +14,8 @@ trait Boxed {
     fn tally(&self) -> Arc<Mutex<Tally>>;
     fn has_rows(&self) -> bool;
     fn is_exact(&self, id: i32) -> LocalBoxFuture<'_, Result<bool, LakeError>>;
-    fn add<'a>(
-        &'a self,
-        have: usize,
-        new: Vec<NewColumn>,
-        passed: &'a Passed,
-        left_out: Vec<i32>,
-    ) -> LocalBoxFuture<'a, Added>;
+    fn add<'a>(&'a self, have: usize, change: Change, passed: &'a Passed) -> LocalBoxFuture<'a, Added>;
+    fn upgrade(&self) -> LocalBoxFuture<'_, Result<(), LakeError>>;
     fn crowded(&self, keys: usize);
 }
 
@@ -43,14 +38,12 @@ impl<S: ColumnSource + 'static> Boxed for Boxing<S> {
         Box::pin(self.0.is_exact(id))
     }
 
-    fn add<'a>(
-        &'a self,
-        have: usize,
-        new: Vec<NewColumn>,
-        passed: &'a Passed,
-        left_out: Vec<i32>,
-    ) -> LocalBoxFuture<'a, Added> {
-        Box::pin(self.0.add(have, new, passed, left_out))
+    fn add<'a>(&'a self, have: usize, change: Change, passed: &'a Passed) -> LocalBoxFuture<'a, Added> {
+        Box::pin(self.0.add(have, change, passed))
+    }
+
+    fn upgrade(&self) -> LocalBoxFuture<'_, Result<(), LakeError>> {
+        Box::pin(self.0.upgrade())
     }
 
     fn crowded(&self, keys: usize) {
@@ -84,8 +77,12 @@ impl ColumnSource for AnyColumns {
         self.0.is_exact(id).await
     }
 
-    async fn add(&self, have: usize, new: Vec<NewColumn>, passed: &Passed, left_out: Vec<i32>) -> Added {
-        self.0.add(have, new, passed, left_out).await
+    async fn add(&self, have: usize, change: Change, passed: &Passed) -> Added {
+        self.0.add(have, change, passed).await
+    }
+
+    async fn upgrade(&self) -> Result<(), LakeError> {
+        self.0.upgrade().await
     }
 
     fn crowded(&self, keys: usize) {

@@ -7,18 +7,22 @@
 //!   them.
 //! - A time without a zone is in UTC.
 //!
-//! Called by `slots` when a value does not fit a column as it is.
+//! These are the rules before version 4, by which older files are verified. `convert` has today's, and uses parts of them.
 
 use super::decode::scan::{EXACT_MAX, Number, Scanner};
-use super::list::Kind;
+use super::kind::Kind;
 use super::time;
 
 /// A value of a column.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Cell {
     Bool(bool),
+    Int(i32),
     Long(i64),
+    Float(f32),
     Double(f64),
+    /// Without its point.
+    Decimal(i128),
     Timestamp(i64),
     Date(i32),
 }
@@ -81,11 +85,13 @@ pub fn number(kind: Kind, n: Number, written: &[u8]) -> Option<Cell> {
     }
 }
 
-fn moment(us: i64) -> Option<Cell> {
+/// A timestamp, if all readers can show it.
+pub fn moment(us: i64) -> Option<Cell> {
     TIMES.contains(&us).then_some(Cell::Timestamp(us))
 }
 
-fn day(days: i32) -> Option<Cell> {
+/// A date, if all readers can show it.
+pub fn day(days: i32) -> Option<Cell> {
     DAYS.contains(&days).then_some(Cell::Date(days))
 }
 
@@ -93,7 +99,6 @@ fn day(days: i32) -> Option<Cell> {
 pub fn text(kind: Kind, text: &str) -> Option<Cell> {
     let text = text.trim();
     match kind {
-        Kind::String => None,
         Kind::Boolean => {
             let is = |words: &[&str]| words.iter().any(|w| text.eq_ignore_ascii_case(w));
             match () {
@@ -115,6 +120,7 @@ pub fn text(kind: Kind, text: &str) -> Option<Cell> {
                 (us % DAY_US == 0).then(|| i32::try_from(us / DAY_US).ok()).flatten().and_then(day)
             }
         },
+        _ => None,
     }
 }
 
@@ -124,8 +130,8 @@ pub fn is_unlikely_time(kind: Kind, text: &str) -> bool {
     let text = text.trim();
     let begins_with_year = text.starts_with("19") || text.starts_with("20");
     let looks_so = match (kind, text.len()) {
-        (Kind::Timestamptz | Kind::Date, 4 | 8 | 14) => begins_with_year,
-        (Kind::Timestamptz, 10) | (Kind::Date, 6) => true,
+        (Kind::Timestamptz | Kind::Timestamp | Kind::Date, 4 | 8 | 14) => begins_with_year,
+        (Kind::Timestamptz | Kind::Timestamp, 10) | (Kind::Date, 6) => true,
         _ => false,
     };
     looks_so && text.bytes().all(|b| b.is_ascii_digit())
@@ -151,7 +157,7 @@ pub fn is_mark(c: char) -> bool {
 
 /// Parses a number with the decimal mark `decimal` and at most one kind of group separator, which must be placed correctly.
 /// `read` gets the text without separators and with a decimal point.
-pub fn marked(text: &str, decimal: char, read: fn(&str) -> Option<Number>) -> Option<Number> {
+pub fn marked<T>(text: &str, decimal: char, read: impl FnOnce(&str) -> Option<T>) -> Option<T> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
     let end = unsigned.find(decimal).or_else(|| unsigned.find(['e', 'E'])).unwrap_or(unsigned.len());
     let (whole, fraction) = unsigned.split_at_checked(end)?;
@@ -223,7 +229,7 @@ mod tests {
             (Kind::Date, "20260101", None),
             (Kind::String, "x", None),
         ] {
-            assert_eq!(text(kind, from), want, "{from} as {}", kind.name());
+            assert_eq!(text(kind, from), want, "{from} as {kind}");
         }
     }
 

@@ -17,17 +17,17 @@ use std::sync::atomic::Ordering::Relaxed;
 use storage::read::Chunk;
 
 /// Part of the files' names: every attempt has its own.
-static NEXT: AtomicU32 = AtomicU32::new(1);
+pub(super) static NEXT: AtomicU32 = AtomicU32::new(1);
 
-struct Place {
-    dir: tempfile::TempDir,
-    store: Arc<Store>,
-    columns: OwnColumns,
-    rt: tokio::runtime::Runtime,
+pub(super) struct Place {
+    pub(super) dir: tempfile::TempDir,
+    pub(super) store: Arc<Store>,
+    pub(super) columns: OwnColumns,
+    pub(super) rt: tokio::runtime::Runtime,
 }
 
 /// One batch of records; `None` is a tombstone.
-fn log(values: &[Option<&str>]) -> Vec<u8> {
+pub(super) fn log(values: &[Option<&str>]) -> Vec<u8> {
     let mut b = BatchBuilder::new(Codec::Zstd);
     for v in values {
         b.push(NewRecord { value: v.map(str::as_bytes), ..NewRecord::default() });
@@ -39,14 +39,14 @@ fn log(values: &[Option<&str>]) -> Vec<u8> {
 }
 
 impl Place {
-    fn new() -> Place {
+    pub(super) fn new() -> Place {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
         let rt = tokio::runtime::Builder::new_current_thread().build().unwrap();
         Place { dir, store, columns: OwnColumns::default(), rt }
     }
 
-    fn convert(&self, format: Format, batches: &[Vec<u8>]) -> Result<Converted, ConvertError> {
+    pub(super) fn convert(&self, format: Format, batches: &[Vec<u8>]) -> Result<Converted, ConvertError> {
         let (mut end, mut placed) = (0, Vec::new());
         for b in batches {
             let mut b = b.clone();
@@ -72,7 +72,7 @@ impl Place {
         self.rt.block_on(convert(&range, shaper, read, &self.store, &attempts, &stop))
     }
 
-    fn read(&self, path: &str) -> RecordBatch {
+    pub(super) fn read(&self, path: &str) -> RecordBatch {
         let file = std::fs::File::open(self.dir.path().join(path)).unwrap();
         let batches: Vec<RecordBatch> = ParquetRecordBatchReaderBuilder::try_new(file)
             .unwrap()
@@ -92,7 +92,7 @@ fn longs(b: &RecordBatch, name: &str) -> Vec<Option<i64>> {
     b.column_by_name(name).unwrap().as_primitive::<Int64Type>().iter().collect()
 }
 
-fn texts(b: &RecordBatch, name: &str) -> Vec<Option<String>> {
+pub(super) fn texts(b: &RecordBatch, name: &str) -> Vec<Option<String>> {
     b.column_by_name(name).unwrap().as_string::<i32>().iter().map(|t| t.map(str::to_string)).collect()
 }
 
@@ -232,7 +232,7 @@ fn filled(place: &Place, done: &Converted, format: &Format) -> RecordBatch {
     let lacking =
         all.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect::<Vec<_>>();
     assert!(!lacking.is_empty());
-    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &format.value };
+    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format };
     let (attempts, stop) = (Attempts::default(), StopFlag::default());
     let path = format!("ns/t/data/filled-{}.parquet", NEXT.fetch_add(1, Relaxed));
     let filled = crate::rewrite::fill::fill(file, &path, &wanted, &place.store, &attempts, &stop);
@@ -293,7 +293,7 @@ fn a_type_that_is_asked_for_later_has_its_reasons_in_older_rows() {
     let file = &first.data[0];
     let lacking =
         all.lacking(|id| file.value_counts.contains_key(&id)).into_iter().cloned().collect::<Vec<_>>();
-    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &asked.value };
+    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &asked };
     let (attempts, stop) = (Attempts::default(), StopFlag::default());
     place
         .rt
@@ -322,7 +322,7 @@ fn a_second_name_that_is_given_up_again_asks_for_no_other_column() {
     assert_eq!(place.names(), ["y", "x"]);
     let all = (&place.columns).columns().0;
     let lacking = vec![all.list()[1].clone()];
-    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &ValueFormat::Auto };
+    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &Format::default() };
     let (attempts, stop) = (Attempts::default(), StopFlag::default());
     let filled = crate::rewrite::fill::fill(
         &first.data[0],
@@ -441,7 +441,7 @@ fn what_is_known_of_a_file_stays_known_when_it_gets_columns() {
     let all = format.marked(&(&place.columns).columns().0);
     let had = &first.data[0];
     let lacking = all.lacking(|id| had.value_counts.contains_key(&id)).into_iter().cloned().collect();
-    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &format.value };
+    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &format };
     let (attempts, stop) = (Attempts::default(), StopFlag::default());
     let filled =
         crate::rewrite::fill::fill(had, "ns/t/data/f.parquet", &wanted, &place.store, &attempts, &stop);
@@ -531,7 +531,7 @@ fn a_merged_file_says_what_was_dropped_and_files_of_two_sorts_stay_apart() {
 /// A merged file, like a new one, gets the columns that came meanwhile just before it is committed.
 #[test]
 fn text_that_looks_like_a_number_stays_text_in_a_merged_file() {
-    let (place, format) = (Place::new(), Format { raw: false, ..Format::default() });
+    let (place, format) = (Place::new(), Format { raw: false, ..Format::default().held_back() });
     let values = [r#"{"n":1}"#, r#"{"n":2}"#, r#"{"n":3}"#, r#"{"n":"12.50"}"#, r#"{"n":"7"}"#];
     let some = [log(&values.map(Some))];
     let one = || {
@@ -540,13 +540,14 @@ fn text_that_looks_like_a_number_stays_text_in_a_merged_file() {
     };
     let inputs = [one(), one()];
     place.convert(format.clone(), &[log(&[Some(r#"{"n":0.5}"#)])]).unwrap();
-    let (attempts, stop, all) = (Attempts::default(), StopFlag::default(), (&place.columns).columns().0);
+    let (attempts, stop, all) =
+        (Attempts::default(), StopFlag::default(), format.marked(&(&place.columns).columns().0));
     let (topic, random) = (TopicId(Uuid([7; 16])), NEXT.fetch_add(1, Relaxed));
     let merged =
         crate::rewrite::compact::merge(&place.store, topic, "ns/t", &inputs, &all, random, &attempts, &stop);
     let merged = place.rt.block_on(merged).unwrap();
     let lacking = all.lacking(|id| merged.value_counts.contains_key(&id)).into_iter().cloned().collect();
-    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &format.value };
+    let wanted = crate::rewrite::fill::Wanted { table: &all, lacking, format: &format };
     let filled =
         crate::rewrite::fill::fill(&merged, "ns/t/data/f.parquet", &wanted, &place.store, &attempts, &stop);
     place.rt.block_on(filled).unwrap();

@@ -2,10 +2,15 @@
 //!
 //! A `Format` is plain data, validated when it is built from a topic's configs. Used by the conversion and by `verify`.
 
+use super::decide::Options;
 use super::decode::json::{CsvFormat, Decoder};
 use super::explicit::Pinned;
-use super::list::{COLUMNS_USUAL, Column, Columns, EVERY_KEY, Kind, NewColumn, Role};
+use super::explicit::{key_text, type_text};
+use super::kind::{Kind, Nesting, Reading};
+use super::list::{COLUMNS_USUAL, Column, Columns, EVERY_KEY, NewColumn, Role};
 use super::names::{Names, sanitise};
+use super::observed::Sorts;
+use std::collections::BTreeSet;
 
 /// `lake.value.format`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,6 +51,10 @@ pub struct Format {
     pub pinned: Option<Pinned>,
     /// `lake.columns.max`: the limit on inferred columns.
     pub columns_max: usize,
+    /// `None`: the table's default.
+    pub nesting: Option<Nesting>,
+    /// See `held_back`.
+    pub is_held_back: bool,
 }
 
 impl Default for Format {
@@ -58,6 +67,8 @@ impl Default for Format {
             dates: true,
             pinned: None,
             columns_max: COLUMNS_USUAL,
+            nesting: None,
+            is_held_back: false,
         }
     }
 }
@@ -68,6 +79,31 @@ impl Format {
         Format { typed: false, ..Format::default() }
     }
 
+    /// This format without what brokers before format version 8 do not know, for as long as one is in the cluster.
+    pub fn held_back(&self) -> Format {
+        let mut out = Format { nesting: Some(Nesting::Flat), is_held_back: true, ..self.clone() };
+        if let Some(pinned) = &mut out.pinned {
+            pinned.columns.retain(|c| c.kind.is_old() && c.reading.unit.is_none());
+        }
+        if let ValueFormat::Csv(csv) = &mut out.value {
+            (csv.quote, csv.null) = Default::default();
+        }
+        out
+    }
+
+    /// What inference needs to know, for a table with these columns.
+    pub fn options(&self, all: &Columns) -> Options {
+        let dialect = if let ValueFormat::Csv(csv) = &self.value { Some(csv.dialect()) } else { None };
+        let nesting = self.nesting.unwrap_or_else(|| all.usual_nesting());
+        Options {
+            dates: self.dates,
+            columns_max: self.columns_max,
+            nesting,
+            dialect,
+            is_held_back: self.is_held_back,
+        }
+    }
+
     pub fn decoder(&self, columns: &Columns) -> Option<Decoder> {
         let rest = columns.rest().is_some();
         let decoder = match &self.value {
@@ -75,6 +111,7 @@ impl Format {
             ValueFormat::Csv(format) => Decoder::csv(columns, rest, format).ok()?,
             ValueFormat::Auto | ValueFormat::Json => Decoder::json(columns, rest),
         };
+        let decoder = decoder.inexact(self.is_held_back);
         // Keys without a column matter only for inference and for `value_rest`.
         Some(if self.infers() || rest { decoder } else { decoder.closed() })
     }
@@ -102,7 +139,7 @@ impl Format {
             let is_shown = |c: &&Column| {
                 c.role == Role::Plain && c.name == p.name && sanitise(&c.path) == sanitise(&p.path)
             };
-            let shown = all.living().find(is_shown);
+            let shown = all.outer().find(is_shown);
             // Once that column has or will get the requested type, it stays the match even if a record has the exact key.
             let is_made = |s: &Column| {
                 let is_it = |c: &Column| c.path == s.path && c.kind == p.kind;
@@ -129,40 +166,77 @@ impl Format {
             true => c.is_retired || sanitise(&c.path) != p.name,
             false => c.name == p.name,
         };
-        (p.role == Role::Plain && !is_named && !all.list().iter().any(is_in_the_way)).then_some(name)
+        (p.role == Role::Plain && !is_named && !all.roots().any(is_in_the_way)).then_some(name)
     }
 
     /// The table's columns, with `is_asked` set on those whose type the user named.
     pub fn marked(&self, all: &Columns) -> Columns {
         let pinned = self.pinned(all);
-        let is_asked = |c: &Column| names(&pinned, c);
-        Columns::new(all.list().iter().map(|c| Column { is_asked: is_asked(c), ..c.clone() }).collect())
+        let asked: BTreeSet<i32> = all.roots().filter(|c| names(&pinned, all, c)).map(|c| c.id).collect();
+        let one = |c: &Column| Column {
+            is_asked: asked.contains(&all.root(c).id),
+            is_inexact: self.is_held_back,
+            ..c.clone()
+        };
+        Columns::new(all.list().iter().map(one).collect())
     }
 
     /// The table's columns that this format fills.
     pub fn active(&self, all: &Columns) -> Columns {
         let pinned = self.pinned(all);
-        let is_wanted = |c: &&Column| match c.path.is_empty() {
+        let is_wanted = |c: &Column| match c.path.is_empty() {
             true => !self.raw,
-            false => self.infers() || is_kept(&pinned, c),
+            false => self.infers() || c.parent.is_some() || is_kept(&pinned, all, c),
         };
-        Columns::new(self.marked(all).living().filter(is_wanted).cloned().collect())
+        self.marked(all).only(|c| !c.is_retired && is_wanted(c))
     }
 
     /// Ids of columns that new files do not have because of this format, although their values may have such keys.
     pub fn leaves_out(&self, all: &Columns) -> Vec<i32> {
         let (pinned, reads) = (self.pinned(all), self.reads());
-        let is_filled = |c: &Column| reads && (self.infers() || is_kept(&pinned, c));
+        let is_filled = |c: &Column| reads && (self.infers() || is_kept(&pinned, all, all.root(c)));
         all.living().filter(|c| !c.path.is_empty() && !is_filled(c)).map(|c| c.id).collect()
     }
 
     /// Pinned columns that the table does not have.
     pub fn missing(&self, all: &Columns) -> Vec<NewColumn> {
-        // Retired columns keep their names reserved, because files may still have them.
-        let mut names = Names::new(all.list().iter().map(|c| c.name.as_str()));
+        let mut names = all.names(None);
         let open: Vec<i32> = all.living().filter(|c| c.is_open).map(|c| c.id).collect();
         let then = all.settled(&open);
-        self.pinned(all).iter().filter_map(|p| missing(p, &then, &mut names)).collect()
+        let mut new: Vec<_> = self.pinned(all).iter().filter_map(|p| missing(p, &then, &mut names)).collect();
+        if !self.is_held_back {
+            watch(&mut new, self.options(all));
+        }
+        new
+    }
+
+    /// The value for `lake.columns` that keeps the named columns and gives the column `id` this type; `None` if that column's
+    /// guessed unit is named by now.
+    pub fn naming(&self, all: &Columns, id: i32, other: &str) -> Option<String> {
+        let (all, pinned) = (self.marked(all), self.pinned(all));
+        let column = all.by_id(id)?;
+        if pinned.iter().any(|p| p.path == column.path && p.reading.unit.is_some()) {
+            return None;
+        }
+        let root = Some(all.root(column).id);
+        let one = |c: &Column| {
+            let path = c.path.iter().map(|key| key_text(key)).collect::<Vec<_>>().join(".");
+            let name = if c.role == Role::Extra { format!(" as {}", c.name) } else { String::new() };
+            format!("{path} {}{name}", type_text(&all, c, (id, other)))
+        };
+        let named = all.outer().filter(|c| (c.is_asked || Some(c.id) == root) && !all.is_replaced(c));
+        Some(
+            named.map(one).chain(self.infers().then(|| EVERY_KEY.to_string())).collect::<Vec<_>>().join(", "),
+        )
+    }
+}
+
+/// Has named columns note the sorts of their values, from which a unit or a decimal mark is decided.
+fn watch(columns: &mut [NewColumn], o: Options) {
+    for c in columns {
+        let mark = o.dialect.filter(|_| c.kind.is_number()).map(|d| d.usual());
+        (c.sorts, c.reading) = (Sorts::FRESH, Reading { mark, ..c.reading });
+        watch(&mut c.children, o);
     }
 }
 
@@ -184,26 +258,32 @@ fn is_heir(c: &Column) -> bool {
 }
 
 /// Whether a column is filled even without inference. The text column beside a named one is, because it promises all values.
-fn is_kept(pinned: &[NewColumn], c: &Column) -> bool {
-    names(pinned, c) || is_heir(c) || (c.role == Role::Text && pinned.iter().any(|p| p.path == c.path))
+fn is_kept(pinned: &[NewColumn], all: &Columns, c: &Column) -> bool {
+    names(pinned, all, c) || is_heir(c) || (c.role == Role::Text && pinned.iter().any(|p| p.path == c.path))
 }
 
-fn names(pinned: &[NewColumn], c: &Column) -> bool {
-    pinned.iter().any(|p| p.path == c.path && p.kind == c.kind)
+fn names(pinned: &[NewColumn], all: &Columns, c: &Column) -> bool {
+    pinned.iter().any(|p| p.path == c.path && all.has_type(c, p))
 }
 
 /// The column to add for the named column `p`, unless the table has it. An existing column with that name but another type or key
 /// hands the name over once the new one is filled for all rows. `all`: the columns as they will be when no file lacks any.
 fn missing(p: &NewColumn, all: &Columns, names: &mut Names) -> Option<NewColumn> {
-    let Some(o) = all.living().find(|c| c.name.eq_ignore_ascii_case(&p.name)) else {
+    let Some(o) = all.outer().find(|c| c.name.eq_ignore_ascii_case(&p.name)) else {
         let last = all.living().filter(|c| c.path == p.path).last().map(|c| c.id);
         return names.take(&p.name).then(|| NewColumn { after: last, ..p.clone() });
     };
     // A text column beside it holds values that were never cast, so the column is recreated even if its type stays. The recreated
     // one differs from an inferred one by being late and newer than the text column.
     let converts = o.role == Role::Plain && p.kind != Kind::String;
+    let is_remade = |c: &Column| {
+        std::iter::successors(Some(c), |c| all.by_id(c.after?).filter(|before| before.kind == c.kind))
+            .any(|c| c.is_late)
+    };
     let text = all.living().find(|t| converts && t.role == Role::Text && t.path == p.path);
-    if o.path == p.path && o.kind == p.kind && text.is_none_or(|t| o.is_late && o.id > t.id) {
+    let has_unit = p.reading.unit.is_none() || p.reading.unit == o.reading.unit;
+    let has_type = all.has_type(o, p) && has_unit;
+    if o.path == p.path && has_type && text.is_none_or(|t| o.id > t.id && is_remade(o)) {
         return None;
     }
     let heir = NewColumn { after: Some(o.id), takes_name: true, ..p.clone() };
@@ -236,8 +316,7 @@ mod tests {
         let new = format.missing(all);
         let more = all.with(&new, 200);
         assert!(format.missing(&more).is_empty(), "they are asked for once");
-        let of =
-            |c: &NewColumn| format!("{}{}:{}", if c.takes_name { ">" } else { "" }, c.name, c.kind.name());
+        let of = |c: &NewColumn| format!("{}{}:{}", if c.takes_name { ">" } else { "" }, c.name, c.kind);
         new.iter().map(of).collect()
     }
 

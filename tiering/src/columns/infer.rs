@@ -5,197 +5,53 @@
 //! - Columns are only added.
 //! - A path gets a column when at least one row in `SHARE` has it.
 //! - The column's type holds every value seen, or most values are numbers and a text column beside it holds them all.
-//! - When a type turns out too narrow, the path gets a wider column, which takes over the name.
-//! - An object whose keys are ids, or that has more than `MAP_KEYS` keys with one sort of value, is one column of JSON text.
+//! - An object that may be a map is one column of JSON text. Those of its keys that repeat get columns beside it.
 //! - A path that gets no column is reported, so that older rows can be filled in if it gets one later.
 //!
-//! Called for each batch that is written.
+//! Called for each batch that is written. `revise` has the changes to existing columns, and `inner` what is in containers.
 
-use super::list::{COLUMNS_MAX, Column, Columns, EVERY_KEY, Kind, NewColumn, Role};
-use super::names::{Names, VALUE_REST};
+use super::decide;
+pub use super::decide::Options;
+use super::inner::{Inferrer, Survey};
+use super::keys::{JUDGED_OBJECTS, Keys, SHARE, is_id, is_made_up};
+use super::kind::{Kind, Nesting};
+use super::list::{COLUMNS_MAX, Column, Columns, EVERY_KEY, NewColumn, Role};
+use super::names::VALUE_REST;
 use super::observed::{Counts, Observed, Seen, Sort};
 use super::passed::Passed;
+use super::path::{entered, is_inner, joined};
+pub use super::revise::Inferred;
+use super::revise::{Reviser, after, container_of};
 use super::tally::Tally;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-/// A path that fewer than one in so many rows have gets no column.
-const SHARE: u64 = 100;
-/// An object with more keys than this, all of one sort, is a map rather than a struct.
-const MAP_KEYS: usize = 64;
-/// An object with this many keys that are ids is a map. If all of its keys are ids, one is enough.
-const MAP_IDS: usize = 8;
-/// Keys that at least half of all rows have may exceed the column limit by this factor.
+/// Keys that at least half of all rows have may exceed the column limit by this factor. So may the columns in containers.
 const FREQUENT_ROOM: usize = 4;
 /// Rows needed before a key can be judged frequent.
 const JUDGED_ROWS: u64 = 20;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Options {
-    /// Whether strings that are dates or times become columns of dates and times.
-    pub dates: bool,
-    /// The limit on inferred columns.
-    pub columns_max: usize,
-}
-
-/// The changes that a batch needs in its table.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Inferred {
-    pub new: Vec<NewColumn>,
-    /// Paths that got no column.
-    pub passed: Vec<Vec<String>>,
-    /// How many of `passed` got no column only because of the column limit.
-    pub crowded: usize,
-}
-
-pub(super) const NUMBERS: [Sort; 3] = [Sort::Int, Sort::BigInt, Sort::Number];
-const TEXTS: [Sort; 4] = [Sort::Text, Sort::Date, Sort::Time, Sort::Json];
-const VALUES: [Sort; 9] = [
-    Sort::Bool,
-    Sort::Int,
-    Sort::BigInt,
-    Sort::Number,
-    Sort::Text,
-    Sort::Date,
-    Sort::Time,
-    Sort::Json,
-    Sort::Code,
-];
-
-/// The type of a path's plain column, and whether it needs a text column beside it.
-pub(super) fn first_kinds(c: &Counts, o: Options) -> (Kind, bool) {
-    let (bools, numbers, texts, codes) =
-        (c.get(Sort::Bool), c.sum(&NUMBERS), c.sum(&TEXTS), c.get(Sort::Code));
-    let number = match (c.get(Sort::Number) > 0, c.get(Sort::BigInt) > 0) {
-        (true, true) => None,
-        (true, false) => Some(Kind::Double),
-        (false, _) => Some(Kind::Long),
-    };
-    let all = bools + numbers + texts + codes;
-    match number {
-        _ if bools == all => (Kind::Boolean, false),
-        Some(kind) if numbers == all => (kind, false),
-        // Codes are digits too, so a numeric column of only the other values would give meaningless sums.
-        Some(kind) if codes == 0 && numbers > texts + bools => (kind, true),
-        _ if o.dates && c.get(Sort::Date) == all => (Kind::Date, false),
-        _ if o.dates && c.get(Sort::Time) == all => (Kind::Timestamptz, false),
-        _ => (Kind::String, false),
-    }
-}
-
-/// The columns of one path.
-#[derive(Default)]
-struct Path<'a> {
-    plain: Option<&'a Column>,
-    text: Option<&'a Column>,
-}
-
-impl<'a> Path<'a> {
-    fn add(&mut self, c: &'a Column) {
-        match c.role {
-            Role::Plain => self.plain = Some(c),
-            Role::Text => self.text = Some(c),
-            Role::Extra => {}
-        }
-    }
-}
-
-/// For values that did not fit `plain`: a wider type, and whether a text column is needed. `is_exact`: a double holds every
-/// integer in the `long` column exactly.
-fn wider(plain: &Column, has_text: bool, c: &Counts, is_exact: bool) -> (Option<Kind>, bool) {
-    let others = c.sum(&TEXTS) + c.get(Sort::Bool) + c.get(Sort::Code);
-    match plain.kind {
-        Kind::String => (None, false),
-        Kind::Long if c.get(Sort::Number) > 0 && is_exact => {
-            (Some(Kind::Double), !has_text && others + c.get(Sort::BigInt) > 0)
-        }
-        Kind::Long | Kind::Double => (None, !has_text && c.sum(&VALUES) > 0),
-        Kind::Boolean | Kind::Timestamptz | Kind::Date => {
-            ((c.sum(&VALUES) > 0).then_some(Kind::String), false)
-        }
-    }
-}
-
-/// An id key that this many rows have is recurring.
+/// A key that this many rows have is recurring.
 const BACK_ROWS: u64 = 3;
-
-/// Whether a key is made by a machine: a UUID, a hash, a long number, a date, a random id.
-fn is_id(key: &str) -> bool {
-    let digits = key.bytes().filter(u8::is_ascii_digit).count();
-    let is_hex = key.bytes().all(|b| b.is_ascii_hexdigit() || b == b'-');
-    let b = key.as_bytes();
-    // Count switches between letters and digits per word, so that `co2_h2o` is not an id.
-    let turns = |word: &[u8]| {
-        word.windows(2).filter(|w| w.iter().filter(|b| b.is_ascii_digit()).count() == 1).count()
-    };
-    let turns = b.split(|b| !b.is_ascii_alphanumeric()).map(turns).max().unwrap_or(0);
-    let is_whole = !b.is_empty() && b.iter().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_'));
-    match key.len() {
-        5.. if digits == key.len() => true,
-        10 => super::time::date(b).is_some(),
-        16.. if is_hex && digits > 0 => true,
-        12.. => is_whole && turns >= 4,
-        _ => false,
-    }
-}
+/// In an object that may be a map, a key repeats if one in so many of these objects has it.
+const REPEATING_SHARE: u64 = 20;
 
 /// A bit set of coarse value types, used to tell whether an object's values are alike.
 fn class(c: &Counts) -> u8 {
-    let bits = [c.get(Sort::Bool), c.sum(&NUMBERS), c.sum(&TEXTS) + c.get(Sort::Code), c.get(Sort::Object)];
+    let (bools, numbers) = (c.get(Sort::Bool), c.sum(&[Sort::Int, Sort::BigInt, Sort::Number]));
+    let bits = [bools, numbers, c.values() - bools - numbers, c.get(Sort::Object)];
     bits.iter().enumerate().fold(0, |all, (i, n)| all | u8::from(*n > 0) << i)
 }
 
 fn class_of(kind: Kind) -> u8 {
     match kind {
         Kind::Boolean => 1,
-        Kind::Long | Kind::Double => 2,
-        Kind::String | Kind::Timestamptz | Kind::Date => 4,
+        kind if kind.is_number() => 2,
+        _ => 4,
     }
-}
-
-/// Keys of an object, and the sorts of values under them.
-#[derive(Default)]
-struct Keys<'a> {
-    names: BTreeSet<&'a str>,
-    classes: u8,
-}
-
-impl Keys<'_> {
-    fn is_map(&self) -> bool {
-        let is_many = self.names.len() > MAP_KEYS && self.classes.count_ones() == 1;
-        let ids = self.names.iter().filter(|k| is_id(k)).count();
-        is_many || ids >= MAP_IDS || (ids > 0 && ids == self.names.len())
-    }
-}
-
-/// Paths of objects that are maps, the outermost ones.
-fn maps<'a>(have: &'a Columns, tally: &'a Tally, unfit: &'a Observed) -> BTreeSet<&'a [String]> {
-    let mut keys: BTreeMap<&[String], Keys<'_>> = BTreeMap::new();
-    let parents = |s: &'a Seen| (1..s.path.len()).filter_map(|at| s.path.get(..at));
-    keys.extend(unfit.seen.iter().flat_map(parents).map(|parent| (parent, Keys::default())));
-    for (parent, of) in &mut keys {
-        let mut add = |path: &'a [String], class: u8| {
-            let Some((key, rest)) = path.get(parent.len()..).and_then(<[_]>::split_first) else { return };
-            of.names.insert(key);
-            // A deeper path means that this key holds an object.
-            of.classes |= if rest.is_empty() { class } else { 8 };
-        };
-        tally.below(parent).for_each(|(path, counts)| add(path, class(counts)));
-        let below = |path: &[String]| path.len() > parent.len() && path.starts_with(parent);
-        unfit.seen.iter().filter(|s| below(&s.path)).for_each(|s| add(&s.path, class(&s.counts)));
-        let is_one = |c: &&Column| below(&c.path) && c.path.last().is_some_and(|k| k != EVERY_KEY);
-        have.living().filter(is_one).for_each(|c| add(&c.path, class_of(c.kind)));
-    }
-    let mut out: BTreeSet<&[String]> = BTreeSet::new();
-    for (path, _) in keys.iter().filter(|(_, k)| k.is_map()) {
-        if !(1..path.len()).any(|n| path.get(..n).is_some_and(|p| out.contains(p))) {
-            out.insert(path);
-        }
-    }
-    out
 }
 
 /// The input of inference.
 pub struct Evidence<'a> {
+    /// Marked (`Format::marked`).
     pub have: &'a Columns,
     /// Values of this batch that no column took. `objects` counts the batch's rows that decoded.
     pub unfit: &'a Observed,
@@ -206,10 +62,72 @@ pub struct Evidence<'a> {
     pub passed: &'a Passed,
 }
 
+type Maps<'a> = BTreeSet<&'a [String]>;
+
+/// The map that a path is in.
+fn map_of<'a>(maps: &Maps<'a>, path: &[String]) -> Option<&'a [String]> {
+    (1..path.len()).find_map(|n| maps.get(path.get(..n)?).copied())
+}
+
 impl<'a> Evidence<'a> {
+    /// The values outside containers.
+    fn outer(&self) -> impl Iterator<Item = &'a Seen> + use<'a> {
+        self.unfit.seen.iter().filter(|s| !is_inner(&s.path))
+    }
+
+    /// Paths of objects that have a column as a whole or need one, the outermost ones.
+    fn maps(&self) -> Maps<'a> {
+        let whole = |c: &'a Column| c.path.split_last().filter(|(k, _)| *k == EVERY_KEY && !c.is_asked);
+        let mut out: Maps<'a> = self.have.outer().filter_map(whole).map(|(_, keys)| keys).collect();
+        let parents = |s: &'a Seen| (1..s.path.len()).filter_map(|at| s.path.get(..at));
+        let parents: Maps<'a> = self.outer().flat_map(parents).collect();
+        for parent in parents {
+            if !out.contains(parent) && map_of(&out, parent).is_none() && self.is_map(parent) {
+                out.insert(parent);
+            }
+        }
+        out
+    }
+
+    fn is_map(&self, parent: &[String]) -> bool {
+        let objects = self.tally.of(parent).get(Sort::Object);
+        let is_common = objects * SHARE >= self.tally.rows;
+        let mut keys = Keys { objects: if is_common { objects } else { 0 }, ..Keys::default() };
+        let below = |path: &[String]| path.len() > parent.len() && path.starts_with(parent);
+        let counted = self
+            .tally
+            .below(parent)
+            .chain(self.outer().filter(|s| below(&s.path)).map(|s| (&s.path, &s.counts)));
+        let counted = counted.map(|(path, c)| (path, class(c), c.values() + c.get(Sort::Object)));
+        let is_one = |c: &&Column| {
+            below(&c.path) && c.role != Role::List && c.path.last().is_some_and(|k| k != EVERY_KEY)
+        };
+        for (path, class, count) in
+            counted.chain(self.have.outer().filter(is_one).map(|c| (&c.path, class_of(c.kind), 0)))
+        {
+            if let Some((key, rest)) = path.get(parent.len()..).and_then(<[_]>::split_first) {
+                // A deeper path means that this key holds an object.
+                keys.add(key, if rest.is_empty() { class } else { 8 }, count);
+            }
+        }
+        keys.is_map() || keys.has_many()
+    }
+
+    /// Whether a key in an object that may be a map comes again and again.
+    fn repeats(&self, s: &Seen, map: &[String]) -> bool {
+        let share =
+            if s.path.iter().skip(map.len()).any(|key| is_made_up(key)) { 2 } else { REPEATING_SHARE };
+        let often = |count: u64, objects: u64| count >= BACK_ROWS && count * share >= objects;
+        let objects =
+            self.outer().find(|o| o.path == map).map_or(self.objects, |o| o.counts.get(Sort::Object));
+        often(s.counts.values(), objects)
+            || often(self.tally.of(&s.path).values(), self.tally.of(map).get(Sort::Object))
+    }
+
     /// Whether enough rows have a path for a column of its own.
     fn is_wanted(&self, s: &Seen) -> bool {
-        let (here, ever) = (s.counts.sum(&VALUES), self.tally.of(&s.path).sum(&VALUES));
+        let count = |c: &Counts| c.values() + c.get(Sort::Struct);
+        let (here, ever) = (count(&s.counts), count(&self.tally.of(&s.path)));
         // If keys are ids, every record may have different ones, and a few hundred records would fill the table. The outermost
         // object cannot become a map, so there recurring ids are treated as ordinary keys: they may name devices.
         if s.path.iter().any(|key| is_id(key)) && !(s.path.len() == 1 && ever >= BACK_ROWS) {
@@ -219,15 +137,9 @@ impl<'a> Evidence<'a> {
     }
 
     /// The new paths that fit beside `had` existing columns, the most frequent first.
-    fn admitted(
-        &self,
-        new: impl Iterator<Item = &'a Seen>,
-        had: usize,
-        o: Options,
-    ) -> BTreeSet<&'a [String]> {
-        let ever = |s: &Seen| self.tally.of(&s.path).sum(&VALUES);
-        let mut new: Vec<&Seen> = new.filter(|s| self.is_wanted(s)).collect();
-        new.sort_by_key(|s| std::cmp::Reverse(s.counts.sum(&VALUES).max(ever(s))));
+    fn admitted(&self, mut new: Vec<&'a Seen>, had: usize, o: Options) -> Maps<'a> {
+        let ever = |s: &Seen| self.tally.of(&s.path).values();
+        new.sort_by_key(|s| std::cmp::Reverse(s.counts.values().max(ever(s))));
         let has_room = |(n, s): &(usize, &Seen)| {
             let is_frequent = ever(s) * 2 >= self.tally.objects && self.tally.objects >= JUDGED_ROWS;
             let room = if is_frequent { o.columns_max.saturating_mul(FREQUENT_ROOM) } else { o.columns_max };
@@ -237,155 +149,168 @@ impl<'a> Evidence<'a> {
     }
 }
 
-/// The columns of each path.
-fn paths(have: &Columns) -> BTreeMap<&[String], Path<'_>> {
-    let mut paths: BTreeMap<&[String], Path<'_>> = BTreeMap::new();
-    have.living().for_each(|c| paths.entry(&c.path).or_default().add(c));
-    paths
-}
-
-/// Wider columns for values that the path's columns do not hold.
-fn widen(
-    plain: &Column,
-    text: Option<&Column>,
-    counts: &Counts,
-    names: &mut Names,
-    is_exact: bool,
-) -> impl Iterator<Item = NewColumn> + use<> {
-    let (kind, needs_text) = wider(plain, text.is_some(), counts, is_exact);
-    let text = needs_text.then(|| beside(plain, names));
-    text.into_iter().chain(kind.map(|kind| after(plain, kind, names)))
-}
-
-/// The columns to add when older values do not fit a column that was inferred from newer ones. `is_exact` as in `infer`.
-pub fn widened(have: &Columns, unfit: &Observed, is_exact: impl Fn(i32) -> bool) -> Vec<NewColumn> {
-    let (paths, mut out) = (paths(have), Vec::new());
-    let mut names = Names::new(have.list().iter().map(|c| c.name.as_str()));
-    for s in unfit.seen.iter().filter(|s| s.counts.sum(&VALUES) > 0) {
-        if let Some(Path { plain: Some(plain), text }) = paths.get(s.path.as_slice()) {
-            out.extend(widen(plain, *text, &s.counts, &mut names, is_exact(plain.id)));
-        }
-    }
-    out
+/// The inference for one batch.
+struct Batch<'a> {
+    e: &'a Evidence<'a>,
+    r: Reviser<'a>,
+    inner: Inferrer,
+    survey: Survey,
+    maps: Maps<'a>,
 }
 
 /// The columns to add for values that no column took. `is_exact`: a double holds all values of the column with this id.
 pub fn infer(e: &Evidence<'_>, o: Options, is_exact: impl Fn(i32) -> bool) -> Inferred {
-    let paths = paths(e.have);
-    let maps = maps(e.have, e.tally, e.unfit);
-    let mut names = Names::new(e.have.list().iter().map(|c| c.name.as_str()));
-    let mut out = Inferred::default();
-    let had = e.have.living().filter(|c| !c.path.is_empty()).count();
-    for map in &maps {
-        let path: Vec<String> = map.iter().cloned().chain([EVERY_KEY.to_string()]).collect();
-        if !paths.contains_key(path.as_slice()) {
-            let is_late = e.passed.has(&path) || e.have.living().any(|c| c.path.starts_with(map));
-            let name = names.primary(map);
-            out.new.push(NewColumn { name, path, is_late, ..NewColumn::default() });
+    let counted = |c: &&Column| c.parent.is_none() && c.role != Role::List;
+    let had = e.have.living().filter(counted).filter(|c| !c.path.is_empty()).count();
+    let room = o.columns_max.saturating_mul(FREQUENT_ROOM).min(COLUMNS_MAX);
+    let room = room.saturating_sub(e.have.living().filter(|c| !counted(c)).count());
+    let mut b = Batch {
+        e,
+        r: Reviser::new(e.have, e.unfit, o, &is_exact),
+        inner: Inferrer { options: o, objects: e.objects, room },
+        survey: Survey::of(e.unfit),
+        maps: if o.nesting == Nesting::Nested { Maps::new() } else { e.maps() },
+    };
+    // This comes alone, because the columns in the struct need no changes then.
+    if e.unfit.seen.iter().any(|s| b.struct_to_map(s).is_some()) {
+        return b.r.out;
+    }
+    for map in &b.maps {
+        let path = joined(map, &[EVERY_KEY]);
+        if !b.r.paths.contains_key(path.as_slice()) {
+            let is_late = e.passed.has(&path) || e.have.outer().any(|c| c.path.starts_with(map));
+            let name = b.r.names(None).primary(map);
+            b.r.out.new.push(NewColumn { name, path, is_late, ..NewColumn::default() });
         }
     }
-    let is_outside =
-        |s: &&Seen| !(1..s.path.len()).any(|n| s.path.get(..n).is_some_and(|p| maps.contains(p)));
-    let has_plain = |s: &&Seen| paths.get(s.path.as_slice()).is_some_and(|p| p.plain.is_some());
-    // A key that had a column before its object turned out to be a map keeps it, and it stays complete.
-    let is_seen = |s: &&Seen| s.counts.sum(&VALUES) > 0 && (is_outside(s) || has_plain(s));
-    let seen = || e.unfit.seen.iter().filter(is_seen);
-    let admitted = e.admitted(seen().filter(|s| !has_plain(s)), had + out.new.len(), o);
-    for s in seen() {
-        match paths.get(s.path.as_slice()) {
-            Some(Path { plain: Some(plain), text }) => {
-                out.new.extend(widen(plain, *text, &s.counts, &mut names, is_exact(plain.id)));
-            }
-            found if admitted.contains(s.path.as_slice()) => {
-                let named = found.and_then(|_| e.have.living().filter(|c| c.path == s.path).last());
-                let is_late = e.passed.has(&s.path);
-                // Include the values of older rows, as far as the tally remembers them.
-                let ever = if is_late { s.counts.plus(&e.tally.of(&s.path)) } else { s.counts };
-                let is_late = is_late || had_objects(&s.path, e.have, e.passed);
-                out.new.extend(first(s, &ever, named, is_late, &mut names, o));
-            }
-            _ => {
-                out.crowded += usize::from(e.is_wanted(s));
-                out.passed.push(s.path.clone());
+    let admitted = e.admitted(e.outer().filter(|s| b.is_wanted(s)).collect(), had + b.r.out.new.len(), o);
+    for s in &e.unfit.seen {
+        match b.r.plain(&s.path) {
+            Some(plain) => b.existing(plain, s),
+            None if entered(&s.path).is_some() && s.counts.values() == 0 => {}
+            None if is_inner(&s.path) => b.field(s),
+            None if admitted.contains(s.path.as_slice()) => b.first(s),
+            // Any column in a map is filled for all rows, so its keys need not be remembered.
+            None if map_of(&b.maps, &s.path).is_some()
+                || s.counts.values() + s.counts.get(Sort::Struct) == 0 => {}
+            None => {
+                b.r.out.crowded += usize::from(b.is_wanted(s));
+                b.r.out.passed.push(s.path.clone());
             }
         }
     }
-    out
+    b.r.finish()
+}
+
+impl Batch<'_> {
+    /// Whether a path outside containers needs its first column.
+    fn is_wanted(&self, s: &Seen) -> bool {
+        let is_nested = self.inner.options.nesting == Nesting::Nested;
+        let has_values = s.counts.values() + s.counts.get(Sort::Struct) > 0;
+        let is_new = has_values && self.r.plain(&s.path).is_none() && (!is_nested || s.path.len() == 1);
+        is_new && map_of(&self.maps, &s.path).is_none_or(|map| self.e.repeats(s, map)) && self.e.is_wanted(s)
+    }
+
+    /// Whether most values at a path were surveyed. Arrays are also counted as text there.
+    fn is_container(s: &Seen) -> bool {
+        let (arrays, objects) = (s.counts.get(Sort::Array), s.counts.get(Sort::Struct));
+        arrays.max(objects) * 2 > s.counts.deciding() + objects
+    }
+
+    fn container(&mut self, s: &Seen) -> Option<NewColumn> {
+        self.inner.container(self.survey.at(&s.path)?)
+    }
+
+    /// Revises the plain column of a path. If it or the one beside it has arrays or objects as text, they may get a container.
+    fn existing(&mut self, plain: &Column, s: &Seen) {
+        let text = self.r.paths.get(s.path.as_slice()).and_then(|p| p.text).unwrap_or(plain);
+        let is_surveyed = s.counts.sum(&[Sort::Array, Sort::Struct]) > 0;
+        let has_list = self.e.have.outer().any(|c| c.path == s.path && c.kind.is_container());
+        let new =
+            (is_surveyed && !has_list && text.kind == Kind::String).then(|| self.container(s)).flatten();
+        match new {
+            Some(new) if plain.parent.is_some() => return self.r.replace_once(plain, &new),
+            Some(new) if self.inner.options.nesting == Nesting::Nested => {
+                let heir = after(plain, new, self.r.names(None));
+                return self.r.out.new.push(NewColumn { nesting: Some(Nesting::Nested), ..heir });
+            }
+            Some(new) => {
+                let (name, path) = (self.r.names(None).list(&plain.name), s.path.clone());
+                self.r.out.new.push(NewColumn { name, path, role: Role::List, after: Some(text.id), ..new });
+            }
+            None => {}
+        }
+        self.r.column(plain, &s.counts);
+    }
+
+    /// Replaces a struct by a map if `s` is the step into it and its objects keep bringing new keys.
+    fn struct_to_map(&mut self, s: &Seen) -> Option<()> {
+        let old = self.e.have.by_id(entered(&s.path)?).filter(|c| !c.is_asked && self.r.is_current(c))?;
+        let (ever, rows, both) = (self.e.tally.of(&s.path), self.e.tally.rows, [Sort::Object, Sort::Struct]);
+        let is_often = |objects: u64, share: u64| objects >= JUDGED_OBJECTS && objects * share >= rows;
+        // A real struct gets a new field now and then, but its objects have the old ones, too.
+        let is_ever_new = is_often(ever.sum(&both), 2) || is_often(ever.get(Sort::Struct), SHARE);
+        let (members, objects) = (self.survey.at(&s.path)?, s.counts.sum(&both));
+        let is_map = is_ever_new && objects > 0 && members.keys(objects).single() * 2 >= objects;
+        let new = is_map.then(|| self.inner.map(members))??;
+        self.r.replace_once(old, &new);
+        Some(())
+    }
+
+    /// Adds a field to an existing struct. Deeper paths are part of that field's survey.
+    fn field(&mut self, s: &Seen) {
+        let Some(parent) = container_of(&s.path).and_then(|id| self.e.have.by_id(id)) else { return };
+        let (Some((key, step)), Some(survey)) = (s.path.split_last(), self.survey.at(&s.path)) else {
+            return;
+        };
+        let is_field = parent.kind == Kind::Struct && s.path == parent.path_of(key) && !parent.is_asked;
+        let is_wanted = is_field && self.r.is_current(parent) && self.inner.is_wanted(key, survey);
+        match is_wanted.then(|| self.inner.column(key, survey, false)).flatten() {
+            Some(new) => {
+                let name = self.r.names(Some(parent.id)).primary(&new.path);
+                // The step itself is passed if the struct had more keys than were counted.
+                let is_late = self.e.passed.has(&s.path) || self.e.passed.has(step);
+                self.r.out.new.push(NewColumn { name, parent: Some(parent.id), is_late, ..new });
+            }
+            None => self.r.out.passed.push(s.path.clone()),
+        }
+    }
+
+    /// Adds the first columns of a path.
+    fn first(&mut self, s: &Seen) {
+        let e = self.e;
+        let is_late = e.passed.has(&s.path);
+        // Include the values of older rows, as far as the tally remembers them.
+        let mut ever = if is_late { s.counts.plus(&e.tally.of(&s.path)) } else { s.counts };
+        let is_late =
+            is_late || had_objects(&s.path, e.have, e.passed) || map_of(&self.maps, &s.path).is_some();
+        ever.add(Sort::Json, u32::from(ever.get(Sort::Struct) > 0));
+        let (t, has_text) = decide::first(&ever, self.inner.options);
+        let (new, has_text) =
+            if Self::is_container(s) { (self.container(s), false) } else { (Some(t.into()), has_text) };
+        let Some(new) = new else { return self.r.out.passed.push(s.path.clone()) };
+        // The user may have named a column for this path under another name.
+        let after = e.have.outer().filter(|c| c.path == s.path).last().map(|c| c.id);
+        let names = self.r.names(None);
+        let plain = NewColumn { name: names.primary(&s.path), path: s.path.clone(), after, is_late, ..new };
+        let text = has_text.then(|| {
+            let (name, path) = (names.conflict(&plain.name, 2), s.path.clone());
+            NewColumn { name, path, role: Role::Text, after, is_late, ..NewColumn::default() }
+        });
+        self.r.out.new.extend([plain].into_iter().chain(text));
+    }
 }
 
 /// Whether older rows may have objects at this path, which a string column would also hold.
 pub(super) fn had_objects(path: &[String], have: &Columns, passed: &Passed) -> bool {
     let keys = path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(path);
-    let whole: Vec<String> = keys.iter().cloned().chain([EVERY_KEY.to_string()]).collect();
-    passed.has(&whole) || have.living().any(|c| c.path.len() > keys.len() && c.path.starts_with(keys))
-}
-
-/// The first columns of a path. `named`: a column that the user named for this path under another name.
-fn first(
-    s: &Seen,
-    ever: &Counts,
-    named: Option<&Column>,
-    is_late: bool,
-    names: &mut Names,
-    o: Options,
-) -> Vec<NewColumn> {
-    let (kind, has_text) = first_kinds(ever, o);
-    let after = named.map(|c| c.id);
-    let path = s.path.clone();
-    let plain =
-        NewColumn { name: names.primary(&s.path), path, kind, after, is_late, ..NewColumn::default() };
-    let text = has_text.then(|| NewColumn {
-        name: names.conflict(&plain.name, 2),
-        kind: Kind::String,
-        role: Role::Text,
-        ..plain.clone()
-    });
-    [plain].into_iter().chain(text).collect()
-}
-
-/// A column that will take the plain one's name.
-pub(super) fn after(plain: &Column, kind: Kind, names: &mut Names) -> NewColumn {
-    NewColumn {
-        name: names.conflict(&plain.name, 2),
-        path: plain.path.clone(),
-        kind,
-        after: Some(plain.id),
-        takes_name: true,
-        ..NewColumn::default()
-    }
-}
-
-/// A text column beside `plain`, which holds every value of the path.
-fn beside(plain: &Column, names: &mut Names) -> NewColumn {
-    NewColumn { kind: Kind::String, role: Role::Text, takes_name: false, ..after(plain, Kind::String, names) }
-}
-
-/// The columns that a table of format version 1 needs to be complete. That version put values that did not fit a path's first
-/// column into further columns, so no column has them all.
-pub fn overdue(have: &Columns, is_exact: impl Fn(i32) -> bool) -> Vec<NewColumn> {
-    let mut names = Names::new(have.list().iter().map(|c| c.name.as_str()));
-    let (paths, mut out) = (paths(have), Vec::new());
-    for path in paths.values() {
-        let Some(plain) = path.plain else { continue };
-        let is_rest = |c: &&Column| {
-            let number = c.name.strip_prefix(&plain.name).and_then(|rest| rest.strip_prefix("__"));
-            c.role == Role::Extra && c.path == plain.path && number.is_some_and(|n| n.parse::<u32>().is_ok())
-        };
-        let rest: Vec<Kind> = have.living().filter(is_rest).map(|c| c.kind).collect();
-        let (has_double, has_string) = (rest.contains(&Kind::Double), rest.contains(&Kind::String));
-        let is_number = matches!(plain.kind, Kind::Long | Kind::Double);
-        if !is_number && !rest.is_empty() && plain.after.is_none() {
-            out.push(after(plain, Kind::String, &mut names));
-        }
-        let is_wide = plain.kind != Kind::Long || !has_double;
-        if is_number && path.text.is_none() && (has_string || (!is_wide && !is_exact(plain.id))) {
-            out.push(beside(plain, &mut names));
-        }
-        if is_number && !is_wide && is_exact(plain.id) {
-            out.push(after(plain, Kind::Double, &mut names));
-        }
-    }
-    out
+    let is_below = |c: &Column| c.path.len() > keys.len() && c.path.starts_with(keys);
+    // Below a container or an object that is one column, no key was counted.
+    let is_above = |c: &Column| match c.path.split_last() {
+        Some((last, above)) if last == EVERY_KEY => keys.starts_with(above),
+        _ => c.kind.is_container() && keys.starts_with(&c.path),
+    };
+    passed.has(&joined(keys, &[EVERY_KEY])) || have.outer().any(|c| is_below(c) || is_above(c))
 }
 
 /// The `value_rest` column: it holds what no other column took, in a table without raw values.

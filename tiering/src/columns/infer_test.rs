@@ -2,8 +2,10 @@
 
 use super::*;
 use crate::columns::decode::json::Decoder;
+use crate::columns::overdue;
 
-const OPTIONS: Options = Options { dates: true, columns_max: 256 };
+const OPTIONS: Options =
+    Options { dates: true, columns_max: 256, nesting: Nesting::Flat, dialect: None, is_held_back: false };
 
 /// A table to which batches are written.
 #[derive(Default)]
@@ -41,7 +43,7 @@ impl Table {
 
     /// `name:kind`, with `+` where older rows have values for it.
     fn names(&self) -> Vec<String> {
-        let of = |c: &Column| format!("{}{}:{}", c.name, if c.is_open { "+" } else { "" }, c.kind.name());
+        let of = |c: &Column| format!("{}{}:{}", c.name, if c.is_open { "+" } else { "" }, c.kind);
         self.have.living().map(of).collect()
     }
 }
@@ -82,7 +84,7 @@ fn the_first_batch_decides_for_a_type_that_holds_all_or_for_numbers_with_text_be
         (&["1", "2", "\"x\""], vec!["a:long", "a__2:string"]),
         (&["1.5", "2", "\"x\""], vec!["a:double", "a__2:string"]),
         (&["1.5", "9007199254740993"], vec!["a:string"]),
-        (&["1", "2", "18446744073709551615"], vec!["a:string"]),
+        (&["1", "2", "18446744073709551615"], vec!["a:decimal(38,0)"]),
         (&["true", "1"], vec!["a:string"]),
         (&["\"2013-01-01\"", "\"2013-01-01T05:00:00Z\""], vec!["a:string"]),
         (&["\"2013-01-01\"", "null"], vec!["a:date"]),
@@ -181,7 +183,7 @@ fn keys_become_a_map_over_many_batches_and_older_rows_have_some() {
         );
     }
     let names = t.names();
-    assert!(names.contains(&"votes+:string".to_string()) && names.len() <= MAP_KEYS + 2, "{names:?}");
+    assert!(names.contains(&"votes+:string".to_string()) && names.len() <= 66, "{names:?}");
 }
 
 #[test]
@@ -227,7 +229,7 @@ fn tables_of_the_first_version_get_what_they_lack() {
         let ids: Vec<i32> = more.list().iter().filter(|c| c.is_open).map(|c| c.id).collect();
         let then = more.settled(&ids);
         assert!(overdue(&then, |_| true).is_empty(), "{then:?}");
-        then.living().map(|c| format!("{}:{}", c.name, c.kind.name())).collect::<Vec<_>>()
+        then.living().map(|c| format!("{}:{}", c.name, c.kind)).collect::<Vec<_>>()
     };
     use Role::{Extra, Plain};
     assert_eq!(

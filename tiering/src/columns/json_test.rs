@@ -18,6 +18,11 @@ fn columns(of: &[(&str, Kind)]) -> Columns {
     Columns::new((100..).zip(of).map(one).collect())
 }
 
+/// As files from before version 4 of the rules have them.
+fn inexact(columns: Columns) -> Columns {
+    Columns::new(columns.list().iter().map(|c| Column { is_inexact: true, ..c.clone() }).collect())
+}
+
 fn decode(columns: &Columns, values: &[&[u8]]) -> Decoded {
     let mut d = Decoder::json(columns, true);
     values.iter().for_each(|v| d.push(Some(v)));
@@ -225,7 +230,12 @@ fn an_object_in_a_column_of_another_type_has_a_reason() {
         let d = decode(&c, &[value[0], value[2], value[3]]);
         assert!(d.notes.is_empty(), "{more}: {:?}", d.notes);
     }
-    assert!(decode(&columns(&[("amount", Kind::Double)]), value).notes.is_empty(), "nobody asked");
+    let inferred = columns(&[("amount", Kind::Double)]);
+    assert_eq!(decode(&inferred, value).notes, decode(&asked(&[("amount", Kind::Double)]), value).notes);
+    assert!(
+        decode(&inexact(inferred), value).notes.is_empty(),
+        "earlier rules gave reasons only for named types"
+    );
 }
 
 #[test]
@@ -251,7 +261,10 @@ fn csv_records_have_the_names_of_the_header() {
     let rest = done.rest.unwrap();
     assert_eq!(rest.as_string::<i32>().value(0), r#"{"more":"z"}"#);
     assert_eq!(rest.as_string::<i32>().value(2), r#"{"id":"x","more":2}"#);
-    assert_eq!(done.notes, [(3, "value has 3 fields, not 4".to_string())]);
+    assert_eq!(
+        done.notes,
+        [(2, "id: 'x' is not a long".to_string()), (3, "value has 3 fields, not 4".to_string())]
+    );
     let fails = |header: &str| {
         Decoder::csv(&c, false, &CsvFormat { header: header.into(), ..CsvFormat::default() }).is_err()
     };
@@ -294,8 +307,8 @@ fn records_of_spreadsheets_are_records() {
 }
 
 #[test]
-fn digits_that_are_no_number_stay_text() {
-    let c = columns(&[("n", Kind::Double), ("n", Kind::String)]);
+fn digits_that_were_no_number_in_older_files_stay_text() {
+    let c = inexact(columns(&[("n", Kind::Double), ("n", Kind::String)]));
     for (header, field, number) in [
         ("n;x", "1.234", None),
         ("n;x", "1,234", Some(1.234)),
@@ -356,7 +369,10 @@ fn a_short_record_has_its_leading_columns() {
     assert_eq!(a, [Some(1), None, None, None, None, None, None, Some(1), None]);
     let b: Vec<_> = done.columns[1].as_string::<i32>().iter().flatten().collect();
     assert_eq!(b, ["x", "b", "b"]);
-    assert_eq!(done.notes, [(0, "value has 2 fields, not 3".to_string())]);
+    assert_eq!(
+        done.notes[..2],
+        [(0, "value has 2 fields, not 3".to_string()), (7, "c: 'a' is not a long".into())]
+    );
     let of = |why: &str| format!("value is not a CSV record: {why}");
     assert_eq!(
         done.problems,
@@ -402,7 +418,7 @@ fn the_decimal_mark_is_the_one_that_was_set() {
         let decimal = Some(decimal).filter(|d| *d != '?');
         let format = CsvFormat { header: "n;x".into(), decimal, ..CsvFormat::default() };
         for (c, want) in
-            [(asked(&[("n", Kind::Double)]), wanted), (columns(&[("n", Kind::Double)]), inferred)]
+            [(asked(&[("n", Kind::Double)]), wanted), (inexact(columns(&[("n", Kind::Double)])), inferred)]
         {
             let mut d = Decoder::csv(&c, false, &format).unwrap();
             d.push(Some(format!("{field};y").as_bytes()));
@@ -466,7 +482,11 @@ fn check(text: &str) {
         ("c.a", Kind::Boolean),
         ("c.b", Kind::Double),
     ]);
+    let (today, c) = (decode(&c, &[text.as_bytes()]), inexact(c));
     let d = decode(&c, &[text.as_bytes()]);
+    // Today's rules only convert more.
+    assert_eq!(today.problems, d.problems, "{text}");
+    assert!(d.columns.iter().zip(&today.columns).all(|(old, new)| old.is_null(0) || old == new), "{text}");
     // What serde_json refuses, some of which is taken here, has nothing to be compared with.
     let Ok(want) = serde_json::from_str::<Value>(text) else { return };
     assert_eq!(d.problems.is_empty(), want.is_object(), "{text}: {:?}", d.problems);

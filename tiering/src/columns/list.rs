@@ -2,17 +2,18 @@
 //!
 //! Invariants:
 //! - A set of columns is immutable; a change makes a new set.
-//! - Columns are ordered by id.
+//! - Columns are ordered by id, so a container comes before the columns in it.
 //! - Several columns may share a path; a value goes into each one whose type can hold it.
 //! - The plain column has the path's name and holds all of its values, or all numbers if a text column is beside it.
-//! - A path longer than `DEPTH_MAX` matches nothing.
+//! - Outside containers, a path longer than `DEPTH_MAX` matches nothing.
 //!
 //! Used by the decoders, `infer` and the code that stores the columns.
 
+use super::kind::{Kind, Nesting, Reading};
 use super::names::sanitise;
+use super::observed::{Sort, Sorts};
 use super::tree::Tree;
-use arrow_schema::{DataType, Field};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Default of `lake.columns.max`, the limit on inferred columns.
@@ -24,49 +25,6 @@ pub const DEPTH_MAX: usize = 5;
 /// Last key of the path of a column that takes a whole object.
 pub const EVERY_KEY: &str = "*";
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Kind {
-    Boolean,
-    Long,
-    Double,
-    #[default]
-    String,
-    Timestamptz,
-    Date,
-}
-
-impl Kind {
-    pub const ALL: [Kind; 6] =
-        [Kind::Boolean, Kind::Long, Kind::Double, Kind::String, Kind::Timestamptz, Kind::Date];
-
-    /// Iceberg's name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Kind::Boolean => "boolean",
-            Kind::Long => "long",
-            Kind::Double => "double",
-            Kind::String => "string",
-            Kind::Timestamptz => "timestamptz",
-            Kind::Date => "date",
-        }
-    }
-
-    pub fn from_name(name: &str) -> Option<Kind> {
-        Kind::ALL.into_iter().find(|k| k.name() == name)
-    }
-
-    pub fn data_type(self) -> DataType {
-        match self {
-            Kind::Boolean => DataType::Boolean,
-            Kind::Long => DataType::Int64,
-            Kind::Double => DataType::Float64,
-            Kind::String => DataType::Utf8,
-            Kind::Timestamptz => crate::schema::timestamp(),
-            Kind::Date => DataType::Date32,
-        }
-    }
-}
-
 /// The role of a column among the columns of its path.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -77,13 +35,18 @@ pub enum Role {
     Text,
     /// A further column that a user named, or one that format version 1 used for values that did not fit the first column.
     Extra,
+    /// Beside a column of text: holds the arrays as lists (`Nesting::Lists`).
+    List,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Column {
     pub id: i32,
+    /// The struct, list or map that it is in.
+    pub parent: Option<i32>,
+    /// Unique among the columns of its parent.
     pub name: String,
-    /// Keys on the way to the value, from the outermost object.
+    /// Keys on the way to the value, from the outermost object; see `path` for the way into a container.
     pub path: Vec<String>,
     pub kind: Kind,
     pub role: Role,
@@ -100,13 +63,33 @@ pub struct Column {
     pub is_retired: bool,
     /// The user named its type, so values are converted to it.
     pub is_asked: bool,
+    /// It is filled by the rules before version 4, as a file's footer says or because older brokers are in the cluster.
+    pub is_inexact: bool,
+    pub reading: Reading,
+    /// What it has held, if it is watched. This is the only part that grows.
+    pub sorts: Sorts,
+    /// The `lake.nesting` under which it was made; that of the first column is the table's default.
+    pub nesting: Option<Nesting>,
 }
 
 impl Column {
-    /// The column in an Arrow schema, with its id for Parquet.
-    pub fn field(&self) -> Field {
-        Field::new(&self.name, self.kind.data_type(), true)
-            .with_metadata(HashMap::from([("PARQUET:field_id".to_string(), self.id.to_string())]))
+    /// Whether a value of a sort that the column has not had may change its type, its reading or its comment.
+    pub fn is_watched(&self) -> bool {
+        let is_time = self.kind.is_timestamp() || self.kind == Kind::Date;
+        let is_undecided =
+            self.sorts.is_complete() && !self.sorts.has_any(&[Sort::Text, Sort::Code, Sort::Json]);
+        match self.is_asked {
+            _ if self.is_inexact => false,
+            true => is_time || self.reading.mark.is_some() || self.sorts == Sorts::FRESH,
+            false => self.reading.mark.is_some() || (self.kind == Kind::String && is_undecided),
+        }
+    }
+
+    /// Whether brokers before format version 8 would misread it.
+    pub fn is_new(&self) -> bool {
+        let has_more =
+            self.nesting.is_some() || self.sorts != Sorts::default() || self.reading != Reading::default();
+        has_more || !self.kind.is_old()
     }
 }
 
@@ -120,21 +103,45 @@ pub struct NewColumn {
     pub after: Option<i32>,
     pub takes_name: bool,
     pub is_late: bool,
+    pub reading: Reading,
+    pub sorts: Sorts,
+    pub nesting: Option<Nesting>,
+    /// An existing struct that gets this field. Inside a container, only the last key of `path` counts.
+    pub parent: Option<i32>,
+    /// The columns in a new container.
+    pub children: Vec<NewColumn>,
 }
 
 impl NewColumn {
-    /// With its id.
-    pub fn with_id(&self, id: i32) -> Column {
-        let NewColumn { name, path, kind, role, after, takes_name, is_late } = self.clone();
-        let is_open = is_late || after.is_some();
-        Column { id, name, path, kind, role, after, takes_name, is_late, is_open, ..Column::default() }
+    /// Appends it and its children to `all`, with ids from `next` on.
+    fn number(&self, parent: Option<i32>, next: &mut i32, all: &mut Vec<Column>) {
+        let NewColumn { kind, role, after, takes_name, is_late, reading, sorts, nesting, .. } = *self;
+        let (id, name, is_open) = (*next, self.name.clone(), is_late || after.is_some());
+        let path = match parent.and_then(|id| all.iter().rfind(|c| c.id == id)) {
+            Some(parent) => parent.path_of(self.path.last().map_or("", String::as_str)),
+            None => self.path.clone(),
+        };
+        let told = Column { role, after, takes_name, is_late, reading, sorts, nesting, ..Column::default() };
+        all.push(Column { id, parent, name, path, kind, is_open, ..told });
+        *next += 1;
+        self.children.iter().for_each(|child| child.number(Some(id), next, all));
     }
+}
+
+/// A column has had values of further sorts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SortsChange {
+    pub id: i32,
+    pub from: Sorts,
+    pub to: Sorts,
 }
 
 #[derive(Clone)]
 pub struct Columns {
     list: Arc<[Column]>,
     tree: Arc<Tree>,
+    /// Places in `list` of the columns in each container, by its id.
+    pub(super) children: Arc<BTreeMap<i32, Vec<usize>>>,
 }
 
 impl Default for Columns {
@@ -173,14 +180,32 @@ fn find_plain(list: &mut [Column]) {
 impl Columns {
     pub fn new(mut list: Vec<Column>) -> Columns {
         find_plain(&mut list);
+        let (mut children, mut retired) = (BTreeMap::<i32, Vec<usize>>::new(), BTreeSet::new());
+        for (at, c) in list.iter_mut().enumerate() {
+            if let Some(parent) = c.parent {
+                children.entry(parent).or_default().push(at);
+                c.is_retired |= retired.contains(&parent);
+            }
+            retired.extend(c.is_retired.then_some(c.id));
+        }
         let tree = Tree::new(&list);
-        Columns { list: list.into(), tree: Arc::new(tree) }
+        Columns { list: list.into(), tree: Arc::new(tree), children: Arc::new(children) }
     }
 
     /// These columns plus `new`, whose ids count from `first_id`.
     pub fn with(&self, new: &[NewColumn], first_id: i32) -> Columns {
-        let more = new.iter().zip(first_id..).map(|(c, id)| c.with_id(id));
-        Columns::new(self.list.iter().cloned().chain(more).collect())
+        let (mut all, mut next) = (self.list.to_vec(), first_id);
+        new.iter().for_each(|c| c.number(c.parent, &mut next, &mut all));
+        Columns::new(all)
+    }
+
+    /// These columns after the changes of their sorts; `None` if one does not have the sorts that the change began with.
+    pub fn with_sorts(&self, changes: &[SortsChange]) -> Option<Columns> {
+        let mut all = self.list.to_vec();
+        for change in changes {
+            all.iter_mut().find(|c| c.id == change.id && c.sorts == change.from)?.sorts = change.to;
+        }
+        Some(Columns::new(all))
     }
 
     /// These columns, with `ids` marked late and open, because new files omit them although their rows may have such values.
@@ -204,11 +229,6 @@ impl Columns {
         self.list.is_empty()
     }
 
-    /// In the order of the columns.
-    pub fn fields(&self) -> Vec<Field> {
-        self.list.iter().map(Column::field).collect()
-    }
-
     /// The columns that are not retired.
     pub fn living(&self) -> impl Iterator<Item = &Column> {
         self.list.iter().filter(|c| !c.is_retired)
@@ -218,8 +238,11 @@ impl Columns {
         self.list.iter().find(|c| c.id == id)
     }
 
-    /// The columns that a file lacks although its rows may have values for them. `has` tells which ids the file has.
+    /// The columns that a file lacks although its rows may have values for them. `has` tells which ids the file has,
+    /// at least of the columns that are no containers.
     pub fn lacking(&self, has: impl Fn(i32) -> bool) -> Vec<&Column> {
+        let containers = self.containers_with(&has);
+        let has = |id: i32| has(id) || containers.contains(&id);
         let mut out: Vec<&Column> = Vec::new();
         // Follow chains: a column is also lacking if its predecessor is.
         for c in self.list.iter().filter(|c| !has(c.id)) {
@@ -263,51 +286,26 @@ impl Columns {
         Columns::new(list)
     }
 
-    /// Column docs for the schema, by id: the source path if the name does not show it, and which values the column lacks.
-    pub fn notes(&self) -> BTreeMap<i32, String> {
-        let one = |c: &Column| {
-            let mut note = String::new();
-            if !c.path.is_empty() && c.path.as_slice() != std::slice::from_ref(&c.name) {
-                note = c.path.join(".");
-            }
-            let text = self.living().find(|t| t.role == Role::Text && t.path == c.path && t.id != c.id);
-            // Until a wider column takes the name, this one lacks what does not fit it.
-            let heir = |h: &&Column| h.is_open && h.takes_name && h.after == Some(c.id) && h.path == c.path;
-            let heir = self.living().find(heir);
-            let missing = match text {
-                _ if c.is_open && c.is_late => {
-                    Some("some rows lack values that they should have".to_string())
-                }
-                _ if c.is_open => Some("older rows are still being filled in".to_string()),
-                _ if heir.is_some() => {
-                    let name = heir.map_or("", |h| &h.name);
-                    Some(format!(
-                        "newer values may be in {name} alone, which takes this name once it is complete"
-                    ))
-                }
-                Some(text) if c.role == Role::Plain && c.kind != Kind::String => {
-                    Some(format!("numbers only, all values are in {}", text.name))
-                }
-                _ => None,
-            };
-            if let Some(missing) = missing {
-                note.push_str(if note.is_empty() { "" } else { "; " });
-                note.push_str(&missing);
-            }
-            (!note.is_empty()).then_some((c.id, note))
-        };
-        self.living().filter_map(one).collect()
-    }
-
     /// Whether files with these columns are alike: the same ids, filled in the same way.
     pub fn fills_like(&self, other: &Columns) -> bool {
         let shape = |c: &Column| (c.id, c.is_asked);
         self.list.iter().map(shape).eq(other.list.iter().map(shape))
     }
 
-    /// Index of the `value_rest` column, if there is one.
-    pub fn rest(&self) -> Option<usize> {
-        self.list.iter().position(|c| c.path.is_empty())
+    /// The `value_rest` column and its place among the roots, if there is one.
+    pub fn rest(&self) -> Option<(usize, &Column)> {
+        self.roots().enumerate().find(|(_, c)| c.path.is_empty())
+    }
+
+    /// Whether a later column takes this one's place, or has taken it.
+    pub fn is_replaced(&self, c: &Column) -> bool {
+        let is_alike = |h: &Column| h.role == c.role && (c.role != Role::Extra || h.kind == c.kind);
+        self.living().any(|h| h.after == Some(c.id) && h.path == c.path && is_alike(h))
+    }
+
+    /// The table's `lake.nesting` if the topic sets none.
+    pub fn usual_nesting(&self) -> Nesting {
+        self.list.first().map_or(Nesting::Lists, |c| c.nesting.unwrap_or(Nesting::Flat))
     }
 
     pub(super) fn tree(&self) -> &Tree {
@@ -318,14 +316,6 @@ impl Columns {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn kinds_have_icebergs_names() {
-        for k in Kind::ALL {
-            assert_eq!(Kind::from_name(k.name()), Some(k));
-        }
-        assert_eq!(Kind::from_name("int"), None);
-    }
 
     #[test]
     fn names_move_when_no_file_lacks_the_new_column() {
@@ -402,7 +392,7 @@ mod tests {
     #[test]
     fn a_field_has_its_id_and_is_nullable() {
         let c = Column { id: 100, name: "at".into(), kind: Kind::Timestamptz, ..Column::default() };
-        let f = c.field();
+        let f = Columns::default().field(&c);
         assert_eq!((crate::iceberg::schema::id_of(&f), f.is_nullable()), (100, true));
         assert_eq!(f.data_type(), &crate::schema::timestamp());
     }

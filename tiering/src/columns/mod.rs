@@ -1,8 +1,9 @@
 //! Typed columns: record values that are JSON objects or CSV records become columns of a topic's table.
 //!
-//! `list` defines the columns and their paths in a value. `decode` turns values into Arrow arrays and counts those that no column
-//! took. `infer` makes new columns from these counts (`tally` and `passed` carry them across batches), `explicit` from
-//! `lake.columns`, and `names` names them. A string column whose path ends in `*` takes the whole object as JSON text.
+//! `list` defines the columns and their paths in a value, `kind` their types, and `containers` their tree. `decode` turns values
+//! into Arrow arrays (`slots`, `convert`) and counts those that no column took. `infer` and `revise` make new columns from these
+//! counts by the rules in `decide` (`tally` and `passed` carry them across batches), `explicit` from `lake.columns`, and `names`
+//! names them. A string column whose path ends in `*` takes the whole object as JSON text.
 //!
 //! Invariants:
 //! - The code is pure: no IO, clock or randomness.
@@ -14,38 +15,67 @@
 
 pub mod anew;
 mod any;
+mod builders;
 mod cast;
+mod containers;
+mod convert;
 #[cfg(test)]
 mod convert_test;
+mod decide;
 pub mod decode;
+#[cfg(test)]
+mod exact_test;
 pub mod explicit;
 pub mod format;
+#[cfg(test)]
+mod golden_test;
 pub mod infer;
+mod inner;
 #[cfg(test)]
 mod json_test;
+mod keys;
+mod kind;
 pub mod list;
 mod names;
+#[cfg(test)]
+mod nested_test;
+mod notes;
+mod number;
 pub mod observed;
 pub mod passed;
+pub mod path;
+mod revise;
+#[cfg(test)]
+mod rewrite_test;
 mod sample;
 pub mod shape;
 mod slots;
+#[cfg(test)]
+mod table_test;
 pub mod tally;
 mod text;
 mod time;
 mod tree;
+mod value;
 
 pub use any::AnyColumns;
+pub(crate) use builders::push_short;
 pub(crate) use cast::strict as strict_number;
+pub use decode::csv::NO_QUOTE;
 pub(crate) use decode::json::NO_RECORD;
 pub use decode::json::{CsvFormat, Decoded, Decoder, HeaderError};
 pub(crate) use decode::scan::{EXACT_MAX, Number};
 pub use explicit::{ExplicitError, Pinned, parse as parse_explicit};
 pub use format::{BadRecords, Format, ValueFormat};
-pub use infer::{overdue, rest_column, widened};
-pub use list::{COLUMNS_MAX, COLUMNS_USUAL, Column, Columns, DEPTH_MAX, EVERY_KEY, Kind, NewColumn, Role};
+pub use infer::rest_column;
+pub use kind::{Kind, Mark, Nesting, Reading, Unit};
+pub use list::{
+    COLUMNS_MAX, COLUMNS_USUAL, Column, Columns, DEPTH_MAX, EVERY_KEY, NewColumn, Role, SortsChange,
+};
 pub use names::{VALUE_REST, sanitise};
-pub use observed::{Counts, Observed, Seen, Sort};
+pub use notes::{Doubt, Repair};
+pub use observed::{Counts, Observed, Seen, Sort, Sorts};
 pub use passed::{ALL, Passed};
-pub use shape::{ColumnSource, OwnColumns, ShapeError, Shaper};
+pub use revise::{Inferred, overdue, widened};
+pub use shape::{Change, ColumnSource, OwnColumns, ShapeError, Shaper};
 pub use tally::Tally;

@@ -42,6 +42,11 @@ fn looks_like_conflict(name: &str) -> bool {
     base.len() < name.len() && base.ends_with("__")
 }
 
+/// A name without the number that a column has while it waits for the plain name.
+pub fn plain(name: &str) -> &str {
+    name.rsplit_once("__").filter(|_| looks_like_conflict(name)).map_or(name, |(plain, _)| plain)
+}
+
 fn cut(name: &mut String, len: usize) {
     // All bytes are ASCII by now.
     name.truncate(len);
@@ -124,10 +129,16 @@ impl Names {
 
     /// A name for the `n`th column of a path whose first is `first`: `__n`.
     pub fn conflict(&mut self, first: &str, n: usize) -> String {
-        // A column that waits for the plain name has such a number itself.
-        let first =
-            first.rsplit_once("__").filter(|_| looks_like_conflict(first)).map_or(first, |(plain, _)| plain);
+        let first = plain(first);
         self.first_free(n.max(2), |n| with_suffix(first, &format!("__{n}")))
+    }
+
+    /// A name for the list beside the column `first`.
+    pub fn list(&mut self, first: &str) -> String {
+        let first = plain(first);
+        self.first_free(1, |n| {
+            with_suffix(first, &if n == 1 { "__list".into() } else { format!("__list_{n}") })
+        })
     }
 
     fn first_free(&mut self, from: usize, name: impl Fn(usize) -> String) -> String {

@@ -8,13 +8,14 @@
 //! Built by the decoders, read by `infer`.
 
 use arrow_array::ArrayRef;
+use std::collections::BTreeMap;
 
 /// The result of decoding a batch.
 pub struct Decoded {
     pub rows: usize,
     /// Rows that decoded: the denominator for how frequent a key is.
     pub objects: u64,
-    /// In the order of the columns.
+    /// In the order of `Columns::roots`.
     pub columns: Vec<ArrayRef>,
     /// Of each row, the JSON object of the keys whose value no column took, or not all of it; only if asked for.
     pub rest: Option<ArrayRef>,
@@ -27,7 +28,7 @@ pub struct Decoded {
     pub unfit: Observed,
 }
 
-/// Sorts of values that make a difference for a column.
+/// Sorts of values that make a difference for a column. Their numbers are stored in Raft (`Sorts`), so new ones come last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sort {
     Bool,
@@ -35,40 +36,121 @@ pub enum Sort {
     Int,
     /// Another integer of 64 bits.
     BigInt,
-    /// Any other number that a double holds.
+    /// Any other number that a double holds. In CSV, its point can only be a decimal mark.
     Number,
     Text,
     /// A string YYYY-MM-DD.
     Date,
     /// A string that is a date and time of RFC 3339.
     Time,
-    /// An array, an object that lies too deep.
+    /// An array or an object, as text.
     Json,
+    /// An object whose keys may get columns of their own. At the step into a struct: an object that has a key without a field.
     Object,
-    /// Digits that no column of numbers may hold: a code with a leading zero, an integer beyond 64 bits.
+    /// Digits that no column of numbers may hold, because they have a leading zero.
     Code,
     /// A bare word such as `NaN`: no reason for a column.
     Word,
+    /// An array that may become a list.
+    Array,
+    /// An object that may become a struct or a map. At the step into a struct: an object that has only keys without a field.
+    Struct,
+    /// A text that stands for "no value".
+    NoValue,
+    /// An integer beyond 64 bits, of up to 38 digits.
+    Wide,
+    /// These four are numbers only in a column that has others: `"30.25"` in JSON, `1 200` in CSV.
+    WeakInt,
+    WeakBigInt,
+    WeakWide,
+    WeakNumber,
+    /// CSV: `12E3`, which may be a code.
+    Power,
+    /// CSV with commas: `"2,4"`, which may be a list.
+    Pair,
+    /// CSV: its comma can only be a decimal mark.
+    CommaNumber,
+    /// CSV: `1.200` and `1,200`.
+    PointOrGroup,
+    CommaOrGroup,
+    /// CSV: `1.234.567` and `1,234,567`.
+    PointGroups,
+    CommaGroups,
+    /// These three are numbers that are a likely time in this unit, and an unlikely one in milliseconds.
+    Seconds,
+    Micros,
+    Nanos,
+    /// A number that is unlikely as days since 1970.
+    NoDays,
+    /// Any other number in a column of times.
+    Count,
+    /// A word such as `n/a`.
+    NoValueWord,
+    /// CSV: `1,234.50` and `1.234,50`, which show what both marks are for.
+    GroupedNumber,
+    GroupedCommaNumber,
 }
 
 impl Sort {
-    pub const ALL: [Sort; 11] = [
-        Sort::Bool,
-        Sort::Int,
-        Sort::BigInt,
-        Sort::Number,
-        Sort::Text,
-        Sort::Date,
-        Sort::Time,
-        Sort::Json,
-        Sort::Object,
-        Sort::Code,
-        Sort::Word,
-    ];
+    /// Numbers with a fraction, whatever their column decides.
+    pub const FRACTIONS: [Sort; 4] =
+        [Sort::Number, Sort::CommaNumber, Sort::GroupedNumber, Sort::GroupedCommaNumber];
+    /// CSV fields that show which mark is between the thousands.
+    pub const GROUPED: [Sort; 4] =
+        [Sort::PointGroups, Sort::CommaGroups, Sort::GroupedNumber, Sort::GroupedCommaNumber];
+    const COUNT: usize = Sort::GroupedCommaNumber as usize + 1;
+
+    /// The sort of such a number if it may also be text.
+    pub fn weak(self) -> Sort {
+        match self {
+            Sort::Int => Sort::WeakInt,
+            Sort::BigInt => Sort::WeakBigInt,
+            Sort::Wide => Sort::WeakWide,
+            Sort::Number => Sort::WeakNumber,
+            other => other,
+        }
+    }
 }
 
+/// The sorts of values that a column has had, so that its type does not depend on how they fell into batches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counts([u32; Sort::ALL.len()]);
+pub struct Sorts(pub u64);
+
+impl Sorts {
+    /// No sorts yet, but all will be noted. A column without this bit may have had any.
+    pub const FRESH: Sorts = Sorts(1 << 63);
+
+    pub fn is_complete(self) -> bool {
+        self.0 & Sorts::FRESH.0 != 0
+    }
+
+    pub fn has(self, sort: Sort) -> bool {
+        self.0 >> sort as u32 & 1 == 1
+    }
+
+    pub fn has_any(self, sorts: &[Sort]) -> bool {
+        sorts.iter().any(|sort| self.has(*sort))
+    }
+
+    /// These and the counted ones.
+    pub fn with(self, counts: &Counts) -> Sorts {
+        Sorts((0..).zip(counts.0).fold(self.0, |all, (bit, n)| all | u64::from(n > 0) << bit))
+    }
+
+    /// One value of each sort.
+    pub fn counts(self) -> Counts {
+        Counts(std::array::from_fn(|bit| (self.0 >> bit & 1) as u32))
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Counts([u32; Sort::COUNT]);
+
+impl Default for Counts {
+    fn default() -> Counts {
+        Counts([0; Sort::COUNT])
+    }
+}
 
 impl Counts {
     pub fn get(&self, sort: Sort) -> u64 {
@@ -97,6 +179,33 @@ impl Counts {
         sorts.iter().map(|s| self.get(*s)).sum()
     }
 
+    pub fn total(&self) -> u64 {
+        self.0.iter().copied().map(u64::from).sum()
+    }
+
+    pub fn without(mut self, sorts: &[Sort]) -> Counts {
+        for sort in sorts {
+            self.0.iter_mut().skip(*sort as usize).take(1).for_each(|n| *n = 0);
+        }
+        self
+    }
+
+    /// Values that may need a column which is not a container.
+    pub fn values(&self) -> u64 {
+        self.without(&[Sort::Object, Sort::Word, Sort::Array, Sort::Struct]).total()
+    }
+
+    /// Those of them that have a say in the column's type.
+    pub fn deciding(&self) -> u64 {
+        self.without(&[Sort::NoValue, Sort::NoValueWord]).values()
+    }
+
+    /// Whether a column of whole numbers may need doubles for them.
+    pub fn may_be_fractions(&self) -> bool {
+        let unsure = [Sort::WeakNumber, Sort::Pair, Sort::PointOrGroup, Sort::CommaOrGroup];
+        self.sum(&Sort::FRACTIONS) + self.sum(&unsure) > 0
+    }
+
     pub fn is_zero(&self) -> bool {
         self.0.iter().all(|n| *n == 0)
     }
@@ -114,21 +223,39 @@ pub struct Observed {
     pub seen: Vec<Seen>,
     /// Values whose path was not remembered: too many paths, or too long a key.
     pub untracked: u64,
+    /// By id of a watched column (`Column::is_watched`): its values of sorts that it had not had.
+    pub taken: BTreeMap<i32, Counts>,
 }
 
 impl Observed {
     pub fn is_empty(&self) -> bool {
-        self.seen.is_empty() && self.untracked == 0
+        self.seen.is_empty() && self.untracked == 0 && self.taken.is_empty()
     }
 
     /// Both together.
     pub fn add(&mut self, other: Observed) {
         self.untracked += other.untracked;
+        for (id, counts) in other.taken {
+            let all = self.taken.entry(id).or_default();
+            *all = all.plus(&counts);
+        }
         for s in other.seen {
             match self.seen.iter_mut().find(|had| had.path == s.path) {
                 Some(had) => had.counts = had.counts.plus(&s.counts),
                 None => self.seen.push(s),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bits_are_for_ever() {
+        let bits =
+            [Sort::Bool, Sort::Word, Sort::NoValue, Sort::Pair, Sort::Seconds, Sort::Count].map(|s| s as u8);
+        assert_eq!(bits, [0, 10, 13, 20, 26, 30]);
     }
 }

@@ -7,7 +7,6 @@
 //! Called by `shape`.
 
 use super::decode::json::{Decoded, Decoder};
-use super::observed::Sort;
 use super::tree::{CHILDREN_MAX, ROOT};
 use crate::write::rows::Rows;
 use arrow_array::Array;
@@ -27,7 +26,7 @@ fn paths(decoder: &mut Decoder, rows: &Rows) -> Result<BTreeMap<Vec<String>, u64
         let some = values.slice(from, NEIGHBOURS.min(values.len() - from));
         decoder.decode(&some, |row| rows.is_record(from + row));
         for s in decoder.finish()?.unfit.seen {
-            *out.entry(s.path).or_insert(0) += s.counts.sum(&Sort::ALL);
+            *out.entry(s.path).or_insert(0) += s.counts.total();
         }
     }
     Ok(out)

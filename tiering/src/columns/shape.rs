@@ -10,21 +10,40 @@
 
 use super::decode::json::{Decoded, Decoder};
 use super::format::{BadRecords, Format, ValueFormat};
-use super::infer::{Evidence, Inferred, Options, had_objects, infer, overdue, rest_column};
-use super::list::{Column, Columns, Kind, NewColumn};
-use super::observed::{Observed, Sort};
+use super::infer::{Evidence, had_objects, infer, rest_column};
+use super::kind::Kind;
+use super::list::{Column, Columns, NewColumn, SortsChange};
+use super::observed::Observed;
 use super::passed::Passed;
+use super::path::{is_inner, spellings};
+use super::revise::{Inferred, overdue, widened};
 use super::sample;
 use super::tally::Tally;
 use crate::LakeError;
+use crate::footer::Provenance;
 use crate::write::rows::{Rows, Typed};
 use arrow_schema::ArrowError;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Limit on retries when other writers add columns at the same time.
-const TRIES: usize = 32;
+/// Limit on the rounds for one batch. Each level of a container may need one, and so does a change by another writer.
+const TRIES: usize = 64;
+
+/// A change to a table's columns.
+#[derive(Clone, Debug, Default)]
+pub struct Change {
+    pub new: Vec<NewColumn>,
+    /// Ids of columns that files lack from now on, although their rows may have values for them.
+    pub left_out: Vec<i32>,
+    pub sorts: Vec<SortsChange>,
+}
+
+impl From<Vec<NewColumn>> for Change {
+    fn from(new: Vec<NewColumn>) -> Change {
+        Change { new, ..Change::default() }
+    }
+}
 
 /// Where a table's columns are kept.
 pub trait ColumnSource {
@@ -36,15 +55,16 @@ pub trait ColumnSource {
     fn has_rows(&self) -> bool;
     /// Whether a double holds exactly every integer that the column has so far.
     fn is_exact(&self, id: i32) -> impl Future<Output = Result<bool, LakeError>>;
-    /// Adds columns and passed paths, if the table still has `have` columns. Returns the current state, whoever changed it.
-    /// `left_out`: ids of columns that files lack from now on, although their rows may have values for them.
+    /// Makes the change and adds the passed paths, if the table still has `have` columns and the sorts that the change begins
+    /// with. Returns the current state, whoever changed it.
     fn add(
         &self,
         have: usize,
-        new: Vec<NewColumn>,
+        change: Change,
         passed: &Passed,
-        left_out: Vec<i32>,
     ) -> impl Future<Output = Result<(Columns, Passed), LakeError>>;
+    /// Makes sure that no broker before format version 8 will read the table.
+    fn upgrade(&self) -> impl Future<Output = Result<(), LakeError>>;
     /// Reports how many keys got no column because of the column limit.
     fn crowded(&self, keys: usize);
 }
@@ -80,12 +100,26 @@ pub struct Shaper<S> {
 
 impl<S: ColumnSource> Shaper<S> {
     pub fn new(format: Arc<Format>, source: S) -> Shaper<S> {
-        let (all, passed) = source.columns();
-        let active = format.active(&all);
-        let decoder = format.decoder(&active);
+        let ((all, passed), (active, exact)) = (source.columns(), Default::default());
+        let mut shaper =
+            Shaper { format, source, all, passed, active, decoder: None, exact, is_repaired: false };
+        shaper.decoder = shaper.activate();
+        shaper
+    }
+
+    /// Chooses the columns that the format fills, and returns their decoder.
+    fn activate(&mut self) -> Option<Decoder> {
+        let active = self.format.active(&self.all);
+        let decoder = self.format.decoder(&active);
         // Without a decoder no column would be filled.
-        let active = if decoder.is_some() { active } else { Columns::default() };
-        Shaper { format, source, all, passed, active, decoder, exact: BTreeMap::new(), is_repaired: false }
+        self.active = if decoder.is_some() { active } else { Columns::default() };
+        let nesting = self.format.options(&self.all).nesting;
+        decoder.map(|d| if self.format.infers() { d.inferring(nesting) } else { d })
+    }
+
+    /// What the footer of a file with rows that are shaped next must say.
+    pub fn provenance(&self) -> Provenance {
+        Provenance::by(&self.format, &self.active)
     }
 
     /// The columns of a file for rows that are shaped next.
@@ -106,15 +140,19 @@ impl<S: ColumnSource> Shaper<S> {
             let decoded = sample::decode(&mut decoder, rows, self.format.infers())?;
             let is_no_format_yet = self.is_no_format_yet(&decoded);
             let wanted = if is_no_format_yet {
-                let passed = decoded.unfit.seen.iter().map(|s| s.path.clone()).collect();
+                let passed =
+                    decoded.unfit.seen.iter().map(|s| s.path.clone()).filter(|p| !is_inner(p)).collect();
                 Inferred { passed, ..Inferred::default() }
             } else {
-                if tries == 0 && !decoded.unfit.seen.is_empty() {
+                if !self.format.is_held_back {
+                    self.source.upgrade().await.map_err(ShapeError::Columns)?;
+                }
+                if tries == 0 {
                     self.source.tally().lock().add(&decoded.unfit, decoded.objects);
                 }
                 self.wanted(&decoded).await?
             };
-            let (has_new, had) = (!wanted.new.is_empty(), self.all.len());
+            let (has_new, had) = (!wanted.new.is_empty() || !wanted.sorts.is_empty(), self.all.len());
             self.add(wanted, &decoded.unfit).await?;
             // Decode again also if another writer added columns, because those may take these values.
             if !has_new && self.all.len() == had {
@@ -128,14 +166,8 @@ impl<S: ColumnSource> Shaper<S> {
             if tries > TRIES {
                 return Err(ShapeError::Busy);
             }
-            self.active = self.format.active(&self.all);
-            match self.format.decoder(&self.active) {
-                Some(d) => decoder = d,
-                None => {
-                    self.active = Columns::default();
-                    return Ok(None);
-                }
-            }
+            let Some(next) = self.activate() else { return Ok(None) };
+            decoder = next;
         };
         self.decoder = Some(decoder);
         self.typed(rows, decoded).map(Some)
@@ -157,7 +189,10 @@ impl<S: ColumnSource> Shaper<S> {
             if left.is_empty() && self.passed.covers(&passed) {
                 return Ok(());
             }
-            let added = self.source.add(self.all.len(), Vec::new(), &passed, left).await;
+            let added = self
+                .source
+                .add(self.all.len(), Change { left_out: left, ..Change::default() }, &passed)
+                .await;
             (self.all, self.passed) = added.map_err(ShapeError::Columns)?;
         }
         Err(ShapeError::Busy)
@@ -177,33 +212,49 @@ impl<S: ColumnSource> Shaper<S> {
         if out.new.is_empty() && !std::mem::replace(&mut self.is_repaired, true) {
             out.new = self.repairs().await?;
         }
-        if !out.new.is_empty() {
-            return Ok(out);
+        let options = self.format.options(&self.all);
+        if out.new.is_empty() {
+            if !d.unfit.is_empty() {
+                out = self.inferred(d).await?;
+            }
+            if !self.format.raw && self.all.rest().is_none() {
+                out.new.push(rest_column());
+            }
         }
-        if self.format.infers() && !d.unfit.seen.is_empty() {
-            self.ask_for_exact(|c| {
-                d.unfit.seen.iter().any(|s| s.counts.get(Sort::Number) > 0 && s.path == c.path)
-            })
-            .await?;
-            let tally = self.source.tally();
-            let tally = tally.lock();
-            let (have, passed) = (&self.all, &self.passed);
-            let e = Evidence { have, unfit: &d.unfit, objects: d.objects, tally: &tally, passed };
-            let options = Options { dates: self.format.dates, columns_max: self.format.columns_max };
-            out = infer(&e, options, |id| self.exact.get(&id).copied().unwrap_or(false));
-        }
-        if !self.format.raw && self.all.rest().is_none() {
-            out.new.push(rest_column());
-        }
+        let firsts = out.new.iter_mut().filter(|c| c.parent.is_none() && !c.takes_name);
+        firsts.for_each(|c| c.nesting = Some(options.nesting).filter(|_| !options.is_held_back));
         Ok(out)
+    }
+
+    async fn inferred(&mut self, d: &Decoded) -> Result<Inferred, ShapeError> {
+        let (have, options) = (&self.format.marked(&self.all), self.format.options(&self.all));
+        if !self.format.infers() {
+            let taken = Observed { taken: d.unfit.taken.clone(), ..Observed::default() };
+            return Ok(widened(have, &taken, options, |_| false));
+        }
+        self.ask_for_exact(|c| d.unfit.seen.iter().any(|s| s.path == c.path && s.counts.may_be_fractions()))
+            .await?;
+        let tally = self.source.tally();
+        let e = Evidence {
+            have,
+            unfit: &d.unfit,
+            objects: d.objects,
+            tally: &tally.lock(),
+            passed: &self.passed,
+        };
+        Ok(infer(&e, options, |id| self.exact.get(&id).copied().unwrap_or(false)))
     }
 
     /// Named columns that the table does not have.
     fn named(&self) -> Vec<NewColumn> {
         let mut new = self.format.missing(&self.all);
         if !self.all.is_empty() || self.source.has_rows() {
-            for c in new.iter_mut().filter(|c| c.after.is_none()) {
-                c.is_late |= self.passed.has(&c.path) || had_objects(&c.path, &self.all, &self.passed);
+            let was_seen =
+                |path: &Vec<String>| self.passed.has(path) || had_objects(path, &self.all, &self.passed);
+            let has_values = |path: &Vec<String>| was_seen(path) || self.all.outer().any(|c| c.path == *path);
+            for c in &mut new {
+                c.is_late |=
+                    (c.after.is_none() && was_seen(&c.path)) || spellings(&c.path).iter().any(has_values);
             }
         }
         new
@@ -238,16 +289,16 @@ impl<S: ColumnSource> Shaper<S> {
         for path in &found.passed {
             passed.add(path);
             // Also add the enclosing objects, in case one of them later becomes a single column.
-            for n in 1..path.len() {
+            for n in (1..path.len()).filter(|_| !is_inner(path)) {
                 let above = path.iter().take(n).cloned().chain([super::EVERY_KEY.to_string()]);
                 passed.add(&above.collect::<Vec<_>>());
             }
         }
-        let mut new = found.new;
+        let mut change = Change { new: found.new, left_out: found.left_out, sorts: found.sorts };
         let mut tries = 0;
         // Other writers may add columns meanwhile. Then the caller infers again, and only the paths are sent again here.
-        while !new.is_empty() || !self.passed.covers(&passed) {
-            let added = self.source.add(self.all.len(), std::mem::take(&mut new), &passed, Vec::new()).await;
+        while !change.new.is_empty() || !change.sorts.is_empty() || !self.passed.covers(&passed) {
+            let added = self.source.add(self.all.len(), std::mem::take(&mut change), &passed).await;
             (self.all, self.passed) = added.map_err(ShapeError::Columns)?;
             tries += 1;
             if tries == TRIES {
@@ -266,7 +317,7 @@ impl<S: ColumnSource> Shaper<S> {
             return Err(ShapeError::Suspended(rows.offset(*row).unwrap_or_default(), why.clone()));
         }
         let mut columns = d.columns;
-        if let (Some(at), Some(rest)) = (self.active.rest(), d.rest)
+        if let (Some((at, _)), Some(rest)) = (self.active.rest(), d.rest)
             && let Some(column) = columns.get_mut(at)
         {
             *column = rest;
@@ -312,17 +363,20 @@ impl ColumnSource for &OwnColumns {
     async fn add(
         &self,
         have: usize,
-        new: Vec<NewColumn>,
+        change: Change,
         passed: &Passed,
-        left_out: Vec<i32>,
     ) -> Result<(Columns, Passed), LakeError> {
         let mut columns = self.columns.lock();
-        if columns.0.len() == have && (new.is_empty() || passed.covers(&columns.1)) {
-            let all = columns.0.left_out(&left_out).with(&new, 100 + have as i32);
-            let passed = columns.1.with(passed);
-            *columns = (all, passed);
+        let is_current = columns.0.len() == have && (change.new.is_empty() || passed.covers(&columns.1));
+        if let Some(all) = columns.0.with_sorts(&change.sorts).filter(|_| is_current) {
+            let all = all.left_out(&change.left_out).with(&change.new, 100 + have as i32);
+            *columns = (all, columns.1.with(passed));
         }
         Ok(columns.clone())
+    }
+
+    async fn upgrade(&self) -> Result<(), LakeError> {
+        Ok(())
     }
 
     fn crowded(&self, _keys: usize) {}

@@ -7,6 +7,7 @@
 //! Kept in memory by the broker that converts. `infer` uses it to judge keys over the whole table.
 
 use super::observed::{Counts, Observed};
+use super::path::{entered, is_inner};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -18,14 +19,17 @@ const ROWS_MAX: u64 = 1_000_000;
 pub struct Tally {
     /// Rows that were objects.
     pub objects: u64,
+    /// The same, including batches in which every value had its column.
+    pub rows: u64,
     paths: BTreeMap<Vec<String>, Counts>,
 }
 
 impl Tally {
     /// Adds what a batch had.
     pub fn add(&mut self, unfit: &Observed, objects: u64) {
-        self.objects += objects;
-        for s in &unfit.seen {
+        self.rows += objects;
+        self.objects += if unfit.seen.iter().any(|s| !is_inner(&s.path)) { objects } else { 0 };
+        for s in unfit.seen.iter().filter(|s| !is_inner(&s.path) || entered(&s.path).is_some()) {
             match self.paths.get_mut(&s.path) {
                 Some(c) => *c = c.plus(&s.counts),
                 None => {
@@ -34,7 +38,7 @@ impl Tally {
             }
         }
         while self.paths.len() > PATHS_MAX || self.objects > ROWS_MAX {
-            self.objects /= 2;
+            (self.objects, self.rows) = (self.objects / 2, self.rows / 2);
             self.paths.values_mut().for_each(Counts::halve);
             self.paths.retain(|_, c| !c.is_zero());
         }
@@ -47,7 +51,7 @@ impl Tally {
     /// Paths below an object.
     pub fn below<'a>(&'a self, parent: &'a [String]) -> impl Iterator<Item = (&'a Vec<String>, &'a Counts)> {
         let from = self.paths.range::<[String], _>((Bound::Excluded(parent), Bound::Unbounded));
-        from.take_while(move |(path, _)| path.starts_with(parent))
+        from.take_while(move |(path, _)| path.starts_with(parent)).filter(|(path, _)| !is_inner(path))
     }
 }
 
@@ -66,7 +70,7 @@ mod tests {
         let mut t = Tally::default();
         for i in 0..20_000 {
             let seen = vec![seen("often".into()), seen(format!("once{i}"))];
-            t.add(&Observed { seen, untracked: 0 }, 1);
+            t.add(&Observed { seen, ..Observed::default() }, 1);
         }
         assert!(t.paths.len() <= PATHS_MAX);
         let often = t.of(&["often".into()]).get(Sort::Int);

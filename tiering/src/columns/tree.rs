@@ -4,13 +4,16 @@
 //! - Node 0 is the outermost object.
 //! - The children of a node are sorted by key.
 //! - New keys are bounded, so that no value can make the tree large: a node has at most `CHILDREN_MAX` + `COLUMNS_MAX` children,
-//!   a batch adds at most `NODES_MAX` nodes, and a key has at most `KEY_MAX` bytes.
+//!   a batch adds at most `NODES_MAX` nodes and as many inside containers, and a key has at most `KEY_MAX` bytes.
 //! - Each node remembers the key that followed it last, which nearly always follows it again.
 //!
 //! Called by the decoders.
 
-use super::list::{COLUMNS_MAX, Column, DEPTH_MAX, EVERY_KEY, Kind, Role};
+use super::decode::lead::Lead;
+use super::kind::{Kind, Nesting};
+use super::list::{COLUMNS_MAX, Column, DEPTH_MAX, EVERY_KEY, Role};
 use super::observed::{Counts, Observed, Seen, Sort};
+use super::path;
 
 pub const NODES_MAX: usize = 8_192;
 pub const CHILDREN_MAX: usize = 1_024;
@@ -23,8 +26,9 @@ pub struct Node {
     pub key: Box<str>,
     /// The key is written without escapes.
     pub is_plain: bool,
+    pub lead: Lead,
     pub depth: u32,
-    parent: u32,
+    pub parent: u32,
     /// Columns of this path, in order.
     pub slots: Vec<u32>,
     /// The slot of the column that has, or will have, the path's name, or `NONE`. `text` is the same for the text column.
@@ -36,6 +40,12 @@ pub struct Node {
     pub has_string: bool,
     /// The user named the plain column's type, or the path has only named columns: nothing is inferred from its values.
     pub is_asked: bool,
+    /// How many containers are around it.
+    pub level: usize,
+    /// The slots of its structs, lists and maps, each with the node of the step into it.
+    pub containers: Vec<(u32, u32)>,
+    /// Its plain column, if any, may give way to a container: inside another one, or under `Nesting::Nested`.
+    pub may_nest: bool,
     /// The column that takes the whole object, or `NONE`.
     pub whole: u32,
     /// Some path below has a column.
@@ -55,10 +65,12 @@ pub struct Node {
 }
 
 impl Node {
-    fn new(key: &str, parent: u32, depth: u32) -> Node {
+    fn new(key: &str, parent: u32, depth: u32, level: usize) -> Node {
+        let is_plain = !key.bytes().any(|b| b < 0x20 || b == b'"' || b == b'\\');
         Node {
             key: key.into(),
-            is_plain: !key.bytes().any(|b| b < 0x20 || b == b'"' || b == b'\\'),
+            is_plain,
+            lead: Lead::of(is_plain.then_some(key)),
             depth,
             parent,
             slots: Vec::new(),
@@ -67,6 +79,9 @@ impl Node {
             text: NONE,
             has_string: false,
             is_asked: false,
+            level,
+            containers: Vec::new(),
+            may_nest: true,
             whole: NONE,
             carries: false,
             children: Vec::new(),
@@ -85,17 +100,25 @@ pub struct Tree {
     nodes: Vec<Node>,
     /// The number of nodes before the first batch.
     fixed: usize,
-    /// Keys without a column are not remembered.
+    /// How many of the later ones count against the bound for the insides of containers.
+    inner: usize,
+    /// Outside containers, keys without a column are not remembered.
     is_closed: bool,
 }
 
 impl Tree {
     /// Builds the tree of these columns. A column's slot is its index in the list.
     pub fn new(columns: &[Column]) -> Tree {
-        let mut tree = Tree { nodes: vec![Node::new("", NONE, 0)], fixed: 1, is_closed: false };
-        for (slot, c) in (0..).zip(columns) {
-            if !c.path.is_empty() && c.path.len() <= DEPTH_MAX && !c.is_retired {
-                tree.add_column(slot, c);
+        let mut tree = Tree { nodes: vec![Node::new("", NONE, 0, 0)], fixed: 1, inner: 0, is_closed: false };
+        let is_filled = |c: &Column| (1..=DEPTH_MAX).contains(&c.path.len()) || c.parent.is_some();
+        let filled = || (0..).zip(columns).filter(|(_, c)| is_filled(c) && !c.is_retired);
+        filled().for_each(|(slot, c)| tree.add_column(slot, c));
+        // A name that the user gave matches dotted and nested keys, unless both are named.
+        for (slot, c) in filled().filter(|(_, c)| c.is_asked && !c.is_inexact && c.parent.is_none()) {
+            for path in path::spellings(&c.path) {
+                if !filled().any(|(_, other)| other.is_asked && other.path == path) {
+                    tree.add_at(slot, &Column { role: Role::Extra, ..c.clone() }, &path);
+                }
             }
         }
         tree.fixed = tree.nodes.len();
@@ -107,30 +130,39 @@ impl Tree {
         self.is_closed = true;
     }
 
-    fn add_column(&mut self, slot: u32, column: &Column) {
-        let path = column.path.as_slice();
-        let is_whole = path.last().is_some_and(|k| k == EVERY_KEY);
-        let keys = if is_whole { path.get(..path.len() - 1).unwrap_or_default() } else { path };
-        let mut at = ROOT;
-        for key in keys {
+    /// The node of a path, made if it is not there.
+    fn node(&mut self, keys: &[String]) -> u32 {
+        keys.iter().fold(ROOT, |at, key| {
             if let Some(n) = self.get_mut(at) {
-                n.carries = true;
+                n.carries |= !path::is_step(key);
             }
-            at = match self.find(at, key) {
-                Ok(child) => child,
-                Err(place) => self.insert(at, place, key),
-            };
-        }
+            self.find(at, key).unwrap_or_else(|place| self.insert(at, place, key))
+        })
+    }
+
+    fn add_column(&mut self, slot: u32, column: &Column) {
+        self.add_at(slot, column, &column.path);
+    }
+
+    fn add_at(&mut self, slot: u32, column: &Column, path: &[String]) {
+        let is_whole = column.parent.is_none() && path.last().is_some_and(|k| k == EVERY_KEY);
+        let at = self.node(if is_whole { path.get(..path.len() - 1).unwrap_or_default() } else { path });
+        let step = || path::joined(&column.path, &[&path::inside(column.id)]);
+        let inside = column.kind.is_container().then(|| (slot, self.node(&step())));
         let Some(n) = self.get_mut(at) else { return };
         match (is_whole, column.kind) {
             (false, kind) => {
                 n.slots.push(slot);
+                n.containers.extend(inside);
                 n.has_string |= kind == Kind::String;
+                let is_undecided = column.is_watched() && column.sorts.counts().deciding() == 0;
+                n.may_nest &= kind == Kind::String
+                    && (is_undecided || (column.parent.is_none() && column.nesting != Some(Nesting::Nested)));
                 match column.role {
                     // An extra column that the user named does not fix the plain column's type.
                     Role::Plain => (n.plain, n.is_asked) = (slot, column.is_asked),
                     _ if n.plain == NONE => n.is_asked |= column.is_asked,
-                    Role::Text | Role::Extra => {}
+                    Role::Text | Role::Extra | Role::List => {}
                 }
                 if column.role == Role::Text {
                     n.text = slot;
@@ -163,8 +195,8 @@ impl Tree {
         let id = self.nodes.len() as u32;
         let Some(n) = self.get_mut(parent) else { return NONE };
         n.children.insert(place.min(n.children.len()), id);
-        let depth = n.depth + 1;
-        self.nodes.push(Node::new(key, parent, depth));
+        let (depth, level) = (n.depth + 1, n.level + usize::from(path::is_step(key)));
+        self.nodes.push(Node::new(key, parent, depth, level));
         id
     }
 
@@ -175,23 +207,27 @@ impl Tree {
 
     /// The child with this key, made if there is room, else `NONE`.
     pub fn child(&mut self, parent: u32, key: &str) -> u32 {
-        match self.find(parent, key) {
-            Ok(child) => child,
-            Err(place) => {
-                let siblings = self.get(parent).map_or(0, |n| n.children.len());
-                if self.is_closed {
-                    return NONE;
-                }
-                let is_full = self.nodes.len() >= self.fixed.saturating_add(NODES_MAX)
-                    || siblings >= CHILDREN_MAX + COLUMNS_MAX;
-                if is_full || key.len() > KEY_MAX { NONE } else { self.insert(parent, place, key) }
+        let is_inner = path::is_step(key) || self.get(parent).is_some_and(|n| n.level > 0);
+        self.child_of(parent, key, is_inner)
+    }
+
+    /// The same. With `is_inner` a new node counts against the other bound, so that it crowds out no key that needs a column.
+    pub fn child_of(&mut self, parent: u32, key: &str, is_inner: bool) -> u32 {
+        self.find(parent, key).unwrap_or_else(|place| {
+            let siblings = self.get(parent).map_or(0, |n| n.children.len());
+            let added = if is_inner { self.inner } else { self.nodes.len() - self.fixed - self.inner };
+            let is_full = added >= NODES_MAX || siblings >= CHILDREN_MAX + COLUMNS_MAX;
+            if is_full || key.len() > KEY_MAX || (self.is_closed && !is_inner) || parent == NONE {
+                return NONE;
             }
-        }
+            self.inner += usize::from(is_inner);
+            self.insert(parent, place, key)
+        })
     }
 
     /// Makes the current nodes the baseline for `has_grown` and `NODES_MAX`.
     pub fn fix(&mut self) {
-        self.fixed = self.nodes.len();
+        (self.fixed, self.inner) = (self.nodes.len(), 0);
     }
 
     /// The keys that lead to a node.
@@ -215,7 +251,7 @@ impl Tree {
     pub fn observed(&self, untracked: u64) -> Observed {
         let seen = (0..).zip(&self.nodes).filter(|(_, n)| !n.counts.is_zero());
         let seen = seen.map(|(at, n)| Seen { path: self.path(at), counts: n.counts }).collect();
-        Observed { seen, untracked }
+        Observed { seen, untracked, ..Observed::default() }
     }
 
     /// Whether paths were added during the batch.

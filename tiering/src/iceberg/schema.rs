@@ -9,6 +9,7 @@ use crate::columns::Columns;
 use crate::schema;
 use arrow_schema::{DataType, Field, Fields};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Iceberg's number of the only schema, spec and sort order of a new table.
@@ -26,34 +27,76 @@ pub fn id_of(field: &Field) -> i32 {
     field.metadata().get(FIELD_ID).and_then(|id| id.parse().ok()).unwrap_or_default()
 }
 
-fn type_of(data_type: &DataType) -> Value {
+/// The fields directly in a type.
+pub fn children(data_type: &DataType) -> Fields {
     match data_type {
-        DataType::Boolean => json!("boolean"),
-        DataType::Int32 => json!("int"),
-        DataType::Int64 => json!("long"),
-        DataType::Float64 => json!("double"),
-        DataType::Date32 => json!("date"),
-        DataType::Timestamp(..) => json!("timestamptz"),
-        DataType::Utf8 => json!("string"),
-        DataType::List(item) => json!({
-            "type": "list",
-            "element-id": id_of(item),
-            "element-required": !item.is_nullable(),
-            "element": type_of(item.data_type()),
-        }),
-        DataType::Struct(fields) => json!({ "type": "struct", "fields": fields_of(fields) }),
-        _ => json!("binary"),
+        DataType::Struct(fields) => fields.clone(),
+        DataType::List(element) => [element.clone()].into(),
+        DataType::Map(entry, _) => children(entry.data_type()),
+        _ => Fields::empty(),
     }
 }
 
-fn fields_of(fields: &Fields) -> Vec<Value> {
+/// The ids of these fields and of all in them, a container's before those of its children.
+pub fn ids(fields: &Fields) -> Vec<i32> {
+    fields.iter().flat_map(|f| std::iter::once(id_of(f)).chain(ids(&children(f.data_type())))).collect()
+}
+
+/// The same of a schema or a type in Iceberg's JSON.
+pub fn ids_in(json: &Value) -> Vec<i64> {
+    let own = ["id", "element-id", "key-id", "value-id"].into_iter().filter_map(|key| json[key].as_i64());
+    let fields = json["fields"].as_array().into_iter().flatten();
+    let types = ["type", "element", "value"].into_iter().map(|key| &json[key]).filter(|t| t.is_object());
+    own.chain(fields.chain(types).flat_map(ids_in)).collect()
+}
+
+type Notes = BTreeMap<i32, String>;
+
+/// Null for a type that no column has, so that no reader takes it for another.
+fn type_of(data_type: &DataType, notes: &Notes) -> Value {
+    match (data_type, &*children(data_type)) {
+        (DataType::Boolean, _) => json!("boolean"),
+        (DataType::Int32, _) => json!("int"),
+        (DataType::Int64, _) => json!("long"),
+        (DataType::Float32, _) => json!("float"),
+        (DataType::Float64, _) => json!("double"),
+        (DataType::Decimal128(precision, scale), _) => json!(format!("decimal({precision},{scale})")),
+        (DataType::Date32, _) => json!("date"),
+        (DataType::Timestamp(_, None), _) => json!("timestamp"),
+        (DataType::Timestamp(..), _) => json!("timestamptz"),
+        (DataType::Utf8, _) => json!("string"),
+        (DataType::Binary, _) => json!("binary"),
+        (DataType::List(_), [item]) => json!({
+            "type": "list",
+            "element-id": id_of(item),
+            "element-required": !item.is_nullable(),
+            "element": type_of(item.data_type(), notes),
+        }),
+        (DataType::Map(..), [key, value]) => json!({
+            "type": "map",
+            "key-id": id_of(key),
+            "key": type_of(key.data_type(), notes),
+            "value-id": id_of(value),
+            "value-required": !value.is_nullable(),
+            "value": type_of(value.data_type(), notes),
+        }),
+        (DataType::Struct(fields), _) => json!({ "type": "struct", "fields": fields_of(fields, notes) }),
+        _ => Value::Null,
+    }
+}
+
+fn fields_of(fields: &Fields, notes: &Notes) -> Vec<Value> {
     let one = |f: &Arc<Field>| {
-        json!({
+        let mut out = json!({
             "id": id_of(f),
             "name": f.name(),
             "required": !f.is_nullable(),
-            "type": type_of(f.data_type()),
-        })
+            "type": type_of(f.data_type(), notes),
+        });
+        if let (Some(note), Some(out)) = (notes.get(&id_of(f)), out.as_object_mut()) {
+            out.insert("doc".into(), json!(note));
+        }
+        out
     };
     fields.iter().map(one).collect()
 }
@@ -66,30 +109,12 @@ fn all(columns: &Columns) -> Fields {
 
 /// The schema of a table with these typed columns, including their docs.
 pub fn table(id: i32, columns: &Columns) -> Value {
-    let mut fields = fields_of(&all(columns));
-    let notes = columns.notes();
-    for f in &mut fields {
-        let note = f["id"].as_i64().and_then(|id| notes.get(&i32::try_from(id).ok()?));
-        if let (Some(note), Some(f)) = (note, f.as_object_mut()) {
-            f.insert("doc".into(), json!(note));
-        }
-    }
-    json!({ "type": "struct", "schema-id": id, "fields": fields })
+    json!({ "type": "struct", "schema-id": id, "fields": fields_of(&all(columns), &columns.notes()) })
 }
 
 /// Largest field id.
 pub fn last_column_id(columns: &Columns) -> i32 {
-    fn largest(fields: &Fields) -> i32 {
-        let below = |f: &Field| match f.data_type() {
-            DataType::List(item) => id_of(item).max(match item.data_type() {
-                DataType::Struct(inner) => largest(inner),
-                _ => 0,
-            }),
-            _ => 0,
-        };
-        fields.iter().map(|f| id_of(f).max(below(f))).max().unwrap_or(0)
-    }
-    largest(&all(columns))
+    ids(&all(columns)).into_iter().max().unwrap_or(0)
 }
 
 /// The partition spec's fields.
@@ -119,11 +144,10 @@ pub fn sort_order() -> Value {
 pub fn name_mapping(columns: &Columns) -> Value {
     fn names(fields: &Fields) -> Vec<Value> {
         let one = |f: &Arc<Field>| {
-            let inner = match f.data_type() {
-                DataType::List(item) => names(&Fields::from(vec![item.clone()])),
-                DataType::Struct(inner) => names(inner),
-                _ => return json!({ "field-id": id_of(f), "names": [f.name()] }),
-            };
+            let inner = names(&children(f.data_type()));
+            if inner.is_empty() {
+                return json!({ "field-id": id_of(f), "names": [f.name()] });
+            }
             json!({ "field-id": id_of(f), "names": [f.name()], "fields": inner })
         };
         fields.iter().map(one).collect()

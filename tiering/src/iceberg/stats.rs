@@ -4,7 +4,8 @@
 //! - Counts and sizes are by field id, summed over row groups.
 //! - A column has bounds only if every row group with values has them.
 //! - String bounds are truncated.
-//! - Record keys, values and headers have no bounds.
+//! - Record keys, values, bytes, and columns in lists and maps have no bounds.
+//! - A decimal's bounds are big-endian, whatever its type in Parquet. With other bounds engines find no rows, without an error.
 //!
 //! Called when a file is finished.
 
@@ -32,6 +33,8 @@ const STRING_BOUND_CHARS: usize = 16;
 #[derive(Clone, Debug, PartialEq)]
 enum Bound {
     Int(i64, i64, usize),
+    Decimal(i128, i128),
+    Float(f32, f32),
     Double(f64, f64),
     Text(String, String),
 }
@@ -39,7 +42,22 @@ enum Bound {
 impl Bound {
     /// The values of a column chunk; `None` if its statistics do not say.
     fn of(c: &ColumnChunkMetaData) -> Option<Bound> {
-        match c.statistics()? {
+        let is_decimal = matches!(c.column_descr().logical_type_ref(), Some(LogicalType::Decimal { .. }));
+        match c.statistics().filter(|_| c.column_descr().max_rep_level() == 0)? {
+            Statistics::Int32(s) if is_decimal => {
+                Some(Bound::Decimal((*s.min_opt()?).into(), (*s.max_opt()?).into()))
+            }
+            Statistics::Int64(s) if is_decimal => {
+                Some(Bound::Decimal((*s.min_opt()?).into(), (*s.max_opt()?).into()))
+            }
+            Statistics::FixedLenByteArray(s) if is_decimal => {
+                Some(Bound::Decimal(unscaled(s.min_opt()?.data())?, unscaled(s.max_opt()?.data())?))
+            }
+            Statistics::Float(s) => {
+                let (min, max) = (*s.min_opt()?, *s.max_opt()?);
+                let (min, max) = (if min == 0.0 { -0.0 } else { min }, if max == 0.0 { 0.0 } else { max });
+                (!min.is_nan() && !max.is_nan()).then_some(Bound::Float(min, max))
+            }
             Statistics::Int32(s) => Some(Bound::Int((*s.min_opt()?).into(), (*s.max_opt()?).into(), 4)),
             Statistics::Int64(s) => Some(Bound::Int(*s.min_opt()?, *s.max_opt()?, 8)),
             Statistics::Double(s) => {
@@ -60,6 +78,8 @@ impl Bound {
     fn with(self, other: Bound) -> Option<Bound> {
         match (self, other) {
             (Bound::Int(a, b, width), Bound::Int(c, d, _)) => Some(Bound::Int(a.min(c), b.max(d), width)),
+            (Bound::Decimal(a, b), Bound::Decimal(c, d)) => Some(Bound::Decimal(a.min(c), b.max(d))),
+            (Bound::Float(a, b), Bound::Float(c, d)) => Some(Bound::Float(a.min(c), b.max(d))),
             (Bound::Double(a, b), Bound::Double(c, d)) => Some(Bound::Double(a.min(c), b.max(d))),
             (Bound::Text(a, b), Bound::Text(c, d)) => Some(Bound::Text(a.min(c), b.max(d))),
             _ => None,
@@ -70,6 +90,8 @@ impl Bound {
     fn lower(&self) -> Vec<u8> {
         match self {
             Bound::Int(min, _, width) => min.to_le_bytes().into_iter().take(*width).collect(),
+            Bound::Decimal(min, _) => shortest(*min),
+            Bound::Float(min, _) => min.to_le_bytes().into(),
             Bound::Double(min, _) => min.to_le_bytes().into(),
             Bound::Text(min, _) => min.chars().take(STRING_BOUND_CHARS).collect::<String>().into_bytes(),
         }
@@ -79,10 +101,24 @@ impl Bound {
     fn upper(&self) -> Option<Vec<u8>> {
         match self {
             Bound::Int(_, max, width) => Some(max.to_le_bytes().into_iter().take(*width).collect()),
+            Bound::Decimal(_, max) => Some(shortest(*max)),
+            Bound::Float(_, max) => Some(max.to_le_bytes().into()),
             Bound::Double(_, max) => Some(max.to_le_bytes().into()),
             Bound::Text(_, max) => Some(text_above(max)?.into_bytes()),
         }
     }
+}
+
+/// A number from its big-endian bytes, of which there are at most 16.
+fn unscaled(bytes: &[u8]) -> Option<i128> {
+    let (first, rest) = bytes.split_first().filter(|_| bytes.len() <= 16)?;
+    Some(rest.iter().fold(i128::from(first.cast_signed()), |n, b| n << 8 | i128::from(*b)))
+}
+
+/// The fewest big-endian bytes that hold a number with its sign.
+fn shortest(n: i128) -> Vec<u8> {
+    let unused = (n ^ (n >> 127)).leading_zeros().saturating_sub(1) / 8;
+    n.to_be_bytes().into_iter().skip(unused as usize).collect()
 }
 
 /// A text of at most `STRING_BOUND_CHARS` code points that is not below this one.
@@ -204,6 +240,15 @@ mod tests {
         }
         assert!(!f.lower.contains_key(&11) && f.column_sizes[&id(schema::VALUE)] > 0);
         assert!(f.column_sizes.values().sum::<i64>() < f.bytes);
+    }
+
+    #[test]
+    fn bounds_of_decimals_are_short_and_keep_their_sign() {
+        for (n, bytes) in [(0, &[0][..]), (127, &[127]), (128, &[0, 128]), (-1, &[255]), (-129, &[255, 127])]
+        {
+            assert_eq!((shortest(n).as_slice(), unscaled(bytes)), (bytes, Some(n)));
+        }
+        assert_eq!(unscaled(&shortest(i128::MIN)), Some(i128::MIN));
     }
 
     #[test]

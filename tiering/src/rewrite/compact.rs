@@ -170,7 +170,7 @@ pub async fn merge(
         return Err(CompactError::Mixed(store.path_of(&other.path).unwrap_or_default()));
     }
     let has = |id: i32| file.value_counts.contains_key(&id);
-    let columns: Columns = Columns::new(columns.living().filter(|c| has(c.id)).cloned().collect());
+    let columns = columns.of_file(has);
     let failed = |e: ParquetError| CompactError::Parquet(location.to_string(), e);
     let mut out = FileBuilder::new(topic, first.partition, first.base, &columns).map_err(failed)?;
     let (mut said, mut dropped) = (None, 0);

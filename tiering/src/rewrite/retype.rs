@@ -56,7 +56,7 @@ pub async fn retype<S: ColumnSource>(
 ) -> Result<Option<Converted>, RetypeError> {
     let day = FileName::parse(path).map(|n| n.day).ok_or_else(|| StoreError::NotOurs(path.to_string()))?;
     let c = Conversion::new(range, shaper, store, attempts);
-    let rest = columns.rest().and_then(|at| columns.list().get(at)).map(|c| c.name.as_str());
+    let rest = columns.rest().map(|(_, c)| c.name.as_str());
     let partition = range.id.partition.0;
     let job = Retyping { path, day, partition, start: range.start, to: range.to, rest, stop };
     match store.local_path(path) {

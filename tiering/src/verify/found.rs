@@ -10,7 +10,7 @@
 use crate::LakeError::{self, Damaged};
 use crate::columns::{Columns, Decoder};
 use crate::footer::Provenance;
-use crate::iceberg::schema::id_of;
+use crate::iceberg::schema::{id_of, ids};
 use crate::schema;
 use crate::store::{Store, StoreError};
 use crate::write::parquet::{DROPPED, batch_rows};
@@ -173,7 +173,7 @@ impl Facts {
         let pairs = file.file_metadata().key_value_metadata();
         let pair = |key: &str| pairs?.iter().find(|p| p.key == key)?.value.clone();
         let mut mine = Vec::new();
-        for id in schema.fields().iter().map(|f| id_of(f)).filter(|id| *id >= 100) {
+        for id in ids(schema.fields()).into_iter().filter(|id| *id >= 100) {
             let column = table.by_id(id);
             mine.push(
                 column

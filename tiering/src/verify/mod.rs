@@ -17,6 +17,7 @@ use crate::columns::{BadRecords, Columns, Decoder, Format, Kind};
 use crate::iceberg::manifest::DataFile;
 use crate::layout::{Day, FileName};
 use crate::store::{Store, StoreError};
+use crate::write::cast::as_type;
 use crate::write::rows::{KEY_WAS_NULL, VALUE_WAS_NULL};
 use arrow_array::{Array, ArrayRef, BinaryArray};
 use found::{Batch, DataFileRows, Unreadable, at_once};
@@ -311,7 +312,9 @@ impl<S: Source> Comparison<'_, S> {
             // Format version 1 refused more values: what does not parse today did not then.
             let verdict = match file.is_old && b.says_unparsed(row) {
                 true => Verdict { is_problem: true, ..verdict },
-                false => Verdict { has_note: verdict.has_note && !file.is_old, ..verdict },
+                false => {
+                    Verdict { has_note: verdict.has_note && (!file.is_old || b.has_error(row)), ..verdict }
+                }
             };
             let why = difference(b, row, want, verdict, file.columns.rest().is_some())
                 .or_else(|| typed_difference(row, &suspects, file.is_old));
@@ -468,7 +471,7 @@ fn derive(wanted: &[Option<Wanted>], file: &mut DataFileRows) -> Option<Derived>
     decoder.decode(&values, |_| true);
     let decoded = decoder.finish().ok()?;
     let mut columns = decoded.columns;
-    if let (Some(at), Some(rest)) = (file.columns.rest(), decoded.rest)
+    if let (Some((at, _)), Some(rest)) = (file.columns.rest(), decoded.rest)
         && let Some(column) = columns.get_mut(at)
     {
         *column = rest;
@@ -514,14 +517,18 @@ fn difference(b: &Batch, row: usize, want: &Wanted, v: Verdict, replaces: bool) 
 /// Pairs of a file's typed column and its expected values, for the columns that are not entirely equal.
 fn suspects(b: &Batch, d: &Derived, file: &DataFileRows) -> Vec<(ArrayRef, ArrayRef)> {
     let mut out = Vec::new();
-    for (column, want) in file.columns.list().iter().zip(&d.columns) {
+    for (column, want) in file.columns.roots().zip(&d.columns) {
         let Some(found) = b.typed(column.id) else { continue };
         // Skip text derived from numbers or times, which may be formatted differently, and `value_rest`, which is not updated
         // when columns are added.
         let is_rest = column.path.is_empty() && !file.derived.is_empty();
-        if is_rest || (file.derived.contains(&column.id) && column.kind == Kind::String) {
+        let has_text = column.kind == Kind::String || column.kind.is_container();
+        if is_rest || (file.derived.contains(&column.id) && has_text) {
             continue;
         }
+        // The names in a container may have moved, too.
+        let renamed = column.kind.is_container().then(|| as_type(found, want.data_type()).ok()).flatten();
+        let found = renamed.as_ref().unwrap_or(found);
         if found.data_type() != want.data_type() || found.to_data() != want.to_data() {
             out.push((found.clone(), want.clone()));
         }

@@ -4,18 +4,21 @@
 //! dictionaries or times in nanoseconds. `arrow-cast` is not used, because it takes longer to compile than the rest of arrow.
 //! Called where rows are read back from files.
 
+use crate::iceberg::schema::id_of;
 use arrow_array::cast::AsArray;
 use arrow_array::temporal_conversions::{date32_to_datetime, timestamp_us_to_datetime};
 use arrow_array::types::{
-    ArrowPrimitiveType, Date32Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type, Int64Type,
-    TimestampMicrosecondType, TimestampMillisecondType, TimestampNanosecondType, TimestampSecondType,
+    ArrowPrimitiveType, Date32Type, Decimal128Type, Float32Type, Float64Type, Int8Type, Int16Type, Int32Type,
+    Int64Type, TimestampMicrosecondType, TimestampMillisecondType, TimestampNanosecondType,
+    TimestampSecondType,
 };
 use arrow_array::{
-    Array, ArrayRef, BinaryArray, Float64Array, Int32Array, Int64Array, ListArray, PrimitiveArray,
+    Array, ArrayRef, BinaryArray, Float64Array, Int32Array, Int64Array, ListArray, MapArray, PrimitiveArray,
     StringArray, StructArray, TimestampMicrosecondArray,
 };
-use arrow_schema::{ArrowError, DataType, TimeUnit};
+use arrow_schema::{ArrowError, DataType, FieldRef, TimeUnit};
 use arrow_select::take::take;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use std::sync::Arc;
 
 fn unfit(from: &DataType, to: &DataType) -> ArrowError {
@@ -61,14 +64,29 @@ pub fn as_type(from: &ArrayRef, to: &DataType) -> Result<ArrayRef, ArrowError> {
             let (offsets, nulls) = (lists.offsets().clone(), lists.nulls().cloned());
             Ok(Arc::new(ListArray::try_new(field.clone(), offsets, values, nulls)?))
         }
-        DataType::Struct(fields) => match from.as_struct_opt() {
-            Some(s) if s.num_columns() == fields.len() => {
-                let columns = s.columns().iter().zip(fields).map(|(c, f)| as_type(c, f.data_type()));
-                let columns = columns.collect::<Result<_, _>>()?;
-                Ok(Arc::new(StructArray::try_new(fields.clone(), columns, s.nulls().cloned())?))
-            }
-            _ => Err(unfit(from.data_type(), to)),
-        },
+        DataType::Map(entry, _) => {
+            let maps = from.as_map_opt().ok_or_else(|| unfit(from.data_type(), to))?;
+            let entries = as_type(&(Arc::new(maps.entries().clone()) as ArrayRef), entry.data_type())?;
+            let entries = entries.as_struct_opt().ok_or_else(|| unfit(from.data_type(), to))?.clone();
+            let (offsets, nulls) = (maps.offsets().clone(), maps.nulls().cloned());
+            Ok(Arc::new(MapArray::try_new(entry.clone(), offsets, entries, nulls, false)?))
+        }
+        DataType::Struct(fields) => {
+            let s = from.as_struct_opt().ok_or_else(|| unfit(from.data_type(), to))?;
+            let one = |(at, f): (usize, &FieldRef)| {
+                // By id, because names move and retired fields are left out. Another engine's file may have none.
+                let has_ids = s.fields().iter().any(|f| id_of(f) != 0);
+                let by_place = Some(at).filter(|_| s.num_columns() == fields.len());
+                let at =
+                    if has_ids { s.fields().iter().position(|o| id_of(o) == id_of(f)) } else { by_place };
+                as_type(
+                    at.and_then(|at| s.columns().get(at)).ok_or_else(|| unfit(from.data_type(), to))?,
+                    f.data_type(),
+                )
+            };
+            let columns = fields.iter().enumerate().map(one).collect::<Result<_, _>>()?;
+            Ok(Arc::new(StructArray::try_new(fields.clone(), columns, s.nulls().cloned())?))
+        }
         _ => Err(unfit(from.data_type(), to)),
     }
 }
@@ -139,6 +157,19 @@ pub fn as_text(from: &ArrayRef) -> Result<StringArray, ArrowError> {
             |v: f64| if v.fract() == 0.0 && v.abs() < 1e15 { format!("{v:.0}") } else { v.to_string() };
         return Ok(numbers.iter().map(|v| v.map(text)).collect());
     }
+    if let Some(numbers) = from.as_primitive_opt::<Float32Type>() {
+        return Ok(numbers.iter().map(|v| v.map(|v| v.to_string())).collect());
+    }
+    if let Some(numbers) = from.as_primitive_opt::<Decimal128Type>() {
+        return Ok(numbers
+            .iter()
+            .enumerate()
+            .map(|(at, v)| v.map(|_| numbers.value_as_string(at)))
+            .collect());
+    }
+    if let Some(bytes) = from.as_binary_opt::<i32>() {
+        return Ok(bytes.iter().map(|v| v.map(|v| BASE64_STANDARD.encode(v))).collect());
+    }
     if let Some(numbers) = integers(from) {
         return Ok(numbers.iter().map(|v| v.map(|v| v.to_string())).collect());
     }
@@ -151,7 +182,8 @@ pub fn as_text(from: &ArrayRef) -> Result<StringArray, ArrowError> {
         return Ok(days.iter().map(|v| v.map(text)).collect());
     }
     if let Some(times) = microseconds(from)? {
-        let text = |v| timestamp_us_to_datetime(v).map_or_else(|| v.to_string(), |t| format!("{t:?}Z"));
+        let zone = if matches!(from.data_type(), DataType::Timestamp(_, None)) { "" } else { "Z" };
+        let text = |v| timestamp_us_to_datetime(v).map_or_else(|| v.to_string(), |t| format!("{t:?}{zone}"));
         return Ok(times.iter().map(|v| v.map(text)).collect());
     }
     Ok(as_type(from, &DataType::Utf8)?.as_string::<i32>().clone())

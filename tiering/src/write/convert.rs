@@ -282,7 +282,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
                 let mut file = FileBuilder::new(id.topic, id.partition.0, self.file_start, &columns)?;
                 // Record the format whenever values were decoded, even if there are no typed columns.
                 let provenance = match typed.is_some() {
-                    true => Some(Provenance::by(&self.shaper.format().value, &columns)),
+                    true => Some(self.shaper.provenance()),
                     false => self.dropped_as.clone(),
                 };
                 provenance.iter().flat_map(Provenance::pairs).for_each(|(key, value)| file.say(key, value));

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - Rows are sorted by (partition, offset).
-//! - Values use plain or dictionary encoding, which every reader knows, and zstd level 1.
+//! - Values use plain or dictionary encoding, which every reader knows, and zstd at level 1 or faster.
 //! - A page has at most 2,048 rows, and a row group at most 256k rows or about 32 MB.
 //! - Record keys, values and headers come last and have neither dictionary nor statistics.
 //! - The footer names the topic id, the partition, the offsets [start, end), the leader epochs and the writer.
@@ -14,6 +14,7 @@ use crate::iceberg::schema::id_of;
 use crate::layout::SHARED;
 use crate::schema;
 use crate::write::cast::as_type;
+use crate::write::encode::Writer;
 use crate::write::rows::{RowBuilder, Rows, Typed};
 use arrow_array::cast::AsArray;
 use arrow_array::types::{Int32Type, Int64Type};
@@ -23,13 +24,13 @@ use arrow_select::concat::concat_batches;
 use arrow_select::filter::filter_record_batch;
 use arrow_select::take::take_record_batch;
 use bytes::Bytes;
-use parquet::arrow::ArrowWriter;
+use parquet::arrow::ArrowSchemaConverter;
 use parquet::arrow::arrow_writer::ArrowWriterOptions;
-use parquet::basic::{Compression, Encoding, ZstdLevel};
+use parquet::basic::{Compression, Encoding, Type as Physical, ZstdLevel};
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{KeyValue, ParquetMetaData, SortingColumn};
 use parquet::file::properties::{EnabledStatistics, WriterProperties};
-use parquet::schema::types::ColumnPath;
+use parquet::schema::types::{ColumnPath, SchemaDescriptor, Type, TypePtr};
 use protocol::ids::TopicId;
 use protocol::records::BatchHeader;
 use std::collections::BTreeMap;
@@ -100,7 +101,12 @@ const PIECE_BYTES: usize = 64 << 10;
 /// Rows to read at once: at most `most`, and fewer if rows are large, so that a batch stays in the megabytes, far below the limit
 /// of Arrow's 32-bit offsets.
 pub fn batch_rows(file: &ParquetMetaData, most: usize) -> usize {
-    let row_bytes = |g: &parquet::file::metadata::RowGroupMetaData| g.total_byte_size() / g.num_rows().max(1);
+    let row_bytes = |g: &parquet::file::metadata::RowGroupMetaData| {
+        // A null in a list takes next to nothing in a file, but a whole cell when it is read.
+        let in_lists = g.columns().iter().filter(|c| c.column_descr().max_rep_level() > 0);
+        let cells = in_lists.fold(0i64, |n, c| n.saturating_add(c.num_values() - g.num_rows()));
+        g.total_byte_size().saturating_add(cells.saturating_mul(8)) / g.num_rows().max(1)
+    };
     let largest = file.row_groups().iter().map(row_bytes).max().unwrap_or(0).max(1);
     usize::try_from(READ_BYTES / largest).unwrap_or(most).clamp(1, most)
 }
@@ -152,12 +158,36 @@ pub struct FileBuilder {
     partition: i32,
     start: i64,
     schema: Arc<Schema>,
-    writer: ArrowWriter<Pieces>,
+    writer: Writer,
     /// Bytes of complete row groups and of the one under construction, as of the last encoding.
     encoded_bytes: usize,
     rows: usize,
     epochs: Vec<(i32, i64)>,
     pairs: Vec<(&'static str, String)>,
+}
+
+/// The library stores a decimal of one digit in 64 bits, but Iceberg's specification asks for 32, and Spark and Trino warn.
+fn as_specified(t: &TypePtr) -> TypePtr {
+    Arc::new(match t.as_ref().clone() {
+        Type::GroupType { basic_info, fields } => {
+            Type::GroupType { basic_info, fields: fields.iter().map(as_specified).collect() }
+        }
+        Type::PrimitiveType { basic_info, type_length, scale, precision: 1, .. } => Type::PrimitiveType {
+            basic_info,
+            physical_type: Physical::INT32,
+            type_length,
+            scale,
+            precision: 1,
+        },
+        other => other,
+    })
+}
+
+/// How every data file with these columns is written.
+pub(crate) fn options(schema: &Schema) -> Result<ArrowWriterOptions, ParquetError> {
+    let root = ArrowSchemaConverter::new().schema_root("kafka").convert(schema)?.root_schema_ptr();
+    let options = ArrowWriterOptions::new().with_parquet_schema(SchemaDescriptor::new(as_specified(&root)));
+    Ok(options.with_properties(PROPERTIES.clone()).with_skip_arrow_metadata(true))
 }
 
 impl FileBuilder {
@@ -168,12 +198,8 @@ impl FileBuilder {
         start: i64,
         columns: &Columns,
     ) -> Result<FileBuilder, ParquetError> {
-        let options = ArrowWriterOptions::new()
-            .with_properties(PROPERTIES.clone())
-            .with_schema_root("kafka".to_string())
-            .with_skip_arrow_metadata(true);
         let schema = schema::with(columns);
-        let writer = ArrowWriter::try_new_with_options(Pieces::default(), schema.clone(), options)?;
+        let writer = Writer::new(schema.clone(), options(&schema)?)?;
         Ok(FileBuilder {
             topic,
             partition,
@@ -286,10 +312,10 @@ impl FileBuilder {
     fn append(&mut self, batch: &RecordBatch) -> Result<(), ParquetError> {
         self.rows += batch.num_rows();
         self.writer.write(batch)?;
-        if self.writer.in_progress_size() >= ROW_GROUP_BYTES_MAX {
-            self.writer.flush()?;
+        if self.writer.group_bytes() >= ROW_GROUP_BYTES_MAX {
+            self.writer.end_group()?;
         }
-        self.encoded_bytes = self.writer.bytes_written() + self.writer.in_progress_size();
+        self.encoded_bytes = self.writer.file.bytes_written() + self.writer.group_bytes();
         Ok(())
     }
 
@@ -319,11 +345,12 @@ impl FileBuilder {
             ]);
         }
         for (key, value) in pairs.into_iter().chain(std::mem::take(&mut self.pairs)) {
-            self.writer.append_key_value_metadata(KeyValue::new(key.to_string(), value));
+            self.writer.file.append_key_value_metadata(KeyValue::new(key.to_string(), value));
         }
-        let footer = self.writer.finish()?;
+        self.writer.end_group()?;
+        let footer = self.writer.file.finish()?;
         Ok(Finished {
-            parts: std::mem::take(self.writer.inner_mut()).into_parts(),
+            parts: std::mem::take(self.writer.file.inner_mut()).into_parts(),
             rows: self.rows,
             footer,
             leader_epoch: self.epochs.last().map_or(0, |(e, _)| *e),

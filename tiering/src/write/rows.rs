@@ -112,9 +112,9 @@ impl Blobs {
     }
 }
 
-/// Takes a column's values and leaves room for as many.
+/// Takes a column's values and leaves room for a few more, so that the next ones are not copied as they grow.
 fn take_sized<T>(v: &mut Vec<T>) -> Vec<T> {
-    let next = Vec::with_capacity(v.len());
+    let next = Vec::with_capacity(v.len() / 8 * 9);
     std::mem::replace(v, next)
 }
 

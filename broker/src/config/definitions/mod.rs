@@ -48,6 +48,7 @@ pub enum Allowed {
     Columns,
     CsvHeader,
     CsvDelimiter,
+    CsvQuote,
     /// A config of Kafka's that has no effect here: only this value is accepted.
     Only(&'static str),
     /// A config of Kafka's whose effect no client can observe: any value that Kafka accepts.
@@ -145,7 +146,11 @@ impl Definition {
                 let are_known = words(value).all(|w| matches!(w, "compact" | "delete"));
                 unless(are_known, "must be made of compact and delete")
             }
-            Allowed::Columns | Allowed::CsvHeader | Allowed::CsvDelimiter if value.is_empty() => None,
+            Allowed::Columns | Allowed::CsvHeader | Allowed::CsvDelimiter | Allowed::CsvQuote
+                if value.is_empty() =>
+            {
+                None
+            }
             Allowed::Columns => columns::parse_explicit(value).err().map(|e| e.to_string()),
             Allowed::CsvHeader => {
                 let format = CsvFormat { header: value.to_string(), ..CsvFormat::default() };
@@ -155,6 +160,10 @@ impl Definition {
                 delimiter(value).is_some(),
                 "must be tab, or one character that is no letter, digit, quote or space",
             ),
+            Allowed::CsvQuote => unless(
+                value == columns::NO_QUOTE || matches!(value.as_bytes(), [b] if b.is_ascii_punctuation()),
+                "must be none, or one ASCII punctuation mark",
+            ),
             Allowed::Only(only) => (!value.eq_ignore_ascii_case(only))
                 .then(|| format!("not supported by this version, only {only}")),
         }
@@ -163,7 +172,11 @@ impl Definition {
     /// The allowed values in words; empty where the meaning says it.
     pub fn range(&self) -> String {
         match self.allowed {
-            Allowed::Text | Allowed::Columns | Allowed::CsvHeader | Allowed::CsvDelimiter => String::new(),
+            Allowed::Text
+            | Allowed::Columns
+            | Allowed::CsvHeader
+            | Allowed::CsvDelimiter
+            | Allowed::CsvQuote => String::new(),
             Allowed::Range(lo, hi) => span(lo, hi),
             Allowed::MinusOneOr(lo, hi) => format!("-1, or {}", span(lo, hi)),
             Allowed::Between(min, max) => format!("{min} to {max}"),

@@ -113,8 +113,10 @@ pub static DEFINITIONS: &[Definition] = &[
         Kind::String,
         "",
         Allowed::Columns,
-        "Typed columns with their types, as in `id long, user.name string as name`. Types are boolean, long, double, string, \
-         timestamptz and date. If empty, or with `*` in the list, other columns are inferred from the records.",
+        "Typed columns with their types, as in `id long, user.name string as name, price decimal(12,2), at timestamptz \
+         seconds`. Types are boolean, int, long, float, double, decimal(p,s), string, binary, date, timestamp, timestamptz, \
+         `list<T>`, `map<string, T>` and `struct<key: T, ..>`. If empty, or with `*` in the list, other columns are inferred \
+         from the records.",
     ),
     own(
         "lake.columns.max",
@@ -143,8 +145,8 @@ pub static DEFINITIONS: &[Definition] = &[
         Kind::String,
         "",
         Allowed::OneOf(&["", ".", ","]),
-        "Decimal mark in the numbers of CSV records. If empty, both marks are read, but a number such as 1.234, which could \
-         mean a thousand, stays text.",
+        "Decimal mark in the numbers of CSV records. If empty, each column gets the mark that its numbers show, and its \
+         comment says which.",
     ),
     own(
         "lake.csv.delimiter",
@@ -160,6 +162,20 @@ pub static DEFINITIONS: &[Definition] = &[
         "",
         Allowed::CsvHeader,
         "Names of the fields, written as a CSV record. Needed with lake.value.format=csv.",
+    ),
+    own(
+        "lake.csv.null",
+        Kind::String,
+        "",
+        Allowed::Text,
+        "Text of a CSV field that is null in every column, also in one of text. An empty field is always null.",
+    ),
+    own(
+        "lake.csv.quote",
+        Kind::String,
+        "",
+        Allowed::CsvQuote,
+        "Character around quoted CSV fields, or `none` if no field is quoted. If empty, it is the double quote.",
     ),
     own(
         "lake.format",
@@ -181,6 +197,15 @@ pub static DEFINITIONS: &[Definition] = &[
         "copy",
         Allowed::OneOf(&["off", "copy"]),
         "copy: keep an Iceberg table with the topic's records. off: do not; an existing table stays.",
+    ),
+    own(
+        "lake.nesting",
+        Kind::String,
+        "",
+        Allowed::OneOf(&["", "flat", "lists", "nested"]),
+        "flat: each field of an object has a column, and arrays are JSON text. lists: the same, and `items` has the list \
+         `items__list` beside it. nested: objects are structs or maps, and arrays are lists. If empty, a table keeps what \
+         it began with, and a new one begins with lists.",
     ),
     own(
         "lake.on.topic.delete",

@@ -134,7 +134,7 @@ pub fn columns(out: &mut String, broker: &Broker, lake: &Lake, all: &[Arc<TopicE
     let tables: Vec<_> = all.iter().filter_map(|t| Some((t, of_table(image.lake.get(&t.id)?)))).collect();
     type Count = fn(&Lake, &TopicEntry, &Columns) -> usize;
     let series: [(&Metric, Count); 3] = [
-        (&table::LAKE_COLUMNS, |_, _, c| c.living().count()),
+        (&table::LAKE_COLUMNS, |_, _, c| c.outer().count()),
         (&table::LAKE_COLUMNS_INCOMPLETE, |_, _, c| c.living().filter(|c| c.is_open).count()),
         (&table::LAKE_KEYS_WITHOUT_COLUMN, crowded),
     ];

@@ -1,21 +1,23 @@
 //! Decodes values that hold one CSV record each (RFC 4180, or as spreadsheets save it), with field names from a header line.
 //!
 //! Invariants:
-//! - A value is one record, with or without a line end, and uses double quotes.
+//! - A value is one record, with or without a line end.
 //! - Fields take the header's names in order. Trailing fields may be missing, because the header may have grown since.
 //! - The delimiter is `lake.csv.delimiter`, or else is detected from the header.
 //! - An empty field is null. Number, date and boolean columns parse any other field, ignoring quotes and blanks.
-//! - A number may have either decimal mark and groups of three digits, unless that makes it ambiguous.
+//! - Numbers are found here by the rules before version 4. Today's columns read the field's text again (`csv_number`).
 //! - A header line becomes a row without values.
 //!
 //! Called by `json`.
 
+use super::csv_fields::{Fields, Syntax, line};
+use super::csv_number::{CsvNumber, Dialect};
 use super::json::Decoder;
 use super::scan::{self, Number};
-use crate::columns::slots::Value;
+use crate::columns::observed::Sort;
 use crate::columns::tree::{ROOT, Tree};
+use crate::columns::value::Value;
 use crate::columns::{cast, time};
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 const HEADER_BYTES_MAX: usize = 64 << 10;
@@ -31,9 +33,21 @@ pub struct CsvFormat {
     pub delimiter: Option<char>,
     /// The decimal mark. `None`: point or comma, where that is unambiguous.
     pub decimal: Option<char>,
+    /// `lake.csv.quote`: one character, `NO_QUOTE`, or empty for the double quote.
+    pub quote: String,
+    /// A field with this text is null in every column.
+    pub null: String,
 }
 
+/// The value of `lake.csv.quote` for records without quoting.
+pub const NO_QUOTE: &str = "none";
+
 impl CsvFormat {
+    pub(crate) fn dialect(&self) -> Dialect {
+        let delimiter = self.delimiter.unwrap_or_else(|| delimiter(&self.header));
+        Dialect { decimal: self.decimal, delimiter, is_rebuilt: false }
+    }
+
     /// The names of the fields, without blanks around them; none if the header cannot be used.
     pub(crate) fn names(&self) -> Vec<String> {
         let csv = Csv::new(self, &mut Tree::new(&[]));
@@ -67,8 +81,9 @@ pub struct Csv {
     places: BTreeMap<String, usize>,
     members: Vec<u8>,
     header: String,
-    delimiter: char,
+    syntax: Syntax,
     decimal: Option<char>,
+    null: String,
 }
 
 fn is_time(text: &str) -> bool {
@@ -87,11 +102,6 @@ fn delimiter(header: &str) -> char {
     DELIMITERS.into_iter().find(|d| has(*d)).unwrap_or(',')
 }
 
-fn line(text: &str) -> &str {
-    let text = text.strip_suffix('\n').unwrap_or(text);
-    text.strip_suffix('\r').unwrap_or(text)
-}
-
 impl Csv {
     pub fn new(format: &CsvFormat, tree: &mut Tree) -> Result<Csv, HeaderError> {
         let header = format.header.strip_prefix('\u{feff}').unwrap_or(&format.header);
@@ -107,7 +117,12 @@ impl Csv {
         let delimiter = format.delimiter.unwrap_or(own);
         let mut places = BTreeMap::new();
         let mut fields = Vec::new();
-        for name in Fields::new(header, of_names) {
+        let quote = format.quote.chars().next().or(Some('"')).filter(|_| format.quote != NO_QUOTE);
+        let syntax = Syntax { delimiter, quote, is_lenient: true };
+        for name in Fields::new(
+            header,
+            Syntax { delimiter: of_names, is_lenient: !format.quote.is_empty(), ..syntax },
+        ) {
             let whole = name.map_err(HeaderError::Broken)?;
             // Trim the name, unless the table already has a column for the untrimmed one.
             let name = if tree.known(ROOT, &whole).is_some() { &*whole } else { whole.trim() };
@@ -120,13 +135,21 @@ impl Csv {
             fields.push((tree.child(ROOT, name), member));
         }
         let header = line(header).to_string();
-        Ok(Csv { fields, places, members: Vec::new(), header, delimiter, decimal: format.decimal })
+        Ok(Csv {
+            fields,
+            places,
+            members: Vec::new(),
+            header,
+            syntax,
+            decimal: format.decimal,
+            null: format.null.clone(),
+        })
     }
 
     /// `None` if the record is not a header; else whether its names are in order. An older header may have fewer names.
     fn is_in_order(&self, record: &str) -> Option<bool> {
         let (mut is_in_order, mut seen) = (true, BTreeSet::new());
-        for (at, field) in Fields::new(record, self.delimiter).enumerate() {
+        for (at, field) in Fields::new(record, self.syntax).enumerate() {
             // Most records are ruled out here.
             let place = *self.places.get(field.ok()?.trim())?;
             if !seen.insert(place) {
@@ -142,7 +165,7 @@ impl Csv {
     fn value<'a>(&self, field: &'a str) -> Option<Value<'a>> {
         let trimmed = field.trim_ascii();
         Some(match trimmed.as_bytes().first() {
-            None if field.is_empty() => return None,
+            _ if field.is_empty() || field == self.null => return None,
             Some(b't' | b'T') if trimmed.eq_ignore_ascii_case("true") => Value::Bool(true, field),
             Some(b'f' | b'F') if trimmed.eq_ignore_ascii_case("false") => Value::Bool(false, field),
             Some(b'-' | b'+' | b'.' | b',' | b'0'..=b'9') => self.number(field, trimmed),
@@ -180,7 +203,7 @@ impl Csv {
 
     /// Whether a point is always the decimal mark. CSV with semicolons usually has 12,5, other CSV has 12.5.
     fn has_points(&self) -> bool {
-        self.decimal.map_or(self.delimiter != ';', |d| d == '.')
+        self.decimal.map_or(self.syntax.delimiter != ';', |d| d == '.')
     }
 
     /// The decimal mark of an unsigned number. `None` if its only mark could also be a thousands separator.
@@ -221,68 +244,6 @@ impl Csv {
     }
 }
 
-/// The fields of one record.
-struct Fields<'a> {
-    /// What is left, after the delimiter; none after the last field.
-    rest: Option<&'a str>,
-    delimiter: char,
-}
-
-impl<'a> Fields<'a> {
-    fn new(record: &'a str, delimiter: char) -> Fields<'a> {
-        Fields { rest: Some(line(record)), delimiter }
-    }
-
-    fn bare(&mut self, text: &'a str) -> Result<Cow<'a, str>, &'static str> {
-        let (field, rest) = match text.split_once(self.delimiter) {
-            Some((field, rest)) => (field, Some(rest)),
-            None => (text, None),
-        };
-        self.rest = rest;
-        match field.bytes().find(|b| matches!(b, b'"' | b'\n' | b'\r')) {
-            None => Ok(Cow::Borrowed(field)),
-            Some(b'"') => Err("a quote inside a field that does not begin with one"),
-            Some(_) => Err("it has more than one line"),
-        }
-    }
-
-    /// Reads a field from just after its opening quote.
-    fn quoted(&mut self, mut text: &'a str) -> Result<Cow<'a, str>, &'static str> {
-        let mut field = Cow::Borrowed("");
-        loop {
-            let (part, rest) = text.split_once('"').ok_or("a quoted field has no closing quote")?;
-            if field.is_empty() {
-                field = Cow::Borrowed(part);
-            } else {
-                field.to_mut().push_str(part);
-            }
-            match rest.chars().next() {
-                Some('"') => {
-                    field.to_mut().push('"');
-                    text = rest.get(1..).unwrap_or_default();
-                    continue;
-                }
-                Some(c) if c == self.delimiter => self.rest = rest.get(c.len_utf8()..),
-                None => self.rest = None,
-                Some(_) => return Err("text after a closing quote"),
-            }
-            return Ok(field);
-        }
-    }
-}
-
-impl<'a> Iterator for Fields<'a> {
-    type Item = Result<Cow<'a, str>, &'static str>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let text = self.rest.take()?;
-        Some(match text.strip_prefix('"') {
-            Some(inside) => self.quoted(inside),
-            None => self.bare(text),
-        })
-    }
-}
-
 /// Whether a numeric column would print the value differently from the field's text.
 fn loses_form(v: &Value<'_>) -> bool {
     match v {
@@ -296,6 +257,7 @@ impl Decoder {
     pub(super) fn record(&mut self, text: &str) -> Result<(), String> {
         let Some(mut csv) = self.csv.take() else { return Ok(()) };
         csv.members.clear();
+        csv.syntax.is_lenient = !self.is_inexact;
         let result = match csv.is_in_order(text) {
             _ if line(text) == csv.header => Ok(()),
             Some(true) => Ok(()),
@@ -307,15 +269,26 @@ impl Decoder {
         if fits { result } else { Err("the batch is full".into()) }
     }
 
+    /// Whether the field's number depends on its column, so that another column would need its text.
+    fn is_guessed(&self, field: &str) -> bool {
+        let sort =
+            self.dialect.filter(|_| !self.is_inexact).and_then(|d| CsvNumber::of(field, d)).map(|n| n.sort);
+        matches!(sort, Some(Sort::PointOrGroup | Sort::CommaOrGroup | Sort::Pair | Sort::Power))
+    }
+
     fn fields(&mut self, text: &str, csv: &mut Csv) -> Result<(), String> {
         let mut n = 0;
-        for field in Fields::new(text, csv.delimiter) {
+        for field in Fields::new(text, csv.syntax) {
             let field = field?;
             n += 1;
             let Some((node, member)) = csv.fields.get(n - 1) else { continue };
             let Some(v) = csv.value(&field) else { continue };
-            if self.place(*node, v, false) && (self.rest.is_none() || !loses_form(&v)) || self.rest.is_none()
-            {
+            let is_taken = self.place(*node, v, false);
+            if self.rest.is_none() {
+                continue;
+            }
+            let loses_form = loses_form(&v) || self.is_guessed(&field);
+            if is_taken && !loses_form {
                 continue;
             }
             if !csv.members.is_empty() {
@@ -323,7 +296,7 @@ impl Decoder {
             }
             csv.members.extend_from_slice(member);
             match v {
-                Value::Int(..) | Value::Float(..) if !loses_form(&v) => {
+                Value::Int(..) | Value::Float(..) if !loses_form => {
                     csv.members.extend_from_slice(field.as_bytes());
                 }
                 _ => scan::quote(field.as_bytes(), &mut csv.members),
@@ -333,7 +306,7 @@ impl Decoder {
             all if n == all => {}
             all if n > all => return Err(format!("it has {n} fields, not {all}")),
             all if n == 1 => {
-                let between = csv.delimiter;
+                let between = csv.syntax.delimiter;
                 return Err(format!(
                     "it has one field, not {all}: the separator may be another one than {between:?}"
                 ));

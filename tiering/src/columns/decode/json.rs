@@ -6,36 +6,42 @@
 //! - A value goes into every column of its path whose type can hold it.
 //! - Of duplicate keys the last wins, with everything below it. Null equals a missing key.
 //! - Objects are flattened to `DEPTH_MAX` keys; deeper ones and arrays are JSON text. A string column also takes a whole object.
+//!   `nested` fills structs, lists and maps.
 //! - A string with escapes can be a date or time, except by the rules before version 3 (`Provenance::earlier`).
 //! - A record allocates nothing but what it adds to the columns.
 //!
 //! A batch takes memory for rows times used columns, so decode a few thousand rows at a time. Called by the writers of tables.
 
 use super::csv::Csv;
+use super::csv_number::Dialect;
 use super::scan::{self, Fault, Number, Scanner, Span};
-use crate::columns::list::{Columns, DEPTH_MAX};
+use crate::columns::builders::Text;
+use crate::columns::kind::Nesting;
+use crate::columns::list::Columns;
 use crate::columns::observed::Sort;
-use crate::columns::slots::{Slot, Text, Value};
-use crate::columns::text;
+use crate::columns::slots::{self, Fit, Slot};
 use crate::columns::tree::{NONE, ROOT, Tree};
+use crate::columns::value::Value;
+use crate::columns::{path, text};
 use arrow_array::{Array, BinaryArray};
-use arrow_schema::ArrowError;
+use arrow_schema::{ArrowError, DataType};
 
 /// Maximum bytes of values in one batch: the most that an Arrow string array can address.
 const BATCH_BYTES_MAX: usize = i32::MAX as usize;
 /// Prefix of the error of a row that could not be decoded.
 pub(crate) const NO_RECORD: &str = "value is not a ";
-/// Reasons that one row reports; further ones are only counted.
-const NOTES_MAX: usize = 3;
 
 pub use super::csv::{CsvFormat, HeaderError};
 pub use crate::columns::observed::Decoded;
 
 /// An entry in the undo log of the current row.
 #[derive(Clone, Copy)]
-enum Event {
-    Set(u32),
+pub(super) enum Event {
+    /// A slot, and its row.
+    Set(u32, u32),
     Unfit(u32, Sort),
+    /// A watched slot had a value of a new sort.
+    Taken(u32, Sort),
     /// Index into the row's `reasons`.
     Noted(u32),
     /// Taken back.
@@ -51,7 +57,7 @@ struct Kept {
 }
 
 /// Reads the next value as JSON text.
-fn json_text<'a>(s: &mut Scanner<'a>, depth: u32) -> Result<Value<'a>, Fault> {
+pub(super) fn json_text<'a>(s: &mut Scanner<'a>, depth: u32) -> Result<Value<'a>, Fault> {
     let (span, form) = s.skip(depth)?;
     Ok(Value::json(s.text(span), form))
 }
@@ -61,26 +67,63 @@ fn word<'a>(s: &mut Scanner<'a>) -> Result<&'a str, Fault> {
     Ok(s.text(span))
 }
 
+/// Reads the next value, which is no array and no object; `None` for null.
+#[inline]
+pub(super) fn scalar<'a>(s: &mut Scanner<'a>) -> Result<Option<Value<'a>>, Fault> {
+    let from = s.at;
+    Ok(Some(match s.peek() {
+        b'"' => {
+            s.at += 1;
+            let q = s.string()?;
+            let raw = s.text(q.span);
+            if q.is_escaped { Value::Escaped(raw) } else { Value::Plain(raw) }
+        }
+        b'-' | b'0'..=b'9' => match (s.number_or_word(), Span { from, to: s.at }) {
+            (Some(Number::Int(v)), span) => Value::Int(v, s.get(span)),
+            (Some(Number::Float(v)), span) => Value::Float(v, s.get(span)),
+            (Some(Number::Huge), span) => Value::Huge(s.text(span)),
+            (None, _) => Value::Word(word(s)?),
+        },
+        b'n' if s.passes(b"null") => return Ok(None),
+        b't' if s.passes(b"true") => Value::Bool(true, "true"),
+        b'f' if s.passes(b"false") => Value::Bool(false, "false"),
+        _ => Value::Word(word(s)?),
+    }))
+}
+
 pub struct Decoder {
-    columns: Columns,
+    pub(super) columns: Columns,
+    /// The place of each root among the columns, and its type.
+    roots: Vec<(usize, DataType)>,
     /// The tree at the start of each batch, if it is not that of the columns.
     base: Option<Tree>,
     pub(crate) tree: Tree,
     pub(super) csv: Option<Csv>,
     pub(crate) slots: Vec<Slot>,
-    row: usize,
-    /// Numbers rows across batches.
-    stamp: u64,
-    log: Vec<Event>,
-    has_unfit: bool,
+    /// The row, or within a list or map that of the child.
+    pub(super) row: usize,
+    /// Tells the current record or child from all others; `stamps` is the last one given out.
+    pub(super) stamp: u64,
+    pub(super) stamps: u64,
+    /// Values so far, across batches.
+    pub(super) records: u64,
+    pub(super) log: Vec<Event>,
+    /// Entries of the log that are to be counted.
+    pub(super) unfit: usize,
+    /// Values are counted, and CSV records are split, by the rules before version 4.
+    pub(super) is_inexact: bool,
+    pub(super) dialect: Option<Dialect>,
+    /// Which containers are surveyed, and whether objects that have one column are sampled.
+    pub(super) nesting: Nesting,
+    pub(super) samples: bool,
     pub(super) rest: Option<Text>,
     kept: Vec<Kept>,
     scratch: Vec<u8>,
     bytes: usize,
-    objects: u64,
-    untracked: u64,
+    pub(super) objects: u64,
+    pub(super) untracked: u64,
     problems: Vec<(usize, String)>,
-    notes: Vec<(usize, String)>,
+    pub(super) notes: Vec<(usize, String)>,
     /// Error reasons of the current row; undone ones are empty.
     pub(super) reasons: Vec<String>,
     schema_ids: Vec<(usize, u32)>,
@@ -96,15 +139,23 @@ enum Found {
 impl Decoder {
     /// For values that are JSON objects; with `rest` it keeps what no column took.
     pub fn json(columns: &Columns, rest: bool) -> Decoder {
+        let roots = columns.list().iter().enumerate().filter(|(_, c)| c.parent.is_none());
         Decoder {
+            roots: roots.map(|(at, c)| (at, columns.field(c).data_type().clone())).collect(),
             base: None,
             tree: columns.tree().clone(),
             csv: None,
-            slots: columns.list().iter().map(Slot::new).collect(),
+            slots: columns.list().iter().map(|c| Slot::new(c, columns)).collect(),
             row: 0,
             stamp: 0,
             log: Vec::new(),
-            has_unfit: false,
+            stamps: 0,
+            records: 0,
+            unfit: 0,
+            is_inexact: false,
+            dialect: None,
+            nesting: Nesting::Flat,
+            samples: false,
             rest: rest.then(Text::new),
             kept: Vec::new(),
             scratch: Vec::new(),
@@ -119,6 +170,22 @@ impl Decoder {
         }
     }
 
+    /// Also counts what inference needs to know under this nesting.
+    pub fn inferring(self, nesting: Nesting) -> Decoder {
+        Decoder { nesting, samples: true, ..self }
+    }
+
+    /// Splits CSV records and counts values by the rules before version 4. Each column has its own rules.
+    pub fn inexact(self, is_inexact: bool) -> Decoder {
+        Decoder { is_inexact, ..self }
+    }
+
+    /// Reads numbers as this CSV format has them.
+    pub(crate) fn with_dialect(mut self, dialect: Option<Dialect>) -> Decoder {
+        self.slots.iter_mut().for_each(|s| s.target.dialect = dialect);
+        Decoder { dialect, ..self }
+    }
+
     /// Ignores keys that have no column, for callers that do not need to know them.
     pub fn closed(mut self) -> Decoder {
         self.tree.close();
@@ -128,7 +195,7 @@ impl Decoder {
 
     /// For values that are one CSV record each, with fields named by the header.
     pub fn csv(columns: &Columns, rest: bool, format: &CsvFormat) -> Result<Decoder, HeaderError> {
-        let mut d = Decoder::json(columns, rest);
+        let mut d = Decoder::json(columns, rest).with_dialect(Some(format.dialect()));
         d.csv = Some(Csv::new(format, &mut d.tree)?);
         d.tree.fix();
         d.base = Some(d.tree.clone());
@@ -145,7 +212,8 @@ impl Decoder {
     /// Adds a row.
     pub fn push(&mut self, value: Option<&[u8]>) {
         if let Some(value) = value {
-            self.stamp += 1;
+            (self.stamps, self.records) = (self.stamps + 1, self.records + 1);
+            self.stamp = self.stamps;
             let what = if self.csv.is_some() { "CSV record" } else { "JSON object" };
             match self.decode_row(value) {
                 Ok(Found::Record) => self.accept(),
@@ -158,7 +226,7 @@ impl Decoder {
             self.log.clear();
             self.kept.clear();
             self.reasons.clear();
-            self.has_unfit = false;
+            self.unfit = 0;
         }
         self.row += 1;
     }
@@ -166,9 +234,13 @@ impl Decoder {
     /// Returns the rows so far and resets the decoder.
     pub fn finish(&mut self) -> Result<Decoded, ArrowError> {
         let rows = std::mem::take(&mut self.row);
-        let columns = self.slots.iter_mut().map(|s| s.finish(rows)).collect::<Result<_, _>>()?;
+        let root =
+            |(at, t): &(usize, DataType)| slots::finish(&mut self.slots, &self.columns, (*at, t), rows);
+        let columns = self.roots.iter().map(root).collect::<Result<_, _>>()?;
         let rest = self.rest.as_mut().map(|r| r.finish(rows)).transpose()?;
-        let unfit = self.tree.observed(std::mem::take(&mut self.untracked));
+        let mut unfit = self.tree.observed(std::mem::take(&mut self.untracked));
+        let taken = self.slots.iter_mut().map(|s| (s.id, std::mem::take(&mut s.taken)));
+        unfit.taken = taken.filter(|(_, counts)| !counts.is_zero()).collect();
         if self.tree.has_grown() {
             self.tree = self.base.as_ref().unwrap_or_else(|| self.columns.tree()).clone();
         } else if !unfit.seen.is_empty() {
@@ -224,16 +296,19 @@ impl Decoder {
     fn whole(&mut self, s: &mut Scanner<'_>, node: u32) -> Result<bool, Fault> {
         let Some(n) = self.tree.get(node).filter(|n| n.whole != NONE) else { return Ok(false) };
         let (slot, depth) = (n.whole, n.depth);
+        let from = s.at;
         let value = json_text(s, depth)?;
-        let is_set = self.slots.get_mut(slot as usize).is_some_and(|c| c.set(self.row, value));
+        let is_set = self.slots.get_mut(slot as usize).is_some_and(|c| c.set(self.row, value) == Fit::Exact);
         if is_set {
-            self.log.push(Event::Set(slot));
+            self.log.push(Event::Set(slot, self.row as u32));
+            self.watch(slot, value);
+            self.sample(s.text(Span { from, to: s.at }), slot, node, depth);
         }
         Ok(is_set)
     }
 
     /// Decodes an object's members, from just after its opening brace. True if columns took all of it.
-    fn object(
+    pub(super) fn object(
         &mut self,
         s: &mut Scanner<'_>,
         node: u32,
@@ -247,30 +322,33 @@ impl Decoder {
         let keeps = node == ROOT && self.rest.is_some();
         let (mut all_taken, mut last) = (true, NONE);
         loop {
-            if s.token() != b'"' {
-                return Err(scan::NO_KEY);
-            }
-            s.at += 1;
-            let (child, key) = self.key(s, node, last)?;
-            if s.token() != b':' {
-                return Err(scan::NO_COLON);
-            }
-            s.at += 1;
-            s.token();
-            let from = s.at;
-            let is_taken = self.member(s, child, depth + 1, is_covered)?;
-            all_taken &= is_taken;
-            if keeps && !is_taken {
-                self.keep(child, key, Span { from, to: s.at });
-            }
-            if child != NONE {
-                last = child;
+            if !self.usual_members(s, node, &mut last) {
+                if s.token() != b'"' {
+                    return Err(scan::NO_KEY);
+                }
+                s.at += 1;
+                let (child, key) = self.key(s, node, last)?;
+                if s.token() != b':' {
+                    return Err(scan::NO_COLON);
+                }
+                s.at += 1;
+                s.token();
+                let from = s.at;
+                let is_taken = self.member(s, child, depth + 1, is_covered)?;
+                all_taken &= is_taken;
+                if keeps && !is_taken {
+                    self.keep(child, key, Span { from, to: s.at });
+                }
+                if child != NONE {
+                    last = child;
+                }
             }
             match s.token() {
                 b',' => s.at += 1,
                 b'}' => break,
                 _ => return Err(scan::NO_COMMA),
             }
+            s.token();
         }
         s.at += 1;
         Ok(all_taken)
@@ -298,7 +376,7 @@ impl Decoder {
             scan::unescape(key.as_bytes(), &mut self.scratch);
             key = std::str::from_utf8(&self.scratch).unwrap_or_default();
         }
-        let child = self.tree.child(node, key);
+        let child = if path::is_step(key) { NONE } else { self.tree.child(node, key) };
         if child != NONE {
             let before = self.tree.get_mut(if last == NONE { node } else { last });
             match before {
@@ -346,37 +424,21 @@ impl Decoder {
     }
 
     #[inline]
-    fn value(&mut self, s: &mut Scanner<'_>, node: u32, depth: u32, is_covered: bool) -> Result<bool, Fault> {
-        let from = s.at;
-        let value = match s.peek() {
-            b'"' => {
-                s.at += 1;
-                let q = s.string()?;
-                let raw = s.text(q.span);
-                if q.is_escaped { Value::Escaped(raw) } else { Value::Plain(raw) }
-            }
-            b'-' | b'0'..=b'9' => match s.number_or_word() {
-                Some(n) => {
-                    let span = Span { from, to: s.at };
-                    match n {
-                        Number::Int(v) => Value::Int(v, s.get(span)),
-                        Number::Float(v) => Value::Float(v, s.get(span)),
-                        Number::Huge => Value::Huge(s.text(span)),
-                    }
-                }
-                None => Value::Word(word(s)?),
-            },
-            b'{' if (depth as usize) < DEPTH_MAX => return self.nested(s, node, depth, is_covered),
-            b'{' | b'[' => json_text(s, depth)?,
-            b'n' if s.passes(b"null") => return Ok(true),
-            b't' if s.passes(b"true") => Value::Bool(true, "true"),
-            b'f' if s.passes(b"false") => Value::Bool(false, "false"),
-            _ => Value::Word(word(s)?),
-        };
-        Ok(self.place(node, value, is_covered))
+    pub(super) fn value(
+        &mut self,
+        s: &mut Scanner<'_>,
+        node: u32,
+        depth: u32,
+        is_covered: bool,
+    ) -> Result<bool, Fault> {
+        if !matches!(s.peek(), b'{' | b'[') {
+            return Ok(scalar(s)?.is_none_or(|value| self.place(node, value, is_covered)));
+        }
+        self.container(s, node, depth, is_covered)
     }
 
-    fn nested(
+    /// Decodes an object whose keys have columns of their own.
+    pub(super) fn flat_object(
         &mut self,
         s: &mut Scanner<'_>,
         node: u32,
@@ -395,7 +457,7 @@ impl Decoder {
         if has_string {
             s.at = start;
             let value = json_text(s, depth)?;
-            is_text = self.set_all(node, value).0;
+            is_text = self.set_all(node, value).is_taken;
         }
         // If the user declared the object a string, its keys need no columns.
         let is_covered = is_covered || (is_asked && is_text);
@@ -406,137 +468,20 @@ impl Decoder {
         if !is_covered && !carries {
             self.note(node, Sort::Object);
         }
-        let log_from = self.log.len();
+        let (log_from, unfit) = (self.log.len(), self.unfit);
         let is_taken = self.object(s, node, depth, is_covered)? || is_text;
+        // Inference counts the objects that bring new keys.
+        if self.samples && carries && !is_covered && self.unfit > unfit {
+            self.note(node, Sort::Object);
+        }
         if columns > 0 && !has_string && !is_covered {
             let log = self.log.get(log_from..).unwrap_or_default();
             // Columns of nested keys may have taken what the user's own column cannot.
-            if !(carries && (is_taken || log.iter().any(|e| matches!(e, Event::Set(_))))) {
+            if !(carries && (is_taken || log.iter().any(|e| matches!(e, Event::Set(..))))) {
                 self.set_all(node, Value::OddJson(s.text(Span { from: start, to: s.at })));
             }
         }
         Ok(is_taken)
-    }
-
-    fn note(&mut self, node: u32, sort: Sort) {
-        self.log.push(Event::Unfit(node, sort));
-        self.has_unfit = true;
-    }
-
-    /// Gives a value to the columns of its path that hold it.
-    #[inline]
-    pub(super) fn place(&mut self, node: u32, value: Value<'_>, is_covered: bool) -> bool {
-        let Some(n) = self.tree.get(node) else {
-            self.untracked += u64::from(!is_covered);
-            return is_covered;
-        };
-        // Nearly all paths have one column, and it holds their values.
-        if n.only != NONE
-            && let Some(s) = self.slots.get_mut(n.only as usize)
-            && s.set(self.row, value)
-        {
-            self.log.push(Event::Set(n.only));
-            return self.rest.is_none() || is_covered || !value.is_rounded();
-        }
-        self.place_apart(node, value, is_covered)
-    }
-
-    /// Like `place`, for a path with several columns or none, and for a value that its only column cannot hold.
-    #[inline(never)]
-    fn place_apart(&mut self, node: u32, value: Value<'_>, is_covered: bool) -> bool {
-        let has_plain = self.tree.get(node).is_some_and(|n| n.plain != NONE);
-        // Keep the column complete, even though a column above it now has the whole object.
-        let (is_taken, is_whole) = self.set_all(node, value);
-        if !is_whole && (!is_covered || has_plain) {
-            self.note(node, value.sort());
-        }
-        is_covered || (is_taken && (self.rest.is_none() || !value.is_rounded()))
-    }
-
-    /// Returns whether any column of the path took the value, and whether the column that must hold all such values did.
-    fn set_all(&mut self, node: u32, value: Value<'_>) -> (bool, bool) {
-        let Some(n) = self.tree.get(node) else { return (false, false) };
-        let (mut is_taken, mut is_whole, mut refused) = (false, n.is_asked, NONE);
-        for slot in &n.slots {
-            let Some(s) = self.slots.get_mut(*slot as usize) else { continue };
-            if s.set(self.row, value) {
-                self.log.push(Event::Set(*slot));
-                is_taken = true;
-                // A fraction needs a double column, even if the text column beside an integer column took it.
-                is_whole |= *slot == n.plain || (*slot == n.text && !matches!(value, Value::Float(..)));
-            } else if s.is_asked() || matches!(value, Value::Word(_)) {
-                refused = *slot;
-            }
-        }
-        let is_word = matches!(value, Value::Word(_));
-        if refused != NONE || (is_word && n.slots.is_empty()) {
-            self.refuse(refused, node, value);
-        } else if n.slots.is_empty() && self.slots.get(n.whole as usize).is_some_and(Slot::is_asked) {
-            self.log.push(Event::Noted(self.reasons.len() as u32));
-            self.reasons.push(format!("{}: it is not an object", self.tree.path(node).join(".")));
-        }
-        (is_taken, is_whole)
-    }
-
-    /// Records why a column refused the value, or, for a key without a column, why no column could take it.
-    #[cold]
-    fn refuse(&mut self, slot: u32, node: u32, value: Value<'_>) {
-        let column = self.columns.list().get(slot as usize);
-        // Use the path for a column that is about to be renamed, because its name will be stale when this is read.
-        let name = match column.filter(|c| !c.takes_name) {
-            Some(c) => c.name.clone(),
-            None => self.tree.path(node).join("."),
-        };
-        let why = value.refusal(column.filter(|c| c.is_asked).map(|c| c.kind));
-        self.log.push(Event::Noted(self.reasons.len() as u32));
-        self.reasons.push(format!("{name}: {why}"));
-    }
-
-    /// Undoes a range of the row's undo log.
-    fn undo(&mut self, log: std::ops::Range<usize>) {
-        for event in self.log.get_mut(log).unwrap_or_default() {
-            match *event {
-                Event::Set(slot) => {
-                    if let Some(s) = self.slots.get_mut(slot as usize) {
-                        s.undo(self.row);
-                    }
-                }
-                Event::Noted(at) => {
-                    if let Some(reason) = self.reasons.get_mut(at as usize) {
-                        reason.clear();
-                    }
-                }
-                Event::Unfit(..) | Event::Undone => {}
-            }
-            *event = Event::Undone;
-        }
-    }
-
-    /// Accepts the current row, which decoded.
-    fn accept(&mut self) {
-        self.objects += 1;
-        if !self.reasons.is_empty() {
-            self.tell();
-        }
-        if self.has_unfit {
-            for event in &self.log {
-                if let Event::Unfit(node, sort) = *event {
-                    self.tree.count(node, sort);
-                }
-            }
-        }
-    }
-
-    /// Joins the row's reasons into one note.
-    #[cold]
-    fn tell(&mut self) {
-        self.reasons.retain(|why| !why.is_empty());
-        let more = self.reasons.len().saturating_sub(NOTES_MAX);
-        self.reasons.truncate(NOTES_MAX);
-        if !self.reasons.is_empty() {
-            let more = if more > 0 { format!("; and {more} more") } else { String::new() };
-            self.notes.push((self.row, self.reasons.join("; ") + &more));
-        }
     }
 
     fn keep(&mut self, child: u32, key: Span, value: Span) {

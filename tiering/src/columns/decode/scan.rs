@@ -10,6 +10,8 @@
 //!
 //! Called by `json`; `csv` uses the grammar of numbers.
 
+use super::lead::Lead;
+
 /// Maximum nesting of objects and arrays.
 pub const NESTING_MAX: u32 = 128;
 
@@ -19,7 +21,7 @@ pub const NO_VALUE: Fault = "a value was expected";
 pub const NO_KEY: Fault = "a key was expected";
 pub const NO_COLON: Fault = "':' was expected";
 pub const NO_COMMA: Fault = "',' or '}' was expected";
-const NO_COMMA_ARRAY: Fault = "',' or ']' was expected";
+pub const NO_COMMA_ARRAY: Fault = "',' or ']' was expected";
 const TOO_DEEP: Fault = "it is nested too deep";
 const OPEN_STRING: Fault = "a string has no closing quote";
 const NUMBER: Fault = "an invalid number";
@@ -60,6 +62,7 @@ pub enum Form {
     Odd,
 }
 
+#[derive(Clone)]
 pub struct Scanner<'a> {
     text: &'a str,
     bytes: &'a [u8],
@@ -92,7 +95,7 @@ const POWERS: [f64; 23] = [
 ];
 
 /// Position of the first quote, backslash or control character from `at` on.
-#[inline]
+#[inline(always)]
 fn run_end(bytes: &[u8], mut at: usize) -> usize {
     const ONES: u64 = 0x0101_0101_0101_0101;
     const HIGHS: u64 = 0x8080_8080_8080_8080;
@@ -145,10 +148,12 @@ impl<'a> Scanner<'a> {
         self.at >= self.bytes.len()
     }
 
+    #[inline(always)]
     pub fn get(&self, span: Span) -> &'a [u8] {
         self.bytes.get(span.from..span.to).unwrap_or_default()
     }
 
+    #[inline(always)]
     pub fn text(&self, span: Span) -> &'a str {
         self.text.get(span.from..span.to).unwrap_or_default()
     }
@@ -162,6 +167,25 @@ impl<'a> Scanner<'a> {
             self.at = end + 1;
         }
         is_key
+    }
+
+    /// Goes past a key, its colon and a space after that, if they are here.
+    #[inline(always)]
+    pub fn passes_lead(&mut self, lead: &Lead) -> bool {
+        let Some(len) = self.bytes.get(self.at..).and_then(|rest| lead.length_in(rest)) else { return false };
+        self.at += len;
+        self.at += usize::from(self.peek() == b' ');
+        true
+    }
+
+    /// Goes past the string whose opening quote is here, if it has no escapes and no control characters. Returns the text after
+    /// that quote, and the string's length.
+    #[inline(always)]
+    pub fn plain_string(&mut self) -> Option<(&'a [u8], usize)> {
+        let rest = self.bytes.get(self.at + 1..)?;
+        let len = run_end(rest, 0);
+        self.at += len + 2;
+        (rest.get(len) == Some(&b'"')).then_some((rest, len))
     }
 
     /// Reads a string from just after its opening quote.
@@ -202,7 +226,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Goes past `word`, if it is here and ends here.
-    #[inline]
+    #[inline(always)]
     pub fn passes(&mut self, word: &[u8]) -> bool {
         let end = self.at + word.len();
         let is_here =
@@ -224,7 +248,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// The number that starts here; `None` if it is a bare word that looks like one, which is not passed.
-    #[inline]
+    #[inline(always)]
     pub fn number_or_word(&mut self) -> Option<Number> {
         let from = self.at;
         match self.number() {
@@ -237,7 +261,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Appends the next digits to `n`, wrapping on overflow. Returns the result and the number of digits.
-    #[inline]
+    #[inline(always)]
     fn digits(&mut self, mut n: u64) -> (u64, usize) {
         let from = self.at;
         while let d @ 0..=9 = self.peek().wrapping_sub(b'0') {
@@ -248,7 +272,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// The number that starts here.
-    #[inline]
+    #[inline(always)]
     pub fn number(&mut self) -> Result<Number, Fault> {
         let from = self.at;
         let is_negative = self.peek() == b'-';
@@ -262,7 +286,7 @@ impl<'a> Scanner<'a> {
             if count <= 18 {
                 return Ok(Number::Int(if is_negative { -(n as i64) } else { n as i64 }));
             }
-            return Ok(self.parse(from));
+            return Ok(parse(self.text(Span { from, to: self.at })));
         }
         let mut power = 0i64;
         if self.peek() == b'.' {
@@ -284,9 +308,10 @@ impl<'a> Scanner<'a> {
             let v = if power < 0 { n as f64 / by } else { n as f64 * by };
             return Ok(Number::Float(if is_negative { -v } else { v }));
         }
-        Ok(self.parse_float(from))
+        Ok(parse_float(self.text(Span { from, to: self.at })))
     }
 
+    #[inline(always)]
     fn exponent(&mut self) -> Result<i64, Fault> {
         self.at += 1;
         let is_negative = self.peek() == b'-';
@@ -296,20 +321,6 @@ impl<'a> Scanner<'a> {
             0 => Err(NUMBER),
             1..=18 => Ok(if is_negative { -(n as i64) } else { n as i64 }),
             _ => Ok(i64::MAX),
-        }
-    }
-
-    /// Parses an integer of more than 18 digits. Beyond 64 bits it is `Huge`, because a double would round it.
-    fn parse(&self, from: usize) -> Number {
-        let text = self.text.get(from..self.at).unwrap_or_default();
-        text.parse().map_or(Number::Huge, Number::Int)
-    }
-
-    fn parse_float(&self, from: usize) -> Number {
-        let text = self.text.get(from..self.at).unwrap_or_default();
-        match text.parse::<f64>() {
-            Ok(v) if v.is_finite() => Number::Float(v),
-            _ => Number::Huge,
         }
     }
 
@@ -407,6 +418,15 @@ impl<'a> Scanner<'a> {
         self.at += 1;
         Ok(spaces)
     }
+}
+
+/// Parses an integer of more than 18 digits. Beyond 64 bits it is `Huge`, because a double would round it.
+fn parse(text: &str) -> Number {
+    text.parse().map_or(Number::Huge, Number::Int)
+}
+
+fn parse_float(text: &str) -> Number {
+    text.parse::<f64>().ok().filter(|v| v.is_finite()).map_or(Number::Huge, Number::Float)
 }
 
 fn hex(bytes: &[u8], at: usize, len: usize) -> Option<u32> {

@@ -3,15 +3,20 @@
 //! Invariants:
 //! - Existing columns are copied page by page, so only the new columns cost work.
 //! - New columns are decoded as the conversion would: from the raw values or, in a file without them, from its other columns.
+//! - A struct, list or map is written again as a whole if the file lacks any column in it.
 //! - Retired columns are left out.
 //! - Nothing is committed.
 //!
 //! Called by table maintenance when a column gets a wider type, on a thread of the pool.
 
+pub(crate) mod json;
 mod splice;
 mod written;
 
-use crate::columns::{Column, Columns, Decoded, Decoder, Kind, NO_RECORD, Observed, Role, ValueFormat};
+use crate::columns::decode::csv_number::Dialect;
+use crate::columns::{
+    Column, Columns, Decoded, Decoder, Format, Kind, NO_RECORD, Observed, Role, ValueFormat, path,
+};
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
 use crate::iceberg::schema::{id_by_name, id_of};
@@ -34,7 +39,6 @@ use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::reader::ChunkReader;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use written::Written;
 
@@ -61,7 +65,7 @@ pub struct Wanted<'a> {
     /// Those that the file lacks, as the topic's format fills them.
     pub lacking: Vec<Column>,
     /// How values are read, should the file not say so.
-    pub format: &'a ValueFormat,
+    pub format: &'a Format,
 }
 
 /// Stores `file` again at `path`, with the columns that it lacks, and reports the values that these cannot hold. The new file is
@@ -114,13 +118,13 @@ impl Filling<'_> {
         let mut provenance = Provenance::of(&file);
         // The values were never decoded, so `kafka_error` does not yet say which of them fail to parse.
         let is_unread = provenance.format.is_none();
-        provenance.add(&self.wanted.lacking, self.wanted.format);
-        if splice::ids(&file).any(|id| self.wanted.table.by_id(id).is_some_and(|c| c.path.is_empty())) {
+        let columns = self.wanted.table.trees_of(&self.wanted.lacking);
+        provenance.add(columns.list(), self.wanted.format);
+        if self.wanted.table.rest().is_some_and(|(_, rest)| splice::ids(&file).contains(&rest.id)) {
             // Without raw values, 2026 and "2026" look the same, so use the earlier rules, which treat them alike.
-            let is_time = |c: &&Column| c.is_asked && matches!(c.kind, Kind::Timestamptz | Kind::Date);
-            provenance.earlier.extend(self.wanted.lacking.iter().filter(is_time).map(|c| c.id));
+            let is_time = |c: &&Column| c.is_asked && (c.kind.is_timestamp() || c.kind == Kind::Date);
+            provenance.earlier.extend(columns.living().filter(is_time).map(|c| c.id));
         }
-        let columns = Columns::new(self.wanted.lacking.clone());
         let has_news = is_unread || has_news(&columns, &file, self.wanted.table);
         let mut out = splice::Added::new(&columns, has_news).map_err(broken)?;
         let all =
@@ -156,22 +160,23 @@ impl Filling<'_> {
         // Report only new plain columns: a value that an extra column cannot hold says nothing about the existing plain one.
         let mut unfit = values.unfit;
         let is_plain = |c: &Column, path: &[String]| c.role == Role::Plain && c.path == path;
-        unfit.seen.retain(|s| columns.list().iter().any(|c| is_plain(c, &s.path)));
+        unfit.seen.retain(|s| path::is_inner(&s.path) || columns.living().any(|c| is_plain(c, &s.path)));
+        unfit.taken.retain(|id, _| columns.by_id(*id).is_some());
         Ok((new, unfit))
     }
 }
 
-/// Whether `kafka_error` must be rewritten: a new column of a type that the user named may add reasons, and those of a retired
+/// Whether `kafka_error` must be rewritten: a new column may add reasons, and those of a retired
 /// column must go.
 fn has_news(added: &Columns, file: &ParquetMetaData, table: &Columns) -> bool {
     let is_retired = |id: i32| table.by_id(id).is_some_and(|c| c.is_retired);
-    added.list().iter().any(|c| c.is_asked)
-        || (splice::ids(file).any(is_retired) && splice::has_values(file, schema::ERROR))
+    added.list().iter().any(|c| c.is_asked || !c.is_inexact)
+        || (splice::ids(file).into_iter().any(is_retired) && splice::has_values(file, schema::ERROR))
 }
 
 /// All typed columns that the file will have. `kafka_error` reports the reasons of these.
 fn told(provenance: &Provenance, added: &Columns, file: &ParquetMetaData, table: &Columns) -> Columns {
-    let has: BTreeSet<i32> = splice::ids(file).collect();
+    let has = splice::ids(file);
     let stays = |c: &&Column| has.contains(&c.id) && !c.is_retired && !c.path.is_empty();
     let is_new = |c: &&Column| added.by_id(c.id).is_some();
     let stay = table.list().iter().filter(stays).filter(|c| !is_new(c));
@@ -200,13 +205,21 @@ impl<'a> Values<'a> {
         wanted: &Wanted<'_>,
         has_news: bool,
     ) -> Values<'a> {
-        let (has, table): (BTreeSet<i32>, _) = (splice::ids(file).collect(), wanted.table);
-        let rest =
-            table.rest().and_then(|at| table.list().get(at)).map(|c| c.id).filter(|id| has.contains(id));
-        let others = rest.map(|id| (id, Written::new(all, table, &has, provenance.is_old)));
+        let (has, table) = (splice::ids(file), wanted.table);
+        let rest = table.rest().map(|(_, c)| c.id).filter(|id| has.contains(id));
+        let dialect = match &provenance.format {
+            Some(ValueFormat::Csv(csv)) if !provenance.is_inexact => {
+                Some(Dialect { is_rebuilt: true, ..csv.dialect() })
+            }
+            _ => None,
+        };
+        let written = || Written::new(all, table, &has, provenance.is_old).of_csv(dialect.is_some());
+        let others = rest.map(|id| (id, written()));
         let decoder = match others {
             // Both sources are JSON, whatever the original format.
-            Some(_) => Some(Decoder::json(all, false).with_earlier(&provenance.earlier)),
+            Some(_) => {
+                Some(Decoder::json(all, false).with_earlier(&provenance.earlier).with_dialect(dialect))
+            }
             None => provenance.decoder(all).and_then(Result::ok),
         };
         let decoder = decoder.map(Decoder::closed);
@@ -235,14 +248,15 @@ impl<'a> Values<'a> {
         rows: usize,
     ) -> Result<(Vec<ArrayRef>, Vec<(usize, String)>), ArrowError> {
         let (Some(d), Some(values)) = (&mut self.decoder, values) else {
-            let nulls = |c: &Column| arrow_array::new_null_array(&c.kind.data_type(), rows);
-            return Ok((self.columns.list().iter().map(nulls).collect(), Vec::new()));
+            let nulls =
+                self.columns.fields().into_iter().map(|f| arrow_array::new_null_array(f.data_type(), rows));
+            return Ok((nulls.collect(), Vec::new()));
         };
         d.decode(&values, is_record);
         let Decoded { columns, notes, problems, unfit, .. } = d.finish()?;
         self.unfit.add(unfit);
         let is_new = |id: i32| self.columns.by_id(id).is_some();
-        let new = self.all.list().iter().zip(columns).filter(|(c, _)| is_new(c.id)).map(|(_, array)| array);
+        let new = self.all.roots().zip(columns).filter(|(c, _)| is_new(c.id)).map(|(_, array)| array);
         // In a file without raw values, rows that do not parse have their reason already.
         Ok((new.collect(), if self.others.is_none() { merged(problems, notes) } else { notes }))
     }
@@ -262,13 +276,20 @@ impl<'a> Values<'a> {
         let (mut out, notes) = match &self.others {
             None => self.decode(batch.column_by_name(schema::VALUE).and_then(binary), is_record, rows)?,
             Some((rest, written)) => {
-                let (rest, written) = (by_id(*rest), written.rows(rows, by_id)?);
+                let (is_csv, rest, written) = (written.is_csv, by_id(*rest), written.rows(rows, by_id)?);
                 let rest = rest.map(|a| as_type(&a, &DataType::Binary)).transpose()?;
-                let (mut columns, kept) = self.decode(rest.as_ref().and_then(binary), is_record, rows)?;
+                let (rest, written) = match rest.as_ref().and_then(binary) {
+                    Some(rest) if is_csv => (None, written::overlaid(&written, &rest)),
+                    rest => (rest, written),
+                };
+                let (mut columns, kept) = self.decode(rest, is_record, rows)?;
                 let (others, notes) = self.decode(Some(written), is_record, rows)?;
                 for (array, other) in columns.iter_mut().zip(&others) {
                     *array = coalesce(array, other)?;
                 }
+                let is_news =
+                    |(row, _): &(usize, String)| kept.binary_search_by_key(row, |(at, _)| *at).is_err();
+                let notes = notes.into_iter().filter(is_news).collect();
                 (columns, merged(kept, notes))
             }
         };

@@ -10,12 +10,11 @@
 use crate::columns::Columns;
 use crate::footer::Provenance;
 use crate::schema;
-use crate::write::parquet::{Finished, PROPERTIES, Pieces};
+use crate::write::parquet::{Finished, PROPERTIES, Pieces, options};
 use arrow_array::{ArrayRef, RecordBatch};
 use arrow_schema::Schema;
 use bytes::Bytes;
 use parquet::arrow::ArrowWriter;
-use parquet::arrow::arrow_writer::ArrowWriterOptions;
 use parquet::column::writer::ColumnCloseResult;
 use parquet::errors::ParquetError;
 use parquet::file::metadata::{
@@ -25,6 +24,7 @@ use parquet::file::page_index::column_index::ColumnIndexMetaData;
 use parquet::file::reader::ChunkReader;
 use parquet::file::writer::{SerializedFileWriter, SerializedRowGroupWriter};
 use parquet::schema::types::{Type, TypePtr};
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::sync::Arc;
 
@@ -37,9 +37,18 @@ fn fields(file: &ParquetMetaData) -> &[TypePtr] {
     file.file_metadata().schema_descr().root_schema().get_fields()
 }
 
-/// Field ids of a file's columns.
-pub fn ids(file: &ParquetMetaData) -> impl Iterator<Item = i32> {
-    fields(file).iter().map(|f| f.get_basic_info().id())
+/// Field ids of a file's columns, including those in containers.
+pub fn ids(file: &ParquetMetaData) -> BTreeSet<i32> {
+    fn add(t: &TypePtr, all: &mut BTreeSet<i32>) {
+        let info = t.get_basic_info();
+        all.extend(info.has_id().then(|| info.id()));
+        if t.is_group() {
+            t.get_fields().iter().for_each(|f| add(f, all));
+        }
+    }
+    let mut all = BTreeSet::new();
+    fields(file).iter().for_each(|f| add(f, &mut all));
+    all
 }
 
 /// Whether some row has a value in this column; true where the file does not say.
@@ -62,9 +71,7 @@ impl Added {
         let errors = schema::TABLE.fields().iter().filter(|f| has_errors && f.name() == schema::ERROR);
         let fields = columns.fields().into_iter().map(Arc::new).chain(errors.cloned());
         let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));
-        let options =
-            ArrowWriterOptions::new().with_properties(PROPERTIES.clone()).with_skip_arrow_metadata(true);
-        let writer = ArrowWriter::try_new_with_options(Vec::new(), schema.clone(), options)?;
+        let writer = ArrowWriter::try_new_with_options(Vec::new(), schema.clone(), options(&schema)?)?;
         Ok(Added { schema, writer })
     }
 
@@ -146,8 +153,8 @@ pub fn join<T: ChunkReader>(
     if !same(file, &new_file) {
         return Err(ParquetError::General("the new columns have other row groups".into()));
     }
-    let is_new = |id: i32| ids(&new_file).any(|new| new == id);
-    let (types, places) = places(file, &new_file, |id| dropped(id) || is_new(id));
+    let new_ids = ids(&new_file);
+    let (types, places) = places(file, &new_file, |id| dropped(id) || new_ids.contains(&id));
     let root = Type::group_type_builder(file.file_metadata().schema().name()).with_fields(types).build()?;
     let mut out = SerializedFileWriter::new(Pieces::default(), Arc::new(root), Arc::new(PROPERTIES.clone()))?;
     for group in 0..file.num_row_groups() {

@@ -7,6 +7,7 @@
 //!
 //! Called by `fill`.
 
+use crate::columns::path::spellings;
 use crate::columns::{Column, Columns, EVERY_KEY, EXACT_MAX, Kind, Number, strict_number};
 use crate::write::cast::as_text;
 use arrow_array::builder::BinaryBuilder;
@@ -22,6 +23,8 @@ struct Key {
     below: Vec<usize>,
     /// The columns that hold this key's values, the most faithful one first.
     sources: Vec<Source>,
+    /// A wanted column for this key is a struct, list or map.
+    is_container: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -38,6 +41,9 @@ pub struct Written {
     keys: Vec<Key>,
     /// The file is of format version 1, where a value went only into the first column that could take it.
     is_old: bool,
+    /// Text is that of CSV fields, which the decoder reads as such.
+    pub is_csv: bool,
+    table: Columns,
 }
 
 /// The keys that lead to a column's values.
@@ -45,19 +51,40 @@ fn path_of(c: &Column) -> &[String] {
     c.path.strip_suffix(&[EVERY_KEY.to_string()]).unwrap_or(&c.path)
 }
 
+/// Whether a text is an array or an object, and no container that the file has says that it was a string.
+fn was_container(text: &str, row: usize, all: &Texts) -> bool {
+    let is_alike = |s: &Source| s.kind.is_container() && (s.kind == Kind::List) == text.starts_with('[');
+    text.starts_with(['[', '{'])
+        && all.iter().all(|(s, array)| !is_alike(s) || array.is_valid(row))
+        && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
+}
+
+/// Objects with the members of both arrays. Those of `rest` come last, so the text of a CSV field wins over what a column made of it.
+pub fn overlaid(written: &BinaryArray, rest: &BinaryArray) -> BinaryArray {
+    let one = |(written, rest): (Option<&[u8]>, Option<&[u8]>)| match (written, rest) {
+        (Some([first @ .., b'}']), Some([b'{', more @ ..])) if more != b"}" => {
+            Some([first, b",", more].concat())
+        }
+        _ => written.or(rest).map(<[u8]>::to_vec),
+    };
+    written.iter().zip(rest).map(one).collect()
+}
+
 impl Written {
     /// For these wanted columns, of the table's columns that the file has.
     pub fn new(wanted: &Columns, table: &Columns, has: &BTreeSet<i32>, is_old: bool) -> Written {
-        let mut out = Written { keys: vec![Key::default()], is_old };
+        let mut out = Written { keys: vec![Key::default()], is_old, is_csv: false, table: table.clone() };
+        let asked = wanted.roots().filter(|c| c.is_asked).flat_map(|c| spellings(&c.path));
+        let paths: Vec<Vec<String>> = wanted.roots().map(|c| path_of(c).to_vec()).chain(asked).collect();
         let is_near = |o: &Column| {
-            let at = path_of(o);
-            wanted
-                .list()
-                .iter()
-                .map(path_of)
-                .any(|w| at.starts_with(w) || (w.starts_with(at) && o.kind == Kind::String))
+            let (at, has_objects) = (path_of(o), o.kind == Kind::String || o.kind.is_container());
+            paths.iter().any(|w| at.starts_with(w) || (w.starts_with(at) && has_objects))
         };
-        let sources = table.list().iter().filter(|o| !o.path.is_empty() && has.contains(&o.id) && is_near(o));
+        for c in wanted.roots().filter(|c| c.kind.is_container()) {
+            let at = c.path.iter().fold(0, |at, key| out.key(at, key));
+            out.keys.iter_mut().skip(at).take(1).for_each(|key| key.is_container = true);
+        }
+        let sources = table.roots().filter(|o| !o.path.is_empty() && has.contains(&o.id) && is_near(o));
         for o in sources {
             let at = path_of(o).iter().fold(0, |at, key| out.key(at, key));
             if let Some(key) = out.keys.get_mut(at) {
@@ -71,6 +98,10 @@ impl Written {
             key.sources.sort_by_key(order);
         }
         out
+    }
+
+    pub fn of_csv(self, is_csv: bool) -> Written {
+        Written { is_csv, ..self }
     }
 
     fn key(&mut self, above: usize, text: &str) -> usize {
@@ -99,7 +130,12 @@ impl Written {
     ) -> Result<BinaryArray, ArrowError> {
         let texts = |key: &Key| -> Result<Texts, ArrowError> {
             let found = key.sources.iter().filter_map(|s| Some((*s, by_id(s.id)?)));
-            found.map(|(source, array)| Ok((source, as_text(&array)?))).collect()
+            let text =
+                |id: i32, array: &ArrayRef| match self.table.by_id(id).filter(|c| c.kind.is_container()) {
+                    Some(container) => super::json::texts(&self.table, container, array),
+                    None => as_text(array),
+                };
+            found.map(|(source, array)| Ok((source, text(source.id, &array)?))).collect()
         };
         let texts = self.keys.iter().map(texts).collect::<Result<Vec<_>, _>>()?;
         let mut out = BinaryBuilder::new();
@@ -122,13 +158,15 @@ impl Written {
         };
         let text = array.value(row);
         let is_bare = match source.kind {
-            Kind::Boolean | Kind::Long | Kind::Double => true,
-            Kind::Timestamptz | Kind::Date => false,
-            // A string column can also hold a whole object.
+            Kind::Timestamp | Kind::Timestamptz | Kind::Date | Kind::Binary => false,
+            Kind::String if self.is_csv => false,
+            // A string column can also hold a whole object or an array.
             Kind::String => {
                 (text.starts_with('{') && (source.is_map || !key.below.is_empty()))
+                    || (key.is_container && was_container(text, row, all))
                     || self.is_number(source.id, text, row, all)
             }
+            _ => true,
         };
         match is_bare {
             true => out.extend_from_slice(text.as_bytes()),
@@ -162,8 +200,7 @@ impl Written {
     /// Whether a text in the column with this id was written as a number.
     fn is_number(&self, id: i32, text: &str, row: usize, all: &Texts) -> bool {
         let Some(n) = strict_number(text) else { return false };
-        let is_numeric = |kind: Kind| matches!(kind, Kind::Long | Kind::Double);
-        if all.iter().any(|(s, array)| is_numeric(s.kind) && array.is_valid(row)) {
+        if all.iter().any(|(s, array)| s.kind.is_number() && array.is_valid(row)) {
             return true;
         }
         let has = |kind: Kind| all.iter().any(|(s, _)| s.kind == kind && (!self.is_old || s.id < id));
@@ -197,7 +234,7 @@ mod tests {
             let by_id = |id: i32| -> Option<ArrayRef> {
                 match all.by_id(id)?.kind {
                     Kind::String => Some(Arc::new(StringArray::from(vec![text]))),
-                    kind => Some(arrow_array::new_null_array(&kind.data_type(), 1)),
+                    kind => Some(arrow_array::new_null_array(&kind.data_type()?, 1)),
                 }
             };
             let rows = Written::new(&all, &all, &has, true).rows(1, by_id).unwrap();

@@ -80,7 +80,7 @@ pub async fn convert_many<S: ColumnSource>(
     let columns = shaper.columns();
     let mut file = FileBuilder::new(first.id.topic, SHARED, now_ms, columns)?;
     if typed.is_some() {
-        Provenance::by(&shaper.format().value, columns).pairs().into_iter().for_each(|(k, v)| file.say(k, v));
+        Provenance::by(shaper.format(), columns).pairs().into_iter().for_each(|(k, v)| file.say(k, v));
     }
     file.say(RANGES, text(&spans));
     file.write(rows, typed, &[])?;

@@ -148,14 +148,14 @@ pub async fn extract(
     let is_wanted = |s: &Span| s.partition == name.partition && name.base <= s.base && s.end <= name.end;
     let part = read(store, &path, is_wanted).await?;
     let failed = |e: ParquetError| CompactError::Parquet(path.clone(), e);
-    let columns = Columns::new(columns.list().iter().filter(|c| part.ids.contains(&c.id)).cloned().collect());
+    let columns = columns.only(|c| part.ids.contains(&c.id));
     let mut out = FileBuilder::new(topic, name.partition, name.base, &columns).map_err(failed)?;
     part.rows.iter().try_for_each(|b| out.write_again(b)).map_err(failed)?;
     put(store, out, FileName { random, ..*name }, location, Some(part.provenance), attempts).await
 }
 
 fn columns_of(file: &DataFile, all: &Columns) -> Columns {
-    Columns::new(all.living().filter(|c| file.value_counts.contains_key(&c.id)).cloned().collect())
+    all.of_file(|id| file.value_counts.contains_key(&id))
 }
 
 async fn put(
@@ -214,7 +214,7 @@ fn read_from<T: ChunkReader + 'static>(
     let spans = of_footer(builder.metadata()).filter(|_| !pairs.any(says_dropped));
     let spans = spans.ok_or_else(|| CompactError::Mixed(path.to_string()))?;
     let provenance = Provenance::of(builder.metadata());
-    let ids = builder.schema().fields().iter().map(|f| crate::iceberg::schema::id_of(f)).collect();
+    let ids = crate::iceberg::schema::ids(builder.schema().fields()).into_iter().collect();
     let rows = batch_rows(builder.metadata(), BATCH_ROWS);
     let selection = rows_of(&spans, &wanted);
     let (mut all, mut bytes) = (Vec::new(), 0);

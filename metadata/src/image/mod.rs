@@ -8,6 +8,10 @@
 //!
 //! A new image shares its unchanged parts with the previous one. Read by every handler.
 
+mod table;
+
+pub use table::{DeadLetters, LakeColumn, LakeDetails, LakeRebuild, LakeRole, LakeTable};
+
 use crate::SharedLake;
 use crate::machine::closing::Closed;
 use crate::map::Map;
@@ -20,7 +24,7 @@ use std::sync::Arc;
 
 /// The highest metadata level (version of the rules in `machine::apply`) that this release supports. Single-broker releases have
 /// 0.
-pub const LEVEL: u32 = CLOSING_LEVEL;
+pub const LEVEL: u32 = TYPES_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
@@ -30,6 +34,9 @@ pub const MOVES_LEVEL: u32 = 3;
 /// A deleted topic keeps its logs until its table is complete. A lost table can begin again. Only the first use of either
 /// raises the level to this one.
 pub const CLOSING_LEVEL: u32 = 4;
+/// Tables have all types, and values follow the rules of version 4. The first typed row raises the level to this one, once
+/// all brokers support it.
+pub const TYPES_LEVEL: u32 = 5;
 /// The default replication factor, if there are enough brokers.
 pub const USUAL_REPLICAS: usize = 3;
 /// The leader of a partition that has none, as Kafka's protocol writes it.
@@ -318,124 +325,16 @@ impl Resource {
     }
 }
 
-/// A topic's table in the lake. A partition without an entry has no committed rows yet.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LakeTable {
-    pub table: String,
-    /// The name of its deleted topic, whose ACLs still apply. Empty while the topic exists, or if deleted below `SECURITY_LEVEL`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub topic: String,
-    /// Its topic was deleted with `lake.on.topic.delete=drop`: its files are being removed.
-    #[serde(default)]
-    pub dropped: bool,
-    /// Path below the lake's root.
-    pub location: String,
-    /// Next offset of each partition.
-    pub offsets: BTreeMap<i32, i64>,
-    /// In a shared lake, the append time of each partition's last row.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub append_ms: BTreeMap<i32, i64>,
-    /// Where the current metadata file is, below the lake's root; empty before the first.
-    #[serde(default)]
-    pub metadata: String,
-    /// Number of commits.
-    #[serde(default)]
-    pub version: u64,
-    /// Typed columns, in the order of their ids.
-    #[serde(default)]
-    pub columns: Vec<LakeColumn>,
-    /// A Bloom filter of the paths that occurred in values but got no column (`tiering::columns::passed`). Its bits only
-    /// accumulate.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub passed: Vec<u64>,
-    /// Offsets [start, end) of each partition that the log had lost before they could be committed.
-    #[serde(default)]
-    pub gaps: BTreeMap<i32, Vec<(i64, i64)>>,
-    /// Committed atomically with the table.
-    #[serde(default)]
-    pub dead_letters: Option<DeadLetters>,
-    /// A rebuild that was begun and has not taken the table's place yet.
-    #[serde(default)]
-    pub rebuild: Option<LakeRebuild>,
-    /// A recovery may have lost newer versions of this record: no file is removed until the table was verified.
-    #[serde(rename = "is_in_doubt", default, skip_serializing_if = "is_default")]
-    pub is_unverified: bool,
-    /// How often the table was lost and has begun again at another location.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub generation: u32,
-}
-
-/// A rebuild in progress: new files for a table's rows, kept in a hidden table of their own.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LakeRebuild {
-    /// Where its metadata is, below the lake's root. It also identifies the rebuild.
-    pub location: String,
-    /// What the rows are rebuilt as; another format begins another rebuild.
-    pub format: String,
-    /// Where its current metadata file is; empty before the first.
-    pub metadata: String,
-    /// Number of commits.
-    pub version: u64,
-    /// Next offset of each partition.
-    pub offsets: BTreeMap<i32, i64>,
-    /// From these offsets on, rows were made from the log, those before from older files.
-    pub log_from: BTreeMap<i32, i64>,
-}
-
-/// The table of a topic's records that did not parse, `<table>_dlq`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DeadLetters {
-    pub table: String,
-    /// Path below the lake's root.
-    pub location: String,
-    pub metadata: String,
-}
-
-/// A typed column's role among the columns of its path.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum LakeRole {
-    Plain,
-    Text,
-    Extra,
-}
-
-/// A typed column of a table. Its id, path and type never change and its id is never used again; its name may go to another
-/// column.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct LakeColumn {
-    pub id: i32,
-    pub name: String,
-    /// Keys on the way to the value, from the outermost object.
-    pub path: Vec<String>,
-    /// Iceberg's name of the type.
-    pub kind: String,
-    /// None in tables of format version 1, where the first column of a path was the plain one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub role: Option<LakeRole>,
-    /// The id of the column that this one succeeds. Both have the same path, unless this one only takes the name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub after: Option<i32>,
-    /// It takes the name of the column `after` once all files have it.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub takes_name: bool,
-    /// Any row may have a value for this column that its file lacks.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub late: bool,
-    /// Some files may still lack this column. Set with `late` or `after`; the commit that settles it clears this and
-    /// `takes_name`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub open: bool,
-    /// Its name went to another column.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub retired: bool,
-}
-
-fn is_default<T: Default + PartialEq>(v: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(v: &T) -> bool {
     *v == T::default()
 }
 
 impl Image {
+    /// Whether the level is reached, or all brokers support it.
+    pub fn supports(&self, level: u32) -> bool {
+        self.level >= level || crate::machine::brokers::all_know(self, level).is_ok()
+    }
+
     /// An image that was stored, with its sums.
     pub fn loaded(mut self) -> Image {
         self.sums = Sums::default();
