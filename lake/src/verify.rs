@@ -12,13 +12,14 @@ use crate::status::lags;
 use crate::{Lake, columns, record};
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
-use metadata::{Command, DeadLetters, LakeTable};
+use metadata::{Command, DeadLetters, Image, LakeTable};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::LogError;
 use storage::read::Chunk;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
+use tiering::columns::Format;
 use tiering::iceberg::manifest::DataFile;
 use tiering::jobs::verify;
 use tiering::layout::FileName;
@@ -50,7 +51,9 @@ pub struct Progress {
 
 /// One version of a table, as far as a proof needs it.
 struct View {
+    image: Arc<Image>,
     table: Arc<LakeTable>,
+    format: Arc<Format>,
     files: ByPartition,
     shared: SharedFiles,
     dead: ByPartition,
@@ -79,7 +82,15 @@ async fn view(broker: &Broker, store: &Store, topic: &TopicEntry) -> Result<View
     };
     let (shared, own) = files.into_iter().partition(is_shared);
     let (shared, files) = (SharedFiles::new(shared), by_partition(store, own)?);
-    Ok(View { table: table.clone(), files, shared, dead, starts })
+    Ok(View {
+        image: image.clone(),
+        table: table.clone(),
+        format: columns::format_of(broker, topic.id),
+        files,
+        shared,
+        dead,
+        starts,
+    })
 }
 
 /// The most attempts at one partition's proof while commits replace its files.
@@ -143,8 +154,7 @@ pub async fn prove(
             let range = Offsets { first: v.starts.get(&partition).copied().unwrap_or(0), to: None };
             let files = v.files.get(&partition).map_or(&[][..], Vec::as_slice);
             let files = (files, &v.shared);
-            prove_partition(&store, topic, v, log, files, range, &is_stopped, |n| progress(at(rows + n)))
-                .await
+            prove_partition(&store, v, log, files, range, &is_stopped, |n| progress(at(rows + n))).await
         };
         let load = async || view(broker, &store, topic).await;
         let report = settled(&mut seen, load, |v| is_current(broker, topic, v), Report::is_ok, one).await?;
@@ -202,7 +212,7 @@ pub async fn sample(
         let Some(Chosen { log, file, shared, first, to }) = chosen else { return Ok(None) };
         let range = Offsets { first, to: Some(to) };
         let files = (file.map_or(&[][..], std::slice::from_ref), &shared);
-        prove_partition(&store, topic, v, log, files, range, &is_stopped, |_| {}).await.map(Some)
+        prove_partition(&store, v, log, files, range, &is_stopped, |_| {}).await.map(Some)
     };
     let load = async || view(broker, &store, topic).await;
     let is_ok = |r: &Option<Report>| r.as_ref().is_none_or(Report::is_ok);
@@ -285,10 +295,8 @@ struct Offsets {
     to: Option<i64>,
 }
 
-#[expect(clippy::too_many_arguments, reason = "what is proved, by what, and who is told")]
 async fn prove_partition(
     store: &Store,
-    topic: &TopicEntry,
     seen: &View,
     log: &Log,
     (files, shared): (&[DataFile], &SharedFiles),
@@ -297,7 +305,7 @@ async fn prove_partition(
     mut progress: impl FnMut(u64),
 ) -> Result<Report, LakeError> {
     let partition = log.partition();
-    let (columns, format) = (columns::of_table(&seen.table), topic.config.load().lake_format.clone());
+    let (columns, format) = (columns::of_table(&seen.table), seen.format.clone());
     let gaps = crate::gaps(&seen.table, partition, log.reach().log_start);
     let dead = seen.dead.get(&partition).map_or(&[][..], Vec::as_slice);
     // Rows that `lake.retention.ms` removed are not looked for.
@@ -307,7 +315,22 @@ async fn prove_partition(
     let end = range.to.map_or(committed, |to| to.min(committed)).max(start);
     let is_part = range.to.is_some();
     let (gaps, columns, format) = (&gaps[..], &columns, &format);
-    let of = Partition { partition, start, end, gaps, files, shared, dead, is_part, columns, format };
+    let (timed_from, shared_ms) =
+        (log.timed_from(&seen.image), seen.image.shared_lake.as_ref().map(|s| s.since_ms));
+    let of = Partition {
+        partition,
+        start,
+        end,
+        gaps,
+        files,
+        shared,
+        dead,
+        is_part,
+        columns,
+        format,
+        timed_from,
+        shared_ms,
+    };
     let mut source = Committed { log, end: committed };
     let report = verify(store, &of, &mut source, &is_stopped, &mut progress).await;
     report.map_err(|e| LakeError::at(format_args!("partition {partition}"), e))

@@ -139,6 +139,20 @@ impl Log {
         }
     }
 
+    /// The offset from which on this log is sure to have the append times that the table's rows got. Each replica has times of
+    /// its own, and compaction moves them, so that is never the case for a partition with other replicas or with compaction.
+    pub fn timed_from(&self, image: &Image) -> i64 {
+        let is_alone = |p: &metadata::Partition| p.replicas.len() == 1 && p.removed_in.is_none();
+        match &self.place {
+            Source::Here(r)
+                if image.partition(self.id).is_some_and(is_alone) && r.config.load().clean.is_none() =>
+            {
+                r.opened_end
+            }
+            _ => i64::MAX,
+        }
+    }
+
     /// The `Glance` of the offsets [start, to).
     pub fn glance(&self, start: i64, to: i64) -> Result<Glance, LakeError> {
         let question = Question::Glance { partition: self.partition(), start, to };

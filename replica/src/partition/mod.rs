@@ -118,6 +118,8 @@ pub struct Partition<D: Disk, W: Wake> {
     pub id: TopicPartition,
     pub topic: Arc<str>,
     pub config: Arc<ArcSwap<PartitionConfig>>,
+    /// The log end when the log was opened. Append times below it may be estimates of a recovery.
+    pub opened_end: i64,
     dir: Arc<LogDir<D>>,
     state: Mutex<State<D, W>>,
     published: Published,
@@ -144,7 +146,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let capacity = held.log.segment_bytes;
         let machine =
             PartitionMachine::new(leader_epoch, held.write_caching, log.log_start(), log.end(), producers);
-        let reader = Reader::new(log.reader(), capacity);
+        let (reader, opened_end) = (Reader::new(log.reader(), capacity), log.end());
         let state = State {
             copy: Copying::new(log.log_start()),
             log,
@@ -170,6 +172,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                 id,
                 topic,
                 config: config.clone(),
+                opened_end,
                 dir,
                 state: Mutex::new(state),
                 published: Published::default(),

@@ -23,7 +23,6 @@ use futures::future::join_all;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use parquet::file::metadata::ParquetMetaData;
 use parquet::file::reader::{ChunkReader, Length};
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
 
@@ -46,10 +45,7 @@ pub struct DataFileRows {
     /// Tells which values were dropped.
     pub parser: Option<Decoder>,
     pub dropped: u64,
-    /// It has the columns of format version 1.
-    pub is_old: bool,
-    /// Columns that were computed from other columns.
-    pub derived: BTreeSet<i32>,
+    pub provenance: Provenance,
 }
 
 /// Why a file cannot be compared.
@@ -196,9 +192,8 @@ impl Facts {
             true => (None, decoder()?),
             false => (decoder()?, decoder()?),
         };
-        let (columns, dropped, is_old) = (columns.clone(), *dropped, provenance.is_old);
-        let derived = provenance.derived.clone();
-        Ok(DataFileRows { reader, columns, decoder, parser, dropped, is_old, derived })
+        let (columns, provenance) = (columns.clone(), provenance.clone());
+        Ok(DataFileRows { reader, columns, decoder, parser, dropped: *dropped, provenance })
     }
 }
 

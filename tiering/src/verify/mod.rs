@@ -10,6 +10,7 @@
 //! Called by `lipno lake verify` and by the background sampling, on a thread of low priority.
 
 mod found;
+mod lacking;
 mod shared;
 mod wanted;
 
@@ -21,6 +22,7 @@ use crate::write::cast::as_type;
 use crate::write::rows::{KEY_WAS_NULL, VALUE_WAS_NULL};
 use arrow_array::{Array, ArrayRef, BinaryArray};
 use found::{Batch, DataFileRows, Unreadable, at_once};
+use lacking::Lacking;
 use serde::Serialize;
 use shared::Part;
 pub use shared::SharedFiles;
@@ -29,7 +31,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use storage::LogError;
 use storage::machine::roll::append_time;
 pub use wanted::Source;
-use wanted::{Log, Wanted};
+use wanted::{AppendTime, Log, Wanted};
 
 /// Limit on the findings that a report describes.
 const EXAMPLES_MAX: usize = 10;
@@ -63,6 +65,10 @@ pub struct Partition<'a> {
     pub is_part: bool,
     pub columns: &'a Columns,
     pub format: &'a Format,
+    /// From this offset on, the log that is read has the very append times from which the rows got theirs.
+    pub timed_from: i64,
+    /// The time that a row may have instead of an earlier one, because its lake became shared then.
+    pub shared_ms: Option<i64>,
 }
 
 /// What was found of one partition.
@@ -272,13 +278,14 @@ impl<S: Source> Comparison<'_, S> {
                 self.parser = Some(parser);
             }
         }
+        let mut lacking = Lacking::of(self.of.columns, &rows.columns, &rows.provenance, self.of.format);
         loop {
             if is_stopped() {
                 return Err(VerifyError::Stopped);
             }
             match rows.next() {
                 Ok(Some(batch)) if self.is_behind(&batch) => return Ok(()),
-                Ok(Some(batch)) => self.batch(&batch, &mut rows, day)?,
+                Ok(Some(batch)) => self.batch(&batch, (&mut rows, &mut lacking), day)?,
                 Ok(None) => return Ok(()),
                 Err(why) => {
                     self.report.lose_file(format!("{path} is broken: {why}"));
@@ -294,14 +301,30 @@ impl<S: Source> Comparison<'_, S> {
         self.of.is_part && b.offset.first().is_some_and(|o| *o >= self.of.end)
     }
 
-    fn batch(&mut self, b: &Batch, file: &mut DataFileRows, day: Day) -> Result<(), VerifyError> {
+    fn batch(
+        &mut self,
+        b: &Batch,
+        (file, lacking): (&mut DataFileRows, &mut Option<Lacking>),
+        day: Day,
+    ) -> Result<(), VerifyError> {
         // What the log has for each row, for the typed columns.
         let mut wanted: Vec<Option<Wanted>> = Vec::with_capacity(b.len());
         for row in 0..b.len() {
+            let before_ms = self.last_append_ms;
             let want = self.row(b, row, day)?;
+            if let Some(w) = want.as_ref().filter(|w| !self.is_in_time(w, b.append_us.get(row), before_ms)) {
+                self.report.different += 1;
+                self.report.example(|| format!("offset {}: kafka_append_time differs", w.offset));
+            }
             wanted.push(want);
         }
-        let derived = derive(&wanted, file);
+        let values: BinaryArray = wanted.iter().map(|w| w.as_ref().and_then(Wanted::record_value)).collect();
+        if let Some(name) = lacking.as_mut().and_then(|l| l.find(&values)) {
+            let (first, last) = (b.offset.first().unwrap_or(&0), b.offset.last().unwrap_or(&0));
+            self.report.different += 1;
+            self.report.example(|| format!("offsets {first} to {last}: the column {name} lacks values"));
+        }
+        let derived = derive(&values, file);
         let suspects: Vec<(ArrayRef, ArrayRef)> = match &derived {
             Some(d) => suspects(b, d, file),
             None => Vec::new(),
@@ -310,14 +333,15 @@ impl<S: Source> Comparison<'_, S> {
             let Some(want) = want else { continue };
             let verdict = derived.as_ref().map_or(Verdict::default(), |d| d.verdict(row));
             // Format version 1 refused more values: what does not parse today did not then.
-            let verdict = match file.is_old && b.says_unparsed(row) {
+            let verdict = match file.provenance.is_old && b.says_unparsed(row) {
                 true => Verdict { is_problem: true, ..verdict },
-                false => {
-                    Verdict { has_note: verdict.has_note && (!file.is_old || b.has_error(row)), ..verdict }
-                }
+                false => Verdict {
+                    has_note: verdict.has_note && (!file.provenance.is_old || b.has_error(row)),
+                    ..verdict
+                },
             };
             let why = difference(b, row, want, verdict, file.columns.rest().is_some())
-                .or_else(|| typed_difference(row, &suspects, file.is_old));
+                .or_else(|| typed_difference(row, &suspects, file.provenance.is_old));
             if let Some(why) = why {
                 self.report.different += 1;
                 let offset = want.offset;
@@ -325,6 +349,18 @@ impl<S: Source> Comparison<'_, S> {
             }
         }
         Ok(())
+    }
+
+    /// Whether a row has its record's append time, or a later one that it took over from the row before.
+    fn is_in_time(&self, want: &Wanted, append_us: Option<&i64>, before_ms: i64) -> bool {
+        let Some(ms) = append_us.map(|us| us.div_euclid(1000)) else { return false };
+        let AppendTime { own_ms, latest_ms, is_stamped } = want.appended;
+        match want.offset >= self.of.timed_from {
+            true if ms == before_ms || Some(ms) == self.of.shared_ms => ms >= own_ms,
+            // The first row may have taken its time from one that is not compared.
+            true => ms >= own_ms && (ms <= latest_ms.max(0) || (before_ms == i64::MIN && want.offset > 0)),
+            false => !is_stamped || ms >= own_ms,
+        }
     }
 
     /// Finds the log's record for a row; none if there is nothing to compare it with.
@@ -463,12 +499,9 @@ impl Derived {
     }
 }
 
-fn derive(wanted: &[Option<Wanted>], file: &mut DataFileRows) -> Option<Derived> {
+fn derive(values: &BinaryArray, file: &mut DataFileRows) -> Option<Derived> {
     let decoder = file.decoder.as_mut()?;
-    let value =
-        |w: &Option<Wanted>| w.as_ref().filter(|w| w.undecodable_to.is_none()).and_then(|w| w.value.clone());
-    let values: BinaryArray = wanted.iter().map(value).collect();
-    decoder.decode(&values, |_| true);
+    decoder.decode(values, |_| true);
     let decoded = decoder.finish().ok()?;
     let mut columns = decoded.columns;
     if let (Some((at, _)), Some(rest)) = (file.columns.rest(), decoded.rest)
@@ -521,9 +554,9 @@ fn suspects(b: &Batch, d: &Derived, file: &DataFileRows) -> Vec<(ArrayRef, Array
         let Some(found) = b.typed(column.id) else { continue };
         // Skip text derived from numbers or times, which may be formatted differently, and `value_rest`, which is not updated
         // when columns are added.
-        let is_rest = column.path.is_empty() && !file.derived.is_empty();
+        let is_rest = column.path.is_empty() && !file.provenance.derived.is_empty();
         let has_text = column.kind == Kind::String || column.kind.is_container();
-        if is_rest || (file.derived.contains(&column.id) && has_text) {
+        if is_rest || (file.provenance.derived.contains(&column.id) && has_text) {
             continue;
         }
         // The names in a container may have moved, too.

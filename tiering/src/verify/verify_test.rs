@@ -158,6 +158,8 @@ impl World {
             is_part,
             columns: &columns,
             format,
+            timed_from: 0,
+            shared_ms: None,
         };
         let source = Records { of: self, start: Cell::new(start), reads: 0, loses: self.loses };
         self.rt.block_on(verify(&self.store, &of, source, || false, |_| {})).unwrap()
@@ -270,6 +272,10 @@ fn rows_that_differ_are_found() {
     }
     let r = other(&|_, append| *append = 90_000_000);
     assert!(r.different > 0, "another day than the file's: {r:?}");
+    let r = other(&|_, append| *append = 999);
+    assert_eq!((r.different, r.examples[0].as_str()), (5, "offset 0: kafka_append_time differs"));
+    let r = other(&|_, append| *append = 1_001);
+    assert_eq!(r.examples[0], "offset 0: kafka_append_time differs");
 }
 
 #[test]
@@ -289,6 +295,23 @@ fn typed_columns_that_differ_are_found() {
     w.log.extend(later);
     let r = w.verify(&done.data, &[], 0);
     assert_eq!((r.different, r.examples), (1, vec!["offset 0: a typed column differs".to_string()]));
+}
+
+#[test]
+fn a_column_that_lacks_the_values_of_older_rows_is_found() {
+    for (old, name) in [(r#"{"a":1,"z":5}"#, "z"), (r#"{"a":1,"l":[{"x":1,"z":5}]}"#, "l__list[].z")] {
+        let mut w = World::new(Format::default());
+        w.log.clear();
+        let usual = [Some(r#"{"a":1,"l":[{"x":1}]}"#); 200];
+        w.push(Codec::None, 1, &[&[Some(old)], &usual[..]].concat());
+        let half = w.end();
+        w.push(Codec::None, 1, &[Some(old); 20]);
+        let files = [w.convert(0, half).data, w.convert(half, w.end()).data].concat();
+        assert!(w.verify(&files, &[], 0).is_ok(), "the table says that it is still to be filled");
+        w.columns.settle();
+        let r = w.verify(&files, &[], 0);
+        assert_eq!(r.examples, [format!("offsets 0 to 200: the column {name} lacks values")]);
+    }
 }
 
 #[test]

@@ -28,6 +28,24 @@ pub struct Wanted {
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
     pub headers: Vec<(String, Option<Vec<u8>>)>,
+    pub appended: AppendTime,
+}
+
+/// When the log that is read got a batch, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AppendTime {
+    pub own_ms: i64,
+    /// The latest time of any batch up to this one. Append times never go back, so a row may have that.
+    pub latest_ms: i64,
+    /// The leader wrote `own_ms` into the batch, so all replicas have the same.
+    pub is_stamped: bool,
+}
+
+impl Wanted {
+    /// The value that typed columns are decoded from.
+    pub fn record_value(&self) -> Option<&[u8]> {
+        self.value.as_deref().filter(|_| self.undecodable_to.is_none())
+    }
 }
 
 /// A log that may lose its oldest records while it is read.
@@ -54,11 +72,12 @@ pub struct Log<S> {
     at: i64,
     to: i64,
     ready: VecDeque<Wanted>,
+    appended: AppendTime,
 }
 
 impl<S: Source> Log<S> {
     pub fn new(source: S, from: i64, to: i64) -> Log<S> {
-        Log { source, at: from, to, ready: VecDeque::new() }
+        Log { source, at: from, to, ready: VecDeque::new(), appended: AppendTime::default() }
     }
 
     /// True if retention has taken an offset meanwhile.
@@ -88,6 +107,10 @@ impl<S: Source> Log<S> {
                     self.at = self.to;
                     break;
                 }
+                let (indexed_ms, is_stamped) = (chunk.append_ms(position), h.is_log_append_time());
+                let own_ms = if is_stamped { h.max_timestamp } else { indexed_ms };
+                let latest_ms = self.appended.latest_ms.max(own_ms).max(indexed_ms);
+                self.appended = AppendTime { own_ms, latest_ms, is_stamped };
                 if !chunk.is_aborted(&h) {
                     self.add(&h, batch);
                 }
@@ -114,6 +137,7 @@ impl<S: Source> Log<S> {
             attributes: i32::from(h.attributes) & !0x50,
             base_offset: h.base_offset,
             producer: h.has_producer().then(|| (h.producer_id, i32::from(h.producer_epoch), h.base_sequence)),
+            appended: self.appended,
             ..Wanted::default()
         };
         let from = self.at;
