@@ -1,6 +1,7 @@
 //! A broker's lake: the tasks that keep its topics' tables current, and the state that they share.
 //!
 //! - `write` takes records from the logs to the tables, and `publish` makes the new versions known.
+//! - `live` adds the newest records to a table for an engine that asks for them.
 //! - `maintain` merges, widens and removes files, and `rebuild` writes a table again.
 //! - `cluster` says which broker does what.
 //! - `status`, `snapshots` and `verify` answer questions about tables.
@@ -12,6 +13,7 @@
 
 pub mod cluster;
 pub mod columns;
+pub mod live;
 pub mod maintain;
 pub mod publish;
 pub mod rebuild;
@@ -106,6 +108,7 @@ pub struct Lake {
     /// Like `fills`, for tables where no rows wait.
     pub(crate) widens: Pool,
     pub(crate) tallies: columns::Tallies,
+    pub live: live::Live,
     pub failures: status::failures::Failures,
     pub lost: status::lost::Lost,
     pub(crate) stopping: Notify,
@@ -208,6 +211,7 @@ impl Lake {
         self.rebuilds.stop().await;
         self.fills.stop().await;
         self.widens.stop().await;
+        self.live.pool.stop().await;
         drop(self.running.lock().await);
     }
 }
@@ -284,7 +288,8 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, LakeError> {
         tasks: Tasks::default(),
         audits: Arc::new(pool.beside()),
         rebuilds: Arc::new(pool.beside()),
-        fills: Pool::awaited(),
+        fills: Pool::awaited(1),
+        live: live::Live::new(cores),
         widens: pool.beside(),
         pool,
         tallies: columns::Tallies::default(),

@@ -5,13 +5,17 @@ use arrow_array::types::{Int32Type, Int64Type};
 use bytes::Bytes;
 use lipno::run::Running;
 use lipno_tests::broker::config;
+use metadata::lake::owners;
+use metadata::{Command, LakeSharing, MOVES_LEVEL, Outcome};
 use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use protocol::records::{BatchBuilder, Codec, NewRecord};
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use tiering::iceberg::manifest::{self, Status};
 use tiering::iceberg::metadata::TableMetadata;
+use tiering::{claim::claim, store::Store};
 use tokio::runtime::Runtime;
 
 pub use lipno_tests::wait::until;
@@ -20,14 +24,89 @@ pub use lipno_tests::wait::until;
 pub struct SoleWriter {
     pub rt: Runtime,
     pub dir: tempfile::TempDir,
+    way: Way,
 }
+
+/// How a test's broker runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Way {
+    Alone,
+    /// Its lake is shared, so it must act as if other brokers wrote it, too.
+    Shared,
+    /// Before each start with maintenance, it is stopped a few times in the middle of that work.
+    Interrupted,
+}
+
+/// Makes a test for each `Way` of each of these functions, which take a `SoleWriter`.
+macro_rules! in_every_way {
+    ($($name:ident,)*) => {$(
+        mod $name {
+            use crate::sole_writer::{SoleWriter, Way};
+
+            #[test]
+            fn alone() {
+                super::$name(SoleWriter::of(Way::Alone));
+            }
+
+            #[test]
+            fn shared() {
+                super::$name(SoleWriter::of(Way::Shared));
+            }
+
+            #[test]
+            fn interrupted() {
+                super::$name(SoleWriter::of(Way::Interrupted));
+            }
+        }
+    )*};
+}
+pub(crate) use in_every_way;
 
 impl SoleWriter {
     pub fn new() -> SoleWriter {
-        SoleWriter { rt: Runtime::new().unwrap(), dir: tempfile::tempdir().unwrap() }
+        SoleWriter::of(Way::Alone)
+    }
+
+    pub fn of(way: Way) -> SoleWriter {
+        SoleWriter { rt: Runtime::new().unwrap(), dir: tempfile::tempdir().unwrap(), way }
     }
 
     pub fn start(&self, more: &[(&str, &str)]) -> Running {
+        let upkeep_ms =
+            more.iter().find(|(key, _)| *key == "lake.upkeep.interval.ms").map(|(_, ms)| ms.parse().unwrap());
+        for late_ms in [1, 4, 12].into_iter().filter(|_| self.way == Way::Interrupted && self.lake().exists())
+        {
+            let Some(ms): Option<u64> = upkeep_ms else { break };
+            let broker = self.start_once(more);
+            lipno_tests::harness::wait::pause(Duration::from_millis(ms + late_ms));
+            self.stop(broker);
+        }
+        let broker = self.start_once(more);
+        if self.way == Way::Shared {
+            self.share(&broker);
+        }
+        broker
+    }
+
+    /// Does what a broker does when a second one joins it.
+    fn share(&self, running: &Running) {
+        let b = &running.broker;
+        if b.metadata.image().shared_lake.is_none() {
+            // As the sole writer does, unless the test has put something in the way.
+            let store = Store::open(&self.lake()).unwrap().into();
+            if self.rt.block_on(claim(&store, "lipno", &b.metadata.image().cluster_id, false)).is_err() {
+                return;
+            }
+            let change = LakeSharing::Begin { namespace: "lipno".into(), now_ms: b.clock.now().wall_ms };
+            let share = Command::ShareLake { id: b.me, epoch: b.epoch, uri: store.uri(""), change };
+            for command in [Command::RaiseLevel { level: MOVES_LEVEL }, share] {
+                assert_eq!(self.rt.block_on(b.metadata.propose(command)).unwrap(), Outcome::Done);
+            }
+        }
+        until("it writes the shared lake", || owners::writes(&b.metadata.image(), b.me));
+    }
+
+    fn start_once(&self, more: &[(&str, &str)]) -> Running {
         let own = [
             ("lake.commit.interval.ms", "100"),
             // Nobody looks after the tables unless a test wants it.
@@ -35,6 +114,7 @@ impl SoleWriter {
             // Whatever else is on the disk of whoever runs this.
             ("lake.retention.hold.free.percent", "0"),
             ("lake.pause.free.percent", "0"),
+            ("lake.shared", if self.way == Way::Shared { "true" } else { "false" }),
         ];
         let config = config(self.dir.path(), &[&own, more].concat());
         self.rt.block_on(lipno::run::start(config)).unwrap()

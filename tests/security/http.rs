@@ -12,6 +12,7 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::process::Command;
 
 pub const TABLES: &str = "/v1/namespaces/lipno/tables";
+const LIVE: &str = "/v1/namespaces/lipno_live/tables";
 const EXCHANGE: &str = "grant_type=urn:ietf:params:oauth:grant-type:token-exchange";
 const SETS: [&str; 3] = ["http.listeners=https://127.0.0.1:0", "lake.mode=copy", "lake.pause.free.percent=0"];
 
@@ -231,13 +232,19 @@ fn tables_have_the_rights_of_their_topic_also_when_it_is_gone() {
         Acl::deny("others", Op::All, topic),
     ];
     s.admin().create_acls(&acls).unwrap();
-    let load = |name: &str, login: &str| ask(&s, &format!("GET {TABLES}/{name}"), login).status;
+    let load = |name: &str, login: &str| {
+        let [committed, live] =
+            [TABLES, LIVE].map(|path| ask(&s, &format!("GET {path}/{name}"), login).status);
+        assert_eq!(committed, live, "{name}");
+        committed
+    };
     let check = || {
         let names = tables(&s, &bi);
         assert_eq!((names.len(), tables(&s, &others)), (2, vec!["_lipno_audit".to_string()]));
         names
             .iter()
             .for_each(|name| assert_eq!((load(name, &bi), load(name, &others)), (200, 404), "{name}"));
+        assert!(!ask(&s, &format!("GET {LIVE}"), &others).body.contains("web_orders"));
         let status = |login| ask(&s, &format!("GET /lake/v1/topics/{}", names[0]), login).status;
         assert_eq!((status(&bi), status(&others)), (200, 404));
         let is_shown = |login| ask(&s, "GET /lake/v1/topics", login).body.contains("web_orders");
@@ -335,7 +342,7 @@ fn a_tables_name_does_not_tell_that_a_hidden_topic_exists() {
     table(&s, "team.plan");
     let bi = user(&s, "bi");
     s.admin().create_acls(&[Acl::allow("bi", Op::All, On::Topic("team_")).prefixed()]).unwrap();
-    for path in [TABLES, "/lake/v1/topics"] {
+    for path in [TABLES, LIVE, "/lake/v1/topics"] {
         for (hidden, unused) in [("team_plan", "team_play"), ("team_plan_dlq", "team_play_dlq")] {
             let [there, absent] = [hidden, unused].map(|name| ask(&s, &format!("GET {path}/{name}"), &bi));
             assert_eq!((there.status, there.body.replace(hidden, unused)), (404, absent.body));

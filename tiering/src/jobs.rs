@@ -5,6 +5,7 @@
 
 use crate::columns::{AnyColumns, Columns, Observed, Shaper};
 use crate::iceberg::manifest::DataFile;
+use crate::machine::live::Span;
 use crate::pool::StopFlag;
 use crate::rewrite::compact::{CompactError, Named};
 use crate::rewrite::fill::{FillError, Wanted};
@@ -12,6 +13,7 @@ use crate::rewrite::retype::RetypeError;
 use crate::store::Store;
 use crate::verify::{Partition, Report, Source, VerifyError};
 use crate::write::convert::{Attempts, ConvertError, Converted, Range};
+use crate::write::live::Encoded;
 use crate::write::shared::Many;
 use futures::future::{BoxFuture, LocalBoxFuture};
 use protocol::ids::TopicId;
@@ -45,6 +47,18 @@ pub fn convert_many<'a>(
     now_ms: i64,
 ) -> LocalBoxFuture<'a, Result<Many, ConvertError>> {
     Box::pin(crate::write::shared::convert_many(ranges, shaper, read, store, attempts, stop, now_ms))
+}
+
+/// See [`crate::write::live::encode()`].
+#[inline(never)]
+pub fn encode_live<'a>(
+    topic: TopicId,
+    spans: &'a mut [Span],
+    shaper: Shaper<AnyColumns>,
+    read: &'a dyn Fn(usize, i64) -> Result<Option<Chunk>, LogError>,
+    stop: &'a StopFlag,
+) -> LocalBoxFuture<'a, Result<Option<Vec<Encoded>>, ConvertError>> {
+    Box::pin(crate::write::live::encode(topic, spans, shaper, read, stop))
 }
 
 /// See [`crate::rewrite::retype::retype()`].

@@ -169,6 +169,21 @@ pub fn is_full_manifest(path: &str) -> bool {
     path.strip_suffix(".avro").is_some_and(|name| name.ends_with(FULL))
 }
 
+/// Folder of the objects of a live table.
+pub fn live_prefix(location: &str) -> String {
+    format!("{location}/live")
+}
+
+/// A live file, manifest, manifest list or metadata file. No sweep for orphan files knows these names.
+pub fn live_object(location: &str, uuid: &str, suffix: &str) -> String {
+    format!("{}/{uuid}{suffix}", live_prefix(location))
+}
+
+/// True for what `live_object` named.
+pub fn is_live_object(path: &str) -> bool {
+    path.rsplit_once("/live/").and_then(|(_, name)| name.get(..36)).is_some_and(is_uuid)
+}
+
 /// Characters of a table's name that go into its folder name. File systems allow 255, and a suffix may follow.
 const PLACE_MAX: usize = 200;
 

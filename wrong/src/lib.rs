@@ -178,6 +178,16 @@ pub enum Rule {
     ParkedFetchNotJudged,
     /// A connection waits for its socket although TLS holds bytes of a request.
     WakeUpLostInTls,
+    /// A live file counts although a commit has some of its rows.
+    LiveOverlapsCommit,
+    /// A live file counts although records before it are in no file.
+    LiveGapIgnored,
+    /// A live table ends at the high watermark instead of the last stable offset.
+    LiveToHighWatermark,
+    /// A load takes the result of a conversion that began before it.
+    LiveJoinsEarlierConversion,
+    /// A live file counts although a column of the same name has replaced one of its own.
+    LiveColumnsByName,
 }
 
 impl Rule {
@@ -270,6 +280,15 @@ impl Rule {
         Rule::NonceNotCompared,
         Rule::ParkedFetchNotJudged,
         Rule::WakeUpLostInTls,
+    ];
+
+    /// The rules of live tables.
+    pub const LIVE: [Rule; 5] = [
+        Rule::LiveOverlapsCommit,
+        Rule::LiveGapIgnored,
+        Rule::LiveToHighWatermark,
+        Rule::LiveJoinsEarlierConversion,
+        Rule::LiveColumnsByName,
     ];
 }
 

@@ -26,6 +26,9 @@ pub struct LakeConfig {
     pub namespace: String,
     pub s3: S3Config,
     pub client_config: ClientConfig,
+    /// `None`: the default for the kind of store.
+    pub live_interval_ms: Option<i64>,
+    pub live_wait_ms: u64,
     pub orphan_age_ms: i64,
     pub upkeep_interval_ms: u64,
     pub hold_free_percent: u64,
@@ -42,6 +45,8 @@ impl LakeConfig {
             namespace: r.text("lake.namespace").to_string(),
             s3: s3_config(r)?,
             client_config: client_config(r)?,
+            live_interval_ms: r.optional_number("lake.live.interval.ms")?,
+            live_wait_ms: r.number("lake.live.wait.ms")?,
             orphan_age_ms: r.number("lake.orphan.age.ms")?,
             hold_free_percent: r.number("lake.retention.hold.free.percent")?,
             pause_free_percent: r.number("lake.pause.free.percent")?,

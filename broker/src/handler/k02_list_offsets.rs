@@ -22,6 +22,7 @@ use protocol::message::k02_list_offsets::{ListOffsetsRequest, ListOffsetsRespons
 use protocol::records::codec::{CodecError, DECOMPRESSED_MAX};
 use protocol::records::{Codec, HEADER_LEN, RecordIter};
 use protocol::{ErrorCode, Uuid};
+use replica::partition::Leading;
 use replica::partition::wake::Mailbox;
 use rules::error_of::of_refuse;
 use std::future::poll_fn;
@@ -199,6 +200,22 @@ fn may_be_replaced(broker: &Broker, heard_ms: Option<i64>, controller_silent_ms:
         && controller_silent_ms >= most_ms
 }
 
+/// Whether a client may have seen a later end of the committed records than this leader knows (KIP-207).
+fn may_be_behind(broker: &Broker, leading: &Leading, controller_silent_ms: u64) -> bool {
+    leading.is_replicated
+        && (leading.ends.high_watermark < leading.epoch_start
+            || may_be_replaced(broker, leading.heard_ms, controller_silent_ms))
+}
+
+/// The state from which a request for "latest" would be answered; `None` if it would get an error.
+pub async fn latest(broker: &Broker, replica: &Replica) -> Option<Leading> {
+    if replica.leading().is_some() && replica.is_sync_pending() {
+        settle(replica, Instant::now() + LATEST_WAIT).await;
+    }
+    let silent_ms = broker.metadata.controller_silent_ms();
+    replica.leading().filter(|leading| !may_be_behind(broker, leading, silent_ms))
+}
+
 /// Returns the offset that was found, and its leader epoch.
 async fn look_up(
     broker: &Broker,
@@ -237,11 +254,8 @@ async fn look_up(
         -5 | -6 => return Ok((NONE, -1)),
         t => search(replica, move |r| by_time(r, t, bound)).await?,
     };
-    // These results depend on where the committed records end, and a client may have seen a later end (KIP-207).
-    if (matches!(p.timestamp, -1 | -3) || found.offset < 0)
-        && leading.is_replicated
-        && (ends.high_watermark < leading.epoch_start || may_be_replaced(broker, leading.heard_ms, silent_ms))
-    {
+    // These results depend on where the committed records end.
+    if (matches!(p.timestamp, -1 | -3) || found.offset < 0) && may_be_behind(broker, &leading, silent_ms) {
         return Err(if head.version >= 5 {
             ErrorCode::OFFSET_NOT_AVAILABLE
         } else {

@@ -13,7 +13,6 @@ use futures::future::BoxFuture;
 use metadata::lake::owners;
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
-use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -27,12 +26,29 @@ pub type AskOthers = Box<dyn Fn(TopicId, Duration) -> BoxFuture<'static, Vec<Str
 /// Topics whose rows are committed without waiting for `lake.commit.interval.ms`.
 #[derive(Default)]
 pub struct Hurry {
-    topics: Mutex<BTreeSet<TopicId>>,
+    /// One entry for each `Hurried`.
+    topics: Mutex<Vec<TopicId>>,
     told: Notify,
     others: OnceLock<AskOthers>,
 }
 
+/// A topic is committed at once until this is dropped.
+pub struct Hurried<'a>(&'a Hurry, TopicId);
+
+impl Drop for Hurried<'_> {
+    fn drop(&mut self) {
+        let mut all = self.0.topics.lock();
+        all.iter().position(|topic| *topic == self.1).map(|at| all.swap_remove(at));
+    }
+}
+
 impl Hurry {
+    pub fn begin(&self, topic: TopicId) -> Hurried<'_> {
+        self.topics.lock().push(topic);
+        self.wake();
+        Hurried(self, topic)
+    }
+
     /// Sets the function that asks the other writers.
     pub fn ask_others_with(&self, ask: AskOthers) {
         self.others.get_or_init(|| ask);
@@ -42,7 +58,7 @@ impl Hurry {
         self.topics.lock().contains(&topic)
     }
 
-    /// Wakes the lake write task, for a topic that was closed.
+    /// Wakes the lake write task.
     pub fn wake(&self) {
         self.told.notify_one();
     }
@@ -109,14 +125,12 @@ pub async fn own_rows(broker: &Broker, topic: &TopicEntry, patience: Duration) -
     if behind(broker, topic) == 0 {
         return 0;
     }
-    broker.hurry.topics.lock().insert(topic.id);
-    broker.hurry.told.notify_one();
+    let _hurry = broker.hurry.begin(topic.id);
     let all = async {
         while behind(broker, topic) > 0 {
             tokio::time::sleep(LOOK).await;
         }
     };
     let in_time = tokio::time::timeout(patience, all).await;
-    broker.hurry.topics.lock().remove(&topic.id);
     in_time.map_or_else(|_| behind(broker, topic), |()| 0)
 }

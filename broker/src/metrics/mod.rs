@@ -85,6 +85,7 @@ pub struct ClusterMetrics {
 #[derive(Default)]
 pub struct LakeMetrics {
     commits: Latency,
+    live_loads: Latency,
 }
 
 impl LakeMetrics {
@@ -93,6 +94,18 @@ impl LakeMetrics {
         table::LAKE_ROWS.counter(&[topic]).increment(rows);
         table::LAKE_FILES.counter(&[topic]).increment(files);
         self.commits.record(took);
+    }
+
+    /// A load of a live table has ended.
+    pub fn loaded_live(&self, is_ok: bool, took: Duration) {
+        table::LAKE_LIVE_LOADS.counter(&[if is_ok { "ok" } else { "failed" }]).increment(1);
+        self.live_loads.record(took);
+    }
+
+    /// Counts an object of a live table.
+    pub fn stored_live(&self, bytes: usize) {
+        table::LAKE_LIVE_OBJECTS.counter(&[]).increment(1);
+        table::LAKE_LIVE_BYTES.counter(&[]).increment(bytes as u64);
     }
 
     /// Counts orphan files that were deleted.
@@ -171,6 +184,8 @@ impl Metrics {
         SYNC_ROUNDS.render(out, table::SYNC_ROUND_SECONDS.name, "");
         table::LAKE_COMMIT_SECONDS.begin(out);
         self.lake.commits.render(out, table::LAKE_COMMIT_SECONDS.name, "");
+        table::LAKE_LIVE_SECONDS.begin(out);
+        self.lake.live_loads.render(out, table::LAKE_LIVE_SECONDS.name, "");
     }
 }
 

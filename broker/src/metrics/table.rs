@@ -140,6 +140,14 @@ table! {
         "Data files committed to a topic's table";
     LAKE_COMMIT_SECONDS: Histogram "lipno_lake_commit_seconds" []
         "Time from the choice of a range of records to its commit in the table";
+    LAKE_LIVE_LOADS: Counter "lipno_lake_live_loads_total" ["result"]
+        "Loads of live tables that this broker was asked for; the result is ok or failed";
+    LAKE_LIVE_SECONDS: Histogram "lipno_lake_live_load_seconds" []
+        "Time from the arrival of such a load to its answer";
+    LAKE_LIVE_OBJECTS: Counter "lipno_lake_live_objects_total" []
+        "Objects that this broker wrote for live tables; in S3, each is a PUT request";
+    LAKE_LIVE_BYTES: Counter "lipno_lake_live_bytes_total" []
+        "Bytes of those objects";
     LAKE_COLUMNS: Gauge "lipno_lake_columns" ["topic"]
         "Typed columns of a topic's table";
     LAKE_COLUMNS_INCOMPLETE: Gauge "lipno_lake_columns_incomplete" ["topic"]

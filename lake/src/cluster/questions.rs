@@ -1,9 +1,9 @@
 //! What the brokers that write a lake ask each other, and their answers.
 
-use crate::Lake;
 use crate::cluster::{logs, sharing};
 use crate::maintain::widen;
 use crate::status::lags;
+use crate::{Lake, live};
 use bytes::Bytes;
 use futures::future::join_all;
 use lipno_broker::broker::Broker;
@@ -37,6 +37,8 @@ pub enum Question {
     Pause { topic: TopicId, id: u64, is_over: bool },
     /// `i64`: the number of records that are still not in the table.
     LastRows { topic: TopicId, patience_ms: u64 },
+    /// The type that the `live::writer::Question` names.
+    Live(TopicId, live::writer::Question),
 }
 
 /// What a broker is about to commit to a table.
@@ -93,6 +95,7 @@ pub async fn answer(
         }
         Question::Lags(asked) => plain(lags::here(broker, lake, asked).await?),
         Question::Log(topic, question) => logs::answer(broker, topic, question).await,
+        Question::Live(topic, question) => live::writer::answer(broker, lake, topic, question).await,
         Question::Fill { topic } => plain(widen::for_another(broker, lake, topic).await),
         Question::Pause { topic, id, is_over } => {
             lake.pauses.set(topic, id, is_over, broker.clock.now().mono_ms);

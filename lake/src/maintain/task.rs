@@ -12,17 +12,16 @@ use crate::cluster::role;
 use crate::maintain::merge::{Merged, merge_and_expire};
 use crate::maintain::{orphans, widen};
 use crate::publish::version_hint;
-use crate::{Lake, verify};
+use crate::{Lake, live, verify};
 use lipno_broker::broker::Broker;
 use metadata::LakeTable;
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tiering::LakeError::{self, Retry, Stopped};
+use tiering::LakeError::{self, Stopped};
 use tiering::orphans::sweep::Swept;
 use tiering::pool::StopFlag;
-use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 /// Files that could not be merged are retried after this long, because an operator may have restored them.
@@ -41,6 +40,8 @@ struct Look {
     files: Merged,
     /// Nothing failed or is left to do; otherwise the next pass visits the table again.
     is_done: bool,
+    /// The time until the next object of the live table is to be deleted.
+    live_ms: Option<i64>,
 }
 
 /// Runs until the broker stops; it only waits while this broker does not write the lake.
@@ -70,6 +71,7 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
         let oldest_ms = broker.clock.now().mono_ms.saturating_sub(APART_MS);
         apart.retain(|_, (since_ms, files)| *since_ms > oldest_ms && !files.is_empty());
         forget_gone(&lake, &image);
+        lake.live.forget_idle(broker.clock.mono_ms());
         removals.retain(|_, r| !r.is_finished());
         fillings.retain(|_, r| !r.is_finished());
         // Work in progress must end first, because nothing may be stored after the removal.
@@ -96,12 +98,12 @@ async fn look_after_all(broker: Arc<Broker>, lake: Arc<Lake>) {
             }
             let (_, known) = apart.entry(*id).or_insert_with(|| (now_ms, BTreeSet::new()));
             match look_after(&broker, &lake, *id, &table.location, known.clone()).await {
-                Ok(Look { swept, files, is_done }) => {
+                Ok(Look { swept, files, is_done, live_ms }) => {
                     broker.metrics.lake.merged_and_expired(files.merged, files.expired);
                     count_swept(&broker, table, swept);
                     is_unfinished |= files.is_unfinished;
                     let orphan_ms = if is_done { broker.config.lake.orphan_age_ms } else { 0 };
-                    let again_ms = now_ms.saturating_add(orphan_ms);
+                    let again_ms = now_ms.saturating_add(orphan_ms.min(live_ms.unwrap_or(i64::MAX)));
                     looked.insert(*id, Looked { version: table.version, again_ms });
                     *known = files.apart;
                 }
@@ -193,10 +195,7 @@ async fn on_the_pool<T: Send + 'static>(
     job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
 ) -> Result<T, LakeError> {
     let slot = lake.pool.upkeep_slot().await.ok_or(Stopped)?;
-    let (tell, told) = oneshot::channel();
-    let run = move || async move { drop(tell.send(job().await)) };
-    lake.pool.run(slot, run).map_err(|e| Retry(format!("a thread could not be started: {e}")))?;
-    told.await.unwrap_or_else(|_| Err(Retry("it was interrupted".into())))
+    lake.pool.result_of(slot, job).await
 }
 
 /// Adds the missing columns to a table's files.
@@ -261,5 +260,10 @@ async fn sweep_and_merge(
     let is_copied = version_hint::mend(broker, lake, &store, topic).await;
     let files = merge_and_expire(broker, lake, topic, apart, stop).await?;
     let is_done = swept.is_some() && is_copied && !files.is_unfinished;
-    Ok(Look { swept: swept.unwrap_or_default(), files, is_done })
+    let live_ms = live::expire::old_objects(&store, location, broker.clock.now().wall_ms).await;
+    let live_ms = live_ms.unwrap_or_else(|why| {
+        failed(broker, topic, term, &format!("deleting old live files of the table at {location}: {why}"));
+        Some(0)
+    });
+    Ok(Look { swept: swept.unwrap_or_default(), files, is_done, live_ms })
 }

@@ -31,7 +31,6 @@ use tiering::pool::{Pool, StopFlag};
 use tiering::rewrite::compact::Named;
 use tiering::rewrite::fill::{FillError, Wanted};
 use tiering::store::Store;
-use tokio::sync::oneshot;
 
 /// The largest table, in bytes of data files, in which new rows wait for the older files to be filled.
 pub const WAIT_BYTES: i64 = 4 << 30;
@@ -143,11 +142,8 @@ pub async fn on_a_thread(
     topic: TopicId,
 ) -> Result<usize, LakeError> {
     let slot = pool.upkeep_slot().await.ok_or(Stopped)?;
-    let (tell, told) = oneshot::channel();
     let (b, l, stop) = (broker.clone(), lake.clone(), pool.stop_flag());
-    let job = move || async move { drop(tell.send(widen(&b, &l, topic, &stop).await)) };
-    pool.run(slot, job).map_err(|e| Retry(format!("a thread could not be started: {e}")))?;
-    told.await.unwrap_or_else(|_| Err(Retry("it was interrupted".into())))
+    pool.result_of(slot, async move || widen(&b, &l, topic, &stop).await).await
 }
 
 /// Adds the columns that a table of format version 1 needs to be complete. Each is proposed only once.

@@ -70,6 +70,8 @@ pub struct Status {
     pub gaps: usize,
     /// What keeps new records out of the table, and why its metadata could not be read.
     pub error: Option<String>,
+    /// Why this broker's last load of the live table failed, if it did within the last minutes.
+    pub live_error: Option<String>,
     /// The metadata could not be read, so rows, files, bytes and snapshots are unknown and given as 0.
     pub size_unknown: bool,
 }
@@ -255,6 +257,7 @@ pub async fn status(
                 lake.lost.suspect(id);
             }
         }
+        s.live_error = lake.live.error(id);
         s.warning = s.warning.filter(|text| *text != BARE || s.rows > 0);
         tables.push(s);
     }

@@ -218,6 +218,11 @@ pub(crate) fn uuid_text(broker: &Broker) -> String {
     uuid::Uuid::from_bytes(broker.fresh_uuid().0).to_string()
 }
 
+/// A random, positive snapshot id.
+pub(crate) fn snapshot_id(broker: &Broker) -> i64 {
+    (i64::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 8])) & i64::MAX).max(1)
+}
+
 /// The input for storing a new version of a table.
 pub struct Write {
     pub broker: Arc<Broker>,
@@ -315,15 +320,13 @@ pub async fn write(w: Write) -> Result<Stored, LakeError> {
     let settled = all.in_turn(&full);
     let mut offsets = table.offsets.clone();
     offsets.extend(w.pieces.iter().map(|p| (p.partition, p.to)));
-    let id = w.broker.fresh_uuid().0;
-    let snapshot_id = i64::from_be_bytes(*id.first_chunk().unwrap_or(&[0; 8])) & i64::MAX;
     let keep = w.broker.topics.by_id(w.topic).map(|t| t.config.load().lake_snapshots);
     let addition = Addition {
         location: table.location.clone(),
         location_uri: w.store.uri(&table.location),
         version: table.version + 1,
         uuid: uuid_text(&w.broker),
-        snapshot_id: snapshot_id.max(1),
+        snapshot_id: snapshot_id(&w.broker),
         now_ms: w.broker.clock.now().wall_ms,
         files,
         removed: w.removed,
@@ -434,13 +437,11 @@ async fn write_dead(
     let base = load(store, broker, topic, &dead.table, &record::as_table(&dead)).await?;
     let mut merged = read::entries(store, to_merge(&base.manifests)).await?;
     find_removed(store, &base, &removed, &mut merged).await?;
-    let id = broker.fresh_uuid().0;
-    let snapshot_id = i64::from_be_bytes(*id.first_chunk().unwrap_or(&[0; 8])) & i64::MAX;
     let addition = Addition {
         location: dead.location.clone(),
         location_uri: store.uri(&dead.location),
         uuid: uuid_text(broker),
-        snapshot_id: snapshot_id.max(1),
+        snapshot_id: snapshot_id(broker),
         files,
         removed,
         starts: BTreeMap::new(),

@@ -140,6 +140,9 @@ impl Job {
 
     /// Converts the ranges on a thread of the pool.
     pub fn run(self, slot: Slot, broker: &Arc<Broker>, lake: &Arc<Lake>, reports: &mpsc::Sender<Report>) {
+        if self.orders.iter().any(|order| broker.hurry.has(order.replica.id.topic)) {
+            slot.hurry();
+        }
         let reported = |order: Order| {
             let id = order.replica.id;
             let (broker, attempts, reports) = (broker.clone(), lake.held.range(id), reports.clone());

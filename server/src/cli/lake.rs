@@ -344,6 +344,9 @@ fn remarks(t: &Value, of_all: Option<&str>) -> Vec<String> {
     let mut out: Vec<String> = Vec::new();
     let said = ["error", "warning"].iter().filter_map(|key| t.get(key)?.as_str());
     out.extend(said.filter(|why| Some(*why) != of_all).map(|why| format!("{name}: {}\n", one_line(why))));
+    if let Some(why) = t.get("live_error").and_then(Value::as_str) {
+        out.push(format!("{name}: the last load of its live table failed: {}\n", one_line(why)));
+    }
     for (column, why) in t.get("columns_incomplete").and_then(Value::as_object).into_iter().flatten() {
         out.push(format!("{name}.{column}: {}\n", why.as_str().unwrap_or_default()));
     }

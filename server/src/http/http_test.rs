@@ -31,6 +31,8 @@ fn count_everything(topic: &str) {
     all.lake.merged_and_expired(1, 1);
     all.lake.sampled(1, 0);
     all.lake.failed("a test");
+    all.lake.loaded_live(true, Duration::from_millis(1));
+    all.lake.stored_live(1);
     table::LOGINS.counter(&["listener", "result"]).increment(1);
     table::TLS_EXPIRY.gauge(&["listener"]).increment(1);
     table::TLS_RELOAD_FAILED.gauge(&["listener"]).increment(1);

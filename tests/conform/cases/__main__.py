@@ -86,6 +86,8 @@ def load_cases():
         lake_engines,
         lake_faults,
         lake_history,
+        lake_live,
+        lake_live_load,
         lake_random,
         lake_rebuild,
         lake_spark,

@@ -50,11 +50,11 @@ def value_of(n):
 
 
 @contextlib.contextmanager
-def world(context, on, minio=None) -> Iterator[tuple[Cluster, s3.Moto | None]]:
-    """Three brokers and their lake. All that may write it do."""
+def world(context, on, minio=None, own=None) -> Iterator[tuple[Cluster, s3.Moto | None]]:
+    """Three brokers and their lake. All that may write it do. `own`: settings in place of those for a short test."""
     context.allow_lost_connections()
     with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder, contextlib.ExitStack() as stack:
-        moto, settings = None, list(SETTINGS)
+        moto, settings = None, list(own or SETTINGS)
         if on == "S3" and minio:
             store = s3.Minio(minio, Path(folder) / "store")
             stack.callback(store.stop)
@@ -63,7 +63,7 @@ def world(context, on, minio=None) -> Iterator[tuple[Cluster, s3.Moto | None]]:
             moto = s3.Moto()
             stack.callback(moto.stop)
             # The three would keep moto busy with commits that lose.
-            settings += [*s3.settings(moto.port, "cluster"), "lake.commit.interval.ms=1000"]
+            settings += [*s3.settings(moto.port, "cluster"), *([] if own else ["lake.commit.interval.ms=1000"])]
         if on == "shared folder":
             settings += [f"lake.url={folder}/lake", "lake.shared=true"]
         cluster = Cluster(context.binary, Path(folder), settings)

@@ -72,7 +72,7 @@ def with_duckdb(s: Secured, uri: str) -> None:
 
     d = attached(s.passwords["alice"])
     assert d.execute("SELECT sum(n) FROM lake.lipno.orders").fetchall() == [(6,)]
-    assert d.execute("SELECT name FROM (SHOW ALL TABLES) ORDER BY 1").fetchall() == [("orders",), ("wages",)]
+    assert d.execute("SELECT name FROM (SHOW ALL TABLES) ORDER BY 1").fetchall() == [("orders",)] * 2 + [("wages",)] * 2
     for table in TOPICS[1:]:
         refused(duckdb.Error, DENIED, d.execute, f"FROM lake.lipno.{table}")
     refused(duckdb.Error, WRONG, attached, "wrong")

@@ -110,7 +110,7 @@ fn carried(mut e: Entry, from: &ManifestFile, a: &Addition) -> Option<Entry> {
 }
 
 /// An Avro sync marker that is unique to this commit and object.
-fn sync_of(uuid: &str, number: usize) -> [u8; 16] {
+pub(super) fn sync_of(uuid: &str, number: usize) -> [u8; 16] {
     let mut out = [0; 16];
     for (o, b) in out.iter_mut().zip(uuid.bytes().filter(u8::is_ascii_alphanumeric)) {
         *o = b;
@@ -182,14 +182,7 @@ pub fn append(base: &Base, a: &Addition) -> Result<Prepared, serde_json::Error> 
     let mut b = Building { a, schema, objects: Vec::new() };
     let mut manifests = Vec::new();
     if !a.files.is_empty() {
-        let added = |file: &DataFile| Entry {
-            status: Status::Added,
-            snapshot_id: Some(a.snapshot_id),
-            sequence_number: None,
-            file_sequence_number: None,
-            file: file.clone(),
-        };
-        let entries: Vec<Entry> = a.files.iter().map(added).collect();
+        let entries: Vec<Entry> = a.files.iter().map(|file| Entry::added(file, a.snapshot_id)).collect();
         manifests.extend(b.manifests(&entries, a.snapshot_id, sequence));
     }
     let merged: Vec<Entry> = base

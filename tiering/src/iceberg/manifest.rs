@@ -11,6 +11,7 @@
 
 use super::avro::{AvroError, Decoder, Encoder, read_file, write_file};
 use super::schema;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -24,7 +25,7 @@ pub enum Status {
 }
 
 /// A data file and what planners want to know of it. Bounds are in Iceberg's binary form, by field id.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DataFile {
     pub path: String,
     /// Day since 1970-01-01 of all its rows.
@@ -47,6 +48,14 @@ pub struct Entry {
     pub sequence_number: Option<i64>,
     pub file_sequence_number: Option<i64>,
     pub file: DataFile,
+}
+
+impl Entry {
+    /// The entry of a file that a snapshot adds.
+    pub fn added(file: &DataFile, snapshot_id: i64) -> Entry {
+        let (snapshot_id, file) = (Some(snapshot_id), file.clone());
+        Entry { status: Status::Added, snapshot_id, sequence_number: None, file_sequence_number: None, file }
+    }
 }
 
 /// A manifest in a list.

@@ -32,7 +32,7 @@ pub const BEFORE: &str = "lipno.before";
 pub const TOPIC: &str = "lipno.topic";
 pub const TOPIC_ID: &str = "lipno.topic.id";
 const NAME_MAPPING: &str = "schema.name-mapping.default";
-const MAIN: &str = "main";
+pub(super) const MAIN: &str = "main";
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -262,7 +262,7 @@ impl TableMetadata {
         self.last_sequence_number + 1
     }
 
-    fn total(&self, key: &str) -> i64 {
+    pub(super) fn total(&self, key: &str) -> i64 {
         self.current().and_then(|s| s.summary.get(key)?.parse().ok()).unwrap_or(0)
     }
 

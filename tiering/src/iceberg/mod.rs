@@ -2,13 +2,14 @@
 //!
 //! `schema` has the columns and `metadata` the table's JSON with its snapshots. `manifest` lists data files in the container
 //! format of `avro`, with statistics from `stats`. `commit` builds the next version, and `expire` and `root` deal with old
-//! snapshots.
+//! snapshots. `live` builds the metadata of a live table.
 //!
 //! The code follows the Iceberg table spec and is pure: no IO, clock or randomness. The caller supplies ids, times and locations.
 
 pub mod avro;
 pub mod commit;
 pub mod expire;
+pub mod live;
 pub mod manifest;
 pub mod metadata;
 pub mod root;

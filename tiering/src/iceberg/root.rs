@@ -12,7 +12,7 @@
 
 use super::commit::{Base, Building};
 use super::expire::{Begin, Cut};
-use super::manifest::{self, DataFile, Entry, ManifestFile, Status};
+use super::manifest::{self, DataFile, Entry, ManifestFile};
 use super::metadata::{OFFSETS, ROOT, STARTS, Snapshot};
 use crate::layout;
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,14 +76,7 @@ fn may_stay(base: &Base, at: &Snapshot, last: &Snapshot) -> bool {
 impl Building<'_> {
     /// Adds manifests of files that a snapshot adds.
     fn added(&mut self, files: &[&DataFile], id: i64, sequence: i64) -> Vec<ManifestFile> {
-        let entry = |file: &&DataFile| Entry {
-            status: Status::Added,
-            snapshot_id: Some(id),
-            sequence_number: None,
-            file_sequence_number: None,
-            file: (*file).clone(),
-        };
-        let entries: Vec<Entry> = files.iter().map(entry).collect();
+        let entries: Vec<Entry> = files.iter().map(|file| Entry::added(file, id)).collect();
         self.manifests(&entries, id, sequence)
     }
 

@@ -4,6 +4,7 @@ use super::super::commit::{Addition, Base, Prepared, append, to_merge};
 use super::super::expire::Retention;
 use super::super::metadata::{COMPLETED, TableMetadata};
 use super::*;
+use crate::iceberg::manifest::Status;
 use bytes::Bytes;
 
 /// A table whose files are named after the commits that their rows came with.

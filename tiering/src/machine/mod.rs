@@ -3,6 +3,9 @@
 pub mod commit;
 #[cfg(test)]
 mod commit_test;
+pub mod live;
+#[cfg(test)]
+mod live_test;
 pub mod share;
 pub mod upload;
 #[cfg(test)]

@@ -12,6 +12,7 @@
 
 mod scheduler;
 
+use crate::LakeError::{self, Retry};
 use crate::machine::share::{Hunger, Priority, Share};
 use parking_lot::Mutex;
 use scheduler::Thread;
@@ -21,7 +22,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::runtime::{Handle, Runtime};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// How long a job may take to end once it was told to.
 const END: Duration = Duration::from_secs(3);
@@ -37,6 +38,7 @@ struct Job {
     thread: OnceLock<Thread>,
     hunger: Mutex<Hunger>,
     is_starved: AtomicBool,
+    is_awaited: AtomicBool,
 }
 
 impl StopFlag {
@@ -75,6 +77,13 @@ pub struct Pool {
 
 /// The right to run one job.
 pub struct Slot(OwnedSemaphorePermit, Arc<Job>);
+
+impl Slot {
+    /// Somebody waits for the job, so it runs at ordinary priority.
+    pub fn hurry(&self) {
+        self.1.is_awaited.store(true, Ordering::Relaxed);
+    }
+}
 
 /// Blocking calls of tasks that run at once.
 const TASK_THREADS: usize = 4;
@@ -125,10 +134,10 @@ impl Pool {
         Pool { share: self.share.clone(), ..Pool::new(1) }
     }
 
-    /// A pool for one job at a time that a table's rows wait for. Such a job cannot be restarted when it starves, so it has the
-    /// priority of the thread that calls `run`.
-    pub fn awaited() -> Pool {
-        Pool { floor: Priority::Ordinary, ..Pool::new(1) }
+    /// A pool for jobs that rows or a query wait for. Such a job cannot be restarted when it starves, so it has the priority of
+    /// the thread that calls `run`.
+    pub fn awaited(size: u32) -> Pool {
+        Pool { floor: Priority::Ordinary, ..Pool::new(size) }
     }
 
     /// Like `stop_flag`, but also set if the slot's job starves. For a job that is restarted after it was stopped.
@@ -165,11 +174,32 @@ impl Pool {
         self.free.clone().try_acquire_owned().ok().map(|permit| Slot(permit, Arc::default()))
     }
 
+    /// Waits for a free slot; `None` if the pool is stopping.
+    pub async fn next_slot(&self) -> Option<Slot> {
+        self.slot_of(&self.free).await
+    }
+
     /// Waits for the maintenance slot; `None` if the pool is stopping.
     pub async fn upkeep_slot(&self) -> Option<Slot> {
+        self.slot_of(&self.upkeep).await
+    }
+
+    async fn slot_of(&self, slots: &Arc<Semaphore>) -> Option<Slot> {
         // The semaphore is never closed.
-        let slot = self.upkeep.clone().acquire_owned().await.ok();
+        let slot = slots.clone().acquire_owned().await.ok();
         slot.filter(|_| !self.stop.is_set()).map(|permit| Slot(permit, Arc::default()))
+    }
+
+    /// Like `run`, and waits for the job's result. The job goes on if the caller stops waiting.
+    pub async fn result_of<T: Send + 'static>(
+        &self,
+        slot: Slot,
+        job: impl AsyncFnOnce() -> Result<T, LakeError> + Send + 'static,
+    ) -> Result<T, LakeError> {
+        let (tell, told) = oneshot::channel();
+        let run = move || async move { drop(tell.send(job().await)) };
+        self.run(slot, run).map_err(|e| Retry(format!("a thread could not be started: {e}")))?;
+        told.await.unwrap_or_else(|_| Err(Retry("it was interrupted".into())))
     }
 
     /// Runs a job to its end on a thread of its own.
@@ -177,7 +207,8 @@ impl Pool {
     where
         F: Future<Output = ()>,
     {
-        let (stop, share, floor) = (self.stop.clone(), self.share.clone(), self.floor);
+        let (stop, share) = (self.stop.clone(), self.share.clone());
+        let floor = if slot.1.is_awaited.load(Ordering::Relaxed) { Priority::Ordinary } else { self.floor };
         let overdue = async move {
             stop.wait().await;
             tokio::time::sleep(END).await;
@@ -293,7 +324,7 @@ mod tests {
     #[tokio::test]
     async fn a_job_that_rows_wait_for_does_not_rely_on_idle_time() {
         let (pool, (tx, rx)) =
-            (Pool { share: idle_pool().share, ..Pool::awaited() }, std::sync::mpsc::channel());
+            (Pool { share: idle_pool().share, ..Pool::awaited(1) }, std::sync::mpsc::channel());
         let nice = || rustix::process::getpriority_process(None).unwrap();
         pool.run(pool.slot().unwrap(), move || async move { tx.send((nice(), class())).unwrap() }).unwrap();
         assert_eq!(

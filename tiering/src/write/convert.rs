@@ -35,7 +35,7 @@ pub const CHUNK_BYTES: u32 = 256 << 10;
 /// Bytes of log after which a range ends early.
 const LOG_BYTES_MAX: u64 = 128 << 20;
 /// Rows that are decoded at once. Bounded, because a row may have 256 columns and a batch a million records.
-const SHAPED_ROWS_MAX: usize = 32_768;
+pub(super) const SHAPED_ROWS_MAX: usize = 32_768;
 /// Bytes of Parquet after which a file, and with it the range, ends early.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
@@ -93,6 +93,19 @@ pub struct Converted {
 
 /// Names that may exist in the store because of a range.
 pub type Attempts = Arc<Mutex<Vec<String>>>;
+
+/// The whole batches of a chunk: header, bytes and append time of each. The CRC is not checked.
+pub(super) fn batches(chunk: &Chunk) -> impl Iterator<Item = (BatchHeader, &[u8], i64)> {
+    let mut position = 0;
+    std::iter::from_fn(move || {
+        let rest = chunk.bytes.get(position..)?;
+        let h = BatchHeader::read(rest)?;
+        let batch = rest.get(..h.total_len()?)?;
+        let append_ms = if h.is_log_append_time() { h.max_timestamp } else { chunk.append_ms(position) };
+        position += batch.len();
+        Some((h, batch, append_ms))
+    })
+}
 
 /// Files under construction for one range.
 pub(crate) struct Conversion<'a, S> {
@@ -202,22 +215,17 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
     }
 
     async fn add_chunk(&mut self, chunk: &Chunk) -> Result<(), ConvertError> {
-        let (before, mut position) = (self.at, 0usize);
-        while !self.is_full() {
-            let rest = chunk.bytes.get(position..).unwrap_or_default();
-            let Some(h) = BatchHeader::read(rest) else { break };
-            let Some(batch) = h.total_len().and_then(|n| rest.get(..n)) else { break };
+        let before = self.at;
+        for (h, batch, append_ms) in batches(chunk) {
+            if self.is_full() {
+                break;
+            }
             // The header's CRC is not checked yet, so trust it only for the order of offsets.
             if h.last_offset() < self.at || h.base_offset >= self.range.to {
                 let why = format!("batch {}..{} at {}", h.base_offset, h.last_offset(), self.at);
                 return Err(LogError::Corrupt(why).into());
             }
-            let append_ms = match h.is_log_append_time() {
-                true => h.max_timestamp,
-                false => chunk.append_ms(position),
-            };
             self.add_batch(&h, batch, append_ms, chunk.is_aborted(&h)).await?;
-            position += batch.len();
         }
         // Fail if there was no progress, because reading on from the same offset would loop for ever.
         if self.at == before {

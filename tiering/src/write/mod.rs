@@ -6,6 +6,7 @@
 pub(crate) mod cast;
 pub mod convert;
 mod encode;
+pub mod live;
 pub mod parquet;
 pub mod rows;
 pub mod shared;

@@ -5,67 +5,12 @@
 
 use super::Allowed::{self, Between, MinusOneOr, OneOf, OneOfAnyCase, Range};
 use super::Definition;
+use super::kinds::{INT, MAX, flag, int, list, long, password, text, word};
 use super::security::SECURITY;
-use crate::config::Kind;
 use crate::limits;
 use std::sync::LazyLock;
 
-pub(super) const MAX: i64 = i64::MAX;
-pub(super) const INT: i64 = i32::MAX as i64;
 const REPLICAS: Allowed = Range(1, i16::MAX as i64);
-
-const fn def(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    allowed: Allowed,
-    doc: &'static str,
-) -> Definition {
-    Definition { name, kind, default, broker_name: name, allowed, doc }
-}
-
-pub(super) const fn text(name: &'static str, default: &'static str, doc: &'static str) -> Definition {
-    def(name, Kind::String, default, Allowed::Text, doc)
-}
-
-pub(super) const fn word(
-    name: &'static str,
-    default: &'static str,
-    allowed: Allowed,
-    doc: &'static str,
-) -> Definition {
-    def(name, Kind::String, default, allowed, doc)
-}
-
-pub(super) const fn password(name: &'static str, doc: &'static str) -> Definition {
-    def(name, Kind::Password, "", Allowed::Text, doc)
-}
-
-pub(super) const fn list(name: &'static str, default: &'static str, doc: &'static str) -> Definition {
-    def(name, Kind::List, default, Allowed::Text, doc)
-}
-
-pub(super) const fn flag(name: &'static str, default: &'static str, doc: &'static str) -> Definition {
-    def(name, Kind::Bool, default, Allowed::Bool, doc)
-}
-
-pub(super) const fn int(
-    name: &'static str,
-    default: &'static str,
-    allowed: Allowed,
-    doc: &'static str,
-) -> Definition {
-    def(name, Kind::Int, default, allowed, doc)
-}
-
-pub(super) const fn long(
-    name: &'static str,
-    default: &'static str,
-    allowed: Allowed,
-    doc: &'static str,
-) -> Definition {
-    def(name, Kind::Long, default, allowed, doc)
-}
 
 /// Every broker config that is not a topic config's default. An empty default is described as null.
 pub static BROKER_DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| [GENERAL, SECURITY].concat());
@@ -250,6 +195,19 @@ static GENERAL: &[Definition] = &[
         OneOf(&["none", "settings", "credentials"]),
         "What the catalog tells clients of `lake.s3.*`. settings: everything except keys; a client's own \
          settings win. credentials: also the broker's keys.",
+    ),
+    long(
+        "lake.live.interval.ms",
+        "",
+        Range(0, limits::HTTP_ANSWER_MS_MAX as i64),
+        "The least time between two conversions for one live table. A load that comes earlier waits. Empty: 100 in a \
+         folder, 1000 in S3.",
+    ),
+    long(
+        "lake.live.wait.ms",
+        "10000",
+        Range(1, limits::HTTP_ANSWER_MS_MAX as i64),
+        "How long the load of a live table may wait for its newest records before it fails with status 503.",
     ),
     text("lake.namespace", "lipno", "Namespace of the tables."),
     long(

@@ -6,6 +6,7 @@
 //! them. The tables are in `broker`, `security`, `topic` and `config::group`.
 
 pub mod broker;
+mod kinds;
 pub(crate) mod security;
 pub(crate) mod topic;
 

@@ -2,7 +2,7 @@
 
 use super::Allowed::{OneOfAnyCase, Range};
 use super::Definition;
-use super::broker::{INT, MAX, flag, int, list, long, password, text, word};
+use super::kinds::{INT, MAX, flag, int, list, long, password, text, word};
 use crate::limits;
 
 pub(super) static SECURITY: &[Definition] = &[

@@ -1,19 +1,20 @@
 //! The broker's tables as the catalog shows them to the sender of one request.
 //!
 //! Invariants:
-//! - Only the table's record in Raft and the metadata file that it names are shown.
-//! - A table and its dead letters have the ACLs of their topic, whatever their names are.
+//! - A committed table is the metadata file that its record in Raft names.
+//! - A table, its live table and its dead letters have the ACLs of their topic, whatever their names are.
 //!
 //! Called by the catalog for each request.
 
-use super::catalog::{self, Listed, Tables};
+use super::catalog::{self, Listed, Space, Tables};
 use crate::http::auth::authenticate;
 use crate::http::auth::rights::{Caller, Need, Refusal};
 use axum::extract::Request;
 use axum::routing::any;
 use axum::{Extension, Router};
 use bytes::Bytes;
-use lake::Lake;
+use lake::live::{self, Rows};
+use lake::{Lake, wants};
 use lipno_broker::broker::Broker;
 use lipno_broker::config::lake::{ClientConfig, LakeConfig};
 use lipno_broker::security::Op;
@@ -22,6 +23,7 @@ use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tiering::LakeError::{self, Damaged};
+use tiering::layout::table_name;
 use tiering::read::METADATA_BYTES_MAX;
 use tiering::store::{Environment, ForClients, StoreError, bucket_of};
 
@@ -61,29 +63,34 @@ pub fn router(broker: &Broker, lake: Arc<Lake>) -> Router {
 }
 
 impl LakeTables {
-    /// Every table that there is to show, with its topic: the topics' own, and those of their dead letters.
-    fn shown(&self, image: &Image) -> Vec<(TopicId, Listed)> {
+    /// Every table that there is to show: the topics' own, and those of their dead letters.
+    fn shown(&self, image: &Image, space: Space) -> Vec<Listed> {
         let root = self.lake.uri();
+        let listed = |topic: TopicId, rows, name: &str, metadata: &str, version| Listed {
+            name: name.to_string(),
+            metadata_location: format!("{root}/{metadata}"),
+            version,
+            topic,
+            rows,
+        };
+        // A table without a commit has no metadata to show, and a dropped one is about to lose it.
+        let is_shown = |t: &LakeTable| !t.dropped && (space == Space::Live || !t.metadata.is_empty());
         let mut out = Vec::new();
         for (topic, t) in image.lake.iter().filter(|(_, t)| is_shown(t)) {
-            let listed = |name: &str, metadata: &str, key: String| Listed {
-                name: name.to_string(),
-                metadata_location: format!("{root}/{metadata}"),
-                version: t.version,
-                uuid_key: key,
-            };
-            out.push((*topic, listed(&t.table, &t.metadata, topic.to_string())));
-            if let Some(d) = &t.dead_letters {
-                out.push((*topic, listed(&d.table, &d.metadata, format!("{topic} dead letters"))));
-            }
+            out.push(listed(*topic, Rows::Records, &t.table, &t.metadata, t.version));
+            let dead = t.dead_letters.iter();
+            out.extend(dead.map(|d| listed(*topic, Rows::DeadLetters, &d.table, &d.metadata, t.version)));
         }
+        // A query may come right after a topic's first record. Its load waits for the table.
+        let new = image.topics.keys().filter(|id| space == Space::Live && !image.lake.contains_key(id));
+        let new =
+            new.filter_map(|id| self.caller.broker.topics.by_id(*id)).filter(|t| wants(t) && !t.is_closed);
+        // If several topics map to one name, the topic with exactly that name gets it.
+        let mut new: Vec<_> = new.collect();
+        new.sort_by_cached_key(|t| table_name(&t.name) != *t.name);
+        out.extend(new.iter().map(|t| listed(t.id, Rows::Records, &table_name(&t.name), "", 0)));
         out
     }
-}
-
-/// A table without a commit has no metadata to show, and a dropped one is about to lose it.
-fn is_shown(t: &LakeTable) -> bool {
-    !t.metadata.is_empty() && !t.dropped
 }
 
 impl Tables for LakeTables {
@@ -95,20 +102,21 @@ impl Tables for LakeTables {
         self.lake.uri()
     }
 
-    fn list(&self) -> Vec<String> {
+    fn list(&self, space: Space) -> Vec<String> {
         let image = self.caller.broker.metadata.image();
-        let seen = self.shown(&image).into_iter().filter(|(topic, _)| self.caller.sees(&image, *topic));
-        let mut names: Vec<String> = seen.map(|(_, t)| t.name).collect();
+        let seen = self.shown(&image, space).into_iter().filter(|t| self.caller.sees(&image, t.topic));
+        let mut names: Vec<String> = seen.map(|t| t.name).collect();
         names.sort();
         // A topic may have the same name as another topic's dead letters; `find` then returns the topic's table.
         names.dedup();
         names
     }
 
-    fn find(&self, table: &str) -> Result<Option<Listed>, Refusal> {
+    fn find(&self, space: Space, table: &str) -> Result<Option<Listed>, Refusal> {
         let image = self.caller.broker.metadata.image();
-        let named = self.shown(&image).into_iter().filter(|(_, t)| t.name == table);
-        let (topic, listed) = named.min_by_key(|(_, t)| t.uuid_key.ends_with("dead letters")).unzip();
+        let named = self.shown(&image, space).into_iter().filter(|t| t.name == table);
+        let listed = named.min_by_key(|t| (t.version == 0, t.rows));
+        let topic = listed.as_ref().map(|t| t.topic);
         match self.caller.finds_table("LoadTable", Op::Read, &image, table, topic) {
             Ok(is_found) => Ok(listed.filter(|_| is_found)),
             Err(code) => Err(self.caller.refusal(Need::Table(Op::Read), code)),
@@ -121,6 +129,11 @@ impl Tables for LakeTables {
             store.path_of(&table.metadata_location).ok_or_else(|| Damaged("it is not in the lake".into()))?;
         let found = store.get(&path, METADATA_BYTES_MAX).await?;
         found.ok_or_else(|| Damaged(format!("{} is missing", table.metadata_location)))
+    }
+
+    async fn load_live(&self, table: &Listed) -> Result<(String, Bytes), LakeError> {
+        let state = live::load(&self.caller.broker, &self.lake, table.topic, table.rows).await?;
+        Ok((state.location, state.metadata))
     }
 
     fn client_config(&self) -> BTreeMap<String, String> {

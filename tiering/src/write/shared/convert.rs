@@ -15,10 +15,9 @@ use crate::iceberg::stats;
 use crate::layout::{Day, FileName, SHARED};
 use crate::pool::StopFlag;
 use crate::store::Store;
-use crate::write::convert::{Attempts, ConvertError, Converted, Range};
+use crate::write::convert::{Attempts, ConvertError, Converted, Range, batches};
 use crate::write::parquet::{ENCODE_BYTES, FileBuilder, Finished};
 use crate::write::rows::RowBuilder;
-use protocol::records::BatchHeader;
 use std::sync::Arc;
 use storage::LogError;
 use storage::machine::roll::append_time;
@@ -124,16 +123,14 @@ impl Gathering {
         while at < range.to {
             // Leave a read error to the range's own conversion, which starts here and reports it.
             let Ok(Some(chunk)) = read(at) else { break };
-            let (before, mut position) = (at, 0usize);
-            while !self.is_full() {
-                let rest = chunk.bytes.get(position..).unwrap_or_default();
-                let Some(h) = BatchHeader::read(rest) else { break };
-                let Some(batch) = h.total_len().and_then(|n| rest.get(..n)) else { break };
+            let before = at;
+            for (h, batch, append_ms) in batches(&chunk) {
+                if self.is_full() {
+                    break;
+                }
                 if h.last_offset() < at || h.base_offset >= range.to {
                     return (at, floor_ms);
                 }
-                let append_ms =
-                    if h.is_log_append_time() { h.max_timestamp } else { chunk.append_ms(position) };
                 let append_ms = append_time(append_ms, floor_ms).max(0);
                 let day = Day::of_ms(append_ms);
                 if *self.day.get_or_insert(day) != day {
@@ -143,7 +140,6 @@ impl Gathering {
                     self.rows.push(&h, batch, append_ms);
                 }
                 (at, floor_ms) = (h.next_offset(), append_ms);
-                position += batch.len();
             }
             if at == before {
                 break;

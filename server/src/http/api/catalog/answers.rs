@@ -10,7 +10,7 @@ use super::errors::{Failure, json_answer};
 use super::paging::Page;
 use super::routes::{self, Found};
 use super::snapshots::{self, Snapshots};
-use super::{Listed, SEPARATOR, Tables, etag};
+use super::{Listed, SEPARATOR, Space, Tables, etag};
 use axum::extract::Query;
 use axum::http::header::{ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
@@ -77,15 +77,19 @@ pub fn elsewhere(uri: &str) -> Response {
     ok(json!({"defaults": {}, "overrides": {"uri": uri}, "endpoints": endpoints}))
 }
 
-/// Refuses every namespace but the one. A trailing separator is none of its parts.
-fn known<T: Tables>(tables: &T, namespace: &str) -> Result<(), Failure> {
-    if namespace == tables.namespace() { Ok(()) } else { Err(Failure::no_namespace(namespace)) }
+/// Refuses every namespace but the two. A trailing separator is none of their parts.
+fn known<T: Tables>(tables: &T, namespace: &str) -> Result<Space, Failure> {
+    match namespace {
+        name if name == tables.namespace() => Ok(Space::Committed),
+        name if name == lake::live::namespace(tables.namespace()) => Ok(Space::Live),
+        _ => Err(Failure::no_namespace(namespace)),
+    }
 }
 
 pub fn list_namespaces<T: Tables>(tables: &T, parameters: &Parameters) -> Result<Response, Failure> {
     let page = parameters.page()?;
     let all = match parameters.get("parent") {
-        None | Some("") => vec![tables.namespace().to_string()],
+        None | Some("") => vec![tables.namespace().to_string(), lake::live::namespace(tables.namespace())],
         Some(parent) => {
             known(tables, parent)?;
             Vec::new()
@@ -112,9 +116,9 @@ pub fn list_tables<T: Tables>(
     namespace: &str,
     parameters: &Parameters,
 ) -> Result<Response, Failure> {
-    known(tables, namespace)?;
+    let space = known(tables, namespace)?;
     let page = parameters.page()?;
-    let all = tables.list();
+    let all = tables.list(space);
     let (shown, next) = page.cut(&all);
     let parts: Vec<&str> = namespace.split(SEPARATOR).collect();
     let identifiers: Vec<_> = shown.iter().map(|name| json!({"namespace": parts, "name": name})).collect();
@@ -134,10 +138,8 @@ pub fn list_views<T: Tables>(
 fn find<T: Tables>(tables: &T, path: &Found) -> Result<Listed, Failure> {
     let none = || Failure::no_table(&path.namespace, &path.name);
     // Not "no such namespace", because clients that check whether a table exists take only "no such table" as a no.
-    if path.namespace != tables.namespace() {
-        return Err(none());
-    }
-    tables.find(&path.name)?.ok_or_else(none)
+    let space = known(tables, &path.namespace).map_err(|_| none())?;
+    tables.find(space, &path.name)?.ok_or_else(none)
 }
 
 pub fn table_exists<T: Tables>(tables: &T, path: &Found) -> Result<Response, Failure> {
@@ -161,6 +163,22 @@ pub async fn load_table<T: Tables>(
         given.any(|value| etag::matches(value, tag))
     };
     let mut table = find(tables, path)?;
+    if known(tables, &path.namespace)? == Space::Live {
+        let metadata;
+        (table.metadata_location, metadata) = tables.load_live(&table).await.map_err(|why| {
+            let (name, committed) = (&table.name, tables.namespace());
+            Failure::unavailable(format!(
+                "the live table {name} cannot be loaded: {why}. The table {committed}.{name} has the committed rows"
+            ))
+        })?;
+        let tag = etag::of(&Listed { version: 0, ..table.clone() }, snapshots, &config);
+        if has(&tag) {
+            return Ok(tagged(StatusCode::NOT_MODIFIED.into_response(), &tag));
+        }
+        // It has one snapshot, so there is none to leave out.
+        let body = loaded(&tables.warehouse(), &table, &metadata, Snapshots::All, &config)?;
+        return Ok(tagged(json_answer(StatusCode::OK, body), &tag));
+    }
     for tries_left in (0..LOADS_MAX).rev() {
         let tag = etag::of(&table, snapshots, &config);
         if has(&tag) {

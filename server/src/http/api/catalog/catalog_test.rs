@@ -21,16 +21,17 @@ impl Tables for Two {
         "file:///lake".into()
     }
 
-    fn list(&self) -> Vec<String> {
+    fn list(&self, _: Space) -> Vec<String> {
         vec!["airlines".into(), "flights".into()]
     }
 
-    fn find(&self, table: &str) -> Result<Option<Listed>, Refusal> {
-        Ok(self.list().iter().find(|name| *name == table).map(|name| Listed {
+    fn find(&self, space: Space, table: &str) -> Result<Option<Listed>, Refusal> {
+        Ok(self.list(space).iter().find(|name| *name == table).map(|name| Listed {
             name: name.clone(),
             metadata_location: format!("file:///lake/lipno/{name}/metadata/1.metadata.json"),
             version: 1,
-            uuid_key: name.clone(),
+            topic: TopicId::default(),
+            rows: Rows::Records,
         }))
     }
 
@@ -39,6 +40,10 @@ impl Tables for Two {
             std::future::pending::<()>().await;
         }
         if self.is_away { Err(LakeError::Retry("the store is away".into())) } else { Ok(METADATA.into()) }
+    }
+
+    async fn load_live(&self, table: &Listed) -> Result<(String, Bytes), LakeError> {
+        Ok((format!("file:///lake/lipno/{}/live/1.metadata.json", table.name), self.load(table).await?))
     }
 
     fn load_time_max(&self) -> Duration {
@@ -92,7 +97,7 @@ async fn the_config_names_what_is_served() {
 
 #[tokio::test]
 async fn namespaces_and_tables_are_listed_in_pages() {
-    assert_eq!(ask("GET", "/v1/namespaces").await.1["namespaces"], json!([["lipno"]]));
+    assert_eq!(ask("GET", "/v1/namespaces").await.1["namespaces"], json!([["lipno"], ["lipno_live"]]));
     assert_eq!(ask("GET", "/v1/namespaces?parent=lipno").await.1["namespaces"], json!([]));
     assert_eq!(ask("GET", "/v1/namespaces/lipno").await.1["namespace"], json!(["lipno"]));
     assert_eq!(ask("HEAD", "/v1/namespaces/lipno").await, (204, Value::Null));
@@ -186,4 +191,23 @@ async fn nothing_is_written() {
     assert_eq!(ask("POST", "/v1/namespaces/lipno/tables/flights/metrics").await, (204, Value::Null));
     assert_eq!(ask("PUT", "/v1/namespaces").await.0, 405);
     assert_eq!(ask("GET", "/v1/other").await.0, 404);
+}
+
+#[tokio::test]
+async fn a_live_table_has_its_own_location_and_names_the_committed_one_when_it_fails() {
+    let path = "/v1/namespaces/lipno_live/tables/flights";
+    let (status, tag, body) = ask_with(&two(), "GET", path, None).await;
+    assert_eq!(
+        (status, &body["metadata-location"]),
+        (200, &json!("file:///lake/lipno/flights/live/1.metadata.json"))
+    );
+    assert_eq!(ask_with(&two(), "GET", path, tag.as_deref()).await.0, 304);
+    let away = Two { is_away: true, ..two() };
+    assert_eq!(ask_with(&away, "HEAD", path, None).await.0, 204, "that loads nothing");
+    let (status, _, body) = ask_with(&away, "GET", path, tag.as_deref()).await;
+    let message = body["error"]["message"].as_str().unwrap();
+    assert!(
+        status == 503 && message.contains("the store is away") && message.contains("lipno.flights"),
+        "{body}"
+    );
 }

@@ -15,7 +15,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 pub fn of(table: &Listed, snapshots: Snapshots, config: &BTreeMap<String, String>) -> String {
     // The settings for clients are hashed too, because a client with old credentials must get the new ones.
     let mut hash = DefaultHasher::new();
-    (&table.uuid_key, &table.metadata_location, config).hash(&mut hash);
+    (table.topic, table.rows, &table.metadata_location, config).hash(&mut hash);
     let shown = match snapshots {
         Snapshots::All => "all",
         Snapshots::Refs => "refs",
@@ -34,27 +34,35 @@ pub fn matches(if_none_match: &str, tag: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lake::live::Rows;
+    use protocol::{Uuid, ids::TopicId};
 
-    fn table(version: u64, uuid_key: &str) -> Listed {
+    fn table(version: u64, topic: u8) -> Listed {
         let metadata_location = "file:///lake/t/1.metadata.json".to_string();
-        Listed { name: "t".into(), metadata_location, version, uuid_key: uuid_key.into() }
+        Listed {
+            name: "t".into(),
+            metadata_location,
+            version,
+            topic: TopicId(Uuid([topic; 16])),
+            rows: Rows::Records,
+        }
     }
 
     #[test]
     fn whatever_changes_the_answer_changes_the_tag() {
         let config = BTreeMap::from([("s3.access-key-id".to_string(), "a".to_string())]);
-        let moved = Listed { metadata_location: "file:///other".into(), ..table(1, "u") };
+        let moved = Listed { metadata_location: "file:///other".into(), ..table(1, 1) };
         let tags = [
-            of(&table(1, "u"), Snapshots::All, &BTreeMap::new()),
-            of(&table(1, "u"), Snapshots::Refs, &BTreeMap::new()),
-            of(&table(2, "u"), Snapshots::All, &BTreeMap::new()),
-            of(&table(1, "v"), Snapshots::All, &BTreeMap::new()),
+            of(&table(1, 1), Snapshots::All, &BTreeMap::new()),
+            of(&table(1, 1), Snapshots::Refs, &BTreeMap::new()),
+            of(&table(2, 1), Snapshots::All, &BTreeMap::new()),
+            of(&table(1, 2), Snapshots::All, &BTreeMap::new()),
             of(&moved, Snapshots::All, &BTreeMap::new()),
-            of(&table(1, "u"), Snapshots::All, &config),
+            of(&table(1, 1), Snapshots::All, &config),
         ];
         let different: std::collections::BTreeSet<_> = tags.iter().collect();
         assert_eq!(different.len(), tags.len());
-        assert_eq!(of(&table(1, "u"), Snapshots::All, &config), tags[5]);
+        assert_eq!(of(&table(1, 1), Snapshots::All, &config), tags[5]);
     }
 
     #[test]

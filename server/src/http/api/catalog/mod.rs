@@ -25,7 +25,9 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use errors::Failure;
+use lake::live::Rows;
 use lipno_broker::limits::{self, HTTP_BODY_BYTES_MAX};
+use protocol::ids::TopicId;
 use routes::Action;
 pub use routes::{CONFIG, TOKENS, documented, every_route, is_constant};
 use std::collections::BTreeMap;
@@ -44,22 +46,33 @@ pub struct Listed {
     pub metadata_location: String,
     /// Grows with every commit.
     pub version: u64,
-    /// Never the same for two tables, even if one gets the name of the other.
-    pub uuid_key: String,
+    /// Together never the same for two tables, even if one gets the name of the other.
+    pub topic: TopicId,
+    pub rows: Rows,
 }
 
-/// The catalog's source of tables. It is asked for each request, so all methods except `load` must answer from memory.
+/// Which of the two namespaces a request names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Space {
+    Committed,
+    Live,
+}
+
+/// The catalog's source of tables. It is asked for each request, so all methods except the loads must answer from memory.
 pub trait Tables: Send + Sync + 'static {
-    /// The one namespace; the parts of a deeper one are separated by U+001F.
+    /// The namespace of the committed tables; the parts of a deeper one are separated by U+001F.
     fn namespace(&self) -> &str;
     /// Absolute URI of the lake's root.
     fn warehouse(&self) -> String;
-    /// Names of the tables that have metadata and that the sender may see, sorted, none twice.
-    fn list(&self) -> Vec<String>;
-    /// A table that has metadata, if the sender may read it. There is no other way to a table.
-    fn find(&self, table: &str) -> Result<Option<Listed>, Refusal>;
+    /// Names of the tables that the sender may see, sorted, none twice. A committed table exists once it has metadata, and a live
+    /// one as soon as its topic does.
+    fn list(&self, space: Space) -> Vec<String>;
+    /// One of those tables, if the sender may read it. There is no other way to a table.
+    fn find(&self, space: Space, table: &str) -> Result<Option<Listed>, Refusal>;
     /// The JSON of the metadata file, of a bounded size. An error may be shown to clients.
     fn load(&self, table: &Listed) -> impl Future<Output = Result<Bytes, LakeError>> + Send;
+    /// The URI and the JSON of the live table's metadata, with all records up to now. An error may be shown to clients.
+    fn load_live(&self, table: &Listed) -> impl Future<Output = Result<(String, Bytes), LakeError>> + Send;
     /// After this time a load is given up: the listener closes a connection on which nothing moves for longer.
     fn load_time_max(&self) -> Duration {
         Duration::from_millis(limits::HTTP_ANSWER_MS_MAX)

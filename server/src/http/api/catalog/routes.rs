@@ -53,7 +53,7 @@ impl Action {
         Some(match self {
             Config => "settings for clients and the list of endpoints",
             Token => "a token for an hour, for a user's password or an older token; without logins, an error",
-            ListNamespaces => "the one namespace, `lake.namespace`",
+            ListNamespaces => "`lake.namespace`, and the same with `_live` for the live tables",
             LoadNamespace => "its properties, which are empty",
             NamespaceExists | TableExists => "204 if it exists",
             ListTables => "names of the tables",

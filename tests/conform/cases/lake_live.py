@@ -1,0 +1,197 @@
+"""Live tables of one broker, rule by rule. `lake_live_load` has them under load, on three brokers and in S3."""
+
+import json
+import os
+import shutil
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from confluent_kafka import Producer
+
+from . import engines, s3
+from .broker import Broker, wait_for
+from .case import Context, case
+from .lake_engines import create, delete, get, send
+from .lake_rebuild import alter
+from .lake_truth import one_broker
+
+# Only a load can cause a commit after a table's first rows.
+NEVER = "lake.commit.interval.ms=3600000"
+TABLES = "/v1/namespaces/lipno_live/tables"
+
+
+def records(*numbers: float, **more: Any) -> list[bytes]:
+    return [json.dumps({"n": n, **more}).encode() for n in numbers]
+
+
+def column(broker: Broker, table: str, what: str = "n", namespace: str = "lipno_live") -> list[Any]:
+    d = engines.attached(broker.http, s3.secret_of(broker))
+    return [v for (v,) in d.execute(f"SELECT {what} FROM lake.{namespace}.{table} ORDER BY kafka_offset").fetchall()]
+
+
+def load(broker: Broker, table: str) -> dict[str, Any]:
+    status, _, body = get(broker.http, f"{TABLES}/{table}")
+    assert status == 200, (status, body)
+    return dict(json.loads(body))
+
+
+def rows(broker: Broker, table: str) -> int:
+    (snapshot,) = load(broker, table)["metadata"]["snapshots"]
+    return int(snapshot["summary"]["total-records"])
+
+
+def refused(broker: Broker, table: str, reason: str) -> None:
+    status, _, body = get(broker.http, f"{TABLES}/{table}")
+    message = json.loads(body)["error"]["message"] if status != 200 else ""
+    assert status == 503 and reason in message and f"lipno.{table}" in message, (status, body[:500])
+    assert reason in status_of(broker, table)["live_error"]
+
+
+def status_of(broker: Broker, topic: str) -> dict[str, Any]:
+    answer = json.loads(get(broker.http, "/lake/v1/topics")[2])
+    return next(dict(t) for t in answer["tables"] if t["topic"] == topic)
+
+
+def objects(broker: Broker, table: str, pattern: str = "*") -> set[Path]:
+    return set((broker.lake / "lipno" / table / "live").glob(pattern))
+
+
+@case("live tables: each record at once, and nothing is written unless something is new")
+def at_once(context: Context) -> None:
+    with one_broker(context, NEVER) as broker:
+        # The topic is made by its first record, and has no table yet.
+        send(broker.bootstrap, "t", records(1))
+        assert column(broker, "t") == [1]
+        version = status_of(broker, "t")["version"]
+        send(broker.bootstrap, "t", records(2))
+        catalog = engines.catalog(broker.http)
+        assert catalog.list_namespaces() == [("lipno",), ("lipno_live",)]
+        assert catalog.list_tables("lipno_live") == [("lipno_live", "t")] and catalog.table_exists("lipno_live.t")
+        assert not objects(broker, "t"), "listing converts nothing"
+        assert (column(broker, "t"), column(broker, "t", namespace="lipno")) == ([1, 2], [1])
+        first, stored = load(broker, "t"), objects(broker, "t")
+        assert json.loads(Path(first["metadata-location"].removeprefix("file://")).read_text()) == first["metadata"]
+        assert load(broker, "t") == first and objects(broker, "t") == stored
+        tag = get(broker.http, f"{TABLES}/t")[1]["etag"]
+        assert get(broker.http, f"{TABLES}/t", **{"If-None-Match": tag})[0] == 304
+
+        # A transaction of DuckDB that began before the record came.
+        d = engines.attached(broker.http)
+        d.execute("BEGIN; SELECT * FROM lake.lipno.t")
+        send(broker.bootstrap, "t", records(3))
+        assert d.execute("SELECT sum(n) FROM lake.lipno_live.t").fetchone() == (6,)
+        assert get(broker.http, f"{TABLES}/t", **{"If-None-Match": tag})[0] == 200
+        table = catalog.load_table("lipno_live.t")
+        assert table.metadata_location != first["metadata-location"]
+        assert table.current_snapshot().summary["lipno.offsets"] == "0:3" and not table.history()
+        assert len(objects(broker, "t", "*.parquet")) == 2, "only the new record is converted"
+        assert status_of(broker, "t")["version"] == version
+
+        shutil.rmtree(broker.lake / "lipno/t/live")
+        assert column(broker, "t") == [1, 2, 3]
+        send(broker.bootstrap, "t", records(4.5, 5, more="x"))
+        assert column(broker, "t", "(n, more)") == [(1, None), (2, None), (3, None), (4.5, "x"), (5, "x")]
+        assert column(broker, "t", namespace="lipno") == [1, 2, 3, 4.5, 5], "only a commit gives columns"
+        assert broker.lake_command("verify", "t")["ok"]
+
+
+@case("live tables: transactions, bad records, many loads, and what is refused")
+def rules(context: Context) -> None:
+    with one_broker(context, NEVER, "lake.live.interval.ms=0", "lake.live.wait.ms=25000", expects="cannot be loaded") as broker:
+        create(broker.bootstrap, "t", lake_bad_records="dlq")
+        assert column(broker, "t", "kafka_offset") == []
+        send(broker.bootstrap, "t", [*records(1, 2), b"{"])
+        assert column(broker, "t") == [1, 2]
+        p = Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "live"})
+        p.init_transactions(30)
+        wanted = [1, 2]
+        for n, end in ((10, p.abort_transaction), (20, p.commit_transaction)):
+            p.begin_transaction()
+            p.produce("t", records(n)[0])
+            p.flush(30)
+            send(broker.bootstrap, "t", records(n + 1))
+            assert column(broker, "t") == wanted, "an open transaction holds back what follows it"
+            end(30)
+            wanted += [n, n + 1] if n == 20 else [n + 1]
+            wait_for("the marker", lambda: column(broker, "t") == wanted)
+        send(broker.bootstrap, "t", [b"["])
+        assert column(broker, "t") == wanted
+        assert column(broker, "t_dlq", "kafka_value") == [b"{", b"["]
+
+        # Each load has its own record, although others are being converted.
+        def write_and_load(n: int) -> None:
+            offsets = []
+            plain.produce("t", records(n)[0], on_delivery=lambda _, m: offsets.append(m.offset()))
+            wait_for("the acknowledgement", lambda: plain.poll(0.01) >= 0 and offsets)
+            assert int(load(broker, "t")["metadata"]["properties"]["lipno.offsets"].split(":")[1]) > offsets[0]
+
+        plain, version = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 0}), status_of(broker, "t")["version"]
+        with ThreadPoolExecutor(4) as pool:
+            list(pool.map(write_and_load, range(100, 260)))
+        assert sorted(column(broker, "t")) == [*wanted, *range(100, 260)]
+        wait_for("many live files cause a commit", lambda: status_of(broker, "t")["version"] > version)
+
+        create(broker.bootstrap, "large", lake_commit_bytes=1 << 30, segment_bytes=1 << 30)
+        send(broker.bootstrap, "large", [b"first"])
+        assert rows(broker, "large") == 1
+        before = objects(broker, "large")
+        send(broker.bootstrap, "large", [b"x" * 900_000] * 80)
+        assert rows(broker, "large") == 81 and objects(broker, "large") <= before, "so much is committed instead"
+        send(broker.bootstrap, "large", [b"x" * 900_000] * 80, **{"compression.type": "zstd"})
+        assert rows(broker, "large") == 161 and objects(broker, "large") <= before, "also if it is small in the log"
+
+        alter(broker.bootstrap, "t", lake_bad_records="suspend")
+        send(broker.bootstrap, "t", [b"}"])
+        refused(broker, "t", "lake.bad.records=suspend")
+        alter(broker.bootstrap, "t", lake_bad_records="raw", lake_mode="off")
+        refused(broker, "t", "lake.mode is off")
+        alter(broker.bootstrap, "t", lake_mode="copy")
+        assert rows(broker, "t") == len(wanted) + 161 and status_of(broker, "t")["live_error"] is None
+        assert b'lipno_lake_live_loads_total{result="failed"} 2' in get(broker.http, "/metrics")[2]
+
+
+@case("live tables: old objects are deleted after a kill, and all with their table")
+def old_objects(context: Context) -> None:
+    with one_broker(context, NEVER, "lake.upkeep.interval.ms=100", "lake.orphan.age.ms=1") as broker:
+        create(broker.bootstrap, "t", lake_on_topic_delete="drop")
+        for n in (1, 2):
+            send(broker.bootstrap, "t", records(n))
+            assert rows(broker, "t") == n
+        old = objects(broker, "t")
+        send(broker.bootstrap, "t", records(3))
+        assert rows(broker, "t") == 3
+        young = objects(broker, "t") - old
+        assert old and young
+        broker.kill()
+        foreign = broker.lake / "lipno/t/live/notes.txt"
+        foreign.touch()
+        for paths, minutes in ((old | {foreign}, 71), (young, 60)):
+            for path in paths:
+                os.utime(path, (time.time() - 60 * minutes,) * 2)
+        broker.start()
+        wait_for("old objects go", lambda: not objects(broker, "t") & old)
+        assert objects(broker, "t") == young | {foreign}
+        assert column(broker, "t") == [1, 2, 3]
+        delete(broker.bootstrap, "t")
+        wait_for("the table goes", lambda: not (broker.lake / "lipno/t").exists())
+        assert get(broker.http, f"{TABLES}/t")[0] == 404
+
+
+@case("live tables: a store that is away gives an error, never older rows")
+def store_away(context: Context) -> None:
+    moto = s3.Moto()
+    proxy = s3.Proxy(moto.port)
+    try:
+        with one_broker(context, NEVER, *s3.settings(proxy.port, "live"), expects="cannot be loaded") as broker:
+            send(broker.bootstrap, "t", records(1))
+            assert column(broker, "t") == [1]
+            proxy.trouble = s3.Trouble("503", method="PUT")
+            send(broker.bootstrap, "t", records(2))
+            refused(broker, "t", "store does not answer")
+            proxy.trouble = None
+            assert column(broker, "t") == [1, 2]
+    finally:
+        proxy.stop()
+        moto.stop()

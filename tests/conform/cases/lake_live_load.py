@@ -1,0 +1,215 @@
+"""Engines query live tables while clients produce, abort, compact and delete, columns become wider and leaders are killed.
+
+Each result must have all that a `read_committed` consumer could read before the query, and must equal the same rows of the table
+once everything is committed. The brokers have their default settings for the lake, but for a longer `lake.live.wait.ms`.
+"""
+
+import contextlib
+import itertools
+import json
+import random
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from confluent_kafka import IsolationLevel, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic, OffsetSpec
+
+from . import engines, s3
+from .broker import Broker, wait_for
+from .case import Context, case, logger
+from .lake_cluster import world
+from .lake_engines import get
+from .lake_rebuild import alter
+from .lake_spark import Spark
+from .lake_trino import Trino, of_s3
+from .lake_truth import one_broker
+
+TOPIC = "busy"
+PARTITIONS = 6
+# Each has whole numbers until its turn comes.
+WIDENED = ("a", "b", "c")
+COLUMNS = ("kafka_partition", "kafka_offset", "n", *WIDENED)
+QUERY = f"SELECT {', '.join(COLUMNS)} FROM lake.{{}}.{TOPIC}"
+DEFAULTS = ["lake.commit.interval.ms=60000", "log.cleaner.backoff.ms=200", "lake.live.wait.ms=25000"]
+
+Row = tuple[Any, ...]
+Offsets = dict[int, int]
+# Gives the live table's rows, and the snapshot's offsets if the engine shows them.
+Engine = Callable[[], tuple[list[Row], Offsets]]
+
+
+def offsets_in(text: str) -> Offsets:
+    return {int(p): int(to) for p, to in (pair.split(":") for pair in text.split(",") if pair)}
+
+
+class Clients:
+    """A plain and a transactional producer. Records that will be aborted have a negative `n`."""
+
+    def __init__(self, bootstrap: str) -> None:
+        self.config = {"bootstrap.servers": bootstrap, "logger": logger("producer"), "enable.idempotence": True}
+        self.numbers, self.widened, self.stop = itertools.count(1), 0, threading.Event()
+        self.written: set[int] = set()
+
+    def send(self, producer: Producer, sign: int = 1) -> int:
+        n = next(self.numbers)
+        value = {name: n + 0.5 if at < self.widened and n % 7 == 0 else n for at, name in enumerate(WIDENED)}
+        producer.produce(TOPIC, json.dumps({"n": sign * n, **value}), str(n % 50))
+        return n
+
+    def plain(self) -> None:
+        producer = Producer(self.config)
+        while not self.stop.wait(0.01):
+            self.written.add(self.send(producer))
+            producer.poll(0)
+        assert producer.flush(60) == 0
+
+    def transactions(self) -> None:
+        producer, r = Producer({**self.config, "transactional.id": "live"}), random.Random(1)
+        producer.init_transactions(60)
+        while not self.stop.wait(0.05):
+            sign = r.choice((1, -1))
+            producer.begin_transaction()
+            numbers = [self.send(producer, sign) for _ in range(4)]
+            assert producer.flush(60) == 0
+            self.stop.wait(r.random() / 10)
+            (producer.commit_transaction if sign > 0 else producer.abort_transaction)(60)
+            self.written.update(numbers if sign > 0 else ())
+
+
+def readable(bootstrap: str) -> Offsets:
+    def ask() -> Offsets:
+        # A new client, because an old one keeps asking a leader that is dead.
+        admin = AdminClient({"bootstrap.servers": bootstrap, "logger": logger("admin")})
+        asked = {TopicPartition(TOPIC, p): OffsetSpec.latest() for p in range(PARTITIONS)}
+        try:
+            answers = admin.list_offsets(asked, isolation_level=IsolationLevel.READ_COMMITTED, request_timeout=2)
+            return {p.partition: answer.result().offset for p, answer in answers.items()}
+        except KafkaException:
+            return {}
+
+    return dict(wait_for("the partitions' ends", ask))
+
+
+def judge(results: list[tuple[Offsets, list[Row], Offsets]], final: list[Row]) -> None:
+    for before, rows, told in results:
+        ends = told or {p: max([to, *(row[1] + 1 for row in rows if row[0] == p)]) for p, to in before.items()}
+        assert all(ends.get(p, 0) >= to for p, to in before.items()), f"it ends at {ends}, before {before}"
+        wanted = [row for row in final if row[1] < ends.get(row[0], 0)]
+        assert sorted(rows) == wanted, (len(rows), len(wanted), sorted(set(rows) ^ set(wanted))[:5])
+
+
+def prove(context: Context, brokers: list[Broker], queries: list[Engine], whole: Callable[[], None]) -> None:
+    """`brokers[0]` has the catalog. `whole` waits until any broker may be lost."""
+    first, bootstrap = brokers[0], ",".join(b.bootstrap for b in brokers)
+    admin = AdminClient({"bootstrap.servers": bootstrap, "logger": logger("admin")})
+    config = {"cleanup.policy": "compact,delete", "segment.ms": "500", "min.cleanable.dirty.ratio": "0.01"}
+    admin.create_topics([NewTopic(TOPIC, PARTITIONS, len(brokers), config=config)])[TOPIC].result(30)
+    clients, results = Clients(bootstrap), []
+    # Each query reads all files, and files are added while it runs, so slow readers get fewer: those of moto, and the JVMs.
+    is_slow = s3.own_of(first) or len(queries) == 1
+    steps = (3 if context.full else 2) if is_slow else (20 if context.full else 4)
+
+    def query(engine: Engine) -> None:
+        before = readable(first.bootstrap)
+        try:
+            results.append((before, *engine()))
+        except Exception as e:
+            # Spark loads a table again before it runs a query, and ends the query if a column has become wider in between.
+            assert "type has changed from BIGINT to DOUBLE" in str(e), e
+
+    def load() -> Offsets:
+        status, _, body = get(first.http, f"/v1/namespaces/lipno_live/tables/{TOPIC}")
+        assert status in (200, 503), body
+        return offsets_in(json.loads(body)["metadata"]["properties"]["lipno.offsets"]) if status == 200 else {}
+
+    with ThreadPoolExecutor(2 + len(queries)) as pool:
+        producers = [pool.submit(clients.plain), pool.submit(clients.transactions)]
+        try:
+            wait_for("the first rows", lambda: len(load()) == PARTITIONS)
+            for turn in range(len(WIDENED)):
+                dead = brokers[turn % len(brokers)] if turn % len(brokers) else None
+                if dead:
+                    dead.kill()
+                    wait_for("new leaders", load)
+                for step in range(steps):
+                    clients.widened += step == steps // 2
+                    list(pool.map(query, queries))
+                if dead:
+                    dead.start()
+                    whole()
+                committed = first.lake_command("offsets", TOPIC)["offsets"]
+                for done in admin.delete_records([TopicPartition(TOPIC, int(p), to) for p, to in committed.items()]).values():
+                    # Leaders may be moving back.
+                    with contextlib.suppress(KafkaException):
+                        done.result(60)
+        finally:
+            clients.stop.set()
+        for producer in producers:
+            producer.result()
+    alter(bootstrap, TOPIC, lake_commit_interval_ms="100")
+    d = engines.attached(first.http, s3.secret_of(first))
+    wait_for(
+        "all is committed", lambda: d.execute(f"SELECT count(*) FROM lake.lipno.{TOPIC}").fetchone()[0] >= len(clients.written)
+    )
+    final = sorted(d.execute(QUERY.format("lipno")).fetchall())
+    assert sorted(row[2] for row in final) == sorted(clients.written)
+    assert len(results) >= (steps * len(queries) - 1) * len(WIDENED)
+    judge(results, final)
+    context.note(f"{len(results)} queries, {len(final):,} rows")
+
+
+@contextlib.contextmanager
+def place(context: Context, count: int, on: str) -> Iterator[tuple[list[Broker], Callable[[], None], int | None]]:
+    """The brokers, what waits until they are whole, and the port of their S3."""
+    if count > 1:
+        with world(context, on, own=DEFAULTS) as (cluster, moto):
+            yield cluster.brokers, cluster.wait_whole, moto.port if moto else None
+        return
+    with contextlib.ExitStack() as stack:
+        moto = s3.Moto() if on == "S3" else None
+        if moto:
+            stack.callback(moto.stop)
+        broker = stack.enter_context(one_broker(context, *DEFAULTS, *(s3.settings(moto.port, "live") if moto else ())))
+        yield [broker], lambda: None, moto.port if moto else None
+
+
+def in_python(context: Context, count: int, on: str) -> None:
+    with place(context, count, on) as (brokers, whole, _):
+        d = engines.attached(brokers[0].http, s3.secret_of(brokers[0]))
+        catalog = engines.catalog(brokers[0].http, **s3.own_of(brokers[0]))
+
+        def pyiceberg() -> tuple[list[Row], Offsets]:
+            table = catalog.load_table(f"lipno_live.{TOPIC}")
+            rows = table.scan(selected_fields=COLUMNS).to_arrow().select(COLUMNS).to_pylist()
+            return [tuple(row.values()) for row in rows], offsets_in(table.current_snapshot().summary["lipno.offsets"])
+
+        prove(context, brokers, [lambda: (d.execute(QUERY.format("lipno_live")).fetchall(), {}), pyiceberg], whole)
+
+
+def in_java(context: Context, name: str, count: int, on: str) -> None:
+    with place(context, count, on) as (brokers, whole, port):
+        first = brokers[0]
+        kind, own = (Spark, s3.own_of(first)) if name == "Spark" else (Trino, of_s3(port, s3.READER) if port else {})
+        with kind(context, first.http, **own) as started:
+            prove(context, brokers, [lambda: (list(map(tuple, started.rows(QUERY.format("lipno_live")))), {})], whole)
+            travel = {"Spark": "TIMESTAMP AS OF now()", "Trino": "FOR TIMESTAMP AS OF now() - INTERVAL '1' SECOND"}[name]
+            started.refused(f"{QUERY.format('lipno_live')} {travel}", "napshot" if name == "Spark" else "No version history")
+
+
+def register(count: int, on: str, is_short: bool) -> None:
+    where = f"{'three brokers' if count > 1 else 'one broker'}, {on}"
+    case(f"live tables under load: DuckDB and PyIceberg, {where}", limit=200, full=not is_short)(
+        lambda c: in_python(c, count, on)
+    )
+    for name in ("Spark", "Trino"):
+        run = lambda c, name=name: in_java(c, name, count, on)  # noqa: E731
+        case(f"live tables under load: {name}, {where}", needs=[name.lower()], limit=200, full=True)(run)
+
+
+register(1, "folder", is_short=True)
+register(1, "S3", is_short=False)
+register(3, "private folder", is_short=True)
+register(3, "shared folder", is_short=False)
+register(3, "S3", is_short=True)
