@@ -27,9 +27,7 @@ fn sum(folder: &Path, column: &str) -> Option<f64> {
     Some(sum)
 }
 
-#[test]
-fn what_did_not_fit_or_was_passed_over_at_first_is_in_the_column_later() {
-    let writer = SoleWriter::new();
+fn what_did_not_fit_or_was_passed_over_at_first_is_in_the_column_later(writer: SoleWriter) {
     let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     let ids = (0..100).map(|n| format!(r#"{{"u":{{"{}":1}}}}"#, 7_000_000_000i64 + n)).collect::<Vec<_>>();
@@ -67,9 +65,7 @@ fn what_did_not_fit_or_was_passed_over_at_first_is_in_the_column_later() {
     writer.stop(broker);
 }
 
-#[test]
-fn a_key_that_is_rare_in_one_partition_and_frequent_in_another_is_whole() {
-    let writer = SoleWriter::new();
+fn a_key_that_is_rare_in_one_partition_and_frequent_in_another_is_whole(writer: SoleWriter) {
     let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 2, &[]).unwrap();
@@ -110,4 +106,9 @@ fn a_table_is_said_to_lack_columns_only_once_it_has_rows() {
     c.write_one("t", b"hello").unwrap();
     until("the warning", || status().contains("not JSON objects"));
     writer.stop(broker);
+}
+
+in_every_way! {
+    what_did_not_fit_or_was_passed_over_at_first_is_in_the_column_later,
+    a_key_that_is_rare_in_one_partition_and_frequent_in_another_is_whole,
 }

@@ -27,9 +27,7 @@ fn fill(c: &mut Client, topic: &str, ends: &mut [i64]) {
     c.produce_all(topic, batches).unwrap();
 }
 
-#[test]
-fn quiet_partitions_share_files_for_all_of_their_life() {
-    let writer = SoleWriter::new();
+fn quiet_partitions_share_files_for_all_of_their_life(writer: SoleWriter) {
     let rare = [("lake.commit.interval.ms", "1000")];
     let broker = writer.start(&rare);
     let mut c = Client::connect(broker.addresses[0]);
@@ -96,9 +94,7 @@ fn quiet_partitions_share_files_for_all_of_their_life() {
     writer.stop(broker);
 }
 
-#[test]
-fn columns_of_shared_files_become_wider_and_rows_outlive_the_log() {
-    let writer = SoleWriter::new();
+fn columns_of_shared_files_become_wider_and_rows_outlive_the_log(writer: SoleWriter) {
     let more = [("lake.commit.interval.ms", "500"), ("lake.upkeep.interval.ms", "200")];
     for format in ["raw+typed", "typed"] {
         let topic = format.replace('+', "_");
@@ -129,9 +125,7 @@ fn columns_of_shared_files_become_wider_and_rows_outlive_the_log() {
     }
 }
 
-#[test]
-fn small_files_of_very_many_partitions_become_a_shared_one() {
-    let writer = SoleWriter::new();
+fn small_files_of_very_many_partitions_become_a_shared_one(writer: SoleWriter) {
     let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 70, &[]).unwrap();
@@ -219,4 +213,10 @@ fn a_deletion_that_waits_spares_a_newer_topic_of_the_name() {
     assert_eq!(id("t").map(|t| t.0), Some(newer));
     assert_eq!(a.responses.iter().map(|r| r.error_code).collect::<Vec<_>>(), [0, 3]);
     writer.stop(broker);
+}
+
+in_every_way! {
+    quiet_partitions_share_files_for_all_of_their_life,
+    columns_of_shared_files_become_wider_and_rows_outlive_the_log,
+    small_files_of_very_many_partitions_become_a_shared_one,
 }

@@ -10,9 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-#[test]
-fn what_nothing_refers_to_goes_and_rows_stay() {
-    let writer = SoleWriter::new();
+fn what_nothing_refers_to_goes_and_rows_stay(writer: SoleWriter) {
     let table = writer.lake().join("lipno/t");
     let broker = writer.start(&[("lake.upkeep.interval.ms", "100"), ("lake.orphan.age.ms", "300")]);
     let mut c = Client::connect(broker.addresses[0]);
@@ -39,9 +37,7 @@ fn what_nothing_refers_to_goes_and_rows_stay() {
     writer.stop(broker);
 }
 
-#[test]
-fn small_files_become_large_ones_and_old_rows_go() {
-    let writer = SoleWriter::new();
+fn small_files_become_large_ones_and_old_rows_go(writer: SoleWriter) {
     let more = [
         ("lake.upkeep.interval.ms", "200"),
         ("lake.orphan.age.ms", "1"),
@@ -79,9 +75,7 @@ fn small_files_become_large_ones_and_old_rows_go() {
 }
 
 /// Values that make columns wider or come late, merges, a rebuild, restarts, and snapshots that are forgotten at once.
-#[test]
-fn every_row_is_there_once_after_every_kind_of_upkeep_and_no_other_file_is() {
-    let writer = SoleWriter::new();
+fn every_row_is_there_once_after_every_kind_of_upkeep_and_no_other_file_is(writer: SoleWriter) {
     let often = [
         ("lake.upkeep.interval.ms", "100"),
         ("lake.orphan.age.ms", "1"),
@@ -125,9 +119,7 @@ fn every_row_is_there_once_after_every_kind_of_upkeep_and_no_other_file_is() {
     }
 }
 
-#[test]
-fn a_topic_takes_its_last_rows_into_the_table_that_stays() {
-    let writer = SoleWriter::new();
+fn a_topic_takes_its_last_rows_into_the_table_that_stays(writer: SoleWriter) {
     // Without the level at which its log stays.
     let broker = writer.start(&[("lake.commit.interval.ms", "3600000"), ("level.max", "3")]);
     let mut c = Client::connect(broker.addresses[0]);
@@ -141,9 +133,7 @@ fn a_topic_takes_its_last_rows_into_the_table_that_stays() {
     writer.stop(broker);
 }
 
-#[test]
-fn a_deleted_topics_table_stays_under_another_name_or_goes() {
-    let writer = SoleWriter::new();
+fn a_deleted_topics_table_stays_under_another_name_or_goes(writer: SoleWriter) {
     let broker = writer.start(&[("lake.upkeep.interval.ms", "100")]);
     let mut c = Client::connect(broker.addresses[0]);
     let tables = |broker: &Running| {
@@ -174,9 +164,7 @@ fn a_deleted_topics_table_stays_under_another_name_or_goes() {
     writer.stop(broker);
 }
 
-#[test]
-fn a_full_disk_makes_retention_go_on_without_the_lake() {
-    let writer = SoleWriter::new();
+fn a_full_disk_makes_retention_go_on_without_the_lake(writer: SoleWriter) {
     // The lake cannot be written: a file stands in the way.
     std::fs::create_dir_all(writer.lake()).unwrap();
     std::fs::write(writer.lake().join("lipno"), b"in the way").unwrap();
@@ -247,9 +235,7 @@ async fn overtake(broker: Arc<Broker>, stop: Arc<AtomicBool>) -> usize {
     versions
 }
 
-#[test]
-fn a_merge_that_loses_every_race_leaves_the_table_alone_and_is_done_later() {
-    let writer = SoleWriter::new();
+fn a_merge_that_loses_every_race_leaves_the_table_alone_and_is_done_later(writer: SoleWriter) {
     let folder = with_small_files(&writer);
     let often = ("lake.upkeep.interval.ms", "50");
     let broker = writer.start(&[often]);
@@ -274,9 +260,7 @@ fn a_merge_that_loses_every_race_leaves_the_table_alone_and_is_done_later() {
     writer.stop(broker);
 }
 
-#[test]
-fn a_full_disk_stops_merges_and_not_the_end_of_old_rows() {
-    let writer = SoleWriter::new();
+fn a_full_disk_stops_merges_and_not_the_end_of_old_rows(writer: SoleWriter) {
     let folder = with_small_files(&writer);
     let often = ("lake.upkeep.interval.ms", "50");
     // Old metadata files go, so that upkeep was there.
@@ -294,9 +278,7 @@ fn a_full_disk_stops_merges_and_not_the_end_of_old_rows() {
     writer.stop(broker);
 }
 
-#[test]
-fn small_files_of_dead_letters_become_large_ones() {
-    let writer = SoleWriter::new();
+fn small_files_of_dead_letters_become_large_ones(writer: SoleWriter) {
     let broker = writer.start(&[("lake.upkeep.interval.ms", "200"), ("lake.orphan.age.ms", "2000")]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[("lake.bad.records", "dlq")]).unwrap();
@@ -323,9 +305,7 @@ fn small_files_of_dead_letters_become_large_ones() {
 }
 
 /// The end of a retention that takes everything (`expired` with a time that is now): all tests have a retention of 1 ms.
-#[test]
-fn rows_that_are_younger_than_the_retention_stay() {
-    let writer = SoleWriter::new();
+fn rows_that_are_younger_than_the_retention_stay(writer: SoleWriter) {
     let folder = with_small_files(&writer);
     let broker = writer.start(&[("lake.upkeep.interval.ms", "50"), ("lake.retention.ms", "3600000")]);
     until("upkeep was there and merged", || live(&folder).len() <= 8);
@@ -335,9 +315,7 @@ fn rows_that_are_younger_than_the_retention_stay() {
 }
 
 /// `cleaner::clean_all` that does not ask `needed_by_lake`: older values of a key would never be in the table.
-#[test]
-fn compaction_waits_for_the_lake() {
-    let writer = SoleWriter::new();
+fn compaction_waits_for_the_lake(writer: SoleWriter) {
     // The lake cannot be written: a file stands in the way.
     std::fs::create_dir_all(writer.lake()).unwrap();
     std::fs::write(writer.lake().join("lipno"), b"in the way").unwrap();
@@ -367,12 +345,10 @@ fn compaction_waits_for_the_lake() {
 
 /// `sweep_and_merge` that does not ask `rebuild::needed`: a rebuild that goes on after a day would put files into the table that
 /// are gone, and the log may have their rows no more.
-#[test]
-fn what_a_stopped_rebuild_has_made_is_not_swept() {
+fn what_a_stopped_rebuild_has_made_is_not_swept(writer: SoleWriter) {
     use tiering::iceberg::commit::{Addition, Base, append};
     use tiering::iceberg::manifest::DataFile;
     use tiering::iceberg::metadata::TableMetadata;
-    let writer = SoleWriter::new();
     let folder = with_small_files(&writer);
     let root = writer.lake().canonicalize().unwrap();
     let uri = |path: &str| format!("file://{}/{path}", root.display());
@@ -430,9 +406,7 @@ fn what_a_stopped_rebuild_has_made_is_not_swept() {
 }
 
 /// `sweep_and_merge` that leaves the table of dead letters out: what its merges replace would stay for ever.
-#[test]
-fn replaced_files_of_dead_letters_are_swept() {
-    let writer = SoleWriter::new();
+fn replaced_files_of_dead_letters_are_swept(writer: SoleWriter) {
     let more = [
         ("lake.upkeep.interval.ms", "200"),
         ("lake.orphan.age.ms", "1"),
@@ -462,10 +436,8 @@ fn replaced_files_of_dead_letters_are_swept() {
     writer.stop(broker);
 }
 
-#[test]
-fn the_table_of_a_deleted_topic_keeps_its_columns_as_they_are() {
+fn the_table_of_a_deleted_topic_keeps_its_columns_as_they_are(writer: SoleWriter) {
     use metadata::{LakeRole, NewLakeColumn};
-    let writer = SoleWriter::new();
     let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[]).unwrap();
@@ -511,9 +483,7 @@ fn the_table_of_a_deleted_topic_keeps_its_columns_as_they_are() {
 }
 
 /// One look makes 16 attempts, and a large table has more files than that which cannot be merged.
-#[test]
-fn files_behind_many_that_cannot_be_merged_are_merged() {
-    let writer = SoleWriter::new();
+fn files_behind_many_that_cannot_be_merged_are_merged(writer: SoleWriter) {
     let folder = with_small_files(&writer);
     let files = glob(&folder.canonicalize().unwrap());
     for path in &files[..16] {
@@ -527,9 +497,7 @@ fn files_behind_many_that_cannot_be_merged_are_merged() {
 }
 
 /// A sweep has to list every object and to read every snapshot; merges and retention need only the newest one.
-#[test]
-fn a_table_that_cannot_be_swept_is_merged() {
-    let writer = SoleWriter::new();
+fn a_table_that_cannot_be_swept_is_merged(writer: SoleWriter) {
     let folder = with_small_files(&writer);
     let list = table(&folder).0.snapshots[5].manifest_list.clone();
     std::fs::remove_file(list.strip_prefix("file://").unwrap()).unwrap();
@@ -539,9 +507,7 @@ fn a_table_that_cannot_be_swept_is_merged() {
     writer.stop(broker);
 }
 
-#[test]
-fn a_table_whose_version_hint_cannot_be_read_is_merged() {
-    let writer = SoleWriter::new();
+fn a_table_whose_version_hint_cannot_be_read_is_merged(writer: SoleWriter) {
     let folder = with_small_files(&writer);
     let hint = folder.join("metadata/version-hint.text");
     std::fs::write(&hint, [b'x'; 100]).unwrap();
@@ -551,9 +517,7 @@ fn a_table_whose_version_hint_cannot_be_read_is_merged() {
     writer.stop(broker);
 }
 
-#[test]
-fn the_version_hint_of_dead_letters_catches_up() {
-    let writer = SoleWriter::new();
+fn the_version_hint_of_dead_letters_catches_up(writer: SoleWriter) {
     let broker = writer.start(&[]);
     let mut c = Client::connect(broker.addresses[0]);
     c.create_topic("t", 1, &[("lake.bad.records", "dlq")]).unwrap();
@@ -575,4 +539,25 @@ fn the_version_hint_of_dead_letters_catches_up() {
     until("the hint is back", || hint.exists());
     assert_eq!(live_rows(&dead).len(), 1);
     writer.stop(broker);
+}
+
+in_every_way! {
+    what_nothing_refers_to_goes_and_rows_stay,
+    small_files_become_large_ones_and_old_rows_go,
+    every_row_is_there_once_after_every_kind_of_upkeep_and_no_other_file_is,
+    a_topic_takes_its_last_rows_into_the_table_that_stays,
+    a_deleted_topics_table_stays_under_another_name_or_goes,
+    a_full_disk_makes_retention_go_on_without_the_lake,
+    a_merge_that_loses_every_race_leaves_the_table_alone_and_is_done_later,
+    a_full_disk_stops_merges_and_not_the_end_of_old_rows,
+    small_files_of_dead_letters_become_large_ones,
+    rows_that_are_younger_than_the_retention_stay,
+    compaction_waits_for_the_lake,
+    what_a_stopped_rebuild_has_made_is_not_swept,
+    replaced_files_of_dead_letters_are_swept,
+    the_table_of_a_deleted_topic_keeps_its_columns_as_they_are,
+    files_behind_many_that_cannot_be_merged_are_merged,
+    a_table_that_cannot_be_swept_is_merged,
+    a_table_whose_version_hint_cannot_be_read_is_merged,
+    the_version_hint_of_dead_letters_catches_up,
 }

@@ -355,7 +355,11 @@ fn has_test(path: &str, text: &str, name: &str) -> bool {
     let is_run = path.starts_with("../../tests/crash/")
         && [format!("pub fn {name}("), format!(", \"{name}\")")].iter().any(|named| text.contains(named));
     let mut tests = text.split("#[test]").skip(1).chain(text.split("#[tokio::test").skip(1));
-    is_run || tests.any(|rest| rest.split("fn ").nth(1).is_some_and(|f| f.starts_with(&format!("{name}("))))
+    let is_listed =
+        text.split_once("in_every_way! {").is_some_and(|(_, list)| list.contains(&format!(" {name},")));
+    is_run
+        || is_listed
+        || tests.any(|rest| rest.split("fn ").nth(1).is_some_and(|f| f.starts_with(&format!("{name}("))))
 }
 
 #[test]
