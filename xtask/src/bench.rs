@@ -41,11 +41,13 @@ pub fn compare(args: &[String]) -> Result<(), String> {
     load(&args.join(" "), &args)
 }
 
-/// Measures the lake with the engines of the client suite; with `--beside`, also Kafka and a sink connector.
+/// Measures the lake with the engines of the client suite. `--beside` compares it with Kafka and a sink connector, and
+/// `--convert` with DuckDB.
 pub fn lake(args: &[String]) -> Result<(), String> {
-    let (beside, args): (Vec<&String>, Vec<&String>) = args.iter().partition(|a| *a == "--beside");
-    let module = if beside.is_empty() { "cases.lake_speed" } else { "cases.lake_beside" };
-    check(conform::module(module)?.arg("--broker").arg(broker()?).args(args))
+    let (which, args): (Vec<&String>, Vec<&String>) =
+        args.iter().partition(|a| *a == "--beside" || *a == "--convert");
+    let module = format!("cases.lake_{}", which.first().map_or("speed", |flag| flag.trim_start_matches('-')));
+    check(conform::module(&module)?.arg("--broker").arg(broker()?).args(args))
 }
 
 fn suite(name: &str) -> Result<(), String> {
