@@ -9,6 +9,7 @@ import itertools
 import json
 import random
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -28,6 +29,7 @@ from .lake_truth import one_broker
 
 TOPIC = "busy"
 PARTITIONS = 6
+WRITING_SECONDS = 2
 # Each has whole numbers until its turn comes.
 WIDENED = ("a", "b", "c")
 COLUMNS = ("kafka_partition", "kafka_offset", "n", *WIDENED)
@@ -51,6 +53,16 @@ class Clients:
         self.config = {"bootstrap.servers": bootstrap, "logger": logger("producer"), "enable.idempotence": True}
         self.numbers, self.widened, self.stop = itertools.count(1), 0, threading.Event()
         self.written: set[int] = set()
+        self.until = 0.0
+
+    def go_on(self) -> None:
+        """They write for a while from now. Without pauses, slow queries would meet ever more files, and get slower still."""
+        self.until = time.monotonic() + WRITING_SECONDS
+
+    def turns(self, pause: float) -> Iterator[None]:
+        while not self.stop.wait(pause):
+            if time.monotonic() < self.until:
+                yield
 
     def send(self, producer: Producer, sign: int = 1) -> int:
         n = next(self.numbers)
@@ -60,7 +72,7 @@ class Clients:
 
     def plain(self) -> None:
         producer = Producer(self.config)
-        while not self.stop.wait(0.01):
+        for _ in self.turns(0.01):
             self.written.add(self.send(producer))
             producer.poll(0)
         assert producer.flush(60) == 0
@@ -68,7 +80,7 @@ class Clients:
     def transactions(self) -> None:
         producer, r = Producer({**self.config, "transactional.id": "live"}), random.Random(1)
         producer.init_transactions(60)
-        while not self.stop.wait(0.05):
+        for _ in self.turns(0.05):
             sign = r.choice((1, -1))
             producer.begin_transaction()
             numbers = [self.send(producer, sign) for _ in range(4)]
@@ -93,11 +105,12 @@ def readable(bootstrap: str) -> Offsets:
 
 
 def judge(results: list[tuple[Offsets, list[Row], Offsets]], final: list[Row]) -> None:
-    for before, rows, told in results:
+    for n, (before, rows, told) in enumerate(results):
         ends = told or {p: max([to, *(row[1] + 1 for row in rows if row[0] == p)]) for p, to in before.items()}
         assert all(ends.get(p, 0) >= to for p, to in before.items()), f"it ends at {ends}, before {before}"
         wanted = [row for row in final if row[1] < ends.get(row[0], 0)]
-        assert sorted(rows) == wanted, (len(rows), len(wanted), sorted(set(rows) ^ set(wanted))[:5])
+        places = [row[:2] for row in sorted(set(rows) ^ set(wanted))]
+        assert sorted(rows) == wanted, f"query {n}, from {before} to {told}: {len(rows)} rows of {len(wanted)}, at {places}"
 
 
 def prove(context: Context, brokers: list[Broker], queries: list[Engine], whole: Callable[[], None]) -> None:
@@ -107,7 +120,7 @@ def prove(context: Context, brokers: list[Broker], queries: list[Engine], whole:
     config = {"cleanup.policy": "compact,delete", "segment.ms": "500", "min.cleanable.dirty.ratio": "0.01"}
     admin.create_topics([NewTopic(TOPIC, PARTITIONS, len(brokers), config=config)])[TOPIC].result(30)
     clients, results = Clients(bootstrap), []
-    # Each query reads all files, and files are added while it runs, so slow readers get fewer: those of moto, and the JVMs.
+    # Each query reads all files, and each step adds some, so slow readers get fewer: those of moto, and the JVMs.
     is_slow = s3.own_of(first) or len(queries) == 1
     steps = (3 if context.full else 2) if is_slow else (20 if context.full else 4)
 
@@ -124,17 +137,23 @@ def prove(context: Context, brokers: list[Broker], queries: list[Engine], whole:
         assert status in (200, 503), body
         return offsets_in(json.loads(body)["metadata"]["properties"]["lipno.offsets"]) if status == 200 else {}
 
+    def has_begun() -> bool:
+        clients.go_on()
+        return len(load()) == PARTITIONS
+
     with ThreadPoolExecutor(2 + len(queries)) as pool:
         producers = [pool.submit(clients.plain), pool.submit(clients.transactions)]
         try:
-            wait_for("the first rows", lambda: len(load()) == PARTITIONS)
+            wait_for("the first rows", has_begun)
             for turn in range(len(WIDENED)):
                 dead = brokers[turn % len(brokers)] if turn % len(brokers) else None
                 if dead:
+                    clients.go_on()
                     dead.kill()
                     wait_for("new leaders", load)
                 for step in range(steps):
                     clients.widened += step == steps // 2
+                    clients.go_on()
                     list(pool.map(query, queries))
                 if dead:
                     dead.start()
