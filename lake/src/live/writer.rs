@@ -85,15 +85,19 @@ pub async fn answer(
     }
 }
 
+/// The first offset of the replica's partition that the table lacks, as far as this broker knows.
+fn committed(broker: &Broker, replica: &Replica) -> i64 {
+    let image = broker.metadata.image();
+    image.lake.get(&replica.id.topic).and_then(|t| t.offsets.get(&replica.id.partition.0)).map_or(0, |at| *at)
+}
+
 pub async fn ends(broker: &Broker, topic: TopicId) -> BTreeMap<i32, Readable> {
     let Some(entry) = broker.topics.by_id(topic) else { return BTreeMap::new() };
     let one = async |replica: &Arc<Replica>| {
         let leading = latest(broker, replica).await?;
         let e = leading.ends;
-        Some((
-            replica.id.partition.0,
-            Readable::new(leading.epoch, e.log_start, e.high_watermark, e.last_stable),
-        ))
+        let readable = Readable::new(leading.epoch, e.log_start, e.high_watermark, e.last_stable);
+        Some((replica.id.partition.0, readable.beside(committed(broker, replica))))
     };
     join_all(entry.locals().map(one)).await.into_iter().flatten().collect()
 }
@@ -183,8 +187,15 @@ pub async fn convert(
     }
     let slot = lake.live.pool.next_slot().await.ok_or(Stopped)?;
     let source = TableColumns { broker: broker.clone(), lake: lake.clone(), topic };
+    let read: Vec<(Arc<Replica>, Span)> = replicas.iter().cloned().zip(spans.iter().copied()).collect();
     let job = async move || encode(source, &replicas, &mut spans).await.map(|files| (spans, files));
-    let (spans, files) = match lake.live.pool.result_of(slot, job).await {
+    let done = lake.live.pool.result_of(slot, job).await;
+    let is_overtaken = |(r, span): &(Arc<Replica>, Span)| {
+        let (log_start, is_compacted) = (r.ends().log_start, r.config.load().clean.is_some());
+        span.is_overtaken(committed(broker, r), log_start, is_compacted)
+    };
+    let (spans, files) = match done {
+        _ if read.iter().any(is_overtaken) => return Ok((Made::NeedsCommit, Vec::new())),
         Ok((spans, Some(files))) => (spans, files),
         Ok((_, None)) => return Ok((Made::NeedsCommit, Vec::new())),
         Err(LakeError::Suspended(why)) => return Ok((Made::Refused(why), Vec::new())),

@@ -36,6 +36,11 @@ impl Readable {
         let end = if is_wrong { high_watermark } else { high_watermark.min(last_stable) };
         Readable { epoch, start: log_start, end }
     }
+
+    /// Without a start if the table has all records before it, because a load that has an older version must not skip them.
+    pub fn beside(self, committed: i64) -> Readable {
+        Readable { start: if self.start > committed { self.start } else { 0 }, ..self }
+    }
 }
 
 /// The offsets [start, end) of one partition, in one leader epoch.
@@ -47,6 +52,14 @@ pub struct Span {
     pub end: i64,
     /// Before the conversion, the append time of the previous row, if a live file has that row. Afterwards, that of the last row.
     pub append_ms: Option<i64>,
+}
+
+impl Span {
+    /// Whether the log may have lost records of it that a newer version of the table has. Ask after the log was read, because
+    /// compaction and retention go on as soon as records are committed.
+    pub fn is_overtaken(&self, committed: i64, log_start: i64, is_compacted: bool) -> bool {
+        committed > self.start && (is_compacted || log_start > self.start)
+    }
 }
 
 /// What one writer made in one conversion: a file for each day of append time, or none if the spans have no rows.

@@ -214,6 +214,17 @@ fn deleted_records_leave_as_they_would_from_a_commit() {
 }
 
 #[test]
+fn records_that_left_the_log_after_a_newer_commit_come_from_that_commit() {
+    let (offsets, columns) = ([(0, 3)].into(), columns(100));
+    let ends = [(0, Readable::new(0, 6, 9, 9).beside(7))].into();
+    let plan = LiveMachine::<()>::default().plan(Version { offsets: &offsets, columns: &columns }, &ends, 0);
+    let span = Span { start: 3, end: 9, ..Span::default() };
+    assert_eq!(plan.missing, [span]);
+    assert!(span.is_overtaken(7, 6, false) && span.is_overtaken(7, 0, true));
+    assert!(!span.is_overtaken(7, 3, false) && !span.is_overtaken(3, 0, true));
+}
+
+#[test]
 fn the_interval_lies_between_two_conversions() {
     let mut machine = LiveMachine::<()>::default();
     assert_eq!(machine.pause_ms(0, 100), 0);
