@@ -188,6 +188,10 @@ pub enum Rule {
     LiveJoinsEarlierConversion,
     /// A live file counts although a column of the same name has replaced one of its own.
     LiveColumnsByName,
+    /// A live table begins at the start of the log, although a newer version of the table has the records before it.
+    LiveSkipsDeletedRecords,
+    /// A conversion counts although a commit has overtaken it, after which the cleaner may have removed its records.
+    LiveIgnoresCompaction,
 }
 
 impl Rule {
@@ -283,12 +287,14 @@ impl Rule {
     ];
 
     /// The rules of live tables.
-    pub const LIVE: [Rule; 5] = [
+    pub const LIVE: [Rule; 7] = [
         Rule::LiveOverlapsCommit,
         Rule::LiveGapIgnored,
         Rule::LiveToHighWatermark,
         Rule::LiveJoinsEarlierConversion,
         Rule::LiveColumnsByName,
+        Rule::LiveSkipsDeletedRecords,
+        Rule::LiveIgnoresCompaction,
     ];
 }
 

@@ -39,7 +39,8 @@ impl Readable {
 
     /// Without a start if the table has all records before it, because a load that has an older version must not skip them.
     pub fn beside(self, committed: i64) -> Readable {
-        Readable { start: if self.start > committed { self.start } else { 0 }, ..self }
+        let is_lost = self.start > committed || wrong::is(Rule::LiveSkipsDeletedRecords);
+        Readable { start: if is_lost { self.start } else { 0 }, ..self }
     }
 }
 
@@ -58,6 +59,7 @@ impl Span {
     /// Whether the log may have lost records of it that a newer version of the table has. Ask after the log was read, because
     /// compaction and retention go on as soon as records are committed.
     pub fn is_overtaken(&self, committed: i64, log_start: i64, is_compacted: bool) -> bool {
+        let is_compacted = is_compacted && !wrong::is(Rule::LiveIgnoresCompaction);
         committed > self.start && (is_compacted || log_start > self.start)
     }
 }

@@ -1,8 +1,9 @@
-//! `LiveMachine` in a model of one topic: producers, transactions, commits, elections and wider columns, with loads in between.
+//! `LiveMachine` in a model of one topic: producers, transactions, commits, the cleaner, elections and wider columns, with loads
+//! in between.
 
 use super::live::*;
 use crate::columns::{Column, Columns};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use wrong::Rule;
 
 const PARTITIONS: usize = 3;
@@ -16,6 +17,9 @@ struct Log {
     /// `None` is a record of an aborted transaction.
     records: Vec<Option<u64>>,
     open_from: Option<usize>,
+    /// Retention has deleted the records before this offset, and compaction those in `cleaned`. The table keeps both.
+    start: i64,
+    cleaned: BTreeSet<i64>,
 }
 
 impl Log {
@@ -25,6 +29,11 @@ impl Log {
 
     fn rows(&self, partition: i32, start: i64, end: i64) -> impl Iterator<Item = (i32, i64, u64)> {
         (start..end).filter_map(move |at| Some((partition, at, self.records[at as usize]?)))
+    }
+
+    /// The rows of a span that the log still has.
+    fn read(&self, s: &Span) -> impl Iterator<Item = (i32, i64, u64)> {
+        self.rows(s.partition, s.start.max(self.start), s.end).filter(|row| !self.cleaned.contains(&row.1))
     }
 }
 
@@ -40,11 +49,14 @@ struct World {
     random: u64,
     now_ms: i64,
     logs: [Log; PARTITIONS],
+    is_compacted: bool,
     committed: BTreeMap<i32, i64>,
+    /// The version that the loading broker knows, which may be older.
+    known: BTreeMap<i32, i64>,
     column: i32,
     machine: LiveMachine<File>,
     waiting: VecDeque<Load>,
-    /// The load that has the table's lock, with its finished plan and the id of the column that the plan was made for.
+    /// The load that has the table's lock, with its plan, and the version and the column's id that the plan was made for.
     converting: Option<(Load, Plan<File>, BTreeMap<i32, i64>, i32)>,
     reused: usize,
 }
@@ -61,20 +73,22 @@ impl World {
     }
 
     fn ends(&self) -> BTreeMap<i32, Readable> {
-        (0..)
-            .zip(&self.logs)
-            .map(|(p, l)| (p, Readable::new(l.epoch, 0, l.records.len() as i64, l.stable())))
-            .collect()
+        let readable = |l: &Log| Readable::new(l.epoch, l.start, l.records.len() as i64, l.stable());
+        (0..).zip(&self.logs).map(|(p, l)| (p, readable(l).beside(self.committed(p)))).collect()
+    }
+
+    fn committed(&self, partition: i32) -> i64 {
+        self.committed.get(&partition).copied().unwrap_or(0)
     }
 
     fn plan(&self, ends: &BTreeMap<i32, Readable>, at_ms: i64) -> Plan<File> {
-        self.machine.plan(Version { offsets: &self.committed, columns: &columns(self.column) }, ends, at_ms)
+        self.machine.plan(Version { offsets: &self.known, columns: &columns(self.column) }, ends, at_ms)
     }
 
     fn step(&mut self) -> Result<(), String> {
         self.now_ms += 1;
         let (what, p, cut, value) = (self.below(100), self.below(PARTITIONS), self.below(4), self.random);
-        let (log, committed) = (&mut self.logs[p], self.committed.get(&(p as i32)).copied().unwrap_or(0));
+        let (committed, log) = (self.committed(p as i32), &mut self.logs[p]);
         match what {
             0..35 => log.records.push(Some(value)),
             35..39 => log.open_from = log.open_from.or(Some(log.records.len())),
@@ -93,6 +107,9 @@ impl World {
                 let owed = self.logs.iter().map(|l| (l.epoch, l.stable())).collect();
                 self.waiting.push_back(Load { ends: self.ends(), at_ms: self.now_ms, owed });
             }
+            70..74 => self.known = self.committed.clone(),
+            74..76 if self.is_compacted => drop(log.cleaned.insert(committed - 1 - cut as i64)),
+            74..76 => log.start = committed,
             _ => return self.serve(),
         }
         Ok(())
@@ -100,33 +117,48 @@ impl World {
 
     /// Ends the conversion in progress, or lets the next load take the lock.
     fn serve(&mut self) -> Result<(), String> {
-        if let Some((load, plan, committed, column)) = self.converting.take() {
+        if let Some((load, mut plan, version, column)) = self.converting.take() {
             self.machine.converted(self.now_ms);
+            if !self.convert(&mut plan, column) {
+                // The load waits until its broker knows the newer version.
+                self.known = self.committed.clone();
+                self.waiting.push_front(load);
+                return Ok(());
+            }
             self.machine.keep(plan.clone(), &columns(column));
-            return self.judge(&load, &plan, &committed, column);
+            return self.judge(&load, &plan, &version, column);
         }
         let Some(load) = self.waiting.pop_front() else { return Ok(()) };
         let is_current = load.ends.values().zip(&self.logs).all(|(r, l)| r.epoch == l.epoch);
         let plan = self.plan(&load.ends, load.at_ms);
         if is_current && plan.missing.is_empty() {
-            return self.judge(&load, &plan, &self.committed, self.column);
+            return self.judge(&load, &plan, &self.known, self.column);
         }
-        let mut plan = self.plan(&self.ends(), self.now_ms);
+        let plan = self.plan(&self.ends(), self.now_ms);
         self.reused += plan.files().count();
+        self.converting = Some((load, plan, self.known.clone(), self.column));
+        Ok(())
+    }
+
+    /// Adds the files that a plan lacks. Returns false if a commit has overtaken it.
+    fn convert(&self, plan: &mut Plan<File>, column: i32) -> bool {
+        let log = |s: &Span| &self.logs[s.partition as usize];
+        let is_overtaken =
+            |s: &Span| s.is_overtaken(self.committed(s.partition), log(s).start, self.is_compacted);
+        if plan.missing.iter().any(is_overtaken) {
+            return false;
+        }
         // Two writers share the partitions.
         for writer in 0..2 {
             let spans: Vec<Span> =
                 plan.missing.iter().filter(|s| s.partition % 2 == writer).copied().collect();
-            let rows =
-                spans.iter().flat_map(|s| self.logs[s.partition as usize].rows(s.partition, s.start, s.end));
-            let files = vec![(self.column, rows.collect())];
+            let files = vec![(column, spans.iter().flat_map(|s| log(s).read(s)).collect())];
             if !spans.is_empty() {
                 plan.add(self.now_ms, Part { spans, files });
             }
         }
         assert!(plan.missing.is_empty());
-        self.converting = Some((load, plan, self.committed.clone(), self.column));
-        Ok(())
+        true
     }
 
     /// Compares an answer with the log.
@@ -157,7 +189,7 @@ impl World {
 
 /// Returns how often a file was used again.
 fn run(seed: u64) -> Result<usize, String> {
-    let mut world = World { random: seed, ..World::default() };
+    let mut world = World { random: seed, is_compacted: seed % 2 == 1, ..World::default() };
     (0..500).try_for_each(|_| world.step()).map_err(|why| format!("seed {seed}: {why}"))?;
     Ok(world.reused)
 }
