@@ -15,12 +15,15 @@ use crate::cluster::questions::Question;
 use crate::cluster::role;
 use crate::columns::format_of;
 use crate::{Lake, columns, record};
+use futures::StreamExt;
+use futures::future::join_all;
+use futures::stream::{self, BoxStream};
 use lipno_broker::broker::Broker;
 use lipno_broker::peer::ask::{self, SOON};
 use metadata::LakeTable;
 use protocol::ids::TopicId;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Retry, Stopped};
 use tiering::columns::{Column, ColumnSource, Columns, Format, Observed, overdue};
@@ -31,11 +34,14 @@ use tiering::pool::{Pool, StopFlag};
 use tiering::rewrite::compact::Named;
 use tiering::rewrite::fill::{FillError, Wanted};
 use tiering::store::Store;
+use tiering::write::convert::Attempts;
 
 /// The largest table, in bytes of data files, in which new rows wait for the older files to be filled.
 pub const WAIT_BYTES: i64 = 4 << 30;
 /// Bytes of files that one commit replaces.
 const COMMIT_BYTES: i64 = 1 << 30;
+/// The most files that are filled at once, and their bytes. A small file costs little more than the wait for the store.
+const AT_ONCE: (usize, i64) = (16, 16 << 20);
 /// Why a version was not stored if the table's older files need another column first. It is retried and is no failure.
 const WIDER: &str = "a column has just got a wider type";
 /// The most retries after files were merged while they were being filled.
@@ -213,12 +219,14 @@ async fn run(t: &MergeJob<'_>) -> Result<usize, LakeError> {
         let some: Vec<Named> = some.collect();
         columns::upgrade_for(t.broker, &format).await?;
         let (mut change, mut unfit) = (Change::default(), Observed::default());
-        for file in &some {
-            match filled(t, &table.location, file, &all, &format).await {
+        let filler = Filler { broker: t.broker, store: &t.store, attempts: &t.attempts, stop: t.stop };
+        let mut filled = filler.fill(&table.location, &some, &all, &format);
+        while let Some((file, done)) = filled.next().await {
+            match done {
                 Ok((new, more)) => {
                     unfit.add(more);
                     change.add.push(new);
-                    change.remove.insert(file.1.path.clone());
+                    change.remove.insert(file.path.clone());
                 }
                 Err(FillError::Stopped) => return Err(Stopped),
                 // The file was merged meanwhile or is really gone; the next attempt shows which.
@@ -228,7 +236,7 @@ async fn run(t: &MergeJob<'_>) -> Result<usize, LakeError> {
                         format!("table {}: a file cannot get the columns that it lacks: {e}", table.table);
                     t.broker.metrics.lake.failed(&why);
                     t.lake.failures.keep(&image, t.topic, &why);
-                    apart.insert(file.1.path.clone());
+                    apart.insert(file.path.clone());
                 }
                 Err(e) => return Err(e.into()),
             }
@@ -256,17 +264,44 @@ async fn run(t: &MergeJob<'_>) -> Result<usize, LakeError> {
     }
 }
 
-async fn filled(
-    t: &MergeJob<'_>,
-    location: &str,
-    (name, file): &Named,
-    all: &Columns,
-    format: &Format,
-) -> Result<(DataFile, Observed), FillError> {
-    let random = u32::from_be_bytes(*t.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
-    let path = FileName { random, ..*name }.path(location);
-    let wanted = Wanted { table: all, lacking: to_fill(format, all, file), format };
-    fill(file, &path, &wanted, &t.store, &t.attempts, t.stop).await
+/// Splits files into the groups that are filled at once, keeping their order.
+fn groups(mut files: &[Named]) -> impl Iterator<Item = &[Named]> {
+    std::iter::from_fn(move || {
+        let mut bytes = 0;
+        let small = files.iter().take(AT_ONCE.0).take_while(|(_, f)| {
+            bytes += f.bytes;
+            bytes <= AT_ONCE.1
+        });
+        files.split_off(..small.count().max(1))
+    })
+}
+
+/// What storing filled files takes.
+struct Filler<'a> {
+    broker: &'a Broker,
+    store: &'a Arc<Store>,
+    attempts: &'a Attempts,
+    stop: &'a StopFlag,
+}
+
+impl Filler<'_> {
+    /// Stores each file again with the columns that it lacks. Yields it with its successor and the values that do not fit.
+    fn fill<'a>(
+        &'a self,
+        location: &'a str,
+        files: &'a [Named],
+        all: &'a Columns,
+        format: &'a Format,
+    ) -> BoxStream<'a, (&'a DataFile, Result<(DataFile, Observed), FillError>)> {
+        let one = move |(name, file): &'a Named| async move {
+            let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
+            let path = FileName { random, ..*name }.path(location);
+            let wanted = Wanted { table: all, lacking: to_fill(format, all, file), format };
+            (file, fill(file, &path, &wanted, self.store, self.attempts, self.stop).await)
+        };
+        let groups: Vec<_> = groups(files).map(|group| join_all(group.iter().map(one))).collect();
+        stream::iter(groups).then(std::convert::identity).flat_map(stream::iter).boxed()
+    }
 }
 
 /// Fills files that are about to be committed with the columns that were added while they were written.
@@ -276,33 +311,29 @@ pub async fn complete(
     topic: TopicId,
     table: &LakeTable,
     files: Vec<DataFile>,
-    attempts: &tiering::write::convert::Attempts,
+    attempts: &Attempts,
 ) -> Result<Vec<DataFile>, LakeError> {
     if broker.topics.by_id(topic).is_none() {
         return Ok(files);
     }
     let format = format_of(broker, topic);
     let all = format.marked(&columns::of_table(table));
-    let (mut out, mut unfit) = (Vec::with_capacity(files.len()), Observed::default());
-    for file in files {
-        let lacks = to_fill(&format, &all, &file);
-        let name = store.path_of(&file.path).and_then(|path| FileName::parse(&path));
-        match name.filter(|_| !lacks.is_empty()) {
-            Some(name) => {
-                columns::upgrade_for(broker, &format).await?;
-                let random = u32::from_be_bytes(*broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
-                let path = FileName { random, ..name }.path(&table.location);
-                let wanted = Wanted { table: &all, lacking: lacks, format: &format };
-                let done = fill(&file, &path, &wanted, store, attempts, &StopFlag::default()).await;
-                let (done, more) = done.map_err(|e| Retry(e.to_string()))?;
-                unfit.add(more);
-                out.push(done);
-            }
-            None => out.push(file),
-        }
+    let is_lacking = |f: &&DataFile| !to_fill(&format, &all, f).is_empty();
+    let with_name = |f: &DataFile| Some((FileName::parse(&store.path_of(&f.path)?)?, f.clone()));
+    let due: Vec<Named> = files.iter().filter(is_lacking).filter_map(with_name).collect();
+    if !due.is_empty() {
+        columns::upgrade_for(broker, &format).await?;
+    }
+    let (mut successors, mut unfit) = (BTreeMap::new(), Observed::default());
+    let filler = Filler { broker, store, attempts, stop: &StopFlag::default() };
+    let mut filled = filler.fill(&table.location, &due, &all, &format);
+    while let Some((file, done)) = filled.next().await {
+        let (new, more) = done.map_err(|e| Retry(e.to_string()))?;
+        unfit.add(more);
+        successors.insert(&file.path, new);
     }
     if columns::widen(broker, store, topic, &unfit).await? {
         return Err(Conflict(WIDER.into()));
     }
-    Ok(out)
+    Ok(files.into_iter().map(|f| successors.remove(&f.path).unwrap_or(f)).collect())
 }

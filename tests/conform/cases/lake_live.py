@@ -1,14 +1,17 @@
 """Live tables of one broker, rule by rule. `lake_live_load` has them under load, on three brokers and in S3."""
 
+import contextlib
 import json
 import os
 import shutil
+import threading
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import Producer
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
 
 from . import engines, s3
 from .broker import Broker, wait_for
@@ -179,19 +182,78 @@ def old_objects(context: Context) -> None:
         assert get(broker.http, f"{TABLES}/t")[0] == 404
 
 
+@contextlib.contextmanager
+def behind_proxy(context: Context, *settings: str, **more: Any) -> Iterator[tuple[Broker, s3.Proxy]]:
+    with contextlib.ExitStack() as stack:
+        moto = s3.Moto()
+        stack.callback(moto.stop)
+        proxy = s3.Proxy(moto.port)
+        stack.callback(proxy.stop)
+        yield stack.enter_context(one_broker(context, NEVER, *settings, *s3.settings(proxy.port, "live"), **more)), proxy
+
+
 @case("live tables: a store that is away gives an error, never older rows")
 def store_away(context: Context) -> None:
-    moto = s3.Moto()
-    proxy = s3.Proxy(moto.port)
-    try:
-        with one_broker(context, NEVER, *s3.settings(proxy.port, "live"), expects="cannot be loaded") as broker:
-            send(broker.bootstrap, "t", records(1))
-            assert column(broker, "t") == [1]
-            proxy.trouble = s3.Trouble("503", method="PUT")
-            send(broker.bootstrap, "t", records(2))
-            refused(broker, "t", "store does not answer")
-            proxy.trouble = None
-            assert column(broker, "t") == [1, 2]
-    finally:
-        proxy.stop()
-        moto.stop()
+    with behind_proxy(context, expects="cannot be loaded") as (broker, proxy):
+        send(broker.bootstrap, "t", records(1))
+        assert column(broker, "t") == [1]
+        proxy.trouble = s3.Trouble("503", method="PUT")
+        send(broker.bootstrap, "t", records(2))
+        refused(broker, "t", "store does not answer")
+        proxy.trouble = None
+        assert column(broker, "t") == [1, 2]
+
+
+@case("live tables: records that the cleaner removes during a load come from their commit")
+def overtaken(context: Context) -> None:
+    settings = ("log.cleaner.backoff.ms=50", "lake.live.wait.ms=25000")
+    with behind_proxy(context, *settings) as (broker, proxy), ThreadPoolExecutor(1) as pool:
+        create(broker.bootstrap, "t", cleanup_policy="compact", segment_ms=1, min_cleanable_dirty_ratio=0.01)
+        producer = Producer({"bootstrap.servers": broker.bootstrap})
+        for n in range(1, 6):
+            producer.produce("t", records(n)[0], "key")
+            assert producer.flush(30) == 0
+            wait_for("the first row", lambda: status_of(broker, "t")["rows"])
+        has_planned, is_cleaned = threading.Event(), threading.Event()
+
+        # A load reads the committed metadata after it has made its plan, and before it reads the log.
+        def hold_once(method: str, path: str) -> None:
+            if method == "GET" and path.endswith(".metadata.json") and not has_planned.is_set():
+                has_planned.set()
+                is_cleaned.wait(60)
+
+        proxy.before = hold_once
+        loaded = pool.submit(rows, broker, "t")
+        assert has_planned.wait(30)
+        alter(broker.bootstrap, "t", lake_commit_interval_ms="100")
+        wait_for("the cleaner", lambda: first_offset(broker, "t") > 1)
+        is_cleaned.set()
+        assert loaded.result() == 5
+
+
+def first_offset(broker: Broker, topic: str) -> int:
+    """That of the first record which a consumer gets."""
+    with contextlib.closing(Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "none"})) as consumer:
+        consumer.assign([TopicPartition(topic, 0, OFFSET_BEGINNING)])
+        return int(consumer.poll(30).offset())
+
+
+@case("live tables: a load that needs a wider column does not wait for the store once for each small file")
+def many_small_files(context: Context) -> None:
+    with behind_proxy(context, "lake.upkeep.interval.ms=3600000") as (broker, proxy):
+        create(broker.bootstrap, "t", lake_commit_interval_ms=100)
+        for n in range(1, 11):
+            send(broker.bootstrap, "t", records(n))
+            wait_for("the row", lambda n=n: status_of(broker, "t")["rows"] == n)
+        # No read of a file gets its answer before all were asked for.
+        together = threading.Barrier(10)
+
+        def gather(method: str, path: str) -> None:
+            if method == "GET" and path.endswith(".parquet"):
+                together.wait(30)
+                proxy.before = lambda *_: None
+
+        proxy.before = gather
+        send(broker.bootstrap, "t", records(0.5))
+        assert rows(broker, "t") == 11 and not together.broken
+        assert column(broker, "t") == [*range(1, 11), 0.5]

@@ -12,6 +12,7 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -105,6 +106,8 @@ class Proxy:
 
     def __init__(self, port, seed=1, signed_by=None):
         self.trouble = None
+        # Called with the method and the path of each request, which waits until it returns.
+        self.before: Callable[[str, str], None] = lambda *_: None
         self.signed_by = signed_by
         self.refused = 0
         self.made = 0
@@ -127,6 +130,7 @@ class Proxy:
                     raise AssertionError("chunked requests are not expected")
                 if not proxy.lets_in(self.headers.get("Authorization") or ""):
                     return self.say(403, b"<Error><Code>AccessDenied</Code></Error>")
+                proxy.before(self.command, self.path)
                 kind = proxy.choose(self.command)
                 if kind in ("503", "500"):
                     return self.say(int(kind))
