@@ -1,7 +1,8 @@
 """Engines query live tables while clients produce, abort, compact and delete, columns become wider and leaders are killed.
 
 Each result must have all that a `read_committed` consumer could read before the query, and must equal the same rows of the table
-once everything is committed. The brokers have their default settings for the lake, but for a longer `lake.live.wait.ms`.
+once everything is committed. The brokers have their default settings for the lake. Only the short form waits longer
+than `lake.live.wait.ms` does by default, because it shares two cores with many other tests.
 """
 
 import contextlib
@@ -34,7 +35,7 @@ WRITING_SECONDS = 2
 WIDENED = ("a", "b", "c")
 COLUMNS = ("kafka_partition", "kafka_offset", "n", *WIDENED)
 QUERY = f"SELECT {', '.join(COLUMNS)} FROM lake.{{}}.{TOPIC}"
-DEFAULTS = ["lake.commit.interval.ms=60000", "log.cleaner.backoff.ms=200", "lake.live.wait.ms=25000"]
+DEFAULTS = ["lake.commit.interval.ms=60000", "log.cleaner.backoff.ms=200"]
 
 Row = tuple[Any, ...]
 Offsets = dict[int, int]
@@ -182,15 +183,16 @@ def prove(context: Context, brokers: list[Broker], queries: list[Engine], whole:
 @contextlib.contextmanager
 def place(context: Context, count: int, on: str) -> Iterator[tuple[list[Broker], Callable[[], None], int | None]]:
     """The brokers, what waits until they are whole, and the port of their S3."""
+    settings = DEFAULTS if context.full else [*DEFAULTS, "lake.live.wait.ms=25000"]
     if count > 1:
-        with world(context, on, own=DEFAULTS) as (cluster, moto):
+        with world(context, on, own=settings) as (cluster, moto):
             yield cluster.brokers, cluster.wait_whole, moto.port if moto else None
         return
     with contextlib.ExitStack() as stack:
         moto = s3.Moto() if on == "S3" else None
         if moto:
             stack.callback(moto.stop)
-        broker = stack.enter_context(one_broker(context, *DEFAULTS, *(s3.settings(moto.port, "live") if moto else ())))
+        broker = stack.enter_context(one_broker(context, *settings, *(s3.settings(moto.port, "live") if moto else ())))
         yield [broker], lambda: None, moto.port if moto else None
 
 
