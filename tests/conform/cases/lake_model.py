@@ -120,7 +120,7 @@ def faults(values, table, of_csv=False, path=(), docs=True):
     elif path and 2 * sum(is_nowhere(v, table, name) for v in values) > len(values):
         yield f"most rows have {name}, and there is no column"
     for key in dict.fromkeys(k for o in objects if o for k in o):
-        yield from faults([o and o.get(key) for o in objects], table, of_csv, (*path, key), docs)
+        yield from faults([o.get(key) if o else None for o in objects], table, of_csv, (*path, key), docs)
 
 
 def is_nowhere(value, table, name):

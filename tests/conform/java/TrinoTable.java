@@ -6,6 +6,7 @@
 
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.trino.plugin.iceberg.IcebergPlugin;
+import io.trino.spi.type.SqlDecimal;
 import io.trino.spi.type.SqlTimestampWithTimeZone;
 import io.trino.spi.type.SqlVarbinary;
 import io.trino.spi.type.TimeZoneKey;
@@ -61,6 +62,7 @@ public final class TrinoTable {
     private static Object plain(Object value) {
         if (value instanceof SqlVarbinary b) return Map.of("hex", HexFormat.of().formatHex(b.getBytes()));
         if (value instanceof SqlTimestampWithTimeZone t) return t.getEpochMillis() * 1000 + t.getPicosOfMilli() / 1_000_000;
+        if (value instanceof SqlDecimal d) return d.toBigDecimal();
         if (value instanceof MaterializedRow row) return plain(row.getFields());
         if (value == null || value instanceof Number || value instanceof Boolean) return value;
         if (!(value instanceof Iterable<?> list)) return value.toString();
