@@ -302,6 +302,21 @@ fn a_record_that_was_taken_while_the_dir_failed_is_not_written() {
 
 /// A log that seems clean although it was never synced would lose its part of the journal at the next checkpoint.
 #[test]
+fn a_backlog_lasts_until_its_checkpoint_has_synced_it() {
+    let (_temp, dir) = quiet();
+    let (weak, was_backlogged) = (Arc::downgrade(&dir), Arc::new(AtomicBool::new(false)));
+    let seen = was_backlogged.clone();
+    let look = move || {
+        seen.store(weak.upgrade().unwrap().is_backlogged(), Ordering::SeqCst);
+        Ok(())
+    };
+    dir.register(busy(0, 1, Box::new(look), nothing()));
+    dir.note_cached(BACKLOG_BYTES);
+    dir.checkpoint().unwrap();
+    assert!(was_backlogged.load(Ordering::SeqCst) && !dir.is_backlogged());
+}
+
+#[test]
 fn a_log_that_had_no_space_is_in_the_next_checkpoint() {
     let (_temp, dir) = quiet();
     let is_full = AtomicBool::new(true);
