@@ -209,14 +209,7 @@ async fn run(t: &MergeJob<'_>) -> Result<usize, LakeError> {
         let all = format.marked(&columns::of_table(table));
         let files = named(&t.store, table).await?;
         let is_lacking = |f: &DataFile| !apart.contains(&f.path) && !to_fill(&format, &all, f).is_empty();
-        let due = files.into_iter().filter(|(_, f)| is_lacking(f));
-        let mut bytes = 0;
-        let some = due.take_while(|(_, f)| {
-            let is_first = bytes == 0;
-            bytes += f.bytes;
-            is_first || bytes <= COMMIT_BYTES
-        });
-        let some: Vec<Named> = some.collect();
+        let some = for_one_commit(files.into_iter().filter(|(_, f)| is_lacking(f)));
         columns::upgrade_for(t.broker, &format).await?;
         let (mut change, mut unfit) = (Change::default(), Observed::default());
         let filler = Filler { broker: t.broker, store: &t.store, attempts: &t.attempts, stop: t.stop };
@@ -262,6 +255,17 @@ async fn run(t: &MergeJob<'_>) -> Result<usize, LakeError> {
             return Ok(replaced);
         }
     }
+}
+
+/// The first of these files, as many as one commit replaces.
+fn for_one_commit(files: impl Iterator<Item = Named>) -> Vec<Named> {
+    let mut bytes = 0;
+    let some = files.take_while(|(_, f)| {
+        let is_first = bytes == 0;
+        bytes += f.bytes;
+        is_first || bytes <= COMMIT_BYTES
+    });
+    some.collect()
 }
 
 /// Splits files into the groups that are filled at once, keeping their order.
