@@ -87,6 +87,15 @@ fn doubt(c: &Column) -> Option<(String, Repair)> {
 }
 
 impl Columns {
+    /// Whether a part of `kafka_error` is about a bare word such as `NaN` under a key that none of these columns is for. Only a
+    /// decoder that looks for new columns gives that reason.
+    pub fn is_about_other_key(&self, reason: &str) -> bool {
+        let name = reason.strip_suffix(super::value::NO_JSON).and_then(|rest| rest.rsplit_once(": "));
+        name.is_some_and(|(name, _)| {
+            self.list().iter().all(|c| c.path.join(".") != name && self.full_name(c) != name)
+        })
+    }
+
     /// Which values a column lacks.
     pub fn missing(&self, c: &Column) -> Option<String> {
         let text = self.living().find(|t| t.role == Role::Text && t.path == c.path && t.id != c.id);

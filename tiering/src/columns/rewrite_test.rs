@@ -77,3 +77,15 @@ fn a_late_column_has_each_older_value_or_a_reason() {
         assert!(cells[120] != "null" || table.reasons()[120].is_some(), "{old}, then {new}, raw: {raw}");
     }
 }
+
+#[test]
+fn the_reason_for_a_bare_word_without_a_column_outlasts_a_fill() {
+    let commits: [&[&str]; 2] = [&[r#"{"n":1,"k":NaN,"o":{"p":NaN}}"#], &[r#"{"n":0.5}"#]];
+    for raw in [true, false] {
+        let table = Table::of(Format { raw, ..Format::default() }, &commits);
+        assert_eq!(
+            table.reasons()[0].as_deref(),
+            Some("k: NaN is not a JSON value; o.p: NaN is not a JSON value")
+        );
+    }
+}

@@ -13,6 +13,9 @@ use super::observed::Sort;
 use super::time;
 use std::borrow::Cow;
 
+/// How the reason for a bare word ends.
+pub(super) const NO_JSON: &str = " is not a JSON value";
+
 /// What programs write for "no value". It is null in every column but one of text.
 const NO_VALUE: [&str; 10] =
     ["", "-", "\\N", "NULL", "null", "NaN", "nan", "NA", "0000-00-00", "0000-00-00 00:00:00"];
@@ -155,7 +158,7 @@ impl<'a> Value<'a> {
             (Some(Kind::Binary), _) => format!("'{shown}' is not Base64"),
             (Some(Kind::Int), _) => format!("'{shown}' is not an int"),
             (Some(kind), _) => format!("'{shown}' is not a {kind}"),
-            (None, _) => format!("{shown} is not a JSON value"),
+            (None, _) => format!("{shown}{NO_JSON}"),
         }
     }
 

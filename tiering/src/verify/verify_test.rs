@@ -195,6 +195,17 @@ fn right_tables_are_right() {
 }
 
 #[test]
+fn a_bare_word_under_a_key_without_a_column_is_no_fault() {
+    let named = Format { pinned: crate::columns::parse_explicit("a double").ok(), ..Format::default() };
+    for format in [named, Format::default()] {
+        let mut w = World::new(format);
+        w.push(Codec::None, 7, &[Some(r#"{"a":7,"k":NaN}"#)]);
+        let report = w.verify(&w.convert(0, w.end()).data, &[], 0);
+        assert!(report.is_ok(), "{report:?}");
+    }
+}
+
+#[test]
 fn what_retention_takes_meanwhile_is_no_fault() {
     let mut w = World::new(Format::default());
     let done = w.convert(0, w.end());

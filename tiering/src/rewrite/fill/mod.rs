@@ -296,11 +296,7 @@ impl<'a> Values<'a> {
         if self.has_news {
             let had = |row| errors.as_ref().filter(|e| e.is_valid(row)).map(|e| (row, e.value(row)));
             // Keep only the reasons that decoding cannot produce again.
-            let stays = |e: &str| match self.others {
-                _ if e.starts_with(UNDECODABLE) => Some(e.to_string()),
-                Some(_) => of_whole_value(e),
-                None => None,
-            };
+            let stays = |e: &str| lasting(e, self.all, self.others.is_none());
             let had = (0..rows).filter_map(had).filter_map(|(row, e)| Some((row, stays(e)?))).collect();
             out.push(texts(rows, merged(had, notes)));
         }
@@ -308,12 +304,14 @@ impl<'a> Values<'a> {
     }
 }
 
-/// The parts of `error` that are about the value as a whole. They cannot be recomputed without the raw value.
-fn of_whole_value(error: &str) -> Option<String> {
-    if error.starts_with(NO_RECORD) {
+/// The parts of `error` that a fill does not decode again: those about keys without a column and, without the raw value, those
+/// about the value as a whole.
+fn lasting(error: &str, columns: &Columns, has_raw: bool) -> Option<String> {
+    if error.starts_with(UNDECODABLE) || (!has_raw && error.starts_with(NO_RECORD)) {
         return Some(error.to_string());
     }
-    let parts: Vec<&str> = error.split("; ").filter(|part| part.starts_with("value ")).collect();
+    let stays = |part: &&str| (!has_raw && part.starts_with("value ")) || columns.is_about_other_key(part);
+    let parts: Vec<&str> = error.split("; ").filter(stays).collect();
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
