@@ -192,6 +192,14 @@ pub enum Rule {
     LiveSkipsDeletedRecords,
     /// A conversion counts although a commit has overtaken it, after which the cleaner may have removed its records.
     LiveIgnoresCompaction,
+    /// A table's record is read from Raft before its entry in an outer catalog.
+    RaftReadBeforeEntry,
+    /// An entry is replaced even if it has changed since it was read.
+    NoVersionId,
+    /// A sweep does not ask what the entries of outer catalogs name.
+    SweepIgnoresEntry,
+    /// A table's new owner sweeps while a request of the former one may still arrive.
+    NewOwnerSweeps,
 }
 
 impl Rule {
@@ -296,6 +304,10 @@ impl Rule {
         Rule::LiveSkipsDeletedRecords,
         Rule::LiveIgnoresCompaction,
     ];
+
+    /// The rules of outer catalogs.
+    pub const PUBLISHING: [Rule; 4] =
+        [Rule::RaftReadBeforeEntry, Rule::NoVersionId, Rule::SweepIgnoresEntry, Rule::NewOwnerSweeps];
 }
 
 #[cfg(debug_assertions)]

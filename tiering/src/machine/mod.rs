@@ -6,6 +6,7 @@ mod commit_test;
 pub mod live;
 #[cfg(test)]
 mod live_test;
+pub mod publish;
 pub mod share;
 pub mod upload;
 #[cfg(test)]
