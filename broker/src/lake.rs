@@ -20,6 +20,13 @@ pub fn wants(t: &TopicEntry) -> bool {
     !crate::topics::is_internal(&t.name) && t.config.load().lake_mode == LakeMode::Copy
 }
 
+/// Why a topic cannot set this config yet, if it cannot. An older broker would not keep `lake.publish` when the topic is deleted.
+pub fn too_early(image: &Image, config: &str) -> Option<String> {
+    let level = metadata::PUBLISH_LEVEL;
+    (config == metadata::PUBLISH_CONFIG && !image.supports(level))
+        .then(|| format!("{config} needs metadata level {level}: upgrade all brokers, and remove level.max"))
+}
+
 /// An offset from which on no record was acknowledged with `acks=all`. For a follower it is the log end, because an in-sync
 /// follower has records before it learns that they are committed.
 pub fn acknowledged(p: &Replica) -> i64 {

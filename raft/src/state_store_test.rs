@@ -38,6 +38,7 @@ fn table() -> LakeTable {
     LakeTable {
         table: "t".into(),
         topic: "T".into(),
+        publish: None,
         dropped: true,
         is_unverified: true,
         generation: 0,

@@ -12,6 +12,7 @@ use super::source::{Values, kafka};
 use super::{ConfigError, Kind, NetConfig, TopicDefaults};
 use crate::log_text::logged;
 use arc_swap::{ArcSwap, Guard};
+use metadata::PUBLISH_CONFIG;
 use replica::throttles::Rates;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -243,6 +244,9 @@ impl Live {
             for (key, value) in KEEPS_ALL {
                 now.topic_defaults.0.insert(key, (*value).into());
             }
+            // Nor may a table become public because of another config.
+            let publish = [own, of_all].into_iter().flatten().find_map(|layer| layer.get(PUBLISH_CONFIG));
+            now.topic_defaults.0.extend(publish.map(|value| (PUBLISH_CONFIG, value.clone())));
             Ok::<_, ConfigError>(now)
         });
         if let Ok(now) = now {

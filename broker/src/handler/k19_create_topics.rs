@@ -44,7 +44,7 @@ fn plan(
         let why = format!("{METADATA_TOPIC} is the metadata quorum, not a topic");
         return Err((ErrorCode::TOPIC_AUTHORIZATION_FAILED, why));
     }
-    let configs = configs(t);
+    let configs = configs(broker, t);
     if !t.assignments.is_empty() {
         let (assignment, configs) = (manual(&broker.metadata.image(), t)?, configs?.into_iter().collect());
         return admit(assignment.len()).map(|()| Plan { assignment, configs });
@@ -59,13 +59,14 @@ fn plan(
     Ok(Plan { assignment: place(count)?, configs })
 }
 
-fn configs(t: &CreatableTopic) -> Result<BTreeMap<String, String>, Failed> {
+fn configs(broker: &Broker, t: &CreatableTopic) -> Result<BTreeMap<String, String>, Failed> {
     let mut configs: BTreeMap<String, String> = BTreeMap::new();
     for c in &t.configs {
         let bad = |why: String| (ErrorCode::INVALID_CONFIG, why);
         let named = || log_text::logged(&c.name);
         let value = c.value.as_ref().ok_or_else(|| bad(format!("{}: a value is needed", named())))?;
         topic::check(&c.name, value).map_err(|e| bad(e.to_string()))?;
+        crate::lake::too_early(&broker.metadata.image(), &c.name).map_or(Ok(()), |why| Err(bad(why)))?;
         if configs.insert(c.name.to_string(), value.trim().to_string()).is_some() {
             return Err(bad(format!("{} stands twice", named())));
         }

@@ -98,6 +98,8 @@ async fn alter(
                 // Appending an entry that is present, or subtracting one that is absent, changes nothing.
                 let Some(value) = value else { continue };
                 topic::check(&c.name, &value).map_err(|e| (ErrorCode::INVALID_CONFIG, e.to_string()))?;
+                crate::lake::too_early(&image, &c.name)
+                    .map_or(Ok(()), |why| Err((ErrorCode::INVALID_CONFIG, why)))?;
                 Some(value)
             }
             _ => return Err((ErrorCode::INVALID_REQUEST, bad("there is no such operation").1)),

@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 /// The highest metadata level (version of the rules in `machine::apply`) that this release supports. Single-broker releases have
 /// 0.
-pub const LEVEL: u32 = TYPES_LEVEL;
+pub const LEVEL: u32 = PUBLISH_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
@@ -37,6 +37,10 @@ pub const CLOSING_LEVEL: u32 = 4;
 /// Tables have all types, and values follow the rules of version 4. The first typed row raises the level to this one, once
 /// all brokers support it.
 pub const TYPES_LEVEL: u32 = 5;
+/// A table keeps its deleted topic's `lake.publish`. Only the first topic that sets it raises the level to this one.
+pub const PUBLISH_LEVEL: u32 = 6;
+/// The topic config that says whether a table goes to outer catalogs.
+pub const PUBLISH_CONFIG: &str = "lake.publish";
 /// The default replication factor, if there are enough brokers.
 pub const USUAL_REPLICAS: usize = 3;
 /// The leader of a partition that has none, as Kafka's protocol writes it.
@@ -362,6 +366,11 @@ impl Image {
     /// Config values set for a topic.
     pub fn topic_configs(&self, name: &str) -> Option<&Arc<BTreeMap<String, String>>> {
         self.configs.get(&Resource::Topic(name.to_string()))
+    }
+
+    /// A topic's own `lake.publish`, if it sets that.
+    pub fn publishes(&self, topic: &str) -> Option<bool> {
+        Some(self.topic_configs(topic)?.get(PUBLISH_CONFIG)?.trim().eq_ignore_ascii_case("true"))
     }
 
     pub fn partition(&self, id: TopicPartition) -> Option<&Partition> {

@@ -11,6 +11,9 @@ pub struct LakeTable {
     /// The name of its deleted topic, whose ACLs still apply. Empty while the topic exists, or if deleted below `SECURITY_LEVEL`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub topic: String,
+    /// The `lake.publish` of its deleted topic, if that set one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub publish: Option<bool>,
     /// Its topic was deleted with `lake.on.topic.delete=drop`: its files are being removed.
     #[serde(default)]
     pub dropped: bool,

@@ -58,7 +58,16 @@ pub(crate) fn create(
     Ok(Outcome::Done)
 }
 
-/// Renames a deleted topic's table, which frees the name, and marks it as dropped if `drop_table`.
+/// Raises the level if a topic's new configs have `lake.publish`, so that no broker can join that would lose it at a deletion.
+pub(crate) fn configured(image: &mut Image, topic: &str) {
+    if image.publishes(topic).is_some() {
+        // The proposer has checked that all brokers support it. If an older one has just joined, it does the same as this: nothing.
+        drop(crate::machine::brokers::raise_level(image, crate::PUBLISH_LEVEL));
+    }
+}
+
+/// Renames a deleted topic's table, which frees the name, and marks it as dropped if `drop_table`. Call it while the
+/// image still has the topic's configs.
 pub(crate) fn topic_deleted(image: &mut Image, topic: TopicId, topic_name: &str, drop_table: bool) {
     let Some(old) = image.lake.get(&topic) else { return };
     let name = apart(&old.table, "__", topic, |name| image.sums.has_table(name));
@@ -67,6 +76,9 @@ pub(crate) fn topic_deleted(image: &mut Image, topic: TopicId, topic_name: &str,
     if image.level >= crate::SECURITY_LEVEL {
         table.topic = topic_name.to_string();
     }
+    // Otherwise a table that was kept out of outer catalogs would appear there once its topic's configs are gone.
+    let topic_there = image.topics.get(&topic).filter(|_| image.level >= crate::PUBLISH_LEVEL);
+    table.publish = topic_there.and_then(|t| image.publishes(&t.name));
     if let Some(d) = &mut table.dead_letters {
         d.table = format!("{}_dlq", table.table);
     }
@@ -104,6 +116,7 @@ pub(crate) fn begin_again(
     let table = LakeTable {
         table: old.table.clone(),
         topic: old.topic.clone(),
+        publish: old.publish,
         location: free(location, "__", topic, |place| image.sums.has_place(place)),
         version: old.version + 1,
         columns: old.columns.clone(),

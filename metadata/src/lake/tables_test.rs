@@ -370,3 +370,27 @@ fn a_table_begins_again_once_and_no_commit_to_the_lost_one_counts() {
     apply(&mut i, &again);
     assert_eq!((&i.lake, &i.lake[&topic].gaps[&0], i.level), (&before, &vec![(0, 4)], crate::CLOSING_LEVEL));
 }
+
+#[test]
+fn a_table_keeps_lake_publish_however_its_topic_is_deleted() {
+    let (topic, location) = (TopicId(Uuid([1; 16])), "l/t".to_string());
+    let (table, close) = (
+        Command::CreateLakeTable { topic, table: "t".into(), location },
+        Command::CloseTopic { id: topic, at_ms: 0 },
+    );
+    let delete = Command::DeleteTopic { id: topic, drop_table: false };
+    for (level, kept) in [(crate::PUBLISH_LEVEL, Some(false)), (crate::TYPES_LEVEL, None)] {
+        for commands in [[&table, &delete], [&table, &close], [&close, &table]] {
+            let mut i = Image {
+                brokers: [(BrokerId(1), Broker { level, ..Broker::default() })].into(),
+                ..Image::default()
+            };
+            let (assignment, configs) =
+                (vec![vec![BrokerId(1)]], vec![("lake.publish".into(), "FALSE".into())]);
+            apply(&mut i, &Command::CreateTopic { name: "t".into(), id: topic, assignment, configs });
+            assert_eq!(i.level == crate::PUBLISH_LEVEL, kept.is_some());
+            commands.iter().for_each(|command| assert_eq!(apply(&mut i, command), Outcome::Done));
+            assert_eq!(i.lake[&topic].publish, kept, "{commands:?}");
+        }
+    }
+}

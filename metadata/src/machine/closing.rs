@@ -41,8 +41,8 @@ pub(super) fn close(image: &mut Image, id: TopicId, at_ms: i64) -> Result<Outcom
     let mut configs = image.topic_configs(&old.name).map(|c| (**c).clone()).unwrap_or_default();
     // Pinned, because nobody could alter this topic's config if a broker default switched the table off.
     configs.insert("lake.mode".into(), "copy".into());
-    topics::take_out(image, &old);
     tables::topic_deleted(image, id, &old.name, false);
+    topics::take_out(image, &old);
     let topic = Topic { name: format!("{} (deleted {id})", old.name), grows: false, ..(*old).clone() };
     image.sums.add(&topic);
     image.names.insert(topic.name.clone(), id);

@@ -161,8 +161,10 @@ fn alter_configs(
         };
     }
     image.set_configs(resource.clone(), values);
-    if matches!(resource, Resource::Broker(_)) {
-        image.renew_defaults();
+    match resource {
+        Resource::Broker(_) => image.renew_defaults(),
+        Resource::Topic(name) => crate::lake::tables::configured(image, name),
+        _ => {}
     }
     // A lower min ISR can end a move.
     let is_min_isr = |key: &str| key == Policy::MIN_ISR && image.sums.moving > 0;

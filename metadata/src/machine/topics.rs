@@ -48,6 +48,7 @@ pub(super) fn create(
     image.names.insert(name.to_string(), id);
     // Replaces any configs that a former topic of this name left behind.
     image.set_configs(Resource::Topic(name.to_string()), configs.iter().cloned().collect());
+    crate::lake::tables::configured(image, name);
     Ok(Outcome::Done)
 }
 
@@ -71,8 +72,8 @@ pub(super) fn take_out(image: &mut Image, topic: &Topic) {
 
 pub(super) fn delete(image: &mut Image, id: TopicId, drop_table: bool) -> Result<Outcome, Refusal> {
     let topic = open(image, id)?.clone();
-    take_out(image, &topic);
     crate::lake::tables::topic_deleted(image, id, &topic.name, drop_table);
+    take_out(image, &topic);
     Ok(Outcome::Done)
 }
 

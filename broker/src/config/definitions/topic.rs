@@ -216,6 +216,14 @@ pub static DEFINITIONS: &[Definition] = &[
          drop: it is deleted with its files.",
     ),
     own(
+        "lake.publish",
+        Kind::Bool,
+        "true",
+        Allowed::Bool,
+        "Publish the table in Glue or in a REST catalog, if the brokers have one. Lipno's ACLs do not count there, so the \
+         audit log's table is published only if its topic sets this.",
+    ),
+    own(
         "lake.retention.ms",
         Kind::Long,
         "-1",
