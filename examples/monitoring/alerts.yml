@@ -168,6 +168,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} keeps failing to write tables"
           runbook: docs/operate/troubleshoot.md#the-lake
+      - alert: LipnoTableNotPublished
+        # The second part is for a wrong key or right, for brokers whose configs differ, and for keys to single tables.
+        expr: >-
+          max by (job, instance) (lipno_lake_publish_lag_seconds > 900 or lipno_troubles{kind=~"publish|catalogs|keys"} > 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not keep Glue or the REST catalog current, or cannot make keys for tables"
+          runbook: docs/operate/troubleshoot.md#the-lake
       - alert: LipnoTableDiffers
         expr: lipno_lake_sampled_faults > 0
         labels: {severity: critical}

@@ -200,6 +200,18 @@ tests:
               runbook: docs/operate/troubleshoot.md#a-clock-jumps
   - interval: 1m
     input_series:
+      - {series: 'lipno_lake_publish_lag_seconds{job="lipno", instance="a", catalog="glue"}', values: 0+60x40}
+    alert_rule_test:
+      - {alertname: LipnoTableNotPublished, eval_time: 20m}
+      - alertname: LipnoTableNotPublished
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a does not keep Glue or the REST catalog current, or cannot make keys for tables"
+              runbook: docs/operate/troubleshoot.md#the-lake
+  - interval: 1m
+    input_series:
       - {series: 'lipno_lake_errors_total{job="lipno", instance="a"}', values: 0 0 1x17 2+1x40}
     alert_rule_test:
       - {alertname: LipnoLakeFails, eval_time: 19m}

@@ -2,6 +2,7 @@
 //!
 //! - `write` takes records from the logs to the tables, and `publish` makes the new versions known.
 //! - `live` adds the newest records to a table for an engine that asks for them.
+//! - `keys` gives an engine a key that reads one table.
 //! - `maintain` merges, widens and removes files, and `rebuild` writes a table again.
 //! - `cluster` says which broker does what.
 //! - `status`, `snapshots` and `verify` answer questions about tables.
@@ -13,6 +14,7 @@
 
 pub mod cluster;
 pub mod columns;
+pub mod keys;
 pub mod live;
 pub mod maintain;
 pub mod publish;
@@ -109,6 +111,9 @@ pub struct Lake {
     pub(crate) widens: Pool,
     pub(crate) tallies: columns::Tallies,
     pub live: live::Live,
+    pub(crate) outers: Vec<publish::Outer>,
+    /// With `lake.catalog.client.config=vended`.
+    pub vendor: OnceLock<keys::Vendor>,
     pub failures: status::failures::Failures,
     pub lost: status::lost::Lost,
     pub(crate) stopping: Notify,
@@ -290,6 +295,8 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, LakeError> {
         rebuilds: Arc::new(pool.beside()),
         fills: Pool::awaited(1),
         live: live::Live::new(cores),
+        outers: publish::Outer::all(&c.lake),
+        vendor: OnceLock::new(),
         widens: pool.beside(),
         pool,
         tallies: columns::Tallies::default(),
@@ -310,8 +317,10 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, LakeError> {
 }
 
 /// Starts the lake's loops on the current runtime. `Lake::stop` ends their work, and then the caller aborts them.
-pub fn start(broker: &Arc<Broker>, lake: &Arc<Lake>) -> [tokio::task::JoinHandle<()>; 5] {
+pub fn start(broker: &Arc<Broker>, lake: &Arc<Lake>) -> [tokio::task::JoinHandle<()>; 7] {
     [
+        tokio::spawn(publish::task::run(broker.clone(), lake.clone())),
+        tokio::spawn(keys::try_out(broker.clone(), lake.clone())),
         tokio::spawn(write::task::run(broker.clone(), lake.clone())),
         tokio::spawn(write::deleted_topics::run(broker.clone())),
         tokio::spawn(status::lost::run(broker.clone(), lake.clone())),
@@ -323,6 +332,13 @@ pub fn start(broker: &Arc<Broker>, lake: &Arc<Lake>) -> [tokio::task::JoinHandle
 /// Checks that the bucket refuses to replace an object. An error aborts startup.
 async fn ask_bucket(broker: &Broker, lake: &Lake) -> Result<(), LakeError> {
     let store = lake.store()?;
+    if let (Some(config), Some(calls)) = (&broker.config.lake.vending, store.calls()) {
+        let vendor = keys::Vendor::new(config, calls)?;
+        lake.vendor.get_or_init(|| vendor);
+    }
+    if let (Some(config), Some(calls)) = (&broker.config.lake.glue, store.calls()) {
+        publish::glue::endpoint(&calls, config)?;
+    }
     let asked = match tokio::time::timeout(PROBE_TIMEOUT, lake.probe(&store, &lake.namespace)).await {
         Ok(Err(e @ (StoreError::NoConditionalPut(_) | StoreError::Url(..)))) => {
             return Err(Refused(format!("lake.url: {e}")));

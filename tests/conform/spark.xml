@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- Apache Spark with Iceberg's runtime, for `cases/lake_spark.py`; AWS's SDK is there for a lake in S3. What reading
+  <!-- Apache Spark with Iceberg's runtime, for `cases/lake_spark.py`; AWS's SDK is there for S3 and Glue. What reading
        tables in one JVM never loads is left out: 344 MB become 242. The jars go to a folder of their own, as Kafka's
        clients bring other versions of the same libraries. -->
   <modelVersion>4.0.0</modelVersion>
@@ -28,6 +28,7 @@
     <dependency><groupId>org.apache.iceberg</groupId><artifactId>iceberg-spark-runtime-4.1_2.13</artifactId><version>${iceberg.version}</version></dependency>
     <dependency><groupId>software.amazon.awssdk</groupId><artifactId>s3</artifactId><version>${aws.version}</version></dependency>
     <dependency><groupId>software.amazon.awssdk</groupId><artifactId>sts</artifactId><version>${aws.version}</version></dependency>
+    <dependency><groupId>software.amazon.awssdk</groupId><artifactId>glue</artifactId><version>${aws.version}</version></dependency>
     <dependency><groupId>software.amazon.awssdk</groupId><artifactId>kms</artifactId><version>${aws.version}</version></dependency>
   </dependencies>
   <build>

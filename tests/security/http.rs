@@ -156,6 +156,7 @@ fn matrix() -> Vec<(String, Vec<(Op, On<'static>)>, u16)> {
         (format!("GET {space}/tables"), vec![], 200),
         (format!("GET {space}/tables/{{table}}"), topic(Op::Read), 200),
         (format!("HEAD {space}/tables/{{table}}"), topic(Op::Read), 204),
+        (format!("GET {space}/tables/{{table}}/credentials"), topic(Op::Read), 200),
         (format!("POST {space}/tables/{{table}}/metrics"), topic(Op::Read), 204),
         (format!("GET {space}/views"), vec![], 200),
         (format!("GET {space}/views/{{view}}"), vec![], 404),

@@ -52,9 +52,14 @@ fn read(bytes: &[u8]) -> Option<String> {
     value.split_once('"').map(|(id, _)| id.to_string())
 }
 
+/// The path of a namespace's marker.
+pub fn marker(namespace: &str) -> String {
+    format!("{namespace}/{NAME}")
+}
+
 /// Whether any cluster has marked the namespace.
 pub async fn is_claimed(store: &Store, namespace: &str) -> Result<bool, StoreError> {
-    Ok(store.get(&format!("{namespace}/{NAME}"), BYTES_MAX).await?.is_some())
+    Ok(store.get(&marker(namespace), BYTES_MAX).await?.is_some())
 }
 
 /// Checks that this cluster owns the namespace. Claims it if it has no marker and this cluster has no rows in it.
@@ -64,7 +69,7 @@ pub async fn claim(
     cluster_id: &str,
     has_rows: bool,
 ) -> Result<(), ClaimError> {
-    let object = format!("{namespace}/{NAME}");
+    let object = marker(namespace);
     let path = store.uri(&object);
     if let Some(found) = store.get(&object, BYTES_MAX).await? {
         match read(&found) {

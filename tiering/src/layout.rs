@@ -169,6 +169,11 @@ pub fn is_full_manifest(path: &str) -> bool {
     path.strip_suffix(".avro").is_some_and(|name| name.ends_with(FULL))
 }
 
+/// The folder in which a REST catalog may write metadata files of its own. No sweep for orphan files knows these names.
+pub fn outer_prefix(location: &str) -> String {
+    format!("{location}/outer")
+}
+
 /// Folder of the objects of a live table.
 pub fn live_prefix(location: &str) -> String {
     format!("{location}/live")

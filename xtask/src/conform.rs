@@ -117,15 +117,15 @@ fn node(conform: &Path) -> Result<PathBuf, String> {
     })
 }
 
-/// The program, as conda-forge builds it.
-fn prometheus(conform: &Path) -> Result<PathBuf, String> {
-    let pinned = conform.join("prometheus.txt");
-    let dir = prepared("prometheus", std::slice::from_ref(&pinned), |dir| {
+/// A program as conda-forge builds it. `<program>.txt` pins its package.
+fn of_conda(conform: &Path, program: &str) -> Result<PathBuf, String> {
+    let pinned = conform.join(format!("{program}.txt"));
+    let dir = prepared(program, std::slice::from_ref(&pinned), |dir| {
         let mut mamba = Command::new("micromamba");
         mamba.args(["create", "--quiet", "--yes", "--channel", "conda-forge", "--file"]).arg(&pinned);
         check(mamba.arg("--prefix").arg(dir.join("env")))
     })?;
-    Ok(dir.join("env/bin/prometheus"))
+    Ok(dir.join("env/bin").join(program))
 }
 
 /// A `java` that Trino runs on: that of JAVA_HOME, of PATH, or one that a package installed.
@@ -220,6 +220,9 @@ fn equip(
         let (jars, classes) = java(conform)?;
         runner.args(["--java", "java", "--jars"]).arg(jars).arg("--classes").arg(classes);
         runner.arg("--old-jars").arg(self::jars("old-jars", &conform.join("clients-3.9.xml"))?);
+        runner
+            .arg("--rest-catalog-jars")
+            .arg(self::jars("rest-catalog-jars", &conform.join("rest-catalog.xml"))?);
         if full {
             runner.arg("--spark-jars").arg(self::jars("spark-jars", &conform.join("spark.xml"))?);
             runner.arg("--old-spark-jars").arg(self::jars("old-spark-jars", &conform.join("spark-3.5.xml"))?);
@@ -237,9 +240,10 @@ fn equip(
         }
     }
     if has("micromamba") {
-        runner.arg("--prometheus").arg(prometheus(conform)?);
+        runner.arg("--prometheus").arg(of_conda(conform, "prometheus")?);
+        runner.arg("--minio").arg(of_conda(conform, "minio")?);
     } else {
-        println!("conform: Prometheus SKIPPED, not installed: micromamba");
+        println!("conform: Prometheus and MinIO SKIPPED, not installed: micromamba");
     }
     if !lacks("python3.11") {
         let old = conform.join("requirements-librdkafka-2.0.2.txt");

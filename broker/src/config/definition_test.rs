@@ -7,7 +7,12 @@ use super::source::Values;
 use super::topic::DEFINITIONS;
 
 fn start_with(key: &str, value: &str) -> Result<(), String> {
-    let values = Values::from([(key.to_string(), value.to_string())]);
+    let mut values = Values::from([(key.to_string(), value.to_string())]);
+    // Keys to single tables are refused without a lake that can have them.
+    if value == "vended" || key == "lake.s3.vended.seconds" {
+        let needed = [("lake.url", "s3://lake"), ("lake.catalog.client.config", "vended")];
+        values.extend(needed.map(|(key, value)| (key.to_string(), value.to_string())));
+    }
     BrokerConfig::from_values(values).map(|_| ()).map_err(|e| e.to_string())
 }
 

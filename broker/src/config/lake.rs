@@ -6,6 +6,7 @@
 
 use super::ConfigError;
 use super::broker::{Reader, check_quotes};
+use super::catalogs::{GlueConfig, RestConfig, VendingConfig};
 use tiering::store::S3Config;
 
 /// What clients of the catalog are told of the store's settings.
@@ -26,6 +27,11 @@ pub struct LakeConfig {
     pub namespace: String,
     pub s3: S3Config,
     pub client_config: ClientConfig,
+    /// With it, `client_config` is `Settings`, and each table comes with a key of its own.
+    pub vending: Option<VendingConfig>,
+    pub glue: Option<GlueConfig>,
+    pub rest: Option<RestConfig>,
+    pub publish_interval_ms: i64,
     /// `None`: the default for the kind of store.
     pub live_interval_ms: Option<i64>,
     pub live_wait_ms: u64,
@@ -45,6 +51,10 @@ impl LakeConfig {
             namespace: r.text("lake.namespace").to_string(),
             s3: s3_config(r)?,
             client_config: client_config(r)?,
+            vending: VendingConfig::read(r)?,
+            glue: GlueConfig::read(r)?,
+            rest: RestConfig::read(r)?,
+            publish_interval_ms: r.number("lake.publish.interval.ms")?,
             live_interval_ms: r.optional_number("lake.live.interval.ms")?,
             live_wait_ms: r.number("lake.live.wait.ms")?,
             orphan_age_ms: r.number("lake.orphan.age.ms")?,

@@ -11,6 +11,7 @@
 
 pub mod audit;
 pub mod broker;
+pub mod catalogs;
 pub mod cluster;
 #[cfg(test)]
 mod definition_test;

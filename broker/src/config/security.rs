@@ -352,7 +352,7 @@ impl<'a> Reading<'a> {
         config.first_users.bootstrap_file = self.path("bootstrap.user.file")?;
         const CLIENT: &str = "lake.catalog.client.config";
         if config.is_secured() && self.r.text(CLIENT) == "credentials" {
-            let why = "would give every user the keys to all tables: set it to settings, and give engines keys of their own";
+            let why = "would give every user the keys to all tables: set it to vended, or to settings and give engines keys of their own";
             return Err(ConfigError::invalid(CLIENT, "credentials", why));
         }
         Ok(())

@@ -108,6 +108,15 @@ impl LakeMetrics {
         table::LAKE_LIVE_BYTES.counter(&[]).increment(bytes as u64);
     }
 
+    pub fn undid_foreign_commit(&self) {
+        table::LAKE_FOREIGN_COMMITS.counter(&[]).increment(1);
+    }
+
+    /// An attempt to make a key for a single table has ended.
+    pub fn made_key(&self, is_ok: bool) {
+        table::LAKE_KEYS.counter(&[if is_ok { "ok" } else { "failed" }]).increment(1);
+    }
+
     /// Counts orphan files that were deleted.
     pub fn swept(&self, objects: u64, bytes: u64) {
         table::LAKE_SWEPT_OBJECTS.counter(&[]).increment(objects);
@@ -145,6 +154,7 @@ impl Metrics {
         let apis = (0..=last).map(|_| Latency::new()).collect();
         // Create the series at zero, because an alert sees the first fault only if its series existed before.
         table::LAKE_ERRORS.counter(&[]).increment(0);
+        table::LAKE_FOREIGN_COMMITS.counter(&[]).increment(0);
         table::REQUEST_MEMORY_WAITS.counter(&[]).increment(0);
         table::REQUEST_MEMORY_CUT_OFF.counter(&[]).increment(0);
         [Full::Groups, Full::Transactions, Full::Producers]

@@ -148,6 +148,12 @@ table! {
         "Objects that this broker wrote for live tables; in S3, each is a PUT request";
     LAKE_LIVE_BYTES: Counter "lipno_lake_live_bytes_total" []
         "Bytes of those objects";
+    LAKE_PUBLISH_LAG: Gauge "lipno_lake_publish_lag_seconds" ["catalog"]
+        "Age of the oldest commit of this broker's tables that `glue` or the `rest` catalog lacks; 0 without such a catalog";
+    LAKE_FOREIGN_COMMITS: Counter "lipno_lake_foreign_commits_total" []
+        "Commits that somebody made through Glue or the REST catalog, and that this broker has undone";
+    LAKE_KEYS: Counter "lipno_lake_vended_keys_total" ["result"]
+        "Keys for single tables that this broker has asked STS for; the result is ok or failed";
     LAKE_COLUMNS: Gauge "lipno_lake_columns" ["topic"]
         "Typed columns of a topic's table";
     LAKE_COLUMNS_INCOMPLETE: Gauge "lipno_lake_columns_incomplete" ["topic"]

@@ -264,6 +264,12 @@ impl<'a> Access<'a> {
         self.judge_use(op, Kind::Topic, name, Some(id))
     }
 
+    /// Records that the sender gets a key for the files of a topic's table. If this returns false, it must not get the key.
+    #[must_use]
+    pub fn record_key(&self, topic: &str, detail: &str) -> bool {
+        self.broker.audit.record_use(&Event { detail, ..self.event(Op::Read, Kind::Topic, topic) })
+    }
+
     /// Whether the ACLs allow `op` on any topic, which need not exist. A dry run does not change the answer.
     pub fn has_some_topic(&self, op: Op) -> bool {
         !self.are_rules_too_old()

@@ -2,6 +2,7 @@
 
 use crate::cluster::{logs, sharing};
 use crate::maintain::widen;
+use crate::publish::agreement;
 use crate::status::lags;
 use crate::{Lake, live};
 use bytes::Bytes;
@@ -23,6 +24,8 @@ use std::time::Duration;
 pub enum Question {
     /// `sharing::Configured`.
     Configured,
+    /// `agreement::Configured`.
+    Publishing,
     /// `bool`: whether the asked broker finds this object in its lake.
     Sees { path: String },
     /// `Holding`.
@@ -83,6 +86,7 @@ pub async fn answer(
 ) -> Result<(Value, Bytes), AskError> {
     match question {
         Question::Configured => plain(sharing::Configured::of(broker, lake)),
+        Question::Publishing => plain(agreement::Configured::of(broker)),
         Question::Sees { path } => plain(sharing::sees(broker, lake, &path).await?),
         Question::Held { topic } => {
             let holding = Holding { paths: lake.held.of(topic), is_busy: lake.held.has(topic) };

@@ -11,7 +11,7 @@
 use crate::cluster::questions::{Holding, Question};
 use crate::cluster::role;
 use crate::record::accepted;
-use crate::{Lake, rebuild};
+use crate::{Lake, publish, rebuild};
 use lipno_broker::broker::Broker;
 use lipno_broker::peer::ask::{self, SOON};
 use metadata::lake::owners::{keepers, signed};
@@ -20,7 +20,7 @@ use protocol::ids::TopicId;
 use std::collections::BTreeSet;
 use tiering::LakeError;
 use tiering::orphans::seen::Seen;
-use tiering::orphans::sweep::{Ages, Swept, remove, sweep, unused};
+use tiering::orphans::sweep::{Ages, Current, Swept, remove, sweep, unused};
 use tiering::pool::StopFlag;
 use tiering::store::Store;
 
@@ -71,15 +71,21 @@ struct Sweeper<'a> {
 }
 
 impl Sweeper<'_> {
-    /// The version and the metadata file of the table, or of its dead letters. `None` if it has begun again somewhere else.
-    fn current(&self, location: &str, is_dead: bool) -> Option<(u64, String)> {
+    /// The state of the table, or of its dead letters. `None` if it has begun again somewhere else, or if it is unknown what
+    /// outer catalogs name.
+    fn current(&self, location: &str, is_dead: bool) -> Option<Current> {
         let image = self.broker.metadata.image();
         let table = image.lake.get(&self.topic)?;
         let (at, metadata) = match is_dead {
             true => table.dead_letters.as_ref().map(|d| (&d.location, &d.metadata))?,
             false => (&table.location, &table.metadata),
         };
-        (at == location).then(|| (table.version, metadata.clone()))
+        let kept = self.kept(location).filter(|_| at == location)?;
+        Some(Current { version: table.version, metadata: metadata.clone(), kept })
+    }
+
+    fn kept(&self, location: &str) -> Option<Vec<String>> {
+        publish::kept(self.broker, &self.lake.outers, (self.topic, location), &self.ages)
     }
 
     /// `held` plus the files that a rebuild has recorded in Raft, which it may no longer hold.
@@ -91,6 +97,12 @@ impl Sweeper<'_> {
     }
 
     async fn one(&self, location: &str, is_dead: bool) -> Result<Option<Swept>, LakeError> {
+        if self.kept(location).is_none() {
+            tracing::debug!(
+                "lake: unused files at {location} stay until outer catalogs have said what they name"
+            );
+            return Ok(None);
+        }
         let mut seen = take_seen(self.lake, location);
         let done = match role::alone(self.broker, self.lake).await {
             Some(_alone) => self.alone(location, is_dead, &mut seen).await.map(Some),

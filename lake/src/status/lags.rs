@@ -11,7 +11,8 @@
 use super::view;
 use crate::cluster::questions::Question;
 use crate::cluster::role;
-use crate::{Lake, columns, status};
+use crate::publish::status::Published;
+use crate::{Lake, columns, publish, status};
 use futures::future::join_all;
 use lipno_broker::broker::Broker;
 use lipno_broker::peer::ask::{self, SOON};
@@ -43,6 +44,9 @@ pub struct Lag {
     pub keys_without_column: usize,
     /// What keeps records out of the table, unless they are simply not due yet.
     pub why: Option<String>,
+    /// From the table's owner. Older releases do not send it.
+    #[serde(default)]
+    pub published: Vec<Published>,
 }
 
 impl Lag {
@@ -53,6 +57,7 @@ impl Lag {
         self.new_gaps += other.new_gaps;
         self.keys_without_column = self.keys_without_column.max(other.keys_without_column);
         self.why = self.why.take().or(other.why);
+        self.published.extend(other.published);
     }
 
     fn of(p: &Replica, committed: Option<i64>, now_ms: i64) -> Lag {
@@ -99,7 +104,10 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, asked: &Asked) -> Lag {
 pub async fn here(broker: &Arc<Broker>, lake: &Arc<Lake>, asked: Vec<Asked>) -> Result<Vec<Lag>, LakeError> {
     let (broker, lake, image) = (broker.clone(), lake.clone(), broker.metadata.image());
     // Use a blocking thread, because the logs may have to be read from disk.
-    let look = move || asked.iter().map(|a| of_topic(&broker, &lake, &image, a)).collect();
+    let look = move || {
+        let published = |a: &Asked| publish::status::of_topic(&broker, &lake, &image, a.topic);
+        asked.iter().map(|a| Lag { published: published(a), ..of_topic(&broker, &lake, &image, a) }).collect()
+    };
     tokio::task::spawn_blocking(look).await.map_err(|e| Retry(e.to_string()))
 }
 

@@ -13,6 +13,7 @@ pub(crate) mod lost;
 pub mod view;
 
 use crate::cluster::sharing;
+use crate::publish::status::{CatalogStatus, Published, add_missing, catalogs};
 use crate::{Lake, columns, record};
 use lags::Lag;
 use lipno_broker::broker::Broker;
@@ -72,6 +73,8 @@ pub struct Status {
     pub error: Option<String>,
     /// Why this broker's last load of the live table failed, if it did within the last minutes.
     pub live_error: Option<String>,
+    /// Its entries, and those of its dead letters, in outer catalogs.
+    pub published: Vec<Published>,
     /// The metadata could not be read, so rows, files, bytes and snapshots are unknown and given as 0.
     pub size_unknown: bool,
 }
@@ -93,6 +96,10 @@ pub struct Overview {
     pub writers: Vec<i32>,
     /// Why the store cannot be written or read, or which brokers do not reach it.
     pub store_error: Option<String>,
+    /// The outer catalogs in this broker's configs.
+    pub catalogs: Vec<CatalogStatus>,
+    /// Why this broker cannot make keys for single tables.
+    pub keys_error: Option<String>,
 }
 
 /// Whether more columns may be added to a table automatically.
@@ -127,7 +134,7 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
         s.gaps = t.gaps.values().map(Vec::len).sum();
     }
     s.owner = metadata::lake::owners::owner(image, id).map(|id| id.0);
-    s.error = lag.why;
+    (s.error, s.published) = (lag.why, lag.published);
     // Use the same image as for the rows, because the topic may be gone in a newer one.
     s.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
     let Some(entry) = broker.topics.by_id(id) else { return s };
@@ -258,6 +265,7 @@ pub async fn status(
             }
         }
         s.live_error = lake.live.error(id);
+        add_missing(broker, lake, (&image, id), &mut s.published);
         s.warning = s.warning.filter(|text| *text != BARE || s.rows > 0);
         tables.push(s);
     }
@@ -265,7 +273,8 @@ pub async fn status(
     let store_error = lake.trouble().or_else(|| is_away.then(|| AWAY.to_string()));
     let store_error = store_error.or_else(|| sharing::troubles(&image));
     let writers = metadata::lake::owners::writers(&image).map(|id| id.0).collect();
-    Overview { tables, writers, store_error }
+    let keys_error = lake.vendor.get().and_then(|vendor| vendor.error());
+    Overview { tables, writers, store_error, catalogs: catalogs(lake), keys_error }
 }
 
 #[cfg(test)]

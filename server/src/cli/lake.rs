@@ -323,7 +323,35 @@ fn status(value: Value) -> Answer {
     let writers: Vec<String> = items(&value, "writers").iter().map(Value::to_string).collect();
     text.extend((writers.len() > 1).then(|| format!("brokers {} write the lake\n", writers.join(", "))));
     text.extend(of_all.map(|why| format!("all tables: {}\n", one_line(why))));
+    text.extend(items(&value, "catalogs").iter().map(|catalog| published(catalog, items(&value, "tables"))));
+    text.extend(
+        value.get("keys_error").and_then(Value::as_str).map(|why| format!("keys for single tables: {why}\n")),
+    );
     Answer { value, text, code: 0 }
+}
+
+/// The lines on one outer catalog: how many tables it has, and which of them are behind.
+fn published(catalog: &Value, tables: &[Value]) -> String {
+    let all = tables
+        .iter()
+        .flat_map(|t| items(t, "published"))
+        .filter(|p| p.get("catalog") == catalog.get("catalog"));
+    let (place, error) =
+        (cell(catalog, "place"), |of: &Value| Some(format!(": {}", of.get("error")?.as_str()?)));
+    let lag_ms = |p: &Value| p.get("lag_ms").and_then(Value::as_u64).unwrap_or(0);
+    let (current, others): (Vec<_>, Vec<_>) = all.partition(|p| lag_ms(p) == 0 && error(p).is_none());
+    let mut text =
+        format!("{place}: {} of {} tables are current\n", current.len(), current.len() + others.len());
+    text.extend(error(catalog).map(|why| format!("{place}{why}\n")));
+    for p in others {
+        let state = if lag_ms(p) == 0 {
+            "not known to be current".into()
+        } else {
+            format!("{:.1} s behind", lag_ms(p) as f64 / 1e3)
+        };
+        text.push_str(&format!("{}: {state} in {place}{}\n", cell(p, "name"), error(p).unwrap_or_default()));
+    }
+    text
 }
 
 /// Joins the lines of an error, because stores answer with whole documents.

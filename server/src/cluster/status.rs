@@ -216,12 +216,13 @@ impl Status {
             .notes
             .extend(beyond_the_lake(broker, &image).into_iter().chain(lake_on_one_disk(broker, &image)));
         status.notes.extend(lake::cluster::sharing::troubles(&image));
+        status.notes.extend(lake::publish::status::note(broker, &image));
         status.notes.extend((!image.closed.is_empty()).then(|| {
             let names = named(image.closed.values().map(|closed| closed.name.clone()), image.closed.len());
             format!("deleted topics keep their logs until their tables have their last records: {names}")
         }));
         for t in troubles::all(&image, &broker.metadata.liveness()) {
-            if t.is(troubles::SUSPENDED) {
+            if t.is(troubles::SUSPENDED) || t.is(troubles::CATALOGS) {
                 status.notes.push(t.sentence);
             } else if t.broker != broker.me
                 || ![troubles::OFFLINE, troubles::FULL, troubles::SLOW].map(|k| t.is(k)).contains(&true)

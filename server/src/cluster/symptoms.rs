@@ -8,8 +8,8 @@
 //! Spawned by `run`. `troubles` turns the findings into sentences.
 
 use super::troubles::{
-    COORDINATOR, DAMAGE, FILES, FULL, HANGING, LOST, OFFLINE, SLOW, SLOW_BROKER, STORE, SUSPENDED, TABLE,
-    WRITES,
+    CATALOGS, COORDINATOR, DAMAGE, FILES, FULL, HANGING, KEYS, LOST, OFFLINE, PUBLISH, SLOW, SLOW_BROKER,
+    STORE, SUSPENDED, TABLE, WRITES,
 };
 use lake::Lake;
 use lake::status::view::{committed, has_new};
@@ -88,6 +88,9 @@ impl Symptoms {
             FULL.of(dirs(Trouble::Full)),
             SLOW.of(dirs(Trouble::Slow)),
             SLOW_BROKER.of(broker.slowness.why_aside()),
+            PUBLISH.quoting(lake::publish::status::troubles(broker, lake)),
+            CATALOGS.quoting(lake::publish::status::disagreements(lake)),
+            KEYS.quoting(Vec::from_iter(lake.vendor.get().and_then(|vendor| vendor.error()))),
         ];
         own.into_iter().chain(self.of_lake(broker, lake, &image, replicas)).flatten().collect()
     }

@@ -15,6 +15,9 @@ const FRESH_MS: u64 = 2_000;
 /// Clocks that differ by this much or more are reported.
 const CLOCK_MS: u64 = 30_000;
 
+/// The most characters of a sentence that quotes another service, because each heartbeat carries it.
+const QUOTE_MAX: usize = 400;
+
 /// A kind of trouble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
@@ -70,6 +73,15 @@ pub const FILES: Kind = kind(
     "tables lack files, as seen by",
     "lipno lake status names one. Mount or restore them; otherwise lipno lake begin-again says what can be saved",
 );
+pub const PUBLISH: Kind = kind("publish", "tables are not published by", "lipno lake status has all of them");
+/// A note and not a problem, because a rolling restart that changes these configs must be able to go on.
+pub const CATALOGS: Kind = kind(
+    "catalogs",
+    "other configs for outer catalogs are seen by",
+    "Give all brokers the same lake.glue.*, lake.rest.* and lake.publish",
+);
+pub const KEYS: Kind =
+    kind("keys", "keys for single tables cannot be made by", "Engines get status 503 there meanwhile");
 /// The topic's config asks for this, so it is a note and not a problem.
 pub const SUSPENDED: Kind =
     kind("suspended", "tables wait at a bad record on", "lipno lake status names the record");
@@ -89,6 +101,9 @@ pub const KINDS: &[Kind] = &[
     STORE,
     TABLE,
     FILES,
+    PUBLISH,
+    CATALOGS,
+    KEYS,
     SUSPENDED,
     CLOCK,
     LINK,
@@ -98,6 +113,12 @@ impl Kind {
     /// A finding about these items; `None` if there are none.
     pub fn of(self, all: impl IntoIterator<Item = String>) -> Option<Finding> {
         Finding::of(self.word, all.into_iter())
+    }
+
+    /// Like `of`, for sentences that quote another service, and so need more room than a name.
+    pub fn quoting(self, all: Vec<String>) -> Option<Finding> {
+        let example = all.first()?.chars().take(QUOTE_MAX).collect();
+        Some(Finding { kind: self.word.into(), count: all.len(), example })
     }
 }
 

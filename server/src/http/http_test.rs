@@ -33,6 +33,7 @@ fn count_everything(topic: &str) {
     all.lake.failed("a test");
     all.lake.loaded_live(true, Duration::from_millis(1));
     all.lake.stored_live(1);
+    all.lake.made_key(true);
     table::LOGINS.counter(&["listener", "result"]).increment(1);
     table::TLS_EXPIRY.gauge(&["listener"]).increment(1);
     table::TLS_RELOAD_FAILED.gauge(&["listener"]).increment(1);

@@ -21,7 +21,7 @@ from pathlib import Path
 
 from . import case, hosts, private_tmp, table
 from .broker import Broker
-from .java import Java, java_command, spark_command, trino_command
+from .java import Java, java_command, rest_catalog_command, spark_command, trino_command
 
 HERE = Path(__file__).resolve().parent.parent
 # Cases mostly wait, for sessions to end and programs to start: they use a processor for a quarter of their time. With five
@@ -52,6 +52,8 @@ def arguments():
     p.add_argument("--old-spark-jars", help="folder of an older Spark's jars, with the oldest Iceberg")
     p.add_argument("--trino", nargs=2, metavar=("JAVA", "JARS"), help="java of version 25, folder of Trino's jars")
     p.add_argument("--prometheus", help="the program")
+    p.add_argument("--minio", help="the program")
+    p.add_argument("--rest-catalog-jars", help="folder of the jars of Iceberg's REST servlet")
     p.add_argument("--kcat", action="store_true")
     p.add_argument("--cc", action="store_true", help="cc is installed")
     p.add_argument("--missing", action="append", default=[], help="a toolchain that is not here, and why")
@@ -85,11 +87,14 @@ def load_cases():
         lake_days,
         lake_engines,
         lake_faults,
+        lake_glue,
         lake_history,
+        lake_keys,
         lake_live,
         lake_live_load,
         lake_random,
         lake_rebuild,
+        lake_rest,
         lake_spark,
         lake_trino,
         lake_truth,
@@ -218,6 +223,7 @@ def main():
     here |= {"node"} if args.node else set()
     here |= {"spark"} if args.spark_jars else set()
     here |= {"prometheus"} if args.prometheus else set()
+    here |= {"minio"} if args.minio else set()
     here |= {"trino"} if args.trino else set()
     # Under CI a case that lacks it fails and says so.
     here |= {"root for a /tmp of its own"} if os.environ.get("CI") == "true" or private_tmp.is_possible() else set()
@@ -265,6 +271,8 @@ def main():
                 "go": args.go,
                 "node": args.node,
                 "prometheus": args.prometheus,
+                "minio": args.minio,
+                "rest_catalog_command": args.java and rest_catalog_command(args.java, args.rest_catalog_jars),
                 "spark_command": args.spark_jars and spark_command(args.java, args.spark_jars, HERE / "java"),
                 "old_spark_command": args.old_spark_jars and spark_command(args.java, args.old_spark_jars, HERE / "java"),
                 "trino_command": args.trino and trino_command(args.trino[0], args.trino[1], HERE / "java"),

@@ -92,6 +92,11 @@ def spark_command(java, jars, source):
     ]
 
 
+def rest_catalog_command(java: str, jars: str) -> list[str]:
+    """A JVM for `java/RestCatalog.java`; the path of that source is still to come."""
+    return [java, "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+DisplayVMOutputToStderr", "-cp", f"{jars}/*"]
+
+
 def trino_command(java, jars, source):
     """A JVM (Java 25) that runs `java/TrinoTable.java` from its source; the connector's properties are still to come."""
     return [

@@ -51,7 +51,8 @@ def value_of(n):
 
 @contextlib.contextmanager
 def world(context, on, minio=None, own=None) -> Iterator[tuple[Cluster, s3.Moto | None]]:
-    """Three brokers and their lake. All that may write it do. `own`: settings in place of those for a short test."""
+    """Three brokers and their lake. All that may write it do. `own`: settings in place of those for a short test.
+    With `on` as `given`, they name the lake."""
     context.allow_lost_connections()
     with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder, contextlib.ExitStack() as stack:
         moto, settings = None, list(own or SETTINGS)

@@ -21,8 +21,7 @@ class Trino(SqlProcess):
     def __init__(self, context, http, **more):
         # What docs/use/tables.md tells a user to put into the catalog's properties.
         properties = {
-            "iceberg.catalog.type": "rest",
-            "iceberg.rest-catalog.uri": f"http://{http}",
+            **({"iceberg.catalog.type": "rest", "iceberg.rest-catalog.uri": f"http://{http}"} if http else {}),
             **(more or {"fs.local.enabled": "true", "local.location": "/"}),
         }
         pairs = [f"{k}={v}" for k, v in properties.items()]

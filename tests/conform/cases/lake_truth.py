@@ -28,7 +28,7 @@ INTERVAL = ["lake.commit.interval.ms=100"]
 
 @contextlib.contextmanager
 def one_broker(context, *settings, below="", expects="lake.columns.max") -> Iterator[Broker]:
-    """`below`: a folder with this name holds its data. `expects`: a text in the only warnings that it may log."""
+    """`below`: a folder with this name holds its data. `expects`: a pattern of the only warnings that it may log."""
     with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
         with Broker(context.binary, Path(folder) / below, [*INTERVAL, *settings]) as broker:
             try:
@@ -37,7 +37,7 @@ def one_broker(context, *settings, below="", expects="lake.columns.max") -> Iter
                 (context.work / "broker.log").write_text(broker.log_text())
             code = broker.stop()
             # That a table has all the columns that it may have is said to whoever can change it.
-            bad = [line for line in broker.complaints() if expects not in line]
+            bad = [line for line in broker.complaints() if not re.search(expects, line)]
             assert code == 0 and not bad, (code, bad[:10])
 
 

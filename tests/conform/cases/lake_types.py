@@ -53,9 +53,9 @@ def filters(count):
                 yield name, sign, value, [n for n in range(count) if holds(n % 3)]
 
 
-def check_sql(engine, rows, count):
+def check_sql(engine, rows, count, namespace="lipno"):
     def found(condition):
-        return sorted(n for (n,) in rows(f"SELECT n FROM lake.lipno.{TOPIC} WHERE {condition}"))
+        return sorted(n for (n,) in rows(f"SELECT n FROM lake.{namespace}.{TOPIC} WHERE {condition}"))
 
     for name, sign, value, wanted in filters(count):
         # Spark's TIMESTAMP has a zone.
@@ -66,8 +66,7 @@ def check_sql(engine, rows, count):
         assert found(condition) == list(range(at, count, 3)), (engine, condition, found(condition))
 
 
-def check_pyiceberg(http, count):
-    table = engines.catalog(http).load_table(f"lipno.{TOPIC}")
+def check_pyiceberg(table, count):
     for name, sign, value, wanted in filters(count):
         literal = {"t": f"'{value.replace(' ', 'T')}'", "f": value, "i": value}.get(name, f"'{value}'")
         found = table.scan(row_filter=f"{name} {sign} {literal}", selected_fields=("n",)).to_arrow()["n"].to_pylist()
@@ -107,7 +106,7 @@ def in_duckdb(context):
         for count in stages(broker):
             d = engines.attached(broker.http)
             check_sql("DuckDB", lambda query, d=d: d.execute(query).fetchall(), count)
-            check_pyiceberg(broker.http, count)
+            check_pyiceberg(engines.catalog(broker.http).load_table(f"lipno.{TOPIC}"), count)
         query = f"SELECT sum(item.qty) FROM (SELECT unnest(items__list) AS item FROM lake.lipno.{TOPIC} WHERE n < 4)"
         assert d.execute(query).fetchone() == (3.5,)
 

@@ -10,13 +10,15 @@ import os
 import random
 import subprocess
 import sys
+import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from .broker import wait_for
+from .case import Context
 from .ports import free_port
 
 BUCKET = "lakes"
@@ -79,15 +81,26 @@ class Minio:
         self.process.wait()
 
 
-def client(port):
+@contextlib.contextmanager
+def minio(context: Context) -> Iterator[Minio]:
+    """For a case that needs `minio`."""
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder:
+        store = Minio(context.values["minio"], Path(folder) / "store")
+        try:
+            yield store
+        finally:
+            store.stop()
+
+
+def client(port, key=KEYS):
     import boto3
 
-    return boto3.client("s3", endpoint_url=f"http://127.0.0.1:{port}", region_name="us-east-1", **KEYS)
+    return boto3.client("s3", endpoint_url=f"http://127.0.0.1:{port}", region_name="us-east-1", **key)
 
 
 def keys(port):
     """All objects of the bucket."""
-    pages = client(port).get_paginator("list_objects_v2").paginate(Bucket=BUCKET)
+    pages = client(port, READER).get_paginator("list_objects_v2").paginate(Bucket=BUCKET)
     return {o["Key"] for page in pages for o in page.get("Contents", ())}
 
 
@@ -239,6 +252,13 @@ def own_of(broker):
     if secret_of(broker) is None:
         return {}
     return {"s3.access-key-id": READER["aws_access_key_id"], "s3.secret-access-key": READER["aws_secret_access_key"]}
+
+
+def of_reader(port: int) -> dict[str, str]:
+    """All that an engine needs to read the store without a word from a catalog, by Iceberg's names."""
+    place = {"s3.endpoint": f"http://127.0.0.1:{port}", "s3.path-style-access": "true"}
+    place |= {"s3.region": "us-east-1", "client.region": "us-east-1"}
+    return {**place, "s3.access-key-id": READER["aws_access_key_id"], "s3.secret-access-key": READER["aws_secret_access_key"]}
 
 
 class Endpoint:

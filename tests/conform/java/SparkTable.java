@@ -30,6 +30,11 @@ public final class SparkTable {
         PrintStream out = new PrintStream(System.out, false, StandardCharsets.UTF_8);
         System.setOut(System.err);
         SparkSession.Builder builder = SparkSession.builder();
+        // Without an address, the other arguments name a catalog of another type.
+        if (!args[0].isEmpty()) {
+            builder.config("spark.sql.catalog.lake.type", "rest");
+            builder.config("spark.sql.catalog.lake.uri", args[0].contains("://") ? args[0] : "http://" + args[0]);
+        }
         // What a user sets of the catalog beside its address: name=value.
         for (int i = 1; i < args.length; i++) {
             String[] pair = args[i].split("=", 2);
@@ -44,8 +49,6 @@ public final class SparkTable {
             .config("spark.sql.session.timeZone", "UTC")
             .config("spark.sql.datetime.java8API.enabled", "true")
             .config("spark.sql.catalog.lake", "org.apache.iceberg.spark.SparkCatalog")
-            .config("spark.sql.catalog.lake.type", "rest")
-            .config("spark.sql.catalog.lake.uri", args[0].contains("://") ? args[0] : "http://" + args[0])
             .config("spark.sql.catalog.lake.cache-enabled", "false")
             .getOrCreate();
         ObjectMapper json = new ObjectMapper();

@@ -11,6 +11,7 @@
 
 use crate::iceberg::manifest::{self, Status};
 use crate::iceberg::metadata::{Snapshot, TableMetadata};
+use crate::orphans::kept::Kept;
 use crate::orphans::sweep::{SweepError, read};
 use crate::pool::StopFlag;
 use crate::store::Store;
@@ -41,6 +42,7 @@ pub struct Seen {
     /// Hashes of the manifest lists already read. Not snapshot ids, because a snapshot may get another list.
     lists: BTreeSet<u64>,
     manifests: BTreeMap<u64, Listed>,
+    kept: Kept,
 }
 
 /// Everything that a version of a table refers to.
@@ -64,6 +66,16 @@ impl Seen {
         self.lists.len() * 16 + manifests.sum::<usize>()
     }
 
+    /// Adds the versions whose metadata files are at `uris` to what `table` refers to.
+    pub(super) async fn add_kept(
+        &mut self,
+        store: &Store,
+        table: &mut TableMetadata,
+        uris: &[String],
+    ) -> Result<(), SweepError> {
+        Ok(self.kept.add_to(store, table, uris, |list| self.lists.contains(&hash(list))).await?)
+    }
+
     /// Reads what is new, forgets what is gone.
     pub async fn live<'a>(
         &'a mut self,
@@ -72,7 +84,8 @@ impl Seen {
         stop: &StopFlag,
     ) -> Result<Live<'a>, SweepError> {
         if self.table != table.table_uuid {
-            *self = Seen { table: table.table_uuid.clone(), ..Seen::default() };
+            let kept = std::mem::take(&mut self.kept);
+            *self = Seen { table: table.table_uuid.clone(), kept, ..Seen::default() };
         }
         let new: Vec<&Snapshot> =
             table.snapshots.iter().filter(|s| !self.lists.contains(&hash(&s.manifest_list))).collect();

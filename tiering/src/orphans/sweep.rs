@@ -7,6 +7,7 @@
 //! - The objects are listed and the held ones collected before the current version is read, so that a concurrent commit is seen.
 //! - No young object is removed, because some writer may be about to commit it.
 //! - Nothing is removed that the current version or one of its snapshots refers to.
+//! - Nor is a version that an outer catalog names (`kept`).
 //! - Only names of the form that this crate writes are removed.
 //! - If any part of the table cannot be read, nothing is removed.
 //!
@@ -47,6 +48,16 @@ pub struct Swept {
     pub bytes: u64,
 }
 
+/// What a sweep goes by.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Current {
+    /// The table's version and the path of its metadata file, from the Raft record.
+    pub version: u64,
+    pub metadata: String,
+    /// The URIs of the metadata files that outer catalogs may name. Ask for them after reading the record.
+    pub kept: Vec<String>,
+}
+
 /// True if an object that nothing refers to may be removed at `now_ms`. Pure.
 pub fn may_go(found: &Found, now_ms: i64, ages: &Ages, current: u64) -> bool {
     let age_ms = now_ms.saturating_sub(found.modified_ms);
@@ -63,12 +74,12 @@ pub(crate) async fn read(store: &Store, uri: &str) -> Result<bytes::Bytes, Sweep
     store.get(&path, OBJECT_BYTES_MAX).await?.ok_or_else(|| missing("is missing"))
 }
 
-/// Sweeps a table that has a sole writer. `current` reads the version and its metadata path from the Raft record. `held` gives
+/// Sweeps a table that has a sole writer. If `current` gives `None`, nothing is removed. `held` gives
 /// the paths that this process is about to commit. `seen` caches what earlier sweeps read.
 pub async fn sweep(
     store: &Store,
     location: &str,
-    current: impl Fn() -> Option<(u64, String)>,
+    current: impl Fn() -> Option<Current>,
     held: impl Fn() -> BTreeSet<String>,
     now_ms: i64,
     ages: &Ages,
@@ -87,18 +98,19 @@ pub async fn unused(
     store: &Store,
     mut candidates: Vec<Found>,
     held: &BTreeSet<String>,
-    current: Option<(u64, String)>,
+    current: Option<Current>,
     (now_ms, ages): (i64, &Ages),
     (seen, stop): (&mut Seen, &StopFlag),
 ) -> Result<Vec<Found>, SweepError> {
-    let Some((version, metadata)) = current else { return Ok(Vec::new()) };
+    let Some(Current { version, metadata, kept }) = current else { return Ok(Vec::new()) };
     candidates.retain(|f| may_go(f, now_ms, ages, version));
     if candidates.is_empty() {
         return Ok(candidates);
     }
     let uri = store.uri(&metadata);
-    let table: TableMetadata = serde_json::from_slice(&read(store, &uri).await?)
+    let mut table: TableMetadata = serde_json::from_slice(&read(store, &uri).await?)
         .map_err(|e| SweepError::Unreadable(uri.clone(), e.to_string()))?;
+    seen.add_kept(store, &mut table, &kept).await?;
     let live = seen.live(store, &table, stop).await?;
     candidates.retain(|f| f.path != metadata && !live.has(&store.uri(&f.path)) && !held.contains(&f.path));
     Ok(candidates)

@@ -17,6 +17,7 @@ struct Lake {
     version: u64,
     keep: Retention,
     seen: Seen,
+    kept: Vec<String>,
 }
 
 impl Lake {
@@ -26,7 +27,7 @@ impl Lake {
         let table = TableMetadata::new("u", &store.uri("ns/t"), 0, "t", "id");
         let base = Base { table, at: None, manifests: vec![] };
         let keep = Retention { all_ms: 0, min: 2, hourly_ms: 0, ..Retention::default() };
-        Lake { _dir: dir, store, base, version: 0, keep, seen: Seen::default() }
+        Lake { _dir: dir, store, base, version: 0, keep, seen: Seen::default(), kept: Vec::new() }
     }
 
     async fn put(&self, path: &str) {
@@ -66,8 +67,9 @@ impl Lake {
         path
     }
 
-    fn current(&self) -> Option<(u64, String)> {
-        Some((self.version, self.store.path_of(self.base.at.as_ref()?)?))
+    fn current(&self) -> Option<Current> {
+        let metadata = self.store.path_of(self.base.at.as_ref()?)?;
+        Some(Current { version: self.version, metadata, kept: self.kept.clone() })
     }
 
     async fn sweep(&mut self, now_ms: i64, held: &[&str]) -> Result<Swept, SweepError> {
@@ -208,4 +210,31 @@ async fn a_snapshot_that_got_another_list_keeps_what_that_one_names() {
     // As after a restart: nothing is known, and everything can be read.
     lake.seen = Seen::default();
     lake.sweep(now_ms, &[]).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_version_that_an_outer_catalog_names_stays_readable() {
+    let mut lake = Lake::new();
+    lake.commit().await;
+    let (named, list) = (lake.base.at.clone().unwrap(), lake.base.table.snapshots[0].manifest_list.clone());
+    let manifest = lake.base.manifests[0].path.clone();
+    let needed = [&named, &list, &manifest].map(|uri| lake.store.path_of(uri).unwrap());
+    lake.put("ns/t/metadata/of-somebody.metadata.json").await;
+    // Versions that are broken or foreign keep no sweep from working.
+    let others = ["ns/t/metadata/gone.metadata.json", "ns/t/metadata/of-somebody.metadata.json", "ns/t/../x"];
+    lake.kept =
+        others.iter().map(|path| lake.store.uri(path)).chain([named, "s3://other/t".into()]).collect();
+    for _ in 0..120 {
+        lake.commit().await;
+    }
+    let now_ms = lake.newest_ms().await + 2_000_000;
+    assert!(lake.sweep(now_ms, &[]).await.unwrap().objects > 100);
+    let left = lake.paths().await;
+    assert!(needed.iter().all(|path| left.contains(path)), "{left:?}");
+    // Without its manifest the version is lost, and only its metadata file stays.
+    lake.store.delete(&needed[2]).await.unwrap();
+    lake.seen = Seen::default();
+    assert_eq!(lake.sweep(now_ms, &[]).await.unwrap().objects, 1);
+    lake.kept.clear();
+    assert_eq!(lake.sweep(now_ms, &[]).await.unwrap().objects, 1);
 }

@@ -10,6 +10,7 @@
 //! A local folder is served through `object_store` like any other store; only syncing and the removal of staging files are
 //! special.
 
+mod calls;
 mod group;
 mod leftovers;
 mod profile;
@@ -33,8 +34,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+pub use calls::{Call, Calls, Reply, SessionKey};
 pub use s3::{Bucket, S3Config, bucket_of};
-pub use settings::{Environment, ForClients};
+pub use settings::{Environment, ForClients, checked_url};
 
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
@@ -211,6 +213,14 @@ impl Store {
             Err(put::Refusal::Taken(_)) => Ok(()),
             Err(why) => Err(StoreError::Refused(why.to_string())),
             Ok(()) => Err(StoreError::NoConditionalPut(self.uri(""))),
+        }
+    }
+
+    /// The way to the services beside a bucket; `None` for a folder.
+    pub fn calls(&self) -> Option<Arc<Calls>> {
+        match &self.place {
+            Backend::Local(_) => None,
+            Backend::S3(s3) => Some(s3.clients.calls.clone()),
         }
     }
 

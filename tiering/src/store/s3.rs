@@ -9,6 +9,7 @@
 //! Called by `Store::open_s3`.
 
 use super::StoreError;
+use super::calls::Calls;
 use super::profile::{Profile, ProfileKeys};
 use super::settings::{Environment, Keys, Pair, Settings};
 use super::wire::{Connector, REQUEST_TIMEOUT};
@@ -175,6 +176,7 @@ pub(super) struct Clients {
     /// The view under the %-escaped prefix, if that differs: versions up to 0.1.0 wrote objects there.
     escaped: Option<(ObjectPath, View)>,
     is_escaped: OnceCell<bool>,
+    pub calls: Arc<Calls>,
     io: Option<Runtime>,
 }
 
@@ -220,7 +222,15 @@ impl Clients {
         let escaped = ObjectPath::from(bucket.prefix.as_str());
         let escaped = (escaped != prefix).then(|| (escaped.clone(), View::new(&all, &escaped)));
         let view = View::new(&all, &prefix);
-        Ok(Clients { bucket: bucket.clone(), view, escaped, is_escaped: OnceCell::new(), io: Some(io) })
+        let [objects, ..] = &all;
+        let calls = Calls::new(
+            bucket,
+            (&settings, env),
+            (builder, objects.credentials().clone()),
+            io.handle().clone(),
+        );
+        let (bucket, calls) = (bucket.clone(), Arc::new(calls));
+        Ok(Clients { bucket, view, escaped, is_escaped: OnceCell::new(), calls, io: Some(io) })
     }
 
     /// Where this lake's objects are: under the names that table metadata has, unless a lake lies under escaped ones.

@@ -162,8 +162,8 @@ fn without_bucket(url: &str, bucket: &Bucket) -> String {
     }
 }
 
-/// An endpoint as the client takes it.
-fn checked_url(name: &str, url: &str) -> Result<String, StoreError> {
+/// An endpoint as the client takes it. The error begins with `name`.
+pub fn checked_url(name: &str, url: &str) -> Result<String, StoreError> {
     let bad = |why: &str| Err(StoreError::Setting(format!("{name} '{url}' {why}")));
     let Some((scheme, rest)) = url.split_once("://").filter(|(s, _)| ["http", "https"].contains(s)) else {
         return bad("must begin with http:// or https://");

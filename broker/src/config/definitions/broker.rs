@@ -5,6 +5,7 @@
 
 use super::Allowed::{self, Between, MinusOneOr, OneOf, OneOfAnyCase, Range};
 use super::Definition;
+use super::catalogs::CATALOGS;
 use super::kinds::{INT, MAX, flag, int, list, long, password, text, word};
 use super::security::SECURITY;
 use crate::limits;
@@ -13,7 +14,8 @@ use std::sync::LazyLock;
 const REPLICAS: Allowed = Range(1, i16::MAX as i64);
 
 /// Every broker config that is not a topic config's default. An empty default is described as null.
-pub static BROKER_DEFINITIONS: LazyLock<Vec<Definition>> = LazyLock::new(|| [GENERAL, SECURITY].concat());
+pub static BROKER_DEFINITIONS: LazyLock<Vec<Definition>> =
+    LazyLock::new(|| [GENERAL, CATALOGS, SECURITY].concat());
 
 static GENERAL: &[Definition] = &[
     list(
@@ -192,9 +194,10 @@ static GENERAL: &[Definition] = &[
     word(
         "lake.catalog.client.config",
         "settings",
-        OneOf(&["none", "settings", "credentials"]),
+        OneOf(&["none", "settings", "credentials", "vended"]),
         "What the catalog tells clients of `lake.s3.*`. settings: everything except keys; a client's own \
-         settings win. credentials: also the broker's keys.",
+         settings win. credentials: also the broker's keys. vended: with each table, a temporary key that reads only \
+         that one.",
     ),
     long(
         "lake.live.interval.ms",

@@ -10,6 +10,8 @@ use crate::cluster::status::Status;
 use crate::cluster::troubles;
 use lake::Lake;
 use lake::columns::of_table;
+use lake::publish::Kind;
+use lake::publish::status::lag_ms;
 use lake::status::crowded;
 use lipno_broker::broker::Broker;
 use lipno_broker::lake::space;
@@ -143,6 +145,14 @@ pub fn columns(out: &mut String, broker: &Broker, lake: &Lake, all: &[Arc<TopicE
         for (topic, columns) in &tables {
             metric.line(out, &[&topic.name], count(lake, topic, columns));
         }
+    }
+}
+
+/// How far the entries of this broker's tables in outer catalogs are behind.
+pub fn published(out: &mut String, broker: &Broker, lake: &Lake) {
+    table::LAKE_PUBLISH_LAG.begin(out);
+    for kind in [Kind::Glue, Kind::Rest] {
+        table::LAKE_PUBLISH_LAG.line(out, &[kind.word()], lag_ms(broker, lake, kind) as f64 / 1000.0);
     }
 }
 

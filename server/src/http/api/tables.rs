@@ -6,13 +6,14 @@
 //!
 //! Called by the catalog for each request.
 
-use super::catalog::{self, Listed, Space, Tables};
+use super::catalog::{self, Credential, Listed, NoKey, Space, Tables};
 use crate::http::auth::authenticate;
-use crate::http::auth::rights::{Caller, Need, Refusal};
+use crate::http::auth::rights::{self, Caller, Need, Refusal};
 use axum::extract::Request;
 use axum::routing::any;
 use axum::{Extension, Router};
 use bytes::Bytes;
+use lake::keys::{Key, Reader};
 use lake::live::{self, Rows};
 use lake::{Lake, wants};
 use lipno_broker::broker::Broker;
@@ -22,7 +23,7 @@ use metadata::{Image, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tiering::LakeError::{self, Damaged};
+use tiering::LakeError::{self, Damaged, Retry};
 use tiering::layout::table_name;
 use tiering::read::METADATA_BYTES_MAX;
 use tiering::store::{Environment, ForClients, StoreError, bucket_of};
@@ -31,6 +32,7 @@ struct LakeTables {
     caller: Caller,
     lake: Arc<Lake>,
     for_clients: BTreeMap<String, String>,
+    is_private: bool,
 }
 
 /// What clients are told of a store in S3, by `lake.catalog.client.config`.
@@ -57,12 +59,23 @@ pub fn router(broker: &Broker, lake: Arc<Lake>) -> Router {
         BTreeMap::new()
     });
     let serve = any(move |Extension(caller): Extension<Caller>, request: Request| async move {
-        catalog::serve(&LakeTables { caller, lake, for_clients }, request).await
+        let is_private = request.extensions().get::<authenticate::Private>().is_some();
+        catalog::serve(&LakeTables { caller, lake, for_clients, is_private }, request).await
     });
     Router::new().route("/v1", serve.clone()).route("/v1/", serve.clone()).route("/v1/{*rest}", serve)
 }
 
 impl LakeTables {
+    /// Puts a new key into the audit log, by the id under which the store's logs show it.
+    fn record(&self, table: &Listed, key: &Key) -> Result<(), LakeError> {
+        let image = self.caller.broker.metadata.image();
+        let topic = rights::topic_name(&image, table.topic).map_or(&table.name, |name| name);
+        let detail =
+            format!("key {} for table {}, until {} ms since 1970", key.key.id, table.name, key.expires_ms);
+        let is_recorded = self.caller.access("LoadCredentials").record_key(topic, &detail);
+        is_recorded.then_some(()).ok_or_else(|| Retry("the audit log has no room for it".into()))
+    }
+
     /// Every table that there is to show: the topics' own, and those of their dead letters.
     fn shown(&self, image: &Image, space: Space) -> Vec<Listed> {
         let root = self.lake.uri();
@@ -140,5 +153,34 @@ impl Tables for LakeTables {
         // The broker's key opens every table. A start with a login refuses to give it out, but another broker may turn ACLs on.
         let all = self.for_clients.clone();
         if authenticate::is_watched(&self.caller.broker) { catalog::without_key(all) } else { all }
+    }
+
+    async fn key(&self, table: &Listed) -> Result<Option<Credential>, NoKey> {
+        let Some(vendor) = self.lake.vendor.get() else { return Ok(None) };
+        if !self.is_private {
+            return Err(NoKey::Unencrypted);
+        }
+        // From the file that the answer names, because the table may have begun again elsewhere meanwhile.
+        let prefix = table.metadata_location.rsplitn(3, '/').nth(2).unwrap_or_default();
+        let store = self.lake.store().map_err(NoKey::Failed)?;
+        let paths = store
+            .path_of(prefix)
+            .filter(|path| path.contains('/'))
+            .zip(store.path_of(&table.metadata_location));
+        let (location, file) = paths.ok_or_else(|| NoKey::Failed(Damaged("it is not in the lake".into())))?;
+        let reader = Reader { principal: self.caller.who.principal.clone(), topic: table.topic, location };
+        let Key { key, expires_ms } = &*vendor
+            .key(&self.caller.broker, &reader, &file, |key| self.record(table, key))
+            .await
+            .map_err(NoKey::Failed)?;
+        let own = [
+            ("s3.access-key-id", key.id.clone()),
+            ("s3.secret-access-key", key.secret.clone()),
+            ("s3.session-token", key.token.clone()),
+            ("s3.session-token-expires-at-ms", expires_ms.to_string()),
+        ];
+        let mut config = self.for_clients.clone();
+        config.extend(own.map(|(name, value)| (name.to_string(), value)));
+        Ok(Some(Credential { prefix: prefix.into(), config }))
     }
 }

@@ -217,6 +217,10 @@ impl Authenticator {
     }
 }
 
+/// In a request's extensions: its answer goes straight to the sender, over TLS or loopback. A relayed request never has it.
+#[derive(Clone, Copy)]
+pub struct Private;
+
 /// Gives the request its `Caller`, or refuses it. A route that needs nothing may get none.
 pub async fn admit(
     State(authenticator): State<Arc<Authenticator>>,
@@ -234,6 +238,9 @@ pub async fn admit(
         return next.run(Request::from_parts(head, body)).await;
     }
     let is_probe = crate::http::is_probe(head.uri.path());
+    if connection.tls.is_some() || connection.at_loopback {
+        head.extensions.insert(Private);
+    }
     match authenticator.caller(&connection, &head, is_probe).await {
         Ok(caller) => drop(head.extensions.insert(caller)),
         Err(_) if is_probe => {}

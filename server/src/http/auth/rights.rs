@@ -159,11 +159,16 @@ impl Caller {
     }
 }
 
-/// Whether `op` is allowed on the tables of this topic, which may be deleted.
-fn allows_table(access: Access<'_>, op: Op, image: &Image, topic: TopicId) -> Result<(), ErrorCode> {
+/// The name of a topic, which may be deleted, if it is still known.
+pub fn topic_name(image: &Image, topic: TopicId) -> Option<&String> {
     let kept = || image.lake.get(&topic).map(|table| &table.topic).filter(|name| !name.is_empty());
     let closed = image.closed.get(&topic).map(|closed| &closed.name);
-    match closed.or(image.topics.get(&topic).map(|t| &t.name)).or_else(kept) {
+    closed.or(image.topics.get(&topic).map(|t| &t.name)).or_else(kept)
+}
+
+/// Whether `op` is allowed on the tables of this topic, which may be deleted.
+fn allows_table(access: Access<'_>, op: Op, image: &Image, topic: TopicId) -> Result<(), ErrorCode> {
+    match topic_name(image, topic) {
         Some(name) => access.table(op, topic, name),
         // The deleted topic's name is unknown, so no DENY could protect its table: only those who manage ACLs may use it.
         None => access.cluster(Op::Alter),

@@ -10,7 +10,8 @@ use super::errors::{Failure, json_answer};
 use super::paging::Page;
 use super::routes::{self, Found};
 use super::snapshots::{self, Snapshots};
-use super::{Listed, SEPARATOR, Space, Tables, etag};
+use super::{Credential, Listed, NoKey, SEPARATOR, Space, Tables, etag};
+use crate::http::auth::rights::Refusal;
 use axum::extract::Query;
 use axum::http::header::{ETAG, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri};
@@ -147,6 +148,41 @@ pub fn table_exists<T: Tables>(tables: &T, path: &Found) -> Result<Response, Fai
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
+/// The key that comes with a table, with all other settings that reading needs.
+///
+/// Without a key there are no settings, because a table's config overrides the client's own, and some engines turn it into a
+/// secret that hides the user's.
+async fn credential<T: Tables>(
+    tables: &T,
+    path: &Found,
+    table: &Listed,
+) -> Result<Option<Credential>, Failure> {
+    let own = tables.key(table).await.map_err(|why| match why {
+        NoKey::Unencrypted => Failure::from(Refusal::Forbidden(
+            "keys for tables go out only over TLS or loopback, and only from the broker that is asked: use https:// in \
+             http.listeners"
+                .into(),
+        )),
+        NoKey::Failed(why) => Failure::unavailable(format!("there is no key for table {} for now: {why}", table.name)),
+    })?;
+    if let Some(mut own) = own {
+        // Names of tables and namespaces need no escapes.
+        let endpoint = format!("v1/namespaces/{}/tables/{}/credentials", path.namespace, table.name);
+        // Iceberg's Java client renews in the background, and reads only the second name for that.
+        let names = ["client.refresh-credentials-endpoint", "credentials.uri"];
+        own.config.extend(names.map(|name| (name.to_string(), endpoint.clone())));
+        return Ok(Some(own));
+    }
+    let (prefix, config) = (format!("{}/", tables.warehouse().trim_end_matches('/')), tables.client_config());
+    Ok(config.contains_key(ACCESS_KEY).then_some(Credential { prefix, config }))
+}
+
+pub async fn load_credentials<T: Tables>(tables: &T, path: &Found) -> Result<Response, Failure> {
+    let table = Some(find(tables, path)?).filter(|table| table.version > 0);
+    let table = table.ok_or_else(|| Failure::no_table(&path.namespace, &path.name))?;
+    Ok(ok(json!({ "storage-credentials": Vec::from_iter(credential(tables, path, &table).await?) })))
+}
+
 pub async fn load_table<T: Tables>(
     tables: &T,
     path: &Found,
@@ -154,9 +190,6 @@ pub async fn load_table<T: Tables>(
     headers: &HeaderMap,
 ) -> Result<Response, Failure> {
     let snapshots = Snapshots::parse(parameters.get("snapshots"))?;
-    // The config has all that is needed to read, or is empty, because a table's config overrides the client's own, and some
-    // engines turn it into a secret that hides the user's.
-    let config = Some(tables.client_config()).filter(|c| c.contains_key(ACCESS_KEY)).unwrap_or_default();
     let until = Instant::now() + tables.load_time_max();
     let has = |tag: &str| {
         let mut given = headers.get_all(IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
@@ -171,23 +204,26 @@ pub async fn load_table<T: Tables>(
                 "the live table {name} cannot be loaded: {why}. The table {committed}.{name} has the committed rows"
             ))
         })?;
-        let tag = etag::of(&Listed { version: 0, ..table.clone() }, snapshots, &config);
+        let key = credential(tables, path, &table).await?;
+        let tag =
+            etag::of(&Listed { version: 0, ..table.clone() }, snapshots, key.as_ref().map(|k| &k.config));
         if has(&tag) {
             return Ok(tagged(StatusCode::NOT_MODIFIED.into_response(), &tag));
         }
         // It has one snapshot, so there is none to leave out.
-        let body = loaded(&tables.warehouse(), &table, &metadata, Snapshots::All, &config)?;
+        let body = loaded(&table, &metadata, Snapshots::All, key)?;
         return Ok(tagged(json_answer(StatusCode::OK, body), &tag));
     }
     for tries_left in (0..LOADS_MAX).rev() {
-        let tag = etag::of(&table, snapshots, &config);
+        let key = credential(tables, path, &table).await?;
+        let tag = etag::of(&table, snapshots, key.as_ref().map(|k| &k.config));
         if has(&tag) {
             return Ok(tagged(StatusCode::NOT_MODIFIED.into_response(), &tag));
         }
         let late = |_| Err(LakeError::Retry("the lake's store does not answer in time".into()));
         let why = match tokio::time::timeout_at(until, tables.load(&table)).await.unwrap_or_else(late) {
             Ok(metadata) => {
-                let body = loaded(&tables.warehouse(), &table, &metadata, snapshots, &config)?;
+                let body = loaded(&table, &metadata, snapshots, key)?;
                 return Ok(tagged(json_answer(StatusCode::OK, body), &tag));
             }
             Err(why) => why,
@@ -213,11 +249,10 @@ fn tagged(mut answer: Response, tag: &str) -> Response {
 
 /// The body of a loaded table: the metadata's bytes as they are, between what the catalog adds.
 fn loaded(
-    warehouse: &str,
     table: &Listed,
     metadata: &Bytes,
     snapshots: Snapshots,
-    config: &BTreeMap<String, String>,
+    key: Option<Credential>,
 ) -> Result<Vec<u8>, Failure> {
     let broken = || {
         tracing::warn!("{} is not a table's metadata", table.metadata_location);
@@ -233,12 +268,9 @@ fn loaded(
     };
     let inline = of_refs.as_deref().unwrap_or(whole);
     let before = format!("{{\"metadata-location\":{},\"metadata\":", json!(table.metadata_location));
-    let mut after = format!(",\"config\":{}", json!(config));
-    if config.contains_key(ACCESS_KEY) {
-        let prefix = format!("{}/", warehouse.trim_end_matches('/'));
-        let credentials = json!([{"prefix": prefix, "config": config}]);
-        after.push_str(&format!(",\"storage-credentials\":{credentials}"));
-    }
-    after.push('}');
+    let after = match key {
+        Some(key) => format!(",\"config\":{},\"storage-credentials\":{}}}", json!(key.config), json!([key])),
+        None => ",\"config\":{}}".to_string(),
+    };
     Ok([before.as_bytes(), inline, after.as_bytes()].concat())
 }

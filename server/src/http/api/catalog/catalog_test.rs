@@ -53,6 +53,10 @@ impl Tables for Two {
     fn client_config(&self) -> BTreeMap<String, String> {
         self.config.clone()
     }
+
+    async fn key(&self, _: &Listed) -> Result<Option<Credential>, NoKey> {
+        Ok(None)
+    }
 }
 
 fn two() -> Two {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// The tag of an answer, with its quotes.
-pub fn of(table: &Listed, snapshots: Snapshots, config: &BTreeMap<String, String>) -> String {
+pub fn of(table: &Listed, snapshots: Snapshots, config: Option<&BTreeMap<String, String>>) -> String {
     // The settings for clients are hashed too, because a client with old credentials must get the new ones.
     let mut hash = DefaultHasher::new();
     (table.topic, table.rows, &table.metadata_location, config).hash(&mut hash);
@@ -53,16 +53,16 @@ mod tests {
         let config = BTreeMap::from([("s3.access-key-id".to_string(), "a".to_string())]);
         let moved = Listed { metadata_location: "file:///other".into(), ..table(1, 1) };
         let tags = [
-            of(&table(1, 1), Snapshots::All, &BTreeMap::new()),
-            of(&table(1, 1), Snapshots::Refs, &BTreeMap::new()),
-            of(&table(2, 1), Snapshots::All, &BTreeMap::new()),
-            of(&table(1, 2), Snapshots::All, &BTreeMap::new()),
-            of(&moved, Snapshots::All, &BTreeMap::new()),
-            of(&table(1, 1), Snapshots::All, &config),
+            of(&table(1, 1), Snapshots::All, Some(&BTreeMap::new())),
+            of(&table(1, 1), Snapshots::Refs, Some(&BTreeMap::new())),
+            of(&table(2, 1), Snapshots::All, Some(&BTreeMap::new())),
+            of(&table(1, 2), Snapshots::All, Some(&BTreeMap::new())),
+            of(&moved, Snapshots::All, Some(&BTreeMap::new())),
+            of(&table(1, 1), Snapshots::All, Some(&config)),
         ];
         let different: std::collections::BTreeSet<_> = tags.iter().collect();
         assert_eq!(different.len(), tags.len());
-        assert_eq!(of(&table(1, 1), Snapshots::All, &config), tags[5]);
+        assert_eq!(of(&table(1, 1), Snapshots::All, Some(&config)), tags[5]);
     }
 
     #[test]

@@ -51,6 +51,21 @@ pub struct Listed {
     pub rows: Rows,
 }
 
+/// Settings with a key, and the URI below which they apply.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
+pub struct Credential {
+    pub prefix: String,
+    pub config: BTreeMap<String, String>,
+}
+
+/// Why a sender gets no key for a table that it may read.
+#[derive(Debug)]
+pub enum NoKey {
+    /// Others could read the key on its way.
+    Unencrypted,
+    Failed(LakeError),
+}
+
 /// Which of the two namespaces a request names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Space {
@@ -80,6 +95,8 @@ pub trait Tables: Send + Sync + 'static {
     /// Settings that clients need to read the lake's files; empty for a local folder. Clients get them as defaults. With
     /// an access key among them they are given out as storage credentials, too, to whoever can reach the listener.
     fn client_config(&self) -> BTreeMap<String, String>;
+    /// A key that reads only this table, which must have metadata. `None` if the catalog gives out no such keys.
+    fn key(&self, table: &Listed) -> impl Future<Output = Result<Option<Credential>, NoKey>> + Send;
 }
 
 /// The catalog's form of a refusal.
@@ -111,6 +128,7 @@ async fn answer<T: Tables>(tables: &T, request: Request) -> Result<Response, Fai
         Action::NamespaceExists => answers::namespace_exists(tables, &path.namespace),
         Action::ListTables => answers::list_tables(tables, &path.namespace, &parameters),
         Action::LoadTable => answers::load_table(tables, &path, &parameters, &head.headers).await,
+        Action::LoadCredentials => answers::load_credentials(tables, &path).await,
         Action::TableExists => answers::table_exists(tables, &path),
         Action::Report if !fits => Err(Failure::too_large(HTTP_BODY_BYTES_MAX)),
         // Scan reports are of no use to the broker, but engines expect them to be accepted.

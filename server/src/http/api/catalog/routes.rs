@@ -23,6 +23,7 @@ pub enum Action {
     NamespaceExists,
     ListTables,
     LoadTable,
+    LoadCredentials,
     TableExists,
     Report,
     ListViews,
@@ -42,7 +43,7 @@ impl Action {
     fn needs(self) -> Need {
         match self {
             ListTables => Need::Listing,
-            LoadTable | TableExists | Report => Need::Table(Op::Read),
+            LoadTable | LoadCredentials | TableExists | Report => Need::Table(Op::Read),
             Config | Token | ListNamespaces | LoadNamespace | NamespaceExists => Need::Login,
             ListViews | LoadView | ViewExists | Commit | Write => Need::Login,
         }
@@ -59,6 +60,9 @@ impl Action {
             ListTables => "names of the tables",
             LoadTable => {
                 "the table's metadata; `snapshots=refs` leaves out snapshots that no branch or tag names"
+            }
+            LoadCredentials => {
+                "the key that comes with the table, for an engine that renews it; an empty list if there is none"
             }
             Report => "204; reports on scans are accepted and ignored",
             ListViews => "an empty list, because there are no views",
@@ -81,7 +85,7 @@ pub fn every_route() -> impl Iterator<Item = (&'static str, String)> {
 }
 
 /// As the Iceberg REST spec writes them; `{prefix}/` stands for nothing here.
-static ROUTES: [(&str, &str, Action); 26] = [
+static ROUTES: [(&str, &str, Action); 27] = [
     ("GET", CONFIG, Config),
     ("POST", TOKENS, Token),
     ("GET", "/v1/{prefix}/namespaces", ListNamespaces),
@@ -98,6 +102,7 @@ static ROUTES: [(&str, &str, Action); 26] = [
     ("POST", "/v1/{prefix}/namespaces/{namespace}/tables/{table}", Commit),
     ("DELETE", "/v1/{prefix}/namespaces/{namespace}/tables/{table}", Write),
     ("POST", "/v1/{prefix}/namespaces/{namespace}/tables/{table}/metrics", Report),
+    ("GET", "/v1/{prefix}/namespaces/{namespace}/tables/{table}/credentials", LoadCredentials),
     ("POST", "/v1/{prefix}/tables/rename", Write),
     ("POST", "/v1/{prefix}/transactions/commit", Write),
     ("GET", "/v1/{prefix}/namespaces/{namespace}/views", ListViews),
@@ -215,7 +220,7 @@ mod tests {
     #[test]
     fn only_what_reads_is_advertised() {
         let all: Vec<String> = advertised().collect();
-        assert_eq!(all.len(), 11);
+        assert_eq!(all.len(), 12);
         assert!(all.contains(&"HEAD /v1/{prefix}/namespaces/{namespace}/tables/{table}".to_string()));
         assert!(!all.iter().any(|e| e.starts_with("DELETE") || e.contains("config") || e.contains("oauth")));
     }

@@ -1,0 +1,190 @@
+//! HTTP calls to the services beside a bucket: Glue, STS and REST catalogs.
+//!
+//! Invariants:
+//! - A call is sent once, has a deadline, and its answer is bounded in bytes.
+//! - Calls are signed with the bucket's keys, so profiles and roles work as they do for S3.
+//! - The client is made by the first call.
+
+use super::settings::{Environment, Settings, checked_url};
+use super::{Bucket, StoreError};
+use crate::LakeError::{self, Refused, Retry};
+use bytes::Bytes;
+use futures::TryStreamExt;
+use object_store::aws::{
+    AmazonS3Builder, AmazonS3ConfigKey, AwsAuthorizer, AwsCredential, AwsCredentialProvider,
+};
+use object_store::client::{HttpClient, HttpConnector, HttpRequest, SpawnedReqwestConnector};
+use object_store::path::Path as ObjectPath;
+use object_store::{
+    ClientOptions, Error, HeaderValue, ObjectStoreExt, RetryConfig, StaticCredentialProvider,
+};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::runtime::Handle;
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// A page of 100 wide tables fits.
+const ANSWER_BYTES_MAX: usize = 32 << 20;
+
+/// One HTTP request.
+pub struct Call<'a> {
+    pub method: &'static str,
+    pub url: &'a str,
+    /// Names are in lower case.
+    pub headers: Vec<(&'static str, String)>,
+    pub body: String,
+    /// The AWS service and the region to sign it for.
+    pub signed_for: Option<(&'static str, &'a str)>,
+}
+
+pub struct Reply {
+    pub status: u16,
+    /// The header `x-amzn-ErrorType`.
+    pub error_type: Option<String>,
+    pub body: Bytes,
+}
+
+/// A temporary key of the store.
+#[derive(Clone, PartialEq, Eq)]
+pub struct SessionKey {
+    pub id: String,
+    pub secret: String,
+    pub token: String,
+}
+
+/// The way to the services beside a bucket.
+pub struct Calls {
+    pub bucket: Bucket,
+    pub region: String,
+    /// The S3 endpoint, unless it is AWS's own.
+    pub other_store: Option<String>,
+    env: Environment,
+    /// Of the bucket's clients.
+    builder: AmazonS3Builder,
+    keys: AwsCredentialProvider,
+    io: Handle,
+    client: OnceLock<HttpClient>,
+}
+
+/// An error with its causes, which say what went wrong with a connection.
+fn with_causes(e: &dyn std::error::Error) -> String {
+    let mut all: Vec<String> =
+        std::iter::successors(Some(e), |e| e.source()).map(ToString::to_string).collect();
+    all.dedup_by(|cause, before| before.contains(cause.as_str()));
+    all.join(": ")
+}
+
+impl Calls {
+    pub(super) fn new(
+        bucket: &Bucket,
+        (settings, env): (&Settings, &Environment),
+        (builder, keys): (AmazonS3Builder, AwsCredentialProvider),
+        io: Handle,
+    ) -> Calls {
+        let other_store = settings.endpoint.clone().filter(|url| !url.contains(".amazonaws.com"));
+        let (bucket, region, env) = (bucket.clone(), settings.region.clone(), env.clone());
+        Calls { bucket, region, other_store, env, builder, keys, io, client: OnceLock::new() }
+    }
+
+    /// The endpoint that a config names, or else a variable such as `AWS_ENDPOINT_URL_GLUE`, or `AWS_ENDPOINT_URL`.
+    pub fn endpoint(
+        &self,
+        (config, value): (&str, Option<&str>),
+        variable: &str,
+    ) -> Result<Option<String>, StoreError> {
+        let of_env =
+            || [variable, "AWS_ENDPOINT_URL"].into_iter().find_map(|name| Some((name, self.env.get(name)?)));
+        value.map(|url| (config, url)).or_else(of_env).map(|(name, url)| checked_url(name, url)).transpose()
+    }
+
+    /// AWS's own endpoint of a service.
+    pub fn at_aws(service: &str, region: &str) -> String {
+        format!(
+            "https://{service}.{region}.amazonaws.com{}",
+            if region.starts_with("cn-") { ".cn" } else { "" }
+        )
+    }
+
+    /// The KMS key with which the broker has objects encrypted.
+    pub fn kms_key(&self) -> Option<&str> {
+        self.env.get("AWS_SSE_KMS_KEY_ID")
+    }
+
+    fn client(&self) -> Result<&HttpClient, Error> {
+        if let Some(client) = self.client.get() {
+            return Ok(client);
+        }
+        let mut options = ClientOptions::new();
+        // Proxies are set as for the bucket.
+        for (name, value) in self.env.iter().filter(|(name, _)| name.starts_with("AWS_PROXY_")) {
+            if let Ok(AmazonS3ConfigKey::Client(key)) = name.to_ascii_lowercase().parse() {
+                options = options.with_config(key, value);
+            }
+        }
+        let options = options.with_allow_http(true).with_timeout(TIMEOUT);
+        let client = SpawnedReqwestConnector::new(self.io.clone()).connect(&options)?;
+        Ok(self.client.get_or_init(|| client))
+    }
+
+    async fn request(&self, call: Call<'_>) -> Result<HttpRequest, LakeError> {
+        let invalid = |what: &str| Refused(format!("{what} cannot be sent in an HTTP request"));
+        let mut request = HttpRequest::new(call.body.into());
+        // The signer would panic on a URL that does not parse.
+        let url = reqwest::Url::parse(call.url).map_err(|_| invalid(call.url))?;
+        *request.uri_mut() = url.as_str().parse().map_err(|_| invalid(call.url))?;
+        *request.method_mut() = call.method.parse().map_err(|_| invalid(call.method))?;
+        for (name, value) in call.headers {
+            let value =
+                HeaderValue::from_str(&value).map_err(|_| invalid(&format!("the value for {name}")))?;
+            request.headers_mut().insert(name, value);
+        }
+        if let Some((service, region)) = call.signed_for {
+            let key = self
+                .keys
+                .get_credential()
+                .await
+                .map_err(|e| Retry(format!("there is no key to sign with: {e}")))?;
+            AwsAuthorizer::new(&key, service, region).authorize(&mut request, None);
+        }
+        Ok(request)
+    }
+
+    /// Returns any answer, whatever its status. After `Retry` it is unknown whether the call took effect.
+    pub async fn send(&self, call: Call<'_>) -> Result<Reply, LakeError> {
+        let url = call.url;
+        let away = |e: &dyn std::error::Error| Retry(format!("no answer from {url}: {}", with_causes(e)));
+        let exchange = async {
+            let request = self.request(call).await?;
+            let answer = self.client().map_err(|e| Refused(e.to_string()))?.execute(request).await;
+            let (head, body) = answer.map_err(|e| away(&e))?.into_parts();
+            let (mut pieces, mut body) = (body.bytes_stream(), Vec::new());
+            while let Some(piece) = pieces.try_next().await.map_err(|e| away(&e))? {
+                if body.len() + piece.len() > ANSWER_BYTES_MAX {
+                    return Err(Refused(format!(
+                        "the answer of {url} has more than {ANSWER_BYTES_MAX} bytes"
+                    )));
+                }
+                body.extend_from_slice(&piece);
+            }
+            let error_type =
+                head.headers.get("x-amzn-errortype").and_then(|v| Some(v.to_str().ok()?.to_string()));
+            Ok(Reply { status: head.status.as_u16(), error_type, body: body.into() })
+        };
+        tokio::time::timeout(TIMEOUT, exchange).await.unwrap_or_else(|e| Err(away(&e)))
+    }
+
+    /// Whether the store lets this key read an object that exists. `path` is below the lake's root.
+    pub async fn may_read(&self, key: &SessionKey, path: &str) -> Result<bool, StoreError> {
+        let SessionKey { id: key_id, secret: secret_key, token } = key.clone();
+        let keys = StaticCredentialProvider::new(AwsCredential { key_id, secret_key, token: Some(token) });
+        let builder = self.builder.clone().with_credentials(Arc::new(keys));
+        let builder = builder.with_retry(RetryConfig { max_retries: 2, ..RetryConfig::default() });
+        let client = builder.with_http_connector(SpawnedReqwestConnector::new(self.io.clone())).build()?;
+        let name = ObjectPath::parse(format!("{}/{path}", self.bucket.prefix)).map_err(Error::from)?;
+        match client.get(&name).await {
+            Ok(_) => Ok(true),
+            Err(Error::PermissionDenied { .. }) => Ok(false),
+            Err(e) => Err(e.into()),
+        }
+    }
+}
