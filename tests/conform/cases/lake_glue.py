@@ -29,7 +29,7 @@ from .lake_rebuild import alter
 from .lake_spark import Spark
 from .lake_trino import Trino, of_s3
 from .lake_truth import one_broker
-from .published import QUICK, SWEEPS, column, numbers, shown, wait_published
+from .published import QUICK, SWEEPS, column, metric, numbers, shown, wait_published
 
 # The warnings that the cases cause on purpose.
 EXPECTED = "published (in Glue|by)|has not committed"
@@ -336,18 +336,20 @@ def many(context: Context) -> None:
             admin = AdminClient({"bootstrap.servers": broker.bootstrap})
             for done in admin.create_topics([NewTopic(t, 1, 1) for t in topics]).values():
                 done.result(120)
-            producer = Producer({"bootstrap.servers": broker.bootstrap})
+            producer, behind = Producer({"bootstrap.servers": broker.bootstrap}), 0.0
             while len(glue.writes) < 2_200:
                 for topic in topics:
                     producer.produce(topic, numbers(1)[0])
                 assert producer.flush(120) == 0
-                time.sleep(20)
+                for _ in range(4):
+                    time.sleep(5)
+                    behind = max(behind, metric(broker, 'lipno_lake_publish_lag_seconds{catalog="glue"}'))
         times: dict[str, list[float]] = {}
         for at, name, _ in glue.writes:
             times.setdefault(name, []).append(at)
         gaps = [b - a for each in times.values() for a, b in itertools.pairwise(each)]
         rate = (len(glue.calls) - 1) / (glue.calls[-1][0] - glue.calls[0][0])
         assert len(times) == len(topics) and rate <= 5, (len(times), rate)
-        context.note(
-            f"between two updates of a table: {statistics.median(gaps):.0f} s, at most {max(gaps):.0f} s; {rate:.2f} calls/s"
-        )
+        # The time between updates is longer, because it includes the wait for the table's next commit.
+        between = f"between two updates of a table: {statistics.median(gaps):.0f} s, at most {max(gaps):.0f} s"
+        context.note(f"at most {behind:.0f} s behind; {between}; {rate:.2f} calls/s")
