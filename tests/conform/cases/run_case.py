@@ -18,6 +18,13 @@ def last_complaints(folder: Path) -> str:
     return "".join(f"{name}: {line[:300]}\n" for name, lines in found.items() for line in lines)
 
 
+def cause(e: BaseException) -> str:
+    """Where and why a case failed, as one line."""
+    ours = [f for f in traceback.extract_tb(e.__traceback__) if Path(f.filename).parent == Path(__file__).parent]
+    places = " > ".join(f"{Path(f.filename).name}:{f.lineno}" for f in ours[1:][-3:])
+    return " ".join(f"{places}: {type(e).__name__}: {e}".split())
+
+
 def main(module, name, folder):
     folder = Path(folder)
     context = case.Context(json.loads((folder / "context.json").read_text()))
@@ -33,11 +40,10 @@ def main(module, name, folder):
         unexpected = context.unexpected_warnings()
         if unexpected:
             error = "the client warned:\n" + "\n".join(unexpected[:20])
-    except BaseException:
-        error = traceback.format_exc()
-        warned = "\n".join(case.WARNINGS.lines[:20])
-        error += f"\nwarnings of the client:\n{warned}" if warned else ""
-        error = last_complaints(folder) + error
+    except BaseException as e:
+        warned = "".join(f"the client warned: {line}\n" for line in case.WARNINGS.lines[:20])
+        # The cause comes last, because the summary shows only that line.
+        error = last_complaints(folder) + warned + traceback.format_exc() + cause(e)
     note = "; ".join(context.versions + context.notes)
     partial = folder / "result.part"
     partial.write_text(json.dumps({"error": error, "note": note}))
