@@ -30,7 +30,7 @@ from .lake_spark import Spark
 from .lake_trino import Trino
 from .lake_truth import one_broker
 from .published import numbers, shown
-from .secure_engines import DENIED, prepare_jvm, refused
+from .secure_engines import DENIED, prepare_jvm, refused, trino_login
 from .secured import Secured, ask, secured, url
 
 VENDED = "lake.catalog.client.config=vended"
@@ -167,10 +167,7 @@ def in_trino(context: Context) -> None:
     with shop(context) as (s, uri, _, port):
         prepare_jvm(context, s)
         properties = {
-            "iceberg.rest-catalog.uri": uri,
-            "iceberg.rest-catalog.security": "OAUTH2",
-            "iceberg.rest-catalog.oauth2.credential": f"alice:{s.passwords['alice']}",
-            "iceberg.rest-catalog.oauth2.server-uri": f"{uri}/v1/oauth/tokens",
+            **trino_login(s, uri),
             "iceberg.rest-catalog.vended-credentials-enabled": "true",
             "fs.s3.enabled": "true",
             "s3.endpoint": f"http://127.0.0.1:{port}",

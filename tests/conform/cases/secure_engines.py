@@ -142,18 +142,21 @@ def in_spark(context: Context) -> None:
             with_sql(s, spark, 1)
 
 
+def trino_login(s: Secured, uri: str) -> dict[str, str]:
+    """The properties with which Trino logs in to the catalog as alice."""
+    return {
+        "iceberg.rest-catalog.uri": uri,
+        "iceberg.rest-catalog.security": "OAUTH2",
+        "iceberg.rest-catalog.oauth2.credential": f"alice:{s.passwords['alice']}",
+        "iceberg.rest-catalog.oauth2.server-uri": f"{uri}/v1/oauth/tokens",
+    }
+
+
 @case("http login: Trino reads what it may", needs=["openssl", "trino"], limit=240, full=True)
 def in_trino(context: Context) -> None:
     with shop(context) as (s, uri):
         prepare_jvm(context, s)
-        properties = {
-            "iceberg.rest-catalog.uri": uri,
-            "iceberg.rest-catalog.security": "OAUTH2",
-            "iceberg.rest-catalog.oauth2.credential": f"alice:{s.passwords['alice']}",
-            "iceberg.rest-catalog.oauth2.server-uri": f"{uri}/v1/oauth/tokens",
-            "fs.local.enabled": "true",
-            "local.location": "/",
-        }
+        properties = {**trino_login(s, uri), "fs.local.enabled": "true", "local.location": "/"}
         with Trino(context, s.brokers[1].http, **properties) as trino:
             with_sql(s, trino, 0)
 
