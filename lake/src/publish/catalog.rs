@@ -10,12 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tiering::LakeError;
 use tiering::iceberg::metadata::TableMetadata;
-use tiering::machine::publish::Entry;
+use tiering::machine::publish::{Entry, Pace};
 use tiering::store::{Call, Calls, Reply, Store};
 use tokio::time::Instant;
 
-/// The time between two calls: under 5 a second, because Glue throttles the whole account.
-const PAUSE: Duration = Duration::from_millis(204);
 /// The most characters of a catalog's message that are kept.
 const WORDS_MAX: usize = 600;
 /// The most pages of a listing, in case a catalog's tokens never end.
@@ -64,7 +62,9 @@ pub struct Line {
     pub namespaces: RefCell<BTreeSet<String>>,
     /// The database or namespace was missing for a table, so the other tables' entries are gone too.
     pub was_emptied: Cell<bool>,
-    next: Cell<Instant>,
+    pace: RefCell<Pace>,
+    /// The zero of the pace's clock.
+    began: Instant,
 }
 
 impl Line {
@@ -75,15 +75,16 @@ impl Line {
             cluster_id,
             namespaces: RefCell::default(),
             was_emptied: Cell::default(),
-            next: Cell::new(Instant::now()),
+            pace: RefCell::default(),
+            began: Instant::now(),
         }
     }
 
     /// Sends a call once its turn has come.
     pub async fn send(&self, call: Call<'_>) -> Result<Reply, LakeError> {
-        let turn = self.next.get().max(Instant::now());
-        self.next.set(turn + PAUSE);
-        tokio::time::sleep_until(turn).await;
+        let now_ms = i64::try_from(self.began.elapsed().as_millis()).unwrap_or(i64::MAX);
+        let turn_ms = self.pace.borrow_mut().turn(now_ms);
+        tokio::time::sleep_until(self.began + Duration::from_millis(turn_ms.unsigned_abs())).await;
         self.calls.send(call).await
     }
 

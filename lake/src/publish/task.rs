@@ -29,8 +29,9 @@ use tiering::layout;
 use tiering::machine::publish::{Failure, Origin, Outcome, Pass, Record, Step};
 use tokio::sync::{Notify, oneshot};
 
-/// The most tables that are published at once. So the calls keep their pace while each takes up to 0.8 s.
-const AT_ONCE: usize = 4;
+/// The most tables that are published at once. So the calls keep their pace while the catalog or the store takes up to 3 s
+/// to answer.
+const AT_ONCE: usize = 16;
 /// The least time between two looks at all tables, and what 1,000 tables add to it.
 const FOLLOW: (Duration, Duration) = (Duration::from_millis(100), Duration::from_millis(500));
 const COMPARE: Duration = Duration::from_secs(5);
