@@ -337,7 +337,6 @@ impl<P: FnMut(Progress)> Job<'_, P> {
                 files: files.remove(&p).unwrap_or_default(),
                 dead: dead.remove(&p).unwrap_or_default(),
                 committed: table.offsets.get(&p).copied().unwrap_or(0),
-                log_start: log.whole_from(),
                 expired: starts.get(&p).copied().unwrap_or(0),
             };
             partitions.insert(p, known);
@@ -373,14 +372,14 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         let p = log.partition();
         let Some(known) = seen.partitions.get(&p) else { return Ok(false) };
         let at = self.shadow.offsets.get(&p).copied();
-        match next::next(known, at, self.shadow.log_from.contains_key(&p)) {
+        match next::next(known, log.whole_from(), at, self.shadow.log_from.contains_key(&p)) {
             Next::Done => return Ok(false),
             Next::Lost => return Err(Stop::Anew(LOST)),
             Next::Nothing { to } => {
                 self.keep(vec![RebuildStep { partition: p, to, from_log: None }], Vec::new()).await?
             }
             Next::Log { start, to } => {
-                let done = self.read_log(seen, log, start, to).await?;
+                let Some(done) = self.read_log(seen, log, start, to).await? else { return Ok(true) };
                 self.floors.insert(p, done.append_floor_ms);
                 self.rows += done.rows;
                 let files = done.data.into_iter().chain(done.dead).collect();
@@ -419,15 +418,12 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         Shaper::new(self.format.clone(), AnyColumns::new(source))
     }
 
-    async fn read_log(&self, seen: &View, log: &Log, start: i64, to: i64) -> Result<Converted, Stop> {
+    /// `None` if retention or compaction has meanwhile deleted some of these records, which the table still has.
+    async fn read_log(&self, seen: &View, log: &Log, start: i64, to: i64) -> Result<Option<Converted>, Stop> {
         let range = self.range_of_log(seen, log, (start, to), log.glance(start, to)?.append_ms_before);
         let read = |from| seen.chunk_at(log, from, to);
         let done = convert(&range, self.shaper(), &read, &self.store, &self.attempts, self.stop).await;
-        // Retention or compaction has meanwhile deleted records that the table still has.
-        if log.whole_from() > start {
-            return Err(Stop::Anew(LOST));
-        }
-        Ok(done?)
+        Ok((log.whole_from() <= start).then_some(done).transpose()?)
     }
 
     /// Copies a partition's rows unchanged out of a shared file that lacks the records' values.

@@ -19,7 +19,6 @@ pub struct Known {
     pub dead: Vec<(FileName, DataFile)>,
     /// Next offset of the table.
     pub committed: i64,
-    pub log_start: i64,
     /// First offset that `lake.retention.ms` left in the table.
     pub expired: i64,
 }
@@ -34,34 +33,32 @@ pub enum Next {
     File { index: usize, start: i64, to: i64 },
     /// There are no rows up to `to`.
     Nothing { to: i64 },
-    /// The log has lost rows that were to be rebuilt from it.
+    /// The log has lost records that were to be rebuilt from it, and the table's files lack some because they are dead letters.
     Lost,
 }
 
 /// The next step. `at` is the rebuild's next offset, and `from_log` says whether it has already switched to the log.
-pub fn next(known: &Known, at: Option<i64>, from_log: bool) -> Next {
+/// `log_start` is the offset from which on the log has all records now; retention may move it past `at` at any time.
+pub fn next(known: &Known, log_start: i64, at: Option<i64>, from_log: bool) -> Next {
     let first = known.files.first().map_or(known.committed, |(n, _)| n.base);
-    let first = first.min(known.log_start.max(known.expired)).min(known.committed);
+    let first = first.min(log_start.max(known.expired)).min(known.committed);
     let start = at.unwrap_or(first.max(known.expired));
     let to = known.committed;
     if start >= to {
         return Next::Done;
     }
-    let in_log = known.log_start <= start;
-    if from_log {
-        return if in_log { Next::Log { start, to } } else { Next::Lost };
-    }
+    let in_log = log_start <= start;
     let is_across = |(n, _): &(FileName, DataFile)| n.base < start && start < n.end;
-    if in_log && !known.dead.iter().any(is_across) {
+    if in_log && (from_log || !known.dead.iter().any(is_across)) {
         return Next::Log { start, to };
     }
-    match known.files.iter().position(|(n, _)| n.end > start) {
-        Some(index) => {
-            let end = known.files.get(index).map_or(to, |(n, _)| n.end);
-            Next::File { index, start, to: end.min(to) }
-        }
-        None => Next::Nothing { to },
+    let index = known.files.iter().position(|(n, _)| n.end > start);
+    let to = index.and_then(|index| known.files.get(index)).map_or(to, |(n, _)| n.end.min(to));
+    // All dead letters are replaced from where the log took over, so only the log can give these.
+    if from_log && known.dead.iter().any(|(n, _)| n.base < to && start < n.end) {
+        return Next::Lost;
     }
+    index.map_or(Next::Nothing { to }, |index| Next::File { index, start, to })
 }
 
 /// Why a rebuild's files cannot replace the table's.
@@ -121,49 +118,63 @@ mod tests {
         (name, DataFile { path: format!("{base}-{end}"), ..DataFile::default() })
     }
 
-    fn known(files: &[(i64, i64)], dead: &[(i64, i64)], log_start: i64) -> Known {
+    fn known(files: &[(i64, i64)], dead: &[(i64, i64)]) -> Known {
         let all = |of: &[(i64, i64)]| of.iter().map(|(a, b)| file(*a, *b)).collect::<Vec<_>>();
-        Known { files: all(files), dead: all(dead), committed: 100, log_start, expired: 0 }
+        Known { files: all(files), dead: all(dead), committed: 100, expired: 0 }
     }
 
     #[test]
     fn the_log_is_taken_as_far_as_it_goes_back() {
-        let k = known(&[(0, 40), (40, 100)], &[], 0);
-        assert_eq!(next(&k, None, false), Next::Log { start: 0, to: 100 });
-        assert_eq!(next(&k, Some(70), true), Next::Log { start: 70, to: 100 });
-        assert_eq!(next(&k, Some(100), true), Next::Done);
-        let k = known(&[(0, 40), (40, 60), (60, 100)], &[], 50);
-        assert_eq!(next(&k, None, false), Next::File { index: 0, start: 0, to: 40 });
+        let k = known(&[(0, 40), (40, 100)], &[]);
+        assert_eq!(next(&k, 0, None, false), Next::Log { start: 0, to: 100 });
+        assert_eq!(next(&k, 0, Some(70), true), Next::Log { start: 70, to: 100 });
+        assert_eq!(next(&k, 0, Some(100), true), Next::Done);
+        let k = known(&[(0, 40), (40, 60), (60, 100)], &[]);
+        assert_eq!(next(&k, 50, None, false), Next::File { index: 0, start: 0, to: 40 });
         assert_eq!(
-            next(&k, Some(40), false),
+            next(&k, 50, Some(40), false),
             Next::File { index: 1, start: 40, to: 60 },
             "the log has a part of it"
         );
-        assert_eq!(next(&k, Some(60), false), Next::Log { start: 60, to: 100 });
-        assert_eq!(next(&k, Some(40), true), Next::Lost, "retention was faster");
+        assert_eq!(next(&k, 50, Some(60), false), Next::Log { start: 60, to: 100 });
         // A merge put more into one file than the rebuild has.
-        let k = known(&[(0, 80), (80, 100)], &[], 100);
-        assert_eq!(next(&k, Some(40), false), Next::File { index: 0, start: 40, to: 80 });
-        assert_eq!(next(&known(&[], &[], 100), Some(40), false), Next::Nothing { to: 100 });
+        let k = known(&[(0, 80), (80, 100)], &[]);
+        assert_eq!(next(&k, 100, Some(40), false), Next::File { index: 0, start: 40, to: 80 });
+        assert_eq!(next(&known(&[], &[]), 100, Some(40), false), Next::Nothing { to: 100 });
         // Rows that retention removed from the table are not restored; records that were never in it are added.
-        let k = Known { expired: 30, ..known(&[(30, 100)], &[], 10) };
-        assert_eq!(next(&k, None, false), Next::Log { start: 30, to: 100 });
-        let k = Known { expired: 50, ..known(&[(30, 100)], &[], 10) };
-        assert_eq!(next(&k, None, false), Next::Log { start: 50, to: 100 }, "a file has some of it still");
-        assert_eq!(next(&known(&[(30, 100)], &[], 10), None, false), Next::Log { start: 10, to: 100 });
-        assert_eq!(next(&known(&[], &[], 0), None, false), Next::Log { start: 0, to: 100 });
-        assert_eq!(next(&Known::default(), None, false), Next::Done);
+        let k = Known { expired: 30, ..known(&[(30, 100)], &[]) };
+        assert_eq!(next(&k, 10, None, false), Next::Log { start: 30, to: 100 });
+        let k = Known { expired: 50, ..known(&[(30, 100)], &[]) };
+        assert_eq!(
+            next(&k, 10, None, false),
+            Next::Log { start: 50, to: 100 },
+            "a file has some of it still"
+        );
+        assert_eq!(next(&known(&[(30, 100)], &[]), 10, None, false), Next::Log { start: 10, to: 100 });
+        assert_eq!(next(&known(&[], &[]), 0, None, false), Next::Log { start: 0, to: 100 });
+        assert_eq!(next(&Known::default(), 0, None, false), Next::Done);
+    }
+
+    #[test]
+    fn a_rebuild_that_retention_overtakes_goes_on_from_the_files() {
+        let files = [(0, 40), (40, 60), (60, 100)];
+        let k = known(&files, &[(0, 45), (60, 100)]);
+        assert_eq!(next(&k, 50, Some(45), true), Next::File { index: 1, start: 45, to: 60 });
+        assert_eq!(next(&k, 50, Some(60), true), Next::Log { start: 60, to: 100 });
+        assert_eq!(next(&k, 50, Some(44), true), Next::Lost, "a dead letter may be at 44");
+        assert_eq!(next(&k, 70, Some(60), true), Next::Lost);
+        assert_eq!(next(&known(&[], &[]), 100, Some(40), true), Next::Nothing { to: 100 });
     }
 
     #[test]
     fn files_of_dead_letters_are_replaced_as_a_whole() {
-        let k = known(&[(0, 30), (30, 60), (60, 100)], &[(0, 60), (60, 100)], 10);
+        let k = known(&[(0, 30), (30, 60), (60, 100)], &[(0, 60), (60, 100)]);
         assert_eq!(
-            next(&k, Some(30), false),
+            next(&k, 10, Some(30), false),
             Next::File { index: 1, start: 30, to: 60 },
             "the letters reach to 60"
         );
-        assert_eq!(next(&k, Some(60), false), Next::Log { start: 60, to: 100 });
+        assert_eq!(next(&k, 10, Some(60), false), Next::Log { start: 60, to: 100 });
         let ours = BTreeSet::from(["0-30".to_string()]);
         let e = exchange(&k, 100, Some(60), &ours).unwrap();
         assert_eq!(e.removed, ["30-60".to_string(), "60-100".to_string()].into());

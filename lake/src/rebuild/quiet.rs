@@ -5,7 +5,7 @@
 //! Called by the rebuild, before it goes through the partitions one by one.
 
 use super::next::{Next, next};
-use super::{Job, LOST, Stop, View};
+use super::{Job, Stop, View};
 use crate::cluster::logs::Log;
 use crate::verify::Progress;
 use crate::write::conversions::may_share;
@@ -49,7 +49,9 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         let p = log.partition();
         let at = self.shadow.offsets.get(&p).copied();
         let known = seen.partitions.get(&p)?;
-        let Next::Log { start, to } = next(known, at, self.shadow.log_from.contains_key(&p)) else {
+        let Next::Log { start, to } =
+            next(known, log.whole_from(), at, self.shadow.log_from.contains_key(&p))
+        else {
             return None;
         };
         let glance = log.glance(start, to).ok()?;
@@ -74,16 +76,16 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             convert_many(&ranges, self.shaper(), &read, &self.store, &attempts, self.stop, now_ms).await;
         // The error will recur, and be reported, when each range gets its own file.
         let Ok(Many { parts }) = done else { return Ok((small, true)) };
+        // Retention or compaction has meanwhile deleted records, so they must come from the table's files.
+        if small.iter().any(|s| s.log.whole_from() > s.start) {
+            return Ok((small, true));
+        }
         let (mut left, mut steps, mut files) = (Vec::new(), Vec::new(), Vec::new());
         for (s, part) in small.into_iter().zip(parts) {
             let Some(part) = part else {
                 left.push(s);
                 continue;
             };
-            // Retention or compaction has meanwhile deleted records that the table still has.
-            if s.log.whole_from() > s.start {
-                return Err(Stop::Anew(LOST));
-            }
             let partition = s.log.partition();
             self.floors.insert(partition, part.append_floor_ms);
             self.rows += part.rows;
