@@ -18,6 +18,7 @@ use metadata::lake::owners::{keepers, signed};
 use metadata::{Command, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use tiering::LakeError;
 use tiering::orphans::seen::Seen;
 use tiering::orphans::sweep::{Ages, Current, Swept, remove, sweep, unused};
@@ -61,6 +62,22 @@ async fn held_anywhere(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<H
         .ok()
 }
 
+/// What `read` finds for the table's rebuild. A rebuild deletes its own metadata when it ends, so a failure counts only if the
+/// rebuild is still the same afterwards.
+async fn of_current_rebuild(
+    table: impl Fn() -> Option<Arc<LakeTable>>,
+    read: impl AsyncFn(&LakeTable) -> Result<BTreeSet<String>, LakeError>,
+) -> Result<BTreeSet<String>, LakeError> {
+    let place = |table: &LakeTable| table.rebuild.as_ref().map(|r| r.location.clone());
+    while let Some(before) = table() {
+        let found = read(&before).await;
+        if found.is_ok() || table().is_some_and(|now| place(&now) == place(&before)) {
+            return found;
+        }
+    }
+    Ok(BTreeSet::new())
+}
+
 struct Sweeper<'a> {
     broker: &'a Broker,
     lake: &'a Lake,
@@ -90,9 +107,9 @@ impl Sweeper<'_> {
 
     /// `held` plus the files that a rebuild has recorded in Raft, which it may no longer hold.
     async fn with_rebuild(&self, mut held: BTreeSet<String>) -> Result<BTreeSet<String>, LakeError> {
-        if let Some(table) = self.broker.metadata.image().lake.get(&self.topic) {
-            held.extend(rebuild::needed(self.store, table).await?);
-        }
+        let table = || self.broker.metadata.image().lake.get(&self.topic).cloned();
+        let read = async |table: &LakeTable| rebuild::needed(self.store, table).await;
+        held.extend(of_current_rebuild(table, read).await?);
         Ok(held)
     }
 
@@ -211,4 +228,28 @@ pub async fn dropped(
     }
     // Use `role::propose`: a late copy of the command would free the location for another table while a retry empties it.
     accepted(role::propose(broker, lake, term, Command::ForgetLakeTable { topic }).await.map(|a| a.outcome))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use metadata::LakeRebuild;
+    use std::cell::Cell;
+
+    #[tokio::test]
+    async fn a_rebuild_that_ends_while_a_sweep_reads_its_metadata_is_no_failure() {
+        for ends in [true, false] {
+            let is_running = Cell::new(true);
+            let rebuild = || is_running.get().then(LakeRebuild::default);
+            let table = || Some(Arc::new(LakeTable { rebuild: rebuild(), ..LakeTable::default() }));
+            let read = async |table: &LakeTable| {
+                is_running.set(!ends);
+                table
+                    .rebuild
+                    .as_ref()
+                    .map_or(Ok(BTreeSet::new()), |_| Err(LakeError::Damaged("missing".into())))
+            };
+            assert_eq!(of_current_rebuild(table, read).await.is_ok(), ends);
+        }
+    }
 }
