@@ -352,6 +352,4 @@ def many(context: Context) -> None:
         assert len(times) == len(topics) and rate <= 5, (len(times), rate)
         # The time between updates is longer, because it includes the wait for the table's next commit.
         between = f"between two updates of a table: {statistics.median(gaps):.0f} s, at most {max(gaps):.0f} s"
-        late = [round(b[0] - a[0] - 1, 1) for a, b in itertools.pairwise(glue.calls[::5]) if b[0] - a[0] > 1.5]
-        print("seconds that were lost between calls:", late)
         context.note(f"at most {behind:.0f} s behind; {between}; {rate:.2f} calls/s")
