@@ -128,6 +128,10 @@ pub const HTTP_HEAD_BYTES_MAX: usize = 64 * 1024;
 pub const HTTP_PARAMETERS_MAX: usize = 100;
 /// The body of an HTTP request. A scan report has some kilobytes; a commit, which is refused anyway, is read no further.
 pub const HTTP_BODY_BYTES_MAX: usize = 1024 * 1024;
+/// The body of a request to the console's interface, which may be a message to send.
+pub const CONSOLE_BODY_BYTES_MAX: usize = 128 * 1024;
+/// The memory of a Kafka request that the console makes, with its response.
+pub const CONSOLE_REQUEST_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The body of one HTTP response, and all unsent ones together. /metrics leaves series out to stay below the limit.
 pub const HTTP_ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const HTTP_UNSENT_BYTES_MAX: usize = 2 * HTTP_ANSWER_BYTES_MAX;

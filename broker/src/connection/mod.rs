@@ -17,6 +17,7 @@ pub(crate) mod handshake;
 mod holding;
 mod input;
 pub mod listener;
+pub mod local;
 mod requests;
 
 pub use closing::Closed;

@@ -152,6 +152,11 @@ impl Appending {
         self.acks.push((part, ack));
     }
 
+    /// What became of a request that no other follows. Its acks stay in the mailbox meanwhile.
+    pub async fn finished(self: Box<Self>) -> Result<Step, CloseConnection> {
+        self.rest.await.0
+    }
+
     /// What became of the request.
     pub fn poll(&mut self, peer: &Peer, cx: &mut Context<'_>) -> Poll<Result<Step, CloseConnection>> {
         let (mut step, early) = ready!(self.rest.as_mut().poll(cx));

@@ -17,6 +17,7 @@ mod questions;
 mod wire;
 
 pub use calls::{CallError, Calls};
+pub use wire::Form;
 
 use crate::broker::Broker;
 use crate::config::security::PEER;

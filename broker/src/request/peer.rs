@@ -27,6 +27,8 @@ pub struct Peer {
     pub patience: Patience,
     /// The memory that was granted to the request at the front, if it is large.
     pub claim: Option<Arc<Claim>>,
+    /// Bytes that a client's request may take without a claim.
+    pub(crate) unclaimed_room: usize,
     /// The weight of the requests since the connection last let others run.
     pub(crate) work: Cell<usize>,
 }
@@ -44,6 +46,7 @@ impl Peer {
             has_awaited_news,
             patience,
             claim: None,
+            unclaimed_room: limits::LIGHT_BYTES_MAX,
             work,
         }
     }
@@ -52,7 +55,7 @@ impl Peer {
     /// largest request of its kind.
     pub fn room(&self) -> usize {
         match self.claim.as_ref().map(|claim| claim.bytes()) {
-            None if self.from.is_none() => limits::LIGHT_BYTES_MAX,
+            None if self.from.is_none() => self.unclaimed_room,
             Some(bytes @ ..=rules::request_memory::ORDINARY_BYTES_MAX) => bytes,
             _ => usize::MAX,
         }

@@ -1,0 +1,72 @@
+//! Serves one Kafka request that comes from inside the program, for a user of the console.
+//!
+//! Invariant: the request takes the same handler as a client's, so it needs the same rights and leaves the same audit log.
+
+use crate::broker::Broker;
+use crate::handler::Step;
+use crate::handler::pending_produce::PendingProduce;
+use crate::net::out::Out;
+use crate::request::{CloseConnection, Peer};
+use crate::security::Who;
+use crate::{dispatch, limits};
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use replica::partition::wake::Mailbox;
+use std::future::poll_fn;
+use std::sync::Arc;
+
+/// The response to a request. Both are whole frames without their length. Fetch is not served, and a produce request needs acks.
+/// The caller bounds the wait; if it gives up, the request may still have its effect.
+pub fn serve(
+    broker: Arc<Broker>,
+    who: Arc<Who>,
+    frame: Bytes,
+) -> BoxFuture<'static, Result<Bytes, CloseConnection>> {
+    Box::pin(async move {
+        let mut out = respond(&broker, who, &frame).await?;
+        let mut whole = vec![0; out.len()];
+        out.fill(&mut whole).map_err(CloseConnection::because)?;
+        Ok(Bytes::from(whole).slice(4..))
+    })
+}
+
+async fn respond(broker: &Arc<Broker>, who: Arc<Who>, frame: &Bytes) -> Result<Out, CloseConnection> {
+    let (mailbox, mut out) = (Arc::<Mailbox>::default(), Out::default());
+    let mut peer = Peer::new(who, 0, None, mailbox.clone());
+    peer.unclaimed_room = limits::CONSOLE_REQUEST_BYTES_MAX;
+    let mut step = dispatch::dispatch(broker, &peer, 0, frame, None)?;
+    loop {
+        match step {
+            Step::Retry => {
+                poll_fn(|cx| mailbox.poll_filled(cx)).await;
+                step = dispatch::dispatch(broker, &peer, 0, frame, None)?;
+                continue;
+            }
+            Step::Appending(appending) => {
+                step = appending.finished().await?;
+                continue;
+            }
+            Step::Ready(answer) => out.append(answer),
+            Step::Slow(later, ..) => out.append(later.await.map_err(CloseConnection::because)?),
+            Step::Produce(pending) => acked(broker, &mailbox, pending).await.write(broker, &mut out),
+            Step::NeedsRoom(_) => return Err(CloseConnection::because("the request is too large")),
+            Step::Written | Step::Nothing | Step::Fetch(_) => {
+                return Err(CloseConnection::because("such a request needs a connection"));
+            }
+        }
+        return Ok(out);
+    }
+}
+
+async fn acked(broker: &Broker, mailbox: &Mailbox, mut pending: Box<PendingProduce>) -> Box<PendingProduce> {
+    let (mut mail, deadline_ms) = (Vec::new(), pending.deadline_ms());
+    while !pending.is_done() {
+        let filled = poll_fn(|cx| mailbox.poll_filled(cx));
+        if tokio::time::timeout_at(broker.clock.instant(deadline_ms), filled).await.is_err() {
+            pending.expire(deadline_ms);
+        }
+        mailbox.take(&mut mail);
+        mail.drain(..).for_each(|m| pending.ack(m.part, m.ack));
+    }
+    pending
+}
