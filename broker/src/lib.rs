@@ -9,6 +9,7 @@
 //! The server's `run` starts and stops it all. docs/internals/architecture.md has the picture.
 
 pub mod broker;
+pub mod browse;
 pub mod cleaner;
 pub mod clock;
 pub mod config;

@@ -286,6 +286,12 @@ impl<D: Disk> Reader<D> {
         self.found(&s, at).map(Some)
     }
 
+    /// Wall time at which the record at `offset` was appended, as far as the sparse index knows it. No batch is copied.
+    pub fn append_ms_of(&self, offset: i64) -> Result<Option<i64>, LogError> {
+        let Some(s) = self.segment_for_read(offset, None)? else { return Ok(None) };
+        s.append_ms_at(s.position_of(offset)?)
+    }
+
     /// Whole batches from the one that holds `offset` (or the first after it) up to `bound`, copied with one read:
     /// about `max` bytes of one segment, at least one batch. `None` if there is nothing below the bound. What the chunk
     /// knows of aborted transactions is right if the bound is not above the last stable offset.
