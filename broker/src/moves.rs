@@ -60,6 +60,22 @@ pub async fn plan(broker: &Broker) -> Result<(std::sync::Arc<Image>, Vec<Reassig
     Ok((image, moves))
 }
 
+/// The moves that a drain of a broker would begin, with the image that they were planned by. Nothing is changed.
+pub async fn plan_drain(broker: &Broker, id: BrokerId) -> Result<(Image, Vec<Reassignment>), Failed> {
+    topic_admin::catch_up(broker).await?;
+    let mut image = Image::clone(&broker.metadata.image());
+    if let Some(why) = obstacle(broker, &image, id) {
+        return Err(invalid(why));
+    }
+    image.brokers.get_mut(&id).into_iter().for_each(|b| b.duty = Duty::Draining);
+    let moves = due(broker, &image).into_iter().flat_map(|command| match command {
+        Command::MoveReplicas { moves, .. } => moves,
+        _ => Vec::new(),
+    });
+    let moves = moves.collect();
+    Ok((image, moves))
+}
+
 /// Begins the moves of a plan.
 pub async fn rebalance(broker: &Broker, planned: Vec<Reassignment>) -> Result<(), Failed> {
     if planned.is_empty() {

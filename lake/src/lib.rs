@@ -19,7 +19,7 @@ pub mod live;
 pub mod maintain;
 pub mod publish;
 pub mod rebuild;
-pub(crate) mod record;
+pub mod record;
 pub mod snapshots;
 pub mod status;
 pub mod verify;
@@ -105,6 +105,8 @@ pub struct Lake {
     pub audits: Arc<Pool>,
     /// Runs rebuilds, one at a time.
     pub rebuilds: Arc<Pool>,
+    /// Runs the console's searches, one at a time.
+    pub searches: Arc<Pool>,
     /// Adds missing columns to older files, one table at a time, while new rows wait for them.
     pub(crate) fills: Pool,
     /// Like `fills`, for tables where no rows wait.
@@ -214,6 +216,7 @@ impl Lake {
         self.pool.stop().await;
         self.audits.stop().await;
         self.rebuilds.stop().await;
+        self.searches.stop().await;
         self.fills.stop().await;
         self.widens.stop().await;
         self.live.pool.stop().await;
@@ -293,6 +296,7 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, LakeError> {
         tasks: Tasks::default(),
         audits: Arc::new(pool.beside()),
         rebuilds: Arc::new(pool.beside()),
+        searches: Arc::new(pool.beside()),
         fills: Pool::awaited(1),
         live: live::Live::new(cores),
         outers: publish::Outer::all(&c.lake),

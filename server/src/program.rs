@@ -102,6 +102,8 @@ async fn run_until_told(config: lipno_broker::config::BrokerConfig) -> Result<()
     };
     let kafka: Vec<String> = running.addresses.iter().map(ToString::to_string).collect();
     let line = format!("lipno is ready: kafka {} http {} data {data}", kafka.join(","), running.http);
+    // In the log, because programs take the standard output for this one line.
+    running.console().inspect(|url| tracing::info!("the console is at {url}"));
     // An error means that stdout is closed, which is fine.
     drop(writeln!(std::io::stdout(), "{line}"));
     service::tell(service::READY);

@@ -1,6 +1,7 @@
 //! Routes each question of another broker to the part of the program that answers it. `run` calls `listen`.
 
 use crate::heal;
+use crate::http::console;
 use crate::http::relay::{self, Relayed};
 use bytes::{BufMut, Bytes, BytesMut};
 use lake::Lake;
@@ -22,6 +23,8 @@ pub enum Question {
     Hanging(hanging::Question),
     /// What `relay::Question` says.
     Http(relay::Question),
+    /// What `console::questions::Question` says.
+    Console(console::questions::Question),
 }
 
 /// Answers other brokers from now on, and lets DeleteTopics reach them.
@@ -80,6 +83,7 @@ async fn answer(
     match question {
         Question::Damage(id, question) => heal::peers::answer(broker, id, question).await,
         Question::Hanging(question) => hanging::answer(broker, question).await,
+        Question::Console(question) => console::questions::answer(broker, lake, question).await,
         Question::Http(question) => {
             let served = relayed.lock().clone();
             relay::answer(broker, served, question).await

@@ -258,6 +258,21 @@ something is refused with 403, because only the broker writes the tables.
     for (method, path, answer, needs) in http::catalog_routes() {
         let _ = writeln!(out, "| `{method} {path}` | {needs} | {answer} |");
     }
+    out.push_str(
+        "
+## The console's interface
+`/` and the files under `/console/` are the [console](../use/console.md), and need no login. Its pages call these paths, and so may
+your programs, with any login of the port. Any broker answers for the whole cluster. Bodies and answers are JSON, and errors are as under
+`/lake/v1`. Times are in milliseconds since 1970, and rates per second. A list has 50 items on a `page`, which counts from 1.
+[Two configs](../use/console.md#who-may-use-it) decide which of these paths answer at all.
+
+| request | needs | parameters | answer |
+|---|---|---|---|
+",
+    );
+    for r in http::console::documented() {
+        let _ = writeln!(out, "| `{} {}` | {} | {} | {} |", r.method, r.path, r.needs, r.takes, r.answers);
+    }
     out
 }
 

@@ -16,8 +16,8 @@ use crate::listen::{self, Bound};
 use lipno_broker::broker::Broker;
 use lipno_broker::cleaner::Cleaner;
 use lipno_broker::clock::Clock;
-use lipno_broker::config::BrokerConfig;
 use lipno_broker::config::dynamic::Live;
+use lipno_broker::config::{BrokerConfig, ListenerAddress};
 use lipno_broker::connection::listener::{self, NetworkThread};
 use lipno_broker::coordinator::Coordinators;
 use lipno_broker::groups::Groups;
@@ -232,6 +232,13 @@ fn serve(
 }
 
 impl Running {
+    /// The console's address for a browser on this machine; `None` if it is switched off.
+    pub fn console(&self) -> Option<String> {
+        let config = &self.broker.config;
+        let address = ListenerAddress { port: self.http.port(), ..config.http_listeners.clone() };
+        address.url().filter(|_| config.console.is_on).map(|url| url + "/")
+    }
+
     /// Hands partitions over, takes no more connections and requests, answers those in flight, writes checkpoints, leaves Raft.
     pub async fn stop(self) {
         let began = self.broker.clock.instant_now();

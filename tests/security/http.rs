@@ -209,7 +209,8 @@ fn every_route_needs_its_right_and_no_other() {
             assert_eq!((there.status, absent.status, there.body), (403, 403, absent.body), "{route}");
         }
     }
-    for request in ["GET /", "GET /healthz/../metrics", "HEAD /metrics", "DELETE /v1/namespaces/lipno"] {
+    for request in ["GET /absent", "GET /healthz/../metrics", "HEAD /metrics", "DELETE /v1/namespaces/lipno"]
+    {
         assert_eq!(ask(&s, request, "").status, 401, "{request}");
     }
     assert_eq!(ask(&s, "HEAD /metrics", &few).status, 403);

@@ -12,6 +12,7 @@ mod chains;
 mod cli;
 mod cluster;
 mod compose;
+mod console;
 mod cves;
 mod first_users;
 mod http;

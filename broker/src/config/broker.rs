@@ -5,6 +5,7 @@
 //! Read by `server::run`. DescribeConfigs shows the fields `set` and `shown`.
 
 use super::audit::AuditConfig;
+use super::console::ConsoleConfig;
 use super::definitions::Allowed;
 pub use super::definitions::Definition;
 pub use super::definitions::broker::BROKER_DEFINITIONS;
@@ -40,6 +41,7 @@ pub struct BrokerConfig {
     pub http_hosts: Vec<String>,
     pub security: SecurityConfig,
     pub audit: AuditConfig,
+    pub console: ConsoleConfig,
     pub auto_create_topics: bool,
     pub num_partitions: i32,
     /// `None`: by the size of the cluster, see `Broker::replication_factor`.
@@ -382,6 +384,7 @@ impl BrokerConfig {
             http_listeners: listeners::http(&r)?,
             http_hosts: hosts(r.text("http.hosts"))?,
             audit: AuditConfig::read(&r, security.is_secured())?,
+            console: ConsoleConfig::read(&r)?,
             security,
             auto_create_topics: r.flag("auto.create.topics.enable")?,
             num_partitions: r.number("num.partitions")?,

@@ -13,6 +13,7 @@ pub mod audit;
 pub mod broker;
 pub mod catalogs;
 pub mod cluster;
+pub mod console;
 #[cfg(test)]
 mod definition_test;
 pub mod definitions;

@@ -135,6 +135,11 @@ impl Who {
         Who::new(principal, address, listener, true)
     }
 
+    /// The caller that another broker has authenticated, by its principal there.
+    pub fn named(principal: &str, address: SocketAddr, listener: &str) -> Arc<Who> {
+        Who::new(principal, address, listener, !principal.starts_with("User:"))
+    }
+
     /// The name that this client's memory is accounted to: its principal, or its address if it is anonymous.
     pub fn owner(&self) -> Arc<str> {
         match &*self.principal {

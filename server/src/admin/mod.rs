@@ -14,8 +14,8 @@ use lipno_broker::broker::Broker;
 use lipno_broker::config::Secret;
 use lipno_broker::security::audit::{Event, Kind, Outcome};
 use lipno_broker::security::{Who, acls, users};
-use metadata::Acl;
 use metadata::machine::users::Hash;
+use metadata::{Acl, AclSettings};
 use rules::security::access::warning_about;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
@@ -47,6 +47,20 @@ pub(crate) struct User {
     pub(crate) is_super_user: bool,
 }
 
+impl User {
+    pub(crate) fn of(
+        name: &str,
+        user: &metadata::machine::users::User,
+        settings: Option<&AclSettings>,
+    ) -> User {
+        User {
+            name: name.into(),
+            mechanisms: user.credentials.iter().map(|c| c.hash.name().into()).collect(),
+            is_super_user: settings.is_some_and(|s| s.super_users.contains(&format!("User:{name}"))),
+        }
+    }
+}
+
 /// The lists are empty unless they were asked for.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Reply {
@@ -56,13 +70,15 @@ pub(crate) struct Reply {
     notes: Vec<String>,
 }
 
-/// Writes a change of a user to the audit log. `way` is the socket or the configs.
-fn record(broker: &Broker, principal: &str, way: &str, name: &str, detail: &str, outcome: Outcome) {
+/// Writes a change of a user to the audit log.
+fn record(broker: &Broker, who: &Who, name: &str, detail: &str, outcome: Outcome) {
     broker.audit.record(&Event {
         kind: Kind::Change,
         outcome,
-        principal,
-        listener: way,
+        principal: &who.principal,
+        // The socket and the configs have no port.
+        address: Some(who.address).filter(|address| address.port() != 0).map(|address| address.ip()),
+        listener: &who.listener,
         api: "AlterUserScramCredentials",
         operation: "Alter",
         resource_type: "User",
@@ -73,9 +89,9 @@ fn record(broker: &Broker, principal: &str, way: &str, name: &str, detail: &str,
 }
 
 /// Sets a password, or without one deletes the user.
-async fn change_user(
+pub(crate) async fn change_user(
     broker: &Broker,
-    principal: &str,
+    who: &Who,
     name: &str,
     password: Option<Secret>,
     is_new: bool,
@@ -97,20 +113,14 @@ async fn change_user(
         ),
         None => ("deleted", users::remove(broker, name).await.map(drop)),
     };
-    record(
-        broker,
-        principal,
-        socket::NAME,
-        name,
-        detail,
-        if done.is_ok() { Outcome::Allowed } else { Outcome::Unknown },
-    );
+    record(broker, who, name, detail, if done.is_ok() { Outcome::Allowed } else { Outcome::Unknown });
     done.map_err(|(_, why)| why)
 }
 
 /// Executes a request for the operating system's user `uid`.
 async fn answer(broker: &Broker, uid: u32, request: Request) -> Result<Reply, String> {
-    let (security, principal) = (broker.metadata.image().security.clone(), format!("Uid:{uid}"));
+    let security = broker.metadata.image().security.clone();
+    let who = Who::trusted(&format!("Uid:{uid}"), (Ipv4Addr::LOCALHOST, 0).into(), socket::NAME);
     let settings = security.settings();
     let mut reply = Reply::default();
     if !broker.metadata.quorum().has_quorum {
@@ -128,16 +138,16 @@ async fn answer(broker: &Broker, uid: u32, request: Request) -> Result<Reply, St
         }
     }
     match request {
-        Request::Users => reply.users.extend(security.users.iter().map(|(name, user)| User {
-            name: name.into(),
-            mechanisms: user.credentials.iter().map(|c| c.hash.name().into()).collect(),
-            is_super_user: settings.as_ref().is_some_and(|s| s.super_users.contains(&format!("User:{name}"))),
-        })),
+        Request::Users => {
+            reply
+                .users
+                .extend(security.users.iter().map(|(name, user)| User::of(name, user, settings.as_ref())));
+        }
         Request::SetPassword { name, password, is_new } => {
-            change_user(broker, &principal, &name, Some(Secret::new(password)), is_new).await?;
+            change_user(broker, &who, &name, Some(Secret::new(password)), is_new).await?;
         }
         Request::DeleteUser { name } => {
-            change_user(broker, &principal, &name, None, false).await?;
+            change_user(broker, &who, &name, None, false).await?;
             if security.acls.keys().any(|acl| acl.principal.strip_prefix("User:") == Some(&name)) {
                 reply.notes.push(format!(
                     "the ACLs of User:{name} stay, and would apply to a new user of this name"
@@ -146,7 +156,6 @@ async fn answer(broker: &Broker, uid: u32, request: Request) -> Result<Reply, St
         }
         Request::Acls => reply.acls.extend(security.acls.keys().cloned()),
         Request::AlterAcls { add, remove } => {
-            let who = Who::trusted(&principal, (Ipv4Addr::LOCALHOST, 0).into(), socket::NAME);
             let is_super_user =
                 |acl: &Acl| settings.as_ref().is_some_and(|s| s.super_users.contains(&acl.principal));
             for acl in &add {

@@ -10,6 +10,7 @@ use lipno_broker::config::security::{HTTP, PEER};
 use lipno_broker::config::source::providers::read_text;
 use lipno_broker::config::{BrokerConfig, Secret};
 use lipno_broker::connection::listener::ListenerConfig;
+use lipno_broker::security::Who;
 use lipno_broker::security::audit::Outcome;
 use lipno_broker::security::tls::{ClientAuth, Tls, TlsConfig};
 use lipno_broker::security::users;
@@ -177,7 +178,8 @@ impl Files {
             tokio::time::sleep(PAUSE).await;
         };
         for name in &created {
-            super::record(broker, "", "configs", name, "created", Outcome::Allowed);
+            let who = Who::trusted("", (std::net::Ipv4Addr::LOCALHOST, 0).into(), "configs");
+            super::record(broker, &who, name, "created", Outcome::Allowed);
         }
         if !created.is_empty() {
             tracing::info!("created the users of the configs: {}", created.join(", "));

@@ -81,7 +81,7 @@ async fn metrics_are_those_of_the_table() {
 async fn every_route_of_the_tables_is_served() {
     let dir = tempfile::tempdir().unwrap();
     let broker = start(dir.path()).await;
-    let own = super::routes().map(|r| (r.method, r.path.to_string()));
+    let own = super::routes().chain(super::console::documented()).map(|r| (r.method, r.path.to_string()));
     let all: Vec<(&str, String)> =
         own.chain(super::catalog_routes().map(|(m, path, ..)| (m, path))).collect();
     assert!(all.len() > 20, "{all:?}");

@@ -1,4 +1,5 @@
-//! The HTTP port: /metrics, /healthz, /readyz, and the routes of `api`. `routes()` lists all but the catalog's.
+//! The HTTP port: /metrics, /healthz, /readyz, the routes of `api`, and the `console`.
+//! `routes()` lists all but the catalog's and the console's.
 //!
 //! A request comes from the `listener` and passes these steps in order:
 //! 1. `auth::guard` refuses what web pages send.
@@ -9,6 +10,7 @@
 
 pub mod api;
 pub mod auth;
+pub mod console;
 pub mod listener;
 pub(crate) mod relay;
 mod share;
@@ -78,20 +80,20 @@ static ROUTES: [Route<Http>; 3] = [
     ),
 ];
 
-/// The routes of the port, but for the catalog's.
+/// The routes of the port, but for the catalog's and the console's.
 pub fn routes() -> impl Iterator<Item = &'static Doc> {
     ROUTES.iter().map(|r| &r.doc).chain(api::cluster::documented()).chain(api::lake::documented())
 }
 
 /// Method, path and documented parameters of all that the port knows, with the catalog and the writes that it refuses.
 pub fn every_route() -> impl Iterator<Item = (&'static str, String, &'static str)> {
-    let own = routes().map(|r| (r.method, r.path.to_string(), r.takes));
+    let own = routes().chain(console::documented()).map(|r| (r.method, r.path.to_string(), r.takes));
     own.chain(api::catalog::every_route().map(|(method, path)| (method, path, "")))
 }
 
 /// Whether the path is served to everybody.
 fn is_probe(path: &str) -> bool {
-    routes().any(|r| r.needs == Need::Nothing && r.path == path)
+    routes().chain(console::documented()).any(|r| r.needs == Need::Nothing && r.path == path)
 }
 
 /// All routes of a broker that serves. `secret` is the cluster's.
@@ -108,7 +110,9 @@ pub fn service(
         broker.audit.clone(),
     );
     let tables = api::tables::router(&broker, lake.clone());
-    let api = api::lake::router(broker.clone(), lake.clone()).layer(axum::middleware::from_fn(in_time));
+    let lake_api = api::lake::Api::new(broker.clone(), lake.clone());
+    let console = console::router(&broker, &lake, lake_api.clone());
+    let api = api::lake::router(lake_api).layer(axum::middleware::from_fn(in_time));
     let (pages, failure) = (Arc::new(Turns::new(1, 1)), Arc::new(Mutex::new((None, Instant::now()))));
     let authenticated = api::routes::router(&ROUTES)
         .with_state(Http {
@@ -122,6 +126,7 @@ pub fn service(
         .merge(api::cluster::router(broker.clone()))
         .merge(tables)
         .merge(api)
+        .merge(console)
         .layer(axum::middleware::from_fn_with_state(broker, api::redirect::point))
         .layer(axum::middleware::from_fn_with_state(Arc::new(work::Work::new()), work::share));
     let relayed = relay::Served::new(authenticated.clone());

@@ -11,7 +11,7 @@ use crate::questions;
 use axum::Router;
 use axum::body::{Body, BodyDataStream, HttpBody};
 use axum::extract::Request;
-use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH};
+use axum::http::header::{AUTHORIZATION, CONTENT_LENGTH, COOKIE};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName};
 use axum::response::Response;
@@ -72,8 +72,8 @@ struct Head {
     body: Option<u64>,
 }
 
-fn texts(headers: &HeaderMap, but: &HeaderName) -> Vec<(String, String)> {
-    let others = headers.iter().filter(|(name, _)| *name != but);
+fn texts(headers: &HeaderMap, but: &[HeaderName]) -> Vec<(String, String)> {
+    let others = headers.iter().filter(|(name, _)| !but.contains(name));
     others.filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_string()))).collect()
 }
 
@@ -88,7 +88,7 @@ pub async fn send(broker: Arc<Broker>, to: BrokerId, request: &Parts) -> Result<
     let asked = Asked {
         method: request.method.to_string(),
         target: request.uri.path_and_query().map_or("/", |p| p.as_str()).into(),
-        headers: texts(&request.headers, &AUTHORIZATION),
+        headers: texts(&request.headers, &[AUTHORIZATION, COOKIE]),
         principal: caller.who.principal.to_string(),
         address: caller.who.address,
         has_logged_in: caller.has_logged_in,
@@ -153,10 +153,7 @@ impl Served {
                 .filter(|_| open.1.len() < OPEN_MAX)
                 .ok_or_else(|| AskError::refused("too many answers wait for their clients"))?
         };
-        let who = match a.principal.strip_prefix("User:") {
-            Some(user) => Who::user(user, a.address, LISTENER),
-            None => Who::trusted(&a.principal, a.address, LISTENER),
-        };
+        let who = Who::named(&a.principal, a.address, LISTENER);
         let caller = Caller { broker: broker.clone(), who, has_logged_in: a.has_logged_in, token: None };
         let request = Request::builder()
             .method(a.method.as_str())
@@ -177,7 +174,7 @@ impl Served {
         }
         Ok(Head {
             status: head.status.as_u16(),
-            headers: texts(&head.headers, &CONTENT_LENGTH),
+            headers: texts(&head.headers, &[CONTENT_LENGTH]),
             body: number,
         })
     }

@@ -6,6 +6,7 @@
 use super::Allowed::{self, Between, MinusOneOr, OneOf, OneOfAnyCase, Range};
 use super::Definition;
 use super::catalogs::CATALOGS;
+use super::console::CONSOLE;
 use super::kinds::{INT, MAX, flag, int, list, long, password, text, word};
 use super::security::SECURITY;
 use crate::limits;
@@ -15,7 +16,7 @@ const REPLICAS: Allowed = Range(1, i16::MAX as i64);
 
 /// Every broker config that is not a topic config's default. An empty default is described as null.
 pub static BROKER_DEFINITIONS: LazyLock<Vec<Definition>> =
-    LazyLock::new(|| [GENERAL, CATALOGS, SECURITY].concat());
+    LazyLock::new(|| [GENERAL, CATALOGS, CONSOLE, SECURITY].concat());
 
 static GENERAL: &[Definition] = &[
     list(
@@ -188,7 +189,7 @@ static GENERAL: &[Definition] = &[
     text(
         "http.listeners",
         "127.0.0.1:8181",
-        "Address of the HTTP port: metrics, health, the tables' catalog and the lake's API. Unless it is set, a \
+        "Address of the HTTP port: the console, metrics, health, the tables' catalog and the lake's API. Unless it is set, a \
          port that is taken moves on to a free one. https://host:port turns TLS on.",
     ),
     word(

@@ -3,10 +3,11 @@
 //! Invariant: each fact about a config is stated once, in its definition.
 //!
 //! The readers take their ranges from the definitions, DescribeConfigs its texts, and docs/reference/configs.md is generated from
-//! them. The tables are in `broker`, `catalogs`, `security`, `topic` and `config::group`.
+//! them. The tables are in `broker`, `catalogs`, `console`, `security`, `topic` and `config::group`.
 
 pub mod broker;
 mod catalogs;
+mod console;
 mod kinds;
 pub(crate) mod security;
 pub(crate) mod topic;

@@ -42,13 +42,18 @@ pub fn parts(named: impl Iterator<Item = (String, Vec<i32>)>, topics: &Topics) -
     Parts::new(named.filter_map(|(name, ps)| Some((topics.by_name(&name)?.0, ps))))
 }
 
-/// What a classic member was given; nothing if it was given nothing yet.
-pub fn assigned(b: &Bytes, topics: &Topics) -> Option<Parts> {
+/// What a classic member was given, by the topics' names; nothing if it was given nothing yet.
+pub fn assigned_by_name(b: &Bytes) -> Option<Vec<(String, Vec<i32>)>> {
     if b.is_empty() {
-        return Some(Parts::default());
+        return Some(Vec::new());
     }
     let (a, _): (ConsumerProtocolAssignment, i16) = decode(b)?;
-    Some(parts(a.assigned_partitions.into_iter().map(|t| (t.topic.to_string(), t.partitions)), topics))
+    Some(a.assigned_partitions.into_iter().map(|t| (t.topic.to_string(), t.partitions)).collect())
+}
+
+/// The same, as far as the topics exist.
+pub fn assigned(b: &Bytes, topics: &Topics) -> Option<Parts> {
+    Some(parts(assigned_by_name(b)?.into_iter(), topics))
 }
 
 /// An assignment in the version that the member's subscription has.

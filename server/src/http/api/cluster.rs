@@ -27,7 +27,7 @@ use serde_json::json;
 use std::sync::Arc;
 
 const REBALANCE: &str = "/cluster/v1/rebalance";
-const DRAIN: &str = "/cluster/v1/brokers/{node}/drain";
+pub const DRAIN: &str = "/cluster/v1/brokers/{node}/drain";
 const DECOMMISSION: &str = "/cluster/v1/brokers/{node}/decommission";
 const GIVE_UP: &str = "/cluster/v1/deleted/{topic}";
 const DESCRIBE: Need = Need::Cluster(Op::Describe);
@@ -103,7 +103,7 @@ async fn plan(State(broker): Api) -> Response {
     answer(moves::plan(&broker).await.map(|(image, planned)| Plan::of(&image, &planned)))
 }
 
-async fn rebalance(Extension(caller): Extension<Caller>) -> Response {
+pub async fn rebalance(Extension(caller): Extension<Caller>) -> Response {
     let begun = async {
         let (image, planned) = moves::plan(&caller.broker).await?;
         let plan = Plan::of(&image, &planned);
@@ -134,7 +134,7 @@ async fn give_up(Extension(caller): Extension<Caller>, Path(name): Path<String>)
     answer(result)
 }
 
-async fn set_duty(
+pub async fn set_duty(
     Extension(caller): Extension<Caller>,
     Path(node): Path<String>,
     path: &'static str,

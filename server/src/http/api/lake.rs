@@ -44,7 +44,7 @@ const LINES: usize = 64;
 const RETRY: Duration = Duration::from_millis(10);
 
 #[derive(Clone)]
-struct Api {
+pub struct Api {
     broker: Arc<Broker>,
     lake: Arc<Lake>,
     /// Limits concurrent listings of all tables or of all files of one table, because each takes much memory.
@@ -151,18 +151,11 @@ pub fn documented() -> impl Iterator<Item = &'static Doc> {
     ROUTES.iter().map(|r| &r.doc)
 }
 
-pub fn router(broker: Arc<Broker>, lake: Arc<Lake>) -> Router {
-    let (proofs, rebuilds) = (Jobs::on(&lake.audits), Jobs::on(&lake.rebuilds));
-    routes::router(&ROUTES).with_state(Api {
-        broker,
-        lake,
-        lists: Arc::new(Turns::new(2, 1)),
-        proofs,
-        rebuilds,
-    })
+pub fn router(api: Api) -> Router {
+    routes::router(&ROUTES).with_state(api)
 }
 
-struct Failure(StatusCode, String);
+pub struct Failure(StatusCode, String);
 
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
@@ -196,6 +189,11 @@ fn unavailable(why: String) -> Failure {
 }
 
 impl Api {
+    pub fn new(broker: Arc<Broker>, lake: Arc<Lake>) -> Api {
+        let (proofs, rebuilds) = (Jobs::on(&lake.audits), Jobs::on(&lake.rebuilds));
+        Api { broker, lake, lists: Arc::new(Turns::new(2, 1)), proofs, rebuilds }
+    }
+
     fn topic(&self, name: &str) -> Result<Arc<TopicEntry>, Failure> {
         let none = || Failure(StatusCode::NOT_FOUND, format!("there is no topic {}", logged(name)));
         self.broker.topics.by_name(name).filter(|t| !t.is_closed).ok_or_else(none)
@@ -214,7 +212,7 @@ async fn to_the_end<T: Send + 'static>(
     tokio::spawn(change).await.map_err(|e| unavailable(e.to_string()))
 }
 
-type Parameters = Query<BTreeMap<String, String>>;
+pub type Parameters = Query<BTreeMap<String, String>>;
 
 /// A number among the parameters.
 fn number<T: std::str::FromStr>(q: &Parameters, name: &str) -> Result<Option<T>, Failure> {
@@ -249,7 +247,7 @@ async fn one(
     Ok(answer(StatusCode::OK, &one))
 }
 
-async fn offsets(
+pub async fn offsets(
     State(api): State<Api>,
     Path(topic): Path<String>,
     q: Parameters,
@@ -310,7 +308,7 @@ async fn seek(
     Ok(answer(StatusCode::OK, &to_the_end(change).await??))
 }
 
-async fn prove(
+pub async fn prove(
     State(api): State<Api>,
     Extension(caller): Extension<Caller>,
     Path(topic): Path<String>,

@@ -3,7 +3,8 @@
 //! Invariants:
 //! - A redirect leads only to a live broker, and never to this broker's own address.
 //! - A redirect never leads out of TLS.
-//! - If the client cannot reach the other broker, the request goes through `relay`.
+//! - If the client cannot reach the other broker, the request goes through `relay`. So does the console's, because a page may
+//!   ask only its own origin.
 //!
 //! Mounted by the listener before the lake's routes and the catalog.
 
@@ -11,7 +12,7 @@ use super::catalog;
 use crate::cli::client;
 use crate::http::auth::authenticate;
 use crate::http::auth::rights::Caller;
-use crate::http::relay;
+use crate::http::{console, relay};
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::{CONTENT_TYPE, LOCATION};
@@ -101,6 +102,13 @@ pub fn to_owner(broker: &Broker, topic: TopicId, path: &str) -> Option<Response>
 /// Answers 307 or 503, or passes the request on, where only another broker can answer.
 pub async fn point(State(broker): State<Arc<Broker>>, request: Request, next: Next) -> Response {
     let is_catalog = request.uri().path().starts_with("/v1/");
+    if request.uri().path().starts_with(console::TABLES) && broker.config.console.is_on {
+        let Some(to) = elsewhere(&broker.metadata.image(), broker.me) else { return next.run(request).await };
+        return relay::send(broker.clone(), to, &request.into_parts().0).await.unwrap_or_else(|why| {
+            let why = format!("broker {} has the lake, and does not answer: {why}", to.0);
+            (StatusCode::SERVICE_UNAVAILABLE, as_json(why)).into_response()
+        });
+    }
     if !is_catalog && !request.uri().path().starts_with("/lake/v1/") {
         return next.run(request).await;
     }

@@ -1,4 +1,5 @@
-//! Authenticates a request by a password, a token or its ticket, a command's pass or a client certificate.
+//! Authenticates a request by a password, a token or its ticket, the console's cookie, a command's pass or a client
+//! certificate.
 //!
 //! Invariants:
 //! - Each request is checked anew, so a new password or a revoked certificate takes effect at once.
@@ -10,6 +11,7 @@
 use super::oauth;
 use super::rights::{Caller, Refusal};
 use crate::http::api::catalog;
+use crate::http::console::{self, pages, session};
 use crate::http::listener::connection::ConnectionInfo;
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -159,6 +161,13 @@ impl Authenticator {
         found.map_err(|why| self.failed(connection, "", &why))
     }
 
+    fn cookie<'a>(&self, head: &'a Parts) -> Option<&'a str> {
+        head.uri
+            .path()
+            .starts_with(console::INTERFACE)
+            .then(|| session::cookie(&self.broker, &head.headers))?
+    }
+
     /// Who has logged in, and how. As with SASL, a name that the client gives wins over the certificate's.
     async fn login(&self, connection: &ConnectionInfo, head: &Parts) -> Result<Option<Login>, Refusal> {
         // Other tokens count as none: proxies pass theirs on, and PyIceberg without one sends `Bearer None`.
@@ -181,6 +190,8 @@ impl Authenticator {
             (Token::new(user, stamp, now_ms), "Basic")
         } else if let Some(read) = ticket.filter(|_| head.method.is_safe()) {
             (self.still_good(connection, read)?, "ticket")
+        } else if let Some(text) = self.cookie(head) {
+            (self.token(connection, text)?, "cookie")
         } else {
             return Ok(certified.map(|user| Login { who: who(&user), how: "certificate", token: None }));
         };
@@ -233,11 +244,19 @@ pub async fn admit(
     {
         return oauth::answer(&authenticator, &connection, &head.headers, body).await;
     }
-    // The health check skips the login: its answer is the same for all, and a password check could queue behind guessers.
-    if head.uri.path() == crate::http::HEALTH {
+    let (path, has_console) = (head.uri.path(), authenticator.broker.config.console.is_on);
+    if has_console
+        && head.method == Method::POST
+        && path == session::PATH
+        && is_watched(&authenticator.broker)
+    {
+        return session::begin(&authenticator, &connection, body).await;
+    }
+    // These skip the login: their answers are the same for all, and a password check could queue behind guessers.
+    if path == crate::http::HEALTH || (has_console && pages::has(path)) {
         return next.run(Request::from_parts(head, body)).await;
     }
-    let is_probe = crate::http::is_probe(head.uri.path());
+    let is_probe = crate::http::is_probe(path);
     if connection.tls.is_some() || connection.at_loopback {
         head.extensions.insert(Private);
     }

@@ -58,12 +58,18 @@ fn name_of(authority: &str) -> &str {
     }
 }
 
+/// Why a request's `Host` may be a name that a page has pointed here, if it may.
+pub fn unknown_host(headers: &HeaderMap, names: &Names) -> Option<String> {
+    let mut hosts = headers.get_all(HOST).into_iter().map(|v| name_of(v.to_str().unwrap_or("?")));
+    let host = logged(hosts.find(|host| !names.have(host))?);
+    Some(format!("'{host}' is not known as a name of this broker: http.hosts can name it"))
+}
+
 /// Why a request is refused, if it is.
 fn refusal(method: &Method, headers: &HeaderMap, at_loopback: bool, names: &Names) -> Option<String> {
     let all = |name: HeaderName| headers.get_all(name).into_iter().map(|v| v.to_str().unwrap_or("?"));
-    if at_loopback && let Some(host) = all(HOST).map(name_of).find(|host| !names.have(host)) {
-        let host = logged(host);
-        return Some(format!("'{host}' is not known as a name of this broker: http.hosts can name it"));
+    if at_loopback && let Some(why) = unknown_host(headers, names) {
+        return Some(why);
     }
     let changes = ![Method::GET, Method::HEAD, Method::OPTIONS].contains(method);
     let is_own = |origin: &str| {

@@ -8,6 +8,7 @@
 
 use crate::http::api::catalog;
 use crate::http::api::routes::Doc;
+use crate::http::console;
 use crate::http::share::{Limit, Sender};
 use axum::extract::{RawPathParams, Request, State};
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
@@ -43,6 +44,12 @@ pub enum Need {
     Table(Op),
     /// On the topic in the path and on the parameter `group`.
     TopicAndGroup(Op),
+    /// On the parameter `group`.
+    Group(Op),
+    /// A login; the answer has only the groups that one may Describe.
+    Groups,
+    /// Create on the topic in the path, or on the cluster.
+    Creation,
 }
 
 impl fmt::Display for Need {
@@ -55,6 +62,9 @@ impl fmt::Display for Need {
             Need::Topic(op) => write!(f, "{op:?} on the topic"),
             Need::Table(op) => write!(f, "{op:?} on the table's topic"),
             Need::TopicAndGroup(op) => write!(f, "{op:?} on the topic and on the group"),
+            Need::Group(op) => write!(f, "{op:?} on the group"),
+            Need::Groups => write!(f, "Describe on each group that is shown, or on the cluster"),
+            Need::Creation => write!(f, "Create on the topic or on the cluster"),
         }
     }
 }
@@ -97,7 +107,10 @@ impl Refusal {
         if path == "/v1" || path.starts_with("/v1/") {
             return (again, catalog::refused(self)).into_response();
         }
-        let challenge = matches!(self, Refusal::Stranger(_)).then_some([(WWW_AUTHENTICATE, CHALLENGE)]);
+        // A browser would answer Basic with a dialog of its own, in front of the console's.
+        let way =
+            if path.starts_with(console::INTERFACE) { HeaderValue::from_static("Bearer") } else { CHALLENGE };
+        let challenge = matches!(self, Refusal::Stranger(_)).then_some([(WWW_AUTHENTICATE, way)]);
         (self.status(), challenge, again, Json(json!({ "error": self.to_string() }))).into_response()
     }
 }
@@ -167,7 +180,7 @@ pub fn topic_name(image: &Image, topic: TopicId) -> Option<&String> {
 }
 
 /// Whether `op` is allowed on the tables of this topic, which may be deleted.
-fn allows_table(access: Access<'_>, op: Op, image: &Image, topic: TopicId) -> Result<(), ErrorCode> {
+pub fn allows_table(access: Access<'_>, op: Op, image: &Image, topic: TopicId) -> Result<(), ErrorCode> {
     match topic_name(image, topic) {
         Some(name) => access.table(op, topic, name),
         // The deleted topic's name is unknown, so no DENY could protect its table: only those who manage ACLs may use it.
@@ -183,8 +196,15 @@ pub fn topic_or_table(image: &Image, name: &str) -> Option<TopicId> {
 
 fn allows(caller: &Caller, route: &'static Doc, topic: &str, query: &str) -> Result<(), ErrorCode> {
     let access = caller.access(route.path);
+    // Checks every `group` in the query, so that it does not matter which one the route takes.
+    let on_groups = |op| {
+        let mut groups = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == "group");
+        groups.try_for_each(|(_, group)| access.group(op, &group))
+    };
     match route.needs {
-        Need::Nothing | Need::Login | Need::Listing => Ok(()),
+        Need::Nothing | Need::Login | Need::Listing | Need::Groups => Ok(()),
+        Need::Creation => access.or_cluster(Op::Create).topic_name(Op::Create, topic),
+        Need::Group(op) => on_groups(op),
         Need::Cluster(op) => access.cluster(op),
         Need::Topic(op) => access.topic_name(op, topic),
         // The route also runs if the caller has no such table, so it must check `Caller::sees` before it shows one.
@@ -192,12 +212,7 @@ fn allows(caller: &Caller, route: &'static Doc, topic: &str, query: &str) -> Res
             let image = caller.broker.metadata.image();
             caller.finds_table(route.path, op, &image, topic, topic_or_table(&image, topic)).map(drop)
         }
-        Need::TopicAndGroup(op) => {
-            access.topic_name(op, topic)?;
-            // Checks every `group` in the query, so that it does not matter which one the route takes.
-            let mut groups = form_urlencoded::parse(query.as_bytes()).filter(|(key, _)| key == "group");
-            groups.try_for_each(|(_, group)| access.group(op, &group))
-        }
+        Need::TopicAndGroup(op) => access.topic_name(op, topic).and_then(|()| on_groups(op)),
     }
 }
 

@@ -10,6 +10,7 @@
 use super::slots::{Guarded, Slot, Slots, Stream, Working};
 use crate::http::auth::authenticate::LISTENER;
 use crate::http::auth::rights::Refusal;
+use crate::http::console;
 use crate::http::share::Limit;
 use crate::http::work::Held;
 use axum::Router;
@@ -41,7 +42,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
-/// No route reads more of a body than a form for a token has, so no more is kept.
+/// Outside of the console, no route reads more of a body than a form for a token has, so no more is kept.
 pub const FORM_BYTES_MAX: usize = 16 * 1024;
 /// Answers go to the socket in pieces of this size, because hyper would copy a whole one and keep the room for it.
 pub const PIECE_BYTES: usize = 16 * 1024;
@@ -193,10 +194,14 @@ impl Port {
     ) -> Result<Response<Owed>, Infallible> {
         let (mut head, body) = request.into_parts();
         // Read before anything is refused: a client that still sends would see a reset connection and not the answer.
-        let body = match start_of(body).await {
-            Ok(start) => Body::from(start),
-            Err(e) => Body::from_stream(futures::stream::iter([Err::<Bytes, _>(e)])),
-        };
+        let is_console = head.uri.path().starts_with(console::INTERFACE);
+        let body =
+            match start_of(body, if is_console { limits::CONSOLE_BODY_BYTES_MAX } else { FORM_BYTES_MAX })
+                .await
+            {
+                Ok(start) => Body::from(start),
+                Err(e) => Body::from_stream(futures::stream::iter([Err::<Bytes, _>(e)])),
+            };
         let _working = connection.slot.work();
         // A client that sends many requests at once gets one answer in each round of all connections.
         tokio::task::yield_now().await;
@@ -228,8 +233,8 @@ fn refusal(head: &Parts) -> Option<Refusal> {
     parameters.nth(HTTP_PARAMETERS_MAX).map(|_| Refusal::oversized(StatusCode::BAD_REQUEST, why()))
 }
 
-/// Reads a whole body, and keeps as much as shows whether it is too large for a form. Fails at one that is too large for any route.
-async fn start_of(body: Incoming) -> Result<Vec<u8>, axum::Error> {
+/// Reads a whole body, and keeps as much as shows whether it has more than `kept` bytes. Fails at one that is too large for any route.
+async fn start_of(body: Incoming, kept: usize) -> Result<Vec<u8>, axum::Error> {
     let (mut pieces, mut start, mut bytes) = (Body::new(body).into_data_stream(), Vec::new(), 0);
     while let Some(piece) = pieces.next().await.transpose()? {
         bytes += piece.len();
@@ -237,7 +242,7 @@ async fn start_of(body: Incoming) -> Result<Vec<u8>, axum::Error> {
             Limit::Size.count(1);
             return Err(axum::Error::new("the body is too large"));
         }
-        start.extend(piece.iter().take(FORM_BYTES_MAX + 1 - start.len()));
+        start.extend(piece.iter().take(kept + 1 - start.len()));
     }
     Ok(start)
 }

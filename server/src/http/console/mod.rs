@@ -1,0 +1,66 @@
+//! The console: its pages at `/`, and the JSON interface behind them under /console/v1.
+//!
+//! Invariants:
+//! - Any broker answers for the whole cluster. It asks the others over the peer port (`questions`).
+//! - What Kafka has an API for is done by that API's handler, in the caller's name (`kafka`).
+//! - Nothing runs and nothing is kept until the interface is first called (`watch`).
+//! - Errors are `{"error": text}` with a matching status.
+//!
+//! `routes` lists the interface. The pages' sources are in `server/web`.
+
+mod access;
+mod brokers;
+mod census;
+mod gate;
+mod groups;
+mod history;
+mod kafka;
+mod messages;
+mod overview;
+pub(super) mod pages;
+pub mod questions;
+mod request;
+mod reset;
+mod routes;
+mod send;
+pub(super) mod session;
+mod tables;
+mod topic_changes;
+mod topics;
+mod watch;
+
+pub use routes::documented;
+
+use super::api;
+use super::auth::guard::Names;
+use axum::Router;
+use lake::Lake;
+use lipno_broker::broker::Broker;
+use std::sync::Arc;
+
+/// The start of each path of the interface.
+pub const INTERFACE: &str = "/console/v1/";
+/// The start of the paths that a broker with the lake must answer.
+pub const TABLES: &str = "/console/v1/tables";
+
+#[derive(Clone)]
+struct Console {
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    lake_api: api::lake::Api,
+    names: Names,
+    watch: Arc<watch::Watch>,
+    contents: Arc<tables::Contents>,
+}
+
+/// Empty if the console is switched off.
+pub fn router(broker: &Arc<Broker>, lake: &Arc<Lake>, lake_api: api::lake::Api) -> Router {
+    if !broker.config.console.is_on {
+        return Router::new();
+    }
+    let (names, (watch, contents)) = (Names::of(&broker.config), Default::default());
+    let console = Console { broker: broker.clone(), lake: lake.clone(), lake_api, names, watch, contents };
+    let interface = api::routes::router(routes::ROUTES)
+        .route_layer(axum::middleware::from_fn_with_state(console.clone(), gate::check));
+    interface.with_state(console).merge(pages::router())
+}

@@ -1,0 +1,160 @@
+//! Shows tables. `api::redirect` passes these requests on to a broker that has the lake.
+//!
+//! Invariant: columns and snapshots need Read on the topic, as loading the table from the catalog does.
+
+use super::Console;
+use super::request::{Answer, Params, missing};
+use crate::http::api;
+use crate::http::auth::rights::{self, Caller};
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
+use lake::{Lake, record, status};
+use lipno_broker::security::Op;
+use metadata::LakeTable;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+use tiering::LakeError;
+use tiering::iceberg::metadata::Snapshot;
+use tiering::iceberg::schema::id_by_name;
+
+const TABLE: &str = "/console/v1/tables/{topic}";
+/// The newest snapshots that are listed.
+const SNAPSHOTS_MAX: usize = 100;
+/// The rows with errors are counted only in tables with at most this many files, because that reads all manifests.
+const COUNTED_FILES_MAX: i64 = 5_000;
+const CACHED_MAX: usize = 16;
+const STORE_WAIT: Duration = Duration::from_secs(10);
+
+pub(super) async fn list(
+    State(console): State<Console>,
+    Extension(caller): Extension<Caller>,
+    q: Params,
+) -> Answer {
+    let (image, is_found) = (console.broker.metadata.image(), q.search());
+    let shown = image.lake.iter().filter(|(id, t)| {
+        let is_named =
+            is_found(&t.table) || rights::topic_name(&image, **id).is_some_and(|name| is_found(name));
+        !t.dropped && is_named && caller.sees(&image, **id)
+    });
+    let mut all = Vec::from_iter(shown.map(|(id, t)| (t.table.as_str(), *id)));
+    all.sort_unstable();
+    let page = q.page(&all)?;
+    let ids = BTreeSet::from_iter(page.items.iter().map(|(_, id)| *id));
+    let mut found = status::status(&console.broker, &console.lake, move |_, id| ids.contains(&id)).await;
+    found.tables.sort_by(|a, b| a.table.cmp(&b.table));
+    Ok(Json(json!({
+        "tables": page.with(found.tables.iter().map(|table| json!(table))),
+        "store_error": found.store_error,
+        "keys_error": found.keys_error,
+    })))
+}
+
+/// The id is text, because JavaScript's numbers lose the digits of such a large one.
+fn snapshot(s: &Snapshot) -> Value {
+    let number = |key: &str| s.summary.get(key).and_then(|n| n.parse::<i64>().ok());
+    json!({
+        "id": s.snapshot_id.to_string(),
+        "timestamp_ms": s.timestamp_ms,
+        "operation": s.summary.get("operation"),
+        "added_rows": number("added-records"),
+        "rows": number("total-records"),
+    })
+}
+
+/// What `contents` has found lately, by metadata file, because each open page asks again every few seconds.
+#[derive(Default)]
+pub struct Contents(Mutex<VecDeque<(String, Value)>>);
+
+impl Contents {
+    async fn of(&self, lake: &Lake, table: &LakeTable, files: i64) -> Result<Value, LakeError> {
+        let known =
+            self.0.lock().iter().find(|(file, _)| *file == table.metadata).map(|(_, found)| found.clone());
+        if let Some(found) = known {
+            return Ok(found);
+        }
+        let found = contents(lake, table, files).await?;
+        let mut all = self.0.lock();
+        all.push_front((table.metadata.clone(), found.clone()));
+        all.truncate(CACHED_MAX);
+        Ok(found)
+    }
+}
+
+/// What the table's metadata says. The schema is Iceberg's JSON.
+async fn contents(lake: &Lake, table: &LakeTable, files: i64) -> Result<Value, LakeError> {
+    let store = lake.store()?;
+    let metadata = record::metadata(&store, table).await?;
+    let error_rows = match metadata.current() {
+        Some(_) if files > COUNTED_FILES_MAX => None,
+        Some(current) => {
+            let (files, id) =
+                (tiering::read::live_files(&store, current).await?, id_by_name(tiering::schema::ERROR));
+            files.iter().map(|f| Some(f.rows - f.null_counts.get(&id)?)).sum()
+        }
+        None => Some(0),
+    };
+    // A root repeats the rows of earlier snapshots for readers of changes, and is no commit.
+    let commits = metadata.snapshots.iter().rev().filter(|s| !s.is_root());
+    let schema =
+        metadata.schemas.iter().find(|s| s.get("schema-id") == Some(&json!(metadata.current_schema_id)));
+    Ok(json!({
+        "columns": schema.and_then(|s| s.get("fields")),
+        "snapshots": Vec::from_iter(commits.take(SNAPSHOTS_MAX).map(snapshot)),
+        "error_rows": error_rows,
+    }))
+}
+
+pub(super) async fn one(
+    State(console): State<Console>,
+    Extension(caller): Extension<Caller>,
+    Path(name): Path<String>,
+) -> Answer {
+    let image = console.broker.metadata.image();
+    let id = rights::topic_or_table(&image, &name).filter(|id| caller.sees(&image, *id));
+    let (id, table) =
+        id.and_then(|id| Some((id, image.lake.get(&id)?))).ok_or_else(|| missing("table of", &name))?;
+    let found = status::status(&console.broker, &console.lake, move |_, other| other == id).await;
+    let status = found.tables.first().ok_or_else(|| missing("table of", &name))?;
+    let reads = |access| rights::allows_table(access, Op::Read, &image, id).is_ok();
+    // Quietly first, because a page that leaves the columns out is no denial.
+    let may_read = reads(caller.access(TABLE).quiet()) && reads(caller.access(TABLE));
+    let contents = match may_read && !table.metadata.is_empty() && !status.size_unknown {
+        true => {
+            let read =
+                tokio::time::timeout(STORE_WAIT, console.contents.of(&console.lake, table, status.files))
+                    .await;
+            read.map_err(|_| "the lake's store does not answer".to_string())
+                .and_then(|read| read.map_err(|e| e.to_string()))
+        }
+        false => Ok(Value::Null),
+    };
+    let namespace = tiering::layout::namespace(&table.location);
+    Ok(Json(json!({
+        "status": status,
+        "store_error": found.store_error.as_ref().or(contents.as_ref().err()),
+        "namespace": namespace,
+        "live_namespace": status.topic.as_ref().map(|_| lake::live::namespace(namespace)),
+        "is_in_s3": console.lake.uri().starts_with("s3"),
+        "may_read": may_read,
+        "contents": contents.as_ref().ok(),
+    })))
+}
+
+pub(super) async fn offsets(
+    State(console): State<Console>,
+    topic: Path<String>,
+    q: api::lake::Parameters,
+) -> Response {
+    api::lake::offsets(State(console.lake_api), topic, q).await.into_response()
+}
+
+pub(super) async fn verify(
+    State(console): State<Console>,
+    caller: Extension<Caller>,
+    topic: Path<String>,
+) -> Response {
+    api::lake::prove(State(console.lake_api), caller, topic).await.into_response()
+}

@@ -1,0 +1,113 @@
+// Calls the broker's JSON interface, and keeps what a page shows current by polling.
+
+import { useEffect, useState } from "./vendor/hooks.js";
+
+const POLL_MS = 2000;
+/** Longer than the broker takes for any answer. */
+const WAIT_MS = 35000;
+export const NO_ANSWER = "this broker does not answer";
+
+/** @type {Set<() => void>} Each polls at once. */
+const pollers = new Set();
+/** Ends the polls that are under way. */
+let polls = new AbortController();
+let changing = 0;
+
+/** Who is logged in, as of the last answer. `app.js` sets it before any page is shown. */
+export const current = { session: /** @type {Session} */ ({}) };
+
+/** Whether this console may change anything at all. */
+export const canChange = () => !current.session.read_only && !current.session.shut;
+
+/** A query without its empty parameters. A group's name may be empty, so it stays. @param {Params} params */
+export function query(params) {
+  const all = new URLSearchParams();
+  for (const [name, values] of Object.entries(params)) {
+    for (const value of [values].flat()) {
+      if (value !== null && value !== undefined && (value !== "" || name === "group" || name === "confirm")) all.append(name, String(value));
+    }
+  }
+  return all.size ? `?${all}` : "";
+}
+
+/** @param {unknown} error */
+export const reason = (error) => (error instanceof Error ? error.message : String(error));
+
+/** Throws the broker's reason if the status is no success. @param {string} path @param {Params} params @param {RequestInit} init */
+export async function request(path, params, init) {
+  const answer = await fetch(`console/v1/${path}${query(params)}`, init).catch(() => {
+    throw new Error(init.method ? `${NO_ANSWER}, so it is unknown whether the change was made` : NO_ANSWER);
+  });
+  if (answer.ok) return answer;
+  const said = await answer.json().catch(() => ({}));
+  throw new Error(said.error ?? `the broker answers with status ${answer.status}`);
+}
+
+/** @param {string} path @param {Params} [params] @param {AbortSignal} [signal] */
+export const get = async (path, params = {}, signal = AbortSignal.timeout(WAIT_MS)) => (await request(path, params, { signal })).json();
+
+/** @param {number} ms */
+export const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
+
+/** @param {"POST" | "DELETE"} method @param {string} path @param {Params} [params] @param {object} [body] */
+export async function send(method, path, params = {}, body = undefined) {
+  const init = { method, headers: { "content-type": "application/json" }, body: JSON.stringify(body), signal: AbortSignal.timeout(WAIT_MS) };
+  return (await request(path, params, init)).json();
+}
+
+/** Runs a change while no poll does, which might ask for what is just being deleted. Then all polls run. @param {() => Promise<unknown>} work */
+export async function change(work) {
+  changing += 1;
+  polls.abort();
+  polls = new AbortController();
+  try {
+    await work();
+  } finally {
+    // After the page that the change leads to has replaced the old one.
+    setTimeout(() => {
+      changing -= 1;
+      pollers.forEach((poll) => poll());
+    }, 50);
+  }
+}
+
+/**
+ * Polls a path while the page is visible. The last data stays after an error, and until other parameters are answered, so that a
+ * list does not flicker.
+ * @template T
+ * @param {string | null} path Nothing is asked while it is null.
+ * @param {Params} [params]
+ * @param {{ everyMs?: number, waitMs?: number, isStrict?: boolean }} [options] `everyMs` 0: only once, and after changes.
+ *   `isStrict`: data of other parameters is never returned.
+ * @returns {Loaded<T>}
+ */
+export function useData(path, params = {}, { everyMs = POLL_MS, waitMs = WAIT_MS, isStrict = false } = {}) {
+  const key = isStrict ? path + query(params) : path;
+  const [state, setState] = useState(/** @type {Loaded<T> & { key?: string | null }} */ ({}));
+  useEffect(() => {
+    if (path === null) return undefined;
+    let [timer, turn] = [0, 0];
+    const poll = async () => {
+      clearTimeout(timer);
+      const own = ++turn;
+      /** @type {Loaded<T> | null} */
+      let news = null;
+      if (!changing && (!document.hidden || own === 1)) {
+        const { signal } = polls;
+        const asked = get(path, params, AbortSignal.any([signal, AbortSignal.timeout(waitMs)]));
+        news = await asked.then((data) => ({ data, error: undefined }), (error) => (signal.aborted ? null : { error: reason(error) }));
+      }
+      if (own !== turn) return;
+      if (news) setState((old) => ({ ...(old.key === key ? old : {}), ...news, key }));
+      if (everyMs || news?.error) timer = setTimeout(poll, everyMs || POLL_MS);
+    };
+    pollers.add(poll);
+    poll();
+    return () => {
+      turn += 1;
+      clearTimeout(timer);
+      pollers.delete(poll);
+    };
+  }, [path, query(params)]);
+  return state.key === key ? state : {};
+}

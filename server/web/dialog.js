@@ -1,0 +1,82 @@
+// Dialogs, in which every change is made. The browser's own element keeps the focus inside, and closes at Escape.
+
+import { change, reason } from "./api.js";
+import { html, name, notice, valueOf } from "./parts.js";
+import { useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
+
+/** @param {{ title: string, isWide?: boolean, isBusy?: boolean, onClose: () => void, children?: View }} props */
+export function Dialog({ title, isWide, isBusy, onClose, children }) {
+  const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  useLayoutEffect(() => {
+    const own = dialog.current;
+    own?.showModal();
+    // Closing gives the focus back to the button that has opened it.
+    return () => own?.close();
+  }, []);
+  // A change that was sent cannot be taken back, so its dialog stays until the outcome is known.
+  const cancel = (/** @type {Event} */ event) => (isBusy && event.cancelable ? event.preventDefault() : onClose());
+  return html`<dialog ref=${dialog} class=${isWide ? "wide" : ""} aria-label=${title} onCancel=${cancel}><h2>${title}</h2>${children}</dialog>`;
+}
+
+/**
+ * @typedef {object} FormProps
+ * @property {string} title
+ * @property {string} [verb] The text of the button that makes the change; else the title.
+ * @property {string} [confirm] The change destroys something, so this name must be typed.
+ * @property {boolean} [isWide]
+ * @property {boolean} [isBlocked] The change cannot be made as the form is.
+ * @property {(fields: Record<string, string>) => Promise<unknown>} run
+ * @property {View} [children]
+ */
+
+/** @param {FormProps & { onClose: () => void }} props */
+export function Form({ title, verb, confirm, isWide, isBlocked, run, onClose, children }) {
+  const [{ isBusy, error }, setState] = useState({ isBusy: false, error: "" });
+  const [typed, setTyped] = useState("");
+  /** @param {SubmitEvent} event */
+  const submit = (event) => {
+    event.preventDefault();
+    const fields = [...new FormData(/** @type {HTMLFormElement} */ (event.currentTarget))].map(([key, value]) => [key, String(value)]);
+    setState({ isBusy: true, error: "" });
+    change(() => run(Object.fromEntries(fields))).then(onClose, (e) => setState({ isBusy: false, error: reason(e) }));
+  };
+  // Nobody can type control characters, so a name with some is typed without them.
+  const wanted = confirm?.replace(/[\p{Cc}\p{Cf}]/gu, "");
+  return html`<${Dialog} title=${title} isWide=${isWide} isBusy=${isBusy} onClose=${onClose}><form onSubmit=${submit}>
+    ${children}
+    ${wanted !== undefined && html`<label><span>Type <b>${name(wanted)}</b> to confirm</span>
+      <input autocomplete="off" spellcheck=${false} value=${typed} onInput=${(/** @type {Event} */ e) => setTyped(valueOf(e))} /></label>`}
+    ${notice("bad", [error])}
+    <footer><button type="button" disabled=${isBusy} onClick=${onClose}>Cancel</button>
+      <button class=${wanted === undefined ? "primary" : "danger"} disabled=${isBusy || isBlocked || (wanted !== undefined && typed !== wanted)}>${verb ?? title}</button></footer>
+  </form><//>`;
+}
+
+/** A button that opens a dialog. @param {{ text: string, label?: string, kind?: string, open: (close: () => void) => View }} props */
+export function Opener({ text, label, kind, open }) {
+  // The dialog is that of the moment of the click, because a list may show another row in this place after the next poll.
+  const [dialog, setDialog] = useState(/** @type {View} */ (null));
+  return html`<button class=${kind} aria-label=${label} onClick=${() => setDialog(open(() => setDialog(null)))}>${text}</button>${dialog}`;
+}
+
+/** A button with its form. @param {string} text @param {string} kind @param {FormProps} form */
+export const action = (text, kind, form) =>
+  html`<${Opener} text=${text} kind=${kind} open=${(/** @type {() => void} */ close) => html`<${Form} ...${form} onClose=${close} />`} />`;
+
+/** @param {string} label @param {Record<string, unknown>} attributes @param {string} [hint] @param {string} [tag] */
+export const field = (label, attributes, hint, tag = "input") =>
+  html`<label><span>${label}</span><${tag} autocomplete="off" spellcheck=${false} ...${attributes} />${hint && html`<small>${hint}</small>`}</label>`;
+
+/** @param {string} label @param {Record<string, unknown>} attributes @param {(string | [string, string])[]} options Each a value, or a value and its text. */
+export function choice(label, attributes, options) {
+  const all = options.map((o) => (typeof o === "string" ? [o, o] : o)).map(([value, text]) => html`<option value=${value}>${text}</option>`);
+  return html`<label><span>${label}</span><select ...${attributes}>${all}</select></label>`;
+}
+
+/** The lines of a field as `name=value`. @param {string} text @returns {[string, string][]} */
+export const pairs = (text) =>
+  text.split(/\r?\n/).filter((line) => line.trim()).map((line) => {
+    const at = line.indexOf("=");
+    if (at < 0) throw new Error(`"${line}" must have the form name=value`);
+    return [line.slice(0, at).trim(), line.slice(at + 1).trim()];
+  });

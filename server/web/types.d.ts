@@ -1,0 +1,147 @@
+// The answers of /console/v1, as far as the pages read them. The broker does not serve this file.
+
+type View = import("preact").ComponentChildren;
+type Params = Record<string, string | number | boolean | string[] | null | undefined>;
+/** A time in milliseconds since 1970, and the values at that time. */
+type Point = number[];
+type Paged<T> = { items: T[]; page: number; pages: number; total: number };
+type Loaded<T> = { data?: T; error?: string };
+
+type Session = {
+  needs_login: boolean;
+  has_logins: boolean;
+  principal: string | null;
+  can_log_out: boolean;
+  node_id: number;
+  version: string;
+  read_only: string | null;
+  shut: string | null;
+  missing: string[];
+  has_audit_log: boolean;
+  may: { describe_cluster: boolean; alter_cluster: boolean; create_topics: boolean; read_audit_log: boolean };
+};
+
+type Broker = { id: number; state: string; role: string; duty: string; kafka: string; rack: string | null; replicas: number; leaders: number };
+type Status = {
+  cluster_id: string;
+  node_id: number;
+  is_healthy: boolean;
+  brokers: Broker[];
+  partitions: { total: number; under_replicated: number; offline: number; moving: number };
+  problems: string[];
+  notes: string[];
+};
+type Disk = { path: string; bytes: number | null; free_bytes: number | null; trouble: string | null };
+type Move = { topic: string; partition: number; from: number[]; to: number[] };
+type Brokers = { status: Status; moves: { moving: number; moves: Move[] }; disks: Record<string, Disk[]>; gaps: string[] };
+type Plan = { id: string; partitions: number; copies: number; plan: { moves: Move[]; brokers: { id: number; replicas: number; leaders: number }[]; notes: string[] } };
+
+type TopicRow = {
+  name: string;
+  is_internal: boolean;
+  is_compacted: boolean;
+  partitions: number;
+  replicas: number;
+  offline: number;
+  under_replicated: number;
+  offsets: number;
+  records_in: number;
+  bytes: number | null;
+  bytes_in: number | null;
+  bytes_out: number | null;
+  table: string | null;
+  table_lag: number | null;
+};
+type Partition = { partition: number; leader: number | null; replicas: number[]; isr: number[]; start: number | null; end: number | null; bytes: number | null; table_end: number | null };
+type Topic = {
+  topic: TopicRow;
+  partitions: Paged<Partition>;
+  history: Point[];
+  gaps: string[];
+  may: Record<"read" | "write" | "alter" | "delete" | "describe_configs" | "alter_configs", boolean>;
+};
+type Config = { name: string; value: string | null; is_set: boolean; meaning: string | null };
+
+type Content = { text?: string; base64?: string; bytes: number; is_cut: boolean };
+type Message = {
+  partition: number;
+  offset: number;
+  timestamp: number;
+  key: Content | null;
+  value: Content | null;
+  headers: [Content, Content | null][];
+  header_count: number;
+  transaction: string | null;
+};
+type Messages = { messages: Message[]; next: string; newer: string; offsets_read: number; offsets_left: number; bytes_read: number; errors: string[]; notes: string[] };
+
+type GroupRow = { name: string; state: string; kind: string; topics: string[]; topic_count: number; lag: number | null; lag_ms: number | null; is_partial: boolean; is_outside: boolean; trend: number | null };
+type Committed = { topic: string; partition: number; committed: number | null; start: number | null; end: number | null; lag: number | null; lag_ms: number | null; client_id: string | null };
+type Member = { id: string; client_id: string; host: string; partitions: number };
+type Group = {
+  state: string;
+  assignor: string;
+  coordinator: number;
+  member_count: number;
+  members: Member[];
+  sums: GroupRow | null;
+  topics: string[];
+  partitions: Paged<Committed>;
+  history: Point[];
+  may: { reset: boolean; delete: boolean };
+};
+type Target = { partition: number; start: number; end: number; committed: number | null; target: number };
+
+type Overview = {
+  status: Status | null;
+  gaps: string[];
+  topics: number;
+  partitions: number;
+  tables: number;
+  groups: number;
+  bytes: number | null;
+  history: Point[];
+  busiest: TopicRow[];
+  slowest: GroupRow[];
+};
+
+type TableStatus = {
+  topic: string | null;
+  table: string;
+  mode: string;
+  lag_offsets: number;
+  lag_ms: number;
+  rows: number;
+  files: number;
+  bytes: number;
+  columns: number;
+  columns_incomplete: Record<string, string>;
+  columns_doubtful: { column: string; why: string; repair: string }[];
+  warning: string | null;
+  snapshots: number;
+  last_commit_ms: number | null;
+  dead_letters: number;
+  gaps: number;
+  error: string | null;
+  live_error: string | null;
+  published: { catalog: string; name: string; lag_ms: number; error: string | null }[];
+  size_unknown: boolean;
+};
+type IcebergType = string | { type: "struct"; fields: Field[] } | { type: "list"; element: IcebergType } | { type: "map"; key: IcebergType; value: IcebergType };
+type Field = { name: string; type: IcebergType; doc?: string };
+type Snapshot = { id: string; timestamp_ms: number; operation: string | null; added_rows: number | null; rows: number | null };
+type LakeTable = {
+  status: TableStatus;
+  store_error: string | null;
+  namespace: string;
+  live_namespace: string | null;
+  is_in_s3: boolean;
+  may_read: boolean;
+  contents: { columns: Field[]; snapshots: Snapshot[]; error_rows: number | null } | null;
+};
+type Compared = { partition: number; rows: number; before_log: number; missing: number; duplicated: number; different: number; lost_files: number; examples: string[] };
+/** A line of a verification: progress, the verdict, or why there is none. */
+type Proof = { progress?: { partition: number; partitions: number; rows: number }; ok?: boolean; partitions?: Compared[]; lag_offsets?: number; error?: string };
+
+type User = { name: string; mechanisms: string[]; is_super_user: boolean };
+type Acl = { kind: string; name: string; is_prefix: boolean; principal: string; host: string; op: string; allows: boolean };
