@@ -99,9 +99,19 @@ fn go(conform: &Path) -> Result<PathBuf, String> {
 
 /// The folder of the driver that runs on Node, with its library.
 fn node(conform: &Path) -> Result<PathBuf, String> {
+    of_npm("node", &conform.join("drivers/node"), &["kafkajs.js"])
+}
+
+/// A folder with what checks the console in its `node_modules`.
+pub fn browser_tools() -> Result<PathBuf, String> {
+    of_npm("browser-tools", &root().join("tests/conform/browser"), &[])
+}
+
+/// A folder with the packages that `source` locks, and with copies of these files of it.
+fn of_npm(name: &str, source: &Path, files: &[&str]) -> Result<PathBuf, String> {
     let inputs =
-        ["package.json", "package-lock.json", "kafkajs.js"].map(|f| conform.join("drivers/node").join(f));
-    prepared("node", &inputs, |dir| {
+        Vec::from_iter(["package.json", "package-lock.json"].iter().chain(files).map(|f| source.join(f)));
+    prepared(name, &inputs, |dir| {
         for file in &inputs {
             let name = file.file_name().unwrap_or_default();
             std::fs::copy(file, dir.join(name)).map_err(|e| format!("{}: {e}", file.display()))?;
@@ -164,7 +174,10 @@ fn missing() -> Vec<(&'static str, String)> {
         out.push(("go", "go: franz-go and sarama".to_string()));
     }
     if !has("node") || !has("npm") {
-        out.push(("node", "node and npm: kafkajs".to_string()));
+        out.push(("node", "node and npm: kafkajs and the console".to_string()));
+    }
+    if !has("chromium") {
+        out.push(("chromium", "chromium (Debian's package of that name): the console".to_string()));
     }
     if !has("kcat") {
         out.push(("kcat", "kcat (Debian's package of that name)".to_string()));
@@ -253,7 +266,7 @@ fn equip(
         runner.arg("--go").arg(go(conform)?);
     }
     if !lacks("node") {
-        runner.arg("--node").arg(node(conform)?);
+        runner.arg("--node").arg(node(conform)?).arg("--browser-tools").arg(browser_tools()?);
     }
     for program in ["kcat", "cc"] {
         if !lacks(program) {
@@ -282,6 +295,12 @@ pub fn run(args: &[String]) -> Result<(), String> {
     passed_on(args)?;
     build()?;
     run_built(args, &[])
+}
+
+/// `xtask screenshot`: makes the README's picture of the console anew.
+pub fn screenshot() -> Result<(), String> {
+    build()?;
+    check(module("cases.console_picture")?.arg(broker()).arg(root().join("docs/use/console.png")))
 }
 
 /// Runs the suite without building the broker. `env` are further variables for its cases.

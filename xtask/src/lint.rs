@@ -1,9 +1,10 @@
 //! `xtask lint`: linters for the code that is not Rust: Python, shell, Go and JavaScript.
 //!
 //! `xtask/requirements.txt` pins them. They are packages of PyPI that contain the programs, installed in the cache folder; Go
-//! has its own linters. The rules are in `ruff.toml`, `mypy.ini` and `.oxlintrc.json`. All linters run even if one fails. If
-//! Python or Go is not installed, its linters are skipped with a message, and fail under CI. The Java compiler checks the
-//! Java code, in `conform`. `check` calls `run`, and `fix` calls the formatters.
+//! has its own linters, and TypeScript checks the console's types. The rules are in `ruff.toml`, `mypy.ini`, `.oxlintrc.json` and
+//! `server/web/tsconfig.json`. All linters run even if one fails. If Python, Go or Node is not installed, its linters are skipped
+//! with a message, and fail under CI. The Java compiler checks the Java code,
+//! in `conform`. `check` calls `run`, and `fix` calls the formatters.
 
 use crate::conform;
 use crate::process::{self, check, has, is_ci, root};
@@ -14,6 +15,13 @@ use std::process::Command;
 
 /// The Go module of the tests' drivers.
 const GO: &str = "tests/conform/drivers/go";
+
+/// The files in `server/web/vendor`, each with its source in a package.
+const LIBRARIES: [(&str, &str); 3] = [
+    ("preact.js", "preact/dist/preact.module.js"),
+    ("hooks.js", "preact/hooks/dist/hooks.module.js"),
+    ("htm.js", "htm/dist/htm.module.js"),
+];
 
 /// Runs all linters; changes no file.
 pub fn run() -> Result<(), String> {
@@ -32,8 +40,36 @@ pub fn run() -> Result<(), String> {
         linters.push(command(Path::new("go"), &["vet", "-C", GO, "./..."]));
         linters.push(command(Path::new("gofmt"), &["-d", GO]));
     }
-    let failed: Vec<String> = linters.iter_mut().filter_map(|linter| check(linter).err()).collect();
+    let mut failed: Vec<String> = linters.iter_mut().filter_map(|linter| check(linter).err()).collect();
+    if is_here(has("node") && has("npm"), "node and npm: the types of the console")? {
+        let tools = conform::browser_tools()?;
+        failed.extend([console_types(&tools), console_libraries(&tools)].into_iter().filter_map(Result::err));
+    }
     if failed.is_empty() { Ok(()) } else { Err(failed.join("\n")) }
+}
+
+/// Checks a copy of the console, because TypeScript looks for the libraries' types in the folders above a file.
+fn console_types(tools: &Path) -> Result<(), String> {
+    let copy = tools.join("web");
+    check(command(Path::new("rm"), &["-rf"]).arg(&copy))?;
+    check(command(Path::new("cp"), &["-r", "server/web"]).arg(&copy))?;
+    check(command(&tools.join("node_modules/.bin/tsc"), &["--project"]).arg(&copy))
+}
+
+/// Fails unless the console's libraries are those of the pinned packages, because nobody can review minified code.
+fn console_libraries(tools: &Path) -> Result<(), String> {
+    let read = |path: PathBuf| std::fs::read_to_string(&path).map_err(|e| format!("{}: {e}", path.display()));
+    for (ours, theirs) in LIBRARIES {
+        let original =
+            read(tools.join("node_modules").join(theirs))?.replace(r#"from"preact""#, r#"from"./preact.js""#);
+        let code = original.split("//# sourceMappingURL").next().unwrap_or_default();
+        if read(root().join("server/web/vendor").join(ours))?.trim() != code.trim() {
+            return Err(format!(
+                "server/web/vendor/{ours} is not {theirs} of tests/conform/browser/package.json"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Formats Python and Go. Of ruff's fixes only the sorting of imports is safe: it would also remove imports that register tests.

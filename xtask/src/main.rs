@@ -30,6 +30,7 @@ const USAGE: &str = "usage: cargo xtask <task>
                       the simulator over many seeds
   conform [--full] [--only TEXT] [--clients-table] [--resume FILE]
                       real clients and tools against a broker
+  screenshot          makes the README's picture of the console anew
   crash --kills N --power-cuts M [--resume FILE]
                       kill -9 and power cuts under load
   crash --history SECONDS
@@ -54,6 +55,7 @@ fn main() -> ExitCode {
         "gen" => generated::run(rest.first().is_some_and(|a| a == "--check")),
         "sim" => sim::run(rest),
         "conform" => conform::run(rest),
+        "screenshot" => conform::screenshot(),
         "crash" => crash::run(rest),
         "bench" => bench::run(rest),
         "compare" => bench::compare(rest),

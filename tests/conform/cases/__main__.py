@@ -48,6 +48,7 @@ def arguments():
     p.add_argument("--old-python", help="python with librdkafka 2.0.2")
     p.add_argument("--go", help="folder of the Go drivers")
     p.add_argument("--node", help="folder of the Node driver")
+    p.add_argument("--browser-tools", help="folder with axe in its node_modules")
     p.add_argument("--spark-jars", help="folder of Spark's jars")
     p.add_argument("--old-spark-jars", help="folder of an older Spark's jars, with the oldest Iceberg")
     p.add_argument("--trino", nargs=2, metavar=("JAVA", "JARS"), help="java of version 25, folder of Trino's jars")
@@ -74,6 +75,9 @@ def load_cases():
         compaction,
         compat,
         compat_cluster,
+        console_figures,
+        console_interface,
+        console_pages,
         drop_in,
         examples,
         failover,
@@ -217,7 +221,7 @@ def main():
     here = {"java"} if args.java else set()
     here |= {"kcat"} if args.kcat else set()
     here |= {"cc"} if args.cc else set()
-    here |= {program for program in ("openssl", "promtool") if shutil.which(program)}
+    here |= {program for program in ("openssl", "promtool", "chromium") if shutil.which(program)}
     here |= {"python3.11"} if args.old_python else set()
     here |= {"go"} if args.go else set()
     here |= {"node"} if args.node else set()
@@ -270,6 +274,7 @@ def main():
                 "old_python": args.old_python,
                 "go": args.go,
                 "node": args.node,
+                "browser_tools": args.browser_tools,
                 "prometheus": args.prometheus,
                 "minio": args.minio,
                 "rest_catalog_command": args.java and rest_catalog_command(args.java, args.rest_catalog_jars),

@@ -1,0 +1,136 @@
+"""How quick the console is, and what it costs producers. The figures mean something only with an optimised broker."""
+
+import contextlib
+import os
+import statistics
+import tempfile
+import threading
+import time
+from collections.abc import Iterator
+
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, NewTopic
+
+from .broker import Broker
+from .browser import NEEDS, browser, get
+from .case import Context, case
+from .console_pages import commit
+from .lake_engines import create
+
+
+@contextlib.contextmanager
+def own_broker(context: Context) -> Iterator[Broker]:
+    """Its data is large, so it is not kept with the case's logs."""
+    with (
+        tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder,
+        Broker(context.binary, folder, ["lake.mode=off"]) as broker,
+    ):
+        yield broker
+
+
+def seconds(broker: Broker, path: str) -> float:
+    began = time.monotonic()
+    get(broker, path)
+    return time.monotonic() - began
+
+
+def times(broker: Broker, path: str) -> str:
+    first, *others = (seconds(broker, path) for _ in range(6))
+    return f"{path}: first {first:.3f} s, then {statistics.median(others):.3f} s"
+
+
+@case("console: figures: the first page", needs=NEEDS, full=True, alone=True, limit=600)
+def first_page(context: Context) -> None:
+    with Broker(context.binary, context.work / "broker") as broker, browser(context) as b:
+        loads = []
+        for _ in range(5):
+            c = b.console(broker)
+            shown_ms = c.page.wait_for_function("document.querySelector('.health') && performance.now()").json_value()
+            loads.append((shown_ms, c.page.evaluate("performance.getEntries().reduce((n, e) => n + (e.transferSize ?? 0), 0)")))
+            c.page.close()
+        ms, size = (statistics.median(each) for each in zip(*loads, strict=True))
+        assert size < 250_000, size
+        context.note(f"{ms:.0f} ms and {size / 1000:.0f} KB with an empty cache")
+
+
+@case("console: figures: lists of 10,000 topics with 100,000 partitions", full=True, alone=True, limit=600)
+def lists(context: Context) -> None:
+    with own_broker(context) as broker:
+        admin = AdminClient({"bootstrap.servers": broker.bootstrap})
+        for first in range(0, 9_990, 999):
+            for done in admin.create_topics([NewTopic(f"t{n}", 10, 1) for n in range(first, first + 999)]).values():
+                done.result(300)
+        # The topic of the groups' offsets has the last 50 partitions.
+        for n in range(9_990, 9_999):
+            create(broker.bootstrap, f"t{n}", 5)
+        for n in range(100):
+            commit({"bootstrap.servers": broker.bootstrap}, f"g{n}", f"t{n}", [0] * 10)
+        paths = ["topics", "topics?sort=rate&page=100", "topics?search=t99", "overview", "groups", "tables", "brokers"]
+        context.note("; ".join(times(broker, path) for path in paths))
+
+
+def fill(broker: Broker, gigabytes: int) -> None:
+    create(broker.bootstrap, "large", 6, write_caching="true", retention_bytes=-1)
+    p = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 50, "queue.buffering.max.kbytes": 200_000})
+    value = os.urandom(2_500).hex().encode()
+    for n in range(gigabytes * 200_000):
+        p.produce("large", value, partition=n % 6)
+        if n % 20_000 == 0:
+            assert p.flush(120) == 0
+    assert p.flush(120) == 0
+
+
+@contextlib.contextmanager
+def consoles(broker: Broker) -> Iterator[None]:
+    """What five open pages ask, and a search that finds nothing. No browser runs, because it would be on another machine."""
+    ending = threading.Event()
+
+    def poll(path: str) -> None:
+        while not ending.wait(2):
+            get(broker, "session")
+            get(broker, path)
+
+    def search() -> None:
+        cursor = ""
+        while not ending.is_set():
+            page = get(broker, f"topics/large/messages?search=needle&cursor={cursor}")
+            cursor = page["next"] if page["offsets_left"] else ""
+
+    paths = ["overview", "topics", "topics/large", "groups", "brokers"]
+    threads = [threading.Thread(target=search), *(threading.Thread(target=poll, args=[path]) for path in paths)]
+    for thread in threads:
+        thread.start()
+    yield
+    assert all(thread.is_alive() for thread in threads)
+    ending.set()
+    for thread in threads:
+        thread.join()
+
+
+def p99_ms(producer: Producer) -> float:
+    """Of 1,000 messages a second for 8 s, as librdkafka's own thread measures each."""
+    latencies = []
+    for _ in range(8_000):
+        producer.produce("small", b"x" * 1_000, on_delivery=lambda _, m: latencies.append(m.latency()))
+        producer.poll(0)
+        time.sleep(0.00093)
+    assert producer.flush(60) == 0
+    return 1000 * statistics.quantiles(latencies, n=100)[98]
+
+
+@case("console: figures: a topic of 10 GB, and produce beside five consoles and a search", full=True, alone=True, limit=600)
+def large(context: Context) -> None:
+    with own_broker(context) as broker:
+        fill(broker, 10)
+        context.note(times(broker, "topics/large/messages"))
+        create(broker.bootstrap, "small")
+        os.sync()
+        producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 0, "socket.nagle.disable": True})
+        p99_ms(producer)
+        alone, beside = [], []
+        for _ in range(5):
+            alone.append(p99_ms(producer))
+            with consoles(broker):
+                beside.append(p99_ms(producer))
+        a, b = statistics.median(alone), statistics.median(beside)
+        context.note(f"p99 of produce {a:.2f} ms alone and {b:.2f} ms beside them: {b / a:.2f} times")
