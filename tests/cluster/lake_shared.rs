@@ -117,11 +117,12 @@ fn partitions_with_one_copy_anywhere_get_rows_and_every_broker_answers_for_them(
     let rig = shared(3, &[&ONE_COPY[..], &EAGER].concat());
     let mut r = rig.router();
     create(&mut r, 30, &[]);
+    write(&mut r, 0..30, &json!({"price": 1}));
+    gets_rows(&rig, 1, 30);
+    // Only now is broker 1 sure to know the topic, which another one may have created.
     let metadata = rig.metadata(1).unwrap();
     let leaders = metadata.topics.iter().flat_map(|t| &t.partitions).map(|p| p.leader_id);
     assert_eq!(leaders.collect::<std::collections::BTreeSet<_>>(), ALL.into(), "no broker is pinned");
-    write(&mut r, 0..30, &json!({"price": 1}));
-    gets_rows(&rig, 1, 30);
     assert_eq!(type_of(&loaded(&rig, 1), "price"), "long");
     // Brokers that do not own the table need the wider column, too.
     write(&mut r, 1..30, &json!({"price": 1.5}));
