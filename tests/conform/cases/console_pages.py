@@ -252,7 +252,7 @@ def with_one_topic(bi: Console, password: str) -> None:
 
 
 @case(
-    "console: three brokers with TLS and ACLs, for a super user and for a user with one topic",
+    "console: a super user and a user with one topic on three brokers with TLS and ACLs",
     needs=[*NEEDS, "openssl"],
     limit=400,
 )
