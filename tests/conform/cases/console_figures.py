@@ -17,6 +17,12 @@ from .case import Context, case
 from .console_pages import commit
 from .lake_engines import create
 
+# The milliseconds from the request until the overview has its verdict. Playwright's own waiting breaks the page's content policy.
+WHEN_SHOWN = """() => new Promise((done) => {
+    const look = () => (document.querySelector(".health") ? done(performance.now()) : setTimeout(look, 2));
+    look();
+})"""
+
 
 @contextlib.contextmanager
 def own_broker(context: Context) -> Iterator[Broker]:
@@ -45,7 +51,7 @@ def first_page(context: Context) -> None:
         loads = []
         for _ in range(5):
             c = b.console(broker)
-            shown_ms = c.page.wait_for_function("document.querySelector('.health') && performance.now()").json_value()
+            shown_ms = c.page.evaluate(WHEN_SHOWN)
             loads.append((shown_ms, c.page.evaluate("performance.getEntries().reduce((n, e) => n + (e.transferSize ?? 0), 0)")))
             c.page.close()
         ms, size = (statistics.median(each) for each in zip(*loads, strict=True))
