@@ -432,6 +432,17 @@ fn a_key_that_is_rare_in_one_conversion_while_another_gives_it_a_column_keeps_it
     }
 }
 
+#[test]
+fn a_conversion_fills_the_named_columns_that_another_has_added_since_it_began() {
+    let (place, pinned) = (Place::new(), Some(explicit::parse("id long").unwrap()));
+    let format = Arc::new(Format { pinned, ..Format::default() });
+    // Both begin before the table has a column, as conversions of two partitions do.
+    for mut shaper in [0, 1].map(|_| Shaper::new(format.clone(), &place.columns)) {
+        place.rt.block_on(shaper.shape(&rows(&[r#"{"id":1}"#.into()]))).unwrap();
+        assert_eq!(shaper.columns().len(), 1);
+    }
+}
+
 /// Planners and the end of a retention go by what a manifest says of a file (`fill::splice::copy` without its statistics).
 #[test]
 fn what_is_known_of_a_file_stays_known_when_it_gets_columns() {

@@ -133,7 +133,12 @@ impl<S: ColumnSource> Shaper<S> {
 
     /// Decodes the rows' values. This may change `columns`.
     pub async fn shape(&mut self, rows: &Rows) -> Result<Option<Typed>, ShapeError> {
+        let had = self.all.len();
         self.leave_out().await?;
+        // It has read the table's record, to which another writer may have added columns.
+        if self.all.len() != had {
+            self.decoder = self.activate();
+        }
         let Some(mut decoder) = self.decoder.take() else { return Ok(None) };
         let mut tries = 0;
         let decoded = loop {
