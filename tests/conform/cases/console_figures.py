@@ -1,17 +1,19 @@
 """How quick the console is, and what it costs producers. The figures mean something only with an optimised broker."""
 
 import contextlib
+import multiprocessing
 import os
 import statistics
 import tempfile
-import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from multiprocessing.synchronize import Event
 
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from .broker import Broker
+from .broker import Broker, wait_for
 from .browser import NEEDS, browser, get
 from .case import Context, case
 from .console_pages import commit
@@ -25,11 +27,11 @@ WHEN_SHOWN = """() => new Promise((done) => {
 
 
 @contextlib.contextmanager
-def own_broker(context: Context) -> Iterator[Broker]:
+def own_broker(context: Context, *settings: str) -> Iterator[Broker]:
     """Its data is large, so it is not kept with the case's logs."""
     with (
         tempfile.TemporaryDirectory(prefix="lipno-conform-") as folder,
-        Broker(context.binary, folder, ["lake.mode=off"]) as broker,
+        Broker(context.binary, folder, settings) as broker,
     ):
         yield broker
 
@@ -71,6 +73,7 @@ def lists(context: Context) -> None:
             create(broker.bootstrap, f"t{n}", 5)
         for n in range(100):
             commit({"bootstrap.servers": broker.bootstrap}, f"g{n}", f"t{n}", [0] * 10)
+        wait_for("the tables", lambda: get(broker, "tables")["tables"]["total"] == 9_999, 400)
         paths = ["topics", "topics?sort=rate&page=100", "topics?search=t99", "overview", "groups", "tables", "brokers"]
         context.note("; ".join(times(broker, path) for path in paths))
 
@@ -86,35 +89,39 @@ def fill(broker: Broker, gigabytes: int) -> None:
     assert p.flush(120) == 0
 
 
-@contextlib.contextmanager
-def consoles(broker: Broker) -> Iterator[None]:
+def browse(broker: Broker, ending: Event) -> None:
     """What five open pages ask, and a search that finds nothing. No browser runs, because it would be on another machine."""
-    ending = threading.Event()
 
     def poll(path: str) -> None:
         while not ending.wait(2):
             get(broker, "session")
             get(broker, path)
 
-    def search() -> None:
-        cursor = ""
+    with ThreadPoolExecutor(5) as pool:
+        polls, cursor = pool.map(poll, ["overview", "topics", "topics/large", "groups", "brokers"]), ""
         while not ending.is_set():
             page = get(broker, f"topics/large/messages?search=needle&cursor={cursor}")
             cursor = page["next"] if page["offsets_left"] else ""
+        list(polls)
 
-    paths = ["overview", "topics", "topics/large", "groups", "brokers"]
-    threads = [threading.Thread(target=search), *(threading.Thread(target=poll, args=[path]) for path in paths)]
-    for thread in threads:
-        thread.start()
-    yield
-    assert all(thread.is_alive() for thread in threads)
-    ending.set()
-    for thread in threads:
-        thread.join()
+
+@contextlib.contextmanager
+def consoles(broker: Broker) -> Iterator[None]:
+    """In another process, because a message's latency lasts until this one's interpreter has time to poll."""
+    processes = multiprocessing.get_context("fork")
+    ending = processes.Event()
+    process = processes.Process(target=browse, args=[broker, ending])
+    process.start()
+    try:
+        yield
+    finally:
+        ending.set()
+        process.join()
+    assert process.exitcode == 0
 
 
 def p99_ms(producer: Producer) -> float:
-    """Of 1,000 messages a second for 8 s, as librdkafka's own thread measures each."""
+    """Of 1,000 messages a second for 8 s, each until its report is polled."""
     latencies = []
     for _ in range(8_000):
         producer.produce("small", b"x" * 1_000, on_delivery=lambda _, m: latencies.append(m.latency()))
@@ -124,15 +131,20 @@ def p99_ms(producer: Producer) -> float:
     return 1000 * statistics.quantiles(latencies, n=100)[98]
 
 
+def warm_up(producer: Producer) -> None:
+    """After gigabytes were written, the syncs of a virtual disk stay slow for a while, which would hide what is measured."""
+    any(p99_ms(producer) < 2 for _ in range(15))
+
+
 @case("console: figures: a topic of 10 GB, and produce beside five consoles and a search", full=True, alone=True, limit=600)
 def large(context: Context) -> None:
-    with own_broker(context) as broker:
+    with own_broker(context, "lake.mode=off") as broker:
         fill(broker, 10)
         context.note(times(broker, "topics/large/messages"))
         create(broker.bootstrap, "small")
         os.sync()
         producer = Producer({"bootstrap.servers": broker.bootstrap, "linger.ms": 0, "socket.nagle.disable": True})
-        p99_ms(producer)
+        warm_up(producer)
         alone, beside = [], []
         for _ in range(5):
             alone.append(p99_ms(producer))

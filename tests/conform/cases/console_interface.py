@@ -10,12 +10,14 @@ from typing import Any
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 
+from . import hosts
 from .broker import Broker, wait_for
 from .browser import call, get
 from .case import Context, case
 from .cluster import Cluster
 from .console_pages import commit
-from .lake_engines import create
+from .lake_cluster import world
+from .lake_engines import create, send
 from .lake_rebuild import alter
 
 PARTITIONS = 3
@@ -186,3 +188,40 @@ def configs(context: Context) -> None:
         except urllib.error.HTTPError as refusal:
             assert refusal.code == 404
         assert broker.lake_command("status")["tables"]
+
+
+@case("console: on a network only a name that the broker knows gets messages", needs=[hosts.NEEDS])
+def on_a_network(context: Context) -> None:
+    hosts.enter()
+    own = hosts.address(1)
+    hosts.ip(f"link set lo up\naddress add {own}/32 dev lo\n")
+    with Broker(context.binary, context.work / "broker", [f"http.listeners={own}:0"]) as broker:
+        create(broker.bootstrap, "t")
+
+        def statuses(host: str) -> list[int]:
+            return [call(broker, "GET", path, headers={"Host": host})[0] for path in ("topics", "topics/t/messages")]
+
+        assert statuses(own) == [200, 403]
+        assert broker.stop() == 0
+        broker.settings += ["console.enable=true", "http.hosts=lake.example.com"]
+        broker.start()
+        assert statuses(own) == statuses("lake.example.com") == [200, 200]
+        assert statuses("pointed-here.example") == [200, 403]
+
+
+@case("console: each of three brokers shows a table in S3 as it grows", limit=300)
+def in_s3(context: Context) -> None:
+    with world(context, "S3", context.values["minio"], ["lake.commit.interval.ms=300"]) as (cluster, _):
+        assert call(cluster.brokers[0], "POST", "topics/t", {"partitions": 3, "replicas": 3})[0] == 200
+
+        def shown() -> list[object]:
+            pages = [call(broker, "GET", "tables/t")[1] for broker in cluster.brokers]
+            return [
+                (p["is_in_s3"], c["snapshots"][0]["rows"], c["columns"][-1]["name"], c["error_rows"])
+                for p in pages
+                if (c := p.get("contents")) and c["snapshots"]
+            ]
+
+        for values, wanted in [([b'{"a": 1}'] * 9, (True, 9, "a", 0)), ([b'{"a": 2, "b": 3}', b"{"], (True, 11, "b", 1))]:
+            send(cluster.bootstrap, "t", values)
+            wait_for(lambda: f"other tables than {shown()}", lambda wanted=wanted: shown() == [wanted] * 3)

@@ -17,7 +17,7 @@ from .browser import NEEDS, Console, browser, call, get
 from .case import Context, case
 from .cluster import Cluster
 from .lake_engines import create, send, wait_for_lake
-from .secured import secured
+from .secured import Secured, secured
 from .tools import GROUPS, OFFSETS, TOPICS
 
 SETTINGS = ["lake.commit.interval.ms=300", "group.initial.rebalance.delay.ms=0"]
@@ -217,6 +217,28 @@ def administration(admin: Console, password: str) -> None:
     admin.inspect("acls")
 
 
+def as_tools_say(s: Secured, admin: Console) -> None:
+    """Compares the topic `orders` and the group `billing`."""
+    login = s.folder / "admin.properties"
+    password = s.passwords["admin"].encode("unicode_escape").decode()
+    login.write_text(
+        f"security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location={s.both}\nsasl.mechanism={s.login}\n"
+        f'sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username=admin password="{password}";'
+    )
+
+    def tool(name: str, *arguments: str) -> str:
+        return str(s.context.tool(name, "--bootstrap-server", s.bootstrap, "--command-config", str(login), *arguments))
+
+    admin.open("topics/orders")
+    described = re.findall(r"Partition: (\d+)\s+Leader: (\d+)\s+Replicas: (\S+)", tool(TOPICS, "--describe", "--topic", "orders"))
+    assert len(described) == 3
+    admin.lists("Partitions", [0, 1, 2], [[p, leader, replicas.replace(",", "")] for p, leader, replicas in described])
+    admin.lists("Partitions", [0, 4], [line.split(":")[1:] for line in tool(OFFSETS, "--topic", "orders").split()])
+    admin.open("groups?group=billing")
+    lags = tool(GROUPS, "--describe", "--group", "billing").splitlines()
+    admin.lists("Offsets", [0, 1, 2, 3, 4], sorted(line.split()[1:6] for line in lags if line.startswith("billing")))
+
+
 def with_one_topic(bi: Console, password: str) -> None:
     bi.allow("status of 401.*session$")
     bi.log_in("bi", password + "-old")
@@ -253,7 +275,7 @@ def with_one_topic(bi: Console, password: str) -> None:
 
 @case(
     "console: a super user and a user with one topic on three brokers with TLS and ACLs",
-    needs=[*NEEDS, "openssl"],
+    needs=[*NEEDS, "openssl", "java"],
     limit=400,
 )
 def secured_cluster(context: Context) -> None:
@@ -274,6 +296,7 @@ def secured_cluster(context: Context) -> None:
             admin.do("Send message", Value='{"n": 1}', Partition=partition)
             admin.says(f"The message is in partition {partition} at offset 9")
         admin.says("30 messages")
+        as_tools_say(s, admin)
         password = s.password("bi")
         administration(admin, password)
         bi = b.console(s.brokers[2], "topics/orders/messages", "https")
@@ -322,7 +345,7 @@ def bad_day(context: Context) -> None:
     with Cluster(context.binary, context.work, SETTINGS) as cluster, browser(context) as b:
         first, second, third = cluster.brokers
         assert call(first, "POST", "topics/t", {"partitions": 6, "replicas": 2})[0] == 200
-        assert call(first, "POST", "brokers/3/drain?plan=another")[0] == 409
+        assert {call(first, "POST", f"{change}?plan=another")[0] for change in ("brokers/3/drain", "rebalance")} == {409}
         c = b.console(second, "brokers")
         c.click("Drain broker 3")
         leaving = cluster.status(first)["brokers"][2]["replicas"]

@@ -48,7 +48,9 @@ static ROUTES: [Route<Arc<Broker>>; 8] = [
         get(|State(broker): Api| async move { Json(Progress::at(&broker)) })
     }),
     route("GET", REBALANCE, DESCRIBE, "", "the moves that would even out replicas and leaders", || get(plan)),
-    route("POST", REBALANCE, ALTER, "", "begins these moves, and lists them", || post(rebalance)),
+    route("POST", REBALANCE, ALTER, "", "begins these moves, and lists them", || {
+        post(|caller| rebalance(caller, |_| Ok(())))
+    }),
     route("POST", DRAIN, ALTER, "", "begins to move all replicas from a broker; the progress", || {
         post(|caller, node| set_duty(caller, node, DRAIN, Duty::Draining))
     }),
@@ -103,10 +105,15 @@ async fn plan(State(broker): Api) -> Response {
     answer(moves::plan(&broker).await.map(|(image, planned)| Plan::of(&image, &planned)))
 }
 
-pub async fn rebalance(Extension(caller): Extension<Caller>) -> Response {
+/// Nothing is moved if `check` refuses the plan.
+pub async fn rebalance(
+    Extension(caller): Extension<Caller>,
+    check: impl Fn(&Plan) -> Result<(), (ErrorCode, String)>,
+) -> Response {
     let begun = async {
         let (image, planned) = moves::plan(&caller.broker).await?;
         let plan = Plan::of(&image, &planned);
+        check(&plan)?;
         moves::rebalance(&caller.broker, planned).await?;
         Ok(Plan { metadata_version: caller.broker.metadata.image().version, ..plan })
     };

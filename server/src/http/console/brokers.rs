@@ -7,12 +7,13 @@ use crate::cluster::status::Status;
 use crate::http::api::cluster;
 use crate::http::auth::rights::Caller;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
 use axum::response::Response;
 use axum::{Extension, Json};
 use lipno_broker::broker::Broker;
 use lipno_broker::moves;
+use lipno_broker::topic_admin::Failed;
 use metadata::Duty;
+use protocol::ErrorCode;
 use protocol::ids::BrokerId;
 use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -41,18 +42,11 @@ fn shown(mut plan: Plan) -> Json<Value> {
 }
 
 /// Fails if the caller names the plan that it has seen, and that is no longer the cluster's.
-fn unchanged(q: &Params, plan: &Plan) -> Result<(), Failure> {
+fn unchanged(q: &Params, plan: &Plan) -> Result<(), Failed> {
     match q.text("plan").is_none_or(|seen| seen == id_of(plan)) {
         true => Ok(()),
-        false => {
-            Err(Failure(StatusCode::CONFLICT, "the plan has changed meanwhile: look at it again".into()))
-        }
+        false => Err((ErrorCode::INVALID_REQUEST, "the plan has changed meanwhile: look at it again".into())),
     }
-}
-
-async fn of_rebalance(broker: &Broker) -> Result<Plan, Failure> {
-    let (image, planned) = moves::plan(broker).await?;
-    Ok(Plan::of(&image, &planned))
 }
 
 async fn of_drain(broker: &Broker, node: &str) -> Result<Plan, Failure> {
@@ -62,18 +56,19 @@ async fn of_drain(broker: &Broker, node: &str) -> Result<Plan, Failure> {
 }
 
 pub async fn plan(Extension(caller): Extension<Caller>) -> Answer {
-    of_rebalance(&caller.broker).await.map(shown)
+    let (image, planned) = moves::plan(&caller.broker).await?;
+    Ok(shown(Plan::of(&image, &planned)))
 }
 
 pub async fn plan_drain(Extension(caller): Extension<Caller>, Path(node): Path<String>) -> Answer {
     of_drain(&caller.broker, &node).await.map(shown)
 }
 
-pub async fn rebalance(caller: Extension<Caller>, q: Params) -> Result<Response, Failure> {
-    unchanged(&q, &of_rebalance(&caller.broker).await?)?;
-    Ok(cluster::rebalance(caller).await)
+pub async fn rebalance(caller: Extension<Caller>, q: Params) -> Response {
+    cluster::rebalance(caller, |plan| unchanged(&q, plan)).await
 }
 
+/// The cluster plans a drain itself, step by step, so it follows the plan that was seen only while nothing else changes.
 pub async fn drain(caller: Extension<Caller>, node: Path<String>, q: Params) -> Result<Response, Failure> {
     unchanged(&q, &of_drain(&caller.broker, &node).await?)?;
     Ok(cluster::set_duty(caller, node, cluster::DRAIN, Duty::Draining).await)

@@ -12,7 +12,7 @@ use protocol::ids::{BrokerId, TopicId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 const SERIES_MAX: usize = 1_000;
-pub const KEPT_MS: i64 = 3_600_000;
+const KEPT_MS: i64 = 3_600_000;
 /// Every sample is kept for this long, and then one for each `STEP_MS`.
 const RECENT_MS: i64 = 120_000;
 const STEP_MS: i64 = 10_000;
@@ -20,6 +20,20 @@ const STEP_MS: i64 = 10_000;
 const SMOOTH_MS: i64 = 5_000;
 /// A trend compares with the lag of this long ago.
 const TREND_MS: i64 = 60_000;
+/// The shortest and the longest pause between two censuses. Between them, it is `RESTS` times as long as the last one took.
+pub const PAUSE_MS: (i64, i64) = (2_000, 10_000);
+const RESTS: i64 = 50;
+/// Without a call for this long, nobody is looking, so the longest pause is taken.
+const LOOKING_MS: i64 = 30_000;
+
+/// The pause after a census, by the time since the console's last call. `None` if counting ends.
+pub fn pause_ms(took_ms: i64, unasked_ms: i64) -> Option<i64> {
+    match unasked_ms {
+        ..LOOKING_MS => Some((took_ms * RESTS).clamp(PAUSE_MS.0, PAUSE_MS.1)),
+        LOOKING_MS..KEPT_MS => Some(PAUSE_MS.1),
+        _ => None,
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
@@ -198,6 +212,12 @@ mod tests {
 
     fn records(h: &History, key: &Key) -> Vec<f64> {
         h.points(key).iter().map(|(_, values)| values[0]).collect()
+    }
+
+    #[test]
+    fn counting_slows_down_in_a_large_cluster_and_ends_when_nobody_looks() {
+        assert_eq!([1, 100, 900].map(|took_ms| pause_ms(took_ms, 0)), [2_000, 5_000, 10_000].map(Some));
+        assert_eq!([pause_ms(1, LOOKING_MS), pause_ms(1, KEPT_MS)], [Some(10_000), None]);
     }
 
     #[test]

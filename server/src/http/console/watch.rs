@@ -6,7 +6,7 @@
 //! - A large cluster is counted less often, so that counting takes little of its CPU.
 
 use super::census::{self, Census};
-use super::history::{History, KEPT_MS, Key, Values};
+use super::history::{self, History, Key, Values};
 use lipno_broker::broker::Broker;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -14,11 +14,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The shortest and the longest pause between two censuses. Between them, it is `RESTS` times as long as the last one took.
-const PAUSE_MS: (i64, i64) = (2_000, 10_000);
-const RESTS: i64 = 50;
-/// Without a call for this long, nobody is looking, so the longest pause is taken.
-const LOOKING_MS: i64 = 30_000;
 /// More changes than any census has seen.
 const ALWAYS: u64 = u64::MAX;
 
@@ -78,16 +73,15 @@ impl Watch {
 
     /// Runs on the HTTP port's runtime, and so ends with the port at the latest.
     async fn run(self: Arc<Self>, broker: Arc<Broker>) {
-        let mut pause_ms = PAUSE_MS.0;
+        let mut pause_ms = history::PAUSE_MS.0;
         loop {
             tokio::time::sleep(Duration::from_millis(pause_ms.unsigned_abs())).await;
             let began_ms = broker.clock.mono_ms();
             self.take(&broker, ALWAYS).await;
             let (now_ms, mut asked_ms) = (broker.clock.mono_ms(), self.asked_ms.lock());
-            pause_ms = match now_ms - asked_ms.unwrap_or(now_ms) {
-                ..LOOKING_MS => ((now_ms - began_ms) * RESTS).clamp(PAUSE_MS.0, PAUSE_MS.1),
-                LOOKING_MS..KEPT_MS => PAUSE_MS.1,
-                _ => {
+            pause_ms = match history::pause_ms(now_ms - began_ms, now_ms - asked_ms.unwrap_or(now_ms)) {
+                Some(ms) => ms,
+                None => {
                     (*asked_ms, *self.last.lock(), *self.history.lock()) = Default::default();
                     return;
                 }
