@@ -236,6 +236,14 @@ impl Store {
         }
     }
 
+    /// For an engine that reads parts of objects, by their paths below the root.
+    pub async fn reader(&self) -> Result<Arc<dyn ObjectStore>, StoreError> {
+        match &self.place {
+            Backend::Local(local) => Ok(Arc::new(local.objects.clone())),
+            Backend::S3(s3) => Ok(s3.clients.view().await?.reads.clone()),
+        }
+    }
+
     /// For lists, deletes and small puts.
     async fn objects(&self) -> Result<&dyn ObjectStore, StoreError> {
         match &self.place {

@@ -1,0 +1,168 @@
+//! Talks to the broker that has started this process: lines of JSON on standard input and output.
+//!
+//! Invariants:
+//! - The process ends with its input, so it never outlives the broker.
+//! - The broker has authenticated the user of a query. Its rights are checked as any user's are.
+
+use crate::engine::Engine;
+use crate::error::{Error, Result, fail};
+use crate::lake::OwnStore;
+use crate::lake::broker::Login;
+use crate::session::Session;
+use crate::session::portal::Outcome;
+use crate::syntax::Command;
+use crate::values::{Value, text};
+use crate::wire::tls::Tls;
+use crate::{clock, log};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD as BASE64;
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
+
+/// Of the values in one answer.
+const ANSWER_BYTES_MAX: usize = 4 << 20;
+
+/// DER in base64.
+#[derive(Deserialize)]
+pub struct Certificate {
+    chain: Vec<String>,
+    key: String,
+}
+
+/// The first line.
+#[derive(Default, Deserialize)]
+pub struct Hello {
+    pub http: Option<String>,
+    /// For the broker's private port, which `http` then is.
+    pub secret: Option<String>,
+    /// PEM.
+    pub trusted: Option<String>,
+    pub store: Option<OwnStore>,
+    pub tls: Option<Certificate>,
+}
+
+#[derive(Deserialize)]
+struct Query {
+    id: u64,
+    sql: Arc<str>,
+    principal: String,
+    address: SocketAddr,
+    /// Why views cannot be changed, if they cannot.
+    read_only: Option<String>,
+    rows_max: usize,
+    timeout_ms: u64,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Order {
+    Tls(Certificate),
+    Query(Query),
+    Cancel(u64),
+}
+
+pub type Orders = mpsc::Receiver<String>;
+
+impl Certificate {
+    pub fn set(self, tls: &Tls) -> Result<()> {
+        let bytes = |text: &String| BASE64.decode(text).map_err(Error::internal);
+        tls.set(self.chain.iter().map(bytes).collect::<Result<_>>()?, bytes(&self.key)?)
+    }
+}
+
+/// The first line, and the later ones.
+pub fn orders() -> (Option<String>, Orders) {
+    let (first, (to, orders)) = (std::io::stdin().lines().next().and_then(Result::ok), mpsc::channel(16));
+    std::thread::spawn(move || {
+        std::io::stdin().lines().map_while(Result::ok).try_for_each(|line| to.blocking_send(line))
+    });
+    (first, orders)
+}
+
+pub fn tell(what: &impl std::fmt::Display) {
+    // If the broker is gone, the input ends too.
+    drop(std::io::stdout().write_all(format!("{what}\n").as_bytes()));
+}
+
+async fn result(session: &mut Session, command: &Command, query: &Query) -> Result<Json> {
+    let (cursor, zone) = match session.execute(command, &query.sql, Vec::new()).await? {
+        Outcome::Done(tag) => return Ok(json!({ "tag": tag })),
+        Outcome::Copy(..) => fail!(UNSUPPORTED, "COPY is not supported here"),
+        Outcome::Rows(cursor) => (cursor, session.clock().zone),
+    };
+    let (mut source, mut rows, mut bytes, mut is_cut) = (cursor.take()?, Vec::new(), 0, false);
+    while !is_cut && let Some(batch) = source.next(query.rows_max + 1).await? {
+        for row in 0..batch.num_rows() {
+            let values = Vec::from_iter(batch.columns().iter().map(|column| Value::at(column, row)));
+            bytes += values.iter().map(|v| 8 + v.size()).sum::<usize>();
+            is_cut |= rows.len() == query.rows_max || bytes > ANSWER_BYTES_MAX;
+            if !is_cut {
+                rows.push(Vec::from_iter(
+                    values
+                        .iter()
+                        .zip(&*cursor.columns)
+                        .map(|(v, (_, ty))| (!v.is_null()).then(|| text::of(v, *ty, zone))),
+                ));
+            }
+        }
+    }
+    let columns = Vec::from_iter(
+        cursor.columns.iter().map(|(name, ty)| json!({ "name": name, "type": ty.to_string() })),
+    );
+    Ok(json!({ "columns": columns, "rows": rows, "is_cut": is_cut }))
+}
+
+/// The result of the last statement.
+async fn answer(engine: &Arc<Engine>, query: &Query) -> Result<Json> {
+    let login = Arc::new(Login::of_principal(&query.principal, Some(query.address)));
+    let mut session = Session::new(engine, login, &[("application_name".into(), "console".into())])?;
+    session.read_only.clone_from(&query.read_only);
+    let (entry, timeout) =
+        (session.entry.clone(), session.timeout().min(Duration::from_millis(query.timeout_ms)));
+    let all = async {
+        let mut last = json!({ "tag": "" });
+        for command in session.parse(&query.sql).await? {
+            last = result(&mut session, &command, query).await?;
+        }
+        Ok(last)
+    };
+    entry.guard(&query.sql, timeout, all).await
+}
+
+/// Returns when the broker is gone.
+pub async fn obey(engine: &Arc<Engine>, tls: &Tls, mut orders: Orders) {
+    let mut running = BTreeMap::<u64, AbortOnDropHandle<()>>::new();
+    while let Some(line) = orders.recv().await {
+        running.retain(|_, task| !task.is_finished());
+        match serde_json::from_str(&line) {
+            Ok(Order::Tls(certificate)) => {
+                certificate.set(tls).unwrap_or_else(|e| tracing::warn!("the old certificate stays: {e}"))
+            }
+            Ok(Order::Cancel(id)) => drop(running.remove(&id)),
+            Ok(Order::Query(query)) => {
+                let (id, engine) = (query.id, engine.clone());
+                let task = tokio::spawn(async move {
+                    let began_ms = clock::now_ms();
+                    let mut result = answer(&engine, &query).await.unwrap_or_else(|e| {
+                        log::failure(&e, &query.sql);
+                        json!({ "failure": { "code": e.code, "message": e.message, "hint": e.hint, "position": e.position(&query.sql) } })
+                    });
+                    result
+                        .as_object_mut()
+                        .map(|all| all.insert("ms".into(), (clock::now_ms() - began_ms).into()));
+                    // The id comes first, so that the broker need not parse the rest.
+                    tell(&format_args!("{id} {result}"));
+                });
+                running.insert(id, AbortOnDropHandle::new(task));
+            }
+            Err(e) => tracing::warn!("the broker is of another version: {e}"),
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! The command line: which broker to ask, with which login, and whether to serve or to be a shell.
+
+use crate::child::{self, Hello};
+use crate::engine::{self, Bounds, Engine};
+use crate::error::{Error, Result, code};
+use crate::lake::Lake;
+use crate::lake::broker::{Broker, Login, OWNER, Proof};
+use crate::views::Views;
+use crate::{serve, shell};
+use clap::Parser;
+use std::io::{IsTerminal, Read};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use tracing_subscriber::EnvFilter;
+
+const FILE_BYTES_MAX: u64 = 4 << 20;
+/// `lipno sql` puts a `Hello` there, because the environment is not shown to other users.
+const HELLO: &str = "HELLO_FROM_LIPNO";
+
+/// SQL over Lipno's live tables. Without a subcommand, serves PostgreSQL's protocol.
+#[derive(Parser)]
+#[command(name = "lipno-sql", version)]
+struct Args {
+    /// Address of a broker's HTTP port, with https:// before it for TLS
+    #[arg(long, global = true, value_name = "HOST:PORT", default_value = "127.0.0.1:8181")]
+    http: String,
+    /// Certificates to trust there, as PEM [default: the system's]
+    #[arg(long, global = true, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// This process's own user, with which it reads views and runs scheduled tables. In the shell, also the user of the queries
+    #[arg(long, global = true, value_name = "NAME", requires = "password_file")]
+    user: Option<String>,
+    /// File with that user's password, or - for standard input
+    #[arg(long, global = true, value_name = "FILE", requires = "user")]
+    password_file: Option<PathBuf>,
+    #[command(flatten)]
+    serve: serve::Args,
+    #[command(flatten)]
+    bounds: Bounds,
+    /// A broker has started this process, and talks to it on standard input and output
+    #[arg(long, hide = true)]
+    child: bool,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(clap::Subcommand)]
+enum Command {
+    Shell(shell::Args),
+}
+
+/// `flag` is for the error.
+pub fn read(flag: &str, path: &Path) -> Result<Vec<u8>> {
+    let (mut bytes, failed) = (Vec::new(), |e: std::io::Error| {
+        Error::new(code::BAD_ARGUMENT, format!("{flag} {}: {e}", path.display()))
+    });
+    let file: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(std::io::stdin())
+    } else {
+        Box::new(std::fs::File::open(path).map_err(failed)?)
+    };
+    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(failed)?;
+    Ok(bytes)
+}
+
+impl Args {
+    fn login(&self) -> Result<Option<Login>> {
+        let Some((user, file)) = self.user.as_ref().zip(self.password_file.as_ref()) else { return Ok(None) };
+        let password = String::from_utf8_lossy(&read("--password-file", file)?)
+            .trim_start_matches('\u{feff}')
+            .trim_end_matches(['\r', '\n'])
+            .to_string();
+        Ok(Some(Login {
+            user: user.as_str().into(),
+            address: None,
+            proof: Proof::Password(password, None.into()),
+        }))
+    }
+
+    async fn run(self, workers: tokio::runtime::Handle) -> Result<ExitCode> {
+        let orders = self.child.then(child::orders);
+        let hello = match &orders {
+            Some((hello, _)) => hello.clone(),
+            None => std::env::var(HELLO).ok(),
+        };
+        let hello: Hello = hello
+            .map(|json| serde_json::from_str(&json))
+            .transpose()
+            .map_err(Error::internal)?
+            .unwrap_or_default();
+        let trusted = self
+            .ca_file
+            .as_ref()
+            .map(|file| read("--ca-file", file))
+            .transpose()?
+            .or(hello.trusted.map(String::into_bytes));
+        let is_owner = hello.secret.is_some();
+        let lake = Lake::new(
+            Broker::new(hello.http.as_ref().unwrap_or(&self.http), trusted.as_deref(), hello.secret)?,
+            hello.store,
+        );
+        let other = || {
+            if is_owner {
+                Login::of_principal(OWNER, None)
+            } else {
+                Login { user: "ANONYMOUS".into(), address: None, proof: Proof::None }
+            }
+        };
+        let given = self.login()?.map(Arc::new);
+        let own = given.clone().filter(|_| !is_owner).unwrap_or_else(|| Arc::new(other()));
+        let machine = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let owner = if self.command.is_some() {
+            format!("a shell on {machine}")
+        } else {
+            format!("{} on {machine}", self.serve.listen)
+        };
+        let engine = Engine::new(lake, Views::new(own.clone(), owner), self.bounds, workers)?;
+        let user = given.unwrap_or(own);
+        engine.lake.broker.log_in(&user).await?;
+        match self.command {
+            Some(Command::Shell(shell)) => shell.run(&engine, user).await,
+            None => self.serve.run(engine, hello.tls, orders.map(|(_, rest)| rest)).await,
+        }
+    }
+}
+
+pub fn main() -> ExitCode {
+    let args = Args::parse();
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("error,lipno_sql=info"));
+    tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        .with_ansi(std::io::stderr().is_terminal())
+        .with_target(false)
+        .init();
+    let run = || {
+        let (workers, sockets) =
+            (engine::workers()?, tokio::runtime::Builder::new_current_thread().enable_all().build()?);
+        let done = sockets.block_on(args.run(workers.handle().clone()));
+        // Nothing is waited for, because a run that is cut off leaves only a transaction that is aborted.
+        workers.shutdown_background();
+        sockets.shutdown_background();
+        done
+    };
+    run().unwrap_or_else(|e| {
+        eprintln!("lipno-sql: {e}");
+        ExitCode::from(2)
+    })
+}

@@ -1,0 +1,94 @@
+//! DataFusion's side: its settings, and the way from a plan to a stream of batches.
+
+use super::{Bounds, Engine, Tables};
+use crate::error::{Error, Result, code};
+use crate::limits::BATCH_BYTES;
+use crate::plan::Runner;
+use datafusion::common::ScalarValue;
+use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
+use datafusion::execution::runtime_env::RuntimeEnvBuilder;
+use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
+use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_plan::{ExecutionPlan, collect};
+use datafusion::prelude::SessionConfig;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use tokio_util::sync::CancellationToken;
+
+const BATCH_ROWS_MAX: usize = 8_192;
+/// Footers with their page indexes take this part of the pool's size, beside it.
+const FOOTERS_PART: usize = 8;
+
+/// It has no catalog, functions or file formats, because plans come with all that they use.
+pub(super) fn state(bounds: &Bounds, pool_bytes: usize) -> Result<SessionState> {
+    let mode = bounds
+        .spill_dir
+        .clone()
+        .map_or(DiskManagerMode::OsTmpDirectory, |dir| DiskManagerMode::Directories(vec![dir]));
+    let runtime = RuntimeEnvBuilder::new()
+        .with_memory_pool(Arc::new(super::pool::Pool::new(pool_bytes)))
+        .with_disk_manager_builder(
+            DiskManagerBuilder::default().with_mode(mode).with_max_temp_directory_size(bounds.spill_bytes),
+        )
+        .with_metadata_cache_limit(pool_bytes / FOOTERS_PART);
+    let mut config = SessionConfig::new().with_create_default_catalog_and_schema(false);
+    let options = config.options_mut();
+    // Each stream of a sort or a grouping needs room of its own.
+    options.execution.target_partitions = options.execution.target_partitions.min(pool_bytes >> 26).max(1);
+    options.execution.sort_spill_reservation_bytes =
+        options.execution.sort_spill_reservation_bytes.min(pool_bytes / 32);
+    // That rule loses columns below windows and joins.
+    options.optimizer.enable_leaf_expression_pushdown = false;
+    // That check also compares whether columns can be null, on which DataFusion's two planners do not always agree.
+    options.execution.skip_physical_aggregate_schema_check = true;
+    Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(runtime.build_arc()?).build())
+}
+
+/// One stream is faster than several for the few rows of the catalog.
+fn state_for(engine: &Engine, is_small: bool) -> SessionState {
+    let mut state = engine.state.clone();
+    if is_small {
+        state.config_mut().options_mut().execution.target_partitions = 1;
+    }
+    state
+}
+
+/// The plan, and what it is run with. `row_bytes` are those beside the tables' own.
+pub(super) async fn physical(
+    engine: &Engine,
+    plan: LogicalPlan,
+    tables: &Tables,
+    row_bytes: usize,
+) -> Result<(Arc<dyn ExecutionPlan>, Arc<TaskContext>)> {
+    let state = state_for(engine, tables.is_empty());
+    let (logical, mut state) = engine.think(move || Ok((state.optimize(&plan)?, state))).await?;
+    let mut plan = state.query_planner().create_physical_plan(&logical, &state).await?;
+    // Only a scan knows how large its rows are, and some nodes take the size of their batches when they are planned.
+    let row_bytes =
+        tables.values().map(|table| table.row_bytes.load(Relaxed)).fold(row_bytes, usize::saturating_add);
+    let batch_rows = (BATCH_BYTES / row_bytes.max(1)).max(1);
+    if batch_rows < BATCH_ROWS_MAX {
+        state.config_mut().options_mut().execution.batch_size = batch_rows;
+        tables.values().for_each(|table| table.chosen_bytes.store(0, Relaxed));
+        plan = state.query_planner().create_physical_plan(&logical, &state).await?;
+    }
+    Ok((super::yields::added(plan)?, state.task_ctx()))
+}
+
+pub(super) fn runner(engine: Arc<Engine>, cancel: CancellationToken) -> Runner {
+    Arc::new(move |plan| {
+        let state = state_for(&engine, true);
+        let run = async {
+            let batches = collect(state.create_physical_plan(&plan).await?, state.task_ctx()).await?;
+            let column =
+                batches.iter().find(|batch| batch.num_rows() > 0).and_then(|batch| batch.columns().first());
+            Ok(ScalarValue::try_from_array(
+                column.ok_or_else(|| Error::internal("a subquery has no value"))?,
+                0,
+            )?
+            .compacted())
+        };
+        let done = tokio::task::block_in_place(|| engine.workers.block_on(cancel.run_until_cancelled(run)));
+        done.unwrap_or_else(|| Err(Error::new(code::CANCELLED, "the statement was cancelled")))
+    })
+}

@@ -1,0 +1,214 @@
+//! PostgreSQL's functions and operators, each as its signature and a rule for one row.
+//!
+//! Invariant: a query can call only what these tables list, and nothing in them reaches a file or the network.
+//!
+//! `udf` makes DataFusion call them, and `kernels` has faster forms of those that large tables meet most.
+
+mod arrays;
+mod json;
+pub mod kernels;
+mod math;
+mod strings;
+mod system;
+mod time;
+pub mod udf;
+
+use crate::error::{Error, Result};
+use crate::session::registry::Sessions;
+use crate::session::settings::Settings;
+use crate::system::Catalog;
+use crate::values::interval::Interval;
+use crate::values::text::Clock;
+use crate::values::time::Zone;
+use crate::values::{Ty, Value};
+use bigdecimal::{BigDecimal, Zero};
+use parking_lot::Mutex;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+use tokio_util::sync::CancellationToken;
+
+/// What functions know of the statement that calls them.
+#[derive(Clone)]
+pub struct Env {
+    pub clock: Clock,
+    pub user: Arc<str>,
+    pub pid: i32,
+    pub settings: Arc<Mutex<Settings>>,
+    pub sessions: Arc<Sessions>,
+    /// Loaded if a function has `Function::needs_catalog`.
+    pub catalog: Option<Arc<Catalog>>,
+    /// Fires when nobody wants the statement's rows any more.
+    pub cancel: CancellationToken,
+}
+
+/// The arguments of one row. They have the types of the signature, so the defaults of the methods are for optional ones.
+pub struct Call<'a> {
+    pub args: &'a [Value<'a>],
+    pub types: &'a [Ty],
+    pub env: &'a Env,
+}
+
+impl<'a> Call<'a> {
+    fn value(&self, n: usize) -> &'a Value<'a> {
+        self.args.get(n).unwrap_or(&Value::Null)
+    }
+
+    fn ty(&self, n: usize) -> Ty {
+        self.types.get(n).copied().unwrap_or(Ty::Unknown)
+    }
+
+    fn int(&self, n: usize) -> i64 {
+        self.value(n).int().unwrap_or(0)
+    }
+
+    fn float(&self, n: usize) -> f64 {
+        self.value(n).float().unwrap_or(0.0)
+    }
+
+    fn text(&self, n: usize) -> &'a str {
+        self.value(n).text().unwrap_or_default()
+    }
+
+    fn bytes(&self, n: usize) -> &'a [u8] {
+        self.value(n).bytes().unwrap_or_default()
+    }
+
+    fn elements(&self, n: usize) -> &'a [Value<'a>] {
+        self.value(n).elements()
+    }
+
+    fn numeric(&self, n: usize) -> Cow<'a, BigDecimal> {
+        if let Value::Numeric(v) = self.value(n) { Cow::Borrowed(v) } else { Cow::Owned(BigDecimal::zero()) }
+    }
+
+    fn interval(&self, n: usize) -> Interval {
+        if let Value::Interval(v) = self.value(n) { *v } else { Interval::default() }
+    }
+
+    /// The zone on whose clock an argument is read.
+    fn zone(&self, n: usize) -> Zone {
+        if self.ty(n) == Ty::Timestamptz { self.env.clock.zone } else { Zone::UTC }
+    }
+
+    /// An argument of any type as it is printed.
+    fn printed(&self, n: usize) -> String {
+        crate::values::text::of(self.value(n), self.ty(n), self.env.clock.zone)
+    }
+
+    fn catalog(&self) -> Result<&'a Catalog> {
+        self.env.catalog.as_deref().ok_or_else(|| Error::internal("the catalog is not loaded"))
+    }
+}
+
+type Rule = fn(&Call<'_>) -> Result<Value<'static>>;
+
+/// A signature, as in `left(text, int8) text`, and its rule.
+///
+/// - `a|b(..)` gives several names, `int8|float8` in the first argument gives several signatures, and `text?` may be left out.
+/// - `any...` is any number of arguments.
+/// - After the result: `lax` if null arguments reach the rule, `volatile`, `catalog`, and `set` if each element is a row.
+type Table = &'static [(&'static str, Rule)];
+
+fn ok(v: impl Into<Value<'static>>) -> Result<Value<'static>> {
+    Ok(v.into())
+}
+
+/// An argument or a result in a signature.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Slot {
+    Is(Ty),
+    Any,
+    /// `jsonb`, JSON in text or bytes, or an array.
+    AnyJson,
+    /// These two agree with each other in one call.
+    AnyArray,
+    AnyElement,
+    /// A result with the type of the first argument.
+    Same,
+    /// A decimal with as many digits after the point as the second argument says.
+    Rounded,
+}
+
+#[derive(Clone)]
+pub struct Function {
+    pub signature: &'static str,
+    pub args: Vec<Slot>,
+    pub required: usize,
+    pub is_variadic: bool,
+    pub result: Slot,
+    pub rule: Rule,
+}
+
+impl Function {
+    fn has(&self, word: &str) -> bool {
+        self.signature.rsplit(' ').any(|own| own == word)
+    }
+
+    pub fn traits(&self) -> udf::Traits {
+        udf::Traits { is_lax: self.has("lax"), is_volatile: self.has("volatile") }
+    }
+
+    pub fn needs_catalog(&self) -> bool {
+        self.has("catalog")
+    }
+
+    pub fn returns_set(&self) -> bool {
+        self.has("set")
+    }
+}
+
+fn slot(word: &str) -> Option<Slot> {
+    Some(match word.trim_end_matches(['?', '.']) {
+        "any" => Slot::Any,
+        "anyjson" => Slot::AnyJson,
+        "anyarray" => Slot::AnyArray,
+        "anyelement" => Slot::AnyElement,
+        "same" => Slot::Same,
+        "rounded" => Slot::Rounded,
+        name => Slot::Is(Ty::named(name)?),
+    })
+}
+
+fn parse(signature: &'static str, rule: Rule) -> Option<Vec<(&'static str, Function)>> {
+    let (names, rest) = signature.split_once('(')?;
+    let (args, after) = rest.split_once(") ")?;
+    let (mut words, mut all) = (Vec::from_iter(args.split(", ").filter(|word| !word.is_empty())), Vec::new());
+    let required = words.iter().filter(|word| !word.ends_with(['?', '.'])).count();
+    let (result, is_variadic) = (slot(after.split(' ').next()?)?, args.ends_with('.'));
+    for first in words.first().copied().unwrap_or_default().split('|') {
+        words.iter_mut().take(1).for_each(|word| *word = first);
+        let args = words.iter().map(|word| slot(word)).collect::<Option<_>>()?;
+        let function = Function { signature, args, required, is_variadic, result, rule };
+        // An operator's name may have a bar in it.
+        let names =
+            if names.starts_with(char::is_alphabetic) { names.split('|').collect() } else { vec![names] };
+        all.extend(names.into_iter().map(|name| (name, function.clone())));
+    }
+    Some(all)
+}
+
+const TABLES: [Table; 6] = [strings::ALL, math::ALL, time::ALL, json::ALL, arrays::ALL, system::ALL];
+
+/// By name, in the order of preference.
+pub static FUNCTIONS: LazyLock<BTreeMap<&'static str, Vec<Function>>> = LazyLock::new(|| {
+    let mut by_name = BTreeMap::<_, Vec<_>>::new();
+    for (name, function) in
+        TABLES.into_iter().flatten().filter_map(|(signature, rule)| parse(signature, *rule)).flatten()
+    {
+        by_name.entry(name).or_default().push(function);
+    }
+    by_name
+});
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_signature_can_be_read() {
+        for (signature, rule) in TABLES.into_iter().flatten() {
+            assert!(parse(signature, *rule).is_some(), "{signature}");
+        }
+    }
+}

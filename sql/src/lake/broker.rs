@@ -1,0 +1,228 @@
+//! Calls to the broker's HTTP port, each in the name of a user. The broker checks passwords and rights, and keeps the audit log.
+//!
+//! Invariant: a password goes only to the address that this process was given, and no redirect leads out of TLS.
+
+use crate::clock;
+use crate::error::{Error, Result, code, fail};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use reqwest::redirect::Policy;
+use reqwest::{Certificate, Client, RequestBuilder, StatusCode};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+const ANSWER_BYTES_MAX: usize = 64 << 20;
+/// A little longer than the broker takes to give up.
+const WAIT: Duration = Duration::from_secs(35);
+/// For this long it is not asked again whether the broker has logins. A wrong guess lets nobody in, because it checks each call.
+const ABOUT_MS: i64 = 1_000;
+/// The principal of this process at the broker that has started it.
+pub const OWNER: &str = "Owner:lipno-sql";
+
+pub enum Proof {
+    None,
+    /// With the token that it has got. The password is kept, because a token lasts an hour.
+    Password(String, Mutex<Option<String>>),
+    /// Somebody whom the broker that has started this process knows already.
+    Principal(String),
+}
+
+pub struct Login {
+    pub user: Arc<str>,
+    /// The client's, for ACLs and the audit log. Only a broker that has started this process believes it.
+    pub address: Option<SocketAddr>,
+    pub proof: Proof,
+}
+
+impl Login {
+    /// Somebody whom the broker that has started this process knows already.
+    pub fn of_principal(principal: &str, address: Option<SocketAddr>) -> Login {
+        Login {
+            user: principal.strip_prefix("User:").unwrap_or(principal).into(),
+            address,
+            proof: Proof::Principal(principal.into()),
+        }
+    }
+
+    /// As ACLs name it.
+    pub fn principal(&self) -> String {
+        match &self.proof {
+            Proof::None => "User:ANONYMOUS".into(),
+            Proof::Password(..) => format!("User:{}", self.user),
+            Proof::Principal(principal) => principal.clone(),
+        }
+    }
+}
+
+pub struct Broker {
+    http: Client,
+    url: String,
+    /// From the broker that has started this process, for its private port.
+    secret: Option<String>,
+    has_logins: Mutex<(bool, i64)>,
+}
+
+/// A failure with its causes.
+fn told(e: &dyn std::error::Error) -> String {
+    e.source().map_or_else(|| e.to_string(), |cause| format!("{e}: {}", told(cause)))
+}
+
+fn refusal(status: StatusCode, body: &[u8]) -> Error {
+    let body: Value = serde_json::from_slice(body).unwrap_or_default();
+    let said = ["/error/message", "/error_description", "/error"]
+        .iter()
+        .find_map(|path| body.pointer(path)?.as_str());
+    let code = match status {
+        StatusCode::UNAUTHORIZED => code::NO_LOGIN,
+        StatusCode::FORBIDDEN => code::FORBIDDEN,
+        StatusCode::NOT_FOUND if said.is_some() => code::NO_OBJECT,
+        _ => code::UNAVAILABLE,
+    };
+    Error::new(
+        code,
+        said.map_or_else(
+            || format!("the broker answers {status}: is this its HTTP port, and is it of this version?"),
+            String::from,
+        ),
+    )
+}
+
+impl Broker {
+    /// `trusted` is PEM; without it, the system's certificates are trusted.
+    pub fn new(address: &str, trusted: Option<&[u8]>, secret: Option<String>) -> Result<Broker> {
+        let url = format!(
+            "{}{}",
+            if address.contains("://") { "" } else { "http://" },
+            address.trim_end_matches('/')
+        );
+        let has_tls = url.starts_with("https:");
+        let follow = move |hop: reqwest::redirect::Attempt<'_>| {
+            if hop.previous().len() > 5 || (has_tls && hop.url().scheme() != "https") {
+                hop.stop()
+            } else {
+                hop.follow()
+            }
+        };
+        let redirect = if secret.is_some() { Policy::none() } else { Policy::custom(follow) };
+        let http = Client::builder()
+            .no_proxy()
+            .referer(false)
+            .redirect(redirect)
+            .timeout(WAIT)
+            .connect_timeout(Duration::from_secs(5));
+        // Below the time after which the broker closes a silent connection.
+        let http = http
+            .pool_idle_timeout(Duration::from_secs(20))
+            .pool_max_idle_per_host(8)
+            .tls_built_in_root_certs(has_tls && trusted.is_none());
+        let wrong = |e: reqwest::Error| {
+            Error::new(code::BAD_ARGUMENT, format!("the certificates to trust: {}", told(&e)))
+        };
+        let http = Certificate::from_pem_bundle(trusted.unwrap_or_default())
+            .map_err(wrong)?
+            .into_iter()
+            .fold(http, |http, one| http.add_root_certificate(one));
+        Ok(Broker { http: http.build().map_err(wrong)?, url, secret, has_logins: Mutex::new((true, 0)) })
+    }
+
+    async fn exchange(&self, mut request: RequestBuilder, address: Option<SocketAddr>) -> Result<Bytes> {
+        if let Some(secret) = &self.secret {
+            request = address.into_iter().fold(request.header("lipno-secret", secret), |request, address| {
+                request.header("lipno-address", address.to_string())
+            });
+        }
+        let lost = |e: reqwest::Error| {
+            Error::new(
+                code::UNAVAILABLE,
+                format!("the broker at {} does not answer: {}", self.url, told(&e.without_url())),
+            )
+        };
+        let (mut answer, mut body) = (request.send().await.map_err(lost)?, Vec::new());
+        while let Some(piece) = answer.chunk().await.map_err(lost)? {
+            body.extend_from_slice(&piece);
+            if body.len() > ANSWER_BYTES_MAX {
+                fail!(TOO_LARGE, "the broker's answer is larger than {ANSWER_BYTES_MAX} bytes");
+            }
+        }
+        if answer.status().is_success() { Ok(body.into()) } else { Err(refusal(answer.status(), &body)) }
+    }
+
+    /// Checks the login's password, and keeps the token.
+    pub async fn log_in(&self, login: &Login) -> Result<Option<String>> {
+        let Proof::Password(password, kept) = &login.proof else { return Ok(None) };
+        let form =
+            [("grant_type", "client_credentials"), ("client_id", &login.user), ("client_secret", password)];
+        let answer = match self
+            .exchange(self.http.post(format!("{}/v1/oauth/tokens", self.url)).form(&form), login.address)
+            .await
+        {
+            Err(e) if e.code == code::NO_LOGIN => {
+                fail!(WRONG_PASSWORD, "password authentication failed for user \"{}\": {e}", login.user)
+            }
+            answer => serde_json::from_slice::<Value>(&answer?).map_err(Error::internal)?,
+        };
+        *kept.lock() = answer.get("access_token").and_then(Value::as_str).map(String::from);
+        Ok(kept.lock().clone())
+    }
+
+    /// `body` makes it a POST.
+    pub async fn call(
+        &self,
+        login: &Login,
+        path: &str,
+        query: &[(&str, &str)],
+        body: Option<Bytes>,
+    ) -> Result<Bytes> {
+        let once = |token: Option<String>| {
+            let url = format!("{}{path}", self.url);
+            let request = body
+                .clone()
+                .map_or_else(|| self.http.get(&url), |body| self.http.post(&url).body(body))
+                .query(query);
+            let request = match (&login.proof, token) {
+                (Proof::Principal(principal), _) => request.header(
+                    "lipno-principal",
+                    base64::Engine::encode(&base64::prelude::BASE64_STANDARD, principal),
+                ),
+                (_, Some(token)) => request.bearer_auth(token),
+                _ => request,
+            };
+            self.exchange(request, login.address)
+        };
+        let token = if let Proof::Password(_, token) = &login.proof { token.lock().clone() } else { None };
+        match once(token).await {
+            Err(e) if e.code == code::NO_LOGIN && matches!(login.proof, Proof::Password(..)) => {
+                once(self.log_in(login).await?).await
+            }
+            answer => answer,
+        }
+    }
+
+    pub async fn get<T: DeserializeOwned>(
+        &self,
+        login: &Login,
+        path: &str,
+        query: &[(&str, &str)],
+    ) -> Result<T> {
+        let body = self.call(login, path, query, None).await?;
+        serde_json::from_slice(&body).map_err(|e| {
+            Error::new(code::UNAVAILABLE, format!("the broker's answer to {path} cannot be read: {e}"))
+        })
+    }
+
+    pub async fn has_logins(&self) -> Result<bool> {
+        let (known, at_ms) = *self.has_logins.lock();
+        if (0..ABOUT_MS).contains(&(clock::now_ms() - at_ms)) {
+            return Ok(known);
+        }
+        let about: Value = self
+            .get(&Login { user: "".into(), address: None, proof: Proof::None }, "/sql/v1/about", &[])
+            .await?;
+        let has_logins = about.get("has_logins") != Some(&Value::Bool(false));
+        *self.has_logins.lock() = (has_logins, clock::now_ms());
+        Ok(has_logins)
+    }
+}

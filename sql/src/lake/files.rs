@@ -1,0 +1,142 @@
+//! A snapshot's data files, and what their manifests say of each column.
+
+use super::stores::Root;
+use crate::error::{Error, Result, fail};
+use crate::values::{Ty, Value, array_of};
+use bigdecimal::BigDecimal;
+use bigdecimal::num_bigint::BigInt;
+use bytes::Bytes;
+use datafusion::arrow::array::{ArrayRef, BooleanArray, UInt64Array};
+use datafusion::arrow::datatypes::{Field, Fields};
+use datafusion::common::pruning::PruningStatistics;
+use datafusion::common::{Column, ScalarValue};
+use datafusion::error::DataFusionError;
+use futures::{StreamExt, TryStreamExt, stream};
+use lru::LruCache;
+use object_store::ObjectStoreExt;
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use tiering::iceberg::manifest::{self, DataFile, Status};
+use tiering::iceberg::schema::id_of;
+use tiering::read::METADATA_BYTES_MAX;
+
+const CACHED_BYTES_MAX: usize = 48 << 20;
+/// Manifests that are read at once.
+const AT_ONCE: usize = 8;
+
+type Files = Vec<Arc<DataFile>>;
+
+/// The files of manifests by their URIs, and about how many bytes that takes. A manifest never changes.
+pub struct Manifests(Mutex<(LruCache<String, Files>, usize)>);
+
+impl Default for Manifests {
+    fn default() -> Manifests {
+        Manifests(Mutex::new((LruCache::unbounded(), 0)))
+    }
+}
+
+fn bytes_of(files: &Files) -> usize {
+    files.iter().map(|file| 1_000 + 200 * file.value_counts.len()).sum::<usize>() + 500
+}
+
+async fn fetch(root: &Root, uri: &str) -> Result<Bytes> {
+    let found = root.objects.get(&root.path(uri)?).await.map_err(DataFusionError::from)?;
+    if found.meta.size > METADATA_BYTES_MAX {
+        fail!(TOO_LARGE, "{uri} is larger than {METADATA_BYTES_MAX} bytes");
+    }
+    Ok(found.bytes().await.map_err(DataFusionError::from)?)
+}
+
+impl Manifests {
+    async fn one(&self, root: &Root, uri: String) -> Result<Files> {
+        if let Some(known) = self.0.lock().0.get(&uri) {
+            return Ok(known.clone());
+        }
+        let entries =
+            manifest::read(&fetch(root, &uri).await?).map_err(|e| Error::internal(format!("{uri}: {e}")))?;
+        let files = Vec::from_iter(
+            entries.into_iter().filter(|e| e.status != Status::Deleted).map(|e| Arc::new(e.file)),
+        );
+        let (cache, bytes) = &mut *self.0.lock();
+        *bytes += bytes_of(&files);
+        *bytes -= cache.put(uri, files.clone()).as_ref().map_or(0, bytes_of);
+        while *bytes > CACHED_BYTES_MAX
+            && let Some((_, oldest)) = cache.pop_lru()
+        {
+            *bytes -= bytes_of(&oldest);
+        }
+        Ok(files)
+    }
+
+    /// Of the snapshot with this manifest list.
+    pub async fn files(&self, root: &Root, list: &str) -> Result<Files> {
+        let all = manifest::read_list(&fetch(root, list).await?)
+            .map_err(|e| Error::internal(format!("{list}: {e}")))?;
+        stream::iter(all).map(|manifest| self.one(root, manifest.path)).buffered(AT_ONCE).try_concat().await
+    }
+}
+
+/// A bound in Iceberg's binary form. That of a string may be cut, so it is only a bound, and need not be a value of the column.
+pub fn bound<'a>(bounds: &'a BTreeMap<i32, Vec<u8>>, field: &Field) -> Option<Value<'a>> {
+    let bytes = bounds.get(&id_of(field))?.as_slice();
+    Some(match Ty::of_arrow(field.data_type()) {
+        Ty::Int4 | Ty::Date => i32::from_le_bytes(bytes.try_into().ok()?).into(),
+        Ty::Int8 | Ty::Timestamp | Ty::Timestamptz => i64::from_le_bytes(bytes.try_into().ok()?).into(),
+        Ty::Float4 => f64::from(f32::from_le_bytes(bytes.try_into().ok()?)).into(),
+        Ty::Float8 => f64::from_le_bytes(bytes.try_into().ok()?).into(),
+        Ty::Decimal(_, scale) => BigDecimal::new(BigInt::from_signed_bytes_be(bytes), scale.into()).into(),
+        Ty::Text => Value::Text(str::from_utf8(bytes).ok()?.into()),
+        _ => return None,
+    })
+}
+
+/// What DataFusion chooses files by.
+pub struct Bounds<'a> {
+    pub files: &'a [Arc<DataFile>],
+    pub fields: &'a Fields,
+}
+
+impl Bounds<'_> {
+    fn field(&self, column: &Column) -> Option<&Field> {
+        Some(&**self.fields.find(&column.name)?.1).filter(|field| !field.data_type().is_nested())
+    }
+
+    fn each(&self, column: &Column, side: fn(&DataFile) -> &BTreeMap<i32, Vec<u8>>) -> Option<ArrayRef> {
+        let field = self.field(column)?;
+        array_of(
+            Ty::of_arrow(field.data_type()),
+            &Vec::from_iter(self.files.iter().map(|file| bound(side(file), field).unwrap_or_default())),
+        )
+        .ok()
+    }
+}
+
+impl PruningStatistics for Bounds<'_> {
+    fn min_values(&self, column: &Column) -> Option<ArrayRef> {
+        self.each(column, |file| &file.lower)
+    }
+
+    fn max_values(&self, column: &Column) -> Option<ArrayRef> {
+        self.each(column, |file| &file.upper)
+    }
+
+    fn num_containers(&self) -> usize {
+        self.files.len()
+    }
+
+    fn null_counts(&self, column: &Column) -> Option<ArrayRef> {
+        let id = id_of(self.field(column)?);
+        Some(Arc::new(UInt64Array::from_iter(
+            self.files.iter().map(|file| file.null_counts.get(&id).map(|n| *n as u64)),
+        )))
+    }
+
+    fn row_counts(&self) -> Option<ArrayRef> {
+        Some(Arc::new(UInt64Array::from_iter_values(self.files.iter().map(|file| file.rows as u64))))
+    }
+
+    fn contained(&self, _: &Column, _: &HashSet<ScalarValue>) -> Option<BooleanArray> {
+        None
+    }
+}

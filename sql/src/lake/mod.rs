@@ -1,0 +1,155 @@
+//! The tables, as an engine gets them: their metadata from the broker's catalog, and their files from the lake.
+//!
+//! Invariant: each statement loads each of its tables with its user's login. Manifests and footers are cached for all users, but
+//! only such a load leads to them.
+
+pub mod broker;
+mod field_ids;
+mod files;
+mod scan;
+mod schema;
+mod stores;
+
+pub use scan::Table;
+pub use schema::attributes;
+pub use stores::OwnStore;
+
+use crate::error::{Error, Result, code, fail};
+use crate::values::Ty;
+use crate::values::text::{self, Clock};
+use broker::{Broker, Login};
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tiering::iceberg::metadata::{Snapshot, TableMetadata};
+use tokio::sync::OnceCell;
+
+/// What the broker says of its lake.
+#[derive(Deserialize)]
+struct Place {
+    namespace: String,
+    live_namespace: String,
+    warehouse: String,
+    /// How a store in S3 is reached, by Iceberg's names.
+    settings: BTreeMap<String, String>,
+}
+
+#[derive(Deserialize)]
+struct Loaded {
+    metadata: TableMetadata,
+    config: BTreeMap<String, String>,
+}
+
+/// A table that the user may know of.
+#[derive(Deserialize)]
+pub struct Entry {
+    pub name: String,
+    /// `None` for dead letters, and if the topic was deleted.
+    pub topic: Option<String>,
+    pub may_read: bool,
+    /// No record is committed, so it may be about to get its first columns.
+    pub is_new: bool,
+    /// Its typed columns as Iceberg's JSON, if they were asked for.
+    #[serde(default)]
+    pub fields: Vec<Value>,
+}
+
+#[derive(Deserialize)]
+pub struct Listing {
+    /// The columns that every table has.
+    pub fixed: Vec<Value>,
+    pub tables: Vec<Entry>,
+}
+
+pub struct Lake {
+    pub broker: Broker,
+    place: OnceCell<Place>,
+    stores: stores::Stores,
+    manifests: Arc<files::Manifests>,
+}
+
+/// The snapshot that `orders@..` means: by its id, or the one that was current at a time.
+fn snapshot_at<'a>(table: &'a TableMetadata, when: &str, clock: Clock) -> Result<&'a Snapshot> {
+    let id = match when.parse::<i64>().ok().filter(|_| when.len() != 8) {
+        Some(id) => Some(id),
+        None => {
+            let hint = "After the @ comes a snapshot's id, a time such as 2026-12-18T10:00:00Z, or lake.";
+            let ms =
+                text::parse(when, Ty::Timestamptz, clock).map_err(|e| e.with_hint(hint))?.int().unwrap_or(0)
+                    / 1_000;
+            table.snapshot_log.iter().rfind(|entry| entry.timestamp_ms <= ms).map(|entry| entry.snapshot_id)
+        }
+    };
+    table.snapshots.iter().find(|s| Some(s.snapshot_id) == id).ok_or_else(|| {
+        let oldest = table
+            .snapshot_log
+            .first()
+            .map(|entry| text::of(&(entry.timestamp_ms * 1_000).into(), Ty::Timestamptz, clock.zone));
+        let error = Error::new(code::NO_TABLE, format!("the table has no snapshot for \"{when}\""));
+        oldest
+            .into_iter()
+            .fold(error, |error, oldest| error.with_hint(format!("Its history begins at {oldest}.")))
+    })
+}
+
+impl Lake {
+    pub fn new(broker: Broker, own_store: Option<OwnStore>) -> Lake {
+        Lake {
+            broker,
+            place: OnceCell::new(),
+            stores: stores::Stores::new(own_store),
+            manifests: Arc::default(),
+        }
+    }
+
+    pub async fn list(&self, login: &Login, with_columns: bool) -> Result<Listing> {
+        self.broker.get(login, "/sql/v1/tables", &[("columns", &with_columns.to_string())]).await
+    }
+
+    /// The live table, or with `@` in the name a committed state.
+    pub async fn load(&self, login: &Login, whole: &str, clock: Clock) -> Result<Table> {
+        let (name, when) = whole.split_once('@').map_or((whole, None), |(name, when)| (name, Some(when)));
+        let missing = || Error::new(code::NO_TABLE, format!("relation \"{name}\" does not exist"));
+        if name.is_empty()
+            || name.len() > 300
+            || !name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
+        {
+            return Err(missing());
+        }
+        let place: &Place =
+            self.place.get_or_try_init(|| self.broker.get(login, "/sql/v1/lake", &[])).await?;
+        let namespace =
+            if when.is_some() { &place.namespace } else { &place.live_namespace }.replace('\u{1f}', "%1F");
+        let Loaded { metadata, config } =
+            match self.broker.get(login, &format!("/v1/namespaces/{namespace}/tables/{name}"), &[]).await {
+                Err(e) if e.code == code::NO_OBJECT => return Err(missing()),
+                Err(e) if e.code == code::FORBIDDEN => {
+                    return Err(Error::new(e.code, format!("permission denied for table {name}"))
+                        .with_hint(e.message));
+                }
+                Err(e)
+                    if e.code == code::UNAVAILABLE && when.is_none() && e.message.contains("live table") =>
+                {
+                    return Err(e.with_hint(format!("\"{name}@lake\" has the committed rows.")));
+                }
+                loaded => loaded?,
+            };
+        let (snapshot, schema) = match when {
+            None | Some("lake") => (metadata.current(), metadata.current_schema()),
+            Some(when) => {
+                let snapshot = snapshot_at(&metadata, when, clock)?;
+                let own = metadata.schemas.iter().find(|schema| schema["schema-id"] == snapshot.schema_id);
+                (Some(snapshot), own.or(metadata.current_schema()))
+            }
+        };
+        let Some(fields) = schema.and_then(|schema| schema::fields(schema.get("fields")?.as_array()?)) else {
+            fail!(
+                UNSUPPORTED,
+                "the table {name} has a column of an unknown type: is the broker of a later version?"
+            );
+        };
+        let root = self.stores.root(place, &metadata.location, &config).await?;
+        Ok(Table::new(&metadata, snapshot, fields, root, self.manifests.clone()))
+    }
+}

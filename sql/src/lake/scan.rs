@@ -1,0 +1,258 @@
+//! One state of a table, as DataFusion reads it: files are chosen by their manifests, and row groups and pages by their footers.
+
+use super::field_ids::ById;
+use super::files::{Bounds, Manifests, bound};
+use super::schema::plain;
+use super::stores::Root;
+use crate::error::Result;
+use crate::values::{Ty, Value, array_of};
+use async_trait::async_trait;
+use datafusion::arrow::datatypes::{Field, Fields, Schema, SchemaRef};
+use datafusion::catalog::{Session, TableProvider};
+use datafusion::common::stats::Precision;
+use datafusion::common::{ColumnStatistics, DFSchema, Result as EngineResult, ScalarValue, Statistics};
+use datafusion::datasource::listing::PartitionedFile;
+use datafusion::datasource::physical_plan::parquet::CachedParquetFileReaderFactory;
+use datafusion::datasource::physical_plan::parquet::metadata::DFParquetMetadata;
+use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
+use datafusion::datasource::source::DataSourceExec;
+use datafusion::execution::object_store::ObjectStoreUrl;
+use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
+use datafusion::physical_optimizer::pruning::PruningPredicate;
+use datafusion::physical_plan::ExecutionPlan;
+use object_store::ObjectMeta;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use tiering::iceberg::manifest::DataFile;
+use tiering::iceberg::metadata::{Snapshot, TOPIC, TOPIC_ID, TableMetadata};
+use tiering::iceberg::schema::{id_by_name, ids};
+use tiering::schema::{APPEND_TIME, OFFSET};
+
+/// Small files in a bucket are read so many at once, because each takes a round trip.
+const REMOTE_STREAMS: usize = 8;
+/// The end of a file that is read in the hope that it has the whole footer.
+const FOOTER_BYTES: usize = 64 << 10;
+
+pub struct Table {
+    pub topic: String,
+    pub topic_id: String,
+    /// Of each partition: the offset after the last that it has, and the first if retention has removed rows.
+    pub ends: BTreeMap<i32, i64>,
+    pub starts: BTreeMap<i32, i64>,
+    /// What its scans have found: the size of a row in the columns that they read, and of those columns in all chosen files.
+    pub row_bytes: AtomicUsize,
+    pub chosen_bytes: AtomicUsize,
+    manifest_list: Option<String>,
+    /// With their ids.
+    fields: Fields,
+    schema: SchemaRef,
+    root: Root,
+    manifests: Arc<Manifests>,
+}
+
+impl std::fmt::Debug for Table {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.topic)
+    }
+}
+
+/// As stored.
+fn bytes_of(files: &[Arc<DataFile>], fields: &Fields) -> usize {
+    let ids = ids(fields);
+    files.iter().flat_map(|file| ids.iter().filter_map(|id| file.column_sizes.get(id))).sum::<i64>() as usize
+}
+
+/// Only for guesses at the sizes of joins.
+fn column_statistics(files: &[Arc<DataFile>], field: &Field, rows: usize) -> ColumnStatistics {
+    let ty = Ty::of_arrow(field.data_type());
+    let guess = |v: Option<Value<'_>>| {
+        let one = v
+            .filter(|_| !ty.is_text())
+            .and_then(|v| ScalarValue::try_from_array(&array_of(ty, &[v]).ok()?, 0).ok());
+        one.map_or(Precision::Absent, Precision::Inexact)
+    };
+    ColumnStatistics {
+        min_value: guess(files.iter().filter_map(|file| bound(&file.lower, field)).min_by(Value::compare)),
+        max_value: guess(files.iter().filter_map(|file| bound(&file.upper, field)).max_by(Value::compare)),
+        byte_size: Precision::Inexact(rows * field.data_type().primitive_width().unwrap_or(32)),
+        ..ColumnStatistics::new_unknown()
+    }
+}
+
+impl Table {
+    pub(super) fn new(
+        metadata: &TableMetadata,
+        snapshot: Option<&Snapshot>,
+        fields: Fields,
+        root: Root,
+        manifests: Arc<Manifests>,
+    ) -> Table {
+        let property = |name| metadata.properties.get(name).cloned().unwrap_or_default();
+        Table {
+            topic: property(TOPIC),
+            topic_id: property(TOPIC_ID),
+            ends: metadata.offsets().unwrap_or_default(),
+            starts: metadata.starts(),
+            row_bytes: 0.into(),
+            chosen_bytes: 0.into(),
+            manifest_list: snapshot.map(|snapshot| snapshot.manifest_list.clone()),
+            schema: Arc::new(Schema::new(Fields::from_iter(fields.iter().map(|field| plain(field))))),
+            fields,
+            root,
+            manifests,
+        }
+    }
+
+    /// The oldest first, so that a small table comes out in the order of its records.
+    async fn chosen(&self, session: &dyn Session, filters: &[Expr]) -> Result<Vec<Arc<DataFile>>> {
+        let Some(list) = &self.manifest_list else { return Ok(Vec::new()) };
+        let mut files = self.manifests.files(&self.root, list).await?;
+        for filter in filters {
+            // A filter that cannot prune keeps all files: a subquery's value is not known yet, and DataFusion fails at `LIKE 'a%'`.
+            let keeps = session.create_physical_expr(filter.clone(), &self.columns()).and_then(|condition| {
+                PruningPredicate::try_new(condition, self.schema.clone())?
+                    .prune(&Bounds { files: &files, fields: &self.fields })
+            });
+            let mut keeps = keeps.unwrap_or_default().into_iter();
+            files.retain(|_| keeps.next().unwrap_or(true));
+        }
+        let order = [APPEND_TIME, OFFSET].map(id_by_name);
+        files.sort_by_cached_key(|file| {
+            order.map(|id| {
+                file.lower.get(&id).and_then(|bytes| bytes.as_slice().try_into().ok()).map(i64::from_le_bytes)
+            })
+        });
+        Ok(files)
+    }
+
+    fn columns(&self) -> DFSchema {
+        DFSchema::try_from(self.schema.clone()).unwrap_or_else(|_| DFSchema::empty())
+    }
+
+    fn object(&self, file: &DataFile) -> Result<ObjectMeta> {
+        Ok(ObjectMeta {
+            location: self.root.path(&file.path)?,
+            size: file.bytes as u64,
+            last_modified: Default::default(),
+            e_tag: None,
+            version: None,
+        })
+    }
+
+    /// The largest rows, uncompressed, of the files whose rows seem largest.
+    async fn row_bytes(
+        &self,
+        session: &dyn Session,
+        files: &[Arc<DataFile>],
+        read: &Fields,
+    ) -> Result<usize> {
+        let ids = ids(&read
+            .iter()
+            .filter(|field| field.data_type().primitive_width().is_none())
+            .cloned()
+            .collect());
+        let per_row = |n: i64, file: &DataFile| (i128::from(n) << 32) / i128::from(file.rows.max(1));
+        let samples = [
+            files.iter().max_by_key(|file| per_row(file.bytes, file)),
+            files.iter().max_by_key(|file| per_row(file.splits.len() as i64 - 1, file)),
+        ];
+        let mut largest = 0;
+        for file in samples.into_iter().flatten().filter(|_| !ids.is_empty()) {
+            let (object, cache) =
+                (self.object(file)?, session.runtime_env().cache_manager.get_file_metadata_cache());
+            let reader = DFParquetMetadata::new(&*self.root.objects, &object)
+                .with_metadata_size_hint(Some(FOOTER_BYTES));
+            for group in reader.with_file_metadata_cache(Some(cache)).fetch_metadata().await?.row_groups() {
+                let chunks = group.columns().iter().map(|chunk| {
+                    (chunk.column_descr().self_type().get_basic_info(), chunk.uncompressed_size())
+                });
+                let bytes: i64 = chunks
+                    .filter(|(info, _)| info.has_id() && ids.contains(&info.id()))
+                    .map(|(_, bytes)| bytes)
+                    .sum();
+                largest = largest.max(bytes / group.num_rows().max(1));
+            }
+        }
+        Ok(largest as usize)
+    }
+}
+
+#[async_trait]
+impl TableProvider for Table {
+    fn schema(&self) -> SchemaRef {
+        self.schema.clone()
+    }
+
+    fn table_type(&self) -> TableType {
+        TableType::Base
+    }
+
+    fn supports_filters_pushdown(&self, filters: &[&Expr]) -> EngineResult<Vec<TableProviderFilterPushDown>> {
+        Ok(vec![TableProviderFilterPushDown::Inexact; filters.len()])
+    }
+
+    async fn scan(
+        &self,
+        session: &dyn Session,
+        projection: Option<&Vec<usize>>,
+        filters: &[Expr],
+        limit: Option<usize>,
+    ) -> EngineResult<Arc<dyn ExecutionPlan>> {
+        let (files, is_read) = (self.chosen(session, filters).await?, |n: usize| {
+            projection.is_none_or(|wanted| wanted.contains(&n))
+        });
+        let read = Fields::from_iter(
+            self.fields.iter().enumerate().filter(|(n, _)| is_read(*n)).map(|(_, field)| field.clone()),
+        );
+        let (rows, bytes) = (files.iter().map(|file| file.rows as usize).sum(), bytes_of(&files, &read));
+        self.row_bytes.fetch_max(self.row_bytes(session, &files, &read).await?, Relaxed);
+        self.chosen_bytes.fetch_add(bytes, Relaxed);
+        let of_column = |(n, field): (usize, &Arc<Field>)| {
+            if is_read(n) { column_statistics(&files, field, rows) } else { ColumnStatistics::new_unknown() }
+        };
+        let column_statistics = Vec::from_iter(self.fields.iter().enumerate().map(of_column));
+        let total_byte_size = Precision::Inexact(
+            column_statistics.iter().filter_map(|column| column.byte_size.get_value()).sum(),
+        );
+
+        // Filtering before the other columns are decoded pays only if those are most of the bytes.
+        let filtered =
+            BTreeSet::from_iter(filters.iter().flat_map(Expr::column_refs).map(|column| &column.name));
+        let filtered_bytes =
+            bytes_of(&files, &read.iter().filter(|field| filtered.contains(field.name())).cloned().collect());
+        let reader = CachedParquetFileReaderFactory::new(
+            self.root.objects.clone(),
+            session.runtime_env().cache_manager.get_file_metadata_cache(),
+        );
+        let source = ParquetSource::new(self.schema.clone())
+            .with_parquet_file_reader_factory(Arc::new(reader))
+            .with_metadata_size_hint(FOOTER_BYTES);
+        let source = source
+            .with_bloom_filter_on_read(false)
+            .with_pushdown_filters(!filters.is_empty() && bytes > 8 * filtered_bytes);
+
+        let all = FileGroup::new(
+            files
+                .iter()
+                .map(|file| self.object(file).map(PartitionedFile::new_from_meta))
+                .collect::<Result<_>>()?,
+        );
+        let groups = if self.root.is_remote() && all.len() > REMOTE_STREAMS {
+            all.split_files(REMOTE_STREAMS)
+        } else {
+            vec![all]
+        };
+        let config = FileScanConfigBuilder::new(ObjectStoreUrl::local_filesystem(), Arc::new(source))
+            .with_file_groups(groups)
+            .with_statistics(Statistics {
+                num_rows: Precision::Exact(rows),
+                total_byte_size,
+                column_statistics,
+            })
+            .with_projection_indices(projection.cloned())?
+            .with_limit(limit)
+            .with_expr_adapter(Some(Arc::new(ById { table: self.fields.clone(), file: Fields::empty() })));
+        Ok(DataSourceExec::from_data_source(config.build()))
+    }
+}

@@ -1,0 +1,134 @@
+//! Opens the folder or the bucket that has a table's files.
+
+use super::Place;
+use crate::error::{Error, Result, code, fail};
+use lru::LruCache;
+use object_store::ObjectStore;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use parking_lot::Mutex;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use tiering::store::{Environment, S3Config, Store, bucket_of};
+
+/// Each has a thread. There are several only with keys for single tables.
+const OPEN_MAX: NonZeroUsize = NonZeroUsize::MIN.saturating_add(31);
+
+/// The `lake.s3.*` of the broker that has started this process, by Iceberg's names. What it lacks is in the shared environment.
+#[derive(Clone, Deserialize)]
+pub struct OwnStore(BTreeMap<String, String>);
+
+/// A table's place in a store.
+#[derive(Clone)]
+pub struct Root {
+    pub objects: Arc<dyn ObjectStore>,
+    /// Keeps the bucket's connections alive. `None` for a folder.
+    bucket: Option<Arc<Store>>,
+    /// The URIs of the store's root and of the table.
+    store: String,
+    table: String,
+}
+
+impl Root {
+    pub fn is_remote(&self) -> bool {
+        self.bucket.is_some()
+    }
+
+    /// Fails for what is not below the table's location.
+    pub fn path(&self, uri: &str) -> Result<Path> {
+        let is_own = uri.strip_prefix(&self.table).is_some_and(|rest| rest.starts_with('/'));
+        let path = uri.strip_prefix(&self.store).filter(|_| is_own).and_then(|path| Path::parse(path).ok());
+        path.ok_or_else(|| Error::internal(format!("{uri} is not a file of the table at {}", self.table)))
+    }
+}
+
+pub struct Stores {
+    own: Option<OwnStore>,
+    open: Mutex<LruCache<BTreeMap<String, String>, Arc<Store>>>,
+}
+
+fn open(warehouse: &str, settings: &BTreeMap<String, String>) -> Result<Store, tiering::store::StoreError> {
+    let get = |name: &str| settings.get(name).cloned();
+    let mut config = S3Config {
+        endpoint: get("s3.endpoint"),
+        region: get("s3.region"),
+        path_style: get("s3.path-style-access").map(|is| is == "true"),
+        ..S3Config::default()
+    };
+    let mut variables = BTreeMap::from_iter(
+        Environment::of_process().iter().map(|(name, value)| (name.to_string(), value.to_string())),
+    );
+    match (get("s3.access-key-id"), get("s3.secret-access-key"), get("s3.session-token")) {
+        (Some(id), Some(secret), Some(token)) => {
+            variables.extend([
+                ("AWS_ACCESS_KEY_ID".into(), id),
+                ("AWS_SECRET_ACCESS_KEY".into(), secret),
+                ("AWS_SESSION_TOKEN".into(), token),
+            ]);
+        }
+        (id, secret, _) => (config.access_key_id, config.secret_access_key) = (id, secret),
+    }
+    let bucket =
+        bucket_of(warehouse).unwrap_or_else(|| Err(tiering::store::StoreError::NotOurs(warehouse.into())))?;
+    // Its remarks are for a broker, which keeps its key for good.
+    tracing::subscriber::with_default(tracing::subscriber::NoSubscriber::new(), || {
+        Store::open_s3_in(&bucket, &config, &Environment::of(variables))
+    })
+}
+
+impl Stores {
+    pub fn new(own: Option<OwnStore>) -> Stores {
+        Stores { own, open: Mutex::new(LruCache::new(OPEN_MAX)) }
+    }
+
+    /// `config` has come with the table, and may have a key.
+    pub(super) async fn root(
+        &self,
+        place: &Place,
+        location: &str,
+        config: &BTreeMap<String, String>,
+    ) -> Result<Root> {
+        let table = location.to_string();
+        if let Some(folder) = location.strip_prefix("file://") {
+            if let Err(e) = std::fs::read_dir(folder) {
+                fail!(
+                    UNAVAILABLE,
+                    "the table's folder {folder} cannot be read here: {e}. Run this on the machine that has the lake, as a user who may read it"
+                );
+            }
+            return Ok(Root {
+                objects: Arc::new(LocalFileSystem::new()),
+                bucket: None,
+                store: "file://".into(),
+                table,
+            });
+        }
+        let settings = self.own.clone().map_or_else(
+            || {
+                place
+                    .settings
+                    .clone()
+                    .into_iter()
+                    .chain(config.clone())
+                    .filter(|(name, _)| name.starts_with("s3."))
+                    .collect()
+            },
+            |own| own.0,
+        );
+        let failed = |e| Error::new(code::UNAVAILABLE, format!("the lake's store cannot be opened: {e}"));
+        let bucket = self
+            .open
+            .lock()
+            .try_get_or_insert(settings.clone(), || open(&place.warehouse, &settings).map(Arc::new))
+            .map_err(failed)?
+            .clone();
+        Ok(Root {
+            objects: bucket.reader().await.map_err(failed)?,
+            store: bucket.uri(""),
+            bucket: Some(bucket),
+            table,
+        })
+    }
+}

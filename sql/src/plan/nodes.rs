@@ -1,0 +1,130 @@
+//! Short ways to make DataFusion's plan nodes and expressions.
+
+use crate::error::Result;
+use datafusion::common::UnnestOptions;
+use datafusion::common::{Column, DFSchema, NullEquality};
+use datafusion::logical_expr::expr::{AggregateFunction, Case};
+use datafusion::logical_expr::{
+    Aggregate, AggregateUDF, EmptyRelation, Expr, Filter, Join, JoinConstraint, JoinType, LogicalPlan,
+    LogicalPlanBuilder, Projection, Union, lit,
+};
+use std::sync::Arc;
+
+pub fn column(name: &str) -> Expr {
+    Expr::Column(Column::new_unqualified(name))
+}
+
+/// The name of an alias or a column.
+pub fn name_of(expr: &Expr) -> String {
+    expr.schema_name().to_string()
+}
+
+/// A tree of little depth, however many there are.
+fn balanced(mut all: Vec<Expr>, join: fn(Expr, Expr) -> Expr) -> Option<Expr> {
+    if all.len() <= 1 {
+        return all.pop();
+    }
+    let right = all.split_off(all.len() / 2);
+    Some(join(balanced(all, join)?, balanced(right, join)?))
+}
+
+pub fn all_of(all: Vec<Expr>) -> Expr {
+    balanced(all, Expr::and).unwrap_or(lit(true))
+}
+
+pub fn any_of(all: Vec<Expr>) -> Expr {
+    balanced(all, Expr::or).unwrap_or(lit(false))
+}
+
+pub fn case(arms: Vec<(Expr, Expr)>, otherwise: Expr) -> Expr {
+    let arms = Vec::from_iter(arms.into_iter().map(|(when, then)| (Box::new(when), Box::new(then))));
+    if arms.is_empty() { otherwise } else { Expr::Case(Case::new(None, arms, Some(Box::new(otherwise)))) }
+}
+
+/// A CASE with a boolean result. DataFusion would turn that into AND and OR, which compute all arms for all rows.
+pub fn boolean_case(arms: Vec<(Expr, Expr)>, otherwise: Expr) -> Expr {
+    let number =
+        |e: Expr| crate::functions::kernels::convert(e, datafusion::arrow::datatypes::DataType::Int32);
+    case(arms.into_iter().map(|(when, then)| (when, number(then))).collect(), number(otherwise))
+        .eq(datafusion::logical_expr::lit(1_i32))
+}
+
+pub fn coalesce(first: Expr, second: Expr) -> Expr {
+    case(vec![(first.clone().is_not_null(), first)], second)
+}
+
+pub fn aggregated(function: Arc<AggregateUDF>, arg: Expr) -> Expr {
+    Expr::AggregateFunction(AggregateFunction::new_udf(function, vec![arg], false, None, Vec::new(), None))
+}
+
+pub fn count_all() -> Expr {
+    aggregated(datafusion::functions_aggregate::count::count_udaf(), lit(1_i64))
+}
+
+/// No columns, and one row or none.
+pub fn nothing(produce_one_row: bool) -> LogicalPlan {
+    LogicalPlan::EmptyRelation(EmptyRelation { produce_one_row, schema: Arc::new(DFSchema::empty()) })
+}
+
+pub fn project(input: LogicalPlan, exprs: Vec<Expr>) -> Result<LogicalPlan> {
+    Ok(LogicalPlan::Projection(Projection::try_new(exprs, Arc::new(input))?))
+}
+
+/// All columns, and these aliases after them.
+pub fn extend(input: LogicalPlan, more: Vec<Expr>) -> Result<LogicalPlan> {
+    let exprs = input.schema().columns().into_iter().map(Expr::Column).chain(more).collect();
+    project(input, exprs)
+}
+
+pub fn filter(input: LogicalPlan, conditions: Vec<Expr>) -> Result<LogicalPlan> {
+    if conditions.is_empty() {
+        return Ok(input);
+    }
+    Ok(LogicalPlan::Filter(Filter::try_new(all_of(conditions), Arc::new(input))?))
+}
+
+pub fn join(left: LogicalPlan, right: LogicalPlan, kind: JoinType, on: Vec<Expr>) -> Result<LogicalPlan> {
+    let on = (kind != JoinType::Inner || !on.is_empty()).then(|| all_of(on));
+    let join = Join::try_new(
+        Arc::new(left),
+        Arc::new(right),
+        Vec::new(),
+        on,
+        kind,
+        JoinConstraint::On,
+        NullEquality::NullEqualsNothing,
+        false,
+    );
+    Ok(LogicalPlan::Join(join?))
+}
+
+pub fn aggregate(input: LogicalPlan, keys: Vec<Expr>, mut aggregates: Vec<Expr>) -> Result<LogicalPlan> {
+    if keys.is_empty() && aggregates.is_empty() {
+        aggregates.push(count_all());
+    }
+    Ok(LogicalPlan::Aggregate(Aggregate::try_new(Arc::new(input), keys, aggregates)?))
+}
+
+pub fn limit(input: LogicalPlan, skip: usize, fetch: Option<usize>) -> Result<LogicalPlan> {
+    Ok(LogicalPlanBuilder::new(input).limit(skip, fetch)?.build()?)
+}
+
+/// Of plans with the same names and types.
+pub fn union(mut inputs: Vec<LogicalPlan>) -> Result<LogicalPlan> {
+    if inputs.len() <= 1 {
+        return Ok(inputs.pop().unwrap_or(nothing(false)));
+    }
+    Ok(LogicalPlan::Union(Union::try_new_with_loose_types(inputs.into_iter().map(Arc::new).collect())?))
+}
+
+/// Adds these aliases of arrays, with a row for each element. Several arrays go side by side.
+pub fn unnest(input: LogicalPlan, arrays: Vec<Expr>, keeps_nulls: bool) -> Result<LogicalPlan> {
+    if arrays.is_empty() {
+        return Ok(input);
+    }
+    let columns = arrays.iter().map(|array| Column::new_unqualified(name_of(array))).collect();
+    let options = UnnestOptions::new().with_preserve_nulls(keeps_nulls);
+    Ok(LogicalPlanBuilder::new(extend(input, arrays)?)
+        .unnest_columns_with_options(columns, options)?
+        .build()?)
+}

@@ -1,0 +1,272 @@
+//! A whole query: WITH, VALUES, UNION and its kin, and the order and limit of the result.
+
+use super::select::{item_named, sorted};
+use super::{Column, Planner, Relation, Typed, nodes};
+use crate::error::{Error, Result, fail};
+use crate::values::{Ty, Value};
+use datafusion::arrow::datatypes::{Field, Schema};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::common::ScalarValue;
+use datafusion::datasource::MemTable;
+use datafusion::functions_aggregate::sum::sum_udaf;
+use datafusion::logical_expr::{Expr, LogicalPlan, lit};
+use sqlparser::ast::{self, LimitClause, OrderByExpr, OrderByKind, SetExpr, SetOperator, SetQuantifier};
+use std::sync::Arc;
+
+impl<'a> Planner<'a> {
+    pub(super) fn query(&mut self, query: &'a ast::Query) -> Result<Relation> {
+        self.count_relation()?;
+        if query.with.as_ref().is_some_and(|with| with.recursive) {
+            return Err(Error::unsupported("WITH RECURSIVE"));
+        }
+        let (own, outer) = (query.with.iter().flat_map(|with| &with.cte_tables), self.ctes.len());
+        if !query.locks.is_empty() || own.clone().any(|cte| is_change(&cte.query.body)) {
+            fail!(READ_ONLY, "rows can be neither changed nor locked, because tables are read-only");
+        }
+        self.ctes.extend(own.map(|cte| (cte, self.frames.len())));
+        // A query counts thrice, because its plan is deeper than an expression's.
+        let rows = self.deeper(|p| p.deeper(|p| p.deeper(|p| p.limited(query))));
+        self.ctes.truncate(outer);
+        rows
+    }
+
+    fn row_count(&mut self, e: Option<&'a ast::Expr>, clause: &'static str) -> Result<Option<usize>> {
+        let Some(e) = e else { return Ok(None) };
+        match self.constant(e, clause).and_then(|value| self.cast(value, Ty::Int8))?.constant() {
+            Some(Value::Int(count @ 0..)) => Ok(Some(count.min(1 << 60) as usize)),
+            Some(Value::Null) => Ok(None),
+            Some(_) => fail!(BAD_ARGUMENT, "{clause} must not be negative"),
+            None => Err(Error::unsupported(format!("a {clause} that is no constant"))),
+        }
+    }
+
+    fn limited(&mut self, query: &'a ast::Query) -> Result<Relation> {
+        let order = match query.order_by.as_ref().map(|order| &order.kind) {
+            Some(OrderByKind::Expressions(all)) => all.as_slice(),
+            Some(_) => return Err(Error::unsupported("ORDER BY ALL")),
+            None => &[],
+        };
+        let (limit, offset) = match &query.limit_clause {
+            Some(LimitClause::LimitOffset { limit, offset, limit_by }) if limit_by.is_empty() => {
+                (limit.as_ref(), offset.as_ref().map(|offset| &offset.value))
+            }
+            Some(_) => return Err(Error::unsupported("this form of LIMIT")),
+            None => (None, None),
+        };
+        let fetch = match &query.fetch {
+            Some(fetch) if fetch.with_ties || fetch.percent => {
+                return Err(Error::unsupported("FETCH with TIES or PERCENT"));
+            }
+            Some(ast::Fetch { quantity: None, .. }) => Some(1),
+            Some(fetch) => self.row_count(fetch.quantity.as_ref(), "FETCH")?,
+            None => self.row_count(limit, "LIMIT")?,
+        };
+        if query.for_clause.is_some() {
+            return Err(Error::unsupported("FOR"));
+        }
+        let (skip, rows) = (self.row_count(offset, "OFFSET")?.unwrap_or(0), self.body(&query.body, order)?);
+        if rows.is_empty || (skip, fetch) == (0, None) {
+            return Ok(rows);
+        }
+        Ok(Relation { plan: nodes::limit(rows.plan, skip, fetch)?, driver: None, summary: None, ..rows })
+    }
+
+    fn body(&mut self, body: &'a SetExpr, order: &'a [OrderByExpr]) -> Result<Relation> {
+        let rows = match body {
+            SetExpr::Select(select) => return self.select(select, order),
+            SetExpr::Query(query) => self.query(query)?,
+            SetExpr::Values(values) => self.values(values)?,
+            SetExpr::SetOperation { op, set_quantifier, left, right } => {
+                self.deeper(|p| p.set_operation(op, set_quantifier, left, right))?
+            }
+            other if is_change(other) => {
+                fail!(READ_ONLY, "rows cannot be changed, because tables are read-only")
+            }
+            _ => return Err(Error::unsupported("TABLE inside a query")),
+        };
+        if order.is_empty() || rows.is_empty {
+            return Ok(rows);
+        }
+        let key = |by: &OrderByExpr| match item_named(&rows.columns, &by.expr, "ORDER BY")? {
+            Some(item) => self.sort_key(item.value.clone(), by),
+            None => {
+                fail!(NO_COLUMN, "this ORDER BY can only name the result's columns, or give their numbers")
+            }
+        };
+        let order = order.iter().map(key).collect::<Result<Vec<_>>>()?;
+        Ok(Relation { plan: sorted(rows.plan, &order), order, summary: None, ..rows })
+    }
+
+    fn values(&mut self, values: &'a ast::Values) -> Result<Relation> {
+        let rows = values
+            .rows
+            .iter()
+            .map(|row| row.content.iter().map(|e| self.constant(e, "VALUES")).collect())
+            .collect::<Result<Vec<Vec<_>>>>()?;
+        let named = |row: Vec<Typed>| {
+            (1..).zip(row).map(|(n, value)| Column::new(format!("column{n}"), value)).collect()
+        };
+        let rows =
+            Vec::from_iter(rows.into_iter().map(|row| Relation::new(nodes::nothing(true), named(row))));
+        let types = Self::column_types(&rows, "VALUES")?;
+        let mut cast = Vec::new();
+        for (n, ty) in types.iter().enumerate() {
+            let one = |row: &Relation| {
+                Ok(row
+                    .columns
+                    .get(n)
+                    .map(|column| self.cast(column.value.clone(), *ty))
+                    .transpose()?
+                    .and_then(|v| v.expr.as_literal().cloned()))
+            };
+            match rows.iter().map(one).collect::<Result<Option<Vec<_>>>>()? {
+                Some(constants) => cast.push(ScalarValue::iter_to_array(constants)?),
+                None => return self.concatenated(rows, "VALUES"),
+            }
+        }
+        let schema = Arc::new(Schema::new(Vec::from_iter(
+            (1..).zip(&types).map(|(n, ty)| Field::new(format!("column{n}"), ty.arrow(), true)),
+        )));
+        self.scan(
+            "values",
+            Arc::new(MemTable::try_new(schema.clone(), vec![vec![RecordBatch::try_new(schema, cast)?]])?),
+            &types,
+        )
+    }
+
+    fn column_types(all: &[Relation], what: &str) -> Result<Vec<Ty>> {
+        let count = all.first().map_or(0, |first| first.columns.len());
+        if count > crate::limits::COLUMNS_MAX || all.iter().any(|rows| rows.columns.len() != count) {
+            fail!(SYNTAX, "each part of {what} must have the same number of columns");
+        }
+        let common = |n| {
+            Self::common_type(
+                all.iter().filter_map(move |rows| Some(&rows.columns.get::<usize>(n)?.value)),
+                what,
+            )
+        };
+        (0..count).map(|n| common(n).map(|ty| if ty == Ty::Unknown { Ty::Text } else { ty })).collect()
+    }
+
+    /// UNION ALL.
+    fn concatenated(&mut self, all: Vec<Relation>, what: &str) -> Result<Relation> {
+        let titles =
+            all.first().into_iter().flat_map(|first| &first.columns).zip(Self::column_types(&all, what)?);
+        let columns =
+            Vec::from_iter(titles.map(|(first, ty)| {
+                Column::new(&first.name, self.name_apart(&first.name, Typed::null(ty)).1)
+            }));
+        let mut plans = Vec::new();
+        for rows in all.into_iter().filter(|rows| !rows.is_empty) {
+            self.count_relation()?;
+            let one = |(own, column): (Column, &Column)| {
+                let (value, name) =
+                    (self.cast(own.value, column.value.ty)?, nodes::name_of(&column.value.expr));
+                let size = self.size(&value.expr)?;
+                self.made.entry(name.clone()).and_modify(|(_, own)| {
+                    (own.nodes, own.depth) = (own.nodes.max(size.nodes), own.depth.max(size.depth))
+                });
+                Ok(value.expr.alias(name))
+            };
+            plans.push(nodes::project(
+                rows.plan,
+                rows.columns.into_iter().zip(&columns).map(one).collect::<Result<_>>()?,
+            )?);
+        }
+        Ok(if plans.is_empty() {
+            Relation::empty(columns)
+        } else {
+            Relation::new(nodes::union(plans)?, columns)
+        })
+    }
+
+    /// One row for each different one, with these aggregates.
+    fn distinct(&mut self, rows: Relation, aggregates: Vec<Expr>) -> Result<Relation> {
+        let (mut aliases, mut columns) = (Vec::new(), Vec::new());
+        for Column { name, value, .. } in rows.columns {
+            let (alias, key) = self.name(&name, Typed { expr: Self::group_key(&value), ty: value.ty })?;
+            aliases.push(alias);
+            columns.push(Column::new(name, key));
+        }
+        let keys = columns.iter().map(|column| column.value.expr.clone()).collect();
+        Ok(Relation::new(nodes::aggregate(nodes::extend(rows.plan, aliases)?, keys, aggregates)?, columns))
+    }
+
+    fn set_operation(
+        &mut self,
+        op: &SetOperator,
+        quantifier: &SetQuantifier,
+        mut left: &'a SetExpr,
+        right: &'a SetExpr,
+    ) -> Result<Relation> {
+        let is_all = match quantifier {
+            SetQuantifier::All => true,
+            SetQuantifier::Distinct | SetQuantifier::None => false,
+            _ => return Err(Error::unsupported(format!("{op} BY NAME"))),
+        };
+        let mut parts = vec![right];
+        while let SetExpr::SetOperation { op: SetOperator::Union, set_quantifier, left: before, right } = left
+            && op == &SetOperator::Union
+            && set_quantifier == quantifier
+        {
+            parts.push(right);
+            left = before;
+        }
+        let mut all = [left]
+            .into_iter()
+            .chain(parts.into_iter().rev())
+            .map(|part| self.body(part, &[]))
+            .collect::<Result<Vec<_>>>()?;
+        if *op == SetOperator::Union {
+            let rows = self.concatenated(all, "UNION")?;
+            return if is_all || rows.is_empty { Ok(rows) } else { self.distinct(rows, Vec::new()) };
+        }
+        // Each side counts its rows in a column of its own.
+        for (rows, marks) in all.iter_mut().zip([[1_i64, 0], [0, 1]]) {
+            rows.columns
+                .extend(marks.map(|mark| Column::new("side", Typed { expr: lit(mark), ty: Ty::Int8 })));
+        }
+        let mut rows = self.concatenated(all, &op.to_string())?;
+        let marks = rows.columns.split_off(rows.columns.len() - 2);
+        let counted = |mark: Column| {
+            self.name_apart(
+                "count",
+                Typed { expr: nodes::aggregated(sum_udaf(), mark.value.expr), ty: Ty::Int8 },
+            )
+        };
+        let (aggregates, counts): (Vec<_>, Vec<_>) = marks.into_iter().map(counted).unzip();
+        let rows = self.distinct(rows, aggregates)?;
+        Ok(Relation {
+            plan: self.repeated(rows.plan, *op == SetOperator::Intersect, is_all, counts)?,
+            ..rows
+        })
+    }
+
+    /// Keeps each row as often as INTERSECT or else EXCEPT does, given how often each side has it.
+    fn repeated(
+        &mut self,
+        plan: LogicalPlan,
+        is_intersection: bool,
+        is_all: bool,
+        counts: Vec<Typed>,
+    ) -> Result<LogicalPlan> {
+        let [left, right] = counts.as_slice() else { fail!(INTERNAL, "a set operation has two sides") };
+        if !is_all {
+            let (has, lacks) =
+                (|side: &Typed| side.expr.clone().gt(lit(0_i64)), right.expr.clone().eq(lit(0_i64)));
+            return nodes::filter(plan, vec![has(left), if is_intersection { has(right) } else { lacks }]);
+        }
+        let times = if is_intersection {
+            self.function("least", counts.clone())?
+        } else {
+            self.operator("-", left.clone(), right.clone())?
+        };
+        let copies =
+            self.function("generate_series", vec![Typed { expr: lit(1_i64), ty: Ty::Int8 }, times])?;
+        nodes::unnest(plan, vec![self.name_apart("copy", copies).0], false)
+    }
+}
+
+fn is_change(body: &SetExpr) -> bool {
+    matches!(body, SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_))
+}

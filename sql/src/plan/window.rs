@@ -1,0 +1,198 @@
+//! Window functions, and what stands after OVER.
+
+use super::call::no_function;
+use super::{Planner, Typed};
+use crate::error::{Error, Result, fail};
+use crate::functions::kernels;
+use crate::syntax::name;
+use crate::values::{Ty, Value};
+use datafusion::arrow::datatypes::{DataType, IntervalMonthDayNano};
+use datafusion::common::ScalarValue;
+use datafusion::functions_window::all_default_window_functions;
+use datafusion::logical_expr::expr::{WindowFunction, WindowFunctionParams};
+use datafusion::logical_expr::{
+    Expr, SortExpr, WindowFrame, WindowFrameBound, WindowFrameUnits, WindowFunctionDefinition,
+};
+use sqlparser::ast::{self, NamedWindowExpr, WindowSpec, WindowType};
+
+pub const NAMES: [&str; 11] = [
+    "row_number",
+    "rank",
+    "dense_rank",
+    "percent_rank",
+    "cume_dist",
+    "ntile",
+    "lag",
+    "lead",
+    "first_value",
+    "last_value",
+    "nth_value",
+];
+
+pub struct Over {
+    partition: Vec<Expr>,
+    order: Vec<SortExpr>,
+    frame: WindowFrame,
+}
+
+impl<'a> Planner<'a> {
+    pub(super) fn sort_key(&mut self, value: Typed, by: &ast::OrderByExpr) -> Result<SortExpr> {
+        let is_ascending = by.options.asc.unwrap_or(true);
+        Ok(Self::order_key(&self.known(value)?)
+            .sort(is_ascending, by.options.nulls_first.unwrap_or(!is_ascending)))
+    }
+
+    /// A window with those that it is based on, the nearest first.
+    fn specs(&mut self, over: &'a WindowType) -> Result<Vec<&'a WindowSpec>> {
+        let (mut all, mut base) = match over {
+            WindowType::WindowSpec(spec) => (vec![spec], spec.window_name.as_ref()),
+            WindowType::NamedWindow(base) => (Vec::new(), Some(base)),
+        };
+        let mut named = self.frame()?.named_windows.iter().rev();
+        while let Some(wanted) = base.map(name) {
+            base = match named.find(|window| name(&window.0) == wanted).map(|window| &window.1) {
+                Some(NamedWindowExpr::WindowSpec(spec)) => (all.push(spec), spec.window_name.as_ref()).1,
+                _ => fail!(NO_OBJECT, "window \"{wanted}\" does not exist"),
+            };
+        }
+        Ok(all)
+    }
+
+    fn offset(
+        &mut self,
+        written: &'a Option<Box<ast::Expr>>,
+        units: WindowFrameUnits,
+        by: Option<Ty>,
+    ) -> Result<ScalarValue> {
+        let Some(e) = written else { return Ok(ScalarValue::UInt64(None)) };
+        let ty = match by {
+            _ if units != WindowFrameUnits::Range => Ty::Int8,
+            Some(Ty::Date | Ty::Timestamp | Ty::Timestamptz) => Ty::Interval,
+            Some(ty) if ty.is_number() => ty,
+            _ => {
+                return Err(Error::unsupported(
+                    "RANGE with an offset, unless the order is by one number or time,",
+                ));
+            }
+        };
+        let value = self
+            .constant(e, "a window's frame")
+            .and_then(|value| self.coerce(value, ty, "a window's frame"))?;
+        match (value.constant(), value.expr) {
+            (Some(Value::Int(rows @ 0..)), _) if units != WindowFrameUnits::Range => {
+                Ok(ScalarValue::UInt64(Some(rows.min(1 << 60) as u64)))
+            }
+            (Some(Value::Interval(v)), _) if v.length() >= 0 => Ok(ScalarValue::IntervalMonthDayNano(Some(
+                IntervalMonthDayNano::new(v.months, v.days, v.micros.saturating_mul(1_000)),
+            ))),
+            (Some(Value::Int(0..) | Value::Float(0.0..) | Value::Numeric(_)), Expr::Literal(offset, _)) => {
+                Ok(offset)
+            }
+            _ => fail!(BAD_ARGUMENT, "a frame's offset must be a constant that is not negative"),
+        }
+    }
+
+    fn frame_of(&mut self, written: &'a ast::WindowFrame, by: Option<Ty>) -> Result<WindowFrame> {
+        use ast::WindowFrameBound::{CurrentRow, Following, Preceding};
+        let units = match written.units {
+            ast::WindowFrameUnits::Rows => WindowFrameUnits::Rows,
+            ast::WindowFrameUnits::Range => WindowFrameUnits::Range,
+            ast::WindowFrameUnits::Groups => WindowFrameUnits::Groups,
+        };
+        let (start, end) = (&written.start_bound, written.end_bound.as_ref().unwrap_or(&CurrentRow));
+        if matches!(
+            (start, end),
+            (Following(None), _)
+                | (_, Preceding(None))
+                | (CurrentRow, Preceding(_))
+                | (Following(_), CurrentRow | Preceding(_))
+        ) {
+            fail!(SYNTAX, "a frame cannot end before it starts");
+        }
+        let mut bound = |bound: &'a ast::WindowFrameBound| match bound {
+            CurrentRow => Ok(WindowFrameBound::CurrentRow),
+            Preceding(offset) => self.offset(offset, units, by).map(WindowFrameBound::Preceding),
+            Following(offset) => self.offset(offset, units, by).map(WindowFrameBound::Following),
+        };
+        Ok(WindowFrame::new_bounds(units, bound(start)?, bound(end)?))
+    }
+
+    pub(super) fn over(&mut self, over: &'a WindowType) -> Result<Over> {
+        let (specs, mut partition, mut order, mut types) =
+            (self.specs(over)?, Vec::new(), Vec::new(), Vec::new());
+        for value in self.exprs(specs.iter().flat_map(|spec| &spec.partition_by))? {
+            partition
+                .extend(Some(Self::order_key(&self.known(value)?)).filter(|key| key.as_literal().is_none()));
+        }
+        for by in specs.iter().flat_map(|spec| &spec.order_by) {
+            let value = self.expr(&by.expr)?;
+            types.push(value.ty);
+            order.push(self.sort_key(value, by)?);
+        }
+        let frame = match specs.iter().find_map(|spec| spec.window_frame.as_ref()) {
+            Some(written) => self.frame_of(written, types.first().copied().filter(|_| types.len() == 1))?,
+            None => WindowFrame::new((!order.is_empty()).then_some(false)),
+        };
+        frame.regularize_order_bys(&mut order)?;
+        Ok(Over { partition, order, frame })
+    }
+
+    pub(super) fn windowed(
+        &mut self,
+        fun: WindowFunctionDefinition,
+        args: Vec<Expr>,
+        filter: Option<Box<Expr>>,
+        over: &Over,
+        ty: Ty,
+    ) -> Result<Typed> {
+        self.count_relation()?;
+        let (partition_by, order_by, window_frame) =
+            (over.partition.clone(), over.order.clone(), over.frame.clone());
+        let params = WindowFunctionParams {
+            args,
+            partition_by,
+            order_by,
+            window_frame,
+            filter,
+            null_treatment: None,
+            distinct: false,
+        };
+        self.collect("window", Typed { expr: WindowFunction { fun, params }.into(), ty }, |frame| {
+            &mut frame.windows
+        })
+    }
+
+    /// One of `NAMES`.
+    pub(super) fn window_function(&mut self, name: &str, args: Vec<Typed>, over: &Over) -> Result<Typed> {
+        let function = all_default_window_functions()
+            .into_iter()
+            .find(|function| function.name() == name)
+            .ok_or_else(|| no_function(name, &args))?;
+        let (exprs, ty) = match (name, args.as_slice()) {
+            ("row_number" | "rank" | "dense_rank", []) => (Vec::new(), Ty::Int8),
+            ("percent_rank" | "cume_dist", []) => (Vec::new(), Ty::Float8),
+            ("ntile", [count]) => (vec![self.coerce(count.clone(), Ty::Int8, name)?.expr], Ty::Int4),
+            ("first_value" | "last_value", [value]) => self.unify(vec![value.clone()], name)?,
+            ("lag" | "lead", [value] | [value, _] | [value, _, _]) | ("nth_value", [value, _]) => {
+                let (mut exprs, ty) =
+                    self.unify([value].into_iter().chain(args.get(2)).cloned().collect(), name)?;
+                if let Some(offset) = args.get(1) {
+                    exprs.insert(1, self.coerce(offset.clone(), Ty::Int8, name)?.expr);
+                }
+                (exprs, ty)
+            }
+            _ => return Err(no_function(name, &args)),
+        };
+        if exprs.iter().skip(usize::from(name != "ntile")).any(|arg| arg.as_literal().is_none()) {
+            return Err(Error::unsupported(format!(
+                "{name}() with an offset or a default that is no constant"
+            )));
+        }
+        let column = self.windowed(function.into(), exprs, None, over, ty)?;
+        if !["row_number", "rank", "dense_rank", "ntile"].contains(&name) {
+            return Ok(column);
+        }
+        self.made.entry(super::nodes::name_of(&column.expr)).and_modify(|made| made.0 = DataType::UInt64);
+        Ok(Typed { expr: kernels::convert(column.expr, ty.arrow()), ty })
+    }
+}

@@ -1,0 +1,105 @@
+//! Prepared statements, and the portals and cursors that have their rows.
+
+use crate::engine::{Columns, Rows};
+use crate::error::{Error, Result, code};
+use crate::plan::Typed;
+use crate::syntax::{Command, Copy};
+use crate::values::Ty;
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+pub struct Statement {
+    pub sql: Arc<str>,
+    /// `None` for an empty text.
+    pub command: Option<Command>,
+    /// Those that are unknown get their types when the statement is described.
+    pub parameters: Mutex<Vec<Ty>>,
+    /// The columns that the client was told, by which it will read all later rows.
+    told: Mutex<Option<Columns>>,
+}
+
+/// The routine by which pgjdbc knows that preparing a statement again will help.
+pub const CHANGED_ROUTINE: &str = "RevalidateCachedQuery";
+pub const CHANGED: &str = "cached plan must not change result type";
+
+impl Statement {
+    pub fn new(
+        sql: Arc<str>,
+        command: Option<Command>,
+        mut parameters: Vec<Ty>,
+        count: usize,
+    ) -> Arc<Statement> {
+        parameters.resize(parameters.len().max(count), Ty::Unknown);
+        Arc::new(Statement { sql, command, parameters: parameters.into(), told: Mutex::default() })
+    }
+
+    pub fn tell(&self, columns: &Columns) {
+        *self.told.lock() = Some(columns.clone());
+    }
+
+    /// Fails if the client expects other columns.
+    pub fn check(&self, columns: &Columns) -> Result<()> {
+        let shape =
+            |columns: &Columns| Vec::from_iter(columns.iter().map(|(name, ty)| (name.clone(), ty.oid())));
+        let is_other = self.told.lock().as_ref().is_some_and(|told| shape(told) != shape(columns));
+        if is_other {
+            Err(Error::new(code::UNSUPPORTED, CHANGED)
+                .with_hint("The table's columns have changed. Prepare the statement again."))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// A share in some rows.
+#[derive(Clone)]
+pub struct Cursor {
+    /// They are taken out while they are read, so that they are dropped if the reading is interrupted.
+    pub(super) rows: Arc<Mutex<Option<Rows>>>,
+    pub columns: Columns,
+    /// The most rows that the statement gives.
+    pub left: usize,
+    /// The command's tag, to which the number of rows is added if it ends with a blank.
+    pub tag: &'static str,
+    pub is_binary: bool,
+}
+
+impl Cursor {
+    pub fn new(rows: Rows, tag: &'static str) -> Cursor {
+        Cursor {
+            columns: rows.columns.clone(),
+            rows: Arc::new(Mutex::new(Some(rows))),
+            left: usize::MAX,
+            tag,
+            is_binary: false,
+        }
+    }
+
+    pub fn take(&self) -> Result<Rows> {
+        self.rows.lock().take().ok_or_else(|| Error::new("24000", "the cursor has failed before"))
+    }
+
+    pub fn put_back(&self, mut rows: Rows) {
+        rows.rest();
+        *self.rows.lock() = Some(rows);
+    }
+}
+
+#[derive(Clone)]
+pub enum Outcome {
+    /// With the command's tag.
+    Done(String),
+    Rows(Cursor),
+    Copy(Cursor, Copy),
+}
+
+pub struct Portal {
+    pub statement: Arc<Statement>,
+    pub parameters: Vec<Typed>,
+    /// Which columns are sent as binary. One value stands for all.
+    pub binary: Vec<bool>,
+    /// Once it was begun.
+    pub outcome: Option<Outcome>,
+    /// It outlasts its transaction.
+    pub is_held: bool,
+}

@@ -1,0 +1,133 @@
+//! All sessions of the process, so that one can be shown and stopped from another.
+
+use crate::clock;
+use crate::error::{Error, Result, code};
+use crate::system::row;
+use crate::values::Value;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// Of a statement in `pg_stat_activity`.
+const SHOWN_CHARS_MAX: usize = 1_000;
+
+#[derive(Default)]
+struct Activity {
+    sql: String,
+    began: Option<i64>,
+    /// Set while the statement runs.
+    cancel: Option<CancellationToken>,
+}
+
+/// A session as others see it.
+pub struct Entry {
+    pub pid: i32,
+    /// A CancelRequest must have it.
+    pub key: i32,
+    user: Arc<str>,
+    application: String,
+    pub terminate: CancellationToken,
+    activity: Mutex<Activity>,
+}
+
+pub fn terminated() -> Error {
+    Error::new(code::TERMINATED, "terminating connection due to administrator command")
+}
+
+impl Entry {
+    pub fn cancel(&self) {
+        self.activity.lock().cancel.iter().for_each(CancellationToken::cancel);
+    }
+
+    /// Runs a statement's work until it is done, cancelled or late.
+    pub async fn guard<T>(
+        &self,
+        sql: &str,
+        timeout: Duration,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let cancel = CancellationToken::new();
+        *self.activity.lock() = Activity {
+            sql: sql.chars().take(SHOWN_CHARS_MAX).collect(),
+            began: Some(clock::now_micros()),
+            cancel: Some(cancel.clone()),
+        };
+        let done = tokio::select! {
+            biased;
+            () = self.terminate.cancelled() => Err(terminated()),
+            () = cancel.cancelled() => Err(Error::new(code::CANCELLED, "canceling statement due to user request")),
+            () = tokio::time::sleep(timeout) => Err(Error::new(code::CANCELLED, "canceling statement due to statement timeout")),
+            done = work => done,
+        };
+        self.activity.lock().cancel = None;
+        done
+    }
+}
+
+pub struct Sessions {
+    /// When the process began, in microseconds since 1970.
+    pub started: i64,
+    /// The last pid, and the sessions by theirs.
+    all: Mutex<(i32, BTreeMap<i32, Weak<Entry>>)>,
+}
+
+impl Sessions {
+    pub fn new(started: i64) -> Sessions {
+        // A pid that a tool has kept from before a restart is then unlikely to be another session's.
+        Sessions { started, all: Mutex::new(((started % 1_000_000_000) as i32, BTreeMap::new())) }
+    }
+
+    pub fn add(&self, user: Arc<str>, application: String) -> Result<Arc<Entry>> {
+        let key = i32::from_le_bytes(
+            ring::rand::generate(&ring::rand::SystemRandom::new()).map_err(Error::internal)?.expose(),
+        );
+        let (last, all) = &mut *self.all.lock();
+        all.retain(|_, entry| entry.strong_count() > 0);
+        *last = last.checked_add(1).unwrap_or(1);
+        let entry = Arc::new(Entry {
+            pid: *last,
+            key,
+            user,
+            application,
+            terminate: CancellationToken::new(),
+            activity: Mutex::default(),
+        });
+        all.insert(*last, Arc::downgrade(&entry));
+        Ok(entry)
+    }
+
+    pub fn find(&self, pid: i64) -> Option<Arc<Entry>> {
+        self.all.lock().1.get(&i32::try_from(pid).ok()?)?.upgrade()
+    }
+
+    /// False unless the user has such a session.
+    pub fn interrupt(&self, pid: i64, user: &str, ends_session: bool) -> bool {
+        let own = self.find(pid).filter(|entry| *entry.user == *user);
+        own.inspect(|entry| if ends_session { entry.terminate.cancel() } else { entry.cancel() }).is_some()
+    }
+
+    /// The user's rows of `pg_stat_activity`.
+    pub fn activity(&self, user: &str) -> Vec<Vec<Value<'static>>> {
+        let row = |entry: Arc<Entry>| {
+            let now = entry.activity.lock();
+            row![
+                entry.pid,
+                user,
+                if now.cancel.is_some() { "active" } else { "idle" },
+                &*now.sql,
+                now.began,
+                &*entry.application
+            ]
+        };
+        self.all
+            .lock()
+            .1
+            .values()
+            .filter_map(Weak::upgrade)
+            .filter(|entry| *entry.user == *user)
+            .map(row)
+            .collect()
+    }
+}

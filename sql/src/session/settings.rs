@@ -1,0 +1,174 @@
+//! A session's settings. Pure.
+//!
+//! Invariant: a setting that would change a result either has that effect or is refused.
+
+use crate::error::{Error, Result, code, fail};
+use crate::system::VERSION;
+use crate::values::interval::Interval;
+use crate::values::text::truth;
+use crate::values::time::Zone;
+use std::collections::BTreeMap;
+
+const VALUE_BYTES_MAX: usize = 1_000;
+const OWN_MAX: usize = 100;
+
+#[derive(Clone, Copy)]
+enum Kind {
+    /// Any value is kept, and only those of `TimeZone`, `statement_timeout` and the isolation have an effect.
+    Free,
+    /// Only a value that has this word in it can be set.
+    Only(&'static [&'static str]),
+    Fixed,
+}
+use Kind::{Fixed, Free, Only};
+
+/// The first ones are sent to the client at the start and when they change.
+const REPORTED: usize = 12;
+#[rustfmt::skip]
+const KNOWN: [(&str, &str, Kind); 47] = [
+    ("application_name", "", Free), ("client_encoding", "UTF8", Only(&["utf8", "utf-8", "unicode", "sql_ascii"])), ("DateStyle", "ISO, MDY", Only(&["iso"])),
+    ("default_transaction_read_only", "off", Free), ("integer_datetimes", "on", Fixed), ("IntervalStyle", "postgres", Only(&["postgres"])), ("is_superuser", "off", Fixed),
+    ("server_encoding", "UTF8", Fixed), ("server_version", VERSION, Fixed), ("session_authorization", "", Fixed), ("standard_conforming_strings", "on", Only(&["on", "true"])),
+    ("TimeZone", "UTC", Free),
+    ("bytea_output", "hex", Only(&["hex"])), ("client_min_messages", "notice", Free), ("default_transaction_isolation", "read committed", Free),
+    ("escape_string_warning", "on", Free), ("extra_float_digits", "1", Free), ("geqo", "on", Free), ("idle_in_transaction_session_timeout", "0", Free),
+    ("idle_session_timeout", "0", Free), ("jit", "off", Free), ("lc_collate", "C", Fixed), ("lc_ctype", "C.UTF-8", Fixed), ("lc_messages", "C", Free),
+    ("lc_monetary", "C", Free), ("lc_numeric", "C", Only(&["c"])), ("lc_time", "C", Only(&["c"])), ("lock_timeout", "0", Free), ("max_connections", "256", Fixed),
+    ("max_function_args", "100", Fixed), ("max_identifier_length", "255", Fixed), ("max_index_keys", "32", Fixed), ("max_parallel_workers_per_gather", "2", Free),
+    ("role", "none", Only(&["none"])), ("row_security", "on", Free), ("search_path", "public", Free), ("server_version_num", "90624", Fixed),
+    ("ssl_renegotiation_limit", "0", Free), ("statement_timeout", "0", Free), ("synchronize_seqscans", "on", Free), ("synchronous_commit", "on", Free),
+    ("transaction_deferrable", "off", Free), ("transaction_isolation", "read committed", Free), ("transaction_read_only", "off", Free), ("transaction_timeout", "0", Free),
+    ("work_mem", "4MB", Free), ("xmloption", "content", Free),
+];
+
+#[derive(Clone, Default)]
+pub struct Settings {
+    /// By the names of `KNOWN`. `first` is what RESET goes back to.
+    values: BTreeMap<String, String>,
+    first: BTreeMap<String, String>,
+    /// Until the transaction ends.
+    local: BTreeMap<String, String>,
+}
+
+/// A number alone is hours east of Greenwich.
+fn zone_of(text: &str) -> Result<Zone> {
+    text.parse::<f64>()
+        .ok()
+        .filter(|hours| hours.abs() < 24.0)
+        .map_or_else(|| Zone::parse(text), |hours| Ok(Zone::Fixed((hours * 3.6e9) as i64)))
+}
+
+fn milliseconds(text: &str) -> Result<u64> {
+    u64::try_from(Interval::parse(text, "ms")?.length() / 1_000)
+        .map_err(|_| Error::new(code::BAD_ARGUMENT, "a timeout cannot be negative"))
+}
+
+fn find(name: &str) -> Result<(String, Option<&'static str>, Kind)> {
+    match KNOWN.iter().find(|(own, ..)| own.eq_ignore_ascii_case(name)) {
+        Some((own, usual, kind)) => Ok((own.to_string(), Some(usual), *kind)),
+        // Programs' own settings, and hints for PostgreSQL's planner.
+        None if name.len() < 100 && (name.contains('.') || name.starts_with("enable_")) => {
+            Ok((name.to_lowercase(), None, Free))
+        }
+        None => Err(unknown(name)),
+    }
+}
+
+fn unknown(name: &str) -> Error {
+    Error::new(code::NO_OBJECT, format!("unrecognized configuration parameter \"{name}\""))
+        .suggest(name, KNOWN.map(|(own, ..)| own))
+}
+
+impl Settings {
+    /// With what a client has sent when it connected.
+    pub fn new(user: &str, given: &[(String, String)]) -> Result<Settings> {
+        let mut settings = Settings::default();
+        given.iter().try_for_each(|(name, value)| settings.set(name, Some(value), false))?;
+        settings.values.insert("session_authorization".into(), user.into());
+        Ok(Settings { first: settings.values.clone(), ..settings })
+    }
+
+    /// Its name as PostgreSQL writes it, and its value.
+    pub fn get(&self, name: &str) -> Result<(String, String)> {
+        let (name, usual, _) = find(name)?;
+        let value = self
+            .local
+            .get(&name)
+            .or(self.values.get(&name))
+            .map(String::as_str)
+            .or(usual)
+            .ok_or_else(|| unknown(&name))?;
+        Ok((name, value.into()))
+    }
+
+    /// Without a value, back to the first. The name `all` then stands for all.
+    pub fn set(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
+        if name == "all" && value.is_none() {
+            (self.values, self.local) = (self.first.clone(), BTreeMap::new());
+            return Ok(());
+        }
+        let (name, usual, kind) = find(name)?;
+        let given = value
+            .or(self.first.get(&name).map(String::as_str))
+            .or(usual)
+            .unwrap_or_default()
+            .trim_matches('\'');
+        let words = Vec::from_iter(given.split([',', ' ']).map(str::to_lowercase));
+        let value = match kind {
+            Fixed if value.is_some() => fail!(UNSUPPORTED, "parameter \"{name}\" cannot be changed"),
+            Only(allowed)
+                if !words.iter().any(|word| allowed.contains(&word.as_str()))
+                    || words.iter().any(|word| word == "dmy") =>
+            {
+                fail!(UNSUPPORTED, "parameter \"{name}\" can only be {}", usual.unwrap_or_default())
+            }
+            Only(_) => usual.unwrap_or_default().into(),
+            _ if given.len() > VALUE_BYTES_MAX
+                || given.contains('\0')
+                || (usual.is_none() && self.values.len() + self.local.len() > OWN_MAX) =>
+            {
+                fail!(TOO_LARGE, "the setting is too long, or there are too many")
+            }
+            _ if name == "TimeZone" => {
+                if let Zone::Named(zone) = zone_of(given)? {
+                    zone.name().into()
+                } else {
+                    given.to_uppercase()
+                }
+            }
+            _ if name == "statement_timeout" => milliseconds(given).map(|_| given.to_string())?,
+            _ if name.ends_with("read_only") => {
+                (if truth(given) == Some(true) { "on" } else { "off" }).into()
+            }
+            _ => given.to_string(),
+        };
+        self.local.remove(&name);
+        if is_local { &mut self.local } else { &mut self.values }.insert(name, value);
+        Ok(())
+    }
+
+    pub fn end_transaction(&mut self) {
+        self.local.clear();
+    }
+
+    pub fn all(&self) -> impl Iterator<Item = (String, String)> {
+        KNOWN.iter().filter_map(|(name, ..)| self.get(name).ok())
+    }
+
+    pub fn reported(&self) -> Vec<(String, String)> {
+        self.all().take(REPORTED).collect()
+    }
+
+    pub fn zone(&self) -> Zone {
+        self.get("TimeZone").and_then(|(_, text)| zone_of(&text)).unwrap_or(Zone::UTC)
+    }
+
+    /// `None` if the session has set none.
+    pub fn timeout_ms(&self) -> Option<u64> {
+        self.get("statement_timeout")
+            .ok()
+            .filter(|(_, text)| text != "0")
+            .and_then(|(_, text)| milliseconds(&text).ok())
+            .filter(|ms| *ms > 0)
+    }
+}

@@ -1,0 +1,184 @@
+//! `lipno sql`: runs statements from the command line, from standard input or from a prompt.
+
+mod print;
+
+use crate::engine::{Engine, Progress};
+use crate::error::{Error, Result, code, fail};
+use crate::lake::broker::Login;
+use crate::limits::STATEMENT_BYTES_MAX;
+use crate::session::Session;
+use crate::session::portal::Outcome;
+use crate::syntax;
+use parking_lot::Mutex;
+use print::{Format, Printer};
+use rustyline::error::ReadlineError;
+use std::io::{IsTerminal, Read};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const TICK: Duration = Duration::from_millis(500);
+const HELP: &str = "End a statement with ;. \\d lists the tables, \\d NAME the columns of one, and \\q ends. Ctrl-C stops a query.";
+const TABLES: &str = "SELECT relname AS name, CASE relkind WHEN 'v' THEN 'view' ELSE 'table' END AS kind FROM pg_class c \
+                      JOIN pg_namespace n ON n.oid = c.relnamespace WHERE nspname = 'public' ORDER BY 1";
+
+/// Run statements; without any, read them from standard input or from a prompt
+#[derive(clap::Args)]
+pub struct Args {
+    /// Statements, with ; between them
+    sql: Option<String>,
+    /// How rows are printed. json is one object on each line
+    #[arg(long, value_enum, default_value_t = Format::Table)]
+    format: Format,
+}
+
+struct Shell {
+    session: Session,
+    format: Format,
+}
+
+/// Tells on the terminal how far a query is, for as long as it has no rows.
+async fn watch(progress: Arc<Mutex<Progress>>, began: Instant) {
+    loop {
+        tokio::time::sleep(TICK).await;
+        let (read, all) = progress.lock().bytes();
+        eprint!(
+            "\r{} of at most {} MB read, {:.1} s\x1b[K",
+            read / 1_000_000,
+            all.max(read).div_ceil(1_000_000),
+            began.elapsed().as_secs_f64()
+        );
+    }
+}
+
+/// The statement that a command with a backslash stands for.
+fn expanded(line: &str) -> String {
+    match Vec::from_iter(line.trim_end_matches(';').split_whitespace()).as_slice() {
+        ["\\d" | "\\dt"] => TABLES.into(),
+        ["\\d", name] => format!(
+            "SELECT attname AS \"column\", format_type(atttypid, atttypmod) AS type, col_description(attrelid, attnum) AS comment \
+             FROM pg_attribute WHERE attrelid = '{}'::regclass AND attnum > 0 ORDER BY attnum",
+            name.replace('\'', "''")
+        ),
+        _ => line.into(),
+    }
+}
+
+impl Shell {
+    async fn all(&mut self, sql: &Arc<str>) -> Result<()> {
+        let is_watched = std::io::stderr().is_terminal();
+        for command in self.session.parse(sql).await? {
+            let began = Instant::now();
+            let cursor = match self.session.execute(&command, sql, Vec::new()).await? {
+                Outcome::Done(tag) => {
+                    eprintln!("{tag}");
+                    continue;
+                }
+                Outcome::Copy(..) => fail!(UNSUPPORTED, "COPY is not supported here: use --format csv"),
+                Outcome::Rows(cursor) => cursor,
+            };
+            let (mut rows, mut printer) = (
+                cursor.take()?,
+                Printer::new(self.format, cursor.columns.clone(), self.session.clock().zone),
+            );
+            loop {
+                let progress = rows.progress.clone();
+                let next = tokio::select! {
+                    next = rows.next(cursor.left - printer.count), if printer.count < cursor.left => next,
+                    () = watch(progress, began), if is_watched && printer.count < cursor.left => Ok(None),
+                    else => Ok(None),
+                };
+                (is_watched && began.elapsed() >= TICK).then(|| eprint!("\r\x1b[K"));
+                let Some(batch) = next? else { break };
+                printer.rows(&batch)?;
+            }
+            cursor.put_back(rows);
+            printer.end(is_watched.then(|| began.elapsed()))?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether all went well.
+    async fn run(&mut self, sql: &str) -> bool {
+        let (sql, entry, timeout): (Arc<str>, _, _) = (
+            expanded(sql.trim_start_matches('\u{feff}')).into(),
+            self.session.entry.clone(),
+            self.session.timeout(),
+        );
+        let done = tokio::select! {
+            done = entry.guard(&sql, timeout, self.all(&sql)) => done,
+            _ = tokio::signal::ctrl_c() => Err(Error::new(code::CANCELLED, "canceling statement due to user request")),
+        };
+        let failure = done.err().filter(|e| e.code != print::CLOSED);
+        if let Some(e) = &failure {
+            self.session.note_error();
+            eprint!("{}", print::error(e, &sql));
+        }
+        self.session.settle();
+        failure.is_none()
+    }
+
+    async fn prompt(&mut self) -> Result<()> {
+        let (mut editor, mut text) =
+            (rustyline::DefaultEditor::new().map_err(Error::internal)?, String::new());
+        let history = std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".lipno_sql_history"));
+        // The shell works without a history.
+        drop(history.as_ref().map(|file| editor.load_history(file)));
+        eprintln!("{HELP}");
+        loop {
+            let prompt = if text.is_empty() { "lipno> " } else { "    -> " };
+            let line;
+            (line, editor) = tokio::task::spawn_blocking(move || (editor.readline(prompt), editor)).await?;
+            match line {
+                Err(ReadlineError::Interrupted) => text.clear(),
+                Err(ReadlineError::Eof) => return Ok(()),
+                Err(e) => return Err(Error::internal(e)),
+                Ok(line)
+                    if text.is_empty()
+                        && ["\\q", "exit", "quit"].contains(&line.trim().trim_end_matches(';')) =>
+                {
+                    return Ok(());
+                }
+                Ok(line) if text.is_empty() && ["\\?", "help"].contains(&line.trim()) => eprintln!("{HELP}"),
+                Ok(line) if text.is_empty() && line.trim().is_empty() => {}
+                Ok(line) => text.extend([&line, "\n"]),
+            }
+            if text.starts_with('\\') || syntax::is_complete(&text) {
+                drop(editor.add_history_entry(text.trim_end()));
+                drop(history.as_ref().map(|file| editor.append_history(file)));
+                self.run(std::mem::take(&mut text).trim_end()).await;
+            }
+        }
+    }
+}
+
+impl Args {
+    /// The exit code is 1 if a statement has failed.
+    pub async fn run(self, engine: &Arc<Engine>, login: Arc<Login>) -> Result<ExitCode> {
+        let mut shell = Shell {
+            session: Session::new(engine, login, &[("application_name".into(), "shell".into())])?,
+            format: self.format,
+        };
+        let sql = match self.sql {
+            Some(sql) => sql,
+            None if std::io::stdin().is_terminal() => {
+                return shell.prompt().await.map(|()| ExitCode::SUCCESS);
+            }
+            None => {
+                let mut bytes = Vec::new();
+                std::io::stdin().take(STATEMENT_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+                match String::from_utf8(bytes) {
+                    Ok(sql) if sql.len() <= STATEMENT_BYTES_MAX => sql,
+                    _ => fail!(
+                        BAD_ENCODING,
+                        "the input must be UTF-8, and at most {} MiB",
+                        STATEMENT_BYTES_MAX >> 20
+                    ),
+                }
+            }
+        };
+        Ok(if shell.run(&sql).await { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    }
+}

@@ -1,0 +1,128 @@
+//! sqlparser's dialect for PostgreSQL, with PostgreSQL's precedence where the two differ, and with a bound on its work.
+//!
+//! sqlparser takes all that follows `IS DISTINCT FROM` for its right side, and lets `~` bind as loosely as `=`. It also tries
+//! again after errors, which takes exponential time in some nested statements.
+
+use sqlparser::ast::Expr;
+use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::Token;
+use std::any::TypeId;
+use std::cell::Cell;
+
+const USUAL: PostgreSqlDialect = PostgreSqlDialect {};
+
+#[derive(Debug)]
+pub struct Postgres {
+    /// The expressions and queries that the parser may still begin.
+    steps: Cell<usize>,
+}
+
+impl Postgres {
+    pub fn with_steps(steps: usize) -> Postgres {
+        Postgres { steps: steps.into() }
+    }
+
+    fn is_spent(&self) -> bool {
+        self.steps.replace(self.steps.get().saturating_sub(1)) == 0
+    }
+}
+
+macro_rules! as_usual {
+    ($($name:ident($($arg:ident: $ty:ty),*) -> $result:ty;)* $(+ $flag:ident)*) => {
+        $(fn $name(&self, $($arg: $ty),*) -> $result { USUAL.$name($($arg),*) })*
+        $(fn $flag(&self) -> bool { USUAL.$flag() })*
+    };
+}
+
+impl Dialect for Postgres {
+    as_usual! {
+        dialect() -> TypeId;
+        is_delimited_identifier_start(c: char) -> bool;
+        is_identifier_start(c: char) -> bool;
+        is_identifier_part(c: char) -> bool;
+        is_custom_operator_part(c: char) -> bool;
+        prec_value(of: Precedence) -> u8;
+        + supports_unicode_string_literal + supports_filter_during_aggregation + supports_group_by_expr + allow_extract_custom
+        + allow_extract_single_quotes + supports_bitwise_shift_operators + supports_named_fn_args_with_rarrow_operator
+        + supports_empty_projections + supports_nested_comments + supports_string_escape_constant
+        + supports_array_typedef_with_brackets + supports_notnull_operator + supports_interval_options
+        + supports_geometric_types
+    }
+
+    /// Asked at the start of each query. `FROM ((SELECT * FROM ((..` is tried again and again without reaching an expression, and
+    /// no hook on that way can fail, so this one unwinds.
+    fn supports_from_first_select(&self) -> bool {
+        if self.is_spent() {
+            std::panic::resume_unwind(Box::new(()));
+        }
+        false
+    }
+
+    fn is_reserved_for_identifier(&self, keyword: Keyword) -> bool {
+        matches!(keyword, Keyword::CASE | Keyword::CAST | Keyword::NOT | Keyword::EXISTS)
+    }
+
+    fn get_next_precedence(&self, parser: &Parser<'_>) -> Option<Result<u8, ParserError>> {
+        use Token::*;
+        match &parser.peek_token_ref().token {
+            Tilde | TildeAsterisk | ExclamationMarkTilde | ExclamationMarkTildeAsterisk => {}
+            DoubleTilde
+            | DoubleTildeAsterisk
+            | ExclamationMarkDoubleTilde
+            | ExclamationMarkDoubleTildeAsterisk => {}
+            Word(word)
+                if word.keyword == Keyword::OPERATOR && parser.peek_nth_token_ref(1).token == LParen => {}
+            // These are no operators in PostgreSQL, and so may be aliases.
+            Word(word)
+                if matches!(
+                    word.keyword,
+                    Keyword::OPERATOR | Keyword::MEMBER | Keyword::DIV | Keyword::XOR | Keyword::MATCH
+                ) =>
+            {
+                return Some(Ok(0));
+            }
+            _ => return USUAL.get_next_precedence(parser),
+        }
+        Some(Ok(self.prec_value(Precedence::PgOther)))
+    }
+
+    fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        if self.is_spent() {
+            return Some(Err(ParserError::RecursionLimitExceeded));
+        }
+        // Else `SELECT a, FROM t` would select a column named `from`, and its error would point elsewhere.
+        let is_clause = parser
+            .peek_one_of_keywords(&[
+                Keyword::FROM,
+                Keyword::WHERE,
+                Keyword::SELECT,
+                Keyword::AND,
+                Keyword::OR,
+            ])
+            .is_some();
+        let is_qualified = parser.get_current_token().token == Token::Period;
+        (is_clause && !is_qualified).then(|| parser.expected("an expression", parser.peek_token()))
+    }
+
+    fn parse_infix(
+        &self,
+        parser: &mut Parser<'_>,
+        left: &Expr,
+        precedence: u8,
+    ) -> Option<Result<Expr, ParserError>> {
+        use Keyword::{COLLATE, DISTINCT, FROM, IS, NOT};
+        let left = || Box::new(left.clone());
+        if parser.parse_keyword(COLLATE) {
+            return Some(
+                parser.parse_object_name(false).map(|collation| Expr::Collate { expr: left(), collation }),
+            );
+        }
+        let make = match parser.parse_keywords(&[IS, DISTINCT, FROM]) {
+            true => Expr::IsDistinctFrom,
+            false => parser.parse_keywords(&[IS, NOT, DISTINCT, FROM]).then_some(Expr::IsNotDistinctFrom)?,
+        };
+        Some(parser.parse_subexpr(precedence).map(|right| make(left(), Box::new(right))))
+    }
+}

@@ -1,0 +1,247 @@
+//! `pg_catalog` and `information_schema`, made for each statement from what its user may see. Pure.
+//!
+//! Invariant: a `Catalog` has only names that its user may know, so no table here needs to check rights.
+
+mod information_schema;
+mod pg_catalog;
+
+use crate::error::{Error, Result, code};
+use crate::functions::Env;
+use crate::values::{Reg, TYPES, Ty, Value, array_of, text};
+use datafusion::arrow::datatypes::{Field, Schema};
+use datafusion::arrow::record_batch::RecordBatch;
+use datafusion::catalog::TableProvider;
+use datafusion::common::ScalarValue;
+use datafusion::datasource::MemTable;
+use md5::{Digest, Md5};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Drivers ask a newer server for more catalog tables, such as those of partitions and identity columns.
+pub const VERSION: &str = "9.6.24";
+pub const DATABASE: &str = "lipno";
+const PG_CATALOG: u32 = 11;
+const PUBLIC: u32 = 2_200;
+pub const SCHEMAS: [(u32, &str); 3] =
+    [(PG_CATALOG, "pg_catalog"), (PUBLIC, "public"), (13_000, "information_schema")];
+/// The one role that a user sees, which is its own.
+const USER: u32 = 10;
+/// PostgreSQL's ids of users' objects begin here.
+const FIRST_OID: u32 = 16_384;
+/// Drivers tell arrays from other types by these.
+const PROCEDURES: [(u32, &str); 4] =
+    [(750, "array_in"), (2_400, "array_recv"), (46, "textin"), (2_414, "textrecv")];
+
+#[derive(Clone, Debug)]
+pub struct Attribute {
+    pub name: String,
+    pub ty: Ty,
+    pub is_required: bool,
+    pub comment: Option<String>,
+}
+
+/// A table or a view.
+#[derive(Clone, Debug, Default)]
+pub struct Listed {
+    pub name: String,
+    pub is_view: bool,
+    pub may_read: bool,
+    /// Empty without the right to read, as in the broker's catalog.
+    pub columns: Vec<Attribute>,
+    pub comment: Option<String>,
+    pub definition: Option<String>,
+    /// A row of `lipno_schedules` after the name.
+    pub schedule: Vec<Value<'static>>,
+}
+
+type Row = Vec<Value<'static>>;
+type Rows = fn(&Catalog, &Env) -> Vec<Row>;
+
+pub struct Table {
+    pub name: &'static str,
+    /// `name:type`, or `name:type=value`. A row gives the first ones, and the others are the same in all rows.
+    columns: &'static str,
+    /// `None` for what Lipno never has, such as indexes.
+    pub rows: Option<Rows>,
+}
+
+const fn table_of(name: &'static str, columns: &'static str, rows: Rows) -> Table {
+    Table { name, columns, rows: Some(rows) }
+}
+
+const fn empty(name: &'static str, columns: &'static str) -> Table {
+    Table { name, columns, rows: None }
+}
+
+macro_rules! row {
+    ($($value:expr),* $(,)?) => { vec![$($crate::values::Value::from($value)),*] };
+}
+pub(crate) use row;
+
+impl Table {
+    /// A column without a type is text.
+    fn parts(&self) -> impl Iterator<Item = (&'static str, Ty, Option<&'static str>)> {
+        self.columns.split_whitespace().map(|column| {
+            let (column, value) =
+                column.split_once('=').map_or((column, None), |(column, value)| (column, Some(value)));
+            let (name, ty) = column.split_once(':').unwrap_or((column, "text"));
+            (name, Ty::named(ty).unwrap_or(Ty::Unknown), value)
+        })
+    }
+
+    pub fn columns(&self) -> impl Iterator<Item = (&'static str, Ty)> {
+        self.parts().map(|(name, ty, _)| (name, ty))
+    }
+
+    pub fn needs_columns(&self) -> bool {
+        ["pg_attribute", "pg_description", "columns"].contains(&self.name)
+    }
+}
+
+/// As in PostgreSQL, `pg_catalog` comes before `public`.
+pub fn table(schema: Option<&str>, name: &str) -> Option<&'static Table> {
+    let all = match schema {
+        None | Some("pg_catalog") => pg_catalog::ALL,
+        Some("information_schema") => information_schema::ALL,
+        _ => &[],
+    };
+    all.iter().find(|table| table.name == name)
+}
+
+/// `format_type`.
+pub fn type_name(oid: i64, modifier: Option<i64>) -> String {
+    match (u32::try_from(oid).ok().and_then(Ty::of_oid), modifier.filter(|modifier| *modifier >= 4)) {
+        (Some(ty), Some(m)) if ty.row().ty == Ty::Numeric => {
+            ty.to_string().replace("numeric", &format!("numeric({},{})", (m - 4) >> 16, (m - 4) & 0xffff))
+        }
+        (Some(ty), _) => ty.to_string(),
+        (None, _) => "???".into(),
+    }
+}
+
+pub struct Catalog {
+    /// By their object ids, which follow from their names, because tools ask for one and use it in the next statement.
+    relations: BTreeMap<u32, Listed>,
+    pub has_columns: bool,
+    made: Mutex<BTreeMap<&'static str, Arc<MemTable>>>,
+}
+
+impl Catalog {
+    pub fn new(all: impl IntoIterator<Item = Listed>, has_columns: bool) -> Catalog {
+        let mut relations = BTreeMap::new();
+        for listed in all {
+            let hash = Md5::digest(&listed.name)
+                .iter()
+                .take(4)
+                .fold(0, |hash: u32, byte| hash << 8 | u32::from(*byte));
+            let first = FIRST_OID + hash % 2_000_000_000;
+            relations.insert((first..).find(|oid| !relations.contains_key(oid)).unwrap_or(first), listed);
+        }
+        Catalog { relations, has_columns, made: Mutex::default() }
+    }
+
+    pub fn relation(&self, oid: i64) -> Option<&Listed> {
+        self.relations.get(&u32::try_from(oid).ok()?)
+    }
+
+    fn all(&self) -> impl Iterator<Item = (u32, &Listed)> {
+        let mut all = Vec::from_iter(self.relations.iter().map(|(oid, listed)| (*oid, listed)));
+        all.sort_by_key(|(_, listed)| &listed.name);
+        all.into_iter()
+    }
+
+    /// With each column's number.
+    fn attributes(&self) -> impl Iterator<Item = (u32, &Listed, i32, &Attribute)> {
+        self.all().flat_map(|(oid, listed)| {
+            (1..).zip(&listed.columns).map(move |(n, column)| (oid, listed, n, column))
+        })
+    }
+
+    fn named(&self, kind: Reg) -> Vec<(u32, &str)> {
+        match kind {
+            Reg::Class => (1_259..)
+                .zip(pg_catalog::ALL.iter().map(|table| table.name))
+                .chain(self.relations.iter().map(|(oid, r)| (*oid, r.name.as_str())))
+                .collect(),
+            Reg::Type => TYPES.iter().map(|row| (row.oid, row.sql_name)).collect(),
+            Reg::Proc => PROCEDURES.into(),
+            Reg::Namespace => SCHEMAS.into(),
+            Reg::Role => Vec::new(),
+        }
+    }
+
+    pub fn name_of(&self, kind: Reg, oid: i64) -> String {
+        match (kind, self.relation(oid)) {
+            (Reg::Class, Some(listed)) => crate::syntax::quoted(&listed.name),
+            (Reg::Type, _) if oid != 0 => type_name(oid, None),
+            _ if oid == 0 => "-".into(),
+            _ => self
+                .named(kind)
+                .iter()
+                .find(|(own, _)| i64::from(*own) == oid)
+                .map_or(oid.to_string(), |(_, name)| name.to_string()),
+        }
+    }
+
+    /// Of a name as SQL writes it, perhaps with its schema.
+    pub fn oid_of(&self, kind: Reg, written: &str) -> Result<i64> {
+        let last = ["public.", "\"public\".", "pg_catalog."]
+            .iter()
+            .fold(written.trim(), |name, schema| name.trim_start_matches(schema));
+        let name = if last.starts_with('"') {
+            last.trim_matches('"').replace("\"\"", "\"")
+        } else {
+            last.to_lowercase()
+        };
+        let of_type = Ty::named(&name).filter(|_| kind == Reg::Type).map(Ty::oid);
+        let found = name
+            .parse()
+            .ok()
+            .or(of_type)
+            .or_else(|| self.named(kind).iter().find(|(_, own)| *own == name).map(|(oid, _)| *oid));
+        let (code, what) =
+            if kind == Reg::Class { (code::NO_TABLE, "relation") } else { (code::NO_OBJECT, "object") };
+        found.map(i64::from).ok_or_else(|| Error::new(code, format!("{what} \"{name}\" does not exist")))
+    }
+
+    pub fn provider(&self, table: &'static Table, rows: Rows, env: &Env) -> Result<Arc<dyn TableProvider>> {
+        if let Some(made) = self.made.lock().get(table.name) {
+            return Ok(made.clone());
+        }
+        let (mut rows, mut columns) = (rows(self, env), Vec::new());
+        for (n, (_, ty, same)) in table.parts().enumerate() {
+            columns.push(match rows.first().is_some_and(|first| n < first.len()) {
+                true => array_of(
+                    ty,
+                    &Vec::from_iter(
+                        rows.iter_mut().map(|row| row.get_mut(n).map(std::mem::take).unwrap_or_default()),
+                    ),
+                )?,
+                false => {
+                    let same = same.map_or(Ok(Value::Null), |same| text::parse(same, ty, env.clock))?;
+                    ScalarValue::try_from_array(&array_of(ty, &[same])?, 0)?.to_array_of_size(rows.len())?
+                }
+            });
+        }
+        let schema = Arc::new(Schema::new(Vec::from_iter(
+            table.columns().map(|(name, ty)| Field::new(name, ty.arrow(), true)),
+        )));
+        let made =
+            Arc::new(MemTable::try_new(schema.clone(), vec![vec![RecordBatch::try_new(schema, columns)?]])?);
+        self.made.lock().insert(table.name, made.clone());
+        Ok(made)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_column_has_a_type() {
+        for table in pg_catalog::ALL.iter().chain(information_schema::ALL) {
+            assert_eq!(table.columns().find(|(_, ty)| *ty == Ty::Unknown), None, "{}", table.name);
+        }
+    }
+}

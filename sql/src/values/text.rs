@@ -1,0 +1,201 @@
+//! Values as text, in the forms that PostgreSQL prints and reads.
+
+use super::interval::Interval;
+use super::time::{self, DAY, Zone};
+use super::{Ty, Value, json, numeric};
+use crate::error::{Error, Result, code};
+use std::fmt::{LowerExp, Write};
+
+/// What the meaning of a time depends on.
+#[derive(Clone, Copy, Debug)]
+pub struct Clock {
+    pub zone: Zone,
+    /// When the statement began, in microseconds since 1970.
+    pub now: i64,
+}
+
+/// The shortest digits that give the number back. From `10^digits` on, and below `10^-4`, it has an exponent.
+fn write_float(
+    out: &mut String,
+    v: impl LowerExp + std::fmt::Display + Into<f64> + Copy,
+    digits: i32,
+) -> std::fmt::Result {
+    let wide: f64 = v.into();
+    if wide.is_infinite() {
+        return out.write_str(if wide < 0.0 { "-Infinity" } else { "Infinity" });
+    }
+    if wide == 0.0 || wide.is_nan() || (1e-4..10_f64.powi(digits)).contains(&wide.abs()) {
+        return write!(out, "{v}");
+    }
+    let text = format!("{v:e}");
+    let (digits, exponent) = text.split_once('e').unwrap_or_default();
+    write!(out, "{digits}e{:+03}", exponent.parse::<i32>().unwrap_or(0))
+}
+
+pub fn write_hex(out: &mut String, bytes: &[u8]) {
+    let digit = |half: u8| char::from(if half < 10 { b'0' + half } else { b'a' - 10 + half });
+    out.reserve(2 * bytes.len());
+    out.extend(bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]));
+}
+
+pub fn of_hex(text: &str) -> Option<Vec<u8>> {
+    let digits: Vec<u32> =
+        text.chars().filter(|c| !c.is_whitespace()).map(|c| c.to_digit(16)).collect::<Option<_>>()?;
+    let (pairs, rest) = digits.as_chunks();
+    rest.is_empty().then(|| pairs.iter().map(|[high, low]| (high * 16 + low) as u8).collect())
+}
+
+fn write_array(out: &mut String, all: &[Value<'_>], element: Ty, zone: Zone) {
+    out.push('{');
+    for (n, v) in all.iter().enumerate() {
+        out.push_str(if n > 0 { "," } else { "" });
+        let text = of(v, element, zone);
+        let is_special = |c: char| c.is_ascii_whitespace() || "{},\"\\".contains(c);
+        if v.is_null() {
+            out.push_str("NULL");
+        } else if text.is_empty() || text.eq_ignore_ascii_case("null") || text.contains(is_special) {
+            out.extend(["\"", &text.replace('\\', "\\\\").replace('"', "\\\""), "\""]);
+        } else {
+            out.push_str(&text);
+        }
+    }
+    out.push('}');
+}
+
+/// Writes nothing for null.
+pub fn write(out: &mut String, v: &Value<'_>, ty: Ty, zone: Zone) {
+    match (v, ty) {
+        (Value::Null, _) => {}
+        (Value::Text(v), _) => out.push_str(v),
+        (Value::Bool(v), _) => out.push(if *v { 't' } else { 'f' }),
+        (Value::Int(days), Ty::Date) => time::write(out, days.saturating_mul(DAY), None, None),
+        (Value::Int(v), Ty::Time) => time::write_clock(out, *v),
+        (Value::Int(v), Ty::Timestamp) => time::write(out, *v, Some(' '), None),
+        (Value::Int(v), Ty::Timestamptz) => {
+            time::write(out, zone.local(*v), Some(' '), Some(zone.offset(*v)))
+        }
+        (Value::Int(v), _) => drop(write!(out, "{v}")),
+        (Value::Float(v), Ty::Float4) => drop(write_float(out, *v as f32, 6)),
+        (Value::Float(v), _) => drop(write_float(out, *v, 15)),
+        (Value::Numeric(v), _) => drop(v.write_plain_string(out)),
+        (Value::Interval(v), _) => drop(write!(out, "{v}")),
+        (Value::Bytes(v), _) => {
+            out.push_str("\\x");
+            write_hex(out, v);
+        }
+        (Value::Array(all), _) => write_array(out, all, ty.element().unwrap_or(ty), zone),
+    }
+}
+
+pub fn of(v: &Value<'_>, ty: Ty, zone: Zone) -> String {
+    let mut out = String::new();
+    write(&mut out, v, ty, zone);
+    out
+}
+
+pub fn truth(text: &str) -> Option<bool> {
+    match text.trim().to_ascii_lowercase().as_str() {
+        "t" | "true" | "y" | "yes" | "on" | "1" => Some(true),
+        "f" | "false" | "n" | "no" | "off" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+/// `\x` and hexadecimal digits, or text with escapes such as `\000`.
+pub fn bytea(text: &str) -> Option<Vec<u8>> {
+    if let Some(hex) = text.strip_prefix("\\x") {
+        return of_hex(hex);
+    }
+    let (mut out, mut rest) = (Vec::new(), text);
+    while let Some((plain, escape)) = rest.split_once('\\') {
+        out.extend(plain.bytes());
+        let (byte, after) = match escape.strip_prefix('\\') {
+            Some(after) => (b'\\', after),
+            None => (u8::from_str_radix(escape.get(..3)?, 8).ok()?, escape.get(3..)?),
+        };
+        out.push(byte);
+        rest = after;
+    }
+    out.extend(rest.bytes());
+    Some(out)
+}
+
+/// The elements of `{a,"b c",NULL}`.
+fn elements(text: &str) -> Option<Vec<Option<String>>> {
+    let inner = text.trim().strip_prefix('{')?.strip_suffix('}')?.trim();
+    let (mut all, mut chars) = (Vec::new(), inner.chars().chain((!inner.is_empty()).then_some(',')));
+    let (mut one, mut is_quoted, mut was_quoted) = (String::new(), false, false);
+    while let Some(c) = chars.next() {
+        match c {
+            '\\' => one.push(chars.next()?),
+            '"' => (is_quoted, was_quoted) = (!is_quoted, true),
+            c if is_quoted => one.push(c),
+            '{' | '}' => return None,
+            ',' => {
+                let text = if was_quoted { one.as_str() } else { one.trim_end() };
+                all.push((was_quoted || !text.eq_ignore_ascii_case("null")).then(|| text.to_string()));
+                (one, was_quoted) = (String::new(), false);
+            }
+            c if c.is_whitespace() && (was_quoted || one.is_empty()) => {}
+            c => one.push(c),
+        }
+    }
+    (!is_quoted).then_some(all)
+}
+
+fn time_of(text: &str, ty: Ty, clock: Clock) -> Option<i64> {
+    let local = clock.zone.local(clock.now);
+    let day = |days: i64| time::Written {
+        date: Some(local - local.rem_euclid(DAY) + days * DAY),
+        clock: 0,
+        zone: None,
+    };
+    let written = match text.trim().to_ascii_lowercase().as_str() {
+        "now" => time::Written {
+            clock: local.rem_euclid(DAY),
+            zone: Some(Zone::Fixed(local - clock.now)),
+            ..day(0)
+        },
+        "today" => day(0),
+        "yesterday" => day(-1),
+        "tomorrow" => day(1),
+        "epoch" => time::Written { date: Some(0), clock: 0, zone: Some(Zone::UTC) },
+        _ => time::parse(text)?,
+    };
+    Some(match ty {
+        Ty::Time => written.clock,
+        Ty::Date => written.date? / DAY,
+        Ty::Timestamp => written.date? + written.clock,
+        _ => written.zone.unwrap_or(clock.zone).instant(written.date? + written.clock),
+    })
+}
+
+/// The ranges of narrow numbers are checked when they go into an array.
+pub fn parse(text: &str, ty: Ty, clock: Clock) -> Result<Value<'static>> {
+    let wrong = |code| Error::new(code, format!("invalid input syntax for type {ty}: \"{text}\""));
+    let found: Option<Value<'static>> = match ty {
+        Ty::Unknown | Ty::Char | Ty::Name | Ty::Varchar | Ty::Text => Some(text.into()),
+        Ty::Bool => truth(text).map(Into::into),
+        Ty::Int2 | Ty::Int4 | Ty::Int8 | Ty::Oid | Ty::Reg(_) => {
+            text.trim().parse::<i64>().ok().map(Into::into)
+        }
+        Ty::Float4 => text.trim().parse::<f32>().ok().map(|v| f64::from(v).into()),
+        Ty::Float8 => text.trim().parse::<f64>().ok().map(Into::into),
+        Ty::Decimal(..) | Ty::Numeric => Some(numeric::parse(text)?.into()),
+        Ty::Bytea => bytea(text).map(Into::into),
+        Ty::Interval => Some(Interval::parse(text, "second")?.into()),
+        Ty::Jsonb => json::canonical(text).map(Into::into),
+        Ty::Date | Ty::Time | Ty::Timestamp | Ty::Timestamptz => {
+            Some(time_of(text, ty, clock).ok_or_else(|| wrong(code::BAD_TIME))?.into())
+        }
+        Ty::Array(element) => {
+            let one =
+                |text: Option<String>| text.map_or(Ok(Value::Null), |text| parse(&text, *element, clock));
+            elements(text)
+                .map(|all| all.into_iter().map(one).collect::<Result<Vec<_>>>())
+                .transpose()?
+                .map(Value::Array)
+        }
+    };
+    found.ok_or_else(|| wrong(code::BAD_TEXT))
+}

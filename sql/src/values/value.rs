@@ -1,0 +1,241 @@
+//! One value, read from an Arrow array or on its way into one. Its `Ty` says what an integer or a text means.
+
+use super::interval::Interval;
+use super::{Ty, numeric};
+use crate::error::{Error, Result, code};
+use bigdecimal::BigDecimal;
+use datafusion::arrow::array::*;
+use datafusion::arrow::buffer::{NullBuffer, OffsetBuffer};
+use datafusion::arrow::datatypes::*;
+use std::borrow::Cow;
+use std::cmp::Ordering;
+use std::sync::Arc;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum Value<'a> {
+    #[default]
+    Null,
+    Bool(bool),
+    /// Also object ids, dates and times.
+    Int(i64),
+    Float(f64),
+    Numeric(BigDecimal),
+    Text(Cow<'a, str>),
+    Bytes(Cow<'a, [u8]>),
+    Interval(Interval),
+    Array(Vec<Value<'a>>),
+}
+
+impl<'a> Value<'a> {
+    /// Null for structs and maps, which only `json` reads.
+    pub fn at(array: &'a dyn Array, row: usize) -> Value<'a> {
+        if array.is_null(row) {
+            return Value::Null;
+        }
+        match array.data_type() {
+            DataType::Utf8View => Value::Text(array.as_string_view().value(row).into()),
+            DataType::Int64 => Value::Int(array.as_primitive::<Int64Type>().value(row)),
+            DataType::Int32 => Value::Int(array.as_primitive::<Int32Type>().value(row).into()),
+            DataType::Int16 => Value::Int(array.as_primitive::<Int16Type>().value(row).into()),
+            DataType::Float64 => Value::Float(array.as_primitive::<Float64Type>().value(row)),
+            DataType::Float32 => Value::Float(array.as_primitive::<Float32Type>().value(row).into()),
+            DataType::Boolean => Value::Bool(array.as_boolean().value(row)),
+            DataType::BinaryView => Value::Bytes(array.as_binary_view().value(row).into()),
+            DataType::Date32 => Value::Int(array.as_primitive::<Date32Type>().value(row).into()),
+            DataType::Time64(_) => Value::Int(array.as_primitive::<Time64MicrosecondType>().value(row)),
+            DataType::Timestamp(..) => {
+                Value::Int(array.as_primitive::<TimestampMicrosecondType>().value(row))
+            }
+            DataType::Decimal128(_, scale) => Value::Numeric(BigDecimal::new(
+                array.as_primitive::<Decimal128Type>().value(row).into(),
+                (*scale).into(),
+            )),
+            DataType::Decimal256(..) => {
+                Value::Numeric(numeric::of_wide(array.as_primitive::<Decimal256Type>().value(row)))
+            }
+            DataType::Interval(_) => {
+                let v = array.as_primitive::<IntervalMonthDayNanoType>().value(row);
+                Value::Interval(Interval { months: v.months, days: v.days, micros: v.nanoseconds })
+            }
+            DataType::List(_) => {
+                let list = array.as_list::<i32>();
+                Value::Array(
+                    Value::range(list.offsets(), row).map(|n| Value::at(list.values().as_ref(), n)).collect(),
+                )
+            }
+            _ => Value::Null,
+        }
+    }
+
+    /// Where the elements of a list or a map are.
+    pub fn range(offsets: &[i32], row: usize) -> std::ops::Range<usize> {
+        let at = |n: usize| offsets.get(n).map_or(0, |offset| *offset as usize);
+        at(row)..at(row + 1)
+    }
+
+    pub fn into_owned(self) -> Value<'static> {
+        match self {
+            Value::Null => Value::Null,
+            Value::Bool(v) => Value::Bool(v),
+            Value::Int(v) => Value::Int(v),
+            Value::Float(v) => Value::Float(v),
+            Value::Numeric(v) => Value::Numeric(v),
+            Value::Text(v) => Value::Text(v.into_owned().into()),
+            Value::Bytes(v) => Value::Bytes(v.into_owned().into()),
+            Value::Interval(v) => Value::Interval(v),
+            Value::Array(all) => Value::Array(all.into_iter().map(Value::into_owned).collect()),
+        }
+    }
+
+    pub fn is_null(&self) -> bool {
+        matches!(self, Value::Null)
+    }
+
+    pub fn int(&self) -> Option<i64> {
+        if let Value::Int(v) = self { Some(*v) } else { None }
+    }
+
+    pub fn float(&self) -> Option<f64> {
+        if let Value::Float(v) = self { Some(*v) } else { None }
+    }
+
+    pub fn text(&self) -> Option<&str> {
+        if let Value::Text(v) = self { Some(v) } else { None }
+    }
+
+    pub fn bytes(&self) -> Option<&[u8]> {
+        if let Value::Bytes(v) = self { Some(v) } else { self.text().map(str::as_bytes) }
+    }
+
+    /// None if it is no array.
+    pub fn elements(&self) -> &[Value<'a>] {
+        if let Value::Array(all) = self { all } else { &[] }
+    }
+
+    /// Its memory, in bytes.
+    pub fn size(&self) -> usize {
+        size_of::<Value>()
+            + self.bytes().map_or(0, <[u8]>::len)
+            + self.elements().iter().map(Value::size).sum::<usize>()
+    }
+
+    /// As PostgreSQL sorts two values of one type under the collation C: NaN after all numbers, and null last.
+    pub fn compare(&self, other: &Value<'_>) -> Ordering {
+        match (self, other) {
+            (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
+            (Value::Int(a), Value::Int(b)) => a.cmp(b),
+            (Value::Float(a), Value::Float(b)) => a.partial_cmp(b).unwrap_or(a.is_nan().cmp(&b.is_nan())),
+            (Value::Numeric(a), Value::Numeric(b)) => a.cmp(b),
+            (Value::Interval(a), Value::Interval(b)) => a.length().cmp(&b.length()),
+            (Value::Array(a), Value::Array(b)) => a
+                .iter()
+                .zip(b)
+                .map(|(a, b)| a.compare(b))
+                .find(|order| order.is_ne())
+                .unwrap_or(a.len().cmp(&b.len())),
+            _ => (self.is_null(), self.bytes()).cmp(&(other.is_null(), other.bytes())),
+        }
+    }
+}
+
+macro_rules! from {
+    ($($from:ty => $variant:ident,)*) => {$(
+        impl From<$from> for Value<'static> {
+            fn from(v: $from) -> Value<'static> {
+                Value::$variant(v.into())
+            }
+        }
+    )*};
+}
+
+from! {
+    bool => Bool, i16 => Int, i32 => Int, u32 => Int, i64 => Int, f64 => Float, BigDecimal => Numeric, String => Text,
+    Vec<u8> => Bytes, Interval => Interval, Vec<Value<'static>> => Array,
+}
+
+impl From<&str> for Value<'static> {
+    fn from(v: &str) -> Value<'static> {
+        v.to_string().into()
+    }
+}
+
+impl From<usize> for Value<'static> {
+    fn from(v: usize) -> Value<'static> {
+        Value::Int(v as i64)
+    }
+}
+
+impl<T: Into<Value<'static>>> From<Option<T>> for Value<'static> {
+    fn from(v: Option<T>) -> Value<'static> {
+        v.map_or(Value::Null, Into::into)
+    }
+}
+
+impl<T: Into<Value<'static>>> FromIterator<T> for Value<'static> {
+    fn from_iter<I: IntoIterator<Item = T>>(all: I) -> Value<'static> {
+        Value::Array(all.into_iter().map(Into::into).collect())
+    }
+}
+
+fn primitives<T: ArrowPrimitiveType>(
+    ty: Ty,
+    values: &[Value<'_>],
+    native: impl Fn(&Value<'_>) -> Option<T::Native>,
+) -> Result<ArrayRef> {
+    let mut all = PrimitiveBuilder::<T>::with_capacity(values.len()).with_data_type(ty.arrow());
+    let overflow =
+        || if ty.is_numeric() { "numeric field overflow".into() } else { format!("{ty} out of range") };
+    for v in values {
+        match v {
+            Value::Null => all.append_null(),
+            v => all.append_value(native(v).ok_or_else(|| Error::new(code::OUT_OF_RANGE, overflow()))?),
+        }
+    }
+    Ok(Arc::new(all.finish()))
+}
+
+fn narrow<N: TryFrom<i64>>(v: &Value<'_>) -> Option<N> {
+    v.int()?.try_into().ok()
+}
+
+/// Fails if a number is out of the type's range. Decimals are rounded to their scale.
+pub fn array_of(ty: Ty, values: &[Value<'_>]) -> Result<ArrayRef> {
+    match ty {
+        Ty::Bool => Ok(Arc::new(BooleanArray::from_iter(
+            values.iter().map(|v| (!v.is_null()).then_some(*v == Value::Bool(true))),
+        ))),
+        Ty::Int2 => primitives::<Int16Type>(ty, values, narrow),
+        Ty::Int4 => primitives::<Int32Type>(ty, values, narrow),
+        Ty::Int8 | Ty::Oid | Ty::Reg(_) => primitives::<Int64Type>(ty, values, narrow),
+        Ty::Date => primitives::<Date32Type>(ty, values, narrow),
+        Ty::Time => primitives::<Time64MicrosecondType>(ty, values, narrow),
+        Ty::Timestamp | Ty::Timestamptz => primitives::<TimestampMicrosecondType>(ty, values, narrow),
+        Ty::Float4 => primitives::<Float32Type>(ty, values, |v| {
+            v.float().filter(|v| !v.is_finite() || (*v as f32).is_finite()).map(|v| v as f32)
+        }),
+        Ty::Float8 => primitives::<Float64Type>(ty, values, |v| v.float()),
+        Ty::Decimal(precision, scale) => primitives::<Decimal128Type>(ty, values, |v| match v {
+            Value::Numeric(v) => numeric::unscaled(v, precision, scale),
+            _ => None,
+        }),
+        Ty::Numeric => primitives::<Decimal256Type>(ty, values, |v| match v {
+            Value::Numeric(v) => numeric::wide(v),
+            _ => None,
+        }),
+        Ty::Interval => primitives::<IntervalMonthDayNanoType>(ty, values, |v| match v {
+            Value::Interval(v) => Some(IntervalMonthDayNano::new(v.months, v.days, v.micros)),
+            _ => None,
+        }),
+        Ty::Bytea => Ok(Arc::new(BinaryViewArray::from_iter(values.iter().map(Value::bytes)))),
+        Ty::Array(element) => {
+            let all = Vec::from_iter(values.iter().flat_map(|v| v.elements().iter().cloned()));
+            let offsets = OffsetBuffer::from_lengths(values.iter().map(|v| v.elements().len()));
+            let nulls = NullBuffer::from_iter(values.iter().map(|v| !v.is_null()));
+            let field = Arc::new(Field::new_list_field(element.arrow(), true));
+            Ok(Arc::new(ListArray::try_new(field, offsets, array_of(*element, &all)?, Some(nulls))?))
+        }
+        Ty::Unknown | Ty::Char | Ty::Name | Ty::Varchar | Ty::Text | Ty::Jsonb => {
+            Ok(Arc::new(StringViewArray::from_iter(values.iter().map(Value::text))))
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! The few Kafka requests that views need. They go through the broker's HTTP port, which finds the leader or the coordinator, so
+//! that this process needs one address and one login.
+//!
+//! Invariant: a request is sent again only if that changes nothing, or if the broker knows it by its sequence number.
+
+use super::{PAUSE, PAUSES_MAX, TOPIC};
+use crate::clock;
+use crate::error::{Error, Result, code};
+use crate::lake::broker::{Broker, Login};
+use bytes::{Bytes, BytesMut};
+use protocol::message::header::{RequestHeader, ResponseHeader};
+use protocol::message::k00_produce::request::{PartitionProduceData, TopicProduceData};
+use protocol::message::k00_produce::{ProduceRequest, ProduceResponse};
+use protocol::message::k19_create_topics::request::{CreatableTopic, CreatableTopicConfig};
+use protocol::message::k19_create_topics::{CreateTopicsRequest, CreateTopicsResponse};
+use protocol::message::k20_delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
+use protocol::message::k22_init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use protocol::message::k24_add_partitions_to_txn::request::AddPartitionsToTxnTopic;
+use protocol::message::k24_add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnResponse};
+use protocol::message::k26_end_txn::{EndTxnRequest, EndTxnResponse};
+use protocol::primitive::{Reader, Writer};
+use protocol::records::{BatchBuilder, Codec, NewRecord};
+use protocol::{ErrorCode, Message, Records, Str};
+
+const TIMEOUT_MS: i32 = 15_000;
+/// Kafka's default of `transaction.max.timeout.ms`.
+const TRANSACTION_MS_MAX: u64 = 900_000;
+/// The code of an error if another process has begun to run the same table.
+pub const FENCED: &str = "55P03";
+
+/// An API's key, and a flexible version of it.
+type Api = (i16, i16);
+const PRODUCE: Api = (0, 9);
+const CREATE_TOPICS: Api = (19, 7);
+const DELETE_TOPICS: Api = (20, 5);
+const INIT_PRODUCER_ID: Api = (22, 4);
+const ADD_PARTITIONS_TO_TXN: Api = (24, 3);
+const END_TXN: Api = (26, 3);
+
+/// A key and a value.
+pub type Pair = (Option<String>, Option<String>);
+
+#[derive(Clone, Copy)]
+pub struct Client<'a> {
+    pub broker: &'a Broker,
+    pub login: &'a Login,
+}
+
+fn checked(number: i16, message: Option<&Str>) -> Result<()> {
+    use ErrorCode as E;
+    let code = match ErrorCode(number) {
+        E::NONE => return Ok(()),
+        E::PRODUCER_FENCED | E::INVALID_PRODUCER_EPOCH => FENCED,
+        E::TOPIC_ALREADY_EXISTS => code::TABLE_EXISTS,
+        E::TOPIC_AUTHORIZATION_FAILED
+        | E::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+        | E::CLUSTER_AUTHORIZATION_FAILED => code::FORBIDDEN,
+        E::NOT_LEADER_OR_FOLLOWER
+        | E::LEADER_NOT_AVAILABLE
+        | E::NOT_COORDINATOR
+        | E::COORDINATOR_NOT_AVAILABLE => code::UNAVAILABLE,
+        E::COORDINATOR_LOAD_IN_PROGRESS
+        | E::CONCURRENT_TRANSACTIONS
+        | E::UNKNOWN_TOPIC_OR_PARTITION
+        | E::REQUEST_TIMED_OUT => code::UNAVAILABLE,
+        E::NOT_ENOUGH_REPLICAS | E::NOT_ENOUGH_REPLICAS_AFTER_APPEND | E::KAFKA_STORAGE_ERROR => {
+            code::UNAVAILABLE
+        }
+        _ => "55000",
+    };
+    let said = message.map(|text| format!(": {text}")).unwrap_or_default();
+    Err(Error::new(code, format!("the broker answers {}{said}", ErrorCode(number).name())))
+}
+
+fn batch(mut batch: BatchBuilder, records: &[Pair]) -> Result<Bytes> {
+    let timestamp = clock::now_ms();
+    for (key, value) in records {
+        batch.push(NewRecord {
+            timestamp,
+            key: key.as_deref().map(str::as_bytes),
+            value: value.as_deref().map(str::as_bytes),
+            headers: &[],
+        });
+    }
+    batch.finish().map_err(Error::internal)
+}
+
+impl Client<'_> {
+    /// `to` says which broker must answer.
+    async fn once<A: Message>(
+        self,
+        (key, version): Api,
+        to: &[(&str, &str)],
+        request: &impl Message,
+    ) -> Result<A> {
+        let (mut frame, mut gaps) = (BytesMut::new(), Vec::new());
+        let mut writer = Writer::new(&mut frame, &mut gaps);
+        RequestHeader {
+            request_api_key: key,
+            request_api_version: version,
+            correlation_id: 0,
+            client_id: Some("lipno-sql".into()),
+        }
+        .encode(&mut writer, 2);
+        request.encode(&mut writer, version);
+        let answer = self.broker.call(self.login, "/sql/v1/kafka", to, Some(frame.freeze())).await?;
+        let mut reader = Reader::new(&answer);
+        ResponseHeader::decode(&mut reader, 1)
+            .and_then(|_| A::decode(&mut reader, version))
+            .map_err(Error::internal)
+    }
+
+    /// Asks again while a leader or a coordinator is changing.
+    async fn until_done<A: Message, T>(
+        self,
+        api: Api,
+        to: (&str, &str),
+        request: impl Message,
+        read: impl Fn(A) -> Result<T>,
+    ) -> Result<T> {
+        let until = tokio::time::Instant::now() + PAUSE * PAUSES_MAX as u32;
+        loop {
+            match self.once(api, &[to], &request).await.and_then(&read) {
+                Err(e) if e.code == code::UNAVAILABLE && tokio::time::Instant::now() < until => {
+                    tokio::time::sleep(PAUSE).await
+                }
+                done => return done,
+            }
+        }
+    }
+
+    /// With one partition. Returns its id.
+    pub async fn create_topic(self, name: &str, configs: &[(&str, String)]) -> Result<String> {
+        let configs = configs
+            .iter()
+            .map(|(name, value)| CreatableTopicConfig { name: (*name).into(), value: Some(value.into()) })
+            .collect();
+        let topics = vec![CreatableTopic {
+            name: name.into(),
+            num_partitions: 1,
+            replication_factor: -1,
+            assignments: Vec::new(),
+            configs,
+        }];
+        let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
+        let made = self
+            .once::<CreateTopicsResponse>(CREATE_TOPICS, &[], &request)
+            .await?
+            .topics
+            .pop()
+            .unwrap_or_default();
+        checked(made.error_code, made.error_message.as_ref()).map(|()| made.topic_id.to_string())
+    }
+
+    /// A topic that is gone already is no error.
+    pub async fn delete_topic(self, name: &str) -> Result<()> {
+        let request = DeleteTopicsRequest {
+            topics: Vec::new(),
+            topic_names: vec![name.into()],
+            timeout_ms: TIMEOUT_MS,
+        };
+        let answer: DeleteTopicsResponse = self.once(DELETE_TOPICS, &[], &request).await?;
+        let mut failed = answer
+            .responses
+            .iter()
+            .filter(|one| ErrorCode(one.error_code) != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        failed.try_for_each(|one| checked(one.error_code, one.error_message.as_ref()))
+    }
+
+    /// Returns the first offset.
+    async fn produce(self, transaction: Option<&str>, topic: &str, batch: Bytes) -> Result<i64> {
+        let partition_data = vec![PartitionProduceData { index: 0, records: Some(Records::Bytes(batch)) }];
+        let topic_data = vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
+        let request = ProduceRequest {
+            transactional_id: transaction.map(Str::from),
+            acks: -1,
+            timeout_ms: TIMEOUT_MS,
+            topic_data,
+        };
+        let read = |answer: ProduceResponse| {
+            let only = answer.responses.into_iter().flat_map(|topic| topic.partition_responses).next();
+            let only = only.ok_or_else(|| Error::internal("the broker's answer has no partition"))?;
+            checked(only.error_code, only.error_message.as_ref()).map(|()| only.base_offset)
+        };
+        self.until_done(PRODUCE, ("topic", topic), request, read).await
+    }
+
+    /// Writes a record of `_lipno_sql` outside of a transaction, and returns its offset.
+    pub async fn put(self, key: String, value: Option<String>) -> Result<i64> {
+        self.produce(None, TOPIC, batch(BatchBuilder::new(Codec::None), &[(Some(key), value)])?).await
+    }
+}
+
+/// One transaction of a scheduled table.
+pub struct Transaction<'a> {
+    client: Client<'a>,
+    id: String,
+    producer: (i64, i16),
+    /// The topics that it has, each with its next sequence number.
+    topics: Vec<(String, i32)>,
+}
+
+impl<'a> Transaction<'a> {
+    /// Returns once the table's earlier transaction has ended. Whoever has begun that one can write no more.
+    pub async fn begin(client: Client<'a>, name: &str, timeout_ms: u64) -> Result<Transaction<'a>> {
+        let (id, transaction_timeout_ms) =
+            (format!("lipno-sql-{name}"), timeout_ms.min(TRANSACTION_MS_MAX) as i32);
+        let request = InitProducerIdRequest {
+            transactional_id: Some((&id).into()),
+            transaction_timeout_ms,
+            producer_id: -1,
+            producer_epoch: -1,
+            ..Default::default()
+        };
+        let read = |answer: InitProducerIdResponse| {
+            checked(answer.error_code, None).map(|()| (answer.producer_id, answer.producer_epoch))
+        };
+        let producer = client.until_done(INIT_PRODUCER_ID, ("transaction", &id), request, read).await?;
+        Ok(Transaction { client, id, producer, topics: Vec::new() })
+    }
+
+    /// Returns the first offset.
+    pub async fn send(&mut self, topic: &str, records: &[Pair]) -> Result<i64> {
+        let (id, epoch) = self.producer;
+        if self.topics.last().is_none_or(|(last, _)| last != topic) {
+            // Before the request, because it may have worked even if no answer comes.
+            self.topics.push((topic.into(), 0));
+            let request = AddPartitionsToTxnRequest {
+                transactions: Vec::new(),
+                v3_and_below_transactional_id: (&self.id).into(),
+                v3_and_below_producer_id: id,
+                v3_and_below_producer_epoch: epoch,
+                v3_and_below_topics: vec![AddPartitionsToTxnTopic {
+                    name: topic.into(),
+                    partitions: vec![0],
+                }],
+            };
+            let read = |answer: AddPartitionsToTxnResponse| {
+                let mut all =
+                    answer.results_by_topic_v3_and_below.iter().flat_map(|topic| &topic.results_by_partition);
+                all.try_for_each(|one| checked(one.partition_error_code, None))
+            };
+            self.client.until_done(ADD_PARTITIONS_TO_TXN, ("transaction", &self.id), request, read).await?;
+        }
+        let advance = |(_, next): &mut (String, i32)| {
+            std::mem::replace(next, protocol::records::batch::wrap_sequence(*next, records.len() as i32))
+        };
+        let builder = BatchBuilder::new(Codec::None)
+            .producer(id, epoch, self.topics.last_mut().map_or(0, advance))
+            .transactional();
+        self.client.produce(Some(&self.id), topic, batch(builder, records)?).await
+    }
+
+    pub async fn end(&mut self, committed: bool) -> Result<()> {
+        if std::mem::take(&mut self.topics).is_empty() {
+            return Ok(());
+        }
+        let request = EndTxnRequest {
+            transactional_id: (&self.id).into(),
+            producer_id: self.producer.0,
+            producer_epoch: self.producer.1,
+            committed,
+        };
+        let ended = self
+            .client
+            .until_done(END_TXN, ("transaction", &self.id), request, |answer: EndTxnResponse| {
+                checked(answer.error_code, None)
+            })
+            .await;
+        ended.map_err(|e| {
+            if e.code == code::UNAVAILABLE {
+                Error::new(code::UNKNOWN_OUTCOME, format!("the run may be committed or not: {e}"))
+            } else {
+                e
+            }
+        })
+    }
+}

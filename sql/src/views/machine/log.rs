@@ -1,0 +1,271 @@
+//! The records of the topic `_lipno_sql`, and the state that they add up to.
+//!
+//! | key | value |
+//! |---|---|
+//! | `view/NAME` | a `Definition` |
+//! | `run/NAME` | the last `Run`, written in the transaction of its rows |
+//! | `attempt/NAME` | an `Attempt`: who is running, or why the last run has failed |
+//!
+//! Invariant: a record of a transaction counts only once it is known to be committed. Reading goes back to the first such record
+//! until it is decided, and a key's older record never replaces a newer one.
+
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Creator {
+    pub principal: String,
+    pub address: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Schedule {
+    /// Tells a table from a dropped one of the same name.
+    pub id: String,
+    pub created_ms: i64,
+    /// `None` if it runs only at REFRESH.
+    pub every_ms: Option<i64>,
+    pub is_append: bool,
+    /// The names of its columns in the topic.
+    pub stored: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Definition {
+    pub sql: String,
+    /// Those that were given in brackets.
+    pub names: Vec<String>,
+    /// Names and types at its creation.
+    pub shape: Vec<(String, String)>,
+    /// The tables and views that it reads.
+    pub sources: Vec<String>,
+    pub creator: Creator,
+    pub schedule: Option<Schedule>,
+}
+
+/// How far a table in the mode `append` has read its first table.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Position {
+    pub topic_id: String,
+    pub offsets: BTreeMap<i32, i64>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Run {
+    pub id: String,
+    pub owner: String,
+    pub at_ms: i64,
+    /// Of its rows.
+    pub offsets: Range<i64>,
+    pub position: Option<Position>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Attempt {
+    pub id: String,
+    /// The process, by a name that it has again after a restart.
+    pub owner: String,
+    pub began_ms: i64,
+    pub seen_ms: i64,
+    pub has_ended: bool,
+    /// Its own if it has ended, else that of the attempt before it.
+    pub error: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Fate {
+    Committed,
+    Aborted,
+    Undecided,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+pub struct Record {
+    pub offset: i64,
+    pub key: String,
+    pub value: Option<String>,
+    /// `None` outside of a transaction.
+    pub transaction: Option<Fate>,
+}
+
+/// Records from an offset on, as the broker gives them.
+#[derive(Debug, Default, Deserialize)]
+pub struct Page {
+    /// Empty if there is no such topic.
+    pub topic_id: String,
+    pub records: Vec<Record>,
+    pub next: i64,
+    pub end: i64,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct State {
+    pub definitions: BTreeMap<String, Definition>,
+    runs: BTreeMap<String, Run>,
+    attempts: BTreeMap<String, Attempt>,
+    /// The offset of each key's newest record that counts.
+    newest: BTreeMap<String, i64>,
+    /// By offset, the keys of records whose transactions may still be open.
+    undecided: BTreeMap<i64, String>,
+    /// Keys whose values are of a later version, or not ours.
+    unreadable: BTreeSet<String>,
+    pub topic_id: String,
+    /// All before it was read.
+    pub next: i64,
+}
+
+fn put<T: serde::de::DeserializeOwned>(
+    all: &mut BTreeMap<String, T>,
+    name: &str,
+    value: Option<&str>,
+) -> bool {
+    all.remove(name);
+    let Some(value) = value else { return true };
+    serde_json::from_str(value).map(|read| all.insert(name.into(), read)).is_ok()
+}
+
+impl State {
+    /// Where the next reading begins.
+    pub fn cursor(&self) -> i64 {
+        self.undecided.keys().next().copied().unwrap_or(self.next)
+    }
+
+    /// Takes the page that begins at `from`. Returns where to go on, or `None` at the topic's end.
+    pub fn apply(&mut self, from: i64, page: Page) -> Option<i64> {
+        if page.topic_id != self.topic_id {
+            *self = State { topic_id: page.topic_id.clone(), ..State::default() };
+            if from > 0 {
+                return Some(0);
+            }
+        }
+        self.undecided.retain(|offset, _| !(from..page.next).contains(offset));
+        for Record { offset, key, value, transaction } in page.records {
+            match transaction {
+                Some(Fate::Undecided) => drop(self.undecided.insert(offset, key)),
+                Some(Fate::Aborted) => {}
+                _ if self.newest.get(&key).is_some_and(|newest| *newest >= offset) => {}
+                _ => self.take(offset, key, value.as_deref()),
+            }
+        }
+        self.next = self.next.max(page.next);
+        (page.next < page.end).then_some(page.next)
+    }
+
+    fn take(&mut self, offset: i64, key: String, value: Option<&str>) {
+        let is_read = match key.split_once('/') {
+            Some(("view", name)) => put(&mut self.definitions, name, value),
+            Some(("run", name)) => put(&mut self.runs, name, value),
+            Some(("attempt", name)) => put(&mut self.attempts, name, value),
+            _ => return,
+        };
+        let _ = if is_read { self.unreadable.remove(&key) } else { self.unreadable.insert(key.clone()) };
+        self.newest.insert(key, offset);
+    }
+
+    pub fn schedule(&self, name: &str) -> Option<&Schedule> {
+        self.definitions.get(name)?.schedule.as_ref()
+    }
+
+    pub fn run(&self, name: &str) -> Option<&Run> {
+        self.runs.get(name).filter(|run| self.schedule(name).is_some_and(|own| own.id == run.id))
+    }
+
+    /// Whether `run` may lack the last one, so that a new run could repeat its rows.
+    pub fn is_run_unknown(&self, name: &str) -> bool {
+        let key = format!("run/{name}");
+        self.unreadable.contains(&key) || self.undecided.values().any(|own| *own == key)
+    }
+
+    /// The attempt after the last run.
+    pub fn attempt(&self, name: &str) -> Option<&Attempt> {
+        let own = self
+            .attempts
+            .get(name)
+            .filter(|attempt| self.schedule(name).is_some_and(|own| own.id == attempt.id));
+        own.filter(|attempt| self.run(name).is_none_or(|run| run.at_ms < attempt.began_ms))
+    }
+
+    pub fn error(&self, name: &str) -> Option<&str> {
+        self.attempt(name)?.error.as_deref()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    pub fn record(offset: i64, key: &str, value: &impl Serialize, transaction: Option<Fate>) -> Record {
+        Record { offset, key: key.into(), value: Some(serde_json::to_string(value).unwrap()), transaction }
+    }
+
+    pub fn page(records: Vec<Record>) -> Page {
+        let next = records.last().map_or(0, |last| last.offset + 1);
+        Page { topic_id: "t".into(), records, next, end: next }
+    }
+
+    pub fn scheduled(id: &str, every_ms: Option<i64>) -> Definition {
+        let creator = Creator { principal: "User:a".into(), address: "127.0.0.1".into() };
+        let schedule = Some(Schedule { id: id.into(), every_ms, ..Schedule::default() });
+        Definition { sql: String::new(), names: vec![], shape: vec![], sources: vec![], creator, schedule }
+    }
+
+    pub fn run(at_ms: i64) -> Run {
+        Run { id: "1".into(), owner: "a".into(), at_ms, ..Run::default() }
+    }
+
+    #[test]
+    fn a_run_counts_only_once_it_is_committed_and_is_read_again_until_then() {
+        let mut state = State::default();
+        let first = vec![
+            record(0, "view/v", &scheduled("1", None), None),
+            record(1, "run/v", &run(10), Some(Fate::Committed)),
+        ];
+        let later = |fate| {
+            vec![record(3, "run/v", &run(20), Some(fate)), record(4, "view/w", &scheduled("2", None), None)]
+        };
+        assert_eq!(state.apply(0, page(first.into_iter().chain(later(Fate::Undecided)).collect())), None);
+        assert_eq!((state.run("v").unwrap().at_ms, state.cursor(), state.is_run_unknown("v")), (10, 3, true));
+        assert!(state.definitions.contains_key("w"));
+        for (fate, at_ms) in [(Fate::Aborted, 10), (Fate::Committed, 20)] {
+            let mut state = state.clone();
+            state.apply(3, page(later(fate)));
+            assert_eq!(
+                (state.run("v").unwrap().at_ms, state.cursor(), state.is_run_unknown("v")),
+                (at_ms, 5, false)
+            );
+        }
+    }
+
+    #[test]
+    fn a_record_that_is_read_again_does_not_undo_a_later_one() {
+        let mut state = State::default();
+        let (made, dropped) = (
+            record(1, "view/v", &scheduled("1", None), None),
+            Record { value: None, ..record(2, "view/v", &0, None) },
+        );
+        state.apply(0, page(vec![record(0, "run/w", &run(1), Some(Fate::Undecided)), made.clone(), dropped]));
+        assert_eq!(state.apply(0, Page { end: 3, ..page(vec![made]) }), Some(2));
+        assert!(state.definitions.is_empty());
+    }
+
+    #[test]
+    fn nothing_is_kept_of_a_dropped_table_or_of_a_deleted_topic() {
+        let mut state = State::default();
+        state.apply(
+            0,
+            page(vec![record(0, "run/v", &run(1), None), record(1, "view/v", &scheduled("2", None), None)]),
+        );
+        assert_eq!(state.run("v"), None);
+        assert_eq!(state.apply(2, Page { topic_id: "other".into(), ..page(vec![]) }), Some(0));
+        assert!(state.definitions.is_empty());
+    }
+
+    #[test]
+    fn a_run_that_cannot_be_read_is_not_taken_for_none() {
+        let mut state = State::default();
+        state.apply(0, page(vec![record(0, "run/v", &"of a later version", None)]));
+        assert!(state.is_run_unknown("v"));
+    }
+}

@@ -1,0 +1,250 @@
+//! One run of a scheduled table: its rows and its record, in one Kafka transaction.
+//!
+//! Invariants:
+//! - The last run is read only after the earlier transaction has ended and its producer is fenced, so no row is written twice.
+//! - No row is written unless the creator may read all tables of the query, and write the topic.
+
+use super::kafka::{Client, FENCED, Pair, Transaction};
+use super::machine::log::{Attempt, Definition, Position, Run, State};
+use super::machine::schedule::HEARTBEAT_MS;
+use super::{Rights, TOPIC, encode};
+use crate::engine::{Engine, Prepared, Request, Rows, Tables};
+use crate::error::{Error, Result, code, fail};
+use crate::session::Session;
+use crate::{clock, syntax};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// Of the rows in one request, and of one row. Both together stay below the megabyte that a request may have.
+const BATCH_BYTES: usize = 256 << 10;
+const ROW_BYTES_MAX: usize = 512 << 10;
+/// What a transaction has beyond its query's timeout.
+const SPARE_MS: u64 = 60_000;
+
+/// Fails for a query that cannot be a scheduled table's.
+pub fn check(prepared: &Prepared, is_append: bool) -> Result<()> {
+    if prepared.reads_catalog {
+        fail!(
+            UNSUPPORTED,
+            "a scheduled table cannot read the catalog, because that differs from user to user"
+        );
+    }
+    if is_append && prepared.planned.driver.as_ref().is_none_or(|name| name.contains('@')) {
+        let hint = "It reads only the new rows of its first table, so it can filter them, compute from them and join other tables to them.";
+        return Err(Error::unsupported(
+            "the mode append with groups, windows, DISTINCT, LIMIT, UNION or without a live table",
+        )
+        .with_hint(hint));
+    }
+    Ok(())
+}
+
+struct Job<'a> {
+    engine: &'a Arc<Engine>,
+    client: Client<'a>,
+    name: &'a str,
+    view: &'a Definition,
+    last: Option<&'a Run>,
+    run: Run,
+}
+
+impl Job<'_> {
+    async fn authorize(&self, tables: &Tables) -> Result<()> {
+        let rights =
+            |topic| Rights::of(self.client.broker, self.client.login, Some(&self.view.creator), topic);
+        for table in tables.values() {
+            // Without the name, which the creator may have no right to know.
+            rights(&table.topic).await?.need("Read", "of one of its tables")?;
+        }
+        let own = rights(self.name).await?;
+        if own.topic_id.as_ref() != Some(&self.run.id) {
+            fail!(UNAVAILABLE, "the topic {} is not the one that was made for this table", self.name);
+        }
+        own.need("Write", self.name)
+    }
+
+    async fn prepare(&self, mut request: Request, is_append: bool) -> Result<(Request, Prepared)> {
+        let last = self.last.and_then(|run| run.position.clone()).unwrap_or_default();
+        request.since = last.offsets;
+        let mut prepared = self.engine.prepare(&request).await?;
+        check(&prepared, is_append)?;
+        let first = prepared.planned.driver.as_ref().and_then(|name| prepared.tables.get(name));
+        // Its topic was deleted and made again, so all its rows are new.
+        if !request.since.is_empty() && first.is_some_and(|table| table.topic_id != last.topic_id) {
+            request.since.clear();
+            prepared = self.engine.prepare(&request).await?;
+        }
+        Ok((request, prepared))
+    }
+
+    async fn send(&mut self, transaction: &mut Transaction<'_>, rows: &mut Vec<Pair>) -> Result<()> {
+        if !rows.is_empty() {
+            let (first, offsets) = (transaction.send(self.name, rows).await?, &mut self.run.offsets);
+            if offsets.is_empty() {
+                *offsets = first..first;
+            } else if offsets.end != first {
+                fail!(TRY_AGAIN, "another producer writes to the topic {}", self.name);
+            }
+            offsets.end += rows.drain(..).len() as i64;
+        }
+        Ok(())
+    }
+
+    async fn write_rows(&mut self, session: &Session, transaction: &mut Transaction<'_>) -> Result<()> {
+        let (columns, is_append) =
+            (Arc::new(self.view.stored()), self.view.schedule.as_ref().is_some_and(|own| own.is_append));
+        // The casts keep the table's types when a column that it reads becomes wider.
+        let casts =
+            Vec::from_iter(columns.iter().map(|(_, stored, ty)| format!("\"{stored}\"::{}", ty.full_name())));
+        let names = Vec::from_iter(columns.iter().map(|(_, stored, _)| format!("\"{stored}\"")));
+        let sql =
+            format!("SELECT {} FROM ({}\n) AS run({})", casts.join(", "), self.view.sql, names.join(", "));
+        let query = self.engine.think(move || syntax::parse_query(&sql)).await?;
+        let (mut request, creator) = (session.request(&query, Vec::new()), &self.view.creator.principal);
+        // Functions such as `pg_terminate_backend` act as the creator.
+        request.env.user = creator.strip_prefix("User:").unwrap_or(creator).into();
+        let (request, prepared) = self.prepare(request, is_append).await?;
+        self.authorize(&prepared.tables).await?;
+        let driver = prepared
+            .planned
+            .driver
+            .as_ref()
+            .and_then(|name| Some((name.clone(), prepared.tables.get(name)?.topic_id.clone())));
+        let (driver, since) = (driver.filter(|_| is_append), request.since.clone());
+        let (mut rows, mut pending, mut bytes) =
+            (Rows::new(self.engine, request, prepared, None), Vec::new(), 0);
+        let mut next = rows.next(usize::MAX).await?;
+        // They were loaded again if a file was gone before the first row.
+        let tables = rows.progress.lock().tables.clone();
+        self.authorize(&tables).await?;
+        while let Some(batch) = next {
+            let (columns, at_ms) = (columns.clone(), self.run.at_ms);
+            let encoded = self.engine.think(move || {
+                (0..batch.num_rows())
+                    .map(|n| encode::row(&batch, n, &columns, at_ms))
+                    .collect::<Result<Vec<_>>>()
+            });
+            for row in encoded.await? {
+                if row.len() > ROW_BYTES_MAX {
+                    fail!(
+                        TOO_LARGE,
+                        "a row of a scheduled table has at most {} KiB as JSON",
+                        ROW_BYTES_MAX >> 10
+                    );
+                }
+                bytes = row.len() + if pending.is_empty() { 0 } else { bytes };
+                pending.push((None, Some(row)));
+                if bytes >= BATCH_BYTES {
+                    self.send(transaction, &mut pending).await?;
+                }
+            }
+            next = rows.next(usize::MAX).await?;
+        }
+        if let Some((name, id)) = driver {
+            let table = tables.get(&name).filter(|table| table.topic_id == id);
+            let table = table
+                .ok_or_else(|| Error::new(code::TRY_AGAIN, "the first table was replaced during the run"))?;
+            let mut offsets = since;
+            for (partition, end) in &table.ends {
+                offsets.entry(*partition).and_modify(|own| *own = (*own).max(*end)).or_insert(*end);
+            }
+            self.run.position = Some(Position { topic_id: table.topic_id.clone(), offsets });
+        }
+        self.send(transaction, &mut pending).await
+    }
+}
+
+async fn tell(client: Client<'_>, name: &str, attempt: &Attempt) -> Result<i64> {
+    let attempt = Attempt { seen_ms: clock::now_ms(), ..attempt.clone() };
+    client.put(format!("attempt/{name}"), serde_json::to_string(&attempt).ok()).await
+}
+
+async fn beat(client: Client<'_>, name: &str, attempt: &Attempt) -> Result<()> {
+    loop {
+        tokio::time::sleep(Duration::from_millis(HEARTBEAT_MS as u64)).await;
+        tell(client, name, attempt).await?;
+    }
+}
+
+/// If a user has asked for the run, it returns only once queries see it.
+async fn attempt(
+    engine: &Arc<Engine>,
+    name: &str,
+    known: &State,
+    is_asked: bool,
+    cancel: CancellationToken,
+) -> Result<()> {
+    let (views, broker) = (&engine.views, &engine.lake.broker);
+    let (client, gone) = (Client { broker, login: &views.login }, || {
+        Error::new(code::NO_TABLE, format!("the scheduled table {name} was dropped"))
+    });
+    let (id, error) =
+        (known.schedule(name).ok_or_else(gone)?.id.clone(), known.error(name).map(String::from));
+    let began_ms = clock::now_ms().max(known.run(name).map_or(0, |last| last.at_ms + 1));
+    let mut attempt = Attempt {
+        id: id.clone(),
+        owner: views.owner.clone(),
+        began_ms,
+        seen_ms: began_ms,
+        has_ended: false,
+        error,
+    };
+    let mut transaction = Transaction::begin(client, name, engine.bounds.timeout_ms + SPARE_MS).await?;
+    let state = views
+        .read_past(broker, tell(client, name, &attempt).await?, |state| !state.is_run_unknown(name))
+        .await?;
+    let view = state
+        .definitions
+        .get(name)
+        .filter(|_| state.schedule(name).is_some_and(|own| own.id == id))
+        .ok_or_else(gone)?;
+    let last = state.run(name);
+    let run = Run {
+        id,
+        owner: views.owner.clone(),
+        at_ms: began_ms.max(last.map_or(0, |last| last.at_ms + 1)),
+        ..Run::default()
+    };
+    let (mut job, session) =
+        (Job { engine, client, name, view, last, run }, Session::new(engine, views.login.clone(), &[])?);
+    let work = async {
+        tokio::select! {
+            done = job.write_rows(&session, &mut transaction) => done,
+            lost = beat(client, name, &attempt) => lost,
+            () = cancel.cancelled() => Err(Error::new(code::CANCELLED, "the run was cancelled")),
+        }
+    };
+    let mut done = session.entry.guard(&view.sql, session.timeout(), work).await;
+    if done.is_ok() {
+        done = transaction
+            .send(TOPIC, &[(Some(format!("run/{name}")), serde_json::to_string(&job.run).ok())])
+            .await
+            .map(drop);
+    }
+    let ended = transaction.end(done.is_ok()).await;
+    match done.and(ended) {
+        Ok(()) if is_asked => views
+            .read_past(broker, 0, |state| {
+                state.run(name).is_none_or(|run| run.at_ms >= job.run.at_ms) && !state.is_run_unknown(name)
+            })
+            .await
+            .map(drop),
+        Ok(()) => Ok(()),
+        Err(e) if e.code == FENCED => Err(Error::new(FENCED, format!("another process is running {name}"))),
+        Err(e) => {
+            (attempt.has_ended, attempt.error) = (true, Some(e.message.clone()));
+            // The run's own error says more than that of this record.
+            drop(tell(client, name, &attempt).await);
+            // A hint may name what only this process may see.
+            Err(Error { place: None, hint: None, ..e })
+        }
+    }
+}
+
+/// The caller holds the table's lock. The run has a task of its own, so that it ends its transaction even if the caller is dropped.
+pub async fn run(engine: &Arc<Engine>, name: &str, known: Arc<State>, is_asked: bool) -> Result<()> {
+    let (engine, name, cancel) = (engine.clone(), name.to_string(), CancellationToken::new());
+    let _stop = cancel.clone().drop_guard();
+    tokio::spawn(async move { attempt(&engine, &name, &known, is_asked, cancel).await }).await?
+}
