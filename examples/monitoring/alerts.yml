@@ -190,6 +190,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is at a limit on connections"
           runbook: docs/operate/monitor.md#metrics-and-alerts
+      - alert: LipnoSqlFails
+        expr: max by (job, instance) (lipno_troubles{kind=~"sql|scheduled"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves no SQL, or a scheduled table keeps failing"
+          runbook: docs/use/sql.md#operate
       - alert: LipnoCertificateExpires
         expr: lipno_tls_expiry_seconds < 7 * 86400
         for: 1m

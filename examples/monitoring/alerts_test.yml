@@ -248,6 +248,18 @@ tests:
               runbook: docs/operate/monitor.md#metrics-and-alerts
   - interval: 1m
     input_series:
+      - {series: 'lipno_troubles{job="lipno", instance="a", kind="scheduled"}', values: 0x19 1x40}
+    alert_rule_test:
+      - {alertname: LipnoSqlFails, eval_time: 19m}
+      - alertname: LipnoSqlFails
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a serves no SQL, or a scheduled table keeps failing"
+              runbook: docs/use/sql.md#operate
+  - interval: 1m
+    input_series:
       - {series: 'lipno_tls_expiry_seconds{job="lipno", instance="a", listener="SSL"}', values: 700000x19 600000x40}
     alert_rule_test:
       - {alertname: LipnoCertificateExpires, eval_time: 19m}

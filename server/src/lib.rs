@@ -23,3 +23,4 @@ mod released_test;
 pub mod run;
 pub mod service;
 pub mod signals;
+pub mod sql;

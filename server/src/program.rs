@@ -15,6 +15,7 @@ use tracing_subscriber::EnvFilter;
 pub fn main() -> ExitCode {
     let mut args = Args::parse();
     match args.command.take() {
+        Some(Command::Sql(sql)) => return ask(async { show(sql.run(args).await) }),
         Some(Command::Lake(lake)) => return ask(lake.run(args)),
         Some(Command::Cluster(cluster)) => return ask(cluster.run(args)),
         Some(Command::Health(health)) => return ask(health.run(args)),

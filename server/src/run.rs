@@ -13,6 +13,7 @@ use crate::cluster::member::{self, Member};
 use crate::http::{self, HttpThread, Starting};
 use crate::identity;
 use crate::listen::{self, Bound};
+use crate::sql::{self, Sql};
 use lipno_broker::broker::Broker;
 use lipno_broker::cleaner::Cleaner;
 use lipno_broker::clock::Clock;
@@ -64,7 +65,7 @@ pub struct Running {
     coordinators: Coordinators,
     accepting: Vec<tokio::task::JoinHandle<()>>,
     tasks: Vec<tokio::task::JoinHandle<()>>,
-    http_thread: HttpThread,
+    http_threads: Vec<HttpThread>,
     audit: audit::Writer,
     admin: Option<Socket>,
     _locks: Vec<DirLock>,
@@ -159,12 +160,14 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let audit = audit::start(&broker).map_err(other)?;
     let coordinators = Coordinators::start(broker.clone(), group_calls, txn_calls).map_err(other)?;
     let cleaner = Cleaner::start(broker.clone()).map_err(other)?;
-    tasks.extend(background_tasks(&broker, &lake));
+    let sql = Sql::new();
+    tasks.extend(background_tasks(&broker, &lake, &sql));
     let net = Net::new(live, broker.metrics.connections.clone());
     let (addresses, accepting) = serve(&broker, &net, bound, &files, &threads)?;
-    let http_thread = starting
-        .serve(http::service(broker.clone(), lake.clone(), recorder, &member.secret, &relayed))
-        .map_err(other)?;
+    let service =
+        http::service(broker.clone(), lake.clone(), sql.clone(), recorder, &member.secret, &relayed);
+    let mut http_threads = Vec::from_iter(start_sql(&broker, &sql, &files, &service, &mut tasks));
+    http_threads.push(starting.serve(service).map_err(other)?);
     Ok(Running {
         admin: Socket::open(&broker),
         broker,
@@ -178,19 +181,42 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         coordinators,
         accepting,
         tasks,
-        http_thread,
+        http_threads,
         audit,
         _locks,
         _member: member,
     })
 }
 
+/// Starts `lipno-sql` and serves its private port, if it is to run.
+fn start_sql(
+    broker: &Broker,
+    sql: &Arc<Sql>,
+    files: &Files,
+    service: &http::Service,
+    tasks: &mut Vec<tokio::task::JoinHandle<()>>,
+) -> Option<HttpThread> {
+    let mut serve = |(private, task): (sql::Private, _)| {
+        tasks.push(task);
+        HttpThread::start(vec![private.listener], service.private(private.secret), None)
+    };
+    let started = sql.start(broker, files.for_sql()).and_then(|started| started.map(&mut serve).transpose());
+    started.unwrap_or_else(|e| {
+        sql.give_up(format!("lipno-sql cannot be started: {e}"));
+        None
+    })
+}
+
 /// What runs by itself on a broker that is ready.
-fn background_tasks(broker: &Arc<Broker>, lake: &Arc<lake::Lake>) -> Vec<tokio::task::JoinHandle<()>> {
+fn background_tasks(
+    broker: &Arc<Broker>,
+    lake: &Arc<lake::Lake>,
+    sql: &Arc<Sql>,
+) -> Vec<tokio::task::JoinHandle<()>> {
     let found = hanging::Found::default();
     let mut tasks = vec![
         housekeeping::start(broker.clone()),
-        tokio::spawn(cluster::symptoms::run(broker.clone(), lake.clone(), found.clone())),
+        tokio::spawn(cluster::symptoms::run(broker.clone(), lake.clone(), sql.clone(), found.clone())),
         tokio::spawn(hanging::run(broker.clone(), found)),
         tokio::spawn(crate::heal::run(broker.clone())),
         tokio::spawn(cluster::mover::run(broker.clone())),
@@ -243,6 +269,7 @@ impl Running {
     pub async fn stop(self) {
         let began = self.broker.clock.instant_now();
         drop(self.admin);
+        sql::forget(&self.broker.config);
         self.audit.settle().await;
         member::hand_over(&self.broker).await;
         for t in &self.accepting {
@@ -268,9 +295,9 @@ impl Running {
         for t in &self.tasks {
             t.abort();
         }
-        let (cleaner, http, coordinators) = (self.cleaner, self.http_thread, self.coordinators);
+        let (cleaner, http, coordinators) = (self.cleaner, self.http_threads, self.coordinators);
         let stop = move || {
-            http.stop();
+            http.into_iter().for_each(HttpThread::stop);
             coordinators.stop();
             cleaner.stop();
         };

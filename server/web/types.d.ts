@@ -18,6 +18,8 @@ type Session = {
   shut: string | null;
   missing: string[];
   has_audit_log: boolean;
+  why_no_sql: string | null;
+  sql_port: number | null;
   may: { describe_cluster: boolean; alter_cluster: boolean; create_topics: boolean; read_audit_log: boolean };
 };
 
@@ -73,7 +75,7 @@ type Message = {
   header_count: number;
   transaction: string | null;
 };
-type Messages = { messages: Message[]; next: string; newer: string; offsets_read: number; offsets_left: number; bytes_read: number; errors: string[]; notes: string[] };
+type Messages = { messages: Message[]; next: string; newer: string; offsets_read: number; offsets_left: number; bytes_read: number; errors: string[]; notes: string[]; used_sql: boolean };
 
 type GroupRow = { name: string; state: string; kind: string; topics: string[]; topic_count: number; lag: number | null; lag_ms: number | null; is_partial: boolean; is_outside: boolean; trend: number | null };
 type Committed = { topic: string; partition: number; committed: number | null; start: number | null; end: number | null; lag: number | null; lag_ms: number | null; client_id: string | null };
@@ -145,3 +147,8 @@ type Proof = { progress?: { partition: number; partitions: number; rows: number 
 
 type User = { name: string; mechanisms: string[]; is_super_user: boolean };
 type Acl = { kind: string; name: string; is_prefix: boolean; principal: string; host: string; op: string; allows: boolean };
+
+type SqlColumn = { name: string; type: string };
+type SqlRows = { columns: SqlColumn[]; rows: (string | null)[][]; is_cut: boolean };
+type SqlFailure = { code: string; message: string; hint: string | null; position: number | null };
+type SqlResult = Partial<SqlRows> & { tag?: string; failure?: SqlFailure; ms: number };

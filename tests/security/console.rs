@@ -41,6 +41,9 @@ fn matrix() -> Vec<(&'static str, &'static str, Vec<(Op, On<'static>)>, u16)> {
         ("DELETE topics/{topic}/messages", "", topic(Op::Delete), 200),
         ("DELETE topics/{topic}", "", topic(Op::Delete), 200),
         ("POST topics/{topic}", "", topic(Op::Create), 200),
+        // lipno-sql checks the rights, and this broker has none beside it.
+        ("GET sql", "", vec![], 400),
+        ("POST sql", r#"{"sql":""}"#, vec![], 503),
         ("GET brokers", "", cluster(Op::Describe), 200),
         ("GET rebalance", "", cluster(Op::Describe), 200),
         ("POST rebalance", "", cluster(Op::Alter), 200),

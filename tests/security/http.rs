@@ -149,6 +149,11 @@ fn matrix() -> Vec<(String, Vec<(Op, On<'static>)>, u16)> {
         (format!("DELETE {lake}/rebuild"), topic(Op::Alter), 200),
         (format!("GET {lake}/begin-again"), topic(Op::Alter), 409),
         (format!("POST {lake}/begin-again"), topic(Op::Alter), 409),
+        ("GET /sql/v1/lake".into(), vec![], 200),
+        ("GET /sql/v1/tables".into(), vec![], 200),
+        ("GET /sql/v1/rights".into(), vec![], 400),
+        ("GET /sql/v1/definitions".into(), vec![], 200),
+        ("POST /sql/v1/kafka".into(), vec![], 400),
         ("GET /v1/config".into(), vec![], 200),
         ("GET /v1/namespaces".into(), vec![], 200),
         (format!("GET {space}"), vec![], 200),
@@ -169,7 +174,8 @@ fn no_route_lacks_a_row_of_the_matrix() {
     let own = lipno::http::routes().map(|r| format!("{} {}", r.method, r.path));
     let served =
         own.chain(lipno::http::catalog_routes().map(|(method, path, ..)| format!("{method} {path}")));
-    let open = ["GET /healthz", "GET /readyz", "POST /v1/oauth/tokens"].map(String::from);
+    let open =
+        ["GET /healthz", "GET /readyz", "GET /sql/v1/about", "POST /v1/oauth/tokens"].map(String::from);
     assert_eq!(served.collect::<BTreeSet<_>>(), matrix().into_iter().map(|row| row.0).chain(open).collect());
 }
 

@@ -278,6 +278,7 @@ fn arrows_point_down() {
         ("broker", &["protocol", "storage", "metadata", "raft", "rules", "replica", "tiering"]),
         ("lake", &["protocol", "storage", "metadata", "raft", "rules", "tiering", "broker"]),
         ("server", &["protocol", "storage", "metadata", "raft", "rules", "tiering", "broker", "lake"]),
+        ("sql", &["protocol", "tiering"]),
         ("tests/sim", &["protocol", "storage", "metadata", "rules", "replica"]),
     ];
     for (name, below) in allowed {

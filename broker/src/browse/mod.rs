@@ -89,8 +89,13 @@ fn first(timestamps: impl Iterator<Item = Option<i64>>, is_backward: bool) -> Op
     if is_backward { all.max() } else { all.min() }.map(|(_, n)| n)
 }
 
+/// A regular expression for any of these texts.
+pub fn any_of(texts: &[String]) -> String {
+    Vec::from_iter(texts.iter().map(|text| regex::escape(text))).join("|")
+}
+
 fn pattern(texts: &[String]) -> Result<Option<Regex>, regex::Error> {
-    let any = Vec::from_iter(texts.iter().map(|text| regex::escape(text))).join("|");
+    let any = any_of(texts);
     (!any.is_empty()).then(|| RegexBuilder::new(&any).case_insensitive(true).build()).transpose()
 }
 
@@ -117,6 +122,8 @@ pub fn read(broker: &Broker, q: &Query) -> Page {
         let unread = lanes.iter_mut().filter(|lane| has_time && lane.needs_reading());
         if let Some(lane) = unread.max_by_key(|lane| lane.left()) {
             lane.fill();
+            // The idle class counts only within a session or cgroup: a producer in another one would wait out a whole time slice.
+            pattern.iter().for_each(|_| std::thread::yield_now());
             has_time = broker.clock.mono_ms() < until_ms;
             continue;
         }

@@ -13,6 +13,7 @@ use super::prefixed::{self, Prefixed};
 use super::security::{Reading, SecurityConfig};
 use super::source::bitnami::Bitnami;
 use super::source::{Values, kafka};
+use super::sql::SqlConfig;
 use super::topic::{DEFINITIONS, TopicDefaults, words};
 use super::{
     ClusterConfig, ConfigError, LakeConfig, ListenerAddress, NetConfig, TransactionConfig, listeners,
@@ -42,6 +43,7 @@ pub struct BrokerConfig {
     pub security: SecurityConfig,
     pub audit: AuditConfig,
     pub console: ConsoleConfig,
+    pub sql: SqlConfig,
     pub auto_create_topics: bool,
     pub num_partitions: i32,
     /// `None`: by the size of the cluster, see `Broker::replication_factor`.
@@ -385,6 +387,7 @@ impl BrokerConfig {
             http_hosts: hosts(r.text("http.hosts"))?,
             audit: AuditConfig::read(&r, security.is_secured())?,
             console: ConsoleConfig::read(&r)?,
+            sql: SqlConfig::read(&r, &security)?,
             security,
             auto_create_topics: r.flag("auto.create.topics.enable")?,
             num_partitions: r.number("num.partitions")?,

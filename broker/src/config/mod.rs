@@ -31,6 +31,7 @@ pub mod security;
 #[cfg(test)]
 mod security_test;
 pub mod source;
+pub mod sql;
 pub mod topic;
 #[cfg(test)]
 mod topic_test;

@@ -150,6 +150,12 @@ table! {
         "Bytes of those objects";
     LAKE_PUBLISH_LAG: Gauge "lipno_lake_publish_lag_seconds" ["catalog"]
         "Age of the oldest commit of this broker's tables that `glue` or the `rest` catalog lacks; 0 without such a catalog";
+    SQL_UP: Gauge "lipno_sql_up" []
+        "1 while this broker's lipno-sql serves, 0 if it should and does not; absent if the broker runs none";
+    SQL_RESTARTS: Counter "lipno_sql_restarts_total" []
+        "Times that this broker's lipno-sql has ended by itself or was killed";
+    SQL_FAILING: Gauge "lipno_sql_failing_tables" []
+        "Scheduled tables of the cluster whose last run has failed, as this broker's lipno-sql knows";
     LAKE_FOREIGN_COMMITS: Counter "lipno_lake_foreign_commits_total" []
         "Commits that somebody made through Glue or the REST catalog, and that this broker has undone";
     LAKE_KEYS: Counter "lipno_lake_vended_keys_total" ["result"]

@@ -22,6 +22,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use wrong::Rule;
 
+/// Has the views of `lipno-sql`. Whoever writes it could run a query in any user's name, so only an ACL with this very name opens it.
+pub const VIEWS_TOPIC: &str = "_lipno_sql";
+
 /// What the sender of one request may do. An `Err` is the code to answer with.
 #[derive(Clone, Copy)]
 pub struct Access<'a> {
@@ -108,6 +111,11 @@ impl<'a> Access<'a> {
             && !matches!(op, Op::Describe | Op::DescribeConfigs)
         {
             self.allows_on_audit_log(&rules, op)
+        } else if kind == Kind::Topic
+            && name == VIEWS_TOPIC
+            && !matches!(op, Op::Describe | Op::DescribeConfigs)
+        {
+            Ok(rules.allows_by_name(&who.principal, who.address.ip(), op, kind, name))
         } else if op == Op::Create && self.broker.audit.is_on() && name.replace('.', "_") == audit::TOPIC {
             Err("the name collides with the audit log's")
         } else {

@@ -148,6 +148,11 @@ impl Files {
         self.listeners.values().chain(&self.http).chain(&self.peer).cloned().collect()
     }
 
+    /// The certificate for `lipno-sql`.
+    pub fn for_sql(&self) -> Option<Arc<Tls>> {
+        self.http.iter().chain(self.listeners.values()).next().cloned()
+    }
+
     /// The TLS and SASL settings of the socket with this index, which belongs to the listener of this name.
     pub fn listener_config(
         &self,

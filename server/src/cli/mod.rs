@@ -7,6 +7,7 @@ pub mod health;
 pub mod lake;
 pub(crate) mod moves;
 pub mod secure;
+pub mod sql;
 pub mod user;
 
 use crate::identity::has_data;
@@ -60,6 +61,7 @@ pub struct Args {
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    Sql(sql::SqlArgs),
     Lake(LakeArgs),
     Cluster(ClusterArgs),
     Health(HealthArgs),

@@ -222,7 +222,10 @@ impl Status {
             format!("deleted topics keep their logs until their tables have their last records: {names}")
         }));
         for t in troubles::all(&image, &broker.metadata.liveness()) {
-            if t.is(troubles::SUSPENDED) || t.is(troubles::CATALOGS) {
+            if [troubles::SUSPENDED, troubles::CATALOGS, troubles::SQL, troubles::SCHEDULED]
+                .into_iter()
+                .any(|kind| t.is(kind))
+            {
                 status.notes.push(t.sentence);
             } else if t.broker != broker.me
                 || ![troubles::OFFLINE, troubles::FULL, troubles::SLOW].map(|k| t.is(k)).contains(&true)

@@ -8,9 +8,10 @@
 //! Spawned by `run`. `troubles` turns the findings into sentences.
 
 use super::troubles::{
-    CATALOGS, COORDINATOR, DAMAGE, FILES, FULL, HANGING, KEYS, LOST, OFFLINE, PUBLISH, SLOW, SLOW_BROKER,
-    STORE, SUSPENDED, TABLE, WRITES,
+    CATALOGS, COORDINATOR, DAMAGE, FILES, FULL, HANGING, KEYS, LOST, OFFLINE, PUBLISH, SCHEDULED, SLOW,
+    SLOW_BROKER, SQL, STORE, SUSPENDED, TABLE, WRITES,
 };
+use crate::sql::{self, Sql};
 use lake::Lake;
 use lake::status::view::{committed, has_new};
 use lipno_broker::broker::Broker;
@@ -44,12 +45,17 @@ struct Symptoms {
     hanging: lipno_broker::transactions::hanging::Found,
 }
 
-pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, hanging: lipno_broker::transactions::hanging::Found) {
+pub async fn run(
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    sql: Arc<Sql>,
+    hanging: lipno_broker::transactions::hanging::Found,
+) {
     let mut symptoms = Symptoms { hanging, ..Symptoms::default() };
     loop {
         let replicas = broker.replicas.locals();
         let (findings, ticks) =
-            (symptoms.look(&broker, &lake, &replicas), 1 + replicas.len() / REPLICAS_A_TICK);
+            (symptoms.look(&broker, &lake, &sql, &replicas), 1 + replicas.len() / REPLICAS_A_TICK);
         drop(replicas);
         for _ in 0..ticks {
             broker
@@ -61,7 +67,7 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>, hanging: lipno_broker::tr
 }
 
 impl Symptoms {
-    fn look(&mut self, broker: &Broker, lake: &Lake, replicas: &[Arc<Replica>]) -> Vec<Finding> {
+    fn look(&mut self, broker: &Broker, lake: &Lake, sql: &Sql, replicas: &[Arc<Replica>]) -> Vec<Finding> {
         let (image, now_ms) = (broker.metadata.image(), broker.clock.mono_ms());
         let waiting = replicas.iter().filter(|p| p.is_sync_pending() && p.leading().is_some());
         let still = self.writes.look(now_ms, waiting.map(|p| (p.id, p.ends().high_watermark, p)));
@@ -90,6 +96,8 @@ impl Symptoms {
             SLOW_BROKER.of(broker.slowness.why_aside()),
             PUBLISH.quoting(lake::publish::status::troubles(broker, lake)),
             CATALOGS.quoting(lake::publish::status::disagreements(lake)),
+            SQL.quoting(if let sql::State::Down(why) = sql.state() { vec![why] } else { Vec::new() }),
+            SCHEDULED.of(sql.failing()),
             KEYS.quoting(Vec::from_iter(lake.vendor.get().and_then(|vendor| vendor.error()))),
         ];
         own.into_iter().chain(self.of_lake(broker, lake, &image, replicas)).flatten().collect()

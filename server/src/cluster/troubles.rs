@@ -85,6 +85,13 @@ pub const KEYS: Kind =
 /// The topic's config asks for this, so it is a note and not a problem.
 pub const SUSPENDED: Kind =
     kind("suspended", "tables wait at a bad record on", "lipno lake status names the record");
+/// This and the next are notes and not problems, because no record is at risk, and a rolling restart must be able to go on.
+pub const SQL: Kind = kind("sql", "SQL is not served by", "That broker's log has more");
+pub const SCHEDULED: Kind = kind(
+    "scheduled",
+    "runs of scheduled tables fail, as seen by",
+    "SELECT * FROM lipno_schedules has the cause",
+);
 const CLOCK: Kind = kind("clock", "", "Correct it");
 const LINK: Kind = kind("link", "", "Repair the network between their peer ports, and compare the MTUs");
 
@@ -105,6 +112,8 @@ pub const KINDS: &[Kind] = &[
     CATALOGS,
     KEYS,
     SUSPENDED,
+    SQL,
+    SCHEDULED,
     CLOCK,
     LINK,
 ];

@@ -12,6 +12,7 @@ pub mod api;
 pub mod auth;
 pub mod console;
 pub mod listener;
+mod private;
 pub(crate) mod relay;
 mod share;
 mod starting;
@@ -25,6 +26,7 @@ pub use listener::thread::HttpThread;
 pub use starting::Starting;
 
 use crate::cluster::status;
+use crate::sql::Sql;
 use api::routes::{Route, route};
 use auth::rights::Caller;
 use axum::Extension;
@@ -55,6 +57,7 @@ const LOOK_LASTS: u32 = 20;
 struct Http {
     broker: Arc<Broker>,
     lake: Arc<Lake>,
+    sql: Arc<Sql>,
     metrics: PrometheusHandle,
     /// One page of metrics is made at a time, because each takes a copy of all committed offsets.
     pages: Arc<Turns>,
@@ -82,7 +85,12 @@ static ROUTES: [Route<Http>; 3] = [
 
 /// The routes of the port, but for the catalog's and the console's.
 pub fn routes() -> impl Iterator<Item = &'static Doc> {
-    ROUTES.iter().map(|r| &r.doc).chain(api::cluster::documented()).chain(api::lake::documented())
+    ROUTES
+        .iter()
+        .map(|r| &r.doc)
+        .chain(api::cluster::documented())
+        .chain(api::lake::documented())
+        .chain(api::sql::documented())
 }
 
 /// Method, path and documented parameters of all that the port knows, with the catalog and the writes that it refuses.
@@ -100,6 +108,7 @@ fn is_probe(path: &str) -> bool {
 pub fn service(
     broker: Arc<Broker>,
     lake: Arc<Lake>,
+    sql: Arc<Sql>,
     metrics: PrometheusHandle,
     secret: &Secret,
     for_peers: &relay::Relayed,
@@ -111,19 +120,21 @@ pub fn service(
     );
     let tables = api::tables::router(&broker, lake.clone());
     let lake_api = api::lake::Api::new(broker.clone(), lake.clone());
-    let console = console::router(&broker, &lake, lake_api.clone());
+    let console = console::router(&broker, &lake, &sql, lake_api.clone());
     let api = api::lake::router(lake_api).layer(axum::middleware::from_fn(in_time));
     let (pages, failure) = (Arc::new(Turns::new(1, 1)), Arc::new(Mutex::new((None, Instant::now()))));
     let authenticated = api::routes::router(&ROUTES)
         .with_state(Http {
             broker: broker.clone(),
             lake: lake.clone(),
+            sql,
             metrics,
             pages,
             failure,
             has_caught_up: catch_up(&broker),
         })
         .merge(api::cluster::router(broker.clone()))
+        .merge(api::sql::router(broker.clone(), lake.clone()))
         .merge(tables)
         .merge(api)
         .merge(console)
@@ -167,6 +178,7 @@ async fn render(State(h): State<Http>, Extension(caller): Extension<Caller>) -> 
     api::series::partitions(&mut text, &h.broker, &topics);
     api::series::columns(&mut text, &h.broker, &h.lake, &topics);
     api::series::published(&mut text, &h.broker, &h.lake);
+    api::series::sql(&mut text, &h.sql);
     api::series::groups(&mut text, &h.broker).await;
     if text.len() >= limits::METRICS_BYTES_MAX {
         Limit::Size.count(1);

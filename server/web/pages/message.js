@@ -53,7 +53,7 @@ function dump(all) {
 }
 
 /** As bytes of no type, so that no browser shows them as a page. @param {string} file @param {BlobPart} content */
-function save(file, content) {
+export function save(file, content) {
   const href = URL.createObjectURL(new Blob([content], { type: "application/octet-stream" }));
   Object.assign(document.createElement("a"), { href, download: file }).click();
   setTimeout(() => URL.revokeObjectURL(href), 60000);
@@ -96,7 +96,7 @@ export function MessageDialog({ topic, partition, offset, onClose }) {
  * quotes, so a cell may also begin after a semicolon, a tab or a line break.
  * @param {string} text
  */
-const cell = (text) => `"${text.replace(/(^|[;\t\r\n])(?=[ "]{0,100}[=+\-@])/g, "$1'").replaceAll('"', '""')}"`;
+export const cell = (text) => `"${text.replace(/(^|[;\t\r\n])(?=[ "]{0,100}[=+\-@])/g, "$1'").replaceAll('"', '""')}"`;
 
 /** @param {Message[]} all */
 function csv(all) {

@@ -15,7 +15,7 @@ const LIVE_MS = 1000;
 const NOTHING = { messages: /** @type {Message[]} */ ([]), next: "", newer: "", read: 0, left: 0, bytes: 0, errors: /** @type {string[]} */ ([]), notes: /** @type {string[]} */ ([]) };
 
 /**
- * Reads a topic page by page. The broker answers after a quarter of a second at most, so a search is many requests, and stops
+ * Reads a topic page by page. The broker reads its log for a quarter of a second at most, so a search is many requests, and stops
  * when no further one is sent.
  * @param {string} topic @param {Params} params @param {boolean} isLive
  */
@@ -29,8 +29,11 @@ export function useMessages(topic, params, isLive) {
   /** Adds a page to a list. @param {typeof NOTHING} list @param {number} own */
   async function readPage(list, own) {
     const wanted = list.messages.length + PAGE;
+    // If SQL was not used once, it is not tried again, because each try may take its whole timeout.
+    let log = false;
     do {
-      const page = await ask({ cursor: list.next, limit: wanted - list.messages.length });
+      const page = await ask({ cursor: list.next, limit: wanted - list.messages.length, log: log ? "true" : null });
+      log = list.next !== "" && !page.used_sql;
       list = {
         messages: [...list.messages, ...page.messages],
         next: page.next,
@@ -39,7 +42,7 @@ export function useMessages(topic, params, isLive) {
         left: page.offsets_left,
         bytes: list.bytes + page.bytes_read,
         errors: page.errors,
-        notes: list.next ? list.notes : page.notes,
+        notes: [...new Set([...list.notes, ...page.notes])],
       };
       // A partition that cannot be read keeps its offsets left.
       const goesOn = list.messages.length < wanted && list.left > 0 && page.offsets_read > 0 && !isLive;

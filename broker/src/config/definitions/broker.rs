@@ -9,6 +9,7 @@ use super::catalogs::CATALOGS;
 use super::console::CONSOLE;
 use super::kinds::{INT, MAX, flag, int, list, long, password, text, word};
 use super::security::SECURITY;
+use super::sql::SQL;
 use crate::limits;
 use std::sync::LazyLock;
 
@@ -16,7 +17,7 @@ const REPLICAS: Allowed = Range(1, i16::MAX as i64);
 
 /// Every broker config that is not a topic config's default. An empty default is described as null.
 pub static BROKER_DEFINITIONS: LazyLock<Vec<Definition>> =
-    LazyLock::new(|| [GENERAL, CATALOGS, CONSOLE, SECURITY].concat());
+    LazyLock::new(|| [GENERAL, CATALOGS, CONSOLE, SQL, SECURITY].concat());
 
 static GENERAL: &[Definition] = &[
     list(

@@ -7,6 +7,7 @@ use super::der::{self, Der, FIELD, INTEGER, OCTETS, SEQUENCE};
 use super::locked::{self, Budget, Password};
 use super::pem::{self, Block, Kind};
 use super::x509::{Certificate, covers};
+use crate::config::Secret;
 use crate::log_text::logged;
 use rustls::crypto::ring::sign::any_supported_type;
 use rustls::pki_types::PrivateKeyDer;
@@ -24,6 +25,8 @@ const MISMATCH: &str = "the private key does not match any certificate";
 #[derive(Debug)]
 pub struct Pair {
     pub key: Arc<CertifiedKey>,
+    /// The key as DER.
+    pub private: Secret,
     pub subject: String,
     pub hosts: Vec<String>,
     /// When the certificate is valid, in seconds since 1970.
@@ -98,8 +101,9 @@ impl ResolvesServerCert for Keys {
 }
 
 fn pair(der: &[u8], certificates: &[Certificate<'_>]) -> Result<Pair, String> {
-    let key = signer(der).or_else(|| certificates.iter().find_map(|c| signer(&completed(der, c)?)));
-    let key = key.ok_or_else(|| unusable(der))?;
+    let usable = |der: &[u8]| Some((signer(der)?, Secret::new(der)));
+    let key = usable(der).or_else(|| certificates.iter().find_map(|c| usable(&completed(der, c)?)));
+    let (key, private) = key.ok_or_else(|| unusable(der))?;
     let is_own = |c: &&Certificate<'_>| key.public_key().is_some_and(|public| public.as_ref() == c.key);
     let own = certificates.iter().filter(is_own).max_by_key(|c| c.until).ok_or(MISMATCH)?;
     let mut chain = vec![own];
@@ -111,7 +115,7 @@ fn pair(der: &[u8], certificates: &[Certificate<'_>]) -> Result<Pair, String> {
         chain.push(issuer);
     }
     let key = Arc::new(CertifiedKey::new(chain.iter().map(|c| c.der.to_vec().into()).collect(), key));
-    Ok(Pair { key, subject: own.shown(), hosts: own.hosts(), from: own.from, until: own.until })
+    Ok(Pair { key, private, subject: own.shown(), hosts: own.hosts(), from: own.from, until: own.until })
 }
 
 fn signer(der: &[u8]) -> Option<Arc<dyn SigningKey>> {

@@ -122,6 +122,11 @@ impl Loaded {
         self.keys.first.key.clone()
     }
 
+    /// That key as DER, for `lipno-sql`.
+    pub fn private_key(&self) -> &[u8] {
+        self.keys.first.private.reveal()
+    }
+
     /// The client's certificate, if it showed one, in a session that was made with `self.server`. Fails before the handshake's end.
     pub fn certified(&self, session: &CommonState) -> Result<Option<Certified>, String> {
         if session.is_handshaking() {

@@ -6,4 +6,5 @@ pub(crate) mod lake;
 pub(crate) mod redirect;
 pub(crate) mod routes;
 pub(crate) mod series;
+pub mod sql;
 pub(crate) mod tables;

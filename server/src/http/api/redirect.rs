@@ -12,6 +12,7 @@ use super::catalog;
 use crate::cli::client;
 use crate::http::auth::authenticate;
 use crate::http::auth::rights::Caller;
+use crate::http::private::Beside;
 use crate::http::{console, relay};
 use axum::Extension;
 use axum::extract::{Request, State};
@@ -102,7 +103,8 @@ pub fn to_owner(broker: &Broker, topic: TopicId, path: &str) -> Option<Response>
 /// Answers 307 or 503, or passes the request on, where only another broker can answer.
 pub async fn point(State(broker): State<Arc<Broker>>, request: Request, next: Next) -> Response {
     let is_catalog = request.uri().path().starts_with("/v1/");
-    if request.uri().path().starts_with(console::TABLES) && broker.config.console.is_on {
+    let path = request.uri().path();
+    if path == super::sql::LAKE || (path.starts_with(console::TABLES) && broker.config.console.is_on) {
         let Some(to) = elsewhere(&broker.metadata.image(), broker.me) else { return next.run(request).await };
         return relay::send(broker.clone(), to, &request.into_parts().0).await.unwrap_or_else(|why| {
             let why = format!("broker {} has the lake, and does not answer: {why}", to.0);
@@ -136,7 +138,8 @@ async fn here_or_there(broker: &Broker, request: Request, next: Next) -> Respons
     };
     let body = |why: String| if is_catalog { catalog::unavailable(why) } else { as_json(why) };
     let is_config = request.method() == Method::GET && request.uri().path() == catalog::CONFIG;
-    match address(&image, broker.me, other).map(|at| at.map(client::url)) {
+    let follows = request.extensions().get::<Beside>().is_none();
+    match address(&image, broker.me, other).map(|at| at.filter(|_| follows).map(client::url)) {
         Ok(None) => (StatusCode::SERVICE_UNAVAILABLE, Extension(OutOfReach(other))).into_response(),
         // Engines that go by this answer need no redirect afterwards.
         Ok(Some(at)) if is_config && authenticate::is_watched(broker) => catalog::elsewhere(&at),

@@ -8,6 +8,7 @@
 
 use crate::cluster::status::Status;
 use crate::cluster::troubles;
+use crate::sql::{Sql, State};
 use lake::Lake;
 use lake::columns::of_table;
 use lake::publish::Kind;
@@ -153,6 +154,21 @@ pub fn published(out: &mut String, broker: &Broker, lake: &Lake) {
     table::LAKE_PUBLISH_LAG.begin(out);
     for kind in [Kind::Glue, Kind::Rest] {
         table::LAKE_PUBLISH_LAG.line(out, &[kind.word()], lag_ms(broker, lake, kind) as f64 / 1000.0);
+    }
+}
+
+pub fn sql(out: &mut String, sql: &Sql) {
+    let (state, restarts) = (sql.state(), sql.restarts.load(Ordering::Relaxed));
+    let up = u64::from(matches!(state, State::Up(_)));
+    for (metric, value) in [
+        (&table::SQL_UP, up),
+        (&table::SQL_RESTARTS, restarts),
+        (&table::SQL_FAILING, sql.failing().len() as u64),
+    ] {
+        metric.begin(out);
+        if !matches!(state, State::Off(_)) {
+            metric.line(out, &[], value);
+        }
     }
 }
 

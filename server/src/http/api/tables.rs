@@ -33,10 +33,11 @@ struct LakeTables {
     lake: Arc<Lake>,
     for_clients: BTreeMap<String, String>,
     is_private: bool,
+    has_own_key: bool,
 }
 
 /// What clients are told of a store in S3, by `lake.catalog.client.config`.
-fn for_clients(c: &LakeConfig, uri: &str) -> Result<BTreeMap<String, String>, StoreError> {
+pub(super) fn for_clients(c: &LakeConfig, uri: &str) -> Result<BTreeMap<String, String>, StoreError> {
     let Some(bucket) = bucket_of(uri) else { return Ok(BTreeMap::new()) };
     let all = ForClients::new(&bucket?, &c.s3, &Environment::of_process())?;
     let mut told = all.settings;
@@ -60,7 +61,8 @@ pub fn router(broker: &Broker, lake: Arc<Lake>) -> Router {
     });
     let serve = any(move |Extension(caller): Extension<Caller>, request: Request| async move {
         let is_private = request.extensions().get::<authenticate::Private>().is_some();
-        catalog::serve(&LakeTables { caller, lake, for_clients, is_private }, request).await
+        let has_own_key = request.headers().contains_key(crate::http::private::OWN_KEY);
+        catalog::serve(&LakeTables { caller, lake, for_clients, is_private, has_own_key }, request).await
     });
     Router::new().route("/v1", serve.clone()).route("/v1/", serve.clone()).route("/v1/{*rest}", serve)
 }
@@ -75,35 +77,34 @@ impl LakeTables {
         let is_recorded = self.caller.access("LoadCredentials").record_key(topic, &detail);
         is_recorded.then_some(()).ok_or_else(|| Retry("the audit log has no room for it".into()))
     }
+}
 
-    /// Every table that there is to show: the topics' own, and those of their dead letters.
-    fn shown(&self, image: &Image, space: Space) -> Vec<Listed> {
-        let root = self.lake.uri();
-        let listed = |topic: TopicId, rows, name: &str, metadata: &str, version| Listed {
-            name: name.to_string(),
-            metadata_location: format!("{root}/{metadata}"),
-            version,
-            topic,
-            rows,
-        };
-        // A table without a commit has no metadata to show, and a dropped one is about to lose it.
-        let is_shown = |t: &LakeTable| !t.dropped && (space == Space::Live || !t.metadata.is_empty());
-        let mut out = Vec::new();
-        for (topic, t) in image.lake.iter().filter(|(_, t)| is_shown(t)) {
-            out.push(listed(*topic, Rows::Records, &t.table, &t.metadata, t.version));
-            let dead = t.dead_letters.iter();
-            out.extend(dead.map(|d| listed(*topic, Rows::DeadLetters, &d.table, &d.metadata, t.version)));
-        }
-        // A query may come right after a topic's first record. Its load waits for the table.
-        let new = image.topics.keys().filter(|id| space == Space::Live && !image.lake.contains_key(id));
-        let new =
-            new.filter_map(|id| self.caller.broker.topics.by_id(*id)).filter(|t| wants(t) && !t.is_closed);
-        // If several topics map to one name, the topic with exactly that name gets it.
-        let mut new: Vec<_> = new.collect();
-        new.sort_by_cached_key(|t| table_name(&t.name) != *t.name);
-        out.extend(new.iter().map(|t| listed(t.id, Rows::Records, &table_name(&t.name), "", 0)));
-        out
+/// Every table that there is to show: the topics' own, and those of their dead letters.
+pub(super) fn shown(broker: &Broker, lake: &Lake, image: &Image, space: Space) -> Vec<Listed> {
+    let root = lake.uri();
+    let listed = |topic: TopicId, rows, name: &str, metadata: &str, version| Listed {
+        name: name.to_string(),
+        metadata_location: format!("{root}/{metadata}"),
+        version,
+        topic,
+        rows,
+    };
+    // A table without a commit has no metadata to show, and a dropped one is about to lose it.
+    let is_shown = |t: &LakeTable| !t.dropped && (space == Space::Live || !t.metadata.is_empty());
+    let mut out = Vec::new();
+    for (topic, t) in image.lake.iter().filter(|(_, t)| is_shown(t)) {
+        out.push(listed(*topic, Rows::Records, &t.table, &t.metadata, t.version));
+        let dead = t.dead_letters.iter();
+        out.extend(dead.map(|d| listed(*topic, Rows::DeadLetters, &d.table, &d.metadata, t.version)));
     }
+    // A query may come right after a topic's first record. Its load waits for the table.
+    let new = image.topics.keys().filter(|id| space == Space::Live && !image.lake.contains_key(id));
+    let new = new.filter_map(|id| broker.topics.by_id(*id)).filter(|t| wants(t) && !t.is_closed);
+    // If several topics map to one name, the topic with exactly that name gets it.
+    let mut new: Vec<_> = new.collect();
+    new.sort_by_cached_key(|t| table_name(&t.name) != *t.name);
+    out.extend(new.iter().map(|t| listed(t.id, Rows::Records, &table_name(&t.name), "", 0)));
+    out
 }
 
 impl Tables for LakeTables {
@@ -117,7 +118,9 @@ impl Tables for LakeTables {
 
     fn list(&self, space: Space) -> Vec<String> {
         let image = self.caller.broker.metadata.image();
-        let seen = self.shown(&image, space).into_iter().filter(|t| self.caller.sees(&image, t.topic));
+        let seen = shown(&self.caller.broker, &self.lake, &image, space)
+            .into_iter()
+            .filter(|t| self.caller.sees(&image, t.topic));
         let mut names: Vec<String> = seen.map(|t| t.name).collect();
         names.sort();
         // A topic may have the same name as another topic's dead letters; `find` then returns the topic's table.
@@ -127,7 +130,8 @@ impl Tables for LakeTables {
 
     fn find(&self, space: Space, table: &str) -> Result<Option<Listed>, Refusal> {
         let image = self.caller.broker.metadata.image();
-        let named = self.shown(&image, space).into_iter().filter(|t| t.name == table);
+        let named =
+            shown(&self.caller.broker, &self.lake, &image, space).into_iter().filter(|t| t.name == table);
         let listed = named.min_by_key(|t| (t.version == 0, t.rows));
         let topic = listed.as_ref().map(|t| t.topic);
         match self.caller.finds_table("LoadTable", Op::Read, &image, table, topic) {
@@ -156,7 +160,7 @@ impl Tables for LakeTables {
     }
 
     async fn key(&self, table: &Listed) -> Result<Option<Credential>, NoKey> {
-        let Some(vendor) = self.lake.vendor.get() else { return Ok(None) };
+        let Some(vendor) = self.lake.vendor.get().filter(|_| !self.has_own_key) else { return Ok(None) };
         if !self.is_private {
             return Err(NoKey::Unencrypted);
         }

@@ -13,6 +13,7 @@ use super::rights::{Caller, Refusal};
 use crate::http::api::catalog;
 use crate::http::console::{self, pages, session};
 use crate::http::listener::connection::ConnectionInfo;
+use crate::http::private::Beside;
 use axum::Extension;
 use axum::extract::{Request, State};
 use axum::http::header::AUTHORIZATION;
@@ -204,7 +205,16 @@ impl Authenticator {
         head: &Parts,
         is_probe: bool,
     ) -> Result<Caller, Refusal> {
-        let login = if is_watched(&self.broker) { self.login(connection, head).await? } else { None };
+        let named = head.extensions.get::<Beside>().and_then(|beside| beside.principal.as_deref());
+        let login = match named.filter(|principal| *principal != "User:ANONYMOUS") {
+            _ if !is_watched(&self.broker) => None,
+            Some(principal) => Some(Login {
+                who: Who::named(principal, connection.from, LISTENER),
+                how: "lipno-sql",
+                token: None,
+            }),
+            None => self.login(connection, head).await?,
+        };
         let (who, how, token) = match login {
             Some(Login { who, how, token }) => (who, Some(how), token),
             None if self.broker.config.security.http_login_required => {

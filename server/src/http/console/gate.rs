@@ -5,7 +5,7 @@
 //! - No answer is cached, or taken for anything but JSON.
 
 use super::request::Failure;
-use super::routes::{ACLS, USERS};
+use super::routes::{ACLS, SQL, USERS};
 use super::{Console, session};
 use crate::http::auth::guard;
 use crate::http::auth::rights::Caller;
@@ -14,6 +14,7 @@ use axum::http::header::{CACHE_CONTROL, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use lipno_broker::config::BrokerConfig;
 use lipno_broker::config::console::ConsoleConfig;
 
 pub const READ_ONLY: &str = "this console changes nothing, because the broker has console.read.only=true";
@@ -28,11 +29,16 @@ pub fn is_shut(config: &ConsoleConfig, has_logged_in: bool, headers: &HeaderMap)
 }
 
 /// Why a request is refused, if it is. Its path has matched a route.
-fn refusal(console: &Console, request: &Request, changes: bool) -> Option<String> {
-    let (config, path, headers) = (&console.broker.config, request.uri().path(), request.headers());
+pub fn refusal(
+    config: &BrokerConfig,
+    names: &guard::Names,
+    request: &Request,
+    changes: bool,
+) -> Option<String> {
+    let (path, headers) = (request.uri().path(), request.headers());
     let has_logged_in = request.extensions().get::<Caller>().is_some_and(|c| c.has_logged_in);
     // Only the name of the topic can be escaped in a path that has matched, so the other parts are as in the table.
-    let is_private = [USERS, ACLS].contains(&path) || path.split('/').nth(5) == Some("messages");
+    let is_private = [USERS, ACLS, SQL].contains(&path) || path.split('/').nth(5) == Some("messages");
     if headers.get("sec-fetch-site").is_some_and(|site| site == "cross-site" || site == "same-site") {
         Some("a page of another origin may not use the console".into())
     } else if changes && config.console.is_read_only {
@@ -43,13 +49,13 @@ fn refusal(console: &Console, request: &Request, changes: bool) -> Option<String
         Some(SHUT.into())
     } else {
         // `guard` checks the name only at loopback, but a browser also reaches a container's port, or one in its own network.
-        guard::unknown_host(headers, &console.names).filter(|_| config.security.http_tls.is_none())
+        guard::unknown_host(headers, names).filter(|_| config.security.http_tls.is_none())
     }
 }
 
-pub async fn check(State(console): State<Console>, request: Request, next: Next) -> Response {
+pub(super) async fn check(State(console): State<Console>, request: Request, next: Next) -> Response {
     let changes = !request.method().is_safe() && request.uri().path() != session::PATH;
-    let mut answer = match refusal(&console, &request, changes) {
+    let mut answer = match refusal(&console.broker.config, &console.names, &request, changes) {
         Some(why) => Failure(StatusCode::FORBIDDEN, why).into_response(),
         None => next.run(request).await,
     };

@@ -7,6 +7,7 @@ use super::request::{Failure, missing, unavailable};
 use crate::http::auth::rights::Caller;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
 use lipno_broker::peer::Form;
 use lipno_broker::peer::ask::AskError;
 use lipno_broker::topics::TopicEntry;
@@ -43,7 +44,13 @@ pub async fn call<A: Message>(
     request: impl Message,
 ) -> Result<A, Failure> {
     let form = Form::new(key, version).map_err(unavailable)?;
-    let (broker, who, frame) = (&caller.broker, &caller.who, form.request(0, &request).freeze().slice(4..));
+    let answer = pass(caller, to, form.request(0, &request).freeze().slice(4..)).await?;
+    form.read_answer(0, &answer).map_err(unavailable)
+}
+
+/// `frame` and the answer are without their lengths.
+pub async fn pass(caller: &Caller, to: BrokerId, frame: Bytes) -> Result<Bytes, Failure> {
+    let (broker, who) = (&caller.broker, &caller.who);
     let answer = if to == broker.me {
         questions::kafka_here(broker, who.clone(), frame).await
     } else {
@@ -51,11 +58,10 @@ pub async fn call<A: Message>(
         let question = Question::Kafka { principal, address, frame };
         questions::ask::<()>(broker, to, question, questions::WORK).await.map(|((), answer)| answer)
     };
-    let answer = answer.map_err(|e| match e {
+    answer.map_err(|e| match e {
         AskError::Refused(why) => unavailable(why),
         e => unavailable(format!("broker {} did not answer, so the outcome is unknown: {e}", to.0)),
-    })?;
-    form.read_answer(0, &answer).map_err(unavailable)
+    })
 }
 
 /// Fails if a response has an error.

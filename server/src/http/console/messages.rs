@@ -5,7 +5,7 @@
 
 use super::request::{Answer, Failure, Params, bad, missing};
 use super::routes::MESSAGES;
-use super::{Console, kafka, questions};
+use super::{Console, kafka, questions, search};
 use crate::http::auth::rights::Caller;
 use axum::extract::{Path, State};
 use axum::{Extension, Json};
@@ -76,7 +76,7 @@ async fn first_cursor(
     Ok(Cursor { is_backward: from == "newest", positions })
 }
 
-async fn gather(console: &Console, topic: &TopicEntry, query: &Query) -> Page {
+pub(super) async fn gather(console: &Console, topic: &TopicEntry, query: &Query) -> Page {
     let mut by_leader = BTreeMap::<Option<BrokerId>, BTreeMap<i32, i64>>::new();
     for (partition, at) in query.positions.iter().filter(|(partition, _)| topic.has(**partition)) {
         by_leader.entry(topic.leader(*partition).map(|(id, _)| id)).or_default().insert(*partition, *at);
@@ -125,7 +125,17 @@ pub(super) async fn get(
         None => first_cursor(&caller, &topic, &q, &mut notes).await?,
     };
     let query = Query { topic: topic.id, is_backward, positions, texts, limit, is_whole };
-    let page = gather(&console, &topic, &query).await;
+    // The first page is the log's, because most searches are for something recent.
+    let in_table = if q.text("cursor").is_some() && !q.flag("log") {
+        search::page(&console, &caller, &topic, &query).await
+    } else {
+        None
+    };
+    let (used_sql, page) = match in_table {
+        Some(page) => (true, page),
+        None => (false, gather(&console, &topic, &query).await),
+    };
+    notes.extend(used_sql.then(|| search::NOTE.into()));
     // A partition that could not be read keeps its position.
     let cursor = |is_backward, pick: fn(&Reach) -> i64| {
         let at = |(partition, at): (&i32, &i64)| (*partition, page.reaches.get(partition).map_or(*at, pick));
@@ -141,6 +151,7 @@ pub(super) async fn get(
         "bytes_read": page.bytes_read,
         "errors": page.errors,
         "notes": notes,
+        "used_sql": used_sql,
     })))
 }
 

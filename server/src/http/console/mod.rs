@@ -11,19 +11,21 @@
 mod access;
 mod brokers;
 mod census;
-mod gate;
+pub(super) mod gate;
 mod groups;
 mod history;
-mod kafka;
+pub(super) mod kafka;
 mod messages;
 mod overview;
 pub(super) mod pages;
 pub mod questions;
-mod request;
+pub(super) mod request;
 mod reset;
 mod routes;
+mod search;
 mod send;
 pub(super) mod session;
+mod sql;
 mod tables;
 mod topic_changes;
 mod topics;
@@ -33,6 +35,7 @@ pub use routes::documented;
 
 use super::api;
 use super::auth::guard::Names;
+use crate::sql::Sql;
 use axum::Router;
 use lake::Lake;
 use lipno_broker::broker::Broker;
@@ -47,6 +50,7 @@ pub const TABLES: &str = "/console/v1/tables";
 struct Console {
     broker: Arc<Broker>,
     lake: Arc<Lake>,
+    sql: Arc<Sql>,
     lake_api: api::lake::Api,
     names: Names,
     watch: Arc<watch::Watch>,
@@ -54,12 +58,20 @@ struct Console {
 }
 
 /// Empty if the console is switched off.
-pub fn router(broker: &Arc<Broker>, lake: &Arc<Lake>, lake_api: api::lake::Api) -> Router {
+pub fn router(broker: &Arc<Broker>, lake: &Arc<Lake>, sql: &Arc<Sql>, lake_api: api::lake::Api) -> Router {
     if !broker.config.console.is_on {
         return Router::new();
     }
     let (names, (watch, contents)) = (Names::of(&broker.config), Default::default());
-    let console = Console { broker: broker.clone(), lake: lake.clone(), lake_api, names, watch, contents };
+    let console = Console {
+        broker: broker.clone(),
+        lake: lake.clone(),
+        sql: sql.clone(),
+        lake_api,
+        names,
+        watch,
+        contents,
+    };
     let interface = api::routes::router(routes::ROUTES)
         .route_layer(axum::middleware::from_fn_with_state(console.clone(), gate::check));
     interface.with_state(console).merge(pages::router())

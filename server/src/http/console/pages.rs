@@ -39,6 +39,8 @@ static FILES: &[(&str, &[u8])] = files![
     "pages/reset.js",
     "pages/samples.js",
     "pages/snippets.js",
+    "pages/sql.js",
+    "pages/sql_chart.js",
     "pages/tables.js",
     "pages/topic.js",
     "pages/topics.js",

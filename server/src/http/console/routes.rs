@@ -1,6 +1,6 @@
 //! The table of the console's interface.
 
-use super::{Console, access, brokers, groups, messages, overview, reset, send, session, tables};
+use super::{Console, access, brokers, groups, messages, overview, reset, send, session, sql, tables};
 use super::{topic_changes, topics};
 use crate::http::api::routes::{Doc, Route, route};
 use crate::http::auth::rights::Need;
@@ -16,6 +16,7 @@ const REBALANCE: &str = "/console/v1/rebalance";
 const DRAIN: &str = "/console/v1/brokers/{node}/drain";
 pub(super) const USERS: &str = "/console/v1/users";
 pub(super) const ACLS: &str = "/console/v1/acls";
+pub(super) const SQL: &str = "/console/v1/sql";
 const DESCRIBE: Need = Need::Cluster(Op::Describe);
 const ALTER: Need = Need::Cluster(Op::Alter);
 const SEEN: &str = "`plan` (optional: the `id` of the plan, which must still hold)";
@@ -46,7 +47,7 @@ pub(super) static ROUTES: &[Route<Console>] = &[
     route("POST", CONFIGS, Need::Topic(Op::AlterConfigs), "body: `configs`, where null is the default",
         "changes configs", || post(topic_changes::configure)),
     route("GET", MESSAGES, Need::Topic(Op::Read),
-        "`from` (newest, oldest, offset, time), `offset`, `time`, `partition`, `search`, `limit`, `whole`, `cursor`",
+        "`from` (newest, oldest, offset, time), `offset`, `time`, `partition`, `search`, `limit`, `whole`, `cursor`, `log` (true: no search with SQL)",
         "messages, how far it has read, and the cursors to go on with; several `search` mean any of them", || get(messages::get)),
     route("POST", MESSAGES, Need::Topic(Op::Write), "body: `messages`, each with `key`, `value`, `headers`, `partition`",
         "sends messages, and says where each is", || post(send::post)),
@@ -69,6 +70,9 @@ pub(super) static ROUTES: &[Route<Console>] = &[
         "as under /lake/v1, but never a redirect", || get(tables::offsets)),
     route("GET", "/console/v1/tables/{topic}/verify", Need::Topic(Op::Read), "",
         "as under /lake/v1, but never a redirect", || get(tables::verify)),
+    route("GET", SQL, Need::Login, "`sql`, `limit`",
+        "runs queries with the caller's rights: the last one's `columns` and `rows` as text, or its `failure`", || get(sql::read)),
+    route("POST", SQL, Need::Login, "`limit`; body: `sql`", "the same, and it may create, refresh and drop views", || post(sql::change)),
     route("GET", "/console/v1/brokers", DESCRIBE, "", "the cluster's status, its disks and its moves", || get(brokers::list)),
     route("GET", REBALANCE, DESCRIBE, "", "the plan of a rebalance", || get(brokers::plan)),
     route("POST", REBALANCE, ALTER, SEEN, "begins a rebalance", || post(brokers::rebalance)),

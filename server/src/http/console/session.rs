@@ -54,7 +54,7 @@ fn missing(caller: &Caller, sees_cluster: bool) -> Vec<String> {
     if sees_cluster || all.is_empty() { all } else { vec!["a broker of the cluster is missing".into()] }
 }
 
-fn described(caller: &Caller, headers: &HeaderMap) -> Value {
+fn described(console: &Console, caller: &Caller, headers: &HeaderMap) -> Value {
     let (broker, access) = (&caller.broker, caller.access(PATH));
     let (config, on_cluster) =
         (&broker.config.console, |op| access.may(op, Kind::Cluster, metadata::CLUSTER_NAME));
@@ -68,6 +68,8 @@ fn described(caller: &Caller, headers: &HeaderMap) -> Value {
         "read_only": config.is_read_only.then_some(gate::READ_ONLY),
         "shut": gate::is_shut(config, caller.has_logged_in, headers).then_some(gate::SHUT),
         "missing": missing(caller, on_cluster(Op::Describe)),
+        "why_no_sql": console.sql.why_not(),
+        "sql_port": if let crate::sql::State::Up(address) = console.sql.state() { Some(address.port()) } else { None },
         "has_audit_log": broker.audit.is_on(),
         "may": {
             "describe_cluster": on_cluster(Op::Describe),
@@ -95,8 +97,8 @@ pub(super) async fn describe(
     };
     let token = caller.token.clone().filter(|_| cookie(broker, &headers).is_some());
     match token.and_then(|token| token.renewed(broker.clock.now().wall_ms).ok()) {
-        Some(token) => with_cookie(broker, Some(&token), described(&caller, &headers)),
-        None => Json(described(&caller, &headers)).into_response(),
+        Some(token) => with_cookie(broker, Some(&token), described(&console, &caller, &headers)),
+        None => Json(described(&console, &caller, &headers)).into_response(),
     }
 }
 

@@ -42,7 +42,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::Instant;
 use tokio_rustls::TlsAcceptor;
 
-/// Outside of the console, no route reads more of a body than a form for a token has, so no more is kept.
+/// Outside of the console and `lipno-sql`, no route reads more of a body than a form for a token has, so no more is kept.
 pub const FORM_BYTES_MAX: usize = 16 * 1024;
 /// Answers go to the socket in pieces of this size, because hyper would copy a whole one and keep the room for it.
 pub const PIECE_BYTES: usize = 16 * 1024;
@@ -194,14 +194,15 @@ impl Port {
     ) -> Result<Response<Owed>, Infallible> {
         let (mut head, body) = request.into_parts();
         // Read before anything is refused: a client that still sends would see a reset connection and not the answer.
-        let is_console = head.uri.path().starts_with(console::INTERFACE);
-        let body =
-            match start_of(body, if is_console { limits::CONSOLE_BODY_BYTES_MAX } else { FORM_BYTES_MAX })
-                .await
-            {
-                Ok(start) => Body::from(start),
-                Err(e) => Body::from_stream(futures::stream::iter([Err::<Bytes, _>(e)])),
-            };
+        let kept = match head.uri.path() {
+            crate::http::api::sql::KAFKA => HTTP_BODY_BYTES_MAX,
+            path if path.starts_with(console::INTERFACE) => limits::CONSOLE_BODY_BYTES_MAX,
+            _ => FORM_BYTES_MAX,
+        };
+        let body = match start_of(body, kept).await {
+            Ok(start) => Body::from(start),
+            Err(e) => Body::from_stream(futures::stream::iter([Err::<Bytes, _>(e)])),
+        };
         let _working = connection.slot.work();
         // A client that sends many requests at once gets one answer in each round of all connections.
         tokio::task::yield_now().await;

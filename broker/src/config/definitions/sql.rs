@@ -1,0 +1,37 @@
+//! The table of broker configs for `lipno-sql`; part of `broker::BROKER_DEFINITIONS`.
+
+use super::kinds::{int, long, text};
+use super::{Allowed, Definition};
+
+pub(super) static SQL: &[Definition] = &[
+    text(
+        "sql.listeners",
+        "127.0.0.1:5433",
+        "Address at which lipno-sql serves PostgreSQL's protocol, if that program lies beside the broker's. Empty: it is not \
+         started. Any but a loopback address needs TLS, with the certificate of the HTTP port or else of a listener.",
+    ),
+    long(
+        "sql.memory.bytes",
+        "",
+        Allowed::Range(32 << 20, i64::MAX),
+        "Memory for the sorts, joins and groupings of all queries. Empty: a quarter of the machine's or the cgroup's, 2 GiB at most.",
+    ),
+    text(
+        "sql.spill.dir",
+        "",
+        "Folder for what does not fit into that memory. Empty: the system's for temporary files.",
+    ),
+    long(
+        "sql.spill.bytes",
+        "10737418240",
+        Allowed::Range(0, i64::MAX),
+        "The most that queries write to that folder.",
+    ),
+    int("sql.queries.max", "4", Allowed::Range(1, 1024), "Queries of tables that run at once; 64 more wait."),
+    long(
+        "sql.statement.timeout.ms",
+        "600000",
+        Allowed::Range(1, 3_000_000),
+        "The longest that a statement or a scheduled run may take. A session's statement_timeout can only lower it.",
+    ),
+];

@@ -1,0 +1,82 @@
+//! `lipno sql`: finds the broker as other commands do, and becomes the shell of `lipno-sql`.
+
+use super::{Args, SameConfigs, health};
+use crate::sql;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use serde_json::{Value, json};
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::Command;
+
+/// The environment is not shown to other users, as flags are.
+const HELLO: &str = "HELLO_FROM_LIPNO";
+
+/// Query the live tables: one statement, those on standard input, or a prompt
+#[derive(Debug, clap::Args)]
+pub struct SqlArgs {
+    /// Statements, with ; between them
+    sql: Option<String>,
+    /// How rows are printed. json is one object on each line
+    #[arg(long, value_parser = ["table", "csv", "json"], default_value = "table")]
+    format: String,
+    /// Address of a broker's HTTP port, with https:// before it for TLS [default: that of the broker with these configs]
+    #[arg(long, value_name = "HOST:PORT")]
+    http: Option<String>,
+    /// Log in as this user; not needed with the broker's own configs
+    #[arg(long, value_name = "NAME", requires = "password_file")]
+    user: Option<PathBuf>,
+    /// File with the user's password, or - for standard input
+    #[arg(long, value_name = "FILE", requires = "user")]
+    password_file: Option<PathBuf>,
+    /// Certificates to trust, as PEM [default: those in the broker's configs, else the system's]
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    #[command(flatten)]
+    configs: SameConfigs,
+}
+
+/// How the broker with these configs is reached: at its private port if it has one.
+async fn hello(args: &Args) -> Result<Value, String> {
+    let (config, url) = (health::config(args)?, health::own(args).await.map(|client| client.url));
+    let access = std::fs::read(config.metadata_log_dir.join(sql::ACCESS))
+        .ok()
+        .and_then(|json| serde_json::from_slice::<Value>(&json).ok());
+    if let Some(access) = access {
+        return Ok(
+            json!({ "http": access.get("http"), "secret": access.get("secret"), "store": sql::store(&config) }),
+        );
+    }
+    let pem = |der: &[u8]| {
+        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", BASE64.encode(der))
+    };
+    let tls =
+        config.security.http_tls.iter().flat_map(|tls| [tls.own_certificates(), tls.trusted_certificates()]);
+    // A user who cannot read these files names others with --ca-file.
+    let trusted =
+        Some(tls.flatten().flatten().map(|der| pem(&der)).collect::<String>()).filter(|all| !all.is_empty());
+    let store = config.lake.s3.access_key_id.as_ref().map(|_| sql::store(&config));
+    Ok(
+        json!({ "http": url.map_err(|why| format!("{why}\n--http=HOST:PORT names a broker, too"))?, "trusted": trusted, "store": store }),
+    )
+}
+
+impl SqlArgs {
+    /// Returns only if the shell cannot be started.
+    pub async fn run(self, before: Args) -> Result<String, String> {
+        let mut shell = Command::new(sql::program().ok_or(sql::MISSING)?);
+        match &self.http {
+            Some(address) => shell.env_remove(HELLO).args(["--http", address]),
+            None => shell.env(HELLO, hello(&self.configs.after(before)).await?.to_string()),
+        };
+        for (flag, value) in
+            [("--user", self.user), ("--password-file", self.password_file), ("--ca-file", self.ca_file)]
+        {
+            shell.args(value.into_iter().flat_map(|value| [flag.into(), value]));
+        }
+        Err(format!(
+            "lipno-sql cannot be run: {}",
+            shell.args(["shell", "--format", &self.format, "--"]).args(self.sql).exec()
+        ))
+    }
+}

@@ -1,0 +1,223 @@
+//! What `lipno-sql` needs beside the catalog: all tables with their columns at once, users' rights, and the topic of its views.
+//!
+//! Invariant: nobody gets more here than Kafka's protocol or the catalog would give.
+
+use super::routes::{Doc, Route, route};
+use super::tables;
+use crate::http::auth::authenticate::{LISTENER, is_watched};
+use crate::http::auth::rights::{self, Caller, Need};
+use crate::http::console::request::{Answer, Failure, Params, bad, unavailable};
+use crate::http::console::{gate, kafka, questions};
+use crate::http::private::Beside;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Extension, Json, Router};
+use lake::Lake;
+use lake::live::Rows;
+use lipno_broker::broker::Broker;
+use lipno_broker::browse::{Content, Message, Query};
+use lipno_broker::limits::HTTP_BODY_BYTES_MAX;
+use lipno_broker::security::{Access, Kind, Op, VIEWS_TOPIC, Who};
+use protocol::ErrorCode;
+use protocol::ids::BrokerId;
+use protocol::message::k10_find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use tiering::columns::Columns;
+use tiering::iceberg::schema;
+
+pub const LAKE: &str = "/sql/v1/lake";
+pub const KAFKA: &str = "/sql/v1/kafka";
+const RIGHTS: &str = "/sql/v1/rights";
+const DEFINITIONS: &str = "/sql/v1/definitions";
+/// Produce, CreateTopics, DeleteTopics, InitProducerId, AddPartitionsToTxn and EndTxn.
+const APIS: [i16; 6] = [0, 19, 20, 22, 24, 26];
+const FIND_COORDINATOR: kafka::Api = (10, 3);
+/// Of one page of definitions, whose values may have 256 KiB each.
+const RECORDS_MAX: usize = 64;
+
+#[derive(Clone)]
+struct Api {
+    broker: Arc<Broker>,
+    lake: Arc<Lake>,
+    /// Where the store is, without a key.
+    settings: Arc<BTreeMap<String, String>>,
+    names: crate::http::auth::guard::Names,
+}
+
+#[rustfmt::skip]
+static ROUTES: [Route<Api>; 6] = [
+    route("GET", "/sql/v1/about", Need::Nothing, "", "for lipno-sql: whether it must ask for passwords", || get(about)),
+    route("GET", LAKE, Need::Login, "", "for lipno-sql: the namespaces, and where the store is", || get(place)),
+    route("GET", "/sql/v1/tables", Need::Listing, "`columns`",
+        "for lipno-sql: the live tables; with Read also their columns", || get(list)),
+    route("GET", RIGHTS, Need::Login, "`topic`, `principal`, `address`",
+        "for lipno-sql: what the caller may do with a topic; with Describe on the cluster, what another principal may", || get(of_user)),
+    route("GET", DEFINITIONS, Need::Login, "`offset`",
+        "for lipno-sql: the records of `_lipno_sql`, which needs Read on that topic", || get(definitions)),
+    route("POST", KAFKA, Need::Login, "`topic` or `transaction`; body: a Kafka request without its length",
+        "for lipno-sql: passes a producer's request, CreateTopics or DeleteTopics on to the leader or the coordinator. It needs \
+         that request's rights, and is refused where the console refuses changes", || post(pass_on)),
+];
+
+pub fn documented() -> impl Iterator<Item = &'static Doc> {
+    ROUTES.iter().map(|r| &r.doc)
+}
+
+pub fn router(broker: Arc<Broker>, lake: Arc<Lake>) -> Router {
+    // The catalog has logged an error already.
+    let settings = tables::for_clients(&broker.config.lake, &lake.uri()).unwrap_or_default();
+    let (settings, names) =
+        (super::catalog::without_key(settings).into(), crate::http::auth::guard::Names::of(&broker.config));
+    super::routes::router(&ROUTES).with_state(Api { broker, lake, settings, names })
+}
+
+async fn about(State(api): State<Api>) -> Json<Value> {
+    Json(json!({ "has_logins": is_watched(&api.broker) }))
+}
+
+async fn place(State(Api { lake, settings, .. }): State<Api>) -> Json<Value> {
+    let live = lake::live::namespace(&lake.namespace);
+    Json(
+        json!({ "namespace": lake.namespace, "live_namespace": live, "warehouse": lake.uri(), "settings": *settings }),
+    )
+}
+
+fn fields(columns: &Columns) -> Vec<Value> {
+    match schema::table(0, columns).get_mut("fields").map(Value::take) {
+        Some(Value::Array(all)) => all,
+        _ => Vec::new(),
+    }
+}
+
+async fn list(State(api): State<Api>, Extension(caller): Extension<Caller>, q: Params) -> Json<Value> {
+    let (image, fixed) = (api.broker.metadata.image(), fields(&Columns::default()));
+    let mut all = tables::shown(&api.broker, &api.lake, &image, super::catalog::Space::Live);
+    all.retain(|table| caller.sees(&image, table.topic));
+    // Of several with one name, the one that the catalog loads.
+    all.sort_by(|a, b| (&a.name, a.version == 0, a.rows).cmp(&(&b.name, b.version == 0, b.rows)));
+    all.dedup_by(|a, b| a.name == b.name);
+    let one = |table: &super::catalog::Listed| {
+        let may_read = rights::allows_table(caller.access("").quiet(), Op::Read, &image, table.topic).is_ok();
+        let (own, is_records) = (image.lake.get(&table.topic), table.rows == Rows::Records);
+        let typed = own
+            .filter(|_| q.flag("columns") && may_read && is_records)
+            .map(|own| lake::columns::of_table(own));
+        let has_records = api
+            .broker
+            .topics
+            .by_id(table.topic)
+            .is_some_and(|t| t.locals().any(|p| p.ends().high_watermark > 0) || image.brokers.len() > 1);
+        json!({
+            "name": table.name,
+            "topic": image.topics.get(&table.topic).filter(|_| is_records).map(|topic| &topic.name),
+            "may_read": may_read,
+            "is_new": has_records && own.is_none_or(|own| own.offsets.is_empty()),
+            "fields": Vec::from_iter(typed.iter().flat_map(fields).skip(fixed.len())),
+        })
+    };
+    Json(json!({ "tables": Vec::from_iter(all.iter().map(one)), "fixed": fixed }))
+}
+
+fn refused(caller: &Caller, need: Need, code: ErrorCode) -> Failure {
+    let refusal = caller.refusal(need, code);
+    Failure(refusal.status(), refusal.to_string())
+}
+
+async fn of_user(Extension(caller): Extension<Caller>, q: Params) -> Answer {
+    let who = match q.text("principal") {
+        None => caller.who.clone(),
+        Some(principal) => {
+            caller
+                .access(RIGHTS)
+                .cluster(Op::Describe)
+                .map_err(|code| refused(&caller, Need::Cluster(Op::Describe), code))?;
+            let address: IpAddr =
+                q.needed("address")?.parse().map_err(|_| bad("address must be an IP address"))?;
+            Who::named(principal, SocketAddr::new(address, 0), LISTENER)
+        }
+    };
+    let (access, topic) = (Access::new(&caller.broker, &who, RIGHTS), q.needed("topic")?);
+    let topic_id =
+        caller.access(RIGHTS).quiet().topic(Op::Describe, topic).ok().map(|topic| topic.id.to_string());
+    let may = |op: &Op| {
+        if *op == Op::Create { access.or_cluster(*op) } else { access }.may(*op, Kind::Topic, topic)
+    };
+    let operations = Vec::from_iter(
+        [Op::Read, Op::Write, Op::Create, Op::Delete].into_iter().filter(may).map(|op| format!("{op:?}")),
+    );
+    Ok(Json(
+        json!({ "principal": &*who.principal, "address": who.address.ip(), "operations": operations, "topic_id": topic_id }),
+    ))
+}
+
+async fn definitions(State(api): State<Api>, Extension(caller): Extension<Caller>, q: Params) -> Answer {
+    let offset: i64 = q.number("offset")?.unwrap_or(0);
+    if api.broker.topics.by_name(VIEWS_TOPIC).is_none_or(|topic| topic.is_closed) {
+        return Ok(Json(json!({ "topic_id": "", "records": [], "next": 0, "end": 0 })));
+    }
+    let topic = caller
+        .access(DEFINITIONS)
+        .topic(Op::Read, VIEWS_TOPIC)
+        .map_err(|code| refused(&caller, Need::Topic(Op::Read), code))?;
+    let leader = topic.leader(0).ok_or_else(|| unavailable("it has no leader"))?.0;
+    let query = Query {
+        topic: topic.id,
+        positions: [(0, offset)].into(),
+        limit: RECORDS_MAX,
+        is_whole: true,
+        ..Query::default()
+    };
+    let page = questions::messages(&api.broker, &api.lake, leader, query).await.map_err(unavailable)?;
+    let reach = page
+        .reaches
+        .get(&0)
+        .filter(|_| page.errors.is_empty())
+        .ok_or_else(|| unavailable(page.errors.join("; ")))?;
+    let text = |content: &Option<Content>| content.as_ref().map(|own| own.text.clone().unwrap_or_default());
+    let record = |m: &Message| json!({ "offset": m.offset, "key": text(&m.key).unwrap_or_default(), "value": text(&m.value), "transaction": m.transaction });
+    let records = Vec::from_iter(page.messages.iter().map(record));
+    Ok(Json(
+        json!({ "topic_id": topic.id.to_string(), "records": records, "next": reach.to, "end": reach.end }),
+    ))
+}
+
+async fn receiver(caller: &Caller, q: &Params) -> Result<BrokerId, Failure> {
+    let (broker, me) = (&caller.broker, caller.broker.me);
+    let Some(id) = q.text("transaction") else {
+        // Without a leader this broker answers, with the error that a Kafka client would get.
+        let topic = q.text("topic").and_then(|name| broker.topics.by_name(name));
+        return Ok(topic.and_then(|topic| topic.leader(0)).map_or(me, |(leader, _)| leader));
+    };
+    let request = FindCoordinatorRequest { key: id.into(), key_type: 1, coordinator_keys: Vec::new() };
+    let found: FindCoordinatorResponse = kafka::call(caller, me, FIND_COORDINATOR, request).await?;
+    Ok(if found.error_code == 0 { BrokerId(found.node_id) } else { me })
+}
+
+async fn pass_on(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    q: Params,
+    request: Request<Body>,
+) -> Result<Response, Failure> {
+    if request.extensions().get::<Beside>().is_none() {
+        let is_off = !api.broker.config.console.is_on && !caller.has_logged_in;
+        let why = gate::refusal(&api.broker.config, &api.names, &request, true);
+        if let Some(why) = why.or(is_off.then(|| "with console.enable=false, this needs a login".into())) {
+            return Err(Failure(StatusCode::FORBIDDEN, why));
+        }
+    }
+    let large = |_| {
+        Failure(StatusCode::PAYLOAD_TOO_LARGE, format!("a request has at most {HTTP_BODY_BYTES_MAX} bytes"))
+    };
+    let frame = axum::body::to_bytes(request.into_body(), HTTP_BODY_BYTES_MAX).await.map_err(large)?;
+    if frame.first_chunk().is_none_or(|key| !APIS.contains(&i16::from_be_bytes(*key))) {
+        return Err(bad("the body is not one of the requests that are passed on"));
+    }
+    Ok(kafka::pass(&caller, receiver(&caller, &q).await?, frame).await?.into_response())
+}
