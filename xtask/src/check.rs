@@ -9,7 +9,7 @@
 
 use crate::gate::{Gate, Job, Step};
 use crate::kept::Kept;
-use crate::{changed, conform, crash, generated, lint, process, programs, sim, times};
+use crate::{changed, conform, crash, generated, lint, process, programs, sim, sql, times};
 use std::process::Command;
 use std::thread::JoinHandle;
 
@@ -18,6 +18,7 @@ const SINGLE: &[&str] = &["arrow-array", "arrow-schema", "parquet", "object_stor
 
 pub fn fix() -> Result<(), String> {
     process::run("cargo", &["fmt", "--all"])?;
+    process::run("cargo", &["fmt", "--manifest-path", sql::MANIFEST])?;
     lint::fix()?;
     generated::run(false)
 }
@@ -134,6 +135,11 @@ fn build(gate: &Gate) -> (Vec<Job>, Vec<Job>) {
     if !["format", "lint", "clippy"].contains(&gate.only()) {
         gate.needed_step("build", &[], |_| programs::build().map(|built| tests = built));
     }
+    if gate.only().is_empty()
+        || ["real clients", "tests: lipno-sql", "clippy"].iter().any(|step| step.contains(gate.only()))
+    {
+        gate.needed_step("build and clippy of lipno-sql", &[], |_| sql::build().map(|job| tests.1.push(job)));
+    }
     tests
 }
 
@@ -144,7 +150,9 @@ pub fn run(args: &[String]) -> Result<(), String> {
     let kept = if is_resumed { Kept::open()? } else { Kept::nothing() };
     let seed = options.seed.map_or_else(|| kept.seed(), Ok)?;
     let gate = Gate::new(kept, options.only);
-    gate.step("format", &["rustfmt"], |_| cargo(&["fmt", "--all", "--check"]));
+    gate.step("format", &["rustfmt"], |_| {
+        cargo(&["fmt", "--all", "--check"]).and(cargo(&["fmt", "--check", "--manifest-path", sql::MANIFEST]))
+    });
     if options.extent == Extent::Quick {
         quick_parts(&gate)?;
         return gate.end();

@@ -8,6 +8,7 @@
 //! passed in an earlier run with this file.
 
 use crate::process::{self, cache, check, has, is_ci, root};
+use crate::sql;
 use std::collections::hash_map::DefaultHasher;
 use std::hash::{Hash, Hasher};
 use std::path::{Path, PathBuf};
@@ -85,7 +86,7 @@ fn java(conform: &Path) -> Result<(PathBuf, PathBuf), String> {
 /// The folder of the drivers that are written in Go.
 fn go(conform: &Path) -> Result<PathBuf, String> {
     let source = conform.join("drivers/go");
-    let files = ["go.mod", "go.sum", "line/line.go", "line/admin.go", "line/security.go"];
+    let files = ["go.mod", "go.sum", "line/line.go", "line/admin.go", "line/security.go", "pgx/main.go"];
     let franz = ["franz/main.go", "franz/admin.go", "franz/console.go", "franz/security.go"];
     let sarama =
         ["sarama/main.go", "sarama/copy.go", "sarama/admin.go", "sarama/terraform.go", "sarama/security.go"];
@@ -93,7 +94,7 @@ fn go(conform: &Path) -> Result<PathBuf, String> {
     prepared("go", &inputs, |dir| {
         let mut go = Command::new("go");
         go.arg("build").arg("-C").arg(&source).arg("-o").arg(dir);
-        check(go.args(["./franz", "./sarama"]))
+        check(go.args(["./franz", "./sarama", "./pgx"]))
     })
 }
 
@@ -236,6 +237,7 @@ fn equip(
         runner
             .arg("--rest-catalog-jars")
             .arg(self::jars("rest-catalog-jars", &conform.join("rest-catalog.xml"))?);
+        runner.arg("--jdbc-jars").arg(self::jars("jdbc-jars", &conform.join("jdbc.xml"))?);
         if full {
             runner.arg("--spark-jars").arg(self::jars("spark-jars", &conform.join("spark.xml"))?);
             runner.arg("--old-spark-jars").arg(self::jars("old-spark-jars", &conform.join("spark-3.5.xml"))?);
@@ -255,8 +257,9 @@ fn equip(
     if has("micromamba") {
         runner.arg("--prometheus").arg(of_conda(conform, "prometheus")?);
         runner.arg("--minio").arg(of_conda(conform, "minio")?);
+        runner.arg("--postgres").arg(of_conda(conform, "postgres")?);
     } else {
-        println!("conform: Prometheus and MinIO SKIPPED, not installed: micromamba");
+        println!("conform: Prometheus, MinIO and PostgreSQL SKIPPED, not installed: micromamba");
     }
     if !lacks("python3.11") {
         let old = conform.join("requirements-librdkafka-2.0.2.txt");
@@ -294,6 +297,7 @@ pub fn build() -> Result<(), String> {
 pub fn run(args: &[String]) -> Result<(), String> {
     passed_on(args)?;
     build()?;
+    sql::build()?;
     run_built(args, &[])
 }
 
@@ -323,6 +327,11 @@ pub fn run_built(args: &[String], env: &[(&str, &Path)]) -> Result<(), String> {
     }
     let mut runner = module("cases")?;
     runner.arg("--broker").arg(broker()).arg("--logs").arg(&logs).args(&passed_on);
+    runner.arg("--sql-broker").arg(sql::broker_beside(&broker())?);
+    let only = passed_on.iter().skip_while(|word| *word != "--only").nth(1).map_or("", String::as_str);
+    if passed_on.iter().any(|word| word == "--full") && (only.is_empty() || only.contains("figures")) {
+        runner.arg("--released-broker").arg(sql::released_broker()?);
+    }
     runner.envs(env.iter().copied());
     equip(&mut runner, &conform, lacks, passed_on.iter().any(|a| a == "--full"))?;
     for what in named {

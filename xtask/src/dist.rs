@@ -19,7 +19,7 @@ use tree::Tree;
 
 const USAGE: &str = "usage: cargo xtask dist [--binary FILE] [--version VERSION] [--try]
   without options: builds the binary with the profile `dist` and writes the packages to target/packages
-  --binary FILE   packs this binary
+  --binary FILE   packs this binary, and the lipno-sql beside it if there is one
   --version       calls the packages so; default: the workspace's version
   --try           installs, upgrades and removes the Debian package, runs the image's root and the examples' settings,
                   all in file systems and networks that end with it; needs root, apt, systemd, kcat, python3 with PyYAML";
@@ -175,7 +175,12 @@ mod tests {
         Release {
             version: "1.2.3".into(),
             architecture: "amd64",
-            binary: Binary { bytes: vec![7; 1000], libraries: Vec::new(), glibc: "2.34".into() },
+            binary: Binary {
+                bytes: vec![7; 1000],
+                sql: vec![8; 10],
+                libraries: Vec::new(),
+                glibc: "2.34".into(),
+            },
             revision: "abc".into(),
             seconds: 1_000_000_000,
             created: "2001-09-09T01:46:40Z".into(),

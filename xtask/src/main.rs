@@ -13,6 +13,7 @@ mod lint;
 mod process;
 mod programs;
 mod sim;
+mod sql;
 mod times;
 
 use std::process::ExitCode;

@@ -54,6 +54,10 @@ def arguments():
     p.add_argument("--trino", nargs=2, metavar=("JAVA", "JARS"), help="java of version 25, folder of Trino's jars")
     p.add_argument("--prometheus", help="the program")
     p.add_argument("--minio", help="the program")
+    p.add_argument("--postgres", help="the program, with psql and the ODBC driver in its environment")
+    p.add_argument("--sql-broker", required=True, help="the broker with lipno-sql beside it")
+    p.add_argument("--released-broker", help="the same, both optimised")
+    p.add_argument("--jdbc-jars", help="folder of PostgreSQL's JDBC driver")
     p.add_argument("--rest-catalog-jars", help="folder of the jars of Iceberg's REST servlet")
     p.add_argument("--kcat", action="store_true")
     p.add_argument("--cc", action="store_true", help="cc is installed")
@@ -116,6 +120,14 @@ def load_cases():
         refusals,
         secure_engines,
         secure_tools,
+        sql_access,
+        sql_bounds,
+        sql_console,
+        sql_drivers,
+        sql_figures,
+        sql_oracle,
+        sql_program,
+        sql_views,
         superset,
         tools,
         transactions,
@@ -228,6 +240,8 @@ def main():
     here |= {"spark"} if args.spark_jars else set()
     here |= {"prometheus"} if args.prometheus else set()
     here |= {"minio"} if args.minio else set()
+    here |= {"postgres"} if args.postgres else set()
+    here |= {"released"} if args.released_broker else set()
     here |= {"trino"} if args.trino else set()
     # Under CI a case that lacks it fails and says so.
     here |= {"root for a /tmp of its own"} if os.environ.get("CI") == "true" or private_tmp.is_possible() else set()
@@ -277,6 +291,10 @@ def main():
                 "browser_tools": args.browser_tools,
                 "prometheus": args.prometheus,
                 "minio": args.minio,
+                "postgres": args.postgres,
+                "sql_broker": args.sql_broker,
+                "released_broker": args.released_broker,
+                "jdbc_jars": args.jdbc_jars,
                 "rest_catalog_command": args.java and rest_catalog_command(args.java, args.rest_catalog_jars),
                 "spark_command": args.spark_jars and spark_command(args.java, args.spark_jars, HERE / "java"),
                 "old_spark_command": args.old_spark_jars and spark_command(args.java, args.old_spark_jars, HERE / "java"),

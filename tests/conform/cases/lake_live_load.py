@@ -181,9 +181,9 @@ def prove(context: Context, brokers: list[Broker], queries: list[Engine], whole:
 
 
 @contextlib.contextmanager
-def place(context: Context, count: int, on: str) -> Iterator[tuple[list[Broker], Callable[[], None], int | None]]:
+def place(context: Context, count: int, on: str, *more: str) -> Iterator[tuple[list[Broker], Callable[[], None], int | None]]:
     """The brokers, what waits until they are whole, and the port of their S3."""
-    settings = DEFAULTS if context.full else [*DEFAULTS, "lake.live.wait.ms=25000"]
+    settings = [*DEFAULTS, *([] if context.full else ["lake.live.wait.ms=25000"]), *more]
     if count > 1:
         with world(context, on, own=settings) as (cluster, moto):
             yield cluster.brokers, cluster.wait_whole, moto.port if moto else None

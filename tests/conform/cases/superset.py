@@ -16,8 +16,13 @@ import urllib.request
 import zipfile
 from pathlib import Path
 
-from .case import case
+from playwright.sync_api import sync_playwright
+
+from .broker import wait_for
+from .browser import NEEDS
+from .case import Context, case
 from .ports import free_port
+from .sql import port_of, sql_broker
 
 ROOT = Path(__file__).resolve().parents[3]
 RUN = ROOT / "examples/superset/run"
@@ -190,3 +195,73 @@ def dashboard(context):
         context.note(f"7 charts, January and February, {'a picture' if picture else 'Chromium skipped: no chromedriver'}")
     finally:
         example.stop()
+
+
+def browses(api: Api) -> None:
+    """What SQL Lab and the dialog for a new dataset ask. Superset has SQLAlchemy 1.4."""
+    (database,) = api.ask("database/")["ids"]
+    assert "public" in api.ask(f"database/{database}/schemas/")["result"]
+    tables = {t["value"] for t in api.ask(f"database/{database}/tables/?q=(schema_name:public)")["result"]}
+    assert tables == {"nyc_flights", "nyc_weather", "nyc_days", "nyc_days_history"}, tables
+    shown = api.ask(f"database/{database}/table_metadata/?name=nyc_flights&schema=public")
+    assert {"name": "cancelled", "type": "BOOLEAN"}.items() <= next(
+        c for c in shown["columns"] if c["name"] == "cancelled"
+    ).items()
+    datasets = (api.ask(f"dataset/{id_}")["result"] for id_ in api.ask("dataset/")["ids"])
+    times = {d["table_name"]: {c["column_name"] for c in d["columns"] if c["is_dttm"]} for d in datasets}
+    assert times["nyc_flights"] == {"departure", "kafka_timestamp", "kafka_append_time"} and times["nyc_days"] == {"departure"}, (
+        times
+    )
+
+
+def watches(context: Context, url: str, password: str) -> None:
+    """The page draws all charts, and its count of flights rises without a click."""
+    with sync_playwright() as playwright:
+        page = playwright.chromium.launch(executable_path=shutil.which("chromium")).new_page(
+            viewport={"width": 1440, "height": 1010}, locale="en-US"
+        )
+        page.set_default_timeout(120_000)
+        page.goto(f"{url}/login/")
+        page.locator("input[name=username], #username").fill("admin")
+        page.locator("input[type=password]").fill(password)
+        page.keyboard.press("Enter")
+        page.wait_for_url(lambda now: "/login" not in now)
+        page.goto(f"{url}/superset/dashboard/lipno-flights/")
+        flights = page.locator(".header-line").first
+        first = flights.inner_text()
+        wait_for("more flights", lambda: flights.inner_text() != first, 120)
+        page.wait_for_function(
+            "() => document.querySelectorAll('.slice_container canvas').length >= 3 && !document.querySelector('.loading')"
+        )
+        assert not page.locator(".ant-alert-error").all_inner_texts()
+        page.wait_for_timeout(1500)
+        page.screenshot(path=context.work / "dashboard.png")
+
+
+@case(
+    "superset: through lipno-sql and a scheduled table the dashboard has the numbers and moves",
+    needs=["python3.11", *NEEDS],
+    full=True,
+    limit=900,
+)
+def through_sql(context: Context) -> None:
+    port, files = free_port(), Files(context.work)
+    with sql_broker(context) as broker:
+        context.bootstrap, context.http, url = broker.bootstrap, broker.http, f"http://127.0.0.1:{port}"
+        port_of(broker)
+        example = Example(context, port, "--months", "1")
+        try:
+            password = re.search(r"password (\S+)", example.wait_for("Ctrl-C ends it", 600))[1]
+            api = Api(url, password)
+            browses(api)
+            files.only("month = 1")
+            compare(api, files)
+            files.only("month = 1 AND day BETWEEN 10 AND 19")
+            compare(api, files, "2013-01-10 : 2013-01-20")
+            example.stop()
+            example = Example(context, port)
+            example.wait_for("Ctrl-C ends it", 600)
+            watches(context, url, password)
+        finally:
+            example.stop()
+    assert "not answered" not in (context.work / "broker.log").read_text()

@@ -9,13 +9,16 @@ const BYTES_MAX: u64 = 40_000_000;
 
 pub struct Binary {
     pub bytes: Vec<u8>,
-    /// The loader and the libraries that it is linked with, by path.
+    /// The program `lipno-sql`.
+    pub sql: Vec<u8>,
+    /// The loader and the libraries that the two are linked with, by path.
     pub libraries: Vec<PathBuf>,
-    /// The oldest glibc that it runs with, such as 2.34.
+    /// The oldest glibc that they run with, such as 2.34.
     pub glibc: String,
 }
 
-/// Builds, unless there is a binary already, and writes it to `folder` without symbols.
+/// Builds, unless there is a binary already, and writes it to `folder` without symbols. So it does with `lipno-sql`, which it looks
+/// for beside a given binary.
 pub fn make(given: Option<&Path>, folder: &Path) -> Result<Binary, String> {
     let built = process::target().join("dist/lipno");
     if given.is_none() {
@@ -27,8 +30,17 @@ pub fn make(given: Option<&Path>, folder: &Path) -> Result<Binary, String> {
     if bytes.len() as u64 > BYTES_MAX {
         return Err(format!("{}: {} bytes, more than {BYTES_MAX}", out.display(), bytes.len()));
     }
-    let listed = process::output("ldd", &[&out.to_string_lossy()])?;
-    Ok(Binary { libraries: libraries(&listed), glibc: glibc(&bytes)?, bytes })
+    let (beside, sql) = (given.map(|binary| binary.with_file_name("lipno-sql")), folder.join("lipno-sql"));
+    let built = beside.filter(|file| file.is_file()).map_or_else(crate::sql::release, Ok)?;
+    process::check(Command::new("strip").arg("-o").arg(&sql).arg(built))?;
+    let mut libraries = Vec::new();
+    for program in [&out, &sql] {
+        libraries.extend(self::libraries(&process::output("ldd", &[&program.to_string_lossy()])?));
+    }
+    libraries.sort();
+    libraries.dedup();
+    let sql = super::read(&sql)?;
+    Ok(Binary { libraries, glibc: glibc(&[bytes.as_slice(), &sql].concat())?, bytes, sql })
 }
 
 /// `ldd` says `name => path (address)`, and of the loader only its path.

@@ -13,6 +13,7 @@ const MAINTAINER: &str = "Lipno's developers <root@localhost>";
 pub fn make(r: &Release) -> Result<(String, Vec<u8>), String> {
     let mut data = Tree::default();
     data.file("usr/bin/lipno", 0o755, r.binary.bytes.as_slice());
+    data.file("usr/bin/lipno-sql", 0o755, r.binary.sql.as_slice());
     data.file("usr/lib/systemd/system/lipno.service", 0o644, super::UNIT);
     data.file(CONFFILE, 0o644, super::CONFIG);
     data.file("usr/share/doc/lipno/copyright", 0o644, include_str!("../../dist/debian/copyright"));

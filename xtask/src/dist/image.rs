@@ -63,6 +63,7 @@ fn filled(text: &str, r: &Release, more: &[(&str, &str)]) -> String {
 fn root(r: &Release) -> Result<Tree, String> {
     let mut root = Tree::default();
     root.file("usr/bin/lipno", 0o755, r.binary.bytes.as_slice());
+    root.file("usr/bin/lipno-sql", 0o755, r.binary.sql.as_slice());
     for library in r.binary.libraries.iter().chain(&resolvers(&r.binary.libraries)) {
         root.file(library.to_string_lossy().trim_start_matches('/'), 0o755, super::read(library)?);
     }

@@ -8,6 +8,7 @@ pub fn make(r: &Release) -> Result<(String, Vec<u8>), String> {
     let name = format!("lipno-{}-linux-{}", r.version, r.architecture);
     let mut tree = Tree::default();
     tree.file("lipno", 0o755, r.binary.bytes.as_slice());
+    tree.file("lipno-sql", 0o755, r.binary.sql.as_slice());
     tree.file("lipno.toml", 0o644, super::CONFIG);
     tree.file("lipno.service", 0o644, super::UNIT);
     super::add_documents(&mut tree, "")?;
