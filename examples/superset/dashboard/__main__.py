@@ -5,100 +5,62 @@ changed in the dashboard stays changed.
 """
 
 import argparse
+import contextlib
 import json
-import logging
 import os
 import signal
 import sys
-import time
-import urllib.error
-import urllib.request
+import threading
 from pathlib import Path
 
-import duckdb
-from confluent_kafka import KafkaException
-from confluent_kafka.admin import AdminClient
-
-from . import charts, data, lake, picture
+from . import broker, charts, data, picture
 from .api import Superset
+from .engines import DuckDb, Engine, LipnoSql
 from .server import USER, Server
 
-# Where the flights leave: days begin at its midnight.
-TIME_ZONE = "America/New_York"
+USUAL_BOOTSTRAP = "127.0.0.1:9092"
+USUAL_MONTHS = 6
+# Between two days of flights, and between two reloads of the charts.
+DAY_SECONDS, REFRESH_SECONDS = 3, 10
 
 
 def arguments() -> argparse.Namespace:
-    p = argparse.ArgumentParser(prog="examples/superset/run", description="A Superset dashboard over topics of a running broker.")
-    p.add_argument("--bootstrap", default=os.environ.get("LIPNO_BOOTSTRAP", "127.0.0.1:9092"), help="the broker's listener")
+    p = argparse.ArgumentParser(prog="examples/superset/run", description="A Superset dashboard over two topics.")
+    p.add_argument(
+        "--bootstrap",
+        default=os.environ.get("LIPNO_BOOTSTRAP"),
+        help=f"the broker's listener; if none is at {USUAL_BOOTSTRAP}, one is started",
+    )
     p.add_argument("--http", default=os.environ.get("LIPNO_HTTP", "127.0.0.1:8181"), help="the broker's http.listeners")
+    p.add_argument("--sql", metavar="HOST:PORT", help="the address of lipno-sql; without it, the broker's own")
+    p.add_argument("--duckdb", action="store_true", help="query with DuckDB inside Superset, as is done without lipno-sql")
     p.add_argument("--port", type=int, default=8088, help="where Superset listens, on 127.0.0.1")
     p.add_argument(
         "--months",
         type=int,
         choices=range(1, 13),
-        default=6,
         metavar="1..12",
-        help="how much of 2013 is in the topics; what is there stays",
+        help="how much of 2013 is in the topics; what is there stays. Without it: six months, and then a day every few seconds",
     )
     p.add_argument("--picture", type=Path, metavar="FILE", help="save the dashboard as a PNG with Chromium, then end")
     p.add_argument("--home", type=Path, required=True, help=argparse.SUPPRESS)
     return p.parse_args()
 
 
-def find_broker(bootstrap: str, http: str) -> None:
-    """Ends with a message that says what to do unless both of the broker's ports answer."""
-    quiet = logging.getLogger("librdkafka")
-    quiet.addHandler(logging.NullHandler())
-    quiet.propagate = False
-    start = "start one with `cargo run --release`, or say where it is"
-    try:
-        AdminClient({"bootstrap.servers": bootstrap}, logger=quiet).list_topics(timeout=5)
-    except KafkaException:
-        raise SystemExit(f"no broker answers at {bootstrap}: {start} with --bootstrap HOST:PORT") from None
-    try:
-        with urllib.request.urlopen(f"http://{http}/v1/config", timeout=5):
-            pass
-    except (urllib.error.URLError, OSError, ValueError) as e:
-        raise SystemExit(
-            f"the broker's catalog does not answer at http://{http} ({e}): say where it is with --http HOST:PORT"
-        ) from None
-
-
-def wait_for_rows(http: str, counts: dict[str, int]) -> None:
-    """Until the tables have what the topics have."""
-    with duckdb.connect(config={"allow_unsigned_extensions": "true"}) as d:
-        lake.attach(d, http, TIME_ZONE)
-        deadline = time.monotonic() + 120
-        for topic, wanted in counts.items():
-            while (there := rows(d, topic)) < wanted:
-                if time.monotonic() > deadline:
-                    raise SystemExit(f"{topic} has {there} of {wanted} rows after two minutes: look at `lipno lake status`")
-                time.sleep(0.5)
-            print(f"{there:,} rows in {charts.SCHEMA}.{topic}", flush=True)
-
-
-def rows(d: duckdb.DuckDBPyConnection, topic: str) -> int:
-    try:
-        found = d.execute(f"SELECT count(*) FROM {charts.SCHEMA}.{topic}").fetchone()
-    except duckdb.CatalogException:
-        return 0
-    return int(found[0]) if found else 0
-
-
-def make_dashboard(superset: Superset, http: str) -> str:
+def make_dashboard(superset: Superset, engine: Engine) -> str:
     """The connection, the datasets, the charts and last the dashboard: if it is there, everything is. Its path."""
     path = f"/superset/dashboard/{charts.SLUG}/"
-    uri = f"duckdb+lipno://{http}/?time_zone={TIME_ZONE}"
+    uri = engine.uri
     database = superset.ensure("database", "database_name", {"database_name": "Lipno", "sqlalchemy_uri": uri})
     if superset.get(f"database/{database}/connection")["result"]["sqlalchemy_uri"] != uri:
         superset.put(f"database/{database}", {"sqlalchemy_uri": uri})
     if superset.find("dashboard", "slug", charts.SLUG) is not None:
         return path
     datasets = {}
-    for name in (data.FLIGHTS, data.WEATHER, charts.TOGETHER):
-        sql = {"sql": charts.TOGETHER_SQL} if name == charts.TOGETHER else {}
+    for name in (data.FLIGHTS, data.WEATHER, charts.DAYS):
+        sql = {"sql": engine.days_sql} if name == charts.DAYS and engine.days_sql else {}
         datasets[name] = superset.ensure(
-            "dataset", "table_name", {"database": database, "schema": charts.SCHEMA, "table_name": name, **sql}
+            "dataset", "table_name", {"database": database, "schema": engine.schema, "table_name": name, **sql}
         )
     ids = {}
     for chart in (chart for row in charts.ROWS for chart in row):
@@ -112,6 +74,7 @@ def make_dashboard(superset: Superset, http: str) -> str:
         "color_scheme": "supersetColors",
         "label_colors": charts.COLORS,
         "cross_filters_enabled": True,
+        "refresh_frequency": REFRESH_SECONDS,
     }
     # Superset gives charts their places when a dashboard is changed, not when it is made. The slug comes last, too,
     # because it says that the dashboard is whole.
@@ -121,11 +84,11 @@ def make_dashboard(superset: Superset, http: str) -> str:
     return path
 
 
-def serve(server: Server, http: str, picture_to: Path | None) -> int:
+def serve(server: Server, engine: Engine, picture_to: Path | None) -> int:
     if not server.runs_already():
         server.start()
     superset = Superset(server.url, USER, server.password)
-    dashboard = make_dashboard(superset, http)
+    dashboard = make_dashboard(superset, engine)
     print(f"\n{server.url}{dashboard}\nuser {USER}, password {server.password}", flush=True)
     if picture_to:
         picture.take(server, dashboard, sum(map(len, charts.ROWS)), picture_to)
@@ -134,20 +97,34 @@ def serve(server: Server, http: str, picture_to: Path | None) -> int:
     return server.wait()
 
 
-def main() -> int:
-    args = arguments()
-    find_broker(args.bootstrap, args.http)
-    server = Server(args.home, args.port)
+def run(args: argparse.Namespace, bootstrap: str, http: str) -> int:
+    broker.find(bootstrap, http)
+    address = None if args.duckdb else args.sql or broker.sql_address(http)
+    if not address and not args.duckdb:
+        print(f"the broker runs no lipno-sql, so DuckDB answers. `{broker.BUILD_SQL}` builds it", flush=True)
+    engine = LipnoSql(address) if address else DuckDb(http)
+    # Each engine has its own datasets, and so its own Superset.
+    server = Server(args.home / "sql" if address else args.home, args.port)
     server.find_port()
-    wait_for_rows(args.http, data.produce(args.bootstrap, args.months))
+    engine.prepare(data.produce(bootstrap, args.months or USUAL_MONTHS))
     server.prepare()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    if not (args.months or args.picture or server.runs_already()):
+        threading.Thread(target=data.replay, args=(bootstrap, DAY_SECONDS), daemon=True).start()
     try:
-        return serve(server, args.http, args.picture)
-    except KeyboardInterrupt:
-        return 0
+        return serve(server, engine, args.picture)
     finally:
         server.stop()
+
+
+def main() -> int:
+    args = arguments()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    with contextlib.suppress(KeyboardInterrupt):
+        if args.bootstrap or broker.answers(USUAL_BOOTSTRAP):
+            return run(args, args.bootstrap or USUAL_BOOTSTRAP, args.http)
+        with broker.own(args.home / "data") as (bootstrap, http):
+            return run(args, bootstrap, http)
+    return 0
 
 
 if __name__ == "__main__":

@@ -9,19 +9,24 @@ from typing import Any
 
 from .data import FLIGHTS, WEATHER
 
-SCHEMA = "lake.lipno"
-TOGETHER = "flights_in_their_weather"
-# Rows of both topics, joined by airport and hour.
-TOGETHER_SQL = f"""\
-SELECT f.*, w.temperature_f, w.wind_mph, w.rain_inches, w.visibility_miles
-FROM {SCHEMA}.{FLIGHTS} f
-LEFT JOIN {SCHEMA}.{WEATHER} w ON w.airport = f.airport AND w.hour = date_trunc('hour', f.departure)
-"""
-TIME = {FLIGHTS: "departure", WEATHER: "hour", TOGETHER: "departure"}
+DAYS = "nyc_days"
+TIME = {FLIGHTS: "departure", WEATHER: "hour", DAYS: "departure"}
 TITLE = "New York's flights and their weather"
 SLUG = "lipno-flights"
 
 Json = dict[str, Any]
+
+
+def days_sql(schema: str, day: str) -> str:
+    """Both topics, joined by airport and hour, and summed by day. Sums and counts, because means cannot be added up."""
+    return f"""\
+SELECT {day} AS departure, f.airport,
+  sum(f.delay_minutes) AS delay_minutes, count(f.delay_minutes) AS departed,
+  count(*) FILTER (WHERE w.rain_inches > 0) AS in_rain, count(w.rain_inches) AS with_weather
+FROM {schema}.{FLIGHTS} f
+LEFT JOIN {schema}.{WEATHER} w ON w.airport = f.airport AND w.hour = date_trunc('hour', f.departure)
+GROUP BY 1, 2
+"""
 
 
 def metric(label: str, sql: str) -> Json:
@@ -51,7 +56,8 @@ def in_time(dataset: str) -> Json:
 
 
 DELAY = metric("Mean delay, minutes", "avg(delay_minutes)")
-IN_RAIN = metric("Flights that left in rain or snow", "avg((rain_inches > 0)::INT)")
+IN_RAIN = metric("Flights that left in rain or snow", "sum(in_rain)::FLOAT8 / nullif(sum(with_weather), 0)")
+DAILY_DELAY = metric(DELAY["label"], "sum(delay_minutes) / nullif(sum(departed), 0)")
 COLORS = {DELAY["label"]: "#E04355", IN_RAIN["label"]: "#8FD3E4"}
 
 
@@ -115,11 +121,11 @@ def days(name: str) -> Chart:
         "seriesType": "bar",
         "yAxisIndex": 1,
         "y_axis_format_secondary": ".0%",
-        "metrics_b": [DELAY],
+        "metrics_b": [DAILY_DELAY],
         "seriesTypeB": "line",
         "yAxisIndexB": 0,
         "y_axis_format": ",.0f",
-        "adhoc_filters_b": [in_time(TOGETHER)],
+        "adhoc_filters_b": [in_time(DAYS)],
         "groupby": [],
         "groupby_b": [],
         "truncate_metric": True,
@@ -131,14 +137,14 @@ def days(name: str) -> Chart:
         "tooltipTimeFormat": "%a %d %b",
         "x_axis_time_format": "%d %b",
     }
-    queries = [query(TOGETHER, [shown], [day]) for shown in (IN_RAIN, DELAY)]
-    return Chart(name, TOGETHER, "mixed_timeseries", 12, 36, params, queries)
+    queries = [query(DAYS, [shown], [day]) for shown in (IN_RAIN, DAILY_DELAY)]
+    return Chart(name, DAYS, "mixed_timeseries", 12, 36, params, queries)
 
 
 def hours(name: str) -> Chart:
-    hour = column("Hour", "hour(departure)")
+    hour = column("Hour", "extract(hour FROM departure)::INT")
     # A day of the week in which the first was a Monday: sorted as a time, shown by its name.
-    weekday = column("Weekday", "TIMESTAMP '2024-01-01' + to_days(isodow(departure)::INT - 1)")
+    weekday = column("Weekday", "TIMESTAMP '2024-01-01' + (extract(isodow FROM departure)::INT - 1) * INTERVAL '1 day'")
     params: Json = {
         "x_axis": hour,
         "groupby": weekday,

@@ -9,6 +9,7 @@ import csv
 import importlib.util
 import io
 import json
+import time
 import zipfile
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
@@ -70,13 +71,13 @@ def rows(file: Iterable[str], months: int) -> Iterator[Row]:
     return (row for row in csv.DictReader(file) if int(row["month"]) <= months)
 
 
-def by_partition(records: Iterable[tuple[str, Record]], time: str) -> dict[int, list[Record]]:
+def by_partition(records: Iterable[tuple[str, Record]], field: str) -> dict[int, list[Record]]:
     """Each airport's records in the order of time; those of one time stay as they are in the file."""
     out: dict[int, list[Record]] = defaultdict(list)
     for origin, record in records:
         out[PLACES.index(origin)].append(record)
     for of_one in out.values():
-        of_one.sort(key=lambda record: str(record[time]))
+        of_one.sort(key=lambda record: str(record[field]))
     return out
 
 
@@ -121,6 +122,24 @@ def produce(bootstrap: str, months: int) -> dict[str, int]:
     if left := producer.flush(60):
         raise SystemExit(f"{left} records were not acknowledged within a minute: look at the broker's log")
     return counts
+
+
+def replay(bootstrap: str, pause: float) -> None:
+    """Produces the rest of the year, a day at a time."""
+    reader = Consumer({"bootstrap.servers": bootstrap, "group.id": "superset-example"})
+    by_day: dict[str, list[tuple[str, int, Record]]] = defaultdict(list)
+    for topic, partitions in topics(12).items():
+        for partition, records in partitions.items():
+            _, end = reader.get_watermark_offsets(TopicPartition(topic, partition), timeout=10)
+            for record in records[end:]:
+                by_day[record["departure" if topic == FLIGHTS else "hour"][:10]].append((topic, partition, record))
+    reader.close()
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True})
+    for day in sorted(by_day):
+        for topic, partition, record in by_day[day]:
+            send(producer, topic, partition, record)
+        producer.flush(60)
+        time.sleep(pause)
 
 
 def send(producer: Producer, topic: str, partition: int, record: Record) -> None:
