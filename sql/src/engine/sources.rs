@@ -54,6 +54,11 @@ fn reach(definition: &Definition, views: &State, seen: &BTreeMap<String, bool>) 
     Some(may_read)
 }
 
+/// The comment of a table whose name is not its topic's.
+fn of_topic(topic: &str) -> String {
+    format!("The topic {topic}")
+}
+
 fn seen_in(listing: &Listing) -> BTreeMap<String, bool> {
     listing.tables.iter().map(|table| (table.name.clone(), table.may_read)).collect()
 }
@@ -230,10 +235,11 @@ impl<'a> Loader<'a> {
 
     async fn with_near_name(&mut self, e: Error, name: &str) -> Error {
         let all = self.listed(false).await.unwrap_or_default();
-        e.suggest(
-            name.split('@').next().unwrap_or(name),
-            all.keys().map(String::as_str).filter(|own| *own != name),
-        )
+        let name = name.split('@').next().unwrap_or(name);
+        match all.values().find(|table| table.comment == Some(of_topic(name))) {
+            Some(table) => e.with_hint(format!("The table of that topic is \"{}\".", table.name)),
+            None => e.suggest(name, all.keys().map(String::as_str).filter(|own| *own != name)),
+        }
     }
 
     async fn listing(&self, with_columns: bool) -> Result<Listing> {
@@ -268,7 +274,11 @@ impl<'a> Loader<'a> {
             let columns = lake::attributes(
                 listing.fixed.iter().chain(&table.fields).filter(|_| with_columns && table.may_read),
             );
-            all.insert(name.clone(), Listed { name, may_read: table.may_read, columns, ..Listed::default() });
+            let comment = table.topic.as_deref().filter(|topic| *topic != name).map(of_topic);
+            all.insert(
+                name.clone(),
+                Listed { name, may_read: table.may_read, columns, comment, ..Listed::default() },
+            );
         }
         for (name, view) in &views.definitions {
             let reach = if is_open { Some(true) } else { reach(view, &views, &seen) };
@@ -279,7 +289,12 @@ impl<'a> Loader<'a> {
                     .filter(|_| !view.is_by(&self.request.login))
                     .or(view.is_by(&self.request.login).then_some(true)),
             );
-            let own = if view.schedule.is_some() { all.get(name).map(|table| table.may_read) } else { reach };
+            // Also if its topic was deleted, because somebody must see why it fails.
+            let table = all
+                .get(name)
+                .map(|table| table.may_read)
+                .or((is_open || view.is_by(&self.request.login)).then_some(false));
+            let own = if view.schedule.is_some() { table } else { reach };
             let Some(may_read) = own else { continue };
             let attribute = |(name, ty): (&str, Ty)| Attribute {
                 name: name.into(),

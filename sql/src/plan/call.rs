@@ -75,6 +75,9 @@ pub fn no_function(name: &str, args: &[Typed]) -> Error {
     );
     let others = || aggregate::NAMES.into_iter().chain(window::NAMES).chain(["coalesce", "nullif"]);
     match is_operator || FUNCTIONS.contains_key(name) || others().any(|own| own == name) {
+        true if types.iter().any(|ty| ty == "bytea") => {
+            error.with_hint("convert_from(.., 'UTF8') gives the text of bytes.")
+        }
         true => error.with_hint("You might need to add explicit type casts."),
         false => error.suggest(name, FUNCTIONS.keys().copied().chain(others())),
     }

@@ -2,10 +2,11 @@
 //!
 //! Invariant: a value that the table could not hold fails the run, and never becomes null. Only a `numeric` without a scale is rounded.
 
-use super::RUN_AT;
+use super::{Definition, RUN_AT};
 use crate::error::{Result, fail};
+use crate::values::text::Clock;
 use crate::values::time::Zone;
-use crate::values::{Ty, Value, json, numeric, text};
+use crate::values::{Ty, Value, array_of, cast, json, numeric, text};
 use base64::Engine;
 use chrono::{DateTime, Datelike};
 use datafusion::arrow::record_batch::RecordBatch;
@@ -83,28 +84,73 @@ fn value(v: &Value<'_>, ty: Ty) -> Option<String> {
     })
 }
 
-pub fn row(batch: &RecordBatch, row: usize, columns: &[(String, String, Ty)], run_ms: i64) -> Result<String> {
-    let mut out = String::from("{");
-    for (array, (name, stored, ty)) in batch.columns().iter().zip(columns) {
-        let v = Value::at(array, row);
-        let Some(json) = value(&v, *ty) else {
-            fail!(
-                OUT_OF_RANGE,
-                "the column {name} of the type {} cannot hold {}",
-                lake_type(*ty),
-                text::of(&v, *ty, Zone::UTC)
-            );
+/// Makes the rows of one run.
+pub struct Encoder {
+    /// As in `Definition::stored`, each with its place and its type in the query's result.
+    columns: Vec<((String, String, Ty), usize, Ty)>,
+    clock: Clock,
+}
+
+impl Encoder {
+    /// `found` are the query's columns now. A `*` may have brought new ones, and a table's may have become wider.
+    pub fn new(view: &Definition, found: &[(String, Ty)], run_ms: i64) -> Result<Encoder> {
+        let one = |(n, column): (usize, (String, String, Ty))| {
+            let is_meant = |(place, (name, _)): &(usize, &(String, Ty))| {
+                if n < view.names.len() {
+                    *place == n
+                } else {
+                    *place >= view.names.len() && *name == column.0
+                }
+            };
+            match found.iter().enumerate().find(is_meant) {
+                Some((place, (_, ty))) => Ok((column, place, *ty)),
+                None => fail!(NO_COLUMN, "the query has no column {} any more", column.0),
+            }
         };
-        out.extend(["\"", stored, "\":", &json, ","]);
+        let columns = view.stored().into_iter().enumerate().map(one).collect::<Result<_>>()?;
+        Ok(Encoder { columns, clock: Clock { zone: Zone::UTC, now: run_ms * 1_000 } })
     }
-    out.extend([
-        "\"",
-        RUN_AT,
-        "\":",
-        &value(&(run_ms * 1_000).into(), Ty::Timestamptz).unwrap_or_default(),
-        "}",
-    ]);
-    Ok(out)
+
+    /// `None` unless it is the same value in the other type.
+    fn exactly(&self, v: &Value<'_>, from: Ty, to: Ty) -> Option<Value<'static>> {
+        let there = cast::is_possible(from, to).then(|| cast::cast(v, from, to, self.clock).ok())??;
+        // Only an array rounds it to its type's scale.
+        let there = Value::at(&array_of(to, &[there]).ok()?, 0).into_owned();
+        (cast::cast(&there, to, from, self.clock).ok()? == *v).then_some(there)
+    }
+
+    pub fn row(&self, batch: &RecordBatch, row: usize) -> Result<String> {
+        let mut out = String::from("{");
+        for ((name, stored, ty), place, found) in &self.columns {
+            let v = Value::at(batch.column(*place), row);
+            let json = if found == ty || v.is_null() {
+                value(&v, *ty)
+            } else {
+                self.exactly(&v, *found, *ty).and_then(|v| value(&v, *ty))
+            };
+            let Some(json) = json else {
+                let cure = if found == ty {
+                    String::new()
+                } else {
+                    format!(", because it is {found} now: drop the table and create it again")
+                };
+                fail!(
+                    OUT_OF_RANGE,
+                    "the column {name} of the type {ty} cannot hold {}{cure}",
+                    text::of(&v, *found, Zone::UTC)
+                );
+            };
+            out.extend(["\"", stored, "\":", &json, ","]);
+        }
+        out.extend([
+            "\"",
+            RUN_AT,
+            "\":",
+            &value(&self.clock.now.into(), Ty::Timestamptz).unwrap_or_default(),
+            "}",
+        ]);
+        Ok(out)
+    }
 }
 
 #[cfg(test)]

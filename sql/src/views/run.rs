@@ -59,7 +59,11 @@ impl Job<'_> {
         }
         let own = rights(self.name).await?;
         if own.topic_id.as_ref() != Some(&self.run.id) {
-            fail!(UNAVAILABLE, "the topic {} is not the one that was made for this table", self.name);
+            fail!(
+                UNAVAILABLE,
+                "the topic {} is gone, or is not the one that was made for this table: drop the table",
+                self.name
+            );
         }
         own.need("Write", self.name)
     }
@@ -92,20 +96,15 @@ impl Job<'_> {
     }
 
     async fn write_rows(&mut self, session: &Session, transaction: &mut Transaction<'_>) -> Result<()> {
-        let (columns, is_append) =
-            (Arc::new(self.view.stored()), self.view.schedule.as_ref().is_some_and(|own| own.is_append));
-        // The casts keep the table's types when a column that it reads becomes wider.
-        let casts =
-            Vec::from_iter(columns.iter().map(|(_, stored, ty)| format!("\"{stored}\"::{}", ty.full_name())));
-        let names = Vec::from_iter(columns.iter().map(|(_, stored, _)| format!("\"{stored}\"")));
-        let sql =
-            format!("SELECT {} FROM ({}\n) AS run({})", casts.join(", "), self.view.sql, names.join(", "));
+        let (sql, is_append) =
+            (self.view.sql.clone(), self.view.schedule.as_ref().is_some_and(|own| own.is_append));
         let query = self.engine.think(move || syntax::parse_query(&sql)).await?;
         let (mut request, creator) = (session.request(&query, Vec::new()), &self.view.creator.principal);
         // Functions such as `pg_terminate_backend` act as the creator.
         request.env.user = creator.strip_prefix("User:").unwrap_or(creator).into();
         let (request, prepared) = self.prepare(request, is_append).await?;
         self.authorize(&prepared.tables).await?;
+        let encoder = Arc::new(encode::Encoder::new(self.view, &prepared.planned.columns, self.run.at_ms)?);
         let driver = prepared
             .planned
             .driver
@@ -119,11 +118,9 @@ impl Job<'_> {
         let tables = rows.progress.lock().tables.clone();
         self.authorize(&tables).await?;
         while let Some(batch) = next {
-            let (columns, at_ms) = (columns.clone(), self.run.at_ms);
+            let encoder = encoder.clone();
             let encoded = self.engine.think(move || {
-                (0..batch.num_rows())
-                    .map(|n| encode::row(&batch, n, &columns, at_ms))
-                    .collect::<Result<Vec<_>>>()
+                (0..batch.num_rows()).map(|n| encoder.row(&batch, n)).collect::<Result<Vec<_>>>()
             });
             for row in encoded.await? {
                 if row.len() > ROW_BYTES_MAX {

@@ -71,12 +71,28 @@ def copies(c: Connection, broker: Broker) -> None:
     refused(c, """CREATE MATERIALIZED VIEW bad WITH (mode = 'append') AS SELECT id FROM "sales@lake\"""", "0A000")
     c.execute("CREATE MATERIALIZED VIEW taken AS SELECT 1")
     delete(broker.bootstrap, "taken")
+    assert one(c, "SELECT count(*) FROM lipno_schedules WHERE name = 'taken'") == 1
     create(broker.bootstrap, "taken")
     refused(c, "REFRESH MATERIALIZED VIEW taken", "58000", "not the one")
     c.execute("DROP MATERIALIZED VIEW taken")
     assert consumed(broker.bootstrap, "taken") == []
     c.execute("DROP MATERIALIZED VIEW copy; CREATE MATERIALIZED VIEW copy AS SELECT 'other' AS id")
     assert rows(c, "SELECT * FROM copy") == [("other",)] and one(c, "SELECT count(*) FROM copy_history") == 1
+
+
+def wider(c: Connection, broker: Broker) -> None:
+    send(broker.bootstrap, "Pay.Day", ['{"price": 10}'])
+    refused(c, 'SELECT * FROM "Pay.Day"', "42P01", 'is "pay_day"')
+    c.execute("CREATE MATERIALIZED VIEW paid AS SELECT *, 7 AS last FROM pay_day")
+    c.execute("CREATE MATERIALIZED VIEW summed AS SELECT sum(price) FROM pay_day")
+    send(broker.bootstrap, "Pay.Day", ['{"price": 2, "new": 3}'])
+    c.execute("REFRESH MATERIALIZED VIEW paid")
+    assert rows(c, "SELECT price, last FROM paid ORDER BY 1") == [(2, 7), (10, 7)]
+    send(broker.bootstrap, "Pay.Day", ['{"price": 0.5}'])
+    refused(c, "REFRESH MATERIALIZED VIEW summed", "22003", "cannot hold 12.5")
+    send(broker.bootstrap, "Pay.Day", ['{"price": 0.5}'])
+    c.execute("REFRESH MATERIALIZED VIEW summed")
+    assert one(c, "SELECT * FROM summed") == 13
 
 
 def marts(c: Connection, broker: Broker) -> None:
@@ -114,6 +130,7 @@ def on_one(context: Context) -> None:
     with open_shop(context) as (broker, port), connect(port) as c:
         views(c)
         copies(c, broker)
+        wider(c, broker)
         marts(c, broker)
 
 
