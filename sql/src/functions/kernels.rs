@@ -14,6 +14,7 @@ use datafusion::arrow::datatypes::{
     DataType, Date32Type, Decimal128Type, Decimal256Type, Float64Type, Int64Type, i256,
 };
 use datafusion::arrow::error::ArrowError;
+use datafusion::arrow::row::{RowConverter, SortField};
 use datafusion::logical_expr::Expr;
 use std::sync::{Arc, LazyLock};
 
@@ -49,6 +50,14 @@ fn relabeled(all: &dyn Array, data_type: &DataType) -> Result<ArrayRef> {
 fn converted(all: &dyn Array, to: &DataType) -> Result<ArrayRef> {
     cast_with_options(all, to, &CastOptions { safe: false, ..CastOptions::default() })
         .map_err(|_| Error::new(code::OUT_OF_RANGE, "numeric field overflow"))
+}
+
+/// Bytes that are equal for equal values of one type, also for two nulls.
+pub fn identity(arg: Expr) -> Expr {
+    unary("identity", (), DataType::Binary, arg, |all| {
+        let converter = RowConverter::new(vec![SortField::new(all.data_type().clone())])?;
+        Ok(Arc::new(converter.convert_columns(std::slice::from_ref(all))?.try_into_binary()?))
+    })
 }
 
 /// Arrow's cast, for pairs of types on which it agrees with PostgreSQL's.

@@ -71,6 +71,11 @@ impl<'a> Planner<'a> {
     pub(super) fn operator(&mut self, name: &str, a: Typed, b: Typed) -> Result<Typed> {
         if let Some(operator) = comparison(name) {
             let (a, b) = self.comparable(name, a, b)?;
+            // DataFusion would make a join in which nulls are equal, and its later rules lose that, or apply it to other joins.
+            if name.contains("DISTINCT") && a.as_literal().is_none() && b.as_literal().is_none() {
+                let (a, b) = (kernels::identity(a), kernels::identity(b));
+                return Ok(Typed::boolean(if name.contains("NOT") { a.eq(b) } else { a.not_eq(b) }));
+            }
             return Ok(Typed::boolean(binary_expr(a, operator, b)));
         }
         let are_numbers = [a.ty, b.ty].iter().all(|ty| ty.is_number() || *ty == Ty::Unknown)
