@@ -9,6 +9,7 @@ use datafusion::execution::disk_manager::{DiskManagerBuilder, DiskManagerMode};
 use datafusion::execution::runtime_env::RuntimeEnvBuilder;
 use datafusion::execution::{SessionState, SessionStateBuilder, TaskContext};
 use datafusion::logical_expr::LogicalPlan;
+use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
 use datafusion::physical_plan::{ExecutionPlan, collect};
 use datafusion::prelude::SessionConfig;
 use std::sync::Arc;
@@ -41,7 +42,13 @@ pub(super) fn state(bounds: &Bounds, pool_bytes: usize) -> Result<SessionState> 
     options.optimizer.enable_leaf_expression_pushdown = false;
     // That check also compares whether columns can be null, on which DataFusion's two planners do not always agree.
     options.execution.skip_physical_aggregate_schema_check = true;
-    Ok(SessionStateBuilder::new().with_config(config).with_runtime_env(runtime.build_arc()?).build())
+    let mut rules = PhysicalOptimizer::new().rules;
+    rules.insert(0, Arc::new(super::order::KeepOrder));
+    Ok(SessionStateBuilder::new()
+        .with_physical_optimizer_rules(rules)
+        .with_config(config)
+        .with_runtime_env(runtime.build_arc()?)
+        .build())
 }
 
 /// One stream is faster than several for the few rows of the catalog.

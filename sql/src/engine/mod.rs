@@ -4,6 +4,7 @@
 //! broker on the same machine waits for a query.
 
 mod execute;
+mod order;
 mod pool;
 mod rows;
 mod sources;

@@ -132,3 +132,4 @@ SELECT parts[2], parse_ident('Public."My Table"') FROM string_to_array('a,b', ',
 SELECT id, n FROM sales, length(item) n
 SELECT s.id FROM sales s JOIN (SELECT country FROM sales GROUP BY 1 ORDER BY sum(price) LIMIT 3) t ON t.country IS NOT DISTINCT FROM s.country WHERE GREATEST(s.price > (SELECT avg(price) FROM sales), s.sold = s.packed AT TIME ZONE 'UTC')
 SELECT a.id, b.id, c.id FROM sales a JOIN sales b ON a.big = b.big AND a.id < 40 AND b.id < 40 JOIN sales c ON c.tags IS NOT DISTINCT FROM b.tags AND c.id < 40
+SELECT s.weight, count(*) FROM sales s JOIN (SELECT country FROM sales GROUP BY 1 ORDER BY sum(price) LIMIT 3) t USING (country) WHERE s.price > (SELECT avg(price) FROM sales) GROUP BY 1 HAVING count(*) > 1 ORDER BY 1
