@@ -153,17 +153,14 @@ impl<'a> Planner<'a> {
         ))
     }
 
-    fn function_in_from(
+    /// The function's name, its arguments, its alias, and whether its rows are numbered.
+    fn call_in_from(
         &mut self,
-        left: Option<Relation>,
-        frame: Frame<'a>,
         factor: &'a TableFactor,
-        kind: JoinType,
-        on: &'a JoinConstraint,
-    ) -> Result<Relation> {
-        let ((title, args, alias, is_numbered), _) = self.within(frame, |p| match factor {
+    ) -> Result<(String, Vec<Typed>, &'a Option<TableAlias>, bool)> {
+        match factor {
             TableFactor::UNNEST { alias, array_exprs, with_ordinality, with_offset: false, .. } => {
-                Ok(("unnest".into(), p.exprs(array_exprs)?, alias, *with_ordinality))
+                Ok(("unnest".into(), self.exprs(array_exprs)?, alias, *with_ordinality))
             }
             TableFactor::Function { name, args, alias, with_ordinality, .. }
             | TableFactor::Table {
@@ -174,12 +171,23 @@ impl<'a> Planner<'a> {
                 ..
             } => {
                 let title = split(name).1;
-                p.arguments(&title, args)
+                self.arguments(&title, args)
                     .map(|args| (title, args, alias, *with_ordinality))
                     .map_err(|e| e.at(start(name)))
             }
             _ => Err(Error::unsupported("WITH OFFSET")),
-        })?;
+        }
+    }
+
+    fn function_in_from(
+        &mut self,
+        left: Option<Relation>,
+        frame: Frame<'a>,
+        factor: &'a TableFactor,
+        kind: JoinType,
+        on: &'a JoinConstraint,
+    ) -> Result<Relation> {
+        let ((title, args, alias, is_numbered), _) = self.within(frame, |p| p.call_in_from(factor))?;
         let is_lateral = args.iter().any(|arg| arg.expr.any_column_refs());
         let mut rows = match factor {
             TableFactor::Table { name, .. } if title == "pg_get_keywords" => self.table(name)?,

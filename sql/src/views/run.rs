@@ -164,6 +164,17 @@ async fn beat(client: Client<'_>, name: &str, attempt: &Attempt) -> Result<()> {
     }
 }
 
+/// Writes down why an attempt has failed, unless another process has taken over. Returns the error for a user.
+async fn failed(client: Client<'_>, name: &str, attempt: Attempt, e: Error) -> Error {
+    if e.code == FENCED {
+        return Error::new(FENCED, format!("another process is running {name}"));
+    }
+    // The run's own error says more than that of this record.
+    drop(tell(client, name, &Attempt { has_ended: true, error: Some(e.message.clone()), ..attempt }).await);
+    // A hint may name what only this process may see.
+    Error { place: None, hint: None, ..e }
+}
+
 /// If a user has asked for the run, it returns only once queries see it.
 async fn attempt(
     engine: &Arc<Engine>,
@@ -179,7 +190,7 @@ async fn attempt(
     let (id, error) =
         (known.schedule(name).ok_or_else(gone)?.id.clone(), known.error(name).map(String::from));
     let began_ms = clock::now_ms().max(known.run(name).map_or(0, |last| last.at_ms + 1));
-    let mut attempt = Attempt {
+    let attempt = Attempt {
         id: id.clone(),
         owner: views.owner.clone(),
         began_ms,
@@ -228,14 +239,7 @@ async fn attempt(
             .await
             .map(drop),
         Ok(()) => Ok(()),
-        Err(e) if e.code == FENCED => Err(Error::new(FENCED, format!("another process is running {name}"))),
-        Err(e) => {
-            (attempt.has_ended, attempt.error) = (true, Some(e.message.clone()));
-            // The run's own error says more than that of this record.
-            drop(tell(client, name, &attempt).await);
-            // A hint may name what only this process may see.
-            Err(Error { place: None, hint: None, ..e })
-        }
+        Err(e) => Err(failed(client, name, attempt, e).await),
     }
 }
 
