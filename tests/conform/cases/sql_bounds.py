@@ -124,7 +124,9 @@ def frames(port: int) -> None:
     for data in all_:
         with socket.create_connection(("127.0.0.1", port), 60) as s, contextlib.suppress(ConnectionError):
             s.sendall(data)
-            s.shutdown(socket.SHUT_WR)
+            # Fails if the server has reset the connection already.
+            with contextlib.suppress(OSError):
+                s.shutdown(socket.SHUT_WR)
             while s.recv(1 << 16):
                 pass
     with contextlib.ExitStack() as silent:
