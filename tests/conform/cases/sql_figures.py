@@ -115,7 +115,7 @@ def until_idle(broker: Broker) -> float:
     def runs() -> bool:
         return any(stat.read_text().rpartition(") ")[2][0] == "R" for stat in Path(f"/proc/{pid}/task").glob("*/stat"))
 
-    with connect(port_of(broker)) as c:
+    with contextlib.closing(connect(port_of(broker))) as c:
         c.pgconn.send_query(ENDLESS.replace("sales", "events").encode())
         time.sleep(1)
         assert runs()
