@@ -87,7 +87,7 @@ pub struct Engine {
     workers: Handle,
     state: SessionState,
     thinking: Arc<Semaphore>,
-    /// For queries of tables, and for the others, so that tools can connect and browse while the first are busy.
+    /// For queries of tables and long ones, and for the others, so that tools can connect and browse while the first are busy.
     turns: [Arc<Semaphore>; 2],
     waiting: Semaphore,
 }
@@ -141,12 +141,12 @@ impl Engine {
         self.workers.spawn_blocking(move || (work(), turn).0).await?
     }
 
-    async fn turn(&self, reads_tables: bool) -> Result<OwnedSemaphorePermit> {
+    async fn turn(&self, is_heavy: bool) -> Result<OwnedSemaphorePermit> {
         let [heavy, light] = &self.turns;
         let Ok(_place) = self.waiting.try_acquire() else {
             fail!(TOO_MANY_QUERIES, "{WAITING_MAX} queries are waiting already: try again later")
         };
-        if reads_tables { heavy } else { light }.clone().acquire_owned().await.map_err(Error::internal)
+        if is_heavy { heavy } else { light }.clone().acquire_owned().await.map_err(Error::internal)
     }
 
     pub fn context(self: &Arc<Self>, env: Env, parameters: Vec<Typed>) -> Context {

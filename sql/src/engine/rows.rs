@@ -3,6 +3,7 @@
 //! Invariants:
 //! - Dropping them stops all work for them.
 //! - They hold a turn only while somebody takes them, so an open cursor or a slow client makes no other query wait.
+//! - A query without tables that runs long goes on with the turn of a query of tables, so that tools can still connect.
 //! - If a file is gone before the first row, the tables are loaded again. Afterwards that is an error, and no row comes twice.
 
 use super::{Engine, Prepared, Request, Tables, execute};
@@ -16,11 +17,15 @@ use futures::StreamExt;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::DropGuard;
 use tokio_util::task::AbortOnDropHandle;
 
 const ATTEMPTS_MAX: usize = 3;
+/// How long a query may hold one of the turns that are meant for the catalog.
+const LIGHT_MAX: Duration = Duration::from_secs(5);
 
 pub type Columns = Arc<[(String, Ty)]>;
 
@@ -114,15 +119,59 @@ impl Job {
     }
 }
 
+/// Does `work` only while `may_run` is true. That stops all of a query without tables, because it has one stream.
+async fn pausing<T>(work: impl Future<Output = T>, mut may_run: watch::Receiver<bool>) -> T {
+    let mut work = std::pin::pin!(work);
+    loop {
+        let is_running = *may_run.borrow_and_update();
+        tokio::select! {
+            biased;
+            Ok(()) = may_run.changed() => {}
+            done = &mut work, if is_running => return done,
+            // The rows were dropped during a pause, which also ends this task.
+            else => std::future::pending().await,
+        }
+    }
+}
+
 struct Feed {
     engine: Arc<Engine>,
-    reads_tables: bool,
+    is_heavy: bool,
+    may_run: watch::Sender<bool>,
     /// Until the first rows are asked for.
     job: Option<(Job, Prepared)>,
     task: Option<AbortOnDropHandle<Result<()>>>,
     batches: mpsc::Receiver<RecordBatch>,
-    turn: Option<OwnedSemaphorePermit>,
+    /// With the time when it began.
+    turn: Option<(OwnedSemaphorePermit, Instant)>,
     _cancel: DropGuard,
+}
+
+impl Feed {
+    /// Waits for a turn and then for the next batch; `None` when the job has ended.
+    async fn receive(&mut self) -> Result<Option<RecordBatch>> {
+        loop {
+            let since = match &self.turn {
+                Some((_, since)) => *since,
+                None => {
+                    let turn = self.engine.turn(self.is_heavy).await?;
+                    self.may_run.send_replace(true);
+                    self.turn.insert((turn, Instant::now())).1
+                }
+            };
+            if let Some((job, first)) = self.job.take() {
+                self.task = Some(self.engine.spawn(pausing(job.run(first), self.may_run.subscribe())));
+            }
+            tokio::select! {
+                biased;
+                () = sleep_until(since + LIGHT_MAX), if !self.is_heavy => {
+                    self.may_run.send_replace(false);
+                    (self.is_heavy, self.turn) = (true, None);
+                }
+                batch = self.batches.recv() => return Ok(batch),
+            }
+        }
+    }
 }
 
 pub struct Rows {
@@ -152,13 +201,14 @@ impl Rows {
         };
         let ((to, batches), progress, _cancel) =
             (mpsc::channel(1), Arc::<Mutex<Progress>>::default(), request.env.cancel.clone().drop_guard());
-        let (job, reads_tables) = (
+        let (job, is_heavy) = (
             Job { engine: engine.clone(), request, progress: progress.clone(), explain, to, has_sent: false },
             !prepared.tables.is_empty(),
         );
         let feed = Feed {
             engine: engine.clone(),
-            reads_tables,
+            is_heavy,
+            may_run: watch::Sender::new(true),
             job: Some((job, prepared)),
             task: None,
             batches,
@@ -173,13 +223,7 @@ impl Rows {
         if self.ahead.is_none()
             && let Some(feed) = &mut self.feed
         {
-            if feed.turn.is_none() {
-                feed.turn = Some(feed.engine.turn(feed.reads_tables).await?);
-            }
-            if let Some((job, first)) = feed.job.take() {
-                feed.task = Some(feed.engine.spawn(job.run(first)));
-            }
-            self.ahead = feed.batches.recv().await;
+            self.ahead = feed.receive().await?;
             match (&self.ahead, &mut feed.task) {
                 (Some(batch), _) if batch.get_array_memory_size() > 4 * crate::limits::BATCH_BYTES => {
                     memory::check()?

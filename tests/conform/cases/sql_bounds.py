@@ -13,6 +13,7 @@ import psycopg
 from .broker import wait_for
 from .case import Context, case
 from .lake_engines import create, send
+from .lake_speed import cpu_of
 from .sql import Connection, child_of, connect, one, open_shop, refused, rows
 
 MEMORY = 64 << 20
@@ -20,6 +21,8 @@ MEMORY = 64 << 20
 RESIDENT_MAX = 640 << 20
 # One side of the join is small, because a large one would spill and so end the query by itself.
 ENDLESS = "SELECT count(*) FROM generate_series(1, 1000000000000000) a, sales WHERE a + id < 0"
+# It reads no table, so it begins with the turn that the watcher's queries need.
+ENDLESS_SERIES = "SELECT count(*) FROM generate_series(1, 1000000000000000) a WHERE a % 2 = 2"
 READ_ONLY = [
     "INSERT INTO sales VALUES (1)",
     "UPDATE sales SET id = 1",
@@ -156,6 +159,13 @@ def stops(port: int, pid: int) -> None:
         c.execute("SET statement_timeout = '300ms'")
         refused(c, ENDLESS, "57014", "timeout")
         c.execute("RESET statement_timeout")
+        before, series = cpu_of(pid), pool.submit(refused, c, ENDLESS_SERIES, "57014")
+        try:
+            wait_for("the series runs", lambda: cpu_of(pid) > before + 1)
+            assert pool.submit(busy, watcher).result(60) == 1
+        finally:
+            c.cancel_safe()
+        series.result()
         for stop, code in (
             (c.cancel_safe, "57014"),
             (lambda: one(watcher, "SELECT pg_terminate_backend(%s)", c.info.backend_pid), "57P01"),
