@@ -69,6 +69,8 @@ pub struct Tape {
     pub(crate) text_max: usize,
     /// The cells do not say all that the bytes did.
     pub is_lossy: bool,
+    /// Set by the caller: the fields of an outer Protobuf message that were not sent stay null.
+    pub omits_defaults: bool,
 }
 
 impl Tape {

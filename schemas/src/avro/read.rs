@@ -40,6 +40,29 @@ impl<'a> Reader<'a> {
         take(&mut self.bytes, len)
     }
 
+    /// Reads a field into its place, which is null. The usual types go there directly, because a returned cell is slow to copy.
+    #[inline(always)]
+    fn field(&mut self, id: u32, at: u32, depth: usize) -> Result<(), Fault> {
+        let (whole, mut node) = (self.bytes, self.avro.node(id));
+        if let (Kind::Union(branches), Some(_), [index @ (0 | 2), rest @ ..]) = (&node.kind, node.null, whole)
+            && let [first, second] = branches[..]
+        {
+            (node, self.bytes) = (self.avro.node(if *index == 0 { first } else { second }), rest);
+        }
+        match (&node.kind, node.logical) {
+            (Kind::Null, _) => Ok(()),
+            (Kind::Long, Logical::Plain) => self.long().map(|v| self.tape.set(at, Cell::Int(v))),
+            (Kind::String, Logical::Plain) => {
+                let bytes = self.sized()?;
+                self.tape.keep_utf8(bytes).map(|cell| self.tape.set(at, cell))
+            }
+            _ => {
+                self.bytes = whole;
+                self.cell(id, depth).map(|cell| self.tape.set(at, cell))
+            }
+        }
+    }
+
     #[inline(always)]
     fn cell(&mut self, id: u32, depth: usize) -> Result<Cell, Fault> {
         let mut node = self.avro.node(id);
@@ -102,8 +125,7 @@ impl<'a> Reader<'a> {
             Kind::Record(fields) => {
                 let first = self.tape.reserve(fields.len())?;
                 for (field, at) in fields.iter().zip(first..) {
-                    let cell = self.cell(field.node, depth + 1)?;
-                    self.tape.set(at, cell);
+                    self.field(field.node, at, depth + 1)?;
                 }
                 match node.logical {
                     Logical::VariableDecimal => {

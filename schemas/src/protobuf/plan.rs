@@ -35,7 +35,7 @@ pub enum Wire {
 pub enum Count {
     /// If it is not sent, it is zero or empty.
     One,
-    /// If it is not sent, it is null. The number tells its `oneof` from others.
+    /// If it is not sent, it is null. The number tells its `oneof` from others, if that has further fields.
     Optional(Option<i32>),
     List,
     Map,
@@ -46,6 +46,23 @@ pub struct Field {
     pub number: u32,
     pub wire: Wire,
     pub count: Count,
+}
+
+impl Field {
+    /// Whether a value is final as it is read, and replaces nothing but an earlier one of the same field.
+    fn is_simple(&self) -> bool {
+        matches!(self.count, Count::One | Count::Optional(None))
+            && !matches!(self.wire, Wire::Enum(_) | Wire::Message(_) | Wire::Group(_))
+    }
+}
+
+/// A field whose values need no more than to be read.
+#[derive(Clone, Copy, Debug)]
+pub struct Simple {
+    /// Its number and form, as they precede a value.
+    pub key: u32,
+    pub index: u32,
+    pub wire: Wire,
 }
 
 /// What a message stands for.
@@ -69,9 +86,38 @@ pub struct Message {
     pub fields: Vec<Field>,
     /// The index of each field, sorted by its number.
     pub by_number: Vec<(u32, u32)>,
+    /// At each low number, its field if that is simple.
+    pub simple: Vec<Option<Simple>>,
+    /// The indexes of the fields that may need a default or a final form.
+    pub unsettled: Vec<u32>,
     /// The indexes of the fields of each `oneof`.
     pub oneofs: BTreeMap<i32, Vec<u32>>,
     pub meaning: Meaning,
+}
+
+impl Message {
+    fn new(fields: Vec<Field>, meaning: Meaning) -> Message {
+        let mut m = Message { meaning, ..Message::default() };
+        for (f, index) in fields.iter().zip(0..) {
+            m.by_number.push((f.number, index));
+            if let Count::Optional(Some(oneof)) = f.count {
+                m.oneofs.entry(oneof).or_default().push(index);
+            }
+            if !f.is_simple() || f.count == Count::One {
+                m.unsettled.push(index);
+            }
+            // The table stays in proportion to the schema, whose numbers can be large.
+            let number = f.number as usize;
+            if f.is_simple() && number <= 4 * fields.len() + 16 {
+                m.simple.resize(m.simple.len().max(number + 1), None);
+                let simple =
+                    Simple { key: f.number << 3 | super::read::form(f.wire) as u32, index, wire: f.wire };
+                m.simple.get_mut(number).into_iter().for_each(|place| *place = Some(simple));
+            }
+        }
+        m.by_number.sort_unstable();
+        Message { fields, ..m }
+    }
 }
 
 #[derive(Default)]
@@ -132,16 +178,7 @@ impl Plan {
                 _ => Type::of_fields(declared.iter().map(field).collect()),
             };
             types.get_mut(n).into_iter().for_each(|place| *place = ty.clone());
-            let fields = Vec::from_iter(declared.iter().map(|f| plan.field(f, &m)));
-            let (mut by_number, mut oneofs) = (Vec::new(), BTreeMap::<i32, Vec<u32>>::new());
-            for (field, index) in fields.iter().zip(0..) {
-                by_number.push((field.number, index));
-                if let Count::Optional(Some(oneof)) = field.count {
-                    oneofs.entry(oneof).or_default().push(index);
-                }
-            }
-            by_number.sort_unstable();
-            plan.messages.push(Message { fields, by_number, oneofs, meaning });
+            plan.messages.push(Message::new(declared.iter().map(|f| plan.field(f, &m)).collect(), meaning));
         }
         (plan, Types::new(types))
     }
@@ -179,7 +216,8 @@ impl Plan {
             () if f.is_map() => Count::Map,
             () if f.is_list() => Count::List,
             () if f.supports_presence() && !of.is_map_entry() => {
-                Count::Optional(f.field_descriptor_proto().oneof_index)
+                let has_others = f.containing_oneof().is_some_and(|oneof| oneof.fields().len() > 1);
+                Count::Optional(f.field_descriptor_proto().oneof_index.filter(|_| has_others))
             }
             () => Count::One,
         };

@@ -24,7 +24,17 @@ struct Reader<'a> {
 pub fn value(plan: &Plan, message: u32, mut bytes: &[u8], tape: &mut Tape) -> Result<(), Fault> {
     let mut r = Reader { plan, tape };
     let sent = r.fields(message, Cell::Null, &mut bytes, None, 0)?;
-    r.settle(sent).map(|cell| r.tape.set(0, cell))
+    let omitted = match sent {
+        Cell::Struct(_, first) if r.tape.omits_defaults => {
+            let places = (first..).take(r.message(message)?.fields.len());
+            Vec::from_iter(places.filter(|at| r.tape.get(*at) == Cell::Null))
+        }
+        _ => Vec::new(),
+    };
+    let cell = r.settle(sent)?;
+    omitted.into_iter().for_each(|at| r.tape.set(at, Cell::Null));
+    r.tape.set(0, cell);
+    Ok(())
 }
 
 #[inline]
@@ -38,7 +48,7 @@ fn unsigned(v: u64) -> Cell {
 }
 
 #[inline]
-fn form(wire: Wire) -> u64 {
+pub(super) fn form(wire: Wire) -> u64 {
     match wire {
         Wire::Fixed64 | Wire::Sfixed64 | Wire::Double => EIGHT_BYTES,
         Wire::Fixed32 | Wire::Sfixed32 | Wire::Float => FOUR_BYTES,
@@ -102,13 +112,12 @@ impl<'a> Reader<'a> {
             Cell::Struct(_, first) => first,
             _ => self.tape.reserve(m.fields.len())?,
         };
-        while !bytes.is_empty() || end.is_some() {
-            let key = varint(bytes)?;
+        while let Some(key) = self.simple_fields(m, first, bytes)? {
             let is_packed = |f: &Field| {
                 f.count == Count::List && key & 7 == SIZED && !matches!(form(f.wire), SIZED | GROUP)
             };
             match m.find(key >> 3) {
-                _ if Some(key) == end => break,
+                _ if Some(key) == end => return Ok(Cell::Struct(id, first)),
                 Some((index, f)) if key & 7 == form(f.wire) => {
                     self.field(m, (first, index), f, bytes, depth)?
                 }
@@ -124,10 +133,27 @@ impl<'a> Reader<'a> {
                 }
             }
         }
-        Ok(Cell::Struct(id, first))
+        if end.is_some() { Err("it ends too early") } else { Ok(Cell::Struct(id, first)) }
     }
 
-    #[inline(always)]
+    /// Reads fields as long as they are simple, which nearly all are. Gives the key of the next one; `None` at the end.
+    #[inline]
+    fn simple_fields(&mut self, m: &Message, first: u32, rest: &mut &[u8]) -> Result<Option<u64>, Fault> {
+        // A copy can stay in registers.
+        let mut bytes = *rest;
+        while !bytes.is_empty() {
+            let key = varint(&mut bytes)?;
+            let found = m.simple.get((key >> 3) as usize).and_then(Option::as_ref);
+            let Some(f) = found.filter(|f| u64::from(f.key) == key) else {
+                *rest = bytes;
+                return Ok(Some(key));
+            };
+            self.scalar(f.wire, first + f.index, &mut bytes)?;
+        }
+        *rest = bytes;
+        Ok(None)
+    }
+
     fn field(
         &mut self,
         m: &Message,
@@ -137,14 +163,21 @@ impl<'a> Reader<'a> {
         depth: usize,
     ) -> Result<(), Fault> {
         let at = first + index;
-        let mut cell = self.one(f, self.tape.get(at), bytes, depth)?;
+        let before = self.tape.get(at);
+        let mut cell = match f.wire {
+            Wire::Message(id) => self.fields(id, before, &mut sized(bytes)?, None, depth + 1)?,
+            Wire::Group(id) => {
+                self.fields(id, before, bytes, Some(u64::from(f.number) << 3 | GROUP_END), depth + 1)?
+            }
+            wire => self.scalar(wire, at, bytes).map(|()| self.tape.get(at))?,
+        };
         match f.count {
             Count::List | Count::Map => {
-                let mut all = if let Cell::List(all) = self.tape.get(at) { all } else { Children::default() };
+                let mut all = if let Cell::List(all) = before { all } else { Children::default() };
                 self.tape.append(&mut all, cell)?;
                 cell = Cell::List(all);
             }
-            Count::Optional(Some(oneof)) if self.tape.get(at) == Cell::Null => {
+            Count::Optional(Some(oneof)) if before == Cell::Null => {
                 m.oneofs
                     .get(&oneof)
                     .into_iter()
@@ -157,30 +190,29 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Reads one value. An enum stays a number until it is settled.
+    /// Reads one value into its place. An enum stays a number until it is settled.
     #[inline(always)]
-    fn one(&mut self, f: &Field, before: Cell, bytes: &mut &[u8], depth: usize) -> Result<Cell, Fault> {
-        Ok(match f.wire {
-            Wire::Bool => Cell::Bool(varint(bytes)? != 0),
-            Wire::Int32 | Wire::Enum(_) => Cell::Int((varint(bytes)? as i32).into()),
-            Wire::Int64 => Cell::Int(varint(bytes)?.cast_signed()),
-            Wire::Uint32 => Cell::Int((varint(bytes)? as u32).into()),
-            Wire::Uint64 => unsigned(varint(bytes)?),
-            Wire::Sint32 => Cell::Int(zigzag((varint(bytes)? as u32).into())),
-            Wire::Sint64 => Cell::Int(zigzag(varint(bytes)?)),
-            Wire::Fixed32 => Cell::Int(u32::from_le_bytes(array(bytes)?).into()),
-            Wire::Fixed64 => unsigned(u64::from_le_bytes(array(bytes)?)),
-            Wire::Sfixed32 => Cell::Int(i32::from_le_bytes(array(bytes)?).into()),
-            Wire::Sfixed64 => Cell::Int(i64::from_le_bytes(array(bytes)?)),
-            Wire::Float => Cell::Float(f32::from_le_bytes(array(bytes)?)),
-            Wire::Double => Cell::Double(f64::from_le_bytes(array(bytes)?)),
-            Wire::String => self.tape.keep_utf8(sized(bytes)?)?,
-            Wire::Bytes => Cell::Bytes(self.tape.keep(sized(bytes)?)?),
-            Wire::Message(id) => self.fields(id, before, &mut sized(bytes)?, None, depth + 1)?,
-            Wire::Group(id) => {
-                self.fields(id, before, bytes, Some(u64::from(f.number) << 3 | GROUP_END), depth + 1)?
-            }
-        })
+    fn scalar(&mut self, wire: Wire, at: u32, bytes: &mut &[u8]) -> Result<(), Fault> {
+        let tape = &mut *self.tape;
+        match wire {
+            Wire::Bool => tape.set(at, Cell::Bool(varint(bytes)? != 0)),
+            Wire::Int32 | Wire::Enum(_) => tape.set(at, Cell::Int((varint(bytes)? as i32).into())),
+            Wire::Int64 => tape.set(at, Cell::Int(varint(bytes)?.cast_signed())),
+            Wire::Uint32 => tape.set(at, Cell::Int((varint(bytes)? as u32).into())),
+            Wire::Uint64 => tape.set(at, unsigned(varint(bytes)?)),
+            Wire::Sint32 => tape.set(at, Cell::Int(zigzag((varint(bytes)? as u32).into()))),
+            Wire::Sint64 => tape.set(at, Cell::Int(zigzag(varint(bytes)?))),
+            Wire::Fixed32 => tape.set(at, Cell::Int(u32::from_le_bytes(array(bytes)?).into())),
+            Wire::Fixed64 => tape.set(at, unsigned(u64::from_le_bytes(array(bytes)?))),
+            Wire::Sfixed32 => tape.set(at, Cell::Int(i32::from_le_bytes(array(bytes)?).into())),
+            Wire::Sfixed64 => tape.set(at, Cell::Int(i64::from_le_bytes(array(bytes)?))),
+            Wire::Float => tape.set(at, Cell::Float(f32::from_le_bytes(array(bytes)?))),
+            Wire::Double => tape.set(at, Cell::Double(f64::from_le_bytes(array(bytes)?))),
+            Wire::String => tape.keep_utf8(sized(bytes)?).map(|cell| tape.set(at, cell))?,
+            Wire::Bytes => tape.keep(sized(bytes)?).map(|span| tape.set(at, Cell::Bytes(span)))?,
+            Wire::Message(_) | Wire::Group(_) => return Err("its schema takes a message for a value"),
+        }
+        Ok(())
     }
 
     /// The final form of one value. If it was not sent, it is zero or empty.
@@ -212,8 +244,15 @@ impl<'a> Reader<'a> {
     fn settle(&mut self, sent: Cell) -> Result<Cell, Fault> {
         let Cell::Struct(id, first) = sent else { return Ok(sent) };
         let m = self.message(id)?;
-        for (f, at) in m.fields.iter().zip(first..) {
+        for (f, at) in
+            m.unsettled.iter().filter_map(|index| Some((m.fields.get(*index as usize)?, first + index)))
+        {
             let cell = match (f.count, self.tape.get(at)) {
+                (Count::One, Cell::Int(_) | Cell::Text(_) | Cell::Double(_))
+                    if !matches!(f.wire, Wire::Enum(_)) =>
+                {
+                    continue;
+                }
                 (Count::Optional(_), Cell::Null) => continue,
                 (Count::One | Count::Optional(_), cell) => self.whole(f.wire, cell)?,
                 (count, Cell::List(all)) => self.children(f.wire, count, all)?,

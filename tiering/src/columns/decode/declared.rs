@@ -146,8 +146,13 @@ impl Decoder {
     #[inline(always)]
     pub(super) fn put(&mut self, p: &mut Placing<'_>, step: &Step, at: u32, row: usize) {
         let cell = p.tape.get(at);
-        let only = step.only.and_then(|slot| self.slots.get_mut(slot as usize));
-        if !matches!(cell, Cell::Null) && !only.is_some_and(|s| s.set_cell(row, cell, p.tape)) {
+        // Without a closure, which would not be inlined.
+        if let Some(s) = step.only.and_then(|slot| self.slots.get_mut(slot as usize))
+            && s.set_cell(row, cell, p.tape)
+        {
+            return;
+        }
+        if !matches!(cell, Cell::Null) {
             self.put_apart(p, step, cell, row);
         }
     }
