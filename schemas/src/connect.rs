@@ -190,6 +190,11 @@ impl Inline {
         Ok(self.keep(text.ok_or("its schema is too long")?, connect))
     }
 
+    /// The payload of an envelope whose schema is null, as Connect writes it for a record that has none.
+    pub fn untyped(value: &[u8]) -> Option<&[u8]> {
+        value.strip_prefix(br#"{"schema":null,"payload":"#)?.strip_suffix(b"}")
+    }
+
     /// Decodes the payload of Connect's envelope into `tape`, and returns its schema.
     pub fn envelope(&mut self, value: &[u8], tape: &mut Tape) -> Result<Arc<Schema>, Fault> {
         let mut p = Parser(std::str::from_utf8(value).map_err(|_| "it is not UTF-8")?);

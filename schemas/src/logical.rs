@@ -1,5 +1,6 @@
 //! What a number, a text or bytes mean: Avro's logical types, and those of Kafka Connect and Debezium.
 
+use crate::frame::{take, varint, zigzag};
 use crate::tape::{Cell, Fault, Tape};
 use crate::text;
 use crate::types::Type;
@@ -9,6 +10,7 @@ use std::ops::Range;
 const DAYS: Range<i64> = -719_162..2_932_897;
 const DAY_US: i64 = 86_400_000_000;
 const NO_YEAR: Cell = Cell::Unfit("it is not in the years 1 to 9999");
+const NO_DECIMAL: Cell = Cell::Unfit("it is no decimal");
 /// The most bytes of a decimal, because its digits take quadratic time.
 const DECIMAL_BYTES_MAX: usize = 1024;
 const PRECISION_MAX: i64 = 38;
@@ -29,6 +31,8 @@ pub enum Logical {
     Decimal(i64, i64),
     /// A struct of `scale` and `value`.
     VariableDecimal,
+    /// Avro's encodings of the bytes and then of the scale.
+    BigDecimal,
     /// 16 bytes.
     Uuid,
 }
@@ -71,6 +75,7 @@ impl Logical {
                 precision.unwrap_or(PRECISION_MAX),
                 scale.unwrap_or(0).clamp(i32::MIN.into(), i32::MAX.into()),
             ),
+            (Base::Bytes, "big-decimal") => Logical::BigDecimal,
             (Base::Bytes, "uuid") => Logical::Uuid,
             (Base::Struct, "debezium.data.VariableScaleDecimal") => Logical::VariableDecimal,
             _ => Logical::Plain,
@@ -87,9 +92,11 @@ impl Logical {
             Logical::Decimal(precision @ 1..=PRECISION_MAX, scale) if (0..=precision).contains(&scale) => {
                 Type::Decimal(precision as u8, scale as u8)
             }
-            Logical::TimeOfDay(_) | Logical::Decimal(..) | Logical::VariableDecimal | Logical::Uuid => {
-                Type::String
-            }
+            Logical::TimeOfDay(_)
+            | Logical::Decimal(..)
+            | Logical::VariableDecimal
+            | Logical::BigDecimal
+            | Logical::Uuid => Type::String,
         }
     }
 }
@@ -121,6 +128,12 @@ fn unscaled(bytes: &[u8]) -> Option<i128> {
     bytes.iter().skip(1).try_fold(first, |v, b| v.checked_mul(256)?.checked_add(i128::from(*b)))
 }
 
+fn big_decimal(mut bytes: &[u8]) -> Option<(&[u8], i32)> {
+    let len = zigzag(varint(&mut bytes).ok()?).try_into().ok()?;
+    let (digits, scale) = (take(&mut bytes, len).ok()?, zigzag(varint(&mut bytes).ok()?).try_into().ok()?);
+    bytes.is_empty().then_some((digits, scale))
+}
+
 impl Tape {
     /// `ns` are nanoseconds since 1970.
     pub(crate) fn instant(&mut self, ns: i128, is_utc: bool) -> Cell {
@@ -142,6 +155,8 @@ impl Tape {
         let ns = |in_second: i64| i128::from(v) * i128::from(1_000_000_000 / in_second);
         match logical {
             Logical::Date => Ok(date(v)),
+            // These stand for PostgreSQL's infinities.
+            Logical::Instant(_, false) if v == i64::MAX || v == i64::MIN => Ok(NO_YEAR),
             Logical::Instant(in_second, is_utc) => Ok(self.instant(ns(in_second), is_utc)),
             Logical::TimeOfDay(in_second) => self.time_of_day(ns(in_second)),
             _ => Ok(Cell::Int(v)),
@@ -168,6 +183,8 @@ impl Tape {
                 }))
             }
             (Logical::Decimal(_, scale), ..) => self.decimal_text(bytes, scale),
+            (Logical::BigDecimal, ..) => big_decimal(bytes)
+                .map_or(Ok(NO_DECIMAL), |(digits, scale)| self.decimal_text(digits, scale.into())),
             (Logical::Uuid, _, Ok(uuid)) => self.keep_text(&crate::frame::uuid_text(uuid)),
             _ => self.keep(bytes).map(Cell::Bytes),
         }
@@ -184,7 +201,7 @@ impl Tape {
     /// The text of a decimal whose scale and bytes are cells.
     pub(crate) fn variable_decimal(&mut self, scale: Cell, value: Cell) -> Result<Cell, Fault> {
         let (Cell::Int(scale), Cell::Bytes(span)) = (scale, value) else {
-            return Ok(Cell::Unfit("it is no decimal"));
+            return Ok(NO_DECIMAL);
         };
         let bytes = self.bytes(span).to_vec();
         self.decimal_text(&bytes, scale.clamp(i32::MIN.into(), i32::MAX.into()))

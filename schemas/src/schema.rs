@@ -190,7 +190,7 @@ impl Schema {
         let mut rest = &*payload;
         let root = match framed.tag {
             Tag::Glue(_) => protobuf.at_rank(&mut rest)?,
-            Tag::Id(_) | Tag::Guid(_) => protobuf.at_path(&mut rest)?,
+            Tag::Id(_) | Tag::Guid(_) => protobuf.at_start(&mut rest)?,
         };
         let from = payload.len() - rest.len();
         Ok(match payload {

@@ -69,6 +69,18 @@ fn values_have_their_logical_types() {
 }
 
 #[test]
+fn a_big_decimal_is_exact_and_an_infinity_is_no_time() {
+    let decimal = avro(r#"{"type":"bytes","logicalType":"big-decimal"}"#);
+    assert_eq!(json(&decimal, &[8, 4, 4, 0xd2, 6]).unwrap(), r#""1.234""#);
+    assert!(json(&decimal, &[4, 4, 4]).is_err());
+    let time = avro(r#"{"type":"long","connect.name":"io.debezium.time.NanoTimestamp"}"#);
+    assert!(json(&time, &[2]).unwrap().starts_with("\"1970"));
+    for first in [0xfe, 0xff] {
+        assert!(json(&time, &[&[first][..], &[0xff; 8], &[1]].concat()).unwrap_err().contains("years"));
+    }
+}
+
+#[test]
 fn full_names_are_short() {
     let parses = |space: usize, alias: usize| {
         let (space, alias) = ("n".repeat(space), "a".repeat(alias));

@@ -85,6 +85,18 @@ impl Protobuf {
         path.get(..count.max(1)).and_then(|path| self.by_path.get(path)).copied().ok_or(NO_MESSAGE)
     }
 
+    /// The same before a value. The client of KafkaJS writes no indexes, which is clear enough if there is only one outer message:
+    /// a field's key is at least 8, and as a count that would be four levels.
+    pub fn at_start(&self, bytes: &mut &[u8]) -> Result<Root, &'static str> {
+        let all = *bytes;
+        self.at_path(bytes).or_else(|why| {
+            let has_none =
+                all.first().is_none_or(|first| *first >= 8) && !self.by_path.contains_key(&[1][..]);
+            *bytes = all;
+            self.by_path.get(&[0][..]).filter(|_| has_none).copied().ok_or(why)
+        })
+    }
+
     /// Reads the number of a message as Glue's serializer writes it.
     pub fn at_rank(&self, bytes: &mut &[u8]) -> Result<Root, &'static str> {
         let rank = usize::try_from(varint(bytes)?).ok();

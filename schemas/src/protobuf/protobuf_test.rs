@@ -73,6 +73,17 @@ fn numbers_decide_what_is_compatible() {
 }
 
 #[test]
+fn the_only_message_needs_no_index() {
+    let (one, two) =
+        (proto3("message M { int32 n = 1; }"), proto3("message M { int32 n = 1; } message N {}"));
+    assert_eq!(
+        [&[8, 7][..], &[0, 8, 7], &[]].map(|bytes| json(&one, bytes).unwrap()),
+        [r#"{"n":7}"#, r#"{"n":7}"#, r#"{"n":0}"#]
+    );
+    assert!(json(&one, &[2, 2, 8, 7]).is_err() && json(&two, &[8, 7]).is_err());
+}
+
+#[test]
 fn parts_of_a_message_are_merged() {
     let s = proto3(
         r#"import "google/protobuf/timestamp.proto"; message Other {}

@@ -199,6 +199,9 @@ impl Decoder {
             match (read, format) {
                 (Read::Tape(plan), _) => Ok(plan),
                 (Read::Json(json), _) => self.read_inline(s, Side::Key, &json, false),
+                (_, KeyFormat::Connect) if let Some(json) = Inline::untyped(bytes) => {
+                    self.read_inline(s, Side::Key, json, false)
+                }
                 (_, KeyFormat::Json | KeyFormat::Connect) => {
                     self.read_inline(s, Side::Key, bytes, format == KeyFormat::Connect)
                 }
@@ -239,6 +242,9 @@ impl Decoder {
         };
         let tag = value.framed.map(|framed| framed.tag).filter(|_| f.framing.values.plain.schemas.is_empty());
         let (row, read) = match f.format {
+            ValueFormat::Connect if let Some(json) = Inline::untyped(value.bytes) => {
+                (self.row, Ok(Read::Json(json.into())))
+            }
             ValueFormat::Connect => {
                 (self.row, self.read_inline(&mut f.scratch, Side::Value, value.bytes, true).map(Read::Tape))
             }
