@@ -46,9 +46,9 @@ pub async fn source(broker: &Broker, lake: &Lake, id: [u8; 16]) -> Result<Option
     match (reply.status, text("DataFormat").and_then(Format::from_name), text("SchemaDefinition")) {
         (200, Some(format), Some(definition)) => Ok(Some(Source::new(format, definition))),
         _ if code.contains("EntityNotFoundException") => Ok(None),
-        _ if code.contains("AccessDenied") => {
-            Err(format!("the broker needs the IAM action glue:GetSchemaVersion in {region}"))
-        }
+        _ if code.contains("AccessDenied") => Err(format!(
+            "the broker needs the IAM action glue:GetSchemaVersion on the resource * in {region}"
+        )),
         (status, ..) => Err(format!("{url} answers GetSchemaVersion with status {status} {code:.100}")),
     }
 }
