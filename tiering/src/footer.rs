@@ -6,6 +6,7 @@
 //!
 //! Written by the conversion, kept by merges, read by `verify` and by the code that adds columns to a file.
 
+use crate::LakeError;
 use crate::columns::{Column, Columns, CsvFormat, Decoder, Format, Framing, HeaderError, ValueFormat};
 use crate::iceberg::manifest::DataFile;
 use crate::store::Store;
@@ -228,22 +229,31 @@ impl Provenance {
     }
 }
 
-/// The schemas in the footer of a stored file; `None` if that cannot be read.
-pub async fn framing_of(store: &Store, file: &DataFile) -> Option<Framing> {
-    let (objects, path) = (store.reader().await.ok()?, ObjectPath::parse(store.path_of(&file.path)?).ok()?);
-    let (size, mut reader) = (u64::try_from(file.bytes).ok()?, ParquetMetaDataReader::new());
+/// The schemas in the footer of a stored file; none if it is missing or damaged. Fails if the store does not answer.
+pub async fn framing_of(store: &Store, file: &DataFile) -> Result<Framing, LakeError> {
+    let failed = |e: &dyn std::fmt::Display| LakeError::Retry(format!("reading {}: {e}", file.path));
+    let path = store.path_of(&file.path).and_then(|path| ObjectPath::parse(path).ok());
+    let Some((path, size)) = path.zip(u64::try_from(file.bytes).ok()) else { return Ok(Framing::default()) };
+    let (objects, mut reader) = (store.reader().await.map_err(|e| failed(&e))?, ParquetMetaDataReader::new());
     let mut needed = FOOTER_BYTES_USUAL;
     for _ in 0..2 {
-        let end = objects.get_range(&path, size.saturating_sub(needed)..size).await.ok()?;
+        let end = match objects.get_range(&path, size.saturating_sub(needed)..size).await {
+            Ok(end) => end,
+            Err(e)
+                if objects.head(&path).await.is_ok_and(|found| found.size != size)
+                    || matches!(e, object_store::Error::NotFound { .. }) =>
+            {
+                break;
+            }
+            Err(e) => return Err(failed(&e)),
+        };
         match reader.try_parse_sized(&end, size) {
             Err(ParquetError::NeedMoreData(bytes)) if bytes <= FOOTER_BYTES_MAX => needed = bytes as u64,
             parsed => {
-                return parsed
-                    .and_then(|()| reader.finish())
-                    .ok()
-                    .map(|footer| Provenance::of(&footer).framing);
+                let footer = parsed.and_then(|()| reader.finish());
+                return Ok(footer.map(|footer| Provenance::of(&footer).framing).unwrap_or_default());
             }
         }
     }
-    None
+    Ok(Framing::default())
 }

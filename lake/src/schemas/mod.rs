@@ -18,10 +18,10 @@ use protocol::ids::TopicId;
 use registry::{Answer, Call, Id, Shown, Which};
 use schemas::frame::Tag;
 use schemas::{Format, Source};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tiering::LakeError::{self, Retry};
+use tiering::LakeError::{self, Damaged, Retry};
 use tiering::columns::learn::{Need, Registry};
 use tiering::columns::{Known, Name, Side};
 use wrong::Rule;
@@ -34,8 +34,9 @@ const LAG_MS: i64 = 60_000;
 /// How often a registry is asked for what rows wait for, or have stopped waiting for.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 const CACHED_BYTES_MAX: usize = 32 << 20;
-/// The newest files whose schemas stand in for a registry.
-const FILES_MAX: usize = 32;
+/// The files whose schemas stand in for a registry: the newest, and others from all of the table's history.
+const NEWEST_FILES: usize = 32;
+const OLDER_FILES: usize = 96;
 
 /// What the broker has got from registries. Times are monotonic milliseconds.
 #[derive(Default)]
@@ -43,6 +44,8 @@ pub struct Cache {
     /// Each with when it was last asked for.
     schemas: Mutex<BTreeMap<Name, (Arc<Known>, i64)>>,
     subjects: Mutex<BTreeMap<(TopicId, Side), bool>>,
+    /// The topics whose files were searched for schemas that their registry lacks.
+    searched: Mutex<BTreeSet<TopicId>>,
     /// The topics whose registry has had another schema under a known id.
     replaced: Mutex<BTreeMap<TopicId, Name>>,
     outside: OnceLock<Result<reqwest::Client, String>>,
@@ -57,6 +60,7 @@ impl Cache {
     /// Forgets tables that no longer exist.
     pub(crate) fn retain(&self, is_there: impl Fn(&TopicId) -> bool) {
         self.subjects.lock().retain(|(topic, _), _| is_there(topic));
+        self.searched.lock().retain(&is_there);
         self.replaced.lock().retain(|topic, _| is_there(topic));
     }
 
@@ -66,6 +70,7 @@ impl Cache {
             && all.values().map(|(known, _)| known.source.bytes() + 1_000).sum::<usize>() > CACHED_BYTES_MAX
         {
             all.clear();
+            self.searched.lock().clear();
         }
         all.insert(name.clone(), (schema.clone(), now_ms));
     }
@@ -160,23 +165,25 @@ impl Lookup {
         }
     }
 
-    /// Puts the schemas of the table's newest files into the cache.
-    async fn recall(&self) {
-        let Ok(store) = self.lake.store() else { return };
-        let files = columns::files(&self.broker, &store, self.topic).await.unwrap_or_default();
+    /// Puts the schemas of the table's files into the cache.
+    async fn recall(&self) -> Result<(), LakeError> {
+        let (store, cache) = (self.lake.store()?, &self.lake.schemas);
+        let files = columns::files(&self.broker, &store, self.topic).await?;
         let mut named = Vec::from_iter(
             files
                 .iter()
                 .filter_map(|f| Some((tiering::layout::FileName::parse(&store.path_of(&f.path)?)?, f))),
         );
         named.sort_by_key(|(name, _)| std::cmp::Reverse((name.day, name.end)));
-        for (_, file) in named.into_iter().take(FILES_MAX) {
-            let framing = tiering::footer::framing_of(&store, file).await.unwrap_or_default();
-            for side in Side::BOTH.into_iter().filter(|side| !framing.side(*side).known.is_empty()) {
-                self.lake.schemas.subjects.lock().entry((self.topic, side)).or_insert(true);
+        let (newest, older) = named.split_at(named.len().min(NEWEST_FILES));
+        for (_, file) in newest.iter().chain(older.iter().rev().step_by(older.len() / OLDER_FILES + 1)) {
+            let framing = tiering::footer::framing_of(&store, file).await?;
+            for side in Side::BOTH {
                 for (name, schema) in &framing.side(side).known {
-                    self.lake
-                        .schemas
+                    if matches!(name, Name::Tag(Tag::Id(_) | Tag::Guid(_))) {
+                        cache.subjects.lock().insert((self.topic, side), true);
+                    }
+                    cache
                         .schemas
                         .lock()
                         .entry(name.clone())
@@ -184,6 +191,21 @@ impl Lookup {
                 }
             }
         }
+        Ok(())
+    }
+
+    /// Recalls once, if the table has used schemas, because its rows must keep those that were deleted in the registry.
+    async fn search(&self) -> Result<(), LakeError> {
+        let image = self.broker.metadata.image();
+        let has_used = image.lake.get(&self.topic).is_some_and(|t| columns::of_table(t).has_declared());
+        if has_used && !self.lake.schemas.searched.lock().contains(&self.topic) {
+            match self.recall().await {
+                // A rebuild of a damaged table must go on.
+                Ok(()) | Err(Damaged(_)) => self.lake.schemas.searched.lock().insert(self.topic),
+                Err(why) => return Err(why),
+            };
+        }
+        Ok(())
     }
 
     /// What `known` has, at once or from the table's files; or else the error for which rows wait.
@@ -194,7 +216,8 @@ impl Lookup {
     ) -> Result<T, LakeError> {
         let is_news = !self.broker.registry.outages.lock().contains_key(&self.topic);
         if known(&self.lake.schemas).is_none() && is_news && self.is_for_rows {
-            self.recall().await;
+            // If the files cannot be read either, the rows wait for the registry.
+            drop(self.recall().await);
         }
         known(&self.lake.schemas).ok_or_else(|| self.waits(awaited, why))
     }
@@ -250,7 +273,12 @@ impl Lookup {
             && now.wall_ms - need.newest_ms < LAG_MS
             && self.broker.metadata.image().own_schemas().is_none_or(|_| self.has_outside());
         let awaited = || Awaited::Schema(name.clone());
-        let found = match (self.on_main(self.clone().fetch(name.clone())).await, cached) {
+        let (fetched, mut cached) = (self.on_main(self.clone().fetch(name.clone())).await, cached);
+        if matches!((&fetched, &cached), (Ok(None), None)) {
+            self.search().await?;
+            cached = cache.schemas.lock().get(name).cloned();
+        }
+        let found = match (fetched, cached) {
             (Ok(Some(source)), Some((schema, _))) if source == schema.source => schema,
             (Ok(Some(source)), _) if is_latest && source.format == Format::Avro => {
                 return Err(self.waits(
@@ -312,7 +340,11 @@ impl Registry for Lookup {
             let subject = format!("{name}-{}", side.name());
             match self.on_main(self.clone().fetch_subject(subject.clone())).await {
                 Ok(has) => {
-                    Ok(*self.lake.schemas.subjects.lock().entry((self.topic, side)).insert_entry(has).get())
+                    if !has {
+                        self.search().await?;
+                    }
+                    let mut all = self.lake.schemas.subjects.lock();
+                    Ok(*all.entry((self.topic, side)).and_modify(|had| *had |= has).or_insert(has))
                 }
                 Err(_) if wrong::is(Rule::OutageIsNoSchema) => Ok(false),
                 // Keys that are numbers look like ids. A table's first key columns are filled in for all older rows.
