@@ -247,7 +247,14 @@ async fn declare(
     let (all, mut passed) = (of_table(table), Passed::of(&table.passed));
     let of = |all| {
         declared(
-            Table { format: &format, all, passed: &passed, has_rows: true, is_filling: true },
+            Table {
+                format: &format,
+                all,
+                passed: &passed,
+                has_rows: true,
+                is_filling: true,
+                keeps_json: false,
+            },
             &unfit.used,
         )
     };

@@ -63,7 +63,6 @@ fn holding(have: Kind, more: Kind) -> Kind {
     let is_plain_number = |kind| matches!(kind, Kind::Int | Kind::Long | Kind::Float | Kind::Double);
     match (have, more, digits(have).zip(digits(more))) {
         _ if have == more => have,
-        (Kind::Binary, Kind::String, _) => have,
         (Kind::Int | Kind::Long, Kind::Int | Kind::Long, _) => Kind::Long,
         (.., Some((a, b))) => Kind::Decimal((a.0.max(b.0) + a.1.max(b.1)).min(PRECISION_MAX), a.1.max(b.1)),
         // As Avro promotes them. A number that a double cannot hold gets a reason and a text column, as in JSON.
@@ -82,6 +81,8 @@ pub struct Table<'a> {
     pub has_rows: bool,
     /// The rows are in files already.
     pub is_filling: bool,
+    /// Its values are kept as JSON, where text cannot be told from the Base64 of bytes.
+    pub keeps_json: bool,
 }
 
 struct Declaring<'a> {
@@ -90,6 +91,7 @@ struct Declaring<'a> {
     passed: &'a Passed,
     nesting: Nesting,
     is_late: bool,
+    keeps_json: bool,
     /// The structs on the way to the current field.
     open: Vec<TypeId>,
     room: usize,
@@ -118,6 +120,7 @@ pub fn declared(t: Table<'_>, used: &[Used]) -> Inferred {
             passed: t.passed,
             nesting: if is_key { Nesting::Flat } else { t.format.nesting.unwrap_or(usual) },
             is_late: t.is_filling || (t.has_rows && (is_first || follows_latest)),
+            keeps_json: t.keeps_json,
             open: Vec::new(),
             room: most
                 .saturating_sub(all.living().filter(of_side).count())
@@ -278,6 +281,7 @@ impl Declaring<'_> {
                 let is_list = |l: &&Column| l.role == Role::List && l.path == c.path && !have.is_replaced(l);
                 have.outer().filter(is_list).for_each(|list| self.merge(list, ty));
             }
+            (Kind::Binary, Type::String | Type::Json) if !self.keeps_json => {}
             (own, _) => {
                 let kind = holding(own, kind_of(wanted));
                 // Text may well fit an inferred column, such as one of times. If it does not, inference widens that.

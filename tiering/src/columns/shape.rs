@@ -287,7 +287,14 @@ impl<S: ColumnSource> Shaper<S> {
     fn declared(&self, d: &Decoded) -> Inferred {
         let (format, all, passed) = (&*self.format, &self.all, &self.passed);
         declared(
-            Table { format, all, passed, has_rows: self.source.has_rows(), is_filling: false },
+            Table {
+                format,
+                all,
+                passed,
+                has_rows: self.source.has_rows(),
+                is_filling: false,
+                keeps_json: false,
+            },
             &d.unfit.used,
         )
     }

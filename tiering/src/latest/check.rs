@@ -148,6 +148,10 @@ pub async fn check(source: &Source<'_>, state: &State<'_>) -> Result<Report, Lak
     if listed != own {
         report.differs(|| "its snapshot lists other files than its ranges of keys".into());
     }
+    match state.saved.open_all(source.store, state.location).await {
+        Err(LakeError::Damaged(why)) => return Ok(Report { different: 1, examples: vec![why], ..report }),
+        opened => opened?,
+    }
     let mut shaping = Shaping::new(&mut state.saved.clone(), source, std::iter::empty());
     for round in 0..rounds {
         let is_now = |rank: &Rank| hash(rank) % rounds == round;

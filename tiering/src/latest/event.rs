@@ -2,7 +2,7 @@
 //!
 //! Invariant: a value that cannot be decoded still replaces its key's row, so that no older row looks current.
 
-use super::{OF_CHANGE, Position, Rank, Row, UNREAD, rank};
+use super::{OF_CHANGE, Position, Rank, Row, Short, UNREAD, rank};
 use crate::columns::framing::{Part, Schemas};
 use crate::columns::observed::Used;
 use crate::columns::{Framing, Name, Side};
@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 /// Debezium sends a changed key as a delete with the first header and a create with the second.
 pub(super) const HALVES: [&str; 2] = ["__debezium.newkey", "__debezium.oldkey"];
+const JSON_BYTES_USUAL: usize = 120;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Op {
@@ -82,7 +83,7 @@ impl<'a> Node<'a> {
 
     /// Its JSON, and why a part of that is null.
     fn json(self) -> (String, Option<&'static str>) {
-        let mut out = String::new();
+        let mut out = String::with_capacity(JSON_BYTES_USUAL);
         match self {
             Node::Tape(tape, types, _, cell) => {
                 let why = tape.write_json(types, cell, &mut out).err();
@@ -112,7 +113,7 @@ fn parsed(bytes: &[u8]) -> Option<Json<'_>> {
 impl Event {
     pub fn unread(&mut self, why: &str, bytes: &[u8]) {
         (self.row.error, self.row.value) =
-            (Some(format!("{UNREAD}{}", why.replace("; ", ", "))), bytes.into());
+            (Some(format!("{UNREAD}{}", why.replace("; ", ", "))), bytes.to_vec().into());
     }
 
     /// Takes the operation and the position from Debezium's envelope, and returns the node of the row.
@@ -169,6 +170,9 @@ impl Reader {
             .or(tagged.map(|framed| Name::Tag(framed.tag)))
             .and_then(|name| schemas.known.get(&name));
         let Some(known) = known else {
+            if let Some(payload) = Inline::untyped(part.bytes) {
+                return Ok(Body::Bytes(payload.into()));
+            }
             let text =
                 part.bytes.trim_ascii_start().strip_prefix(b"{").unwrap_or_default().trim_ascii_start();
             let is_envelope = text.starts_with(b"\"schema\"") || text.starts_with(b"\"payload\"");
@@ -194,11 +198,22 @@ impl Reader {
 
     /// The same key has other bytes after its schema has changed, so keys are compared decoded.
     fn key(&mut self, schemas: &Schemas, part: Part<'_>) -> Vec<u8> {
-        let bytes = match self.open(schemas, part) {
+        // A new field of Protobuf's has a default in all keys that do not set it.
+        self.tape.omits_defaults = true;
+        let body = self.open(schemas, part);
+        self.tape.omits_defaults = false;
+        let bytes = match body {
             Ok(Body::Typed(schema, ty)) => {
                 let node = Node::Tape(&self.tape, schema.types(), ty, self.tape.get(0));
                 match (node.json(), self.tape.get(0)) {
                     (_, Cell::Text(span)) => return self.tape.bytes(span).into(),
+                    // The usual key is one number, which has nothing to sort.
+                    ((json, None), Cell::Struct(ty, first))
+                        if schema.types().fields(ty).len() == 1
+                            && matches!(self.tape.get(first), Cell::Int(_)) =>
+                    {
+                        return json.into();
+                    }
                     ((json, None), _) => Cow::Owned(json.into()),
                     // Keys that differ only in a part that is null must stay apart.
                     _ => return part.bytes.into(),
@@ -235,8 +250,10 @@ impl Reader {
                 }
             }
             Some((Ok(Body::Bytes(bytes)), _)) => {
-                let may_be_event =
-                    |text: &&str| text.contains("\"source\"") || text.contains("\"__deleted\"");
+                // Without schemas, `ExtractNewRecordState` turns a delete into the text `null`.
+                let may_be_event = |text: &&str| {
+                    *text == "null" || text.contains("\"source\"") || text.contains("\"__deleted\"")
+                };
                 let json = std::str::from_utf8(&bytes)
                     .ok()
                     .filter(may_be_event)
@@ -244,13 +261,13 @@ impl Reader {
                 match json.as_ref().map(|json| e.unwrap(Node::Json(json), is_half)) {
                     Some(Some(row)) if e.is_debezium => e.take_row(row, None),
                     Some(None) => {}
-                    _ => e.row.value = bytes.to_vec(),
+                    _ => e.row.value = bytes.to_vec().into(),
                 }
             }
         }
         match key.filter(|_| matches!(e.op, Op::Put | Op::Delete)) {
             Some(key) => {
-                e.row.key = self.key(&framing.keys, key);
+                e.row.key = Short::from_slice(&self.key(&framing.keys, key));
                 e.rank = rank(&e.row.key);
             }
             None if matches!(e.op, Op::Put | Op::Delete) => (e.op, e.pair) = (Op::Keyless, None),

@@ -12,6 +12,7 @@ use arrow_array::types::{Int32Type, Int64Type, TimestampMicrosecondType};
 use arrow_array::{
     Array, ArrayRef, BinaryArray, Int32Array, Int64Array, RecordBatch, StringArray, TimestampMicrosecondArray,
 };
+use arrow_buffer::ScalarBuffer;
 use arrow_schema::{Schema, SchemaRef};
 use bytes::Bytes;
 use parquet::arrow::arrow_reader::ParquetRecordBatchReader;
@@ -37,7 +38,7 @@ pub(super) async fn open(
     builder.with_projection(mask).with_batch_size(rows).build().map_err(LakeError::damaged)
 }
 
-/// The rows of a batch whose keys are wanted.
+/// The rows of a batch whose keys are wanted. Their values share the batch's memory.
 pub(super) fn rows(
     batch: &RecordBatch,
     mut is_wanted: impl FnMut(&[u8]) -> bool,
@@ -54,6 +55,9 @@ pub(super) fn rows(
             column(schema::ERROR)?.as_string_opt::<i32>()?,
         );
         let (offsets, lsns, stamps, times, keys, values) = (offsets?, lsns?, stamps?, times?, keys?, values?);
+        let (all, ends) =
+            (Bytes::from_owner(ScalarBuffer::<u8>::from(values.values().clone())), values.value_offsets());
+        let end = |at: usize| ends.get(at).map_or(0, |end| *end as usize);
         let row = |at| Row {
             partition: partitions.value(at),
             offset: offsets.value(at),
@@ -62,8 +66,8 @@ pub(super) fn rows(
                 time_us: times.value(at),
                 lsn: if lsns.is_valid(at) { lsns.value(at) } else { 0 },
             },
-            key: keys.value(at).into(),
-            value: values.value(at).into(),
+            key: super::Short::from_slice(keys.value(at)),
+            value: all.slice(end(at)..end(at + 1)),
             // The other reasons come from decoding, which is done again.
             error: errors
                 .value(at)

@@ -35,7 +35,8 @@ pub(super) fn ready(all: &[Next], memory: &Memory, seen: &mut BTreeMap<i64, i64>
     let read = halves(all.iter().flat_map(|next| &next.events));
     let lone = read.iter().filter(|(pair, is_delete)| !read.contains(&(*pair, !is_delete)));
     *seen = lone.map(|(pair, _)| (*pair, seen.get(pair).copied().unwrap_or(now_ms))).collect();
-    // A tombstone has no time of the source's.
+    // A tombstone of Debezium's has no time of the source's.
+    let has_source = all.iter().flat_map(|next| &next.events).any(|e| e.is_debezium);
     let end = |next: &Next| {
         let last = next.events.iter().rfind(|e| e.is_debezium).or(next.events.last());
         last.filter(|_| next.has_more).map(|e| e.row.position)
@@ -47,7 +48,7 @@ pub(super) fn ready(all: &[Next], memory: &Memory, seen: &mut BTreeMap<i64, i64>
                 |e: &Event| end(next) != unread_from && unread_from.is_some_and(|from| from < e.row.position);
             next.events
                 .iter()
-                .position(|e| (e.is_debezium || e.op != Op::Delete) && is_ahead(e))
+                .position(|e| (e.is_debezium || e.op != Op::Delete || !has_source) && is_ahead(e))
                 .unwrap_or(next.events.len())
         };
         let mut counts = Vec::from_iter(all.iter().map(first));
@@ -132,7 +133,7 @@ pub(super) fn apply(
         let is_spared = memory
             .spared
             .remove(&row.partition)
-            .is_some_and(|key| key == rank && op == Op::Delete && !is_debezium);
+            .is_some_and(|key| *key == *rank && op == Op::Delete && !is_debezium);
         match op {
             Op::Truncate => memory.floor = memory.floor.max(Some(row.position)),
             Op::Keyless => memory.keyless += 1,
@@ -146,7 +147,9 @@ pub(super) fn apply(
                         || row.position.is_repeated_after(old.position)
                 };
                 if is_spared || Some(row.position) < memory.floor || place.as_ref().is_some_and(is_newer) {
-                    memory.spared.extend((op == Op::Delete && is_debezium).then_some((row.partition, rank)));
+                    memory
+                        .spared
+                        .extend((op == Op::Delete && is_debezium).then(|| (row.partition, rank.to_vec())));
                     continue;
                 }
                 if op == Op::Delete {

@@ -24,8 +24,11 @@ fn json(n: i64, large: &str) -> String {
 }
 
 fn event(op: Op, key: usize, lsn: i64, value: String, pair: Option<i64>) -> Event {
-    let (partition, key, position) =
-        ((key % PARTITIONS) as i32, key.to_string().into_bytes(), Position { time_us: lsn, lsn });
+    let (partition, key, position) = (
+        (key % PARTITIONS) as i32,
+        super::Short::from_vec(key.to_string().into()),
+        Position { time_us: lsn, lsn },
+    );
     Event {
         op,
         rank: rank(&key),
@@ -89,7 +92,7 @@ fn ends_equal(seed: u64, repeats: bool) -> bool {
         .into_values()
         .flatten()
         .filter(|row| Some(row.position) >= memory.floor)
-        .map(|row| (row.key, row.value));
+        .map(|row| (row.key.to_vec(), row.value.to_vec()));
     let wanted = table
         .into_iter()
         .map(|(key, (n, large))| (key.to_string().into_bytes(), json(n, &large).into_bytes()));
@@ -125,6 +128,16 @@ fn a_half_waits_ten_minutes_and_no_partition_goes_ahead_of_one_that_has_more() {
 }
 
 #[test]
+fn a_plain_tombstone_waits_for_the_older_records_of_other_partitions() {
+    let next = |op, time, has_more| Next {
+        events: vec![Event { is_debezium: false, ..event(op, 1, time, String::new(), None) }],
+        has_more,
+    };
+    let all = [next(Op::Put, 1, true), next(Op::Delete, 3, false)];
+    assert_eq!(ready(&all, &Memory::default(), &mut BTreeMap::new(), 0), [1, 0]);
+}
+
+#[test]
 fn each_form_of_the_placeholder_keeps_the_old_value_and_an_unknown_one_is_named() {
     let forms = [
         r#""X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==""#.into(),
@@ -133,7 +146,7 @@ fn each_form_of_the_placeholder_keeps_the_old_value_and_an_unknown_one_is_named(
         format!(r#"["{PLACEHOLDER}"]"#),
         format!(r#""{{\"{PLACEHOLDER}\":\"{PLACEHOLDER}\"}}""#),
     ];
-    let old = Row { value: br#"{"a":[1]}"#.into(), ..Row::default() };
+    let old = Row { value: r#"{"a":[1]}"#.into(), ..Row::default() };
     for form in forms {
         let mut row = Row { value: format!(r#"{{"a":{form},"b":{form}}}"#).into(), ..Row::default() };
         Placeholders::new(PLACEHOLDER).replace(&mut row, [None, Some(&old)]);

@@ -22,7 +22,9 @@ mod shaping;
 use crate::LakeError;
 use crate::columns::Column;
 use crate::iceberg::metadata::TableMetadata;
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 use std::collections::{BTreeMap, VecDeque};
 
 pub use feed::Source;
@@ -36,12 +38,18 @@ const UNREAD: &str = "change: its value cannot be decoded: ";
 const ORDERED_BYTES: usize = 48;
 
 /// Identifies a key and orders it. Shorter keys come first, so that numbers in JSON are in their order.
-type Rank = Vec<u8>;
+type Rank = Short;
+/// Most keys fit without an allocation, so that a comparison follows no pointer.
+type Short = SmallVec<[u8; 24]>;
 
 fn rank(key: &[u8]) -> Rank {
     let (ordered, rest) = key.split_at(key.len().min(ORDERED_BYTES));
-    let hash = (!rest.is_empty()).then(|| ring::digest::digest(&ring::digest::SHA256, rest));
-    [&(key.len() as u32).to_be_bytes()[..], ordered, hash.as_ref().map_or(&[][..], AsRef::as_ref)].concat()
+    let mut out = Rank::from_slice(&(key.len() as u32).to_be_bytes());
+    out.extend_from_slice(ordered);
+    if !rest.is_empty() {
+        out.extend_from_slice(ring::digest::digest(&ring::digest::SHA256, rest).as_ref());
+    }
+    out
 }
 
 /// When a change was made: the source's time and the position in its log, or else the append time and 0.
@@ -66,9 +74,9 @@ struct Row {
     timestamp_us: Option<i64>,
     position: Position,
     /// JSON with sorted members if it has a schema or is an object; else its bytes.
-    key: Vec<u8>,
+    key: Short,
     /// JSON if it has a schema or is in Debezium's envelope; else its bytes.
-    value: Vec<u8>,
+    value: Bytes,
     /// It begins with `OF_CHANGE`.
     error: Option<String>,
 }
@@ -91,7 +99,7 @@ struct Memory {
     /// The last changes of keys that were applied, so that a repeated half does not wait.
     pairs: VecDeque<i64>,
     /// The key of each partition whose last event was a repeated delete. Its tombstone is repeated, too.
-    spared: BTreeMap<i32, Rank>,
+    spared: BTreeMap<i32, Vec<u8>>,
     keyless: u64,
     /// Some records were gone from the topic's table, or had no bytes there, before they were applied.
     has_gaps: bool,
@@ -117,8 +125,8 @@ mod as_base64 {
         s.serialize_str(&STANDARD.encode(bytes))
     }
 
-    pub fn deserialize<'d, D: Deserializer<'d>>(d: D) -> Result<Vec<u8>, D::Error> {
-        STANDARD.decode(String::deserialize(d)?).map_err(de::Error::custom)
+    pub fn deserialize<'d, D: Deserializer<'d>>(d: D) -> Result<super::Rank, D::Error> {
+        STANDARD.decode(String::deserialize(d)?).map(Into::into).map_err(de::Error::custom)
     }
 }
 

@@ -6,14 +6,16 @@
 use super::{OF_CHANGE, Row};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use chrono::{NaiveDate, TimeDelta};
 use md5::{Digest, Md5};
+use memchr::memmem::Finder;
 use schemas::json::{Json, quote};
 
 /// The placeholder in the JSON of each type that can have one.
 pub(super) struct Placeholders {
     forms: Vec<String>,
     /// Each form has one of these in it.
-    signs: [String; 4],
+    signs: [Finder<'static>; 5],
 }
 
 fn members(json: &[u8]) -> Option<Json<'_>> {
@@ -32,16 +34,19 @@ impl Placeholders {
             u128::from_be_bytes(Md5::digest(text).into()) & !(0xf << 76 | 0x3 << 62) | 0x3 << 76 | 0x2 << 62;
         let uuid = quoted(&schemas::frame::uuid_text(bits.to_be_bytes()));
         let codes = Vec::from_iter(text.bytes().map(|b| b.cast_signed().to_string())).join(",");
+        // An array of dates gets the same codes, as days since 1970.
+        let day = |b: u8| format!("\"{}\"", NaiveDate::default() + TimeDelta::days(b.cast_signed().into()));
+        let days = Vec::from_iter(text.bytes().map(day)).join(",");
         let (plain, bytes) = (quoted(text), quoted(&BASE64.encode(text)));
         let hstore = format!("{{{plain}:{plain}}}");
-        let mut forms = Vec::from_iter([&plain, &bytes, &uuid, &codes].map(|one| format!("[{one}]")));
+        let mut forms = Vec::from_iter([&plain, &bytes, &uuid, &codes, &days].map(|one| format!("[{one}]")));
         forms.extend([plain.clone(), bytes.clone(), quoted(&hstore), hstore]);
-        Placeholders { forms, signs: [plain.trim_matches('"').into(), bytes, uuid, codes] }
+        let signs = [plain.trim_matches('"'), &bytes, &uuid, &codes, &days];
+        Placeholders { forms, signs: signs.map(|sign| Finder::new(sign).into_owned()) }
     }
 
     pub fn may_be_in(&self, row: &Row) -> bool {
-        std::str::from_utf8(&row.value)
-            .is_ok_and(|json| self.signs.iter().any(|sign| json.contains(sign.as_str())))
+        self.signs.iter().any(|sign| sign.find(&row.value).is_some())
     }
 
     /// Gives each member that is a placeholder its value in the first of the `older` rows that has it.

@@ -12,8 +12,11 @@ use super::{Part, Rank, Row, Saved, rank};
 use crate::columns::Columns;
 use crate::iceberg::manifest::{DataFile, NO_DAY};
 use crate::iceberg::stats;
+use crate::store::Store;
 use crate::write::convert::Attempts;
 use crate::{LakeError, layout};
+use bytes::Bytes;
+use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -58,25 +61,26 @@ impl Saved {
     pub fn paths<'a>(&'a self, location: &'a str) -> impl Iterator<Item = String> + 'a {
         self.parts.iter().map(move |part| path(location, part))
     }
+
+    /// Fails with `Damaged` if a file is missing or has no footer.
+    pub async fn open_all(&self, store: &Store, location: &str) -> Result<(), LakeError> {
+        for path in self.paths(location) {
+            files::open(store, &path, false).await?;
+        }
+        Ok(())
+    }
 }
 
 pub(super) fn path(location: &str, part: &Part) -> String {
     format!("{}/{}", layout::data_prefix(location), part.name)
 }
 
-/// The touched keys that belong into the files from `first` up to `end`.
-fn within<'a>(
-    rows: &'a Touched,
-    parts: &[Part],
-    first: usize,
-    end: usize,
-) -> impl Iterator<Item = (&'a Rank, &'a Option<Row>)> + Clone {
-    let from =
-        parts.get(first).filter(|_| first > 0).map_or(Bound::Unbounded, |part| Bound::Included(&part.first));
-    rows.range::<Rank, _>((
-        from,
+/// The ranks that belong into the files from `first` up to `end`.
+fn bounds(parts: &[Part], first: usize, end: usize) -> (Bound<&Rank>, Bound<&Rank>) {
+    (
+        parts.get(first).filter(|_| first > 0).map_or(Bound::Unbounded, |part| Bound::Included(&part.first)),
         parts.get(end).map_or(Bound::Unbounded, |part| Bound::Excluded(&part.first)),
-    ))
+    )
 }
 
 /// The changes that can be applied now.
@@ -123,15 +127,26 @@ async fn touched(
     let keyed = events.iter().flatten().filter(|e| matches!(e.op, Op::Put | Op::Delete));
     let (mut rows, parts) = (Touched::from_iter(keyed.map(|e| (e.rank.clone(), None))), &before.saved.parts);
     for (n, part) in parts.iter().enumerate() {
-        if within(&rows, parts, n, n + 1).next().is_some() {
-            for batch in files::open(source.store, &path(before.location, part), false).await? {
-                let found =
-                    files::rows(&batch.map_err(LakeError::damaged)?, |key| rows.contains_key(&rank(key)))?;
-                let Some(left) = bytes.checked_sub(found.iter().map(Row::bytes).sum()) else {
-                    return Ok(None);
-                };
-                bytes = left;
-                rows.extend(found.into_iter().map(|row| (rank(&row.key), Some(row))));
+        let mut wanted = rows.range_mut::<Rank, _>(bounds(parts, n, n + 1)).peekable();
+        if wanted.peek().is_none() {
+            continue;
+        }
+        for batch in files::open(source.store, &path(before.location, part), false).await? {
+            // Both are sorted, so they are walked side by side.
+            let mut places = Vec::new();
+            let is_wanted = |key: &[u8]| {
+                let own = rank(key);
+                while wanted.next_if(|(rank, _)| **rank < own).is_some() {}
+                wanted.next_if(|(rank, _)| **rank == own).map(|(_, place)| places.push(place)).is_some()
+            };
+            let found = files::rows(&batch.map_err(LakeError::damaged)?, is_wanted)?;
+            let Some(left) = bytes.checked_sub(found.iter().map(Row::bytes).sum()) else { return Ok(None) };
+            bytes = left;
+            // A copy, so that a few rows do not keep all batches in memory.
+            let own = |row: Row| Row { value: Bytes::copy_from_slice(&row.value), ..row };
+            places.into_iter().zip(found).for_each(|(place, row)| *place = Some(own(row)));
+            if wanted.peek().is_none() {
+                break;
             }
         }
     }
@@ -139,7 +154,14 @@ async fn touched(
 }
 
 /// Stores the files that the next records change.
-pub async fn run(source: &Source<'_>, before: Before<'_>) -> Result<After, LakeError> {
+///
+/// The future is boxed here, because otherwise it is compiled in the crate that awaits it, which is not optimised.
+#[inline(never)]
+pub fn run<'a>(source: &'a Source<'a>, before: Before<'a>) -> LocalBoxFuture<'a, Result<After, LakeError>> {
+    Box::pin(next_version(source, before))
+}
+
+async fn next_version(source: &Source<'_>, before: Before<'_>) -> Result<After, LakeError> {
     let (mut feed, mut bytes) =
         (Feed::new(source, |file| !before.done.contains(&file.path)).await?, RUN_BYTES);
     // Small changes may touch large rows. With the least bytes each partition gives one event, which must be applied.
@@ -204,7 +226,8 @@ impl Output<'_> {
         let old = &self.before.saved.parts;
         self.pass = Pass::default();
         self.shaping.save(&mut self.saved);
-        let is_written = |n: &usize| writes_all || within(rows, old, *n, n + 1).next().is_some();
+        let is_written =
+            |n: &usize| writes_all || rows.range::<Rank, _>(bounds(old, *n, n + 1)).next().is_some();
         let numbers = Vec::from_iter(0..old.len().max(1));
         // Neighbours are written together, so that their files get about the same size.
         for some in numbers.chunk_by(|a, b| is_written(a) == is_written(b)) {
@@ -214,7 +237,7 @@ impl Output<'_> {
                 self.pass.parts.extend(parts.cloned());
                 continue;
             }
-            let mut new = within(rows, old, first, first + some.len()).peekable();
+            let mut new = rows.range::<Rank, _>(bounds(old, first, first + some.len())).peekable();
             let bytes: usize = new
                 .clone()
                 .filter_map(|(_, row)| Some(row.as_ref()?.bytes()))
@@ -230,14 +253,20 @@ impl Output<'_> {
                         let (own, mut stays) = (rank(&row.key), true);
                         while let Some((rank, changed)) = new.next_if(|(rank, _)| **rank <= own) {
                             stays &= *rank != own;
-                            self.push(changed.clone()).await?;
+                            if self.push(changed.clone()) {
+                                self.flush().await?;
+                            }
                         }
-                        self.push(Some(row).filter(|_| stays)).await?;
+                        if self.push(Some(row).filter(|_| stays)) {
+                            self.flush().await?;
+                        }
                     }
                 }
             }
             for (_, changed) in new {
-                self.push(changed.clone()).await?;
+                if self.push(changed.clone()) {
+                    self.flush().await?;
+                }
             }
             self.flush().await?;
             self.finish().await?;
@@ -246,21 +275,20 @@ impl Output<'_> {
         Ok(())
     }
 
-    async fn push(&mut self, row: Option<Row>) -> Result<(), LakeError> {
-        let Some(row) = row.filter(|row| Some(row.position) >= self.saved.memory.floor) else {
-            return Ok(());
-        };
-        self.pass.batch_bytes += row.bytes();
-        self.pass.batch.push(row);
-        if self.pass.batch.len() == BATCH_ROWS || self.pass.batch_bytes >= BATCH_BYTES {
-            self.flush().await?;
+    /// True if the batch is full now. It does not flush itself, because a future for each row would cost more than the row.
+    fn push(&mut self, row: Option<Row>) -> bool {
+        if let Some(row) = row.filter(|row| Some(row.position) >= self.saved.memory.floor) {
+            self.pass.batch_bytes += row.bytes();
+            self.pass.batch.push(row);
         }
-        Ok(())
+        self.pass.batch.len() == BATCH_ROWS || self.pass.batch_bytes >= BATCH_BYTES
     }
 
     async fn flush(&mut self) -> Result<(), LakeError> {
-        let (rows, bytes) =
-            (std::mem::take(&mut self.pass.batch), std::mem::take(&mut self.pass.batch_bytes));
+        let (rows, bytes) = (
+            std::mem::replace(&mut self.pass.batch, Vec::with_capacity(BATCH_ROWS)),
+            std::mem::take(&mut self.pass.batch_bytes),
+        );
         if self.source.stop.is_set() {
             return Err(LakeError::Stopped);
         }

@@ -39,7 +39,14 @@ impl Kept {
         for _ in 0..ROUNDS_MAX {
             let (all, passed) = self.columns();
             let new = declared(
-                Table { format, all: &all, passed: &passed, has_rows: false, is_filling: false },
+                Table {
+                    format,
+                    all: &all,
+                    passed: &passed,
+                    has_rows: false,
+                    is_filling: false,
+                    keeps_json: true,
+                },
                 used,
             )
             .new;
