@@ -177,6 +177,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not keep Glue or the REST catalog current, or cannot make keys for tables"
           runbook: docs/operate/troubleshoot.md#the-lake
+      - alert: LipnoStateTableBehind
+        expr: lipno_lake_latest_lag_seconds > 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The state table of {{ $labels.topic }} is more than an hour behind"
+          runbook: docs/operate/troubleshoot.md#the-lake
       - alert: LipnoTableDiffers
         expr: lipno_lake_sampled_faults > 0
         labels: {severity: critical}

@@ -212,6 +212,18 @@ tests:
               runbook: docs/operate/troubleshoot.md#the-lake
   - interval: 1m
     input_series:
+      - {series: 'lipno_lake_latest_lag_seconds{job="lipno", instance="a", topic="t"}', values: 0+60x80}
+    alert_rule_test:
+      - {alertname: LipnoStateTableBehind, eval_time: 60m}
+      - alertname: LipnoStateTableBehind
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, topic: t, severity: warning}
+            exp_annotations:
+              summary: "The state table of t is more than an hour behind"
+              runbook: docs/operate/troubleshoot.md#the-lake
+  - interval: 1m
+    input_series:
       - {series: 'lipno_lake_errors_total{job="lipno", instance="a"}', values: 0 0 1x17 2+1x40}
     alert_rule_test:
       - {alertname: LipnoLakeFails, eval_time: 19m}

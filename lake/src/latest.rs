@@ -8,7 +8,7 @@ use crate::cluster::role;
 use crate::write::commit::{self, snapshot_id, store_all, uuid_text};
 use crate::{Lake, record};
 use lipno_broker::broker::Broker;
-use lipno_broker::config::topic::TopicConfig;
+use lipno_broker::config::topic::{TopicConfig, effective};
 use metadata::{Command, Image, LakeLatest, LakeTable, SCHEMAS_LEVEL};
 use parking_lot::Mutex;
 use protocol::ids::TopicId;
@@ -35,14 +35,42 @@ pub(crate) const KEPT_MS: i64 = 3_600_000;
 const AGAIN_MS: i64 = 2_000;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// Why the last run of each table has failed.
+/// The state tables of this broker that lack changes.
 #[derive(Default)]
-pub struct Errors(Mutex<BTreeMap<TopicId, String>>);
+pub struct Behind(Mutex<BTreeMap<TopicId, Lack>>);
 
-impl Errors {
-    pub(crate) fn of(&self, topic: TopicId) -> Option<String> {
-        self.0.lock().get(&topic).cloned()
+struct Lack {
+    /// On the monotonic clock: when the topic's table got the first change that the state table lacks, or a little earlier.
+    since_ms: i64,
+    /// Why the last run has failed.
+    error: Option<String>,
+}
+
+impl Behind {
+    pub(crate) fn error(&self, topic: TopicId) -> Option<String> {
+        self.0.lock().get(&topic)?.error.clone()
     }
+
+    fn keep_only(&self, due: &[TopicId], now_ms: i64) {
+        let mut all = self.0.lock();
+        all.retain(|id, _| due.contains(id));
+        for id in due {
+            all.entry(*id).or_insert(Lack { since_ms: now_ms, error: None });
+        }
+    }
+
+    fn change(&self, topic: TopicId, change: impl FnOnce(&mut Lack)) {
+        if let Some(lack) = self.0.lock().get_mut(&topic) {
+            change(lack);
+        }
+    }
+}
+
+/// For how long a topic's state table has lacked a commit of its table. `None` unless this broker keeps one for it.
+pub fn lag_ms(broker: &Broker, lake: &Lake, topic: TopicId) -> Option<i64> {
+    let since_ms = lake.latest.0.lock().get(&topic).map(|lack| lack.since_ms);
+    (is_wanted(broker, topic) && role::owns(broker, topic))
+        .then(|| since_ms.map_or(0, |since_ms| broker.clock.mono_ms() - since_ms))
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -63,7 +91,7 @@ pub(crate) async fn status(
     latest: &LakeLatest,
 ) -> Result<Status, LakeError> {
     let metadata = record::metadata(store, &as_table(latest)).await?;
-    let lag = |(p, end): (&i32, &i64)| end - latest.offsets.get(p).unwrap_or(&0);
+    let lag = |(p, end): (&i32, &i64)| (end - latest.offsets.get(p).unwrap_or(&0)).max(0);
     let rows = metadata.current().and_then(|s| s.summary.get("total-records")?.parse().ok()).unwrap_or(0);
     let (lag_offsets, saved) = (table.offsets.iter().map(lag).sum(), Saved::of(&metadata)?);
     Ok(Status {
@@ -97,12 +125,17 @@ fn is_outdated(latest: &LakeLatest, config: &TopicConfig, table: &LakeTable) -> 
     latest.is_stale || latest.basis != basis(config, table)
 }
 
+/// Whether the topic's table has records beyond these offsets. One that has begun again can also have fewer.
+fn has_more(table: &LakeTable, offsets: &BTreeMap<i32, i64>) -> bool {
+    table.offsets.iter().any(|(p, end)| offsets.get(p) < Some(end))
+}
+
 fn is_due(broker: &Broker, image: &Image, (topic, kept): (TopicId, &Kept), table: &LakeTable) -> bool {
     let is_behind = || {
         table
             .latest
             .as_ref()
-            .is_none_or(|l| l.offsets != table.offsets || is_outdated(l, &kept.config, table))
+            .is_none_or(|l| has_more(table, &l.offsets) || is_outdated(l, &kept.config, table))
     };
     table.offsets.values().any(|end| *end > 0)
         && !table.metadata.is_empty()
@@ -124,6 +157,12 @@ struct Kept {
     seen: Arc<Mutex<BTreeMap<i64, i64>>>,
 }
 
+impl Kept {
+    fn new(config: Arc<TopicConfig>) -> Kept {
+        Kept { config, rests_until_ms: 0, done: Arc::default(), seen: Arc::default() }
+    }
+}
+
 /// Notes which tables want a state table.
 fn renew(all: &mut BTreeMap<TopicId, Kept>, broker: &Broker, image: &Image) {
     all.retain(|id, _| {
@@ -133,9 +172,18 @@ fn renew(all: &mut BTreeMap<TopicId, Kept>, broker: &Broker, image: &Image) {
         image.lake.keys().filter(|id| is_wanted(broker, **id)).filter_map(|id| broker.topics.by_id(*id))
     {
         let config = topic.config.load_full();
-        let new =
-            || Kept { config: config.clone(), rests_until_ms: 0, done: Arc::default(), seen: Arc::default() };
-        all.entry(topic.id).or_insert_with(new).config = config.clone();
+        all.entry(topic.id).or_insert_with(|| Kept::new(config.clone())).config = config.clone();
+    }
+    // This broker may have started since a topic was deleted.
+    for (id, table) in &image.lake {
+        if let Some(latest) = &table.latest
+            && !image.topics.contains_key(id)
+            && !all.contains_key(id)
+            && has_more(table, &latest.offsets)
+        {
+            let config = effective(&broker.live.load().topic_defaults, Some(&latest.configs));
+            all.extend(config.lake_latest.is_some().then(|| (*id, Kept::new(Arc::new(config)))));
+        }
     }
 }
 
@@ -150,7 +198,7 @@ pub(crate) async fn keep(broker: Arc<Broker>, lake: Arc<Lake>) -> Option<()> {
             image.lake.get(id).is_some_and(|table| is_due(&broker, &image, (**id, kept), table))
         };
         let due = Vec::from_iter(all.iter().filter(is_one).map(|(id, _)| *id));
-        lake.latest.0.lock().retain(|id, _| due.contains(id));
+        lake.latest.keep_only(&due, broker.clock.mono_ms());
         if due.is_empty() {
             images.changed().await.ok()?;
         }
@@ -178,8 +226,9 @@ pub(crate) async fn keep(broker: Arc<Broker>, lake: Arc<Lake>) -> Option<()> {
             kept.rests_until_ms = now_ms + rest_ms;
             match ran {
                 Ok(ran) => {
-                    lake.latest.0.lock().remove(&topic);
+                    lake.latest.change(topic, |lack| lack.error = None);
                     if let Ran::Done(Some(done)) = ran {
+                        lake.latest.change(topic, |lack| lack.since_ms = began_ms);
                         kept.done = Arc::new(done);
                     }
                 }
@@ -190,7 +239,7 @@ pub(crate) async fn keep(broker: Arc<Broker>, lake: Arc<Lake>) -> Option<()> {
                 Err(why) => {
                     let why = format!("the state table of {}: {why}", crate::name_of(&image, topic));
                     broker.metrics.lake.failed(&why);
-                    lake.latest.0.lock().insert(topic, why);
+                    lake.latest.change(topic, |lack| lack.error = Some(why));
                 }
             }
         }
@@ -218,7 +267,16 @@ async fn files_of(
         Some(s) => read::live_files(store, s).await?,
         None => Vec::new(),
     };
-    Ok((files, metadata.starts()))
+    let mut starts = metadata.starts();
+    // A table that has begun again lacks what the log had lost by then.
+    for (p, applied) in table.latest.iter().filter(|_| table.generation > 0).flat_map(|l| &l.offsets) {
+        let lost = table.gaps.get(p).and_then(|gaps| gaps.first()).filter(|(from, _)| *from == 0);
+        let start = if table.offsets.contains_key(p) { lost.map_or(0, |(_, to)| *to) } else { *applied };
+        if start > starts.get(p).copied().unwrap_or(0) {
+            starts.insert(*p, start);
+        }
+    }
+    Ok((files, starts))
 }
 
 fn source<'a>(
@@ -260,6 +318,11 @@ async fn load(
     Ok(base)
 }
 
+fn shared(files: &[DataFile]) -> BTreeSet<String> {
+    let is_shared = |path: &&String| FileName::parse(path).is_some_and(|name| name.is_shared());
+    files.iter().map(|f| &f.path).filter(is_shared).cloned().collect()
+}
+
 /// Commits the next version. With `is_lost` nothing of the current one is read.
 async fn advance(
     broker: &Arc<Broker>,
@@ -278,14 +341,16 @@ async fn advance(
     let mut base = load(broker, &store, topic, &latest, is_lost).await?;
     let ((files, starts), had, none) =
         (files_of(&store, table).await?, Saved::of(&base.table)?, BTreeSet::new());
-    let is_shared = |path: &&String| FileName::parse(path).is_some_and(|name| name.is_shared());
-    let shared = files.iter().map(|f| &f.path).filter(is_shared).cloned().collect();
+    let shared = shared(&files);
     let is_outdated = is_outdated(&latest, &kept.config, table);
     // Once old rows have gone, only the state table has their changes.
     let (saved, offsets, done) = match is_lost || (is_outdated && starts.is_empty()) {
         true => (had.emptied(), BTreeMap::new(), &none),
         false => (had.clone(), latest.offsets.clone(), &*kept.done),
     };
+    if latest.is_stale {
+        saved.open_all(&store, &latest.location).await?;
+    }
     let (source, now_ms) = (
         source((broker, lake), (topic, table, &kept.config), (&store, files), stop)?,
         broker.clock.now().wall_ms,
@@ -306,11 +371,8 @@ async fn advance(
     if after.offsets == was && !is_outdated {
         return Ok(Ran::Waits);
     }
-    let ran = if after.has_more {
-        Ran::HasMore
-    } else {
-        Ran::Done(Some(shared).filter(|_| after.offsets == table.offsets))
-    };
+    let done = Some(shared).filter(|_| !has_more(table, &after.offsets));
+    let ran = if after.has_more { Ran::HasMore } else { Ran::Done(done) };
     let next = LakeLatest {
         version: latest.version + 1,
         offsets: after.offsets.clone(),

@@ -116,7 +116,7 @@ pub struct Lake {
     pub(crate) widens: Pool,
     /// Computes state tables, one at a time.
     pub(crate) latests: Pool,
-    pub(crate) latest: latest::Errors,
+    pub(crate) latest: latest::Behind,
     pub(crate) tallies: columns::Tallies,
     pub schemas: schemas::Cache,
     pub live: live::Live,

@@ -150,6 +150,8 @@ table! {
         "Bytes of those objects";
     LAKE_PUBLISH_LAG: Gauge "lipno_lake_publish_lag_seconds" ["catalog"]
         "Age of the oldest commit of this broker's tables that `glue` or the `rest` catalog lacks; 0 without such a catalog";
+    LAKE_LATEST_LAG: Gauge "lipno_lake_latest_lag_seconds" ["topic"]
+        "For how long a state table that this broker keeps has lacked a commit of its topic's table";
     SQL_UP: Gauge "lipno_sql_up" []
         "1 while this broker's lipno-sql serves, 0 if it should and does not; absent if the broker runs none";
     SQL_RESTARTS: Counter "lipno_sql_restarts_total" []

@@ -219,7 +219,8 @@ pub async fn dropped(
     let (store, term) = (lake.store()?, role::term(broker));
     // A state table may have files before its first commit.
     let latest = tiering::layout::latest(&table.location, &topic.to_string());
-    for location in table.dead_letters.iter().map(|d| &d.location).chain([&latest, &table.location]) {
+    let others = table.beside().map(|(_, location, _)| location).filter(|location| **location != latest);
+    for location in others.chain([&latest, &table.location]) {
         let removed = match role::alone(broker, lake).await {
             Some(_alone) => Some(store.remove_all(location).await?),
             None => empty_shared(broker, lake, topic, location).await?,

@@ -113,7 +113,7 @@ pub async fn here(broker: &Arc<Broker>, lake: &Arc<Lake>, asked: Vec<Asked>) -> 
             .iter()
             .map(|a| Lag {
                 published: published(a),
-                latest_error: lake.latest.of(a.topic),
+                latest_error: lake.latest.error(a.topic),
                 ..of_topic(&broker, &lake, &image, a)
             })
             .collect()

@@ -77,6 +77,9 @@ pub struct LakeLatest {
     pub is_stale: bool,
     /// What its records were decoded by. When that changes, it is computed again, too.
     pub basis: String,
+    /// Once its topic is deleted: the topic's own configs, by which the last records are applied.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub configs: BTreeMap<String, String>,
 }
 
 /// A rebuild in progress: new files for a table's rows, kept in a hidden table of their own.

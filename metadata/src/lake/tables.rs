@@ -84,6 +84,8 @@ pub(crate) fn topic_deleted(image: &mut Image, topic: TopicId, topic_name: &str,
     }
     if let Some(latest) = &mut table.latest {
         latest.table = format!("{}_latest", table.table);
+        latest.configs =
+            topic_there.and_then(|t| image.topic_configs(&t.name)).map(|c| (**c).clone()).unwrap_or_default();
     }
     put(image, topic, table);
 }
@@ -125,6 +127,8 @@ pub(crate) fn begin_again(
         columns: old.columns.clone(),
         passed: old.passed.clone(),
         generation: generation.saturating_add(1),
+        // It may be the only copy of rows that the log no longer has.
+        latest: old.latest.clone().map(|l| LakeLatest { is_stale: true, version: l.version + 1, ..l }),
         ..LakeTable::default()
     };
     put(image, topic, table);
@@ -238,14 +242,17 @@ pub(crate) fn commit_latest(
         return Err(Refusal::LakeVersion { version, expected });
     }
     crate::machine::brokers::raise_level(image, crate::SCHEMAS_LEVEL)?;
-    let name = match &table.latest {
-        Some(old) => old.table.clone(),
-        None => free(&format!("{}_latest", table.table), "_", topic, |name| image.sums.has_name(name)),
+    let (name, configs) = match &table.latest {
+        Some(old) => (old.table.clone(), old.configs.clone()),
+        None => (
+            free(&format!("{}_latest", table.table), "_", topic, |name| image.sums.has_name(name)),
+            Default::default(),
+        ),
     };
     put(
         image,
         topic,
-        LakeTable { latest: Some(LakeLatest { table: name, ..next.clone() }), ..(*table).clone() },
+        LakeTable { latest: Some(LakeLatest { table: name, configs, ..next.clone() }), ..(*table).clone() },
     );
     Ok(Outcome::Done)
 }

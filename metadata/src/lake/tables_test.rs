@@ -372,6 +372,26 @@ fn a_table_begins_again_once_and_no_commit_to_the_lost_one_counts() {
 }
 
 #[test]
+fn a_state_table_moves_by_versions_and_outlives_its_table_and_its_topic() {
+    let (topic, broker) = (TopicId(Uuid([1; 16])), Broker { level: crate::LEVEL, ..Broker::default() });
+    let mut i = Image { brokers: [(BrokerId(1), broker)].into(), ..Image::default() };
+    let (assignment, configs) = (vec![vec![BrokerId(1)]], vec![("lake.latest".into(), "true".into())]);
+    apply(&mut i, &Command::CreateTopic { name: "t".into(), id: topic, assignment, configs });
+    apply(&mut i, &Command::CreateLakeTable { topic, table: "t".into(), location: "l/t".into() });
+    let commit = |i: &mut Image, generation, version| {
+        let next = LakeLatest { version, location: "l/t__latest".into(), ..LakeLatest::default() };
+        apply(i, &Command::CommitLakeLatest { topic, generation, next }) == Outcome::Done
+    };
+    assert_eq!([2, 1, 1].map(|version| commit(&mut i, 0, version)), [false, true, false]);
+    apply(&mut i, &Command::BeginLakeTableAgain { topic, generation: 0, location: "l/t".into() });
+    assert!(i.lake[&topic].latest.as_ref().is_some_and(|l| l.table == "t_latest" && l.is_stale));
+    assert_eq!([(0, 2), (1, 2), (1, 3)].map(|(g, version)| commit(&mut i, g, version)), [false, false, true]);
+    topic_deleted(&mut i, topic, "t", false);
+    assert!(commit(&mut i, 1, 4));
+    assert_eq!(i.lake[&topic].latest.as_ref().unwrap().configs["lake.latest"], "true");
+}
+
+#[test]
 fn a_table_keeps_lake_publish_however_its_topic_is_deleted() {
     let (topic, location) = (TopicId(Uuid([1; 16])), "l/t".to_string());
     let (table, close) = (

@@ -183,6 +183,7 @@ async fn render(State(h): State<Http>, Extension(caller): Extension<Caller>) -> 
     api::series::partitions(&mut text, &h.broker, &topics);
     api::series::columns(&mut text, &h.broker, &h.lake, &topics);
     api::series::published(&mut text, &h.broker, &h.lake);
+    api::series::latest(&mut text, &h.broker, &h.lake, &topics);
     api::series::sql(&mut text, &h.sql);
     api::series::groups(&mut text, &h.broker).await;
     if text.len() >= limits::METRICS_BYTES_MAX {

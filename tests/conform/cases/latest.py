@@ -1,9 +1,11 @@
 """State tables: the newest row of each key, and for Debezium's events the rows of the source."""
 
 import contextlib
+import fnmatch
 import json
 import os
 import random
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -15,7 +17,8 @@ from typing import Any
 import duckdb
 import duckdb_extension_postgres_scanner
 import psycopg
-from confluent_kafka import KafkaException
+from confluent_kafka import KafkaException, TopicPartition
+from confluent_kafka.admin import AdminClient
 
 from . import engines, s3, sql
 from .broker import Broker, wait_for
@@ -28,7 +31,10 @@ from .lake_live import TABLES, get
 from .lake_rebuild import alter
 from .lake_spark import Spark
 from .lake_trino import Trino
+from .lake_truth import one_broker
 from .ports import free_port
+from .published import metric
+from .registry import Api
 from .schemas import Writer, expect, framed, record, register, select, send_pairs, status, types
 from .schemas_random import avro_sample, compare, of_duckdb, proto_sample
 
@@ -49,6 +55,11 @@ def apply(broker: Broker, topic: str, *pairs: Pair) -> dict[str, Any]:
 
 def state(broker: Broker, topic: str, columns: str) -> list[tuple[Any, ...]]:
     return select(broker, f"{topic}_latest", columns, "kafka_key")
+
+
+def has_below(folder: Path, pattern: str) -> bool:
+    """Unlike `Path.glob`, it does not fail if a folder is removed meanwhile."""
+    return any(fnmatch.filter(folders + files, pattern) for _, folders, files in os.walk(folder))
 
 
 def is_refused(change: Callable[[], object]) -> bool:
@@ -91,7 +102,7 @@ def plain(context: Context) -> None:
         b.lake_command("rebuild", "t")
         wait_for("it is computed again", lambda: state(b, "t", "n") == [(9.0,), (None,)])
         delete(b.bootstrap, "t")
-        wait_for("it is dropped with its topic's table", lambda: not list(b.lake.glob("lipno/t*/**/*.parquet")))
+        wait_for("it is dropped with its topic's table", lambda: not has_below(b.lake, "*.parquet"))
 
         # A key is the same under another schema, and a value that is no record of its schema leaves no older row.
         create(b.bootstrap, "a", lake_latest="true")
@@ -123,6 +134,11 @@ def unusual(context: Context) -> None:
         apply(b, "audit", (b"a", b'{"op": "d", "after": null, "source": "web"}'))
         expect(state(b, "audit", "op, source"), [("d", "web")])
 
+        # What Connect writes for a delete after `ExtractNewRecordState`, and for records without a schema.
+        create(b.bootstrap, "flat", lake_latest="true")
+        apply(b, "flat", (b"a", b'{"n": 1}'), (b"b", b'{"schema":null,"payload":{"n":2}}'), (b"a", b"null"))
+        expect(state(b, "flat", "kafka_key_text, n"), [("b", 2)])
+
         create(b.bootstrap, "late", lake_latest="true")
         w = Writer(b, "elsewhere", record(n="int"))
         apply(b, "late", (b"a", w(n=1)))
@@ -130,8 +146,95 @@ def unusual(context: Context) -> None:
         b.lake_command("verify", "late")
         apply(b, "late", (b"b", w(n=2)))
         wait_for("the older row has its columns", lambda: state(b, "late", "n") == [(1,), (2,)])
-        for topic in ("events", "audit", "late"):
+        for topic in ("events", "audit", "flat", "late"):
             b.lake_command("verify", topic)
+
+
+@case("latest: a lost file is reported and a rebuild mends it", limit=180)
+def lost(context: Context) -> None:
+    with one_broker(context, *FAST, expects="the state table of t") as b:
+        lag = 'lipno_lake_latest_lag_seconds{topic="t"}'
+        create(b.bootstrap, "t", lake_latest="true")
+        apply(b, "t", (b"a", b'{"n": 1}'), (b"b", b'{"n": 2}'))
+        wait_for("no lag", lambda: metric(b, lag) == 0)
+        (file,) = b.lake.glob("lipno/t__latest*/data/*.parquet")
+        file.unlink()
+        send_pairs(b.bootstrap, "t", [(b"a", b'{"n": 3}')])
+        wait_for("the reason", lambda: file.name in (status(b, "t")["error"] or ""))
+        wait_for("a lag", lambda: metric(b, lag) > 1)
+        assert file.name in b.lake_command("verify", "t", code=1)["latest"]["examples"][0]
+        b.lake_command("rebuild", "t")
+        apply(b, "t", (b"c", b'{"n": 4}'))
+        expect(state(b, "t", "n"), [(3,), (2,), (4,)])
+        wait_for("no lag again", lambda: metric(b, lag) == 0)
+        b.lake_command("verify", "t")
+
+
+@case("latest: it outlives its topic's table and gets a deleted topic's last records after a kill", limit=180)
+def outlives(context: Context) -> None:
+    with one_broker(context, *FAST, expects="lake") as b:
+        create(b.bootstrap, "t", lake_latest="true", lake_on_topic_delete="drop")
+        apply(b, "t", (b"a", b'{"n": 1}'), (b"b", b'{"n": 2}'))
+        admin = AdminClient({"bootstrap.servers": b.bootstrap})
+        for done in admin.delete_records([TopicPartition("t", 0, 2)]).values():
+            done.result(30)
+        shutil.rmtree(b.lake / "lipno/t")
+        b.lake_command("begin-again", "t", "--yes")
+        apply(b, "t", (b"c", b'{"n": 3}'))
+        expect(state(b, "t", "n"), [(1,), (2,), (3,)])
+        expect(b.lake_command("verify", "t")["latest"]["unchecked"], 2)
+
+        # Now it cannot be computed again without a loss, so a rebuild does that only for a lost file.
+        b.lake_command("rebuild", "t")
+        apply(b, "t", (b"c", b'{"n": 4}'))
+        expect(state(b, "t", "n"), [(1,), (2,), (4,)])
+        for file in b.lake.glob("lipno/t__latest*/data/*.parquet"):
+            file.unlink()
+        b.lake_command("rebuild", "t")
+        wait_for("what is left", lambda: status(b, "t")["latest"]["rows"] == 1)
+        expect(state(b, "t", "n"), [(4,)])
+        delete(b.bootstrap, "t")
+        wait_for("it is dropped", lambda: not has_below(b.lake, "*.parquet"))
+
+        # The state table cannot be written until the broker has started again.
+        create(b.bootstrap, "gone", lake_latest="true")
+        apply(b, "gone", (b"a", b'{"n": 1}'), (b"b", b'{"n": 2}'))
+        (file,) = b.lake.glob("lipno/gone__latest*/data/*.parquet")
+        away = file.rename(b.folder / file.name)
+        send_pairs(b.bootstrap, "gone", [(b"a", b'{"n": 5}'), (b"b", None)])
+        assert has_below(b.data, "*-0.log")
+        delete(b.bootstrap, "gone")
+        wait_for("the log is removed", lambda: not has_below(b.data, "*-0.log"))
+        b.kill()
+        away.rename(file)
+        b.start()
+        (name,) = (table for _, table in names(b) if table.endswith("_latest"))
+        wait_for("the last records", lambda: select(b, name, "n", "n") == [(5,)])
+
+
+@case("latest: keys and values keep their meaning when schemas change or are deleted", limit=180)
+def evolves(context: Context) -> None:
+    with one_broker(context, *FAST) as b:
+        create(b.bootstrap, "t", lake_latest="true")
+        texts = (f'syntax = "proto3"; message K {{ int32 id = 1; {more} }}' for more in ("", "string added = 2;"))
+        old, new = (
+            [framed(n, b"\0\x08%c" % key) for key in (1, 2, 3)] for n in [register(b, "t-key", t, "PROTOBUF") for t in texts]
+        )
+        raw, text = Writer(b, "t", record(v="bytes")), Writer(b, "t", record(v="string"))
+        apply(b, "t", *((key, raw(v=b"raw")) for key in old))
+        apply(b, "t", (new[0], text(v="test")), (new[1], None))
+        expect(state(b, "t", "kafka_key_text, v"), [('{"id":1}', "test"), ('{"id":3}', "cmF3")])
+
+        for path in (f"/subjects/t-{side}{how}" for side in ("key", "value") for how in ("", "?permanent=true")):
+            Api(b).ok("DELETE", path)
+        b.stop()
+        b.start()
+        apply(b, "t", (old[2], text(v="again")))
+        b.lake_command("rebuild", "t")
+        apply(b, "t")
+        expect(state(b, "t", "v"), [("test",), ("again",)])
+        expect(select(b, "t", "kafka_key_id, v")[2:], [(3, b"raw"), (1, b"test"), (2, None), (3, b"again")])
+        b.lake_command("verify", "t")
 
 
 def names(broker: Broker) -> list[tuple[str, ...]]:
@@ -198,7 +301,7 @@ def in_trino(context: Context) -> None:
 
 
 TABLE = """CREATE TABLE t (id int PRIMARY KEY, price numeric(12,2), at timestamptz, day date, word text DEFAULT 'usual',
-    ratio float8, large text, blob bytea, numbers int[], ids uuid[])"""
+    ratio float8, large text, blob bytea, numbers int[], ids uuid[], days date[])"""
 LARGE = "(SELECT {} FROM generate_series(%(n)s::int, %(n)s::int + 3000) n)"
 VALUES = {
     "price": "%(n)s::int / 100.0",
@@ -210,6 +313,7 @@ VALUES = {
     "blob": LARGE.format("decode(string_agg(left(md5(n::text), 4), ''), 'hex')"),
     "numbers": LARGE.format("array_agg(hashint4(n))"),
     "ids": LARGE.format("(array_agg(md5(n::text)::uuid))[:300]"),
+    "days": LARGE.format("(array_agg(DATE '2000-01-01' + hashint4(n) %% 99999))[:1500]"),
 }
 
 

@@ -157,6 +157,15 @@ pub fn published(out: &mut String, broker: &Broker, lake: &Lake) {
     }
 }
 
+/// How far this broker's state tables are behind.
+pub fn latest(out: &mut String, broker: &Broker, lake: &Lake, all: &[Arc<TopicEntry>]) {
+    table::LAKE_LATEST_LAG.begin(out);
+    for t in all {
+        let Some(ms) = lake::latest::lag_ms(broker, lake, t.id) else { continue };
+        table::LAKE_LATEST_LAG.line(out, &[&t.name], ms as f64 / 1000.0);
+    }
+}
+
 pub fn sql(out: &mut String, sql: &Sql) {
     let (state, restarts) = (sql.state(), sql.restarts.load(Ordering::Relaxed));
     let up = u64::from(matches!(state, State::Up(_)));
