@@ -99,7 +99,7 @@ pub fn more_http_ports(r: &Reader<'_>) -> Result<Vec<u16>, ConfigError> {
         _ => Err(ConfigError::invalid(
             HTTP_KEY,
             r.text(HTTP_KEY),
-            "must be host:port, and then only other ports of that host",
+            "must be host:port, and then only other ports of that host, which are not 0",
         )),
     };
     r.text(HTTP_KEY).split(',').skip(1).map(port).collect()
