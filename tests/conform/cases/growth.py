@@ -3,6 +3,7 @@
 An upgrade begins with the program that OLDER_LIPNO names, or with today's, held back by `level.max`.
 """
 
+import json
 import os
 
 from confluent_kafka import Producer
@@ -19,6 +20,8 @@ from .feed import Feed
 from .lake_engines import create as create_alone
 from .lake_engines import wait_for_lake
 from .matrix import PARTITIONS, create, numbered, say
+from .registry_api import of_confluent
+from .schemas import avro, expect, framed, record, select, send_pairs, settled, types
 
 # The level of the last release.
 HELD_BACK = "level.max=2"
@@ -92,12 +95,46 @@ def add_typed(cluster: Cluster, stage: int) -> None:
     assert sum(p["rows"] for p in verdict["partitions"]) == 3 * PARTITIONS * (stage + 1), verdict
 
 
+class AvroTopics:
+    """Topics of a Confluent registry's users, who have it keep `_schemas` in this cluster. The last release sees only bytes."""
+
+    FORMS = ("raw+typed", "typed")
+    SCHEMA = record(n="long")
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster, self.count, self.topics = cluster, 0, [f"avro{n}" for n in range(len(self.FORMS))]
+        new = [NewTopic(name, 1, 3, config={"lake.format": form}) for name, form in zip(self.topics, self.FORMS, strict=True)]
+        admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
+        for done in admin.create_topics([*new, NewTopic("_schemas", 1, 3, config={"cleanup.policy": "compact"})]).values():
+            done.result(30)
+        versions = (of_confluent(f"{topic}-value", 1, 7, json.dumps(self.SCHEMA)) for topic in self.topics)
+        send_pairs(cluster.bootstrap, "_schemas", [(json.dumps(k).encode(), json.dumps(v).encode()) for k, v in versions])
+
+    def value(self, n: int) -> bytes:
+        return framed(7, avro(self.SCHEMA, {"n": n}))
+
+    def add(self, has_columns: bool) -> None:
+        """One more record in each. All rows have their bytes, and all or none of them have the schema's column."""
+        self.count, first = self.count + 1, self.cluster.brokers[0]
+        for topic in self.topics:
+            send_pairs(self.cluster.bootstrap, topic, [(None, self.value(self.count - 1))])
+            settled(first, topic)
+            expect(select(first, topic, "kafka_value"), [(self.value(n),) for n in range(self.count)])
+            found = {name: kind for name, kind in types(first, topic).items() if not (has_columns and name == "value_rest")}
+            expect(found, {"n": "BIGINT"} if has_columns else {})
+            if has_columns:
+                expect(select(first, topic, "n"), [(n,) for n in range(self.count)])
+            first.lake_command("verify", topic)
+
+
 def upgrade(context: Context, cluster: Cluster, goes_on) -> None:
     """One broker after the other, as docs/operate/cluster.md says it. The level rises with the last one, and no sooner. A
     topic is deleted at each stage."""
     first_level = max(2, *(s.get("level", 0) for s in cluster.statuses()))
+    with_schemas = AvroTopics(cluster)
     for stage, broker in enumerate(cluster.brokers):
         fill_and_delete(cluster, f"brief{stage}")
+        with_schemas.add(has_columns=False)
         add_typed(cluster, stage)
         # The last release does not tell its level.
         levels = [s.get("level", 0) for s in cluster.statuses()]
@@ -111,6 +148,7 @@ def upgrade(context: Context, cluster: Cluster, goes_on) -> None:
     fill_and_delete(cluster, "brief3")
     wait_for("the level of closed topics", lambda: all(s["level"] > 3 for s in cluster.statuses()))
 
+    with_schemas.add(has_columns=True)
     add_typed(cluster, 3)
     cluster.brokers[0].lake_command("rebuild", "typed")
     total = engines.attached(cluster.brokers[0].http).execute("SELECT sum(amount) FROM lake.lipno_live.typed").fetchone()
