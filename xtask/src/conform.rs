@@ -245,6 +245,7 @@ fn equip(
             .arg(self::jars("debezium-jars", &root().join("examples/debezium/pom.xml"))?);
         runner.arg("--registry-jars").arg(self::jars("registry-jars", &conform.join("registry.xml"))?);
         if full {
+            runner.arg("--glue-jars").arg(self::jars("glue-jars", &conform.join("glue-serde.xml"))?);
             runner.arg("--spark-jars").arg(self::jars("spark-jars", &conform.join("spark.xml"))?);
             runner.arg("--old-spark-jars").arg(self::jars("old-spark-jars", &conform.join("spark-3.5.xml"))?);
             match java_25() {

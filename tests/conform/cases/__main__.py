@@ -60,6 +60,7 @@ def arguments():
     p.add_argument("--jdbc-jars", help="folder of PostgreSQL's JDBC driver")
     p.add_argument("--debezium-jars", help="folder of Kafka Connect with Debezium")
     p.add_argument("--registry-jars", help="folder of Confluent's client of the schema registry")
+    p.add_argument("--glue-jars", help="folder of the serializer of AWS Glue's schema registry")
     p.add_argument("--rest-catalog-jars", help="folder of the jars of Iceberg's REST servlet")
     p.add_argument("--kcat", action="store_true")
     p.add_argument("--cc", action="store_true", help="cc is installed")
@@ -128,6 +129,7 @@ def load_cases():
         registry_serializers,
         registry_verdicts,
         schemas_figures,
+        schemas_glue,
         schemas_random,
         schemas_tables,
         secure_engines,
@@ -309,6 +311,7 @@ def main():
                 "jdbc_jars": args.jdbc_jars,
                 "debezium_jars": args.debezium_jars,
                 "registry_jars": args.registry_jars,
+                "glue_jars": args.glue_jars,
                 "rest_catalog_command": args.java and rest_catalog_command(args.java, args.rest_catalog_jars),
                 "spark_command": args.spark_jars and spark_command(args.java, args.spark_jars, HERE / "java"),
                 "old_spark_command": args.old_spark_jars and spark_command(args.java, args.old_spark_jars, HERE / "java"),

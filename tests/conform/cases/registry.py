@@ -106,6 +106,10 @@ def protoc(folder: Path, *arguments: str) -> None:
     assert done.returncode == 0, f"protoc in {folder}: {done.stderr}"
 
 
+JVM = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+DisplayVMOutputToStderr"]
+JVM += ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn"]
+
+
 class Program:
     """One that answers each line of JSON with another, and must have nothing to complain of."""
 
@@ -134,6 +138,5 @@ class Program:
 
 def java(context: Context) -> Program:
     """`java/Registry.java`, run from its source."""
-    options = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+DisplayVMOutputToStderr"]
-    options += ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", f"{context.values['registry_jars']}/*"]
+    options = [*JVM, "-cp", f"{context.values['registry_jars']}/*"]
     return Program(context, "java", "java", *options, Path(__file__).parent.parent / "java/Registry.java")
