@@ -25,6 +25,7 @@ from .schemas import Writer, avro, expect, framed, record, register, select, sen
 from .schemas_random import message_class
 
 UPKEEP = "lake.upkeep.interval.ms=200"
+FAST = ("lake.commit.interval.ms=300", UPKEEP)
 WAITS = "rows wait|another schema"
 V1 = record(n="int", name="string")
 
@@ -127,6 +128,8 @@ def other_ways(context: Context) -> None:
         envelope = {"schema": {"type": "struct", "fields": [price, day]}, "payload": {"price": "BNI=", "day": 1}}
         commit(b, "connect", json.dumps(envelope).encode())
         expect(select(b, "connect", "price, day"), [(decimal.Decimal("12.34"), datetime.date(1970, 1, 2))])
+        commit(b, "connect", b'{"schema":null,"payload":{"count":3}}')
+        expect(select(b, "connect", "count, kafka_error"), [(None, None), (3, None)])
 
         create(b.bootstrap, "described")
         schema = {"type": "object", "properties": {"code": {"type": "string"}, "sum": {"type": "number"}}}
@@ -203,6 +206,29 @@ def away(context: Context) -> None:
         is_away.clear()
         settled(b, "t")
         expect(select(b, "t", "n, more"), [(1, None), (2, None), (3, 4)])
+
+
+def reason_or_rows(context: Context, env: dict[str, str]) -> list[tuple[object, ...]] | None:
+    """The rows that a record with a new id becomes during an outage; `None` if it waits."""
+    with outside(context) as (registry, url, is_away), Broker(context.binary, context.work / "broker", [*FAST, url], env) as b:
+        topic = "planted" if env else "sound"
+        v1, v2 = Writer(registry, topic, V1), Writer(registry, topic, record(n="int", **{topic: "long"}))
+        create(b.bootstrap, topic)
+        commit(b, topic, v1(n=1, name="a"))
+        is_away.set()
+        send(b.bootstrap, topic, [v2(n=2, **{topic: 3})])
+        seen = wait_for("a reason or a row", lambda: (s := status(b, topic))["error"] or (s["rows"] == 2 and s))
+        if isinstance(seen, str):
+            is_away.clear()
+            settled(b, topic)
+            return None
+        return select(b, topic, "n")
+
+
+@case("schemas: the wrong rule that an outage is no schema is found", limit=180)
+def planted(context: Context) -> None:
+    expect(reason_or_rows(context, {}), None)
+    expect(reason_or_rows(context, {"CRASH_TEST_WRONG": "OutageIsNoSchema"}), [(1,), (None,)])
 
 
 @case("schemas: after a long outage rows are bytes and get their columns later", limit=180)
