@@ -2,9 +2,10 @@
 
 import functools
 import json
+import random
 import statistics
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any
 
 import fastavro
@@ -106,18 +107,24 @@ def state(context: Context) -> None:
     with optimised(context) as b:
         create(b.bootstrap, "t", 3, lake_value_format="connect")
         producer = Producer({"bootstrap.servers": b.bootstrap, "compression.type": "lz4"})
-        for key in range(KEYS):
-            change(producer, key, key + 1)
-        assert producer.flush(120) == 0
-        wait_for_lake(b.lake_command, "t", 300)
 
         def load() -> None:
             alter(b.bootstrap, "t", lake_latest="true")
-            wait_for("the first load", lambda: status(b, "t").get("latest", {}).get("lag_offsets") == 0, 300)
+            wait_for("all changes", lambda: status(b, "t").get("latest", {}).get("lag_offsets") == 0, 300)
 
-        speed, behind = KEYS / cpu_until(b, load), []
+        def speed(keys: Iterable[int], first_lsn: int) -> float:
+            """The state table waits until the topic's table has the changes, so that only its own work is counted."""
+            alter(b.bootstrap, "t", lake_latest="false")
+            for lsn, key in enumerate(keys, first_lsn):
+                change(producer, key, lsn)
+            assert producer.flush(120) == 0
+            wait_for_lake(b.lake_command, "t", 300)
+            return KEYS / cpu_until(b, load)
+
+        inserts, updates = speed(range(KEYS), 1), speed(random.Random(1).choices(range(KEYS), k=KEYS), KEYS + 1)
+        behind = []
         # Each turn changes keys in every file, right after a run, which is the worst moment.
-        for turn in range(1, ROUNDS + 1):
+        for turn in range(2, ROUNDS + 2):
             for n in range(1000):
                 change(producer, n * (KEYS // 1000), turn * KEYS + n + 1)
             assert producer.flush(60) == 0
@@ -129,4 +136,5 @@ def state(context: Context) -> None:
                 time.sleep(0.2)
             behind.append(time.monotonic() - began)
         assert b.lake_command("verify", "t")["latest"]["rows"] == KEYS
-    context.note(f"{speed:,.0f} changes a CPU-second; at most {max(behind):.1f} s behind, with commits every {COMMIT_S} s")
+    context.note(f"{inserts:,.0f} inserts and {updates:,.0f} updates of random keys a CPU-second")
+    context.note(f"at most {max(behind):.1f} s behind, with commits every {COMMIT_S} s")
