@@ -9,6 +9,7 @@ use crate::replicas::{Dir, Replica};
 use crate::request::Head;
 use crate::security::{Kind, Op};
 use crate::topics::{TopicEntry, is_internal};
+use order::Gather;
 use protocol::ErrorCode;
 use protocol::message::k21_delete_records::request::DeleteRecordsPartition;
 use protocol::message::k21_delete_records::response::{
@@ -57,7 +58,7 @@ fn advance(broker: &Broker, topic: &TopicEntry, p: &DeleteRecordsPartition) -> R
 async fn save(dir: &Arc<Dir>, all: &mut [Result<Moved, ErrorCode>]) {
     let is_here = |m: &Moved| Arc::ptr_eq(m.replica.dir(), dir);
     let here = all.iter().flatten().filter(|m| is_here(m));
-    let once: BTreeMap<_, _> = here.map(|m| (m.replica.id, storage::dir::target(&m.replica))).collect();
+    let once: BTreeMap<_, _> = here.map(|m| (m.replica.id, storage::dir::target(&m.replica))).gather();
     if once.is_empty() {
         return;
     }

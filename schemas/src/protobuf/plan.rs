@@ -4,6 +4,7 @@
 
 use crate::schema::Root;
 use crate::types::{self, Type, TypeId, Types};
+use order::{Gather, Order};
 use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 use std::collections::BTreeMap;
 
@@ -115,7 +116,7 @@ impl Message {
                 m.simple.get_mut(number).into_iter().for_each(|place| *place = Some(simple));
             }
         }
-        m.by_number.sort_unstable();
+        m.by_number.order();
         Message { fields, ..m }
     }
 }
@@ -130,7 +131,7 @@ pub struct Plan {
 
 fn declared(m: &MessageDescriptor) -> Vec<FieldDescriptor> {
     let mut fields = Vec::from_iter(m.fields());
-    fields.sort_by_key(|f| f.path().last().copied());
+    fields.order_by_key(|f| f.path().last().copied());
     fields
 }
 
@@ -162,7 +163,7 @@ impl Plan {
             plan.numbers.insert(e.full_name().into(), n);
             // Of several names for a number, the first counts.
             let values = e.enum_descriptor_proto().value.iter().rev();
-            plan.enums.push(values.map(|v| (v.number(), v.name().to_string())).collect());
+            plan.enums.push(values.map(|v| (v.number(), v.name().to_string())).gather());
         }
         plan.numbers.extend(pool.all_messages().zip(0..).map(|(m, n)| (m.full_name().to_string(), n)));
         let mut types = vec![Type::Json; pool.all_messages().len()];

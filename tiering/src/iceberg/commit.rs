@@ -15,6 +15,7 @@ use super::root::Root;
 use crate::columns::Columns;
 use crate::layout;
 use bytes::Bytes;
+use order::Gather;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Small manifests after which they are merged.
@@ -225,7 +226,7 @@ fn says(table: &TableMetadata, a: &Addition) -> BTreeMap<String, String> {
     let mut starts = table.starts();
     starts.extend(&a.starts);
     let starts = (!starts.is_empty()).then(|| (STARTS.to_string(), offsets_text(&starts)));
-    [(OFFSETS.to_string(), offsets_text(&a.offsets))].into_iter().chain(starts).collect()
+    [(OFFSETS.to_string(), offsets_text(&a.offsets))].into_iter().chain(starts).gather()
 }
 
 #[cfg(test)]

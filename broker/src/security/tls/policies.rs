@@ -9,6 +9,7 @@
 
 use super::der::{Der, INTEGER, OID, PLAIN_FIELD, SEQUENCE};
 use super::x509::Certificate;
+use order::Gather;
 use std::collections::BTreeSet;
 
 /// Identifiers of extensions.
@@ -51,8 +52,7 @@ impl<'a> State<'a> {
         let counts = is_own || !certificate.is_self_issued();
         let named = policies(certificate)?;
         let is_expected = |policy: &&[u8]| self.expected.contains(policy) || self.expected.contains(ANY);
-        let mut valid: BTreeSet<_> =
-            named.iter().copied().filter(|p| *p != ANY).filter(is_expected).collect();
+        let mut valid: BTreeSet<_> = named.iter().copied().filter(|p| *p != ANY).filter(is_expected).gather();
         if named.contains(&ANY) && (self.until_no_any > 0 || !counts) {
             valid.extend(&self.expected);
         }
