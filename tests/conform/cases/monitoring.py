@@ -64,7 +64,7 @@ def lacking(query: str, text: str, series: dict[str, set[str]]) -> set[str]:
 
 @contextlib.contextmanager
 def used_cluster(context: Context) -> Iterator[Cluster]:
-    """Three brokers with a listener for TLS, a topic with a table, and a group."""
+    """Three brokers with a listener for TLS, a topic with a table and a state table, and a group."""
     pem = context.work / "broker.pem"
     make = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "365"]
     names = ["-subj", "/CN=localhost", "-addext", "subjectAltName=IP:127.0.0.1"]
@@ -76,7 +76,7 @@ def used_cluster(context: Context) -> Iterator[Cluster]:
     try:
         config = {"bootstrap.servers": cluster.bootstrap, "log_level": 0}
         admin, producer = AdminClient(config), Producer(config)
-        admin.create_topics([NewTopic("orders", 1, 3)])["orders"].result(30)
+        admin.create_topics([NewTopic("orders", 1, 3, config={"lake.latest": "true"})])["orders"].result(30)
         producer.produce("orders", b'{"n": 1}')
         assert producer.flush(30) == 0
         offsets = ConsumerGroupTopicPartitions("readers", [TopicPartition("orders", 0, 0)])
