@@ -12,6 +12,9 @@ pub fn config(dir: &Path, set: &[(&str, &str)]) -> BrokerConfig {
         ("listeners", "PLAINTEXT://127.0.0.1:0"),
         ("http.listeners", "127.0.0.1:0"),
         ("peer.listener", "127.0.0.1:0"),
+        // The result of a test must not depend on how full the machine's disk is.
+        ("lake.retention.hold.free.percent", "0"),
+        ("lake.pause.free.percent", "0"),
     ];
     let all: BTreeMap<String, String> =
         own.iter().chain(set).map(|(k, v)| (k.to_string(), v.to_string())).collect();

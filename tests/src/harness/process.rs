@@ -43,6 +43,9 @@ impl Spec {
             "offsets.topic.num.partitions=4",
             "lake.commit.interval.ms=500",
             "lake.commit.bytes=1048576",
+            // The result of a test must not depend on how full the machine's disk is.
+            "lake.retention.hold.free.percent=0",
+            "lake.pause.free.percent=0",
         ];
         Spec {
             program: program.to_path_buf(),
