@@ -7,6 +7,7 @@ use crate::config::BrokerConfig;
 use crate::config::dynamic::Live;
 use crate::fetch::wanted::Key;
 use crate::groups::Groups;
+use crate::lake::cold::ColdReads;
 use crate::lake::final_commit::Hurry;
 use crate::limits;
 use crate::metrics::Metrics;
@@ -60,6 +61,7 @@ pub struct Broker {
     pub audit: Audit,
     /// Topics that wait for their last rows to be in the lake.
     pub hurry: Hurry,
+    pub cold: ColdReads,
     pub slowness: crate::slowness::Slowness,
     /// The listeners as this broker registered them. They are kept because the image drops them on decommissioning, while its
     /// clients still need the addresses of the other brokers.
@@ -120,6 +122,7 @@ impl Broker {
             passwords: Passwords::new(config.security.failed_delay_ms),
             audit: Audit::new(&config.audit, clock),
             hurry: Hurry::default(),
+            cold: ColdReads::new(&config.lake),
             slowness: crate::slowness::Slowness::default(),
             config,
             producer_ids: tokio::sync::Mutex::new((0, 0)),

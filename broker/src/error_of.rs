@@ -42,7 +42,11 @@ pub fn of_refusal(r: &Refusal) -> ErrorCode {
         Refusal::Decommissioned(_) => ErrorCode::BROKER_ID_NOT_REGISTERED,
         Refusal::Security(_) => ErrorCode::POLICY_VIOLATION,
         Refusal::Level { .. } => ErrorCode::UNSUPPORTED_VERSION,
+        Refusal::ColdConfig(_) => ErrorCode::INVALID_CONFIG,
         Refusal::LakeEpoch(_)
+        | Refusal::NotCold
+        | Refusal::Unproven(_)
+        | Refusal::Replaced(_)
         | Refusal::NotSoleWriter(_)
         | Refusal::NotLakeWriter(_)
         | Refusal::NotLakeOwner(_)

@@ -4,12 +4,15 @@
 //! - Deletion runs on the log dirs' threads, so nothing here waits for a disk.
 //! - Every replica deletes by itself, below its own high watermark.
 //! - Every replica keeps what the lake needs, because it may be elected and become the only source of those rows.
+//! - A full disk lifts that rule, but not for a cold topic, whose table is the only copy.
 
 use crate::broker::Broker;
 use crate::config::topic::LakeMode;
 use crate::disks::Watched;
 use crate::lake::space;
 use crate::topics::{TopicEntry, is_internal};
+use metadata::{ColdChange, Command};
+use protocol::ids::{LeaderEpoch, TopicId};
 use rules::clock::Now;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +40,7 @@ async fn run(broker: Arc<Broker>) {
                 broker.compare_clocks();
                 check_flush(&broker);
                 producers.look(&broker);
+                broker.cold.tick(broker.clock.mono_ms());
                 freed.look(broker.clock.mono_ms());
                 let sync_ms = disks.iter().filter_map(|disk| disk.sync_ms(broker.clock)).max();
                 let is_too_slow = crate::slowness::look(&broker, sync_ms);
@@ -66,6 +70,14 @@ pub fn needed_by_lake(broker: &Broker, t: &TopicEntry, partition: i32) -> i64 {
     committed.unwrap_or(0)
 }
 
+/// The outcome does not matter, because the next check finds the same partitions again.
+fn raise_first(broker: &Arc<Broker>, topic: TopicId, below: Vec<(i32, LeaderEpoch, i64)>) {
+    if !below.is_empty() {
+        let (broker, change) = (broker.clone(), ColdChange::Delete { below, is_asked: false });
+        tokio::spawn(async move { drop(broker.metadata.propose(Command::Cold { topic, change }).await) });
+    }
+}
+
 fn check_retention(broker: &Arc<Broker>) {
     let Now { mono_ms, wall_ms: now } = broker.agreed_now();
     let hold = broker.config.lake.hold_free_percent;
@@ -81,6 +93,13 @@ fn check_retention(broker: &Arc<Broker>) {
         tracing::warn!("{}: less than {hold} % free: retention no longer waits for the lake", dir.display());
     }
     for t in broker.topics.all() {
+        let is_lost =
+            t.config.load().is_cold && broker.cold.tables().is_some_and(|tables| tables.is_lost(t.id));
+        let overdue = t.locals().filter(|p| p.cold_first().is_some());
+        let overdue = overdue.filter_map(|p| {
+            p.overdue(now, full.contains(&p.dir().path)).map(|(epoch, to)| (p.id.partition.0, epoch, to))
+        });
+        raise_first(broker, t.id, overdue.collect());
         for p in t.locals() {
             p.expire_producers(mono_ms, producer_ms);
             if is_internal(&t.name) {
@@ -88,6 +107,8 @@ fn check_retention(broker: &Arc<Broker>) {
                 continue;
             }
             let below = match full.contains(&p.dir().path) {
+                // The disks may have the only sound copy.
+                _ if is_lost && p.cold_first().is_some() => 0,
                 true => i64::MAX,
                 false => needed_by_lake(broker, &t, p.id.partition.0),
             };

@@ -1,5 +1,6 @@
 //! What request handlers and retention need to know about the lake. The crates `lake` and `tiering` write and read the tables.
 
+pub mod cold;
 pub mod final_commit;
 pub mod space;
 
@@ -30,9 +31,14 @@ pub fn conflict(config: &TopicConfig) -> Option<&'static str> {
         .then_some("lake.latest needs every record's bytes, so it cannot be used with lake.format=typed, or with lake.bad.records=dlq or drop")
 }
 
-/// The same for a topic with these configs of its own.
-pub(crate) fn conflict_in(broker: &Broker, own: &BTreeMap<String, String>) -> Option<String> {
-    conflict(&effective(&broker.live.load().topic_defaults, Some(own))).map(String::from)
+/// The same for a topic that is to go from the configs `before` to those of `own`.
+pub(crate) fn conflict_in(
+    broker: &Broker,
+    before: Option<&BTreeMap<String, String>>,
+    own: &BTreeMap<String, String>,
+) -> Option<String> {
+    let config = effective(&broker.live.load().topic_defaults, Some(own));
+    conflict(&config).map(String::from).or_else(|| cold::refusal(broker, before, own, &config))
 }
 
 /// Why a topic cannot set this config yet, if it cannot. An older broker would not keep `lake.publish` when the topic is deleted,
@@ -44,6 +50,7 @@ pub fn too_early(image: &Image, config: &str, value: &str) -> Option<String> {
     let level = match (config, value.trim()) {
         (metadata::PUBLISH_CONFIG, _) => metadata::PUBLISH_LEVEL,
         ("lake.value.format", "registry" | "connect") => metadata::SCHEMAS_LEVEL,
+        (metadata::COLD_CONFIG, on) if on.eq_ignore_ascii_case("true") => metadata::COLD_LEVEL,
         _ if is_of_schemas => metadata::SCHEMAS_LEVEL,
         _ => return None,
     };

@@ -316,6 +316,7 @@ pub async fn widen(
 }
 
 /// The columns of one topic's table.
+#[derive(Clone)]
 pub struct TableColumns {
     pub broker: Arc<Broker>,
     pub lake: Arc<Lake>,

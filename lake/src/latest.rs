@@ -382,14 +382,15 @@ async fn advance(
     };
     let addition = addition(broker, &store, (topic, &next), (&mut base, &had), after).await?;
     let (metadata, _) = store_all(&store, &held.names, Arc::new(base), addition).await?;
-    let command = Command::CommitLakeLatest {
-        topic,
-        generation: table.generation,
-        next: LakeLatest { metadata: metadata.path, ..next },
-    };
+    let next = LakeLatest { metadata: metadata.path, ..next };
+    let command = Command::CommitLakeLatest { topic, generation: table.generation, next };
     let answer = role::propose(broker, lake, term, command).await.map(|a| a.outcome);
     // An earlier copy of the command may have been accepted. The next run sees that.
     record::accepted(answer).map_err(|why| LakeError::Conflict(why.to_string()))?;
+    // With saves, a version is copied once it is saved.
+    if broker.metadata.image().saves.is_on {
+        return Ok(ran);
+    }
     lake.copies.copy(&store, &latest.location, latest.version + 1, metadata.bytes).await.map(|()| ran)
 }
 

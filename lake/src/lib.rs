@@ -5,6 +5,7 @@
 //! - `keys` gives an engine a key that reads one table.
 //! - `maintain` merges, widens and removes files, and `rebuild` writes a table again.
 //! - `schemas` gets the schemas that records name, and `latest` keeps state tables.
+//! - `cold` serves consumers from tables, and `saves` keeps the cluster's metadata in the lake.
 //! - `cluster` says which broker does what.
 //! - `status`, `snapshots` and `verify` answer questions about tables.
 //!
@@ -14,6 +15,7 @@
 //! - This crate need not be optimised, because it starts all work on rows through `tiering::jobs`.
 
 pub mod cluster;
+pub mod cold;
 pub mod columns;
 pub mod keys;
 pub mod latest;
@@ -22,6 +24,7 @@ pub mod maintain;
 pub mod publish;
 pub mod rebuild;
 pub mod record;
+pub mod saves;
 pub mod schemas;
 pub mod snapshots;
 pub mod status;
@@ -31,8 +34,8 @@ pub mod write;
 pub use lipno_broker::lake::wants;
 
 use lipno_broker::broker::Broker;
-use lipno_broker::config::BrokerConfig;
 use lipno_broker::config::source::Values;
+use lipno_broker::config::{BrokerConfig, Secret};
 use lipno_broker::lake::space;
 use metadata::{Command, Image, LakeTable};
 use protocol::ids::TopicId;
@@ -69,6 +72,14 @@ impl Location {
             Location::Folder(folder) => Store::open(folder),
             Location::S3(bucket, config) => Store::open_s3(bucket, config),
         }
+    }
+}
+
+/// The store of these configs, for a command that runs without a broker. `None` if its folder does not exist.
+pub fn open_store(config: &BrokerConfig) -> Result<Option<Store>, LakeError> {
+    match Location::of(config)? {
+        Location::Folder(folder) if !folder.exists() => Ok(None),
+        place => Ok(Some(place.open()?)),
     }
 }
 
@@ -117,6 +128,11 @@ pub struct Lake {
     /// Computes state tables, one at a time.
     pub(crate) latests: Pool,
     pub(crate) latest: latest::Behind,
+    /// Prove the older files of cold tables, and scan their files, one table at a time.
+    pub(crate) proofs: Pool,
+    pub(crate) scans: Pool,
+    pub cold: cold::Cold,
+    pub saves: saves::Saves,
     pub(crate) tallies: columns::Tallies,
     pub schemas: schemas::Cache,
     pub live: live::Live,
@@ -227,6 +243,8 @@ impl Lake {
         self.fills.stop().await;
         self.widens.stop().await;
         self.latests.stop().await;
+        self.proofs.stop().await;
+        self.scans.stop().await;
         self.live.pool.stop().await;
         drop(self.running.lock().await);
     }
@@ -276,7 +294,7 @@ fn odd_path(folder: &Path) -> Option<String> {
 
 /// Checks the lake's configs and removes files that were never committed. Call it before serving requests, and after the broker's
 /// registration, which voids late commits of the previous run.
-pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, LakeError> {
+pub async fn prepare(broker: &Arc<Broker>, secret: &Secret) -> Result<Arc<Lake>, LakeError> {
     let c = &broker.config;
     let place = Location::of(c)?;
     if !layout::is_plain(&c.lake.namespace) {
@@ -312,6 +330,10 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, LakeError> {
         widens: pool.beside(),
         latests: pool.beside(),
         latest: Default::default(),
+        proofs: pool.beside(),
+        scans: pool.beside(),
+        cold: Default::default(),
+        saves: saves::Saves::new(secret.clone()),
         pool,
         tallies: columns::Tallies::default(),
         schemas: schemas::Cache::default(),
@@ -332,8 +354,11 @@ pub async fn prepare(broker: &Arc<Broker>) -> Result<Arc<Lake>, LakeError> {
 }
 
 /// Starts the lake's loops on the current runtime. `Lake::stop` ends their work, and then the caller aborts them.
-pub fn start(broker: &Arc<Broker>, lake: &Arc<Lake>) -> [tokio::task::JoinHandle<()>; 8] {
+pub fn start(broker: &Arc<Broker>, lake: &Arc<Lake>) -> [tokio::task::JoinHandle<()>; 10] {
+    cold::reads::listen(broker, lake);
     [
+        tokio::spawn(cold::task::run(broker.clone(), lake.clone())),
+        tokio::spawn(saves::task::run(broker.clone(), lake.clone())),
         tokio::spawn(publish::task::run(broker.clone(), lake.clone())),
         tokio::spawn(keys::try_out(broker.clone(), lake.clone())),
         tokio::spawn(write::task::run(broker.clone(), lake.clone())),
@@ -375,7 +400,8 @@ async fn look_into_folder(broker: &Broker, lake: &Lake) {
     if !metadata::lake::owners::may_remove_files(&image, broker.me) {
         return;
     }
-    for (topic, table) in image.lake.iter() {
+    // With saves that waits for the first write, because it needs a save, and none is made before the broker is ready.
+    for (topic, table) in image.lake.iter().filter(|_| !image.saves.is_on) {
         // A table that cannot be cleaned now is cleaned before the first write into it.
         if let Err(e) = clean(broker, lake, &image, table).await {
             lake.failed(broker, *topic, &format!("looking for files that were never committed failed: {e}"));
@@ -408,28 +434,37 @@ async fn clean(broker: &Broker, lake: &Lake, image: &Image, table: &LakeTable) -
         return Ok(());
     }
     let Some(_alone) = cluster::role::alone(broker, lake).await else { return Ok(()) };
+    let mut beyond = Vec::new();
     for day in store.list(&layout::data_prefix(&table.location)).await?.folders {
         for folder in store.list(&day).await?.folders {
-            store.sweep_staging(&folder).await?;
+            // With saves they may be those of a cluster that has taken over. The sweep removes them by their age.
+            if !image.saves.is_on {
+                store.sweep_staging(&folder).await?;
+            }
             for object in store.list(&folder).await?.objects {
-                let Some(name) = FileName::parse(&object) else { continue };
-                let is_above =
-                    |partition: i32, end: i64| table.offsets.get(&partition).is_none_or(|c| end > *c);
-                let never_committed = match name.is_shared() {
-                    // A file whose ranges cannot be read is left to the sweep for orphan files.
-                    true => shared::spans(&store, &object)
-                        .await
-                        .is_ok_and(|spans| spans.iter().any(|s| is_above(s.partition, s.end))),
-                    false => is_above(name.partition, name.end),
-                };
-                if never_committed {
-                    tracing::info!("lake: removing {object}, which was never committed");
-                    store.delete(&object).await?;
-                }
+                beyond.extend(is_beyond(&store, table, &object).await.then_some(object));
             }
         }
     }
+    if !beyond.is_empty() {
+        saves::fence(broker, &store, &table.location).await?;
+    }
+    for object in beyond {
+        tracing::info!("lake: removing {object}, which was never committed");
+        store.delete(&object).await?;
+    }
     Ok(())
+}
+
+/// Whether an object is a data file that reaches past a committed offset. One whose ranges cannot be read is not.
+pub async fn is_beyond(store: &Store, table: &LakeTable, object: &str) -> bool {
+    let is_above = |partition: i32, end: i64| table.offsets.get(&partition).is_none_or(|c| end > *c);
+    match FileName::parse(object) {
+        Some(name) if name.is_shared() => shared::spans(store, object)
+            .await
+            .is_ok_and(|spans| spans.iter().any(|s| is_above(s.partition, s.end))),
+        name => name.is_some_and(|name| is_above(name.partition, name.end)),
+    }
 }
 
 /// Creates a topic's table, or cleans the existing one, so that it may be written. An error names the topic.

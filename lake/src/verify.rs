@@ -9,7 +9,7 @@
 
 use crate::cluster::logs::{self, Log, Reach};
 use crate::status::lags;
-use crate::{Lake, columns, record};
+use crate::{Lake, cold, columns, record};
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
 use metadata::{Command, DeadLetters, Image, LakeTable};
@@ -147,7 +147,7 @@ pub async fn prove(
     let store = lake.store()?;
     let mut seen = view(broker, &store, topic).await.inspect_err(|_| lake.lost.suspect(topic.id))?;
     let mut reports = Vec::new();
-    let mut rows = 0;
+    let (mut rows, mut read_back) = (0, Default::default());
     for (n, log) in logs.iter().enumerate() {
         let at = |rows| Progress { partition: n + 1, partitions: topic.count() as usize, rows };
         progress(at(rows));
@@ -160,6 +160,8 @@ pub async fn prove(
         };
         let load = async || view(broker, &store, topic).await;
         let report = settled(&mut seen, load, |v| is_current(broker, topic, v), Report::is_ok, one).await?;
+        let report =
+            cold::checks::add_proven(broker, lake, log.id, report, &mut read_back, &is_stopped).await?;
         if report.lost_files > 0 {
             lake.lost.suspect(topic.id);
         }

@@ -6,6 +6,8 @@
 
 use crate::LakeSharing;
 use crate::image::{Broker, DeadLetters, Duty, LakeLatest, LakeRole, Resource};
+use crate::lake::cold::{Checked, ColdChange, LakeRows};
+use crate::lake::saves::SaveChange;
 use crate::security::SecurityChange;
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId, TopicPartition};
 use serde::{Deserialize, Serialize};
@@ -129,6 +131,9 @@ pub enum Command {
         /// Columns that no file lacks any more, by their ids.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         settled: Vec<i32>,
+        /// Needed for a cold topic: the files that replace others were read back.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        checked: Option<Checked>,
     },
     /// Starts a rebuild of a table, unless one of this format is running. A rebuild of another format is abandoned.
     StartLakeRebuild { topic: TopicId, location: String, format: String },
@@ -174,6 +179,10 @@ pub enum Command {
     OwnSchemas { topic: Option<TopicId>, above: i32 },
     /// Gives out a schema id above this one and above all earlier ones.
     ReserveSchemaId { above: i32 },
+    /// Changes where a cold topic begins. Check `Image::supports` of `COLD_LEVEL` before proposing this or the next.
+    Cold { topic: TopicId, change: ColdChange },
+    /// A step of the saves in the lake.
+    Save(SaveChange),
     /// Changes users, ACLs, or whether ACLs are on. Check `machine::may_secure` before proposing it.
     Secure(SecurityChange),
     /// Changes that were proposed at the same time, in their order; each is accepted or refused by itself.
@@ -199,6 +208,7 @@ impl Command {
             Command::CommitLakeLatest { next, .. } => 1 + next.offsets.len(),
             Command::CommitLakeRebuild { more, .. } => 1 + more.len(),
             Command::AddLakeColumns { columns, passed, .. } => 1 + columns.len() + passed.len() / 8,
+            Command::Cold { change, .. } => 1 + change.len(),
             Command::ReadyBroker { gone, .. } => 1 + gone.len(),
             Command::EndClosedTopic { ends, .. } => 1 + ends.len(),
             Command::LoseReplicas { lost, .. } => 1 + lost.len(),
@@ -275,6 +285,9 @@ pub struct LakeMove {
     /// The append time of the last row; only in a shared lake.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub append_ms: Option<i64>,
+    /// From `COLD_LEVEL` on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rows: Option<LakeRows>,
 }
 
 /// A typed column before it has an id; the fields mean what those of `LakeColumn` do.
@@ -354,6 +367,14 @@ pub enum Refusal {
     Decommissioned(i32),
     #[error("no schema id is left")]
     NoSchemaId,
+    #[error("{0}")]
+    ColdConfig(String),
+    #[error("the topic is not cold")]
+    NotCold,
+    #[error("the topic is cold, and {0}")]
+    Unproven(String),
+    #[error("cluster {0} has taken the lake over")]
+    Replaced(String),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

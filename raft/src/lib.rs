@@ -35,7 +35,7 @@ pub use peers::hello::Demand;
 pub use peers::tls::{Encryption, Keys};
 pub use peers::wire::Socket;
 pub use peers::{DataConnection, PeerPort, Peers};
-pub use recover::{Recovered, recover};
+pub use recover::Survivor;
 pub use report::{Finding, Report};
 pub use start::{Cluster, Start, Times};
 pub use votes::NoExchange;

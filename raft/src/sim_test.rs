@@ -326,8 +326,11 @@ fn one_folder_is_recovered_and_grows_again() {
     (0..3).for_each(|n| w.kill(n));
     let disk = w.machines[2].disk.clone();
     let (_, broker, directory) = meta_of(&disk).unwrap();
-    let recovered = w.runtime.block_on(crate::recover(disk, Path::new(DIR), raft_node(directory), broker));
-    assert_eq!(recovered.unwrap().removed, [BrokerId(1), BrokerId(2)]);
+    let survivor =
+        w.runtime.block_on(crate::Survivor::open(disk, Path::new(DIR), raft_node(directory))).unwrap();
+    let mut image = survivor.image().clone();
+    metadata::machine::recover(&mut image, broker);
+    assert_eq!(w.runtime.block_on(survivor.go_on_alone(broker, image)).unwrap(), [BrokerId(1), BrokerId(2)]);
     w.start(2);
     w.settle();
     assert!(w.metadata(2).unwrap().is_alone());

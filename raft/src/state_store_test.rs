@@ -4,7 +4,7 @@ use super::*;
 use crate::folder::OnDisk;
 use metadata::image::{
     Broker, BrokerState, DeadLetters, LakeColumn, LakeRebuild, LakeRole, LakeTable, Listener as Address,
-    Partition, Policy, Resource, Topic,
+    Partition, PendingSave, Policy, Resource, SavedTable, Saves, Topic,
 };
 use metadata::machine::users::{self, AlterUsers, Credential, Hash, Key, UserChange};
 use metadata::security::{Acl, AclSettings, Kind, Op, Security};
@@ -16,6 +16,41 @@ use storage::RealDisk;
 
 fn id(n: u8) -> Uuid {
     Uuid([n; 16])
+}
+
+fn cold() -> metadata::ColdTopic {
+    let (last_epoch, breaks) = (Some(2), vec![(2, 4)]);
+    let partition = metadata::ColdPartition {
+        first: 3,
+        is_open: true,
+        proven_from: 2,
+        blank_to: 3,
+        expired_to: 1,
+        last_epoch,
+        opened_in: 1,
+        breaks,
+    };
+    metadata::ColdTopic { since: 9, partitions: vec![partition], wants_history: true }
+}
+
+fn saves(topic: TopicId) -> Saves {
+    let (metadata, dead_letters, latest) = ("m".into(), "d".into(), "l".into());
+    let table =
+        SavedTable { generation: 1, version: 2, metadata, dead_letters, latest, offsets: [(1, 5)].into() };
+    let tables: metadata::map::Map<_, _> = [(topic, Arc::new(table))].into_iter().collect();
+    Saves {
+        is_on: true,
+        number: 4,
+        id: id(8),
+        at_ms: 5,
+        announced: vec![id(8), id(9)],
+        pending: Some(PendingSave { id: id(9), asked: 2, tables: tables.clone() }),
+        tables,
+        asked: 2,
+        answered: 1,
+        replaced_by: Some("later".into()),
+        former_clusters: vec!["earlier".into()],
+    }
 }
 
 fn column(id: i32, role: LakeRole) -> LakeColumn {
@@ -37,6 +72,7 @@ fn column(id: i32, role: LakeRole) -> LakeColumn {
 fn table() -> LakeTable {
     LakeTable {
         latest: None,
+        rows_end: [(1, 5)].into(),
         table: "t".into(),
         topic: "T".into(),
         publish: None,
@@ -140,6 +176,8 @@ fn full() -> Image {
     let resources = [Resource::Topic("t".into()), Resource::Broker("1".into()), Resource::Group("g".into())];
     Image {
         closed: Default::default(),
+        cold: [(topic.id, Arc::new(cold()))].into_iter().collect(),
+        saves: Arc::new(saves(topic.id)),
         registry: Default::default(),
         cluster_id: "cluster".into(),
         brokers: [(BrokerId(1), broker)].into(),

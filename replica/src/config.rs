@@ -12,6 +12,9 @@ pub struct PartitionConfig {
     /// -1 without `cleanup.policy=delete`, like the bytes.
     pub retention_ms: i64,
     pub retention_bytes: i64,
+    /// What a replica of a cold topic keeps on its disk; -1 keeps all.
+    pub local_retention_ms: i64,
+    pub local_retention_bytes: i64,
     /// With `cleanup.policy=compact`.
     pub clean: Option<CleanConfig>,
     pub flush_messages: i64,

@@ -67,6 +67,8 @@ pub fn config(_: &metadata::Topic) -> PartitionConfig {
         log: LogConfig { segment_bytes: 1_000, ..LogConfig::default() },
         retention_ms: -1,
         retention_bytes: -1,
+        local_retention_ms: -1,
+        local_retention_bytes: -1,
         clean: Some(CleanConfig {
             min_dirty_permille: 0,
             min_lag_ms: 0,

@@ -9,6 +9,7 @@
 
 pub mod clock;
 pub mod cluster;
+pub mod cold;
 pub mod coordinator;
 pub mod damage;
 pub mod disk;

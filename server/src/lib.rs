@@ -20,6 +20,7 @@ mod questions;
 pub mod reference;
 #[cfg(test)]
 mod released_test;
+mod restore;
 pub mod run;
 pub mod schema_text;
 mod service;

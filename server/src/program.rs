@@ -18,6 +18,7 @@ pub fn main() -> ExitCode {
         Some(Command::Sql(sql)) => return ask(async { show(sql.run(args).await) }),
         Some(Command::Lake(lake)) => return ask(lake.run(args)),
         Some(Command::Cluster(cluster)) => return ask(cluster.run(args)),
+        Some(Command::Restore(restore)) => return ask(restore.run(args)),
         Some(Command::Health(health)) => return ask(health.run(args)),
         Some(Command::Secure(secure)) => return show(secure.run(args)).into(),
         Some(Command::Schema(schema)) => return ask(async { show(schema.run(args).await) }),

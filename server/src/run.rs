@@ -125,7 +125,8 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
     let recorder = metrics::install().map_err(other)?;
     let files = Files::read(&config, clock.now().wall_ms).map_err(other)?;
     let _locks = identity::hold(&config)?;
-    let found = identity::look(&config)?;
+    let found =
+        crate::restore::refusal(&config).map_or_else(|| identity::look(&config), |why| Err(other(why)))?;
     // Before the ports: of brokers that start together, the one that the others join gets the usual ones.
     let entry = Entry::find(&config, found.as_ref()).await.map_err(StartError::Other)?;
     let bound = listen::bind(&config).await?;
@@ -148,7 +149,7 @@ pub async fn start(mut config: BrokerConfig) -> Result<Running, StartError> {
         Broker::new(config, live.clone(), clock, metadata, incarnation, epoch, replicas, groups, txns);
     let broker = Arc::new(broker);
     broker.compare_clocks();
-    let lake = lake::prepare(&broker).await.map_err(other)?;
+    let lake = lake::prepare(&broker, &member.secret).await.map_err(other)?;
     let relayed = http::relay::Relayed::default();
     crate::questions::listen(&broker, &lake, relayed.clone());
     let dirs = broker.replicas.dirs().iter().cloned().map(dir_thread).collect::<Result<Vec<_>, _>>()?;

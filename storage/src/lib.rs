@@ -24,6 +24,7 @@ pub mod open;
 pub mod read;
 #[cfg(test)]
 mod rig;
+pub mod seed;
 pub mod segment;
 
 pub use disk::{Disk, DiskFile, RealDisk, Slice};

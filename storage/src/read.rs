@@ -417,10 +417,13 @@ impl<D: Disk> Reader<D> {
     }
 
     /// Makes the ages of the oldest segments known, up to the first that `retention_ms` keeps.
-    pub fn know_ages(&self, now_ms: i64, retention_ms: i64) -> Result<(), LogError> {
+    pub fn know_ages(&self, now_ms: i64, retention_ms: i64, is_by_append: bool) -> Result<(), LogError> {
         for s in self.segments() {
             self.know_summary(&s)?;
-            if now_ms.saturating_sub(s.state.read().newest_ms()) <= retention_ms {
+            let s = s.state.read();
+            if now_ms.saturating_sub(if is_by_append { s.last_append_ms } else { s.newest_ms() })
+                <= retention_ms
+            {
                 break;
             }
         }

@@ -129,7 +129,7 @@ fn ages_become_known_oldest_first() {
     let now = 1_000_000;
     let sealed = r.log.reader().read().segments.len() - 1;
     assert_eq!(r.log.plan_retention(now, 1000, -1, i64::MAX).delete, 0, "nothing is known yet");
-    r.reader().know_ages(now, 1000).unwrap();
+    r.reader().know_ages(now, 1000, false).unwrap();
     assert_eq!(r.log.plan_retention(now, 1000, -1, i64::MAX).delete, sealed);
 }
 

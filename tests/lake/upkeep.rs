@@ -229,6 +229,7 @@ async fn overtake(broker: Arc<Broker>, stop: Arc<AtomicBool>) -> usize {
             rebuild: None,
             passed_to: None,
             settled: Vec::new(),
+            checked: None,
         };
         versions += usize::from(matches!(broker.metadata.propose(next).await, Ok(Outcome::Done)));
     }

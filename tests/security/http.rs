@@ -149,6 +149,7 @@ fn matrix() -> Vec<(String, Vec<(Op, On<'static>)>, u16)> {
         (format!("DELETE {lake}/rebuild"), topic(Op::Alter), 200),
         (format!("GET {lake}/begin-again"), topic(Op::Alter), 409),
         (format!("POST {lake}/begin-again"), topic(Op::Alter), 409),
+        (format!("POST {lake}/history"), topic(Op::Alter), 409),
         ("GET /sql/v1/lake".into(), vec![], 200),
         ("GET /sql/v1/tables".into(), vec![], 200),
         ("GET /sql/v1/rights".into(), vec![], 400),

@@ -129,8 +129,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let (mut at, mut stored, mut files) = (0, 0, 0);
     let began = processor_seconds()?;
     while at < end {
-        let range =
-            Range { location: "bench/t".into(), id, start: at, to: end, append_floor_ms: 0, random: 0 };
+        let range = Range {
+            location: "bench/t".into(),
+            id,
+            base: at,
+            start: at,
+            to: end,
+            append_floor_ms: 0,
+            random: 0,
+        };
         let shaper = Shaper::new(format.clone(), &columns);
         let (attempts, stop) = (Attempts::default(), StopFlag::default());
         let done =

@@ -57,6 +57,13 @@ pub fn marker(namespace: &str) -> String {
     format!("{namespace}/{NAME}")
 }
 
+/// Gives the namespace to the cluster that has just stored a takeover among the saves.
+pub async fn take_over(store: &Store, namespace: &str, cluster_id: &str) -> Result<(), ClaimError> {
+    let object = marker(namespace);
+    store.put_over(&object, Bytes::from(content(cluster_id))).await?;
+    store.settle(&[&object]).await.map_err(|e| ClaimError::Put(store.uri(&object), e))
+}
+
 /// Whether any cluster has marked the namespace.
 pub async fn is_claimed(store: &Store, namespace: &str) -> Result<bool, StoreError> {
     Ok(store.get(&marker(namespace), BYTES_MAX).await?.is_some())

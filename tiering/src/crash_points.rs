@@ -30,9 +30,19 @@ pub const APPLIED: &str = "cas-applied";
 pub const COPY: &str = "copy";
 /// Segments that the lake has are removed from the log.
 pub const RELEASE: &str = "local-release";
+/// The files of a cold topic are read back and compared with the log.
+pub const PROVEN: &str = "proven";
+/// A save is about to be stored, and is stored but does not count yet.
+pub const SAVE: &str = "save";
+pub const SAVED: &str = "save-reply";
+/// `lipno restore` has stored its takeover, and has written the logs.
+pub const TAKEOVER: &str = "takeover";
+pub const SEEDED: &str = "seeded";
 
-pub const STEPS: [&str; 11] =
-    [CUT, ENCODE, PUT, PUT_REPLY, MANIFEST, LIST, METADATA, PROPOSED, APPLIED, COPY, RELEASE];
+pub const STEPS: [&str; 16] = [
+    CUT, ENCODE, PUT, PUT_REPLY, MANIFEST, LIST, METADATA, PROPOSED, APPLIED, COPY, RELEASE, PROVEN, SAVE,
+    SAVED, TAKEOVER, SEEDED,
+];
 
 /// The environment variable with the order: `step` or `step:n`.
 pub const ORDER: &str = "LIPNO_CRASH_AT";

@@ -59,6 +59,11 @@ impl LakeError {
         Damaged(why.to_string())
     }
 
+    /// Whether the store has denied a request. Its client tells that of a listing only in its text.
+    pub fn is_denied(&self) -> bool {
+        self.to_string().contains("403 Forbidden")
+    }
+
     /// Any error of the lake as a `LakeError` whose message begins with `place` and a colon.
     pub fn at(place: impl std::fmt::Display, error: impl Into<LakeError>) -> LakeError {
         error.into().map_text(|why| format!("{place}: {why}"))

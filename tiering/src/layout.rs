@@ -189,6 +189,16 @@ pub fn is_live_object(path: &str) -> bool {
     path.rsplit_once("/live/").and_then(|(_, name)| name.get(..36)).is_some_and(is_uuid)
 }
 
+/// The folder of a namespace's saves. It is outside the namespace, where no engine reads.
+pub fn saves(namespace: &str) -> String {
+    format!("_lipno-saves/{namespace}")
+}
+
+/// Where a restore puts a data file that no table has.
+pub fn lost_and_found(path: &str) -> String {
+    format!("lost+found/{path}")
+}
+
 /// Characters of a table's name that go into its folder name. File systems allow 255, and a suffix may follow.
 const PLACE_MAX: usize = 200;
 

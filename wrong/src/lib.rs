@@ -208,6 +208,40 @@ pub enum Rule {
     OutageIsNoSchema,
     /// A state table gets one half of a changed key without the other.
     HalfAKeyChange,
+    /// A cold table takes rows that were not compared with the log.
+    UnprovenCommitCounts,
+    /// A replica releases committed records that no save has.
+    ReleaseBeforeSave,
+    /// A full disk releases records that are not in the table.
+    FullDiskReleases,
+    /// A leader tells its followers its local start as the log start.
+    LocalStartIsFirst,
+    /// A follower begins at the table's end although its own image does not have that offset as saved.
+    ResetOnLeadersWord,
+    /// A replica that begins at the table's end gets no producer state.
+    ProducersNotInherited,
+    /// After an unclean election the leader of a cold partition keeps a log that differs from the table.
+    UncleanLeaderKeepsLog,
+    /// Raft does not note where the log went on after an unclean election.
+    BreakForgotten,
+    /// Offsets that no file covers are served as empty.
+    HoleSkipped,
+    /// A cold read goes by a version of the table that ends below the local start.
+    IndexOlderThanLocalStart,
+    /// A failure of the store is answered with OFFSET_OUT_OF_RANGE.
+    StoreErrorOutOfRange,
+    /// Offsets without rows at the end of a window get no empty batch.
+    LastEmptyBatchMissing,
+    /// A loaded window wakes no fetch.
+    WindowWakesNobody,
+    /// A stored save counts without a listing after it.
+    SaveWithoutListing,
+    /// Files are removed that were listed after the last save.
+    SweepListsAfterSave,
+    /// A recovery keeps the survivor's older versions of tables.
+    RecoveryTakesTablesBack,
+    /// A restore takes the newest group offsets, whatever the tables have.
+    NewestGroupOffsets,
 }
 
 impl Rule {
@@ -289,6 +323,31 @@ impl Rule {
         Rule::OwnClockDeletes,
         Rule::ClosedLogGoesEarly,
         Rule::MemberEmptiesItsLog,
+    ];
+
+    /// The rules of a cold topic's replicas.
+    pub const COLD: [Rule; 9] = [
+        Rule::UnprovenCommitCounts,
+        Rule::ReleaseBeforeSave,
+        Rule::FullDiskReleases,
+        Rule::DamagedBatchConverted,
+        Rule::LocalStartIsFirst,
+        Rule::ResetOnLeadersWord,
+        Rule::ProducersNotInherited,
+        Rule::UncleanLeaderKeepsLog,
+        Rule::BreakForgotten,
+    ];
+
+    /// The rules of saves, and of reads from a table.
+    pub const SAVES: [Rule; 8] = [
+        Rule::HoleSkipped,
+        Rule::IndexOlderThanLocalStart,
+        Rule::StoreErrorOutOfRange,
+        Rule::WindowWakesNobody,
+        Rule::SaveWithoutListing,
+        Rule::SweepListsAfterSave,
+        Rule::RecoveryTakesTablesBack,
+        Rule::NewestGroupOffsets,
     ];
 
     /// The rules of encryption, logins and rights.

@@ -31,7 +31,7 @@ fn tally(broker: &Broker, image: &Image, t: &TopicEntry) -> Tally {
         (Tally { flow, ..Tally::default() }, image.lake.get(&t.id), crate::lake::wants(t));
     for replica in t.locals().filter(|r| t.leader(r.id.partition.0).is_some_and(|(id, _)| id == broker.me)) {
         let ends = replica.ends();
-        sum.offsets += (ends.high_watermark - ends.log_start).max(0);
+        sum.offsets += (ends.high_watermark - replica.first()).max(0);
         sum.bytes += replica.reader().size();
         let committed = table.and_then(|table| table.offsets.get(&replica.id.partition.0).copied());
         let lag = ends.high_watermark - committed.unwrap_or(0).max(ends.log_start);
@@ -80,7 +80,9 @@ pub fn places(broker: &Broker, asked: &[(TopicId, i32, i64)]) -> Vec<Option<Plac
         let topic = broker.topics.by_id(topic)?;
         let replica = topic.led(partition).ok()?;
         let (ends, reader) = (replica.ends(), replica.reader());
-        let age_ms = match offset.max(ends.log_start) {
+        let age_ms = match offset.max(replica.first()) {
+            // Only the table knows its time.
+            next if next < ends.log_start => None,
             next if next >= ends.high_watermark || has_no_message(replica, next, ends.high_watermark) => {
                 Some(0)
             }
@@ -88,7 +90,7 @@ pub fn places(broker: &Broker, asked: &[(TopicId, i32, i64)]) -> Vec<Option<Plac
                 reader.append_ms_of(next).ok().flatten().filter(|ms| *ms > 0).map(|ms| (now_ms - ms).max(0))
             }
         };
-        Some(Place { start: ends.log_start, end: ends.high_watermark, bytes: reader.size(), age_ms })
+        Some(Place { start: replica.first(), end: ends.high_watermark, bytes: reader.size(), age_ms })
     };
     asked.iter().map(place).collect()
 }

@@ -40,6 +40,13 @@ pub struct LakeConfig {
     pub hold_free_percent: u64,
     pub pause_free_percent: u64,
     pub sample_rows: u64,
+    pub is_cold_default: bool,
+    pub reads_table_always: bool,
+    /// `None`: by the machine's memory.
+    pub read_cache_bytes: Option<usize>,
+    pub saves: bool,
+    pub save_interval_ms: u64,
+    pub offsets_interval_ms: i64,
 }
 
 impl LakeConfig {
@@ -61,6 +68,12 @@ impl LakeConfig {
             hold_free_percent: r.number("lake.retention.hold.free.percent")?,
             pause_free_percent: r.number("lake.pause.free.percent")?,
             sample_rows: r.number("lake.verify.sample.rows")?,
+            is_cold_default: r.flag("lake.cold.default")?,
+            reads_table_always: r.flag("lake.cold.read.always")?,
+            read_cache_bytes: r.optional_number("lake.read.cache.bytes")?,
+            saves: r.flag("lake.saves")?,
+            save_interval_ms: r.number("lake.saves.interval.ms")?,
+            offsets_interval_ms: r.number("lake.saves.offsets.interval.ms")?,
             upkeep_interval_ms: r.number("lake.upkeep.interval.ms")?,
         })
     }

@@ -35,6 +35,10 @@ pub struct TopicConfig {
     /// -1 without `cleanup.policy=delete`, like `retention_bytes`.
     pub retention_ms: i64,
     pub retention_bytes: i64,
+    /// `remote.storage.enable`. What a replica keeps then is in the next two; -1 keeps all.
+    pub is_cold: bool,
+    pub local_retention_ms: i64,
+    pub local_retention_bytes: i64,
     /// `cleanup.policy` has `delete`, so whole old segments may be removed.
     pub deletes: bool,
     /// With `cleanup.policy=compact`.
@@ -65,6 +69,8 @@ impl TopicConfig {
             log: self.log,
             retention_ms: self.retention_ms,
             retention_bytes: self.retention_bytes,
+            local_retention_ms: self.local_retention_ms,
+            local_retention_bytes: self.local_retention_bytes,
             clean: self.clean,
             flush_messages: self.flush_messages,
             flush_ms: self.flush_ms,
@@ -81,38 +87,60 @@ pub struct TopicDefaults(pub BTreeMap<&'static str, String>);
 impl TopicDefaults {
     /// The value that a topic without its own has, and whether the broker's config set it.
     pub fn value(&self, d: &'static Definition) -> (&str, bool) {
-        match self.0.get(d.name) {
+        // A topic is cold only by a config of its own, which `cold::with_default` gives to new ones.
+        match self.0.get(d.name).filter(|_| d.name != metadata::COLD_CONFIG) {
             Some(v) => (v, true),
             None => (d.default, false),
         }
     }
 }
 
+/// A cold topic's segments roll within `local.retention.ms`, but not more often than this.
+const COLD_SEGMENT_MS_MIN: i64 = 60_000;
+
+fn value_of<'a>(
+    defaults: &'a TopicDefaults,
+    own: Option<&'a BTreeMap<String, String>>,
+    is_cold: bool,
+    name: &str,
+) -> &'a str {
+    let Some(d) = definition(name) else { return "" };
+    if let Some(value) = own.and_then(|o| o.get(name)) {
+        return value.trim();
+    }
+    let value = defaults.value(d).0.trim();
+    // A broker's default that a cold topic would refuse does not count for it.
+    let is_refused = || {
+        name == "lake.retention.ms"
+            || metadata::lake::cold::conflict(&[(name.into(), value.into())].into()).is_some()
+    };
+    if is_cold && is_refused() { d.default } else { value }
+}
+
 /// The effective configs of a topic. Values were checked when they were set.
 pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>>) -> TopicConfig {
-    let text = |name: &str| -> &str {
-        let Some(d) = definition(name) else { return "" };
-        own.and_then(|o| o.get(name)).map_or_else(|| defaults.value(d).0, |v| v.as_str()).trim()
-    };
+    let is_cold = own.is_some_and(metadata::lake::cold::is_cold);
+    let text = |name: &str| value_of(defaults, own, is_cold, name);
     let long = |name: &str| text(name).parse::<i64>().unwrap_or_default();
     let flag = |name: &str| text(name).eq_ignore_ascii_case("true");
     let has_policy = |word: &str| words(text("cleanup.policy")).any(|w| w == word);
     let (compacts, deletes) = (has_policy("compact"), has_policy("delete"));
-    let clean = CleanConfig {
-        min_dirty_permille: (text("min.cleanable.dirty.ratio").parse::<f64>().unwrap_or(0.5) * 1_000.0)
-            as u32,
-        min_lag_ms: long("min.compaction.lag.ms"),
-        max_lag_ms: long("max.compaction.lag.ms"),
-        delete_retention_ms: long("delete.retention.ms"),
-    };
+    let clean = clean(text);
     let timestamp_before_max_ms = long("message.timestamp.before.max.ms");
     // Batches are validated record by record if a rule depends on the records' contents.
     let is_walked = text("produce.validate") == "full" || compacts || timestamp_before_max_ms < i64::MAX;
+    let retention_ms = if deletes { long("retention.ms") } else { -1 };
+    let local_retention_ms = Some(long("local.retention.ms")).filter(|ms| *ms != -2).unwrap_or(retention_ms);
+    // The active segment is neither compacted nor released, so it must roll in time for these.
+    let roll_ms = match compacts {
+        true => clean.max_lag_ms,
+        false if is_cold && local_retention_ms >= 0 => local_retention_ms.max(COLD_SEGMENT_MS_MIN),
+        false => i64::MAX,
+    };
     TopicConfig {
         log: LogConfig {
             segment_bytes: long("segment.bytes").max(1) as u64,
-            // The active segment is never compacted, so it must roll within `max.compaction.lag.ms`.
-            segment_ms: long("segment.ms").min(if compacts { clean.max_lag_ms } else { i64::MAX }),
+            segment_ms: long("segment.ms").min(roll_ms),
             index_interval_bytes: long("index.interval.bytes") as u32,
         },
         max_message_bytes: long("max.message.bytes") as usize,
@@ -120,7 +148,10 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         timestamp_before_max_ms,
         log_append_time: text("message.timestamp.type") == "LogAppendTime",
         compression: compression(text),
-        retention_ms: if deletes { long("retention.ms") } else { -1 },
+        retention_ms,
+        is_cold,
+        local_retention_ms,
+        local_retention_bytes: long("local.retention.bytes").max(-1),
         retention_bytes: if deletes { long("retention.bytes") } else { -1 },
         deletes,
         clean: compacts.then_some(clean),
@@ -143,12 +174,27 @@ pub fn effective(defaults: &TopicDefaults, own: Option<&BTreeMap<String, String>
         lake_latest: flag("lake.latest").then(|| text("lake.latest.placeholder").into()),
         lake_retention_ms: long("lake.retention.ms"),
         lake_drop_on_delete: text("lake.on.topic.delete") == "drop",
-        lake_snapshots: Retention {
-            all_ms: long("lake.snapshot.retention.ms"),
-            min: long("lake.snapshots.min").max(1) as usize,
-            hourly_ms: long("lake.snapshot.hourly.days").saturating_mul(86_400_000),
-            ..Retention::default()
-        },
+        lake_snapshots: snapshots(long),
+    }
+}
+
+fn clean<'a>(text: impl Fn(&str) -> &'a str) -> CleanConfig {
+    let long = |name: &str| text(name).parse::<i64>().unwrap_or_default();
+    CleanConfig {
+        min_dirty_permille: (text("min.cleanable.dirty.ratio").parse::<f64>().unwrap_or(0.5) * 1_000.0)
+            as u32,
+        min_lag_ms: long("min.compaction.lag.ms"),
+        max_lag_ms: long("max.compaction.lag.ms"),
+        delete_retention_ms: long("delete.retention.ms"),
+    }
+}
+
+fn snapshots(long: impl Fn(&str) -> i64) -> Retention {
+    Retention {
+        all_ms: long("lake.snapshot.retention.ms"),
+        min: long("lake.snapshots.min").max(1) as usize,
+        hourly_ms: long("lake.snapshot.hourly.days").saturating_mul(86_400_000),
+        ..Retention::default()
     }
 }
 

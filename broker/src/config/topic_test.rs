@@ -58,7 +58,6 @@ fn kafkas_defaults_can_be_spelled_out() {
     for (k, v) in [("remote.storage.enable", "false"), ("segment.jitter.ms", "0"), ("preallocate", "false")] {
         assert_eq!(check(k, v), Ok(()), "{k}={v}");
     }
-    assert!(check("remote.storage.enable", "true").is_err());
 }
 
 #[test]

@@ -1,48 +1,50 @@
-//! Reads records that have left the page cache, on threads that may block.
+//! Chooses between a partition's log and its table, for one fetch.
+//!
+//! Invariant: one answer for a partition is from the table or from the log, never from both.
 
-use super::plan::failed;
-use crate::net::out::Slices;
-use protocol::message::k01_fetch::response::PartitionData;
-use protocol::{ErrorCode, Records};
-use std::io;
-use storage::Slice;
-use storage::disk::Steps;
-use tokio::sync::Semaphore;
+use crate::broker::Broker;
+use crate::lake::cold::stands_in;
+use crate::replicas::Replica;
+use replica::partition::wake::Mailbox;
+use rules::cold::windows::{Ask, Read};
+use std::sync::Arc;
 
-/// Limits concurrent reads from disk, because more would only make each slower.
-static COLD_READS: Semaphore = Semaphore::const_new(8);
-
-/// Loads slices into the page cache before they are sent, so that the network thread and its other clients do not wait for the
-/// disk. Finding the position in an old segment may still block that thread.
-pub async fn warm(slices: &Slices) -> Loaded {
-    let slices = slices.clone();
-    let _one_of_few = COLD_READS.acquire().await;
-    let load = move || slices.iter().map(Slice::populate).collect::<Vec<_>>();
-    Loaded(tokio::task::spawn_blocking(load).await.unwrap_or_default())
+/// The connection that fetches.
+#[derive(Clone, Copy)]
+pub(crate) struct Asker<'a> {
+    pub broker: &'a Broker,
+    pub mailbox: &'a Arc<Mailbox>,
 }
 
-/// Like `warm`, for records that only one follower needs. Returns a copy of them, or the error.
-pub async fn read_once(slice: Slice, steps: Steps) -> io::Result<Slice> {
-    let _one_of_few = COLD_READS.acquire().await;
-    let read = tokio::task::spawn_blocking(move || slice.read_once(steps)).await;
-    read.map_err(io::Error::other)?
-}
+impl Asker<'_> {
+    /// If the table serves `offset`: the offset from which on the log does. Ask again after reading the log, because the
+    /// segment may have been released meanwhile.
+    #[inline]
+    pub fn log_from(&self, replica: &Replica, offset: i64) -> Option<i64> {
+        replica.cold_first()?;
+        let ends = replica.ends();
+        let from = if self.broker.config.lake.reads_table_always { ends.last_stable } else { ends.log_start };
+        (replica.first()..from).contains(&offset).then_some(from)
+    }
 
-/// The result of `warm` for each slice.
-pub struct Loaded(Vec<io::Result<()>>);
+    /// The same for an offset at which the log is damaged. A topic that is not cold is served so only if no replica is sound.
+    #[cold]
+    pub fn sound_from(&self, replica: &Replica, offset: i64) -> Option<i64> {
+        let damage = replica.reader().damage_at(offset).filter(|d| d.from <= offset)?;
+        stands_in(self.broker, replica, offset, damage.is_lost).then_some(damage.to)
+    }
 
-impl Loaded {
-    /// Gives each partition whose records could not be read an error.
-    pub fn refuse_unread(&self, partitions: &mut [PartitionData]) {
-        for p in partitions {
-            let Some(Records::External { slot, .. }) = &p.records else { continue };
-            let why = match self.0.get(*slot as usize) {
-                Some(Ok(())) => continue,
-                Some(Err(e)) => e.to_string(),
-                None => "the read was given up".into(),
-            };
-            tracing::error!("partition {}: records cannot be read from disk: {why}", p.partition_index);
-            *p = failed(p.partition_index, ErrorCode::KAFKA_STORAGE_ERROR);
-        }
+    pub fn read(
+        &self,
+        replica: &Replica,
+        offsets: std::ops::Range<i64>,
+        max_bytes: u32,
+        whole_first: bool,
+    ) -> Read {
+        let (offset, below, connection) =
+            (offsets.start, offsets.end, Arc::as_ptr(self.mailbox).addr() as u64);
+        let ask =
+            Ask { id: replica.id, offset, below, max_bytes: max_bytes as usize, whole_first, connection };
+        self.broker.cold.read(self.broker.clock.mono_ms(), &ask, self.mailbox)
     }
 }

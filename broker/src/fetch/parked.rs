@@ -1,11 +1,13 @@
 //! A parked fetch: it waits in its partitions' lists until they have enough records, or until its deadline.
 
+use super::cold::Asker;
 use super::plan::{Plan, Topics};
 use crate::broker::Broker;
 use crate::flow;
 use crate::net::out::Answer;
 use crate::replicas::Replica;
 use crate::request::{Head, Peer};
+use replica::partition::wake::Mailbox;
 use std::sync::Arc;
 
 /// The memory that a parked fetch holds for each partition.
@@ -17,6 +19,7 @@ pub struct ParkedFetch {
     plan: Plan,
     parked: Vec<(Arc<Replica>, usize)>,
     deadline_ms: i64,
+    mailbox: Arc<Mailbox>,
 }
 
 impl ParkedFetch {
@@ -31,7 +34,9 @@ impl ParkedFetch {
 
     /// Reads again. `None`: still too little, and the fetch stays parked.
     pub fn wake(&mut self, broker: &Broker, is_due: bool) -> Option<Answer> {
-        let mut reading = self.plan.read_all(self.head.access(broker).after_waiting());
+        let mut reading = self
+            .plan
+            .read_all(self.head.access(broker).after_waiting(), Asker { broker, mailbox: &self.mailbox });
         if !is_due && !self.plan.is_enough(&reading) {
             return None;
         }
@@ -59,7 +64,7 @@ pub(crate) fn park(
     bounds: Vec<i64>,
 ) -> Box<ParkedFetch> {
     flow!("fetch.7");
-    let mut f = ParkedFetch { head, plan, parked: Vec::new(), deadline_ms };
+    let mut f = ParkedFetch { head, plan, parked: Vec::new(), deadline_ms, mailbox: peer.mailbox.clone() };
     f.plan.own_names();
     let mut topics = Topics::new(f.head.access(broker).quiet());
     for ((key, _), read_to) in f.plan.wanted.iter().zip(bounds) {

@@ -2,6 +2,7 @@
 
 use crate::broker::Broker;
 use crate::error_of::of_log;
+use crate::fetch::cold::Asker;
 use crate::fetch::rack::{Rack, Source};
 use crate::fetch::wanted::Key;
 use crate::net::out::Slices;
@@ -17,11 +18,12 @@ use protocol::message::k01_fetch::response::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
 use protocol::{ErrorCode, Records, Str, Uuid};
+use rules::cold::windows::Read;
 use rules::error_of::of_refuse;
 use rules::fetch_session::{AllWanted, Mode, Wanted};
 use rules::partition::Ends;
 use std::sync::Arc;
-use storage::AbortedTxn;
+use storage::{AbortedTxn, Slice};
 
 pub(crate) struct Plan {
     pub mode: Mode,
@@ -46,7 +48,7 @@ impl Plan {
         key: &Key,
         w: &Wanted,
         left: u32,
-        first: bool,
+        (first, asker): (bool, Asker<'_>),
         r: &mut Reading,
     ) -> Result<PartitionData, ErrorCode> {
         let lent = match self.rack.as_ref().and_then(|rack| rack.source(topic, key.partition, w)) {
@@ -66,9 +68,9 @@ impl Plan {
                 r.is_sent_away = true;
                 return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
             }
-            return self.read_log((replica, ends), key, w, left, first, r);
+            return self.read_log((replica, ends), key, w, left, (first, asker), r);
         };
-        let data = self.read_log((replica, lent.ends), key, w, left, first, r)?;
+        let data = self.read_log((replica, lent.ends), key, w, left, (first, asker), r)?;
         let is_uncut = replica.reader().generation() == lent.generation;
         is_uncut.then_some(data).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
     }
@@ -80,16 +82,17 @@ impl Plan {
         key: &Key,
         w: &Wanted,
         left: u32,
-        first: bool,
+        (first, asker): (bool, Asker<'_>),
         r: &mut Reading,
     ) -> Result<PartitionData, ErrorCode> {
         flow!("fetch.5");
-        let diverging = diverging(replica, w, &ends)?;
+        let log_start = replica.cold_first().unwrap_or(ends.log_start);
+        let diverging = diverging(replica, w, &Ends { log_start, ..ends })?;
         let mut data = PartitionData {
             partition_index: key.partition,
             high_watermark: ends.high_watermark,
             last_stable_offset: ends.last_stable,
-            log_start_offset: ends.log_start,
+            log_start_offset: log_start,
             aborted_transactions: self.read_committed.then(Vec::new),
             records: Some(Records::default()),
             ..PartitionData::default()
@@ -100,58 +103,78 @@ impl Plan {
             return Ok(data);
         }
         let max = u32::try_from(w.max_bytes).unwrap_or(0).min(left);
-        if max > 0 || first {
-            flow!("fetch.6");
-            let reader = replica.reader();
-            let slice =
-                || reader.slice(w.fetch_offset, self.bound(&ends), max, first).map_err(|e| of_log(&e));
-            let slice = match self.read_committed {
-                false => slice()?,
-                true => {
-                    let with_aborted = || -> Result<_, ErrorCode> {
-                        let slice = slice()?;
-                        let aborted = match slice.is_empty() {
-                            true => Vec::new(),
-                            false => aborted(replica, w.fetch_offset, &ends, slice.len())?,
-                        };
-                        Ok((slice, aborted))
-                    };
-                    let (slice, aborted) = reader.steadily(with_aborted)?;
-                    data.aborted_transactions = Some(aborted);
-                    slice
-                }
-            };
-            if !slice.is_empty() {
-                r.bytes += slice.len() as u64;
+        if max == 0 && !first {
+            return Ok(data);
+        }
+        flow!("fetch.6");
+        let (offset, mut log_from) = (w.fetch_offset, asker.log_from(replica, w.fetch_offset));
+        if log_from.is_none() {
+            let read = self.slice(replica, &ends, offset, max, first);
+            log_from = asker
+                .log_from(replica, offset)
+                .or_else(|| read.as_ref().err().and_then(|_| asker.sound_from(replica, offset)));
+            if log_from.is_none() {
+                let (slice, aborted) = read?;
+                data.aborted_transactions = aborted;
                 // Do not wait at the end of an older segment, because the next segment has more records already.
-                r.urgent |=
-                    r.bytes < self.min_bytes && reader.active_base().is_some_and(|b| w.fetch_offset < b);
-                data.records =
-                    Some(Records::External { len: slice.len() as u32, slot: r.slices.len() as u32 });
-                r.slices.push(slice);
+                r.urgent |= !slice.is_empty()
+                    && r.bytes + (slice.len() as u64) < self.min_bytes
+                    && replica.reader().active_base().is_some_and(|b| offset < b);
+                r.add(&mut data, slice);
             }
+        }
+        if let Some(log_from) = log_from {
+            r.read_table(&mut data, asker.read(replica, offset..log_from, max, first))?;
         }
         Ok(data)
     }
 
-    pub fn read_all(&self, access: Access<'_>) -> Reading {
+    /// Batches of the log, and for `read_committed` the aborted transactions among them.
+    #[inline]
+    fn slice(
+        &self,
+        replica: &Replica,
+        ends: &Ends,
+        offset: i64,
+        max: u32,
+        first: bool,
+    ) -> Result<(Slice, Option<Vec<AbortedTransaction>>), ErrorCode> {
+        let reader = replica.reader();
+        let slice = || reader.slice(offset, self.bound(ends), max, first).map_err(|e| of_log(&e));
+        if !self.read_committed {
+            return Ok((slice()?, None));
+        }
+        reader.steadily(|| {
+            let slice = slice()?;
+            let aborted =
+                if slice.is_empty() { Vec::new() } else { aborted(replica, offset, ends, slice.len())? };
+            Ok((slice, Some(aborted)))
+        })
+    }
+
+    pub fn read_all(&self, access: Access<'_>, asker: Asker<'_>) -> Reading {
         let mut r = Reading {
             partitions: Vec::with_capacity(self.wanted.len()),
             slices: Slices::new(),
             bytes: 0,
             urgent: false,
             is_sent_away: false,
+            from_tables: None,
         };
         let mut topics = Topics::new(access);
         for (key, w) in &self.wanted {
             let left = u64::from(self.max_bytes).saturating_sub(r.bytes) as u32;
             let first = r.slices.is_empty();
-            let data = topics.of(key).and_then(|topic| self.read(topic, key, w, left, first, &mut r));
+            let data =
+                topics.of(key).and_then(|topic| self.read(topic, key, w, left, (first, asker), &mut r));
             let data = data.unwrap_or_else(|e| {
                 r.urgent = true;
                 failed(key.partition, e)
             });
             r.partitions.push(data);
+        }
+        if r.from_tables.is_some() {
+            asker.broker.cold.begin_loads(asker.broker.clock.mono_ms());
         }
         r
     }
@@ -183,12 +206,16 @@ impl Plan {
     fn count(&self, access: Access<'_>, r: &Reading) {
         let mut topics = Topics::new(access);
         for ((key, w), data) in self.wanted.iter().zip(&r.partitions) {
-            let Some(Records::External { len, .. }) = &data.records else { continue };
+            let Some(Records::External { len, slot }) = &data.records else { continue };
             // A topic that went away meanwhile takes its counters with it.
             let Ok(topic) = topics.of(key) else { continue };
             let Some(replica) = topic.local(key.partition) else { continue };
             let bound = if self.read_committed { data.last_stable_offset } else { data.high_watermark };
             metrics::add(&topic.counters.bytes_out, u64::from(*len));
+            if let Some((_, records)) = r.from_tables.iter().flatten().find(|(at, _)| at == slot) {
+                metrics::add(&topic.counters.records_out, *records);
+                continue;
+            }
             match replica.reader().offsets_in(w.fetch_offset, bound, *len as usize) {
                 Ok(n) => metrics::add(&topic.counters.records_out, n as u64),
                 Err(e) => tracing::debug!("{}-{}: records out not counted: {e}", topic.name, key.partition),
@@ -255,6 +282,35 @@ pub(crate) struct Reading {
     urgent: bool,
     /// A leader that is cut off has refused a partition.
     pub is_sent_away: bool,
+    /// Set if a table was asked: the slots of the slices that came from there, and their numbers of records.
+    from_tables: Option<Vec<(u32, u64)>>,
+}
+
+impl Reading {
+    #[inline]
+    fn add(&mut self, data: &mut PartitionData, slice: Slice) {
+        if !slice.is_empty() {
+            self.bytes += slice.len() as u64;
+            data.records =
+                Some(Records::External { len: slice.len() as u32, slot: self.slices.len() as u32 });
+            self.slices.push(slice);
+        }
+    }
+
+    fn read_table(&mut self, data: &mut PartitionData, read: Read) -> Result<(), ErrorCode> {
+        let from_tables = self.from_tables.get_or_insert_default();
+        match read {
+            Read::Batches { bytes, records } if !bytes.is_empty() => {
+                from_tables.push((self.slices.len() as u32, records));
+                // Waiting would not bring more, because the next window is a read of its own.
+                self.urgent = true;
+                self.add(data, Slice::Bytes(bytes));
+            }
+            Read::Batches { .. } | Read::Wait => {}
+            Read::Failed(code) => return Err(code),
+        }
+        Ok(())
+    }
 }
 
 pub(crate) fn topic_of(access: Access<'_>, name: &Str, id: Uuid) -> Result<Arc<TopicEntry>, ErrorCode> {

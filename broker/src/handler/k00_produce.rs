@@ -250,7 +250,7 @@ impl Request<'_> {
                         };
                         done.waiting += u32::from(waits);
                         if matches!(a.error_code, 0 | WAITING) {
-                            a.log_start_offset = topic.local(p.index).map_or(-1, |r| r.ends().log_start);
+                            a.log_start_offset = topic.local(p.index).map_or(-1, |r| r.first());
                         }
                     }
                 }
@@ -334,7 +334,7 @@ impl Request<'_> {
             Err(e) => {
                 refuse_invalid(a, &e)?;
                 if matches!(e, Invalid::Control | Invalid::Producer) {
-                    a.log_start_offset = replica.ends().log_start;
+                    a.log_start_offset = replica.first();
                 }
                 return Ok(false);
             }
@@ -346,7 +346,7 @@ impl Request<'_> {
             let faults = validate::too_new(&records, &h, newest_ms, effort).map_err(|_| Postponed::Heavy)?;
             refuse_invalid(a, &Invalid::Records(faults))?;
             refuse_too_new(a, h.max_timestamp, config.timestamp_after_max_ms);
-            a.log_start_offset = replica.ends().log_start;
+            a.log_start_offset = replica.first();
             return Ok(false);
         }
         if config.validated != [None; 2]
@@ -401,7 +401,7 @@ impl Request<'_> {
                     code => code == ErrorCode::NOT_ENOUGH_REPLICAS.0,
                 };
                 if by_log {
-                    a.log_start_offset = replica.ends().log_start;
+                    a.log_start_offset = replica.first();
                 }
                 false
             }

@@ -5,15 +5,17 @@
 //!
 //! Differs:
 //! - A response ends at a batch boundary where that is cheap to find.
+//! - The old offsets of a cold topic come from its table (`fetch::cold`), uncompressed and without markers or aborted records.
 //! - A follower serves only consumers of its own rack.
 //! - A fetch with a replica id closes the connection, because followers fetch on the peer port (`peer::leader`).
 //! - A leader that is cut off refuses a fetch that it has no records for (`request::old_metadata`).
 
 use crate::broker::Broker;
-use crate::fetch::cold::warm;
+use crate::fetch::cold::Asker;
 use crate::fetch::parked::{PARKED_BYTES, park};
 use crate::fetch::plan::{Plan, Reading};
 use crate::fetch::rack::Rack;
+use crate::fetch::uncached::warm;
 use crate::fetch::wanted::{self, Unwanted};
 use crate::handler::Step;
 use crate::net::out::{Out, Slices};
@@ -62,10 +64,11 @@ pub fn handle(
         rack: Rack::of(broker, head.listener, &q.rack_id, now_ms),
         sees_end: false,
     };
-    let mut reading = plan.read_all(head.access(broker));
+    let asker = Asker { broker, mailbox: &peer.mailbox };
+    let mut reading = plan.read_all(head.access(broker), asker);
     if reading.is_sent_away && peer.patience.may_see_end(broker) {
         plan.sees_end = true;
-        reading = plan.read_all(head.access(broker).quiet());
+        reading = plan.read_all(head.access(broker).quiet(), asker);
     }
     if q.max_wait_ms <= 0 || plan.wanted.is_empty() || plan.is_enough(&reading) {
         return Ok(answer(broker, head, plan, reading, out));
@@ -79,7 +82,7 @@ pub fn handle(
     Ok(Step::Fetch(park(broker, peer, head.kept(), plan, deadline_ms, bounds)))
 }
 
-fn answer_cold(broker: &Arc<Broker>, head: &Head, mut plan: Plan, mut reading: Reading) -> Step {
+fn answer_uncached(broker: &Arc<Broker>, head: &Head, mut plan: Plan, mut reading: Reading) -> Step {
     metrics::fetched_cold();
     plan.own_names();
     let (broker, h) = (broker.clone(), head.kept());
@@ -101,7 +104,7 @@ fn answer(
     out: Option<&mut Out>,
 ) -> Step {
     if !reading.slices.iter().all(Slice::is_resident) {
-        return answer_cold(broker, head, plan, reading);
+        return answer_uncached(broker, head, plan, reading);
     }
     head.started.done(broker);
     let response = plan.respond(broker, head, &mut reading);

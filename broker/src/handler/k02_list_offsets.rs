@@ -1,7 +1,7 @@
 //! ListOffsets (2), versions 1-11. Finds offsets by timestamp.
 //!
-//! Special timestamps as in Kafka 4: -1 latest, -2 earliest, -3 largest timestamp, -4 earliest local, -5 highest tiered (none),
-//! -6 earliest pending upload (none).
+//! Special timestamps as in Kafka 4: -1 latest, -2 earliest, -3 largest timestamp, -4 earliest local, -5 highest tiered,
+//! -6 earliest pending upload. The last two are about the table of a cold topic, in which times are searched, too.
 //!
 //! Differs:
 //! - "Latest" waits up to a second while this broker's own sync round holds the high watermark back, so that a client with acks=1
@@ -45,9 +45,11 @@ static LARGE: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 struct Found {
     offset: i64,
     timestamp: i64,
+    /// Set if the table has told it.
+    epoch: Option<i32>,
 }
 
-const NONE: Found = Found { offset: -1, timestamp: -1 };
+const NONE: Found = Found { offset: -1, timestamp: -1, epoch: None };
 
 /// Calls `each` for the records of a batch from offset `from` on, until it returns false.
 fn walk(batch: &FoundBatch, from: i64, mut each: impl FnMut(Found) -> bool) -> Result<(), ErrorCode> {
@@ -76,7 +78,7 @@ fn walk(batch: &FoundBatch, from: i64, mut each: impl FnMut(Found) -> bool) -> R
             false => h.base_timestamp.wrapping_add(r.timestamp_delta),
         };
         let offset = h.base_offset + i64::from(r.offset_delta);
-        if offset >= from && !each(Found { offset, timestamp }) {
+        if offset >= from && !each(Found { offset, timestamp, epoch: None }) {
             break;
         }
     }
@@ -105,8 +107,7 @@ fn newest_in(batch: &FoundBatch, from: i64) -> Result<Found, ErrorCode> {
     Ok(newest)
 }
 
-fn by_time(replica: &Replica, t: i64, bound: i64) -> Result<Found, ErrorCode> {
-    let mut start = replica.ends().log_start;
+fn by_time(replica: &Replica, t: i64, mut start: i64, bound: i64) -> Result<Found, ErrorCode> {
     loop {
         let Some(batch) = replica.reader().batch_by_time(t, start, bound).map_err(|e| of_log(&e))? else {
             return Ok(NONE);
@@ -122,7 +123,7 @@ fn by_time(replica: &Replica, t: i64, bound: i64) -> Result<Found, ErrorCode> {
 /// The first readable record at or after a time.
 pub async fn offset_of_time(replica: &Arc<Replica>, t: i64) -> Result<Option<i64>, ErrorCode> {
     let bound = replica.ends().high_watermark;
-    let found = search(replica, move |r| by_time(r, t, bound)).await?;
+    let found = search(replica, move |r| by_time(r, t, r.ends().log_start, bound)).await?;
     Ok((found.offset >= 0).then_some(found.offset))
 }
 
@@ -147,6 +148,50 @@ async fn search(
     let _one_of_few = SEARCHES.acquire().await.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
     let replica = replica.clone();
     tokio::task::spawn_blocking(move || look(&replica)).await.map_err(gone)?
+}
+
+/// The first record that is not older than `since_ms`, or without that the newest. Trouble with the store is an error and never
+/// "no such record", because the consumer would skip its history.
+async fn in_table_and_log(
+    broker: &Broker,
+    replica: &Arc<Replica>,
+    since_ms: Option<i64>,
+    bound: i64,
+) -> Result<Found, ErrorCode> {
+    let (mut from, mut best) = (replica.first(), NONE);
+    loop {
+        let cold = replica.cold_first().and_then(|_| replica.cold());
+        let is_always = broker.config.lake.reads_table_always;
+        let start = cold
+            .as_ref()
+            .filter(|_| is_always)
+            .map_or(0, |c| c.committed.min(bound))
+            .max(replica.ends().log_start)
+            .max(from);
+        if let Some(tables) = broker.cold.tables().filter(|_| cold.is_some() && from < start) {
+            let found = tables
+                .search(replica.id, from..start, since_ms)
+                .await
+                .map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)?;
+            let found =
+                found.map(|t| Found { offset: t.offset, timestamp: t.timestamp, epoch: Some(t.epoch) });
+            match found {
+                Some(found) if since_ms.is_some() => return Ok(found),
+                found => best = found.filter(|found| found.timestamp > best.timestamp).unwrap_or(best),
+            }
+        }
+        let look = move |r: &Replica| {
+            since_ms.map_or_else(|| by_max_timestamp(r, start, bound), |t| by_time(r, t, start, bound))
+        };
+        let found = search(replica, look).await;
+        // Otherwise segments were released meanwhile, and the table must be asked for these, too.
+        if replica.cold_first().is_none() || replica.ends().log_start <= start {
+            return found.map(|found| {
+                if since_ms.is_some() || found.timestamp > best.timestamp { found } else { best }
+            });
+        }
+        from = start;
+    }
 }
 
 /// An entry in the partition's list of waiters. Dropping removes it, so it also goes when the client disconnects.
@@ -246,16 +291,18 @@ async fn look_up(
     let leading = replica.leading().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
     let ends = leading.ends;
     let bound = if q.isolation_level == 1 { ends.last_stable } else { ends.high_watermark };
-    let at = |offset| Found { offset, timestamp: -1 };
+    let at = |offset| Found { offset, timestamp: -1, epoch: None };
     let found = match p.timestamp {
         -1 => at(bound),
-        -2 | -4 => at(ends.log_start),
-        -3 => search(replica, move |r| by_max_timestamp(r, ends.log_start, bound)).await?,
-        -5 | -6 => return Ok((NONE, -1)),
-        t => search(replica, move |r| by_time(r, t, bound)).await?,
+        -2 => at(replica.first()),
+        -4 => at(ends.log_start.max(replica.first())),
+        -5 => replica.cold().filter(|c| c.committed > c.first).map_or(NONE, |c| at(c.committed - 1)),
+        -6 => replica.cold().map_or(NONE, |c| at(c.committed.max(c.first))),
+        t => in_table_and_log(broker, replica, (t != -3).then_some(t), bound).await?,
     };
     // These results depend on where the committed records end.
-    if (matches!(p.timestamp, -1 | -3) || found.offset < 0) && may_be_behind(broker, &leading, silent_ms) {
+    let is_none = found.offset < 0 && !matches!(p.timestamp, -5 | -6);
+    if (matches!(p.timestamp, -1 | -3) || is_none) && may_be_behind(broker, &leading, silent_ms) {
         return Err(if head.version >= 5 {
             ErrorCode::OFFSET_NOT_AVAILABLE
         } else {
@@ -265,7 +312,7 @@ async fn look_up(
     let epoch = match p.timestamp {
         -1 => leading.epoch,
         _ if found.offset < 0 => -1,
-        _ => epoch_of(replica, found.offset, leading.epoch),
+        _ => found.epoch.unwrap_or_else(|| epoch_of(replica, found.offset, leading.epoch)),
     };
     Ok((found, epoch))
 }

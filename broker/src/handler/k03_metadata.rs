@@ -67,7 +67,9 @@ async fn create(broker: &Broker, name: &str) -> Result<TopicId, topic_admin::Fai
     let assignment = topic_admin::assignment(broker, broker.config.num_partitions, -1, has_table)?;
     let mut left = limits::CREATED_PARTITIONS_MAX;
     topic_admin::take_partitions(broker, assignment.len(), &mut left)?;
-    topic_admin::create(broker, name, assignment, Vec::new(), false).await
+    let mut configs = Default::default();
+    crate::lake::cold::with_default(broker, name, &mut configs);
+    topic_admin::create(broker, name, assignment, configs.into_iter().collect(), false).await
 }
 
 async fn named(

@@ -72,7 +72,8 @@ fn configs(broker: &Broker, t: &CreatableTopic) -> Result<BTreeMap<String, Strin
             return Err(bad(format!("{} stands twice", named())));
         }
     }
-    crate::lake::conflict_in(broker, &configs)
+    crate::lake::cold::with_default(broker, &t.name, &mut configs);
+    crate::lake::conflict_in(broker, None, &configs)
         .map_or(Ok(configs), |why| Err((ErrorCode::INVALID_CONFIG, why)))
 }
 

@@ -1,7 +1,7 @@
 //! DeleteRecords (21), versions 0-2. Moves a partition's log start up.
 //!
 //! The response waits until the new start is on disk here and on every in-sync follower, so that no election brings the records
-//! back. After REQUEST_TIMED_OUT or NOT_LEADER_OR_FOLLOWER they may be deleted or not.
+//! back. For a cold topic it waits until Raft has the new start. After REQUEST_TIMED_OUT or NOT_LEADER_OR_FOLLOWER they may be deleted or not.
 
 use crate::broker::Broker;
 use crate::error_of::of_log;
@@ -9,8 +9,10 @@ use crate::replicas::{Dir, Replica};
 use crate::request::Head;
 use crate::security::{Kind, Op};
 use crate::topics::{TopicEntry, is_internal};
+use metadata::{COLD_LEVEL, ColdChange, Command};
 use order::Gather;
 use protocol::ErrorCode;
+use protocol::ids::LeaderEpoch;
 use protocol::message::k21_delete_records::request::DeleteRecordsPartition;
 use protocol::message::k21_delete_records::response::{
     DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
@@ -30,6 +32,7 @@ const FOLLOWERS_CHECK: Duration = Duration::from_millis(10);
 struct Moved {
     replica: Arc<Replica>,
     log_start: i64,
+    epoch: i32,
 }
 
 fn advance(broker: &Broker, topic: &TopicEntry, p: &DeleteRecordsPartition) -> Result<Moved, ErrorCode> {
@@ -48,7 +51,7 @@ fn advance(broker: &Broker, topic: &TopicEntry, p: &DeleteRecordsPartition) -> R
         return Err(ErrorCode::LEADER_NOT_AVAILABLE);
     }
     match replica.delete_records(p.offset) {
-        Some(log_start) => Ok(Moved { replica: replica.clone(), log_start }),
+        Some(log_start) => Ok(Moved { replica: replica.clone(), log_start, epoch }),
         None if replica.check_epoch(epoch).is_ok() => Err(ErrorCode::OFFSET_OUT_OF_RANGE),
         None => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
     }
@@ -74,15 +77,44 @@ async fn save(dir: &Arc<Dir>, all: &mut [Result<Moved, ErrorCode>]) {
 }
 
 /// Waits for the followers. Returns the least log start of the ISR, or -1, and the partition's error.
-async fn spread(moved: Moved, until: Instant) -> (i64, ErrorCode) {
+async fn spread(moved: &Moved, until: Instant) -> (i64, ErrorCode) {
     loop {
         match moved.replica.low_watermark() {
+            // Whoever leads next has the image with the new start.
+            Some(_) if moved.replica.cold_first().is_some() => return (moved.log_start, ErrorCode::NONE),
             None => return (-1, ErrorCode::NOT_LEADER_OR_FOLLOWER),
             Some(low) if low >= moved.log_start => return (low, ErrorCode::NONE),
             Some(low) if Instant::now() >= until => return (low, ErrorCode::REQUEST_TIMED_OUT),
             Some(_) => tokio::time::sleep(FOLLOWERS_CHECK).await,
         }
     }
+}
+
+/// Moves the starts of a cold topic in Raft. That includes a topic which is only becoming cold, because its table would bring the
+/// records back.
+async fn tell_raft(broker: &Broker, all: &[Result<Moved, ErrorCode>], results: &mut [(i64, ErrorCode)]) {
+    let done = || {
+        all.iter()
+            .zip(&*results)
+            .filter(|(_, (_, code))| *code == ErrorCode::NONE)
+            .flat_map(|(moved, _)| moved)
+    };
+    let Some(topic) = done().next().map(|m| m.replica.id.topic) else { return };
+    let below = done().map(|m| (m.replica.id.partition.0, LeaderEpoch(m.epoch), m.log_start)).collect();
+    let code = if broker.metadata.image().cold.contains_key(&topic) {
+        let command = Command::Cold { topic, change: ColdChange::Delete { below, is_asked: true } };
+        match broker.metadata.propose(command).await {
+            Ok(outcome) if outcome.refusal().is_none() => return,
+            Ok(_) => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+            Err(_) => ErrorCode::REQUEST_TIMED_OUT,
+        }
+    } else if done().any(|m| m.replica.ends().log_start < m.log_start) {
+        // The topic has just stopped being cold, so nothing was deleted.
+        ErrorCode::NOT_LEADER_OR_FOLLOWER
+    } else {
+        return;
+    };
+    results.iter_mut().filter(|(_, code)| *code == ErrorCode::NONE).for_each(|result| *result = (-1, code));
 }
 
 pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteRecordsRequest) -> DeleteRecordsResponse {
@@ -95,15 +127,27 @@ pub async fn handle(broker: Arc<Broker>, head: Head, q: DeleteRecordsRequest) ->
     for dir in broker.replicas.dirs() {
         save(dir, &mut all).await;
     }
-    let mut all = all.into_iter();
+    let mut results = Vec::with_capacity(all.len());
+    for moved in &all {
+        results.push(match moved {
+            Ok(moved) => spread(moved, until).await,
+            Err(code) => (-1, *code),
+        });
+    }
+    if results.iter().any(|(_, code)| *code == ErrorCode::NONE)
+        && broker.metadata.image().supports(COLD_LEVEL)
+    {
+        // A topic may have become cold, and taken its start from a follower that had not heard of this request.
+        broker.hear_all_changes().await;
+    }
+    let (mut all, mut results) = (all.as_slice(), results.as_mut_slice());
     let mut topics = Vec::with_capacity(q.topics.len());
     for t in &q.topics {
+        let own = all.split_off(..t.partitions.len()).unwrap_or_default();
+        let results = results.split_off_mut(..t.partitions.len()).unwrap_or_default();
+        tell_raft(&broker, own, results).await;
         let mut partitions = Vec::with_capacity(t.partitions.len());
-        for (p, moved) in t.partitions.iter().zip(&mut all) {
-            let (low_watermark, code) = match moved {
-                Ok(moved) => spread(moved, until).await,
-                Err(code) => (-1, code),
-            };
+        for (p, &(low_watermark, code)) in t.partitions.iter().zip(&*results) {
             let partition_index = p.partition_index;
             let detail = format!("partition {partition_index}, before offset {}", p.offset);
             head.access(&broker).changed(Op::Delete, Kind::Topic, &t.name, &detail, code);

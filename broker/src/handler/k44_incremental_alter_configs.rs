@@ -122,12 +122,12 @@ fn complete(
     changes: &mut Vec<(String, Option<String>)>,
 ) -> Result<(), Failed> {
     keep_history(own, changes, broker.clock.now().wall_ms);
-    let mut own = own.cloned().unwrap_or_default();
+    let (before, mut own) = (own, own.cloned().unwrap_or_default());
     for (name, value) in changes {
         own.remove(name);
         own.extend(value.clone().map(|value| (name.clone(), value)));
     }
-    crate::lake::conflict_in(broker, &own).map_or(Ok(()), |why| Err((ErrorCode::INVALID_CONFIG, why)))
+    crate::lake::conflict_in(broker, before, &own).map_or(Ok(()), |why| Err((ErrorCode::INVALID_CONFIG, why)))
 }
 
 async fn alter_group(broker: &Broker, r: &AlterConfigsResource, validate_only: bool) -> Result<(), Failed> {

@@ -83,7 +83,7 @@ table! {
     LOG_DIR_SLOW: Gauge "lipno_log_dir_slow" ["dir"]
         "1 from a sync that took log.dir.slow.sync.ms until the disk has been fast for a while";
     LOG_DAMAGE: Counter "lipno_log_damage_total" ["remedy"]
-        "Damaged ranges of logs: `mended` with another replica's batches, `copied` with the whole log, or `lost`";
+        "Damaged ranges of logs: `mended` with another replica's batches, `copied` with the whole log, `released` to the table, or `lost`";
     TROUBLES: Gauge "lipno_troubles" ["kind"]
         "Partitions, tables, disks, links or clocks of this broker that `lipno cluster status` complains of";
     BROKER_INFO: Gauge "lipno_broker_info" ["cluster_id" "node_id" "rack"]
@@ -152,6 +152,20 @@ table! {
         "Age of the oldest commit of this broker's tables that `glue` or the `rest` catalog lacks; 0 without such a catalog";
     LAKE_LATEST_LAG: Gauge "lipno_lake_latest_lag_seconds" ["topic"]
         "For how long a state table that this broker keeps has lacked a commit of its topic's table";
+    COLD_READ_BYTES: Counter "lipno_cold_read_bytes_total" []
+        "Bytes of record batches that this broker made from tables for consumers";
+    COLD_READ_ERRORS: Counter "lipno_cold_read_errors_total" []
+        "Such reads that failed; each is retried while a consumer waits for it";
+    COLD_READ_WAIT: Gauge "lipno_cold_read_wait_seconds" []
+        "For how long the oldest read from a table that a consumer waits for has been wanted";
+    COLD_CACHE_BYTES: Gauge "lipno_cold_cache_bytes" []
+        "Memory of those batches, up to lake.read.cache.bytes";
+    COLD_DISK_BYTES: Gauge "lipno_cold_disk_bytes" []
+        "Bytes that this broker's replicas of cold topics have on disk";
+    COLD_UNSAVED_BYTES: Gauge "lipno_cold_unsaved_bytes" []
+        "Of those, the bytes that no save has yet: they cannot be released, and a restore would lose them";
+    SAVE_AGE: Gauge "lipno_save_age_seconds" []
+        "Time since the cluster's metadata was last saved in the lake; 0 without saves";
     SQL_UP: Gauge "lipno_sql_up" []
         "1 while this broker's lipno-sql serves, 0 if it should and does not; absent if the broker runs none";
     SQL_RESTARTS: Counter "lipno_sql_restarts_total" []

@@ -4,7 +4,7 @@
 
 use super::wire::{Form, Wire, invalid};
 use crate::broker::Broker;
-use crate::fetch::cold::{read_once, warm};
+use crate::fetch::uncached::{read_once, warm};
 use crate::limits;
 use crate::net::out::Slices;
 use futures::StreamExt;

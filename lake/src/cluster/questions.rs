@@ -4,7 +4,7 @@ use crate::cluster::{logs, sharing};
 use crate::maintain::widen;
 use crate::publish::agreement;
 use crate::status::lags;
-use crate::{Lake, live};
+use crate::{Lake, cold, live, saves};
 use bytes::Bytes;
 use futures::future::join_all;
 use lipno_broker::broker::Broker;
@@ -42,6 +42,10 @@ pub enum Question {
     LastRows { topic: TopicId, patience_ms: u64 },
     /// The type that the `live::writer::Question` names.
     Live(TopicId, live::writer::Question),
+    /// The type that the `cold::reads::Question` names.
+    Cold(cold::reads::Question),
+    /// The type that the `saves::gather::Question` names.
+    Saves(saves::gather::Question),
 }
 
 /// What a broker is about to commit to a table.
@@ -100,6 +104,8 @@ pub async fn answer(
         Question::Lags(asked) => plain(lags::here(broker, lake, asked).await?),
         Question::Log(topic, question) => logs::answer(broker, topic, question).await,
         Question::Live(topic, question) => live::writer::answer(broker, lake, topic, question).await,
+        Question::Cold(question) => cold::reads::answer(broker, lake, question).await,
+        Question::Saves(question) => saves::gather::answer(broker, question).await,
         Question::Fill { topic } => plain(widen::for_another(broker, lake, topic).await),
         Question::Pause { topic, id, is_over } => {
             lake.pauses.set(topic, id, is_over, broker.clock.now().mono_ms);

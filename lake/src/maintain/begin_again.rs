@@ -1,7 +1,7 @@
 //! Begins a lost table again from its topic's log, on an operator's request.
 //!
 //! Invariants:
-//! - An intact table is left alone.
+//! - An intact table is left alone, and so is one whose records were released.
 //! - The new table is at an empty location.
 //! - No file of the lost table is removed, then or later.
 //! - Rows that were converted for the lost table are never committed to the new one.
@@ -100,12 +100,23 @@ async fn plan(broker: &Arc<Broker>, lake: &Lake, topic: &TopicEntry) -> Result<P
             compacted_below,
         })
     };
-    let missing = logs::all(broker, lake, topic)
-        .await
-        .map_err(|e| NoAnswer::Unavailable(e.into()))?
-        .iter()
-        .filter_map(of)
-        .collect();
+    let (logs, image) = (
+        logs::all(broker, lake, topic).await.map_err(|e| NoAnswer::Unavailable(e.into()))?,
+        broker.metadata.image(),
+    );
+    if let Some(log) =
+        logs.iter().find(|log| image.open_cold(log.id).is_some_and(|p| p.first < log.reach().log_start))
+    {
+        return Err(NoAnswer::Refused(format!(
+            "topic {} is cold, and only table {} has the records of partition {} below offset {}. Put its files back. To give those \
+             records up, set remote.storage.enable=false and remote.log.delete.on.disable=true first",
+            topic.name,
+            table.table,
+            log.partition(),
+            log.reach().log_start
+        )));
+    }
+    let missing = logs.iter().filter_map(of).collect();
     let (old_location, generation) = (store.uri(&table.location), table.generation);
     Ok(Plan {
         table: table.table.clone(),

@@ -7,21 +7,22 @@
 //!
 //! Called by the maintenance task, on a thread of the pool.
 
+use super::expiry::{is_older, too_old, unread_before};
 use crate::cluster::{pauses, role};
+use crate::cold::checks;
 use crate::publish::version_hint;
 use crate::write::commit::{self, Stored, Write};
 use crate::write::conversions::may_share;
 use crate::{Lake, columns, record};
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
-use metadata::LakeTable;
+use metadata::{Checked, LakeTable};
 use protocol::ids::TopicId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Refused, Retry, Stopped};
 use tiering::columns::Columns;
 use tiering::iceberg::manifest::DataFile;
-use tiering::iceberg::schema::id_by_name;
 use tiering::jobs::{merge, merge_shared};
 use tiering::layout::{Day, FileName};
 use tiering::machine::commit::Answer;
@@ -30,7 +31,7 @@ use tiering::read;
 use tiering::rewrite::compact::{CompactError, Named, plan, plan_dead};
 use tiering::store::Store;
 use tiering::write::convert::Attempts;
-use tiering::write::shared::{self, Span};
+use tiering::write::shared;
 
 /// The most attempts at a commit that loses to appends. From the second attempt on, appends wait.
 const TRIES: usize = 5;
@@ -53,12 +54,12 @@ const COMMIT_BYTES: i64 = 128 << 20;
 
 /// The files that merges or retention remove from a table, and the files that replace them.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Change {
-    pub(super) add: Vec<DataFile>,
-    pub(super) remove: BTreeSet<String>,
+pub(crate) struct Change {
+    pub(crate) add: Vec<DataFile>,
+    pub(crate) remove: BTreeSet<String>,
     dead_add: Vec<DataFile>,
-    dead_remove: BTreeSet<String>,
-    starts: BTreeMap<i32, i64>,
+    pub(super) dead_remove: BTreeSet<String>,
+    pub(super) starts: BTreeMap<i32, i64>,
 }
 
 impl Change {
@@ -85,9 +86,9 @@ impl Change {
 }
 
 /// All files of a version of the table, and of its dead letters.
-struct Files {
-    table: Vec<Named>,
-    dead: Vec<Named>,
+pub(super) struct Files {
+    pub table: Vec<Named>,
+    pub dead: Vec<Named>,
 }
 
 impl Files {
@@ -113,15 +114,15 @@ impl Files {
     }
 }
 
-pub(super) struct MergeJob<'a> {
-    pub(super) broker: &'a Arc<Broker>,
-    pub(super) lake: &'a Arc<Lake>,
-    pub(super) store: Arc<Store>,
-    pub(super) topic: TopicId,
+pub(crate) struct MergeJob<'a> {
+    pub(crate) broker: &'a Arc<Broker>,
+    pub(crate) lake: &'a Arc<Lake>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) topic: TopicId,
     /// The writer term in which the work began.
-    pub(super) term: u64,
-    pub(super) attempts: Attempts,
-    pub(super) stop: &'a StopFlag,
+    pub(crate) term: u64,
+    pub(crate) attempts: Attempts,
+    pub(crate) stop: &'a StopFlag,
 }
 
 /// Merges and expires files, up to `CHANGES_MAX` changes. `apart` is the `Merged::apart` of the last pass. Fails with `Stopped`
@@ -167,67 +168,6 @@ pub(crate) async fn named(store: &Store, table: &LakeTable) -> Result<Vec<Named>
 
 fn named_one(store: &Store, f: DataFile) -> Option<Named> {
     Some((FileName::parse(&store.path_of(&f.path)?)?, f))
-}
-
-/// The append time in a file's lower or upper bounds, in microseconds: that of its oldest or its newest row.
-fn append_us(bounds: &BTreeMap<i32, Vec<u8>>) -> Option<i64> {
-    let bytes = bounds.get(&id_by_name(tiering::schema::APPEND_TIME))?;
-    bytes.first_chunk().map(|b| i64::from_le_bytes(*b))
-}
-
-fn is_older(f: &DataFile, before_us: i64) -> bool {
-    append_us(&f.upper).is_some_and(|us| us < before_us)
-}
-
-/// Lowers the retention cutoff `before_us` to the first row of each shared file that stays. A shared file is removed only as a
-/// whole, and a partition loses rows only from its start, so all later rows must stay too.
-fn kept_from(files: &[Named], before_us: i64) -> i64 {
-    let mut from = before_us;
-    loop {
-        let stays = files.iter().filter(|(n, f)| n.is_shared() && !is_older(f, from));
-        let oldest = stays.map(|(_, f)| append_us(&f.lower).unwrap_or(i64::MIN)).min();
-        match oldest.filter(|oldest| *oldest < from) {
-            Some(oldest) => from = oldest,
-            None => return from,
-        }
-    }
-}
-
-/// Finds the files whose newest row is past the retention: the oldest files of each partition, up to an offset that no file
-/// straddles. `spans` has the ranges of shared files.
-fn too_old(files: &Files, before_us: i64, spans: &BTreeMap<String, Vec<Span>>) -> Change {
-    let before_us = kept_from(&files.table, before_us);
-    let is_old = |f: &DataFile| is_older(f, before_us);
-    let own = files.table.iter().filter(|(n, _)| !n.is_shared());
-    let all = own.map(|f| (f, false)).chain(files.dead.iter().map(|f| (f, true)));
-    let mut sorted: Vec<(&Named, bool)> = all.collect();
-    sorted.sort_by_key(|((n, _), _)| (n.partition, n.base));
-    let mut change = Change::default();
-    for partition in sorted.chunk_by(|((a, _), _), ((b, _), _)| a.partition == b.partition) {
-        let old = partition.iter().take_while(|((_, f), _)| is_old(f)).count();
-        let (mut goes, stays) = partition.split_at(old);
-        let mut start = stays.first().map_or(i64::MAX, |((n, _), _)| n.base);
-        // A file that reaches past the first kept offset is kept too.
-        while let Some(at) = goes.iter().position(|((n, _), _)| n.end > start) {
-            let (before, after) = goes.split_at(at);
-            start = after.first().map_or(start, |((n, _), _)| n.base);
-            goes = before;
-        }
-        for ((name, file), is_dead) in goes {
-            let remove = if *is_dead { &mut change.dead_remove } else { &mut change.remove };
-            remove.insert(file.path.clone());
-            let start = change.starts.entry(name.partition).or_default();
-            *start = (*start).max(name.end);
-        }
-    }
-    for (_, file) in files.table.iter().filter(|(n, f)| n.is_shared() && is_old(f)) {
-        for span in spans.get(&file.path).into_iter().flatten() {
-            change.remove.insert(file.path.clone());
-            let start = change.starts.entry(span.partition).or_default();
-            *start = (*start).max(span.end);
-        }
-    }
-    change
 }
 
 impl MergeJob<'_> {
@@ -293,7 +233,7 @@ impl MergeJob<'_> {
     }
 
     /// Fails if this work can no longer commit, because the table's owner or the writer term has changed.
-    pub(super) fn check_charge(&self) -> Result<(), LakeError> {
+    pub(crate) fn check_charge(&self) -> Result<(), LakeError> {
         let is_in_charge = role::is_in_charge(self.broker, self.topic, self.term);
         is_in_charge.then_some(()).ok_or_else(|| Refused("the table has got another owner".into()))
     }
@@ -306,7 +246,12 @@ impl MergeJob<'_> {
             let found = shared::spans(&self.store, &path).await?;
             spans.insert(f.path.clone(), found);
         }
-        Ok(too_old(files, before_us, &spans))
+        let cold = self.broker.metadata.image().cold.get(&self.topic).cloned();
+        Ok(too_old(
+            files,
+            cold.map_or(before_us, |cold| unread_before(files, before_us, &spans, &cold)),
+            &spans,
+        ))
     }
 
     /// Returns false if appends won, or if the inputs were rebuilt or given columns meanwhile. The next pass then merges again.
@@ -404,7 +349,24 @@ impl MergeJob<'_> {
     }
 
     /// Commits the change as the table's next version. Returns false if appends won each time; the next pass tries again.
-    pub(super) async fn commit(&self, change: Change) -> Result<bool, LakeError> {
+    pub(crate) async fn commit(&self, change: Change) -> Result<bool, LakeError> {
+        let image = self.broker.metadata.image();
+        let Some(table) = image.lake.get(&self.topic).filter(|_| image.cold.contains_key(&self.topic)) else {
+            return self.commit_checked(change, None).await;
+        };
+        if change.starts.is_empty() && !change.remove.is_empty() {
+            checks::replacement(&self.store, table, &change.remove, &change.add, self.stop).await?;
+        }
+        let expired = change.starts.iter().map(|(partition, below)| (*partition, *below)).collect();
+        self.commit_checked(change, Some(Checked { expired, ..Checked::default() })).await
+    }
+
+    /// The same, once the files of a cold table were read back.
+    pub(crate) async fn commit_checked(
+        &self,
+        change: Change,
+        checked: Option<Checked>,
+    ) -> Result<bool, LakeError> {
         let turn = self.lake.turn(self.topic);
         let mut held = None;
         for attempt in 0..TRIES {
@@ -431,13 +393,14 @@ impl MergeJob<'_> {
                     starts: change.starts.clone(),
                     shows_open: false,
                     is_overwrite: false,
+                    checked: checked.clone(),
                 },
             );
-            let Stored { base, metadata, bytes, dead_letters, settled, .. } = stored.await?;
-            let (at, of, by) =
-                (metadata.clone(), dead_letters.as_ref().map(|(d, _)| d.clone()), (self.topic, self.term));
+            let stored = stored.await?;
+            let (beside, Stored { base, metadata, bytes, dead_letters, .. }) = (stored.beside(), stored);
+            let (at, by) = (metadata.clone(), (self.topic, self.term));
             let answer =
-                commit::propose(self.broker, self.lake, by, base, at, Vec::new(), of, None, settled).await;
+                commit::propose(self.broker, self.lake, by, base, at, Vec::new(), beside, None).await;
             let image = self.broker.metadata.image();
             let record = image.lake.get(&self.topic);
             match answer {
@@ -471,6 +434,7 @@ impl MergeJob<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tiering::iceberg::schema::id_by_name;
 
     #[test]
     fn only_what_is_old_as_a_whole_goes_and_only_from_the_start() {

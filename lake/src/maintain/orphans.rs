@@ -5,13 +5,14 @@
 //! - In a shared lake the order of steps ensures that, without a clock: files are listed, brokers that cannot be asked lose their
 //!   writer terms, the others report the files that they hold, and the table is read last. So a sweep is harmless even if the
 //!   table's owner changed meanwhile.
+//! - Where there are saves, files are removed only after a save that began when they were found unused.
 //!
 //! Called by the maintenance task.
 
 use crate::cluster::questions::{Holding, Question};
 use crate::cluster::role;
 use crate::record::accepted;
-use crate::{Lake, publish, rebuild};
+use crate::{Lake, publish, rebuild, saves};
 use lipno_broker::broker::Broker;
 use lipno_broker::peer::ask::{self, SOON};
 use metadata::lake::owners::{keepers, signed};
@@ -23,7 +24,7 @@ use tiering::LakeError;
 use tiering::orphans::seen::Seen;
 use tiering::orphans::sweep::{Ages, Current, Swept, remove, sweep, unused};
 use tiering::pool::StopFlag;
-use tiering::store::Store;
+use tiering::store::{Found, Store};
 
 /// No writer holds its staging files, so only their age tells one that is being written from one that was left behind.
 const STAGING_MS_MIN: i64 = 60_000;
@@ -123,6 +124,9 @@ impl Sweeper<'_> {
         }
         let mut seen = take_seen(self.lake, location);
         let done = match role::alone(self.broker, self.lake).await {
+            Some(_alone) if self.broker.metadata.image().saves.is_on => {
+                self.alone_with_saves(location, &mut seen).await.map(Some)
+            }
             Some(_alone) => self.alone(location, &mut seen).await.map(Some),
             None => self.among_others(location, &mut seen).await,
         };
@@ -140,6 +144,35 @@ impl Sweeper<'_> {
             .map_err(LakeError::from)
     }
 
+    async fn alone_with_saves(&self, location: &str, seen: &mut Seen) -> Result<Swept, LakeError> {
+        let (store, when) = (self.store, (self.broker.clock.now().wall_ms, &self.ages));
+        store
+            .sweep_old_staging(location, when.0.saturating_sub(self.ages.orphan_ms.max(STAGING_MS_MIN)))
+            .await?;
+        let found = store.list_all(location).await?;
+        let held = self.with_rebuild(self.lake.held.all()).await?;
+        let found = unused(store, found, &held, self.current(location), when, (seen, self.stop)).await?;
+        self.remove_once_saved(location, found, seen).await
+    }
+
+    /// Removes unused files, once no save needs them.
+    async fn remove_once_saved(
+        &self,
+        location: &str,
+        mut found: Vec<Found>,
+        seen: &mut Seen,
+    ) -> Result<Swept, LakeError> {
+        if !found.is_empty() {
+            saves::fence(self.broker, self.store, location).await?;
+        }
+        if !found.is_empty() && self.broker.metadata.image().saves.is_on {
+            // An outer catalog may have got the version that was saved until now.
+            let (when, held) = ((self.broker.clock.now().wall_ms, &self.ages), BTreeSet::new());
+            found = unused(self.store, found, &held, self.current(location), when, (seen, self.stop)).await?;
+        }
+        Ok(remove(self.store, found, self.stop).await?)
+    }
+
     async fn among_others(&self, location: &str, seen: &mut Seen) -> Result<Option<Swept>, LakeError> {
         let (store, when) = (self.store, (self.broker.clock.now().wall_ms, &self.ages));
         store
@@ -155,7 +188,7 @@ impl Sweeper<'_> {
         let Some(holding) = held_anywhere(self.broker, self.lake, self.topic).await else { return Ok(None) };
         let held = self.with_rebuild(holding.paths).await?;
         let found = unused(store, found, &held, self.current(location), when, (seen, self.stop)).await;
-        remove(store, found?, self.stop).await.map(Some).map_err(LakeError::from)
+        self.remove_once_saved(location, found?, seen).await.map(Some)
     }
 }
 
@@ -186,7 +219,8 @@ pub async fn table(
     Ok(Some(swept))
 }
 
-/// Empties a dropped table's location in a shared lake. Removes only files that were listed while the location was still that
+/// Empties a dropped table's location in a lake that is shared or has saves.
+/// Removes only files that were listed while the location was still that
 /// table's, because the next owner may free it for a new table before a slow broker removes them. `None` if some broker may still
 /// store files there.
 async fn empty_shared(
@@ -201,6 +235,7 @@ async fn empty_shared(
         if held_anywhere(broker, lake, topic).await.is_none_or(|h| h.is_busy) {
             return Ok(None);
         }
+        saves::fence(broker, &store, location).await?;
         if found.is_empty() {
             return store.remove_folders(location).await.map(|()| Some(removed)).map_err(LakeError::from);
         }
@@ -221,7 +256,7 @@ pub async fn dropped(
     let latest = tiering::layout::latest(&table.location, &topic.to_string());
     let others = table.beside().map(|(_, location, _)| location).filter(|location| **location != latest);
     for location in others.chain([&latest, &table.location]) {
-        let removed = match role::alone(broker, lake).await {
+        let removed = match role::alone(broker, lake).await.filter(|_| !broker.metadata.image().saves.is_on) {
             Some(_alone) => Some(store.remove_all(location).await?),
             None => empty_shared(broker, lake, topic, location).await?,
         };

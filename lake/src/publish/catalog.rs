@@ -58,6 +58,8 @@ pub struct Line {
     pub store: Arc<Store>,
     pub calls: Arc<Calls>,
     pub cluster_id: String,
+    /// The clusters that this one was restored from. Their entries are its own.
+    pub former_clusters: Vec<String>,
     /// The lake's namespaces that are this cluster's.
     pub namespaces: RefCell<BTreeSet<String>>,
     /// The database or namespace was missing for a table, so the other tables' entries are gone too.
@@ -68,11 +70,12 @@ pub struct Line {
 }
 
 impl Line {
-    pub fn new(store: Arc<Store>, calls: Arc<Calls>, cluster_id: String) -> Line {
+    pub fn new(store: Arc<Store>, calls: Arc<Calls>, image: &metadata::Image) -> Line {
         Line {
             store,
             calls,
-            cluster_id,
+            cluster_id: image.cluster_id.clone(),
+            former_clusters: image.saves.former_clusters.clone(),
             namespaces: RefCell::default(),
             was_emptied: Cell::default(),
             pace: RefCell::default(),

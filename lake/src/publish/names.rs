@@ -55,8 +55,8 @@ fn is_published(broker: &Broker, image: &Image, id: TopicId, table: &LakeTable) 
 
 /// A topic's table and then those beside it, as far as they are published.
 pub fn of_topic(broker: &Broker, image: &Image, topic: TopicId) -> Vec<Wanted> {
-    let is_wanted = |t: &&_| is_published(broker, image, topic, t);
-    let table = image.lake.get(&topic).map(|t| &**t).filter(|t| !t.dropped && !t.metadata.is_empty());
+    let is_wanted = |t: &std::sync::Arc<LakeTable>| is_published(broker, image, topic, t);
+    let table = image.published_table(topic).filter(|t| !t.dropped && !t.metadata.is_empty());
     let Some(t) = table.filter(is_wanted) else { return Vec::new() };
     let wanted = |name: &str, location: &str, metadata: &str| Wanted {
         name: fitting(name, topic),

@@ -71,7 +71,7 @@ async fn serve(broker: &Broker, lake: &Lake, outer: &Outer) {
     let work = async {
         let (store, config) = (lake.store()?, &broker.config.lake);
         let calls = store.calls().ok_or_else(|| Refused("the lake is not in S3".into()))?;
-        let line = Line::new(store, calls, broker.metadata.image().cluster_id.clone());
+        let line = Line::new(store, calls, &broker.metadata.image());
         line.namespaces.borrow_mut().insert(lake.namespace.clone());
         match (outer.kind, &config.glue, &config.rest) {
             (Kind::Glue, Some(glue), _) => {

@@ -49,6 +49,10 @@ pub async fn publish(
     bytes: bytes::Bytes,
     dead: Option<(DeadLetters, bytes::Bytes)>,
 ) {
+    // With saves, a version is copied once it is saved.
+    if broker.metadata.image().saves.is_on {
+        return;
+    }
     let dead = dead.map(|(d, bytes)| (d.location, bytes));
     for (location, bytes) in dead.into_iter().chain([(record.location.clone(), bytes)]) {
         if let Err(e) = lake.copies.copy(store, &location, record.version, bytes).await {
@@ -69,7 +73,7 @@ pub async fn publish(
 /// catalog would otherwise lag until the next commit. Returns false on a failure, which is counted.
 pub async fn mend(broker: &Broker, lake: &Lake, store: &Store, topic: TopicId) -> bool {
     let record =
-        || broker.metadata.image().lake.get(&topic).filter(|t| !t.metadata.is_empty() && !t.dropped).cloned();
+        || broker.metadata.image().published_table(topic).filter(|t| !t.metadata.is_empty() && !t.dropped);
     let one = async |location: &str, metadata: &str, version: u64| {
         let uri = store.uri(metadata);
         let bytes = async || read::fetch(store, &uri).await;

@@ -11,23 +11,23 @@
 
 mod next;
 mod place;
+mod proof;
 mod quiet;
 mod shadow;
 mod times;
 mod types;
 
 use crate::cluster::logs::{self, Log};
-use crate::cluster::{pauses, role};
+use crate::cluster::role;
 use crate::columns::{self, TableColumns};
 use crate::maintain::merge::{begin_history, named};
 use crate::record::accepted;
 use crate::verify::Progress;
-use crate::write::commit::{self, Write};
 use crate::{Lake, record};
 use lipno_broker::broker::Broker;
 use lipno_broker::topics::TopicEntry;
 use metadata::{Command, LakeRebuild, LakeTable, RebuildStep};
-use next::{Exchange, Known, Next, Unfit};
+use next::{Known, Next};
 use serde::Serialize;
 use shadow::{Held, as_table};
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,6 +108,8 @@ struct Job<'a, P> {
     held: Held,
     /// The append time that each partition's rebuilt rows have reached.
     floors: BTreeMap<i32, i64>,
+    /// For a cold table: where each partition's last new file ends.
+    ends: Option<BTreeMap<i32, i64>>,
     rows: u64,
     progress: P,
 }
@@ -216,6 +218,7 @@ async fn begin<'a, P: FnMut(Progress)>(
         base,
         held,
         floors,
+        ends: image.cold.get(&topic.id).map(|_| BTreeMap::new()),
         rows: 0,
         progress,
     })
@@ -231,6 +234,8 @@ struct View {
     last_append_ms: BTreeMap<i32, i64>,
     /// The append time of each file's newest row, by its URI.
     youngest_ms: BTreeMap<String, i64>,
+    /// All data files, if the table is cold.
+    cold_files: Vec<DataFile>,
 }
 
 /// Files by their partition, in the order of their offsets.
@@ -266,6 +271,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         // Check before hours of work, because rows may have expired while the rebuild was stopped.
         let ours = self.files().await?;
         self.outlived(&seen, &ours).await?;
+        self.resume_ends(&seen, &ours).await?;
         self.resume_times(&seen, ours).await?;
         self.quiet(&seen, is_stopped).await?;
         let mut tries = 0;
@@ -332,6 +338,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             None => Vec::new(),
         };
         let youngest_ms = times::of_files(&files);
+        let cold_files = files.iter().filter(|_| self.ends.is_some()).map(|(_, file)| file.clone()).collect();
         let (files, shared) = self.parted(files).await?;
         let (mut files, mut dead) = (by_partition(files), by_partition(dead));
         let mut partitions = BTreeMap::new();
@@ -345,7 +352,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             };
             partitions.insert(p, known);
         }
-        Ok(View { table, partitions, shared, last_append_ms, youngest_ms })
+        Ok(View { table, partitions, shared, last_append_ms, youngest_ms, cold_files })
     }
 
     /// Lists a shared file once for each of its ranges. Also returns how many ranges each shared file has.
@@ -384,6 +391,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             }
             Next::Log { start, to } => {
                 let Some(done) = self.read_log(seen, log, start, to).await? else { return Ok(true) };
+                self.prove_from_log(log, &done).await?;
                 self.floors.insert(p, done.append_floor_ms);
                 self.rows += done.rows;
                 let files = done.data.into_iter().chain(done.dead).collect();
@@ -403,6 +411,7 @@ impl<P: FnMut(Progress)> Job<'_, P> {
                     }
                     None => vec![file.clone()],
                 };
+                self.prove_from_file(seen, (p, start..to), file, &files).await?;
                 self.floors.extend(times::youngest_ms(file).map(|ms| (p, ms)));
                 self.keep(vec![RebuildStep { partition: p, to, from_log: None }], files).await?;
             }
@@ -413,7 +422,20 @@ impl<P: FnMut(Progress)> Job<'_, P> {
     fn range(&self, table: &LakeTable, log: &Log, start: i64, to: i64) -> Range {
         let random = u32::from_be_bytes(*self.broker.fresh_uuid().0.first_chunk().unwrap_or(&[0; 4]));
         let floor = self.floors.get(&log.partition()).copied().unwrap_or(0);
-        Range { location: table.location.clone(), id: log.id, start, to, append_floor_ms: floor, random }
+        let base = self
+            .ends
+            .as_ref()
+            .and_then(|ends| ends.get(&log.partition()))
+            .map_or(start, |end| start.min(*end));
+        Range {
+            location: table.location.clone(),
+            id: log.id,
+            base,
+            start,
+            to,
+            append_floor_ms: floor,
+            random,
+        }
     }
 
     fn shaper(&self) -> Shaper<AnyColumns> {
@@ -462,29 +484,6 @@ impl<P: FnMut(Progress)> Job<'_, P> {
         }
     }
 
-    /// The files to remove from the table, over all partitions. `None` if some of their rows are not rebuilt yet.
-    fn exchange(&self, seen: &View, ours: &BTreeSet<String>) -> Result<Option<Exchange>, Stop> {
-        let (mut all, mut replaced) = (Exchange::default(), BTreeMap::<&str, usize>::new());
-        for (p, known) in &seen.partitions {
-            let to = self.shadow.offsets.get(p).copied().unwrap_or(0);
-            let log_from = self.shadow.log_from.get(p).copied();
-            let e = match next::exchange(known, to, log_from, ours) {
-                Ok(e) => e,
-                Err(Unfit::Short) => return Ok(None),
-                Err(Unfit::Merged) => return Err(Stop::Anew(MERGED)),
-            };
-            for (_, f) in known.files.iter().filter(|(n, f)| n.end <= to && e.removed.contains(&f.path)) {
-                *replaced.entry(&f.path).or_default() += 1;
-            }
-            all.removed.extend(e.removed);
-            all.dead_removed.extend(e.dead_removed);
-            all.kept += e.kept;
-        }
-        // A shared file is removed only once all of its ranges are rebuilt.
-        let is_part = |(path, n): (&&str, &usize)| seen.shared.get(*path).is_some_and(|all| all != n);
-        Ok((!replaced.iter().any(is_part)).then_some(all))
-    }
-
     /// The rebuild's own files.
     async fn files(&self) -> Result<Vec<Named>, Stop> {
         match self.shadow.metadata.is_empty() {
@@ -510,64 +509,6 @@ impl<P: FnMut(Progress)> Job<'_, P> {
             true => Ok(gone),
             false => Err(Stop::Anew(EXPIRED)),
         }
-    }
-
-    /// Replaces the old files with the new ones. `None` if the table has moved on and there is more to rebuild.
-    async fn swap(&mut self) -> Result<Option<Rebuilt>, Stop> {
-        // Make appends wait, because otherwise the swap would never win on a table with constant commits.
-        let turn = self.lake.turn(self.topic.id);
-        let _held = (turn.write().await, pauses::ask_for(self.broker, self.lake, self.topic.id).await);
-        let seen = self.view().await?;
-        let ours = self.files().await?;
-        let paths: BTreeSet<String> = ours.iter().map(|(_, f)| f.path.clone()).collect();
-        let Some(Exchange { removed, dead_removed, kept }) = self.exchange(&seen, &paths)? else {
-            return Ok(None);
-        };
-        let there: BTreeSet<&str> =
-            seen.partitions.values().flat_map(|k| &k.files).map(|(_, f)| f.path.as_str()).collect();
-        let dead_at = tiering::layout::dead_letters(&seen.table.location, &self.topic.id.to_string());
-        let dead_at = self.store.uri(&tiering::layout::data_prefix(&dead_at));
-        let gone = self.outlived(&seen, &ours).await?;
-        let is_new = |f: &DataFile| !gone.contains(&f.path) && !there.contains(f.path.as_str());
-        let new = ours.into_iter().filter(|(_, f)| is_new(f));
-        let (dead, files): (Vec<_>, Vec<_>) = new.map(|(_, f)| f).partition(|f| f.path.starts_with(&dead_at));
-        let mut done = Rebuilt {
-            topic: self.topic.name.to_string(),
-            table: seen.table.table.clone(),
-            version: seen.table.version,
-            rows: self.rows,
-            files: files.len(),
-            replaced: removed.len(),
-            kept,
-        };
-        if files.is_empty() && removed.is_empty() && dead.is_empty() && dead_removed.is_empty() {
-            cancel(self.broker, self.topic).await?;
-            return Ok(Some(done));
-        }
-        let write = Write {
-            broker: self.broker.clone(),
-            store: self.store.clone(),
-            attempts: self.attempts.clone(),
-            topic: self.topic.id,
-            name: self.topic.name.clone(),
-            known: None,
-            pieces: Vec::new(),
-            files,
-            dead,
-            removed,
-            dead_removed,
-            starts: BTreeMap::new(),
-            shows_open: false,
-            is_overwrite: true,
-        };
-        let stored = match commit::write(self.lake, write).await {
-            Ok(stored) => stored,
-            // A merge was faster.
-            Err(_) if self.record()?.version != seen.table.version => return Ok(None),
-            Err(e) => return Err(e.into()),
-        };
-        done.version = stored.base + 1;
-        Ok(self.take_place(stored, kept == 0).await?.then_some(done))
     }
 }
 

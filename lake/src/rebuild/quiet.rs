@@ -29,7 +29,8 @@ struct Small<'a> {
 impl<P: FnMut(Progress)> Job<'_, P> {
     /// Rebuilds as many quiet partitions as can share files.
     pub(super) async fn quiet(&mut self, seen: &View, is_stopped: &impl Fn() -> bool) -> Result<(), Stop> {
-        if !may_share(self.broker, self.topic.id) {
+        // A cold table's ranges are proven one by one, and merges put small files together later.
+        if !may_share(self.broker, self.topic.id) || self.ends.is_some() {
             return Ok(());
         }
         let logs = self.logs.clone();

@@ -11,6 +11,7 @@
 use super::view;
 use crate::cluster::questions::Question;
 use crate::cluster::role;
+use crate::cold::status::Share;
 use crate::publish::status::Published;
 use crate::{Lake, columns, publish, status};
 use futures::future::join_all;
@@ -49,6 +50,10 @@ pub struct Lag {
     pub published: Vec<Published>,
     #[serde(default)]
     pub latest_error: Option<String>,
+    #[serde(default)]
+    pub cold: Share,
+    #[serde(default)]
+    pub cold_error: Option<String>,
 }
 
 impl Lag {
@@ -61,6 +66,8 @@ impl Lag {
         self.why = self.why.take().or(other.why);
         self.latest_error = self.latest_error.take().or(other.latest_error);
         self.published.extend(other.published);
+        (self.cold, self.cold_error) =
+            (self.cold.and(other.cold), self.cold_error.take().or(other.cold_error));
     }
 
     fn of(p: &Replica, committed: Option<i64>, now_ms: i64) -> Lag {
@@ -85,7 +92,8 @@ fn of_topic(broker: &Broker, lake: &Lake, image: &Image, asked: &Asked) -> Lag {
     let table = image.lake.get(&id);
     let replicas =
         || asked.partitions.iter().filter_map(|(p, committed)| Some((entry.local(*p)?, *committed)));
-    replicas().for_each(|(p, committed)| lag.add(Lag::of(p, committed, now_ms)));
+    replicas()
+        .for_each(|(p, committed)| lag.add(Lag { cold: Share::of(p), ..Lag::of(p, committed, now_ms) }));
     lag.keys_without_column =
         status::crowded(lake, &entry, &table.map(|t| columns::of_table(t)).unwrap_or_default());
     if !crate::wants(&entry) {
@@ -114,6 +122,7 @@ pub async fn here(broker: &Arc<Broker>, lake: &Arc<Lake>, asked: Vec<Asked>) -> 
             .map(|a| Lag {
                 published: published(a),
                 latest_error: lake.latest.error(a.topic),
+                cold_error: crate::cold::status::error(&broker, &lake, a.topic),
                 ..of_topic(&broker, &lake, &image, a)
             })
             .collect()

@@ -69,6 +69,9 @@ pub struct Status {
     pub dead_letters: i64,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latest: Option<crate::latest::Status>,
+    /// Only for a cold topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cold: Option<crate::cold::status::Status>,
     /// Ranges of offsets that the log had lost before they were converted.
     pub gaps: usize,
     /// What keeps new records out of the table, and why its metadata could not be read.
@@ -102,6 +105,8 @@ pub struct Overview {
     pub catalogs: Vec<CatalogStatus>,
     /// Why this broker cannot make keys for single tables.
     pub keys_error: Option<String>,
+    /// Null without saves.
+    pub saves: Option<crate::saves::Status>,
 }
 
 /// Whether more columns may be added to a table automatically.
@@ -137,7 +142,8 @@ fn of_topic(broker: &Broker, image: &Image, id: TopicId, lag: Lag) -> Status {
     }
     s.owner = metadata::lake::owners::owner(image, id).map(|id| id.0);
     (s.error, s.published) = (lag.why, lag.published);
-    lag.latest_error.into_iter().for_each(|why| s.add_error(why));
+    lag.latest_error.into_iter().chain(lag.cold_error).for_each(|why| s.add_error(why));
+    s.cold = crate::cold::status::of(image, id, lag.cold);
     // Use the same image as for the rows, because the topic may be gone in a newer one.
     s.waits_for = image.closed.get(&id).map(|closed| closed.name.clone());
     let Some(entry) = broker.topics.by_id(id) else { return s };
@@ -302,7 +308,14 @@ pub async fn status(
     let store_error = store_error.or_else(|| sharing::troubles(&image));
     let writers = metadata::lake::owners::writers(&image).map(|id| id.0).collect();
     let keys_error = lake.vendor.get().and_then(|vendor| vendor.error());
-    Overview { tables, writers, store_error, catalogs: catalogs(lake), keys_error }
+    Overview {
+        tables,
+        writers,
+        store_error,
+        catalogs: catalogs(lake),
+        keys_error,
+        saves: crate::saves::status(broker, lake),
+    }
 }
 
 #[cfg(test)]

@@ -7,18 +7,20 @@
 //!
 //! Called by the lake write task, whose commit machines decide, and by maintenance and rebuilds.
 
+pub use super::propose::{Ended, propose};
+
 use crate::cluster::pauses::{self, Pause};
 use crate::cluster::role;
+use crate::cold::checks;
 use crate::maintain::{begin_again, widen};
 use crate::{Lake, columns, record};
 use lipno_broker::broker::Broker;
-use metadata::lake::owners::{Fate, fate};
-use metadata::{Command, DeadLetters, Image, LakeMove, LakeTable, Outcome, Refusal};
+use metadata::{Checked, DeadLetters, Image, LakeMove, LakeRows, LakeTable};
 use protocol::ids::{LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tiering::LakeError::{self, Conflict, Damaged, Refused, Retry};
-use tiering::columns::{ALL, Columns};
+use tiering::columns::Columns;
 use tiering::iceberg::commit::{Addition, Base, Object, Prepared, append, to_merge};
 use tiering::iceberg::manifest::{self, DataFile, Entry, Status};
 use tiering::iceberg::metadata::TableMetadata;
@@ -34,7 +36,7 @@ use tokio::sync::{RwLock, Semaphore};
 const LOST_MAX: u32 = 3;
 
 /// What a commit carries for a range besides its offsets.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Origin {
     /// The leader epoch and the writer term in which the range was cut.
     pub epoch: Option<LeaderEpoch>,
@@ -43,6 +45,16 @@ pub struct Origin {
     pub generation: u32,
     /// Append time of the range's last row, if the lake is shared.
     pub append_ms: Option<i64>,
+    pub rows: Option<LakeRows>,
+}
+
+/// What is proposed with a version besides its rows.
+#[derive(Default)]
+pub struct Beside {
+    pub dead_letters: Option<DeadLetters>,
+    /// Columns that no file lacks any more.
+    pub settled: Vec<i32>,
+    pub checked: Option<Checked>,
 }
 
 /// What the Raft record says of a table, for its machine.
@@ -130,8 +142,9 @@ impl TableCommits {
     /// Ranges that are held, as a commit names them.
     pub fn moves(&self, pieces: &[Piece]) -> Vec<LakeMove> {
         let one = |&Piece { partition, from, start, to, .. }: &Piece| {
-            let Origin { epoch, append_ms, .. } = self.origins.get(&partition).copied().unwrap_or_default();
-            LakeMove { partition, from, start, to, leader_epoch: epoch, append_ms }
+            let Origin { epoch, append_ms, rows, .. } =
+                self.origins.get(&partition).cloned().unwrap_or_default();
+            LakeMove { partition, from, start, to, leader_epoch: epoch, append_ms, rows }
         };
         pieces.iter().map(one).collect()
     }
@@ -165,14 +178,12 @@ impl TableCommits {
             starts: BTreeMap::new(),
             shows_open: false,
             is_overwrite: false,
+            checked: Some(Checked::default()),
         }
     }
 
-    /// What is proposed with the stored version: the dead letters' state, and the columns that no file lacks any more.
-    pub fn beside(&self, metadata: &str) -> (Option<DeadLetters>, Vec<i32>) {
-        let stored = self.stored.as_ref().filter(|s| s.metadata == metadata);
-        let dead = stored.and_then(|s| s.dead_letters.as_ref()).map(|(d, _)| d.clone());
-        (dead, stored.map(|s| s.settled.clone()).unwrap_or_default())
+    pub fn beside(&self, metadata: &str) -> Beside {
+        self.stored.as_ref().filter(|s| s.metadata == metadata).map(Stored::beside).unwrap_or_default()
     }
 
     pub fn stored(&mut self, stored: Stored) {
@@ -246,6 +257,8 @@ pub struct Write {
     pub shows_open: bool,
     /// The new files differ in content from those that they replace: a rebuild, not a merge.
     pub is_overwrite: bool,
+    /// Set if the caller has read the new files back, as a cold table needs it.
+    pub checked: Option<Checked>,
 }
 
 /// A version that is stored and can be proposed.
@@ -261,6 +274,14 @@ pub struct Stored {
     pub settled: Vec<i32>,
     /// Other brokers wait for this version.
     pub pause: Option<Pause>,
+    checked: Option<Checked>,
+}
+
+impl Stored {
+    pub fn beside(&self) -> Beside {
+        let dead_letters = self.dead_letters.as_ref().map(|(d, _)| d.clone());
+        Beside { dead_letters, settled: self.settled.clone(), checked: self.checked.clone() }
+    }
 }
 
 /// Stores a version with new rows, once the older files have the columns that these need. `generation` is the table's generation
@@ -309,7 +330,10 @@ pub async fn write(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
         let before = committed_files(&w.store, &table.location, &table.offsets).await;
         files.extend(before.map_err(|e| LakeError::at("reading the table's older files", e))?);
     }
+    let checked = w.checked.filter(|_| image.cold.contains_key(&w.topic));
+    let unfilled = checked.as_ref().map(|_| files.clone()).unwrap_or_default();
     let files = widen::complete((&w.broker, lake), &w.store, w.topic, table, files, &w.attempts).await?;
+    checks::successors(&w.store, &unfilled, &files).await?;
     let mut merged = read::entries(&w.store, to_merge(&base.manifests)).await?;
     find_removed(&w.store, &base, &w.removed, &mut merged).await?;
     let all = columns::of_table(table);
@@ -348,7 +372,7 @@ pub async fn write(lake: &Arc<Lake>, w: Write) -> Result<Stored, LakeError> {
     };
     let (metadata, next) = store_all(&w.store, &w.attempts, base, addition).await?;
     let (base, bytes) = (table.version, metadata.bytes);
-    Ok(Stored { base, metadata: metadata.path, next, bytes, dead_letters, settled, pause: None })
+    Ok(Stored { base, metadata: metadata.path, next, bytes, dead_letters, settled, pause: None, checked })
 }
 
 /// The columns in the table's schema. A column that some files lack is included only if it was before, or with `shows_open`.
@@ -491,69 +515,5 @@ fn step_of(path: &str) -> &'static str {
         Some((_, name)) if name.ends_with(".json") => crash_points::METADATA,
         Some((_, name)) if name.starts_with("snap-") => crash_points::LIST,
         _ => crash_points::MANIFEST,
-    }
-}
-
-/// The rebuild that a version completes.
-pub struct Ended {
-    pub location: String,
-    /// The rebuild has read every key of every row.
-    pub saw_all: bool,
-}
-
-/// Proposes a stored version to Raft. After `Unknown` it may already be committed; if not, it will not be while this broker keeps
-/// running.
-pub async fn propose(
-    broker: &Broker,
-    lake: &Lake,
-    (topic, term): (TopicId, u64),
-    base: u64,
-    metadata: String,
-    moves: Vec<LakeMove>,
-    dead_letters: Option<DeadLetters>,
-    rebuild: Option<Ended>,
-    settled: Vec<i32>,
-) -> Answer {
-    crash_points::reached(crash_points::PROPOSED);
-    let passed_to = rebuild.as_ref().and_then(|r| r.saw_all.then_some(ALL));
-    let rebuild = rebuild.map(|r| r.location);
-    let file = metadata.clone();
-    let commit =
-        Command::CommitLakeTable { topic, base, metadata, moves, dead_letters, rebuild, passed_to, settled };
-    let answer = role::propose(broker, lake, term, commit).await;
-    crash_points::reached(crash_points::APPLIED);
-    let name = || crate::name_of(&broker.metadata.image(), topic);
-    if let Ok(role::Answered { outcome, is_repeated: true }) = &answer {
-        match fate(&broker.metadata.image(), topic, base, &file, Some(outcome)) {
-            Fate::Committed => return Answer::Done,
-            Fate::Open => return Answer::Unknown,
-            Fate::Lost => {}
-        }
-    }
-    match answer.map(|a| a.outcome) {
-        Ok(Outcome::Refused(e @ (Refusal::LakeVersion { .. } | Refusal::LakeConflict { .. }))) => {
-            match broker.metadata.image().shared_lake {
-                // The brokers of a shared lake race all the time.
-                Some(_) => tracing::debug!("lake: table of {}: a commit is repeated, because {e}", name()),
-                None => tracing::info!("lake: table of {}: a commit is repeated, because {e}", name()),
-            }
-            Answer::Conflict
-        }
-        Ok(Outcome::Refused(e @ (Refusal::NotLakeWriter(_) | Refusal::NotLakeOwner(_)))) => {
-            tracing::info!("lake: table of {}: a commit is given up, because {e}", name());
-            Answer::Refused
-        }
-        Ok(Outcome::Refused(e)) => {
-            broker.metrics.lake.failed(&format!("table of {}: a commit was refused: {e}", name()));
-            Answer::Refused
-        }
-        Ok(_) => Answer::Done,
-        Err(e) => {
-            broker
-                .metrics
-                .lake
-                .failed(&format!("table of {}: it is unknown whether a commit succeeded: {e}", name()));
-            Answer::Unknown
-        }
     }
 }

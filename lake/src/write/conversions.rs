@@ -9,6 +9,7 @@
 
 use super::commit;
 use crate::Lake;
+use crate::cold::checks::Fresh;
 use crate::columns::TableColumns;
 use crate::status::view::append_ms_before;
 use futures::{FutureExt, StreamExt};
@@ -23,6 +24,7 @@ use tiering::columns::{AnyColumns, BadRecords, Shaper};
 use tiering::jobs::{convert, convert_many};
 use tiering::machine::upload;
 use tiering::pool::{Slot, StopFlag};
+use tiering::store::Store;
 use tiering::write::convert::{Attempts, Converted, Range};
 use tiering::write::shared::{Many, RANGE_BYTES_MAX, RANGES_MIN};
 use tokio::sync::mpsc;
@@ -83,8 +85,12 @@ const AT_ONCE: usize = 256;
 /// A range that is due.
 pub struct Order {
     pub replica: Arc<Replica>,
+    /// See `Range::base`.
+    pub base: i64,
     pub start: i64,
     pub to: i64,
+    /// The topic is cold, so the files are read back and compared with the log.
+    pub needs_proof: bool,
     /// Append time of the previous row, if it is known.
     pub append_floor_ms: Option<i64>,
     /// The table's location.
@@ -103,8 +109,24 @@ impl Order {
         // Append times continue from the previous row, even across a restart.
         let append_floor_ms =
             self.append_floor_ms.unwrap_or_else(|| append_ms_before(&self.replica, self.start));
-        let Order { start, to, .. } = *self;
-        Range { location: self.location.clone(), id: report.id, start, to, append_floor_ms, random }
+        let Order { base, start, to, .. } = *self;
+        Range { location: self.location.clone(), id: report.id, base, start, to, append_floor_ms, random }
+    }
+
+    /// Adds the proof to the result of the conversion, if the range needs one. `files` has those of the range.
+    async fn proven(
+        &self,
+        files: &Fresh<'_>,
+        mut done: Converted,
+        stop: &StopFlag,
+    ) -> Result<Converted, LakeError> {
+        if self.needs_proof {
+            let read = |from| chunk_at(&self.replica, from, self.to);
+            done.proof =
+                Some(files.prove(self.replica.id.partition.0, done.start..done.end, &read, stop).await?);
+            tiering::crash_points::reached(tiering::crash_points::PROVEN);
+        }
+        Ok(done)
     }
 
     /// The range's bytes in the log, counted up to `JOB_BYTES_MAX`.
@@ -140,7 +162,11 @@ impl Job {
 
     /// Converts the ranges on a thread of the pool.
     pub fn run(self, slot: Slot, broker: &Arc<Broker>, lake: &Arc<Lake>, reports: &mpsc::Sender<Report>) {
-        if self.orders.iter().any(|order| broker.hurry.has(order.replica.id.topic)) {
+        // On a full disk only conversions make room for a cold topic.
+        let makes_room = |order: &Order| order.needs_proof && is_disk_full(broker, &order.replica);
+        if self.orders.iter().any(|order| broker.hurry.has(order.replica.id.topic))
+            || self.orders.first().is_some_and(makes_room)
+        {
             slot.hurry();
         }
         let reported = |order: Order| {
@@ -166,6 +192,11 @@ impl Job {
             broker.metrics.lake.failed(&format!("a thread to write tables could not be started: {e}"));
         }
     }
+}
+
+/// Whether the disk of a replica's log dir is nearly full.
+pub fn is_disk_full(broker: &Broker, replica: &Replica) -> bool {
+    lipno_broker::lake::space::must_let_go(&replica.dir().path, broker.config.lake.hold_free_percent)
 }
 
 type Reported = (Order, ConversionReport);
@@ -216,6 +247,7 @@ async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> 
     let done = convert_many(&ranges, shaper, &read, &store, &attempts, stop, now_ms);
     // After a panic or an error the ranges are converted one by one, which finds the range at fault.
     let Ok(Ok(Many { parts })) = AssertUnwindSafe(done).catch_unwind().await else { return orders };
+    let Some(parts) = all_proven(&store, &orders, parts, stop).await else { return orders };
     let (mut told, mut left, mut reports) = (Vec::new(), Vec::new(), Vec::new());
     for ((order, report), part) in orders.into_iter().zip(parts) {
         match part {
@@ -234,6 +266,24 @@ async fn share_one(lake: &Arc<Lake>, orders: Vec<Reported>, stop: &StopFlag) -> 
         send(&to, Report::Shared(told)).await;
     }
     left
+}
+
+/// The parts of a shared file with their proofs; `None` if one fails.
+async fn all_proven(
+    store: &Store,
+    orders: &[Reported],
+    parts: Vec<Option<Converted>>,
+    stop: &StopFlag,
+) -> Option<Vec<Option<Converted>>> {
+    let data: Vec<_> = parts.iter().flatten().flat_map(|part| part.data.clone()).collect();
+    let (files, mut all) = (Fresh::new(store, &data), Vec::with_capacity(parts.len()));
+    for ((order, _), part) in orders.iter().zip(parts) {
+        all.push(match part {
+            Some(part) => Some(order.proven(&files, part, stop).await.ok()?),
+            None => None,
+        });
+    }
+    Some(all)
 }
 
 fn shaper(broker: &Arc<Broker>, lake: &Arc<Lake>, topic: TopicId) -> Shaper<AnyColumns> {
@@ -255,7 +305,8 @@ async fn run(
     let shaper = shaper(&report.broker, lake, report.id.topic);
     let (range, to) = (order.range(report), order.to);
     let read = |from| chunk_at(&order.replica, from, to);
-    convert(&range, shaper, &read, &store, &report.attempts, stop).await.map_err(LakeError::from)
+    let done = convert(&range, shaper, &read, &store, &report.attempts, stop).await?;
+    order.proven(&Fresh::new(&store, &done.data), done, stop).await
 }
 
 /// Reports how a conversion ended, even if its thread dies.

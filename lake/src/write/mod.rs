@@ -7,5 +7,6 @@ pub(crate) mod commit;
 pub(crate) mod conversions;
 pub(crate) mod deleted_topics;
 pub(crate) mod part;
+mod propose;
 pub mod task;
 pub(crate) mod watch;

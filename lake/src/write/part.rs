@@ -1,15 +1,20 @@
 //! The lake write task's state for a partition that has new records for its table.
 
 use super::commit::Origin;
+use super::conversions::Order;
 use crate::status::view::committed;
+use lipno_broker::broker::Broker;
 use lipno_broker::replicas::Replica;
 use lipno_broker::topics::TopicEntry;
-use metadata::Image;
+use metadata::lake::owners;
+use metadata::{COLD_LEVEL, Image, LakeRows, LakeTable};
 use protocol::ids::{BrokerId, LeaderEpoch, TopicId};
 use std::sync::Arc;
 use std::time::Instant;
+use tiering::columns::BadRecords;
 use tiering::iceberg::manifest::DataFile;
 use tiering::machine::upload::{UploadMachine, View};
+use tiering::write::convert::Converted;
 
 /// The longest wait for a table's first rows, because a user may be looking for them.
 const FIRST_MS: i64 = 5_000;
@@ -28,6 +33,7 @@ pub struct Part {
     pub began: Instant,
     /// Where the converted range starts, its files, and those of its dead letters.
     pub converted: (i64, Vec<DataFile>, Vec<DataFile>),
+    rows: Option<LakeRows>,
 }
 
 impl Part {
@@ -42,6 +48,7 @@ impl Part {
             append_floor_ms: None,
             began,
             converted: (0, vec![], vec![]),
+            rows: None,
         }
     }
 
@@ -51,10 +58,40 @@ impl Part {
         closed.map_or_else(|| self.replica.topic.clone(), |closed| closed.name.as_str().into())
     }
 
+    /// Whether files are to leave no hole. They do where records get no row on purpose, because each file counts its own.
+    fn tiles(&self, broker: &Broker, image: &Image) -> bool {
+        let bad = broker.topics.by_id(self.replica.id.topic).map(|t| t.config.load().lake_format.bad);
+        image.level >= COLD_LEVEL && matches!(bad, Some(BadRecords::Raw | BadRecords::Suspend))
+    }
+
+    /// The conversion of the offsets [start, to).
+    pub fn order(&self, broker: &Broker, image: &Image, table: &LakeTable, start: i64, to: i64) -> Order {
+        let (replica, id) = (self.replica.clone(), self.replica.id);
+        let follows = table.offsets.get(&id.partition.0) == Some(&start) && self.tiles(broker, image);
+        let base = table.rows_end.get(&id.partition.0).copied().filter(|_| follows).unwrap_or(start);
+        let append_floor_ms = owners::last_append_ms(image, id).or(self.append_floor_ms);
+        let (location, needs_proof) = (table.location.clone(), image.cold.contains_key(&id.topic));
+        Order { replica, base, start, to, needs_proof, append_floor_ms, location }
+    }
+
+    /// Takes the files and the proof out of the result of that conversion.
+    pub fn take(&mut self, broker: &Broker, c: &mut Converted) {
+        let rows = LakeRows { base: c.covers.start, end: c.covers.end, proof: c.proof.take() };
+        self.rows = Some(rows).filter(|_| self.tiles(broker, &broker.metadata.image()));
+        self.append_floor_ms = Some(c.append_floor_ms);
+        self.converted = (c.start, std::mem::take(&mut c.data), std::mem::take(&mut c.dead));
+    }
+
     /// What the commit of the converted range carries besides its offsets.
     pub fn origin(&self, image: &Image) -> Origin {
         let append_ms = self.append_floor_ms.filter(|_| image.shared_lake.is_some());
-        Origin { epoch: self.epoch, term: self.term, generation: self.generation, append_ms }
+        Origin {
+            epoch: self.epoch,
+            term: self.term,
+            generation: self.generation,
+            append_ms,
+            rows: self.rows.clone(),
+        }
     }
 
     /// Between two ranges, takes over a new leader epoch, a new replica and other brokers' commits, and drops a range end that
@@ -67,7 +104,7 @@ impl Part {
             let Some(replica) = topic.local(self.replica.id.partition.0) else { return false };
             self.replica = replica.clone();
         }
-        let epoch = metadata::lake::owners::converts(image, me, self.replica.id);
+        let epoch = owners::converts(image, me, self.replica.id);
         // The replica applies an image a moment later, and may be truncating its log until then.
         let epoch = epoch.filter(|e| self.replica.confirmed_epoch() == Some(e.0));
         let committed = committed(image, self.replica.id);
@@ -81,6 +118,11 @@ impl Part {
         }
         true
     }
+}
+
+/// The partition epoch of a cold partition that gets a new replica. That begins at the table's end, so the table should catch up.
+pub fn move_of(image: &Image, id: protocol::ids::TopicPartition) -> Option<i32> {
+    image.open_cold(id).and(image.partition(id)).filter(|p| !p.adding.is_empty()).map(|p| p.partition_epoch)
 }
 
 /// How long a topic's records may wait for more before they are converted.

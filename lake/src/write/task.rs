@@ -7,28 +7,28 @@
 //!
 //! Spawned by `crate::start` and stopped by `Lake::stop`.
 
+mod tables;
+
+use crate::Lake;
 use crate::cluster::role;
 use crate::maintain::begin_again;
 use crate::maintain::held::TABLE;
 use crate::publish::version_hint;
 use crate::status::view::{committed, has_new, view};
 use crate::write::commit::{TableCommits, propose, write_rows};
-use crate::write::conversions::{Job, Order, Report, discard, send};
-use crate::write::part::{Part, wait_ms};
+use crate::write::conversions::{Job, Report, discard, is_disk_full, send};
+use crate::write::part::{Part, move_of, wait_ms};
 use crate::write::watch::Watch;
-use crate::{Lake, ready_table, wants};
 use lipno_broker::broker::Broker;
 use lipno_broker::replicas::Replica;
 use lipno_broker::topics::TopicEntry;
 use metadata::Image;
-use metadata::lake::owners;
 use protocol::ids::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
-use tiering::LakeError::{self, Conflict};
+use tiering::LakeError::Conflict;
 use tiering::crash_points;
-use tiering::layout::table_name;
 use tiering::machine::commit::{self, Piece};
 use tiering::machine::upload::{Action, Event, Proposal, Uploaded, View};
 use tiering::write::convert::Converted;
@@ -38,12 +38,6 @@ use tokio::task::JoinSet;
 /// Bounds of the poll interval, which is a tenth of the shortest `lake.commit.interval.ms`.
 const POLL_MS_MIN: i64 = 50;
 const POLL_MS_MAX: i64 = 1_000;
-/// The backoff after a table could not be created or cleaned.
-const TABLE_RETRY_MS: i64 = 2_000;
-/// The most tables that are created at once.
-const TABLES_AT_ONCE: usize = 256;
-/// If more tables than this are missing, topics that already have records skip the empty first version.
-const MISSING_FEW: usize = 16;
 /// The most versions that are stored at once. They share the cost of syncing the disk.
 const WRITES_AT_ONCE: usize = 256;
 /// A table's state stays in memory for this long, plus two commit intervals, after its last commit.
@@ -75,6 +69,8 @@ struct WriteTask {
     /// Since when each topic has records that its table lacks. All its partitions are cut at once, so that quiet ones share
     /// files.
     since_ms: BTreeMap<TopicId, i64>,
+    /// The moves that have had their early commit: see `move_of`.
+    moves: BTreeMap<TopicPartition, i32>,
     /// Ranges that wait for a slot of the pool; those in `tableless` wait for their table first.
     waiting: VecDeque<Cut>,
     tableless: BTreeMap<TopicId, Vec<Cut>>,
@@ -108,6 +104,7 @@ pub async fn run(broker: Arc<Broker>, lake: Arc<Lake>) {
         watch: Watch::default(),
         parts: BTreeMap::new(),
         since_ms: BTreeMap::new(),
+        moves: BTreeMap::new(),
         waiting: VecDeque::new(),
         tableless: BTreeMap::new(),
         missing: VecDeque::new(),
@@ -182,7 +179,9 @@ impl WriteTask {
                     }
                     false => now_ms,
                 };
+                let moving = move_of(&image, id).filter(|_| part.machine.is_idle());
                 if t.is_closed
+                    || moving.is_some_and(|epoch| self.moves.insert(id, epoch) != Some(epoch))
                     || self.broker.hurry.has(id.topic)
                     || now_ms - since_ms >= wait_ms(&image, id.topic, &view)
                 {
@@ -194,6 +193,7 @@ impl WriteTask {
             }
         }
         self.since_ms.retain(|topic, _| waiting.contains(topic) && !due.contains(topic));
+        self.moves.retain(|id, _| move_of(&image, *id).is_some());
         self.find_missing(&image);
         self.make_tables();
         self.ask_again();
@@ -236,52 +236,6 @@ impl WriteTask {
             // A table that was only created is not kept while it waits for its first rows.
             is_busy || (has_room && table.had_rows && now_ms - table.busy_ms < KNOWN_MS + 2 * interval_ms)
         });
-    }
-
-    /// Chooses which of the topics without a table version get an empty one.
-    fn find_missing(&mut self, image: &Image) {
-        let mut missing: Vec<(Arc<TopicEntry>, bool)> =
-            self.watch.missing().map(|t| (t.clone(), image.lake.contains_key(&t.id))).collect();
-        if missing.len() > MISSING_FEW {
-            missing.retain(|(t, _)| !self.has_rows(t.id));
-        }
-        // If several topics map to one table name, the topic with exactly that name goes first, then the oldest. The others wait.
-        let is_other = |t: &TopicEntry| table_name(&t.name) != *t.name;
-        let number = |t: &TopicEntry| image.topics.get(&t.id).map_or(u64::MAX, |t| t.number);
-        missing.sort_by_cached_key(|(t, _)| (is_other(t), number(t), t.name.clone()));
-        let mut names = BTreeSet::new();
-        missing.retain(|(t, is_known)| *is_known || names.insert(table_name(&t.name)));
-        missing.retain(|(t, _)| owners::owner(image, t.id) == Some(self.broker.me));
-        self.missing = missing.into_iter().map(|(t, _)| t).collect();
-    }
-
-    /// Whether rows of the topic are being converted, or soon will be.
-    fn has_rows(&self, topic: TopicId) -> bool {
-        let first = TopicPartition { topic, partition: PartitionIndex(0) };
-        self.parts.range(first..).next().is_some_and(|(id, _)| id.topic == topic)
-    }
-
-    /// Gives tables without rows their first version, which is empty.
-    fn make_tables(&mut self) {
-        if self.missing.is_empty() || self.lake.must_pause() {
-            return;
-        }
-        let room = TABLES_AT_ONCE.saturating_sub(self.asked).min(self.writes.available_permits());
-        let image = self.broker.metadata.image();
-        for _ in 0..room {
-            let Some(t) = self.missing.pop_front() else { return };
-            // Skip a table that was created meanwhile, is switched off, or has another owner.
-            let is_made = image.lake.get(&t.id).is_some_and(|l| !l.metadata.is_empty());
-            if !wants(&t) || is_made || owners::owner(&image, t.id) != Some(self.broker.me) {
-                continue;
-            }
-            if matches!(self.tables.get(&t.id), Some(TableState::Ready)) {
-                self.commits.entry(t.id).or_insert_with(|| TableCommits::new(t.name.clone()));
-                self.on_commit(t.id, commit::Event::Create);
-            } else {
-                self.ask_for_table(t.id);
-            }
-        }
     }
 
     /// Creates the machine for a partition that has new records and no machine yet.
@@ -375,11 +329,8 @@ impl WriteTask {
         }
     }
 
-    fn take_converted(&mut self, id: TopicPartition, c: Converted) {
-        if let Some(part) = self.parts.get_mut(&id) {
-            part.append_floor_ms = Some(c.append_floor_ms);
-            part.converted = (c.start, c.data, c.dead);
-        }
+    fn take_converted(&mut self, id: TopicPartition, mut c: Converted) {
+        self.parts.get_mut(&id).into_iter().for_each(|part| part.take(&self.broker, &mut c));
         let range = Uploaded { start: c.start, end: c.end, files: c.files, rows: c.rows };
         self.on(id, Event::Converted(range));
     }
@@ -417,11 +368,10 @@ impl WriteTask {
                 self.effects.spawn_on(store, &self.lake.tasks.handle());
             }
             commit::Action::Propose { base, metadata, pieces } => {
-                let (dead, settled) = table.beside(&metadata);
+                let beside = table.beside(&metadata);
                 let (lake, moves, of) = (self.lake.clone(), table.moves(&pieces), (topic, table.term));
                 self.effects.spawn(async move {
-                    let answer =
-                        propose(&broker, &lake, of, base, metadata, moves, dead, None, settled).await;
+                    let answer = propose(&broker, &lake, of, base, metadata, moves, beside, None).await;
                     send(&reports, Report::Commit(topic, answer)).await;
                 });
             }
@@ -484,54 +434,6 @@ impl WriteTask {
         }
     }
 
-    fn take_table(&mut self, topic: TopicId, result: Result<(), LakeError>) {
-        match result {
-            Ok(()) => {
-                self.tables.insert(topic, TableState::Ready);
-                self.waiting.extend(self.tableless.remove(&topic).into_iter().flatten());
-                if !self.has_rows(topic) {
-                    self.missing.extend(self.broker.topics.by_id(topic));
-                }
-            }
-            // The topic was deleted while its table was being created, which is no failure.
-            Err(_) if !self.broker.metadata.image().topics.contains_key(&topic) => {
-                self.tables.remove(&topic);
-            }
-            Err(e) => {
-                // The error already names the topic.
-                self.broker.metrics.lake.failed(&e.to_string());
-                let again = self.broker.clock.now().mono_ms + TABLE_RETRY_MS;
-                self.tables.insert(topic, TableState::RetryAt(again));
-            }
-        }
-    }
-
-    /// Queues a range for the pool, or for its table if that is not ready.
-    fn line_up(&mut self, cut: Cut) {
-        let topic = cut.id.topic;
-        let is_ready = matches!(self.tables.get(&topic), Some(TableState::Ready));
-        if is_ready && self.broker.metadata.image().lake.contains_key(&topic) {
-            return self.waiting.push_back(cut);
-        }
-        self.tableless.entry(topic).or_default().push(cut);
-        self.ask_for_table(topic);
-    }
-
-    /// Retries the tables that ranges wait for, and fails the ranges of deleted topics.
-    fn ask_again(&mut self) {
-        let topics: Vec<TopicId> = self.tableless.keys().copied().collect();
-        for topic in topics {
-            if self.broker.topics.by_id(topic).is_some() {
-                self.ask_for_table(topic);
-                continue;
-            }
-            self.tables.remove(&topic);
-            for cut in self.tableless.remove(&topic).into_iter().flatten() {
-                self.on(cut.id, Event::ConvertFailed { leftovers: vec![] });
-            }
-        }
-    }
-
     /// Whether the disk of the lake's folder is nearly full. Reports that once per pause.
     fn is_full(&mut self) -> bool {
         let is_full = self.lake.must_pause();
@@ -547,12 +449,8 @@ impl WriteTask {
     fn start_conversions(&mut self) {
         while !self.waiting.is_empty() {
             let Some(slot) = self.lake.pool.slot() else { return };
-            if self.is_full() {
-                return;
-            }
-            let image = self.broker.metadata.image();
-            let mut job = Job::default();
-            while let Some(cut) = self.waiting.pop_front() {
+            let (is_full, image, mut job) = (self.is_full(), self.broker.metadata.image(), Job::default());
+            while let Some(cut) = self.next_cut(&image, is_full) {
                 let Cut { id, start, to } = cut;
                 let Some(part) = self.parts.get(&id) else { continue };
                 if self.broker.topics.by_id(id.topic).is_none() {
@@ -563,35 +461,27 @@ impl WriteTask {
                     self.line_up(cut);
                     continue;
                 };
-                let append_floor_ms = owners::last_append_ms(&image, id).or(part.append_floor_ms);
-                let replica = part.replica.clone();
-                let location = table.location.clone();
-                if job.add(Order { replica, start, to, append_floor_ms, location }).is_err() {
+                if job.add(part.order(&self.broker, &image, table, start, to)).is_err() {
                     self.waiting.push_front(Cut { id, start, to });
                     break;
                 }
             }
             if !job.is_empty() {
                 job.run(slot, &self.broker, &self.lake, &self.reports);
+            } else if is_full {
+                return;
             }
         }
     }
 
-    /// Starts to create or clean a topic's table, unless that is done, in progress or has just failed.
-    fn ask_for_table(&mut self, topic: TopicId) {
-        let now_ms = self.broker.clock.now().mono_ms;
-        match self.tables.get(&topic) {
-            Some(TableState::Asked | TableState::Ready) => return,
-            Some(TableState::RetryAt(t)) if now_ms < *t => return,
-            _ => {}
-        }
-        self.tables.insert(topic, TableState::Asked);
-        self.asked += 1;
-        let (broker, lake, reports) = (self.broker.clone(), self.lake.clone(), self.reports.clone());
-        let ready = async move {
-            let result = ready_table(&broker, &lake, topic).await;
-            send(&reports, Report::Table(topic, result)).await;
-        };
-        self.effects.spawn_on(ready, &self.lake.tasks.handle());
+    /// While the lake's disk is full, only cold topics on a full disk go on, because nothing else makes room for them.
+    fn next_cut(&mut self, image: &Image, is_full: bool) -> Option<Cut> {
+        let is_cramped =
+            |cut: &Cut| self.parts.get(&cut.id).is_some_and(|p| is_disk_full(&self.broker, &p.replica));
+        let at = self
+            .waiting
+            .iter()
+            .position(|cut| !is_full || (image.cold.contains_key(&cut.id.topic) && is_cramped(cut)));
+        self.waiting.remove(at?)
     }
 }

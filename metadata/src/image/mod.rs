@@ -8,8 +8,10 @@
 //!
 //! A new image shares its unchanged parts with the previous one. Read by every handler.
 
+mod cold;
 mod table;
 
+pub use cold::{COLD_CONFIG, ColdPartition, ColdTopic, PendingSave, SavedTable, Saves};
 pub use table::{DeadLetters, LakeColumn, LakeDetails, LakeLatest, LakeRebuild, LakeRole, LakeTable};
 
 use crate::SharedLake;
@@ -24,7 +26,7 @@ use std::sync::Arc;
 
 /// The highest metadata level (version of the rules in `machine::apply`) that this release supports. Single-broker releases have
 /// 0.
-pub const LEVEL: u32 = SCHEMAS_LEVEL;
+pub const LEVEL: u32 = COLD_LEVEL;
 /// Every start raises the level to this one.
 pub const CLUSTER_LEVEL: u32 = 1;
 /// Only the first use of users or ACLs raises the level to this one.
@@ -41,6 +43,8 @@ pub const TYPES_LEVEL: u32 = 5;
 pub const PUBLISH_LEVEL: u32 = 6;
 /// There is a schema registry, and tables have columns from schemas and keys. The first use of either raises the level to this one.
 pub const SCHEMAS_LEVEL: u32 = 7;
+/// Topics can be cold, and the metadata is saved in the lake. The first use of either raises the level to this one.
+pub const COLD_LEVEL: u32 = 8;
 /// The topic config that says whether a table goes to outer catalogs.
 pub const PUBLISH_CONFIG: &str = "lake.publish";
 /// The default replication factor, if there are enough brokers.
@@ -96,6 +100,11 @@ pub struct Image {
     pub security: Arc<Security>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub registry: crate::registry::Registry,
+    /// The topics with `COLD_CONFIG`.
+    #[serde(default, with = "pairs", skip_serializing_if = "Map::is_empty")]
+    pub cold: Map<TopicId, Arc<ColdTopic>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub saves: Arc<Saves>,
     /// Derived from the other fields, so that a new topic need not be compared with every other.
     #[serde(skip)]
     pub sums: Sums,

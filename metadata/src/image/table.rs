@@ -21,6 +21,9 @@ pub struct LakeTable {
     pub location: String,
     /// Next offset of each partition.
     pub offsets: BTreeMap<i32, i64>,
+    /// From `COLD_LEVEL` on: where each partition's last file ends. The next file begins there, so that files leave no hole.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rows_end: BTreeMap<i32, i64>,
     /// In a shared lake, the append time of each partition's last row.
     #[serde(default, skip_serializing_if = "is_default")]
     pub append_ms: BTreeMap<i32, i64>,

@@ -35,9 +35,9 @@ pub fn term(image: &Image, id: BrokerId) -> Option<u64> {
     (image.brokers.get(&id)?.epoch == term.epoch).then_some(term.number)
 }
 
-/// The broker is live and has a term.
+/// The broker is live and has a term, and no other cluster has taken the lake over.
 pub fn writes(image: &Image, id: BrokerId) -> bool {
-    image.is_live(id) && term(image, id).is_some()
+    image.is_live(id) && term(image, id).is_some() && !image.is_replaced()
 }
 
 /// The brokers that `writes` holds for.
@@ -61,7 +61,7 @@ pub fn converts(image: &Image, me: BrokerId, id: TopicPartition) -> Option<Leade
 /// converter of the lowest partition that has one, and otherwise the first writer.
 pub fn owner(image: &Image, topic: TopicId) -> Option<BrokerId> {
     if image.shared_lake.is_none() {
-        return image.sole_writer;
+        return image.sole_writer.filter(|_| !image.is_replaced());
     }
     let mut partitions = image.topics.get(&topic).into_iter().flat_map(|t| &t.partitions);
     partitions.find_map(|p| converter(image, p)).or_else(|| writers(image).next())
@@ -118,6 +118,7 @@ pub fn fate(image: &Image, topic: TopicId, base: u64, metadata: &str, outcome: O
             | Refusal::StaleBrokerEpoch(_)
             | Refusal::NotSoleWriter(_)
             | Refusal::NotLakeWriter(_)
+            | Refusal::Replaced(_)
             | Refusal::NotLakeOwner(_),
         )) => next.map_or(Fate::Open, |t| if t.metadata == metadata { Fate::Committed } else { Fate::Lost }),
         Some(Outcome::Refused(_)) => Fate::Lost,

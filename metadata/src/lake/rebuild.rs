@@ -114,6 +114,7 @@ mod tests {
             rebuild: Some(rebuild.into()),
             passed_to: None,
             settled: vec![],
+            checked: None,
         }
     }
 

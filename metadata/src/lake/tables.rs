@@ -8,6 +8,7 @@
 //!
 //! Called by `apply`.
 
+use super::cold::{self, Checked};
 use crate::command::{LakeMove, NewLakeColumn, Outcome, Refusal};
 use crate::image::{DeadLetters, Image, LakeColumn, LakeLatest, LakeTable};
 use protocol::ids::TopicId;
@@ -132,6 +133,7 @@ pub(crate) fn begin_again(
         ..LakeTable::default()
     };
     put(image, topic, table);
+    cold::begin_again(image, topic);
     Ok(Outcome::Done)
 }
 
@@ -172,7 +174,7 @@ pub(crate) fn commit_table(
     metadata: &str,
     moves: &[LakeMove],
     dead_letters: Option<&DeadLetters>,
-    (rebuild, passed_to, settled): (Option<&str>, Option<usize>, &[i32]),
+    (rebuild, passed_to, settled, checked): (Option<&str>, Option<usize>, &[i32], Option<&Checked>),
 ) -> Result<Outcome, Refusal> {
     let table = image.lake.get(&topic).ok_or(Refusal::UnknownTopic)?;
     if table.dropped {
@@ -193,6 +195,7 @@ pub(crate) fn commit_table(
         // The new version voids a run that is under way.
         (latest.is_stale, latest.version) = (true, latest.version + 1);
     }
+    let mut cold = cold::Commit::begin(image, topic, &mut table, checked, rebuild.is_some())?;
     for m in moves {
         let committed = table.offsets.get(&m.partition).copied();
         if committed != m.from || committed.is_some_and(|c| m.start < c) || m.to < m.start {
@@ -203,6 +206,7 @@ pub(crate) fn commit_table(
         if m.leader_epoch < unclean && !wrong::is(Rule::LakeEpochIgnored) {
             return Err(Refusal::LakeEpoch(m.partition));
         }
+        cold.add(&mut table, m, unclean)?;
         // A table that has begun again lacks all that the log no longer had.
         if let Some(from) = committed.or((table.generation > 0).then_some(0)).filter(|c| *c < m.start) {
             add_gap(table.gaps.entry(m.partition).or_default(), from, m.start);
@@ -223,6 +227,7 @@ pub(crate) fn commit_table(
         table.dead_letters = Some(DeadLetters { table: name, ..d.clone() });
     }
     put(image, topic, table);
+    cold.cold.into_iter().for_each(|cold| drop(image.cold.insert(topic, cold)));
     crate::machine::closing::release_if_complete(image, topic);
     Ok(Outcome::Done)
 }

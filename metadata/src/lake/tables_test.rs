@@ -72,6 +72,7 @@ fn a_deleted_topic_leaves_its_name() {
         rebuild: None,
         passed_to: None,
         settled: vec![],
+        checked: None,
     };
     assert!(matches!(apply(&mut i, &late), Outcome::Refused(_)), "nothing is committed to it any more");
     assert_eq!(apply(&mut i, &Command::ForgetLakeTable { topic: id(2) }), Outcome::Done);
@@ -97,6 +98,7 @@ fn a_table_moves_whole_or_not_at_all() {
             to,
             leader_epoch: None,
             append_ms: None,
+            rows: None,
         };
         let moves = moves.iter().map(one).collect();
         Command::CommitLakeTable {
@@ -108,6 +110,7 @@ fn a_table_moves_whole_or_not_at_all() {
             rebuild: None,
             passed_to: None,
             settled: vec![],
+            checked: None,
         }
     };
     assert_eq!(apply(&mut i, &commit(0, "m1", &[(0, None, 0, 10), (1, None, 5, 7)])), Outcome::Done);
@@ -146,6 +149,7 @@ fn dead_letters_take_nobodys_name() {
             rebuild: None,
             passed_to: None,
             settled: vec![],
+            checked: None,
         };
         assert_eq!(apply(&mut i, &commit), Outcome::Done);
         let has = i.lake[&topic].dead_letters.clone().unwrap();
@@ -234,6 +238,7 @@ fn a_name_moves_with_the_commit_that_fills_the_last_file() {
         dead_letters: None,
         rebuild: None,
         passed_to: None,
+        checked: None,
         settled: settled.into(),
     };
     let columns = |i: &Image| {
@@ -260,6 +265,7 @@ fn a_name_moves_with_the_commit_that_fills_the_last_file() {
         dead_letters,
         rebuild,
         passed_to: Some(1),
+        checked: None,
         settled,
     };
     assert_eq!((apply(&mut i, &all_seen), &i.lake[&topic].passed[..]), (Outcome::Done, &[5][..]));
@@ -308,6 +314,7 @@ fn two_keys_swap_their_names() {
         rebuild: None,
         passed_to: None,
         settled: vec![102, 103],
+        checked: None,
     };
     assert_eq!(apply(&mut i, &commit), Outcome::Done);
     let living = i.lake[&topic].columns.iter().filter(|c| !c.retired);
@@ -356,8 +363,9 @@ fn a_table_begins_again_once_and_no_commit_to_the_lost_one_counts() {
     apply(&mut i, &Command::CreateTopic { name: "t".into(), id: topic, assignment, configs: vec![] });
     apply(&mut i, &Command::CreateLakeTable { topic, table: "t".into(), location: "l/t".into() });
     let commit = |i: &mut Image, base, from, start, to| {
-        let moves = [LakeMove { partition: 0, from, start, to, leader_epoch: None, append_ms: None }];
-        commit_table(i, topic, base, "m", &moves, None, (None, None, &[]))
+        let moves =
+            [LakeMove { partition: 0, from, start, to, leader_epoch: None, append_ms: None, rows: None }];
+        commit_table(i, topic, base, "m", &moves, None, (None, None, &[], None))
     };
     commit(&mut i, 0, None, 0, 10).unwrap();
     let again = Command::BeginLakeTableAgain { topic, generation: 0, location: "l/t".into() };

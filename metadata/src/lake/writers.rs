@@ -108,6 +108,9 @@ pub(crate) fn check(
     command: &Command,
 ) -> Result<(), Refusal> {
     brokers::state(image, id, epoch)?;
+    if let Some(by) = &image.saves.replaced_by {
+        return Err(Refusal::Replaced(by.clone()));
+    }
     if image.shared_lake.is_none() {
         return (image.sole_writer == Some(id) && term == 0)
             .then_some(())

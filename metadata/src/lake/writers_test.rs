@@ -89,7 +89,7 @@ impl Cluster {
         let rows = |partition| {
             let from = table.offsets.get(&partition).copied();
             let start = from.unwrap_or(0);
-            LakeMove { partition, from, start, to: start + 10, leader_epoch: None, append_ms }
+            LakeMove { partition, from, start, to: start + 10, leader_epoch: None, append_ms, rows: None }
         };
         let command = Command::CommitLakeTable {
             topic: TOPIC,
@@ -100,6 +100,7 @@ impl Cluster {
             rebuild: None,
             passed_to: None,
             settled: vec![],
+            checked: None,
         };
         self.signed(id, command)
     }

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use wrong::Rule;
 
 /// How far a recovery skips ahead, because entries that the surviving folder never got may have used these values.
-const EPOCHS_SKIPPED: i32 = 1_000;
+pub(crate) const EPOCHS_SKIPPED: i32 = 1_000;
 const PRODUCER_IDS_SKIPPED: i64 = 1_000_000;
 
 /// The state of a broker, if `epoch` is its current broker epoch.
@@ -173,6 +173,11 @@ pub fn recover(image: &mut Image, survivor: BrokerId) {
     }
     Arc::make_mut(&mut image.security).wishes.retain(|id, _| *id == survivor);
     (image.sole_writer, image.shared_lake) = (Some(survivor), None);
+    skip_ids(image);
+}
+
+/// Counts a recovery or a restore, and skips the ids that lost entries may have given out.
+pub(crate) fn skip_ids(image: &mut Image) {
     image.next_producer_id = image.next_producer_id.saturating_add(PRODUCER_IDS_SKIPPED);
     // Below the level there are no ids, and an older release must still open the folder.
     if image.level >= crate::SCHEMAS_LEVEL {

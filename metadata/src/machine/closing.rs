@@ -41,6 +41,13 @@ pub(super) fn close(image: &mut Image, id: TopicId, at_ms: i64) -> Result<Outcom
     let mut configs = image.topic_configs(&old.name).map(|c| (**c).clone()).unwrap_or_default();
     // Pinned, because nobody could alter this topic's config if a broker default switched the table off.
     configs.insert("lake.mode".into(), "copy".into());
+    // No consumer reads it any more. The brokers' defaults did not count for it, and must not begin to.
+    if image.cold.contains_key(&id) {
+        configs.remove(crate::COLD_CONFIG);
+        for (name, value) in [("cleanup.policy", "delete"), ("retention.bytes", "-1")] {
+            configs.insert(name.into(), value.into());
+        }
+    }
     tables::topic_deleted(image, id, &old.name, false);
     topics::take_out(image, &old);
     let topic = Topic { name: format!("{} (deleted {id})", old.name), grows: false, ..(*old).clone() };
@@ -86,7 +93,7 @@ pub(crate) fn release_if_complete(image: &mut Image, id: TopicId) {
     }
 }
 
-pub(super) fn give_up(image: &mut Image, id: TopicId) -> Result<Outcome, Refusal> {
+pub(crate) fn give_up(image: &mut Image, id: TopicId) -> Result<Outcome, Refusal> {
     image.closed.get(&id).ok_or(Refusal::UnknownTopic)?;
     release(image, id);
     Ok(Outcome::Done)
@@ -150,6 +157,7 @@ mod tests {
             to,
             leader_epoch: None,
             append_ms: None,
+            rows: None,
         }];
         let (metadata, settled) = ("m".into(), Vec::new());
         let commit = Command::CommitLakeTable {
@@ -160,6 +168,7 @@ mod tests {
             dead_letters: None,
             rebuild: None,
             passed_to: None,
+            checked: None,
             settled,
         };
         apply(image, &commit)

@@ -114,11 +114,13 @@ impl Cluster {
                 to: start + 10,
                 leader_epoch,
                 append_ms: None,
+                rows: None,
             }],
             dead_letters: None,
             rebuild: None,
             passed_to: None,
             settled: vec![],
+            checked: None,
         };
         Command::FromSoleWriter { id: BrokerId(id), epoch: self.epoch(id), command: Box::new(command) }
     }

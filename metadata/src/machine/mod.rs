@@ -9,11 +9,12 @@ pub mod closing;
 mod moves;
 mod partitions;
 mod security;
-mod topics;
+pub(crate) mod topics;
 pub mod users;
 
 use crate::command::{Command, Outcome, RebuildStep, Refusal};
 use crate::image::{Image, Policy, Resource};
+use crate::lake;
 use protocol::ids::TopicId;
 use wrong::Rule;
 
@@ -33,16 +34,15 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
     match command {
         Command::Many(all) => Ok(Outcome::Many(all.iter().map(|c| apply(image, c)).collect())),
         Command::FromSoleWriter { id, epoch, command } => {
-            crate::lake::writers::check(image, *id, *epoch, 0, command).and_then(|()| change(image, command))
+            lake::writers::check(image, *id, *epoch, 0, command).and_then(|()| change(image, command))
         }
         Command::FromLakeWriter { id, epoch, term, command } => {
-            crate::lake::writers::check(image, *id, *epoch, *term, command)
-                .and_then(|()| change(image, command))
+            lake::writers::check(image, *id, *epoch, *term, command).and_then(|()| change(image, command))
         }
         Command::ShareLake { id, epoch, uri, change } => {
-            crate::lake::writers::share(image, *id, *epoch, uri, change)
+            lake::writers::share(image, *id, *epoch, uri, change)
         }
-        Command::SweepLakeTable { topic } => crate::lake::writers::sweep(image, *topic),
+        Command::SweepLakeTable { topic } => lake::writers::sweep(image, *topic),
         Command::FormatCluster { cluster_id } => Ok(format_cluster(image, cluster_id)),
         Command::RegisterBroker { id, broker } => brokers::register_at_level_0(image, *id, broker),
         Command::StartBroker { id, broker, replaces } => brokers::start(image, *id, broker, *replaces),
@@ -52,6 +52,8 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::RetireBroker { id, epoch } => brokers::retire(image, *id, *epoch),
         Command::OwnSchemas { topic, above } => crate::registry::own(image, *topic, *above),
         Command::ReserveSchemaId { above } => crate::registry::reserve(image, *above),
+        Command::Cold { topic, change } => lake::cold::change(image, *topic, change),
+        Command::Save(change) => lake::saves::change(image, change),
         Command::Secure(change) => security::change(image, change),
         Command::RaiseLevel { level } => brokers::raise_level(image, *level),
         Command::LoseReplicas { id, epoch, lost } => partitions::lose(image, *id, *epoch, lost),
@@ -63,7 +65,7 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::SetDuty { id, duty } => moves::set_duty(image, *id, *duty),
         Command::RemoveMember { id, disk } => moves::remove_member(image, *id, *disk),
         Command::RemoveBroker { id, epoch } => moves::remove_broker(image, *id, *epoch),
-        Command::TrustLakeTable { topic } => crate::lake::tables::trust(image, *topic),
+        Command::TrustLakeTable { topic } => lake::tables::trust(image, *topic),
         Command::CreateTopic { name, id, assignment, configs } => {
             topics::create(image, name, *id, assignment, configs)
         }
@@ -71,30 +73,30 @@ fn change(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
         Command::CloseTopic { id, at_ms } => closing::close(image, *id, *at_ms),
         Command::EndClosedTopic { id, ends } => closing::tell_ends(image, *id, ends),
         Command::GiveUpTopic { id } => closing::give_up(image, *id),
-        Command::ForgetLakeTable { topic } => crate::lake::tables::forget(image, *topic),
+        Command::ForgetLakeTable { topic } => lake::tables::forget(image, *topic),
         Command::CreatePartitions { id, added, have } => topics::add_partitions(image, *id, added, *have),
         Command::AlterConfigs { resource, topic, changes } => alter_configs(image, resource, *topic, changes),
         Command::AllocateProducerIds { count } => Ok(allocate_ids(image, (*count).max(0))),
         Command::CreateLakeTable { topic, table, location } => {
-            crate::lake::tables::create(image, *topic, table, location)
+            lake::tables::create(image, *topic, table, location)
         }
         Command::CommitLake { topic, partition, from, to } => {
-            crate::lake::tables::commit(image, *topic, *partition, *from, *to)
+            lake::tables::commit(image, *topic, *partition, *from, *to)
         }
         Command::CommitLakeTable { .. } | Command::CommitLakeRebuild { .. } => commit(image, command),
         Command::CommitLakeLatest { topic, generation, next } => {
-            crate::lake::tables::commit_latest(image, *topic, *generation, next)
+            lake::tables::commit_latest(image, *topic, *generation, next)
         }
         Command::BeginLakeTableAgain { topic, generation, location } => {
-            crate::lake::tables::begin_again(image, *topic, *generation, location)
+            lake::tables::begin_again(image, *topic, *generation, location)
         }
         Command::StartLakeRebuild { topic, location, format } => {
-            crate::lake::rebuild::start(image, *topic, location, format)
+            lake::rebuild::start(image, *topic, location, format)
         }
-        Command::EndLakeRebuild { topic, location } => crate::lake::rebuild::end(image, *topic, location),
+        Command::EndLakeRebuild { topic, location } => lake::rebuild::end(image, *topic, location),
         Command::AddLakeColumns { topic, have, columns, passed, left_out, knows_passed, sorts } => {
             let marks = (left_out.as_slice(), sorts.as_slice());
-            crate::lake::tables::add_columns(image, *topic, *have, columns, (passed, *knows_passed), marks)
+            lake::tables::add_columns(image, *topic, *have, columns, (passed, *knows_passed), marks)
         }
     }
 }
@@ -111,21 +113,14 @@ fn commit(image: &mut Image, command: &Command) -> Result<Outcome, Refusal> {
             rebuild,
             passed_to,
             settled,
+            checked,
         } => {
-            let ends = (rebuild.as_deref(), *passed_to, settled.as_slice());
-            crate::lake::tables::commit_table(
-                image,
-                *topic,
-                *base,
-                metadata,
-                moves,
-                dead_letters.as_ref(),
-                ends,
-            )
+            let ends = (rebuild.as_deref(), *passed_to, settled.as_slice(), checked.as_ref());
+            lake::tables::commit_table(image, *topic, *base, metadata, moves, dead_letters.as_ref(), ends)
         }
         Command::CommitLakeRebuild { topic, location, base, metadata, partition, to, from_log, more } => {
             let first = RebuildStep { partition: *partition, to: *to, from_log: *from_log };
-            crate::lake::rebuild::commit(image, *topic, (location, *base), metadata, first, more)
+            lake::rebuild::commit(image, *topic, (location, *base), metadata, first, more)
         }
         other => change(image, other),
     }
@@ -165,10 +160,16 @@ fn alter_configs(
             None => values.remove(key),
         };
     }
+    if let Resource::Topic(name) = resource {
+        lake::cold::admit(image, name, &values)?;
+    }
     image.set_configs(resource.clone(), values);
+    if let Some(id) = resource.topic().and_then(|name| image.names.get(name).copied()) {
+        lake::cold::follow(image, id, false);
+    }
     match resource {
         Resource::Broker(_) => image.renew_defaults(),
-        Resource::Topic(name) => crate::lake::tables::configured(image, name),
+        Resource::Topic(name) => lake::tables::configured(image, name),
         _ => {}
     }
     // A lower min ISR can end a move.

@@ -38,6 +38,8 @@ pub(super) fn create(
         return Err(Refusal::NameCollides(name.to_string(), other.clone()));
     }
     known_brokers(image, assignment)?;
+    let configs = configs.iter().cloned().collect();
+    crate::lake::cold::admit(image, name, &configs)?;
     let partitions = assignment.iter().map(|r| partition(image, r)).collect();
     image.made += 1;
     // Below `MOVES_LEVEL`, `moves::find_growing` marks these topics when the level is raised.
@@ -47,8 +49,9 @@ pub(super) fn create(
     image.topics.insert(id, Arc::new(topic));
     image.names.insert(name.to_string(), id);
     // Replaces any configs that a former topic of this name left behind.
-    image.set_configs(Resource::Topic(name.to_string()), configs.iter().cloned().collect());
+    image.set_configs(Resource::Topic(name.to_string()), configs);
     crate::lake::tables::configured(image, name);
+    crate::lake::cold::follow(image, id, true);
     Ok(Outcome::Done)
 }
 
@@ -58,9 +61,10 @@ pub(super) fn open(image: &Image, id: TopicId) -> Result<&Arc<Topic>, Refusal> {
 }
 
 /// Removes a topic with its name and configs, and remembers that it was deleted.
-pub(super) fn take_out(image: &mut Image, topic: &Topic) {
+pub(crate) fn take_out(image: &mut Image, topic: &Topic) {
     image.topics.remove(&topic.id);
     image.names.remove(&topic.name);
+    image.cold.remove(&topic.id);
     image.sums.remove(topic);
     if !topic.is_closed() || !image.deleted.contains(&topic.id) {
         image.deleted.push(topic.id);
@@ -96,6 +100,7 @@ pub(super) fn add_partitions(
     topic.partitions.extend(added.iter().map(|r| partition(image, r)));
     topic.partitions.iter().skip(first_new).for_each(|p| image.sums.add_partition(p));
     image.topics.insert(id, Arc::new(topic));
+    crate::lake::cold::follow(image, id, true);
     if is_behind {
         return super::moves::let_grow(image, id);
     }

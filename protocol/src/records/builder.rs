@@ -31,8 +31,18 @@ pub struct BatchBuilder {
 /// The bytes of a batch: `h` with its own length and CRC, then `records`, which are compressed as `h` says.
 pub fn assemble(h: &BatchHeader, records: &[u8]) -> Bytes {
     let mut b = BytesMut::with_capacity(HEADER_LEN + records.len());
+    b.put_bytes(0, HEADER_LEN);
+    b.put_slice(records);
+    write_header(h, &mut b);
+    b.freeze()
+}
+
+/// Writes `h`, with the batch's own length and CRC, over the first `HEADER_LEN` bytes of a batch. Does nothing to a shorter one.
+pub fn write_header(h: &BatchHeader, batch: &mut [u8]) {
+    let len = batch.len();
+    let Some(mut b) = batch.get_mut(..HEADER_LEN) else { return };
     b.put_i64(h.base_offset);
-    b.put_i32((HEADER_LEN - LOG_OVERHEAD + records.len()) as i32);
+    b.put_i32((len - LOG_OVERHEAD) as i32);
     b.put_i32(h.leader_epoch);
     b.put_i8(2);
     b.put_u32(0);
@@ -44,19 +54,20 @@ pub fn assemble(h: &BatchHeader, records: &[u8]) -> Bytes {
     b.put_i16(h.producer_epoch);
     b.put_i32(h.base_sequence);
     b.put_i32(h.records_count);
-    b.put_slice(records);
-    let crc = crc32c::crc32c(b.get(CRC_START..).unwrap_or_default());
-    if let Some(at) = b.get_mut(CRC_START - 4..CRC_START) {
+    let crc = crc32c::crc32c(batch.get(CRC_START..).unwrap_or_default());
+    if let Some(at) = batch.get_mut(CRC_START - 4..CRC_START) {
         at.copy_from_slice(&crc.to_be_bytes());
     }
-    b.freeze()
 }
 
-pub(super) fn bytes_len(b: Option<&[u8]>) -> usize {
+/// The length of a nullable key or value in a record.
+#[inline]
+pub fn bytes_len(b: Option<&[u8]>) -> usize {
     b.map_or(1, |b| varint_len(b.len() as i32) + b.len())
 }
 
-pub(super) fn put_bytes(out: &mut Vec<u8>, b: Option<&[u8]>) {
+#[inline]
+pub fn put_bytes(out: &mut Vec<u8>, b: Option<&[u8]>) {
     put_varint(out, b.map_or(-1, |b| b.len() as i32));
     out.put_slice(b.unwrap_or_default());
 }

@@ -145,6 +145,17 @@ impl<D: Disk, W: Wake> State<D, W> {
         Ok(())
     }
 
+    /// The leader has said where this log is to begin. `batches` has the producer state there.
+    fn begin_as_told(&mut self, answer: &PartitionData, batches: Batches<'_>, now: Now) -> Result<(), Stuck> {
+        let is_tables_end = answer.error_code == ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE.0;
+        if !self.machine.may_begin_at(answer.log_start_offset, is_tables_end) {
+            return Err(Stuck::Early);
+        }
+        let damaged = || Stuck::Failed("the leader's producer state does not parse".into());
+        let producers = inherit::unpack(batches, now.mono_ms).ok_or_else(damaged)?;
+        self.plan_reset(answer.log_start_offset, &answer.snapshot_id, producers)
+    }
+
     fn plan_reset(&mut self, to: i64, compaction: &SnapshotId, producers: Producers) -> Result<(), Stuck> {
         if to < 0 || (self.machine.view().is_in_isr && to < self.log.end()) {
             return Err(Stuck::Early);
@@ -263,10 +274,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         }
         let (diverging, compaction) = (&answer.diverging_epoch, &answer.snapshot_id);
         let (end, is_empty) = (s.log.end(), s.log.end() == s.log.log_start());
-        if answer.error_code == ErrorCode::OFFSET_OUT_OF_RANGE.0 {
-            let damaged = || Stuck::Failed("the leader's producer state does not parse".into());
-            let producers = inherit::unpack(batches, now.mono_ms).ok_or_else(damaged)?;
-            return s.plan_reset(answer.log_start_offset, compaction, producers);
+        if answer.error_code != ErrorCode::NONE.0 {
+            return s.begin_as_told(answer, batches, now);
         }
         if diverging.end_offset >= 0 {
             self.plan_cut(s, diverging.epoch, diverging.end_offset);
@@ -378,7 +387,7 @@ fn checked<'a>(
     suspect: impl Fn(),
 ) -> Result<Batches<'a>, Stuck> {
     match ErrorCode(answer.error_code) {
-        ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE => {}
+        ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE | ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => {}
         ErrorCode::NOT_LEADER_OR_FOLLOWER
         | ErrorCode::FENCED_LEADER_EPOCH
         | ErrorCode::UNKNOWN_LEADER_EPOCH => return Err(Stuck::Early),

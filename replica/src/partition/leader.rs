@@ -21,9 +21,10 @@ use rules::clock::Now;
 use rules::cluster::moves::throttle;
 use rules::error_of::of_refuse;
 use rules::partition::producer::Aborted;
-use rules::partition::{Agreement, Ends, Fetched, FollowerState, Refuse, Role, View};
+use rules::partition::{Agreement, Ends, FAR_BYTES, Fetched, FollowerState, Refuse, Role, View};
 use smallvec::SmallVec;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use storage::{Disk, LogError, Slice};
 use wrong::Rule;
 
@@ -66,6 +67,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let is_closed = view.is_closed;
         let is_new = s.machine.follow(view, now.mono_ms, |t, a| moved.push((t, a)));
         s.in_lake = in_lake.unwrap_or(0);
+        let (yields, first) = (s.follow_cold(), s.machine.cold().map_or(-1, |c| c.first));
+        if self.published.cold_first.swap(first, Ordering::AcqRel) != first {
+            self.call_followers(s, &mut wake);
+        }
         if is_new {
             self.call_followers(s, &mut wake);
             s.inboxes.clear();
@@ -78,6 +83,9 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         let sync = was_caching && !s.machine.write_caching() && before.durable_end < before.log_end;
         self.announce(state, is_more);
         self.after_append(sync, false);
+        if yields {
+            self.submit_yield(now);
+        }
         moved.into_iter().for_each(|(t, a)| W::acked(t, a));
         wake.iter().for_each(W::readable);
     }
@@ -250,7 +258,8 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     }
 
     /// The response to a follower, and its records: `None` if it lacks none or must wait, empty if they do not fit into `max`
-    /// bytes. With OFFSET_OUT_OF_RANGE they hold the producer state at the log start.
+    /// bytes. With OFFSET_OUT_OF_RANGE and OFFSET_MOVED_TO_TIERED_STORAGE they hold the
+    /// producer state at the offset where the follower is to begin.
     pub(crate) fn offer(
         &self,
         to: BrokerId,
@@ -260,22 +269,34 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         whole_first: bool,
     ) -> Result<(PartitionData, Option<Slice>), ErrorCode> {
         let leads = |s: &State<D, W>| s.machine.check_lead(q.current_leader_epoch).map_err(|r| of_refuse(&r));
-        let (ends, is_writing, appended) = {
+        let (ends, first, is_writing, appended, is_behind_table) = {
             let s = self.state.lock();
             leads(&s)?;
-            (s.machine.ends(), s.machine.is_writing(), s.log.appended())
+            let is_behind = s.machine.cold().is_some_and(|c| q.fetch_offset < c.saved);
+            (
+                s.machine.ends(),
+                s.machine.first_for_followers(),
+                s.machine.is_writing(),
+                s.log.appended(),
+                is_behind,
+            )
         };
+        let fresh_start = if is_behind_table { self.fresh_start(to, q.fetch_offset) } else { None };
         let mut data = PartitionData {
             partition_index: q.partition,
             high_watermark: ends.high_watermark,
             last_stable_offset: ends.last_stable,
-            log_start_offset: ends.log_start,
+            log_start_offset: first,
             // Followers have no other use for this field.
             preferred_read_replica: throttle::counter(appended),
             ..PartitionData::default()
         };
         let mut slice = None;
         match agreement {
+            _ if fresh_start.is_some() => {
+                data.error_code = ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE.0;
+                data.log_start_offset = fresh_start.unwrap_or(first);
+            }
             Agreement::Diverges { epoch, end } => {
                 data.diverging_epoch = EpochEndOffset { epoch, end_offset: end };
                 return Ok((data, None));
@@ -299,7 +320,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if from < s.compacted_to() && !s.machine.is_member(to) {
             data.snapshot_id = SnapshotId { end_offset: s.compacted_to(), epoch: s.cleanings };
         }
-        if slice.is_none() && from > 0 {
+        if slice.is_none() && from > 0 && !(fresh_start.is_some() && wrong::is(Rule::ProducersNotInherited)) {
             if !whole_first && inherit::len_max(&s.machine.producers) > max as usize {
                 return Ok((data, Some(Slice::Bytes(Bytes::new()))));
             }
@@ -308,6 +329,15 @@ impl<D: Disk, W: Wake> Partition<D, W> {
             slice = inherit::pack(&producers).map(Slice::Bytes);
         }
         Ok((data, slice))
+    }
+
+    /// See `PartitionMachine::fresh_start`. The bytes are counted without the lock, because that may read an index.
+    #[cold]
+    fn fresh_start(&self, follower: BrokerId, offset: i64) -> Option<i64> {
+        let ask = |is_far| self.state.lock().machine.fresh_start(follower, offset, |_| is_far);
+        let is_far =
+            |to: &i64| self.reader.available(offset, *to, FAR_BYTES).is_ok_and(|bytes| bytes >= FAR_BYTES);
+        ask(false).or_else(|| ask(true).filter(is_far))
     }
 
     /// Where a copy of the log begins: DeleteRecords can put the log start into the middle of a batch.
@@ -400,7 +430,7 @@ impl<D: Disk, W: Wake> State<D, W> {
 
     fn low_watermark(&self) -> i64 {
         let members = self.machine.isr().into_iter().flat_map(|isr| isr.members());
-        members.map(|m| m.log_start).fold(self.machine.ends().log_start, i64::min)
+        members.map(|m| m.log_start).fold(self.machine.first(), i64::min)
     }
 
     /// Below this offset compaction may have taken records.

@@ -8,6 +8,7 @@
 //! - A waiter is registered under the same lock as the decision that makes it wait.
 
 mod clean;
+mod cold;
 mod damage;
 mod flush;
 mod follower;
@@ -107,6 +108,8 @@ struct State<D: Disk, W: Wake> {
 /// Ends that readers take without the lock.
 #[derive(Debug, Default)]
 struct Published {
+    /// -1 unless the partition is cold.
+    cold_first: AtomicI64,
     log_start: AtomicI64,
     log_end: AtomicI64,
     durable_end: AtomicI64,
@@ -175,7 +178,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
                 opened_end,
                 dir,
                 state: Mutex::new(state),
-                published: Published::default(),
+                published: Published { cold_first: AtomicI64::new(-1), ..Published::default() },
                 reader,
                 marks: Marks::default(),
                 me: me.clone(),
@@ -274,7 +277,10 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         match epoch.cmp(&s.machine.leader_epoch()) {
             // An epoch older than all remaining ones ends where the first of them begins.
             std::cmp::Ordering::Less => {
-                s.log.epoch_end(epoch).or_else(|| Some((epoch, s.log.first_epoch_start())))
+                let next = s.log.first_epoch_start();
+                s.log
+                    .epoch_end(epoch)
+                    .or_else(|| Some((epoch, s.machine.cold().map_or(next, |c| c.epoch_end(epoch, next)))))
             }
             std::cmp::Ordering::Equal => Some((epoch, s.log.end())),
             std::cmp::Ordering::Greater => None,

@@ -109,7 +109,12 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         Ok(())
     }
 
-    fn reset(&self, s: &mut MutexGuard<'_, State<D, W>>, to: i64, whole_from: i64) -> Result<(), LogError> {
+    pub(super) fn reset(
+        &self,
+        s: &mut MutexGuard<'_, State<D, W>>,
+        to: i64,
+        whole_from: i64,
+    ) -> Result<(), LogError> {
         let plan = s.log.plan_reset(to, whole_from)?;
         let producers = std::mem::take(&mut s.copy.inherited);
         let done = MutexGuard::unlocked(s, || plan.run());
@@ -123,7 +128,7 @@ impl<D: Disk, W: Wake> Partition<D, W> {
     }
 
     /// Brings the log start into the checkpoint. Only then is the leader told of it.
-    fn save_start(&self) -> Result<(), LogError> {
+    pub(super) fn save_start(&self) -> Result<(), LogError> {
         let start = {
             let s = self.state.lock();
             Some(s.log.log_start()).filter(|start| *start > s.copy.saved_start && !s.machine.is_offline())

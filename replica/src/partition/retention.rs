@@ -1,13 +1,16 @@
-//! Moves a partition's log start: by DeleteRecords and by retention.
+//! Moves a partition's log start: by DeleteRecords, by retention, and by the release of a cold partition's segments.
 
 use super::{Partition, Wake};
+use protocol::ids::LeaderEpoch;
+use rules::partition::producer::Aborted;
 use storage::disk::Disk;
 use storage::error::LogError;
+use storage::log::retention::keep_producers;
 use storage::log::unlink;
 
 impl<D: Disk, W: Wake> Partition<D, W> {
     /// DeleteRecords: moves the log start up to `offset` (-1: the high watermark). `None` if that is out of range, or
-    /// if this replica does not lead.
+    /// if this replica does not lead. For an open cold partition it only returns the new start, which must go through Raft.
     pub fn delete_records(&self, offset: i64) -> Option<i64> {
         let mut s = self.state.lock();
         let ends = s.machine.ends();
@@ -15,33 +18,80 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if to < 0 || to > ends.high_watermark || s.machine.check_epoch(-1).is_err() {
             return None;
         }
+        if let Some(cold) = s.machine.cold() {
+            return Some(to.max(cold.first));
+        }
         s.log.advance_start(to);
         let is_more = s.machine.set_log_start(to);
         self.announce(s, is_more);
         Some(to.max(ends.log_start))
     }
 
-    /// Deletes whole segments that retention allows; `below` is what the lake still needs. Runs on the dir's
-    /// thread: the new log start is on disk before anything is unlinked.
+    /// An unreadable segment or a deleted topic must not fail the log dir; readers report the damage.
+    fn know_ages(&self, now_wall_ms: i64, retention_ms: i64, is_by_append: bool) -> Result<(), LogError> {
+        if retention_ms < 0 {
+            return Ok(());
+        }
+        self.reader.know_ages(now_wall_ms, retention_ms, is_by_append).map_err(|e| match e {
+            LogError::Sync(_) => e,
+            e => LogError::Corrupt(format!("ages of segments are not known: {e}")),
+        })
+    }
+
+    /// On the leader of a cold partition: its epoch, and an offset that `first` must move up to. That is a log start which
+    /// retention had moved before the partition was opened, and with `is_full` also the end of the segments past `retention.ms`.
+    pub fn overdue(&self, now_wall_ms: i64, is_full: bool) -> Option<(LeaderEpoch, i64)> {
+        let s = self.state.lock();
+        let (cold, ends) =
+            (s.machine.cold().filter(|_| s.machine.check_epoch(-1).is_ok())?, s.machine.ends());
+        let retention_ms = if is_full { self.config.load().retention_ms } else { -1 };
+        let to = s.log.plan_retention(now_wall_ms, retention_ms, -1, ends.high_watermark).log_start;
+        (to > cold.first.max(cold.committed)).then_some((LeaderEpoch(s.machine.leader_epoch()), to))
+    }
+
+    /// Moves the log start up to `offset`, if the table may be the only copy of what is below. Returns whether it may.
+    pub fn release_to(&self, offset: i64) -> bool {
+        let mut s = self.state.lock();
+        let is_free =
+            !s.machine.is_repairing() && s.copy.repair.is_none() && offset <= s.machine.ends().high_watermark;
+        let may = is_free && s.machine.cold().is_some_and(|c| offset <= c.releasable());
+        if may {
+            s.log.advance_start(offset);
+            let is_more = s.machine.set_log_start(offset);
+            self.announce(s, is_more);
+        }
+        may
+    }
+
+    /// Deletes whole segments that retention allows, or for a cold partition its local retention; `below` is what the lake still
+    /// needs, or `i64::MAX` on a full disk, where a cold partition releases all that it may. Runs on the dir's thread: the
+    /// new log start is on disk before anything is unlinked.
     pub fn enforce_retention(&self, now_wall_ms: i64, below: i64) -> Result<usize, LogError> {
         let c = self.config.load();
         if self.state.lock().machine.is_offline() {
             return Ok(0);
         }
-        if c.retention_ms >= 0 {
-            // An unreadable segment or a deleted topic must not fail the log dir; readers report the damage.
-            self.reader.know_ages(now_wall_ms, c.retention_ms).map_err(|e| match e {
-                LogError::Sync(_) => e,
-                e => LogError::Corrupt(format!("ages of segments are not known: {e}")),
-            })?;
-        }
+        let is_cold = self.cold_first().is_some();
+        self.know_ages(now_wall_ms, if is_cold { c.local_retention_ms } else { c.retention_ms }, is_cold)?;
         let plan = {
             let mut s = self.state.lock();
             if s.machine.is_offline() || s.machine.is_repairing() || s.copy.repair.is_some() {
                 return Ok(0);
             }
             let floor = below.min(s.machine.ends().high_watermark);
-            let plan = s.log.plan_retention(now_wall_ms, c.retention_ms, c.retention_bytes, floor);
+            let plan = match s.machine.cold().filter(|_| !s.machine.is_yielding()) {
+                Some(cold) => {
+                    let is_full = below == i64::MAX;
+                    let is_lifted = is_full && wrong::is(wrong::Rule::FullDiskReleases);
+                    let floor = if is_lifted { floor } else { floor.min(cold.releasable()) };
+                    let bytes = if is_full { 0 } else { c.local_retention_bytes };
+                    let start = cold.first.min(s.machine.ends().high_watermark);
+                    s.log.advance_start(start);
+                    s.log.plan_release(now_wall_ms, c.local_retention_ms, bytes, floor)
+                }
+                None if s.machine.is_yielding() => return Ok(0),
+                None => s.log.plan_retention(now_wall_ms, c.retention_ms, c.retention_bytes, floor),
+            };
             if plan.roll {
                 s.log.request_roll();
             }
@@ -59,12 +109,17 @@ impl<D: Disk, W: Wake> Partition<D, W> {
         if let Some(me) = self.me() {
             self.dir.checkpoint_logs(&[me])?;
         }
-        let (gone, folder) = {
+        let (gone, folder, kept) = {
             // Wait for a running upkeep, because `detach` would otherwise leave the segments for the next time.
             let _alone = self.marks.serve_alone();
             let mut s = self.state.lock();
-            (s.log.detach(plan.delete), s.log.dir().to_path_buf())
+            let (gone, first) = (s.log.detach(plan.delete), s.log.first_segment().filter(|_| is_cold));
+            // Segments of a cold partition go within moments, while their producers may still retry.
+            let kept =
+                first.map(|first| (first, s.machine.producers.before(first.0).encode(&Aborted::default())));
+            (gone, s.log.dir().to_path_buf(), kept)
         };
+        kept.map_or(Ok(()), |(first, state)| keep_producers(&*self.dir.disk, &folder, first, &state))?;
         unlink(&*self.dir.disk, &folder, &gone)?;
         Ok(gone.len())
     }

@@ -14,12 +14,13 @@ use crate::partition::open::Folders;
 use crate::partition::{Awake, Partition, Wake, Wish};
 use crate::throttles::{Rates, Throttles};
 use arc_swap::ArcSwap;
+use metadata::map::Map;
 use metadata::{Command, Image, Resource, Topic};
 use parking_lot::{Mutex, RwLock};
 use protocol::Uuid;
 use protocol::ids::{BrokerId, PartitionIndex, TopicId, TopicPartition};
 use rules::clock::Now;
-use rules::partition::{REPEAT_MS, Role, View};
+use rules::partition::{Cold, REPEAT_MS, Role, View};
 use slab::Slab;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -83,6 +84,27 @@ pub(crate) struct Term {
 fn range_of(topic: TopicId) -> RangeInclusive<TopicPartition> {
     let id = |index| TopicPartition { topic, partition: PartitionIndex(index) };
     id(0)..=id(i32::MAX)
+}
+
+/// The cold topics whose start, table or saved offsets have changed.
+fn changed_cold<'a>(old: &Image, image: &'a Image) -> Vec<&'a Arc<Topic>> {
+    fn changed<'a, T>(now: &'a Map<TopicId, Arc<T>>, old: &Map<TopicId, Arc<T>>) -> Vec<&'a TopicId> {
+        let is_changed = |(id, t): &(&TopicId, &Arc<T>)| !old.get(id).is_some_and(|o| Arc::ptr_eq(o, t));
+        now.unshared(old).filter(is_changed).map(|(id, _)| id).collect()
+    }
+    if image.cold.is_empty() {
+        return Vec::new();
+    }
+    let all = [
+        changed(&image.cold, &old.cold),
+        changed(&image.lake, &old.lake),
+        changed(&image.saves.tables, &old.saves.tables),
+    ];
+    all.into_iter()
+        .flatten()
+        .filter(|id| image.cold.contains_key(id))
+        .filter_map(|id| image.topics.get(id))
+        .collect()
 }
 
 pub struct Replicas<D: Disk, W: Wake> {
@@ -229,10 +251,18 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                 self.unopened(image, t, &Folders::new(), config_of).into_iter().map(|u| u.open(now).0);
             self.insert(opened.collect());
         }
-        let mut is_new = if old.brokers != image.brokers || old.defaults() != image.defaults() {
+        let is_for_all = old.brokers != image.brokers
+            || old.defaults() != image.defaults()
+            || old.is_replaced() != image.is_replaced()
+            || old.is_lake_a_safe_place() != image.is_lake_a_safe_place();
+        let mut is_new = if is_for_all {
             self.give_roles(now, image, image.topics.values())
         } else {
-            self.give_roles(now, image, changed.into_iter().chain(configured))
+            self.give_roles(
+                now,
+                image,
+                changed.into_iter().chain(configured).chain(changed_cold(&old, image)),
+            )
         };
         for (id, _) in old.topics.unshared(&image.topics).filter(|(id, _)| !image.topics.contains_key(*id)) {
             is_new |= self.remove_topic(*id);
@@ -301,7 +331,8 @@ impl<D: Disk, W: Wake> Replicas<D, W> {
                 let min_isr =
                     if is_shared { policy.get_or_insert_with(|| image.policy(t)).min_isr_of(p) } else { 1 };
                 let view = View::of(image, p, self.me, has_roles, min_isr, self.settings.lag_ms);
-                let view = View { is_closed: t.is_closed(), ..view };
+                let cold = Cold::of(image, replica.id).map(Box::new);
+                let view = View { is_closed: t.is_closed() || image.is_replaced(), cold, ..view };
                 let (role, epoch) = (view.role, view.leader_epoch);
                 replica.follow(now, view, lake.and_then(|l| l.offsets.get(&index).copied()));
                 if !p.replicas.contains(&self.me) {

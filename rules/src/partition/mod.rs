@@ -12,6 +12,7 @@
 //!
 //! `A` and `F` are the tokens of waiting producers and fetchers.
 
+mod cold;
 mod follower;
 mod isr;
 mod late_markers;
@@ -23,6 +24,7 @@ mod unhealthy_disk;
 mod unverified_log;
 pub mod verification;
 
+pub use cold::{Cold, FAR_BYTES};
 pub use follower::{Agreement, LeaderLacksRecords, Repair};
 pub use isr::{Fetched, FollowerState, Isr, REPEAT_MS};
 pub use role::{Peer, Role, View};
@@ -124,6 +126,8 @@ pub struct PartitionMachine<A, F> {
     resigned_ms: Option<i64>,
     /// The log is being truncated or reset. This flag, `is_writing` and `offline` each make `check_epoch` refuse.
     is_repairing: bool,
+    /// The log gives way to the table, and its new start is not in the checkpoint yet.
+    is_yielding: bool,
     /// The log's last records wait for a direct write, and whoever touches their file may wait with them.
     is_writing: bool,
     offline: bool,
@@ -161,6 +165,7 @@ impl<A, F> PartitionMachine<A, F> {
             unverified: None,
             resigned_ms: None,
             is_repairing: false,
+            is_yielding: false,
             is_writing: false,
             offline: false,
             write_caching,
@@ -208,7 +213,9 @@ impl<A, F> PartitionMachine<A, F> {
         match asked {
             e if e != -1 && e < current => Err(Refuse::FencedEpoch { asked, current }),
             e if e != -1 && e > current => Err(Refuse::UnknownEpoch { asked, current }),
-            _ if self.view.role != Role::Leader || self.is_repairing => Err(Refuse::NotLeader),
+            _ if self.view.role != Role::Leader || self.is_repairing || self.is_yielding => {
+                Err(Refuse::NotLeader)
+            }
             _ => Ok(()),
         }
     }
@@ -364,7 +371,7 @@ impl<A, F> PartitionMachine<A, F> {
 
     /// Moves the high watermark as far as this replica and the others allow, and the last stable offset behind it.
     fn advance(&mut self) -> bool {
-        if self.is_repairing {
+        if self.is_repairing || self.is_yielding {
             // The replica may have been elected meanwhile, and the records that it would serve are being truncated.
             return false;
         }

@@ -5,16 +5,17 @@
 //!   differ.
 //! - A follower never declares an offset out of range, because its log ends are not the partition's.
 
-use super::{PartitionMachine, Role};
+use super::{Fetched, PartitionMachine, Role};
 use protocol::ids::BrokerId;
 use std::cmp::Reverse;
 
 impl<A, F> PartitionMachine<A, F> {
     /// On the leader: of the brokers `near` a consumer, the follower in sync that has `offset` and is furthest.
     pub fn nearest(&self, near: &[BrokerId], offset: i64) -> Option<BrokerId> {
-        let isr = self.isr().filter(|_| offset >= self.ends.log_start)?;
+        let isr = self.isr().filter(|_| offset >= self.first())?;
         let able = isr.copying().filter(|f| near.contains(&f.by) && f.log_start >= 0);
-        able.filter(|f| (f.log_start..=f.end).contains(&offset)).min_by_key(|f| Reverse(f.end)).map(|f| f.by)
+        let has_it = |f: &&Fetched| offset <= f.end && (offset >= f.log_start || self.cold().is_some());
+        able.filter(has_it).min_by_key(|f| Reverse(f.end)).map(|f| f.by)
     }
 
     /// True on a follower that is in the ISR and whose log can be read.
@@ -30,6 +31,6 @@ impl<A, F> PartitionMachine<A, F> {
     pub fn serves_as_follower(&self, epoch: i32, offset: i64) -> bool {
         self.is_sound_follower()
             && (epoch == -1 || epoch == self.view.leader_epoch)
-            && (self.ends.log_start..=self.ends.log_end).contains(&offset)
+            && (self.first()..=self.ends.log_end).contains(&offset)
     }
 }

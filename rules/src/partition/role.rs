@@ -28,6 +28,8 @@ pub struct Peer {
     /// Its broker epoch; `None` while it is fenced.
     pub live_epoch: Option<i64>,
     pub is_in_isr: bool,
+    /// It is being added, and has never been in the ISR.
+    pub is_new: bool,
 }
 
 /// What an image says to one replica.
@@ -45,8 +47,9 @@ pub struct View {
     pub unclean_epoch: Option<i32>,
     /// `replica.lag.time.max.ms`.
     pub lag_ms: i64,
-    /// Its topic was deleted, and the log only waits for its table.
+    /// The log takes no records: its topic was deleted and it only waits for its table, or the cluster was replaced.
     pub is_closed: bool,
+    pub cold: Option<Box<super::Cold>>,
 }
 
 impl View {
@@ -68,6 +71,7 @@ impl View {
             id: *id,
             live_epoch: image.live_epoch(*id),
             is_in_isr: p.isr.contains(id),
+            is_new: p.adding.contains(id),
         };
         View {
             role,
@@ -80,6 +84,7 @@ impl View {
             unclean_epoch: p.unclean_epoch.map(|e| e.0),
             lag_ms,
             is_closed: false,
+            cold: None,
         }
     }
 
@@ -187,8 +192,12 @@ impl<A, F> PartitionMachine<A, F> {
     /// Judges the followers as they are now. Returns whether readers can see more than before.
     pub fn review(&mut self, now_ms: i64) -> bool {
         self.review_unverified(now_ms);
+        // Whoever leads a cold partition has its start from Raft. A follower could not even report it while the high watermark
+        // is lower, which it is after a restart below min ISR.
+        let ends =
+            Ends { log_start: if self.cold().is_some() { 0 } else { self.ends.log_start }, ..self.ends };
         if let Some(isr) = self.isr.as_mut().filter(|_| !self.is_repairing && !self.offline) {
-            isr.review(&self.ends, self.epoch_start, self.unverified.is_none(), now_ms);
+            isr.review(&ends, self.epoch_start, self.unverified.is_none(), now_ms);
             self.limit = isr.limit();
         } else if self.view.role == Role::Leader && self.view.others.is_empty() {
             self.limit = i64::MAX;
@@ -198,7 +207,8 @@ impl<A, F> PartitionMachine<A, F> {
 
     /// After `review`: true if no further one is needed until the log, the image or a follower changes, or contact is lost.
     pub fn rests(&mut self) -> bool {
-        let is_waiting = self.unverified.is_some() || self.is_cut_off || self.is_repairing;
+        let is_waiting =
+            self.unverified.is_some() || self.is_cut_off || self.is_repairing || self.is_yielding;
         self.isr.as_mut().is_none_or(|isr| !is_waiting && isr.rests(&self.ends))
     }
 

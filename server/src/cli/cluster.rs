@@ -79,6 +79,9 @@ enum What {
         /// Do it; without this, nothing is changed
         #[arg(long)]
         yes: bool,
+        /// Go on although the saves in the lake cannot be read. Records that only the tables had are lost with them
+        #[arg(long)]
+        lake_is_lost: bool,
         #[command(flatten)]
         configs: SameConfigs,
     },
@@ -119,7 +122,9 @@ impl ClusterArgs {
             }
             What::Decommission { node, how } => how.change(before, node, Goal::Decommission).await,
             What::GiveUp { topic, remote, configs } => give_up(&topic, remote, &configs.after(before)).await,
-            What::Recover { yes, configs } => recover(yes, &configs.after(before)).await,
+            What::Recover { yes, lake_is_lost, configs } => {
+                recover(yes, lake_is_lost, &configs.after(before)).await
+            }
         };
         Answer::show(answer, self.json)
     }
@@ -170,11 +175,11 @@ fn status_text(s: &Status) -> String {
     lines.join("\n") + "\n"
 }
 
-async fn recover(is_confirmed: bool, args: &cli::Args) -> Result<Answer, String> {
+async fn recover(is_confirmed: bool, is_lake_lost: bool, args: &cli::Args) -> Result<Answer, String> {
     // Raised as the broker does, because the connection limits are derived from it.
     open_files::raise_files_max();
     let config = args.config(std::env::vars_os()).map_err(|e| e.to_string())?;
-    let report = recover::run(&config, is_confirmed).await?;
+    let report = recover::run(&config, is_confirmed, is_lake_lost).await?;
     Ok(Answer { value: json!(report), text: report_text(&report), code: 0 })
 }
 
@@ -194,11 +199,12 @@ fn report_text(r: &Report) -> String {
             "Change the secret in the configs, so that no broker of the old cluster is heard again.".into()
         }
     });
-    lines.push(
-        "Tables go back to what this broker last heard of. Copy the lake now if you want their later rows, because those files \
-         are deleted once `lipno lake verify` has passed."
-            .into(),
-    );
+    lines.push(match r.save {
+        Some(number) => format!("Tables go on from save {number}, so cold partitions keep all records that it has."),
+        None => "Tables go back to what this broker last heard of. Copy the lake now if you want their later rows, because those files \
+         are deleted once `lipno lake verify` has passed.".into(),
+    });
+    lines.extend(r.warnings.iter().cloned());
     lines.push(
         "Start this broker without --join and with the old cluster's lake in lake.url, run `lipno lake verify` for each \
          table, and let brokers with empty folders and the removed ids join it."

@@ -6,6 +6,7 @@ pub mod cluster;
 pub mod health;
 pub mod lake;
 pub(crate) mod moves;
+pub mod restore;
 pub mod schema;
 pub mod secure;
 pub mod sql;
@@ -66,6 +67,7 @@ pub enum Command {
     Lake(LakeArgs),
     Schema(schema::SchemaArgs),
     Cluster(ClusterArgs),
+    Restore(restore::RestoreArgs),
     Health(HealthArgs),
     Secure(SecureArgs),
     User(UserArgs),

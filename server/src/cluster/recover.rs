@@ -2,19 +2,32 @@
 //!
 //! Invariants:
 //! - Nothing changes without `--yes`, or while a broker holds the folder.
+//! - Where there are saves, the tables go on from the newest one, and a takeover fences the old cluster off.
 //! - The secret changes before the metadata does, so that no broker of the old cluster can talk to the new one.
 //!
 //! Called by `cli::cluster`.
 
+use super::entry::configured_secret;
 use super::notes;
 use crate::identity;
+use crate::restore::{move_beyond, until_won};
+use lake::saves::newest::Reader;
+use lipno_broker::clock::Clock;
 use lipno_broker::config::{BrokerConfig, Secret};
 use metadata::Image;
+use metadata::lake::restore;
 use protocol::ids::BrokerId;
+use raft::Survivor;
 use serde::Serialize;
 use std::sync::Arc;
+use std::time::Duration;
 use storage::RealDisk;
 use storage::dir::Meta;
+use tiering::LakeError;
+
+/// How long the saves may take to read, and how long a lake is asked for some that this broker has not heard of.
+const READ_WAIT: Duration = Duration::from_secs(120);
+const LOOK_WAIT: Duration = Duration::from_secs(10);
 
 /// What a recovery did. Partitions are named `topic-number`.
 #[derive(Debug, Serialize)]
@@ -30,10 +43,13 @@ pub struct Report {
     pub lost: Vec<String>,
     /// The file with the new secret; `None` if the configs have the secret.
     pub secret_file: Option<String>,
+    /// The number of the save that the tables go on from; `None` without saves.
+    pub save: Option<u64>,
+    pub warnings: Vec<String>,
 }
 
 /// Recovers the folder of these configs. The error says why nothing, or not all, was done; it can be run again then.
-pub async fn run(config: &BrokerConfig, is_confirmed: bool) -> Result<Report, String> {
+pub async fn run(config: &BrokerConfig, is_confirmed: bool, is_lake_lost: bool) -> Result<Report, String> {
     let dir = &config.metadata_log_dir;
     let meta = Meta::read(&RealDisk, dir).map_err(|e| e.to_string())?;
     let meta = meta.ok_or_else(|| {
@@ -50,20 +66,104 @@ pub async fn run(config: &BrokerConfig, is_confirmed: bool) -> Result<Report, St
             config.data_dir.display()
         ));
     }
-    let is_configured = config.cluster.secret.is_some() || config.cluster.secret_file.is_some();
-    notes::write_secret(dir, &Secret::random())?;
-    let me = BrokerId(meta.node_id);
-    let recovered = raft::recover(Arc::new(RealDisk), dir, raft::raft_node(meta.directory_id), me).await;
-    let recovered = recovered.map_err(|e| e.to_string())?;
-    let before = &recovered.before;
+    let (me, configured) = (BrokerId(meta.node_id), configured_secret(config)?);
+    let survivor = Survivor::open(Arc::new(RealDisk), dir, raft::raft_node(meta.directory_id))
+        .await
+        .map_err(|e| e.to_string())?;
+    let (before, fresh) = (survivor.image().clone(), Secret::random());
+    let mut after = before.clone();
+    metadata::machine::recover(&mut after, me);
+    let mut reader = if is_lake_lost { None } else { saves(config, &before).await? };
+    let old = configured.clone().or(notes::read_secret(&dir.join(notes::SECRET)).unwrap_or_default());
+    notes::write_secret(dir, &fresh)?;
+    let (mut save, mut warnings) = (None, Vec::new());
+    match &mut reader {
+        Some(reader) => {
+            let secrets = (old.as_ref(), configured.as_ref().unwrap_or(&fresh));
+            let take = async || join(reader, (&before, &after), me, secrets, &mut warnings).await;
+            (after, save) = until_won(take).await.map(|(image, number)| (image, Some(number)))?;
+        }
+        None => {
+            let saves = Arc::make_mut(&mut after.saves);
+            (saves.replaced_by, saves.pending) = (None, None);
+        }
+    }
+    let removed = survivor.go_on_alone(me, after).await.map_err(|e| e.to_string())?;
     Ok(Report {
         node_id: me.0,
-        removed: recovered.removed.iter().map(|id| id.0).collect(),
-        in_sync: names(before, |p| p.isr.contains(&me)),
-        behind: names(before, |p| p.replicas.contains(&me) && !p.isr.contains(&me)),
-        lost: names(before, |p| !p.replicas.contains(&me)),
-        secret_file: (!is_configured).then(|| dir.join(notes::SECRET).display().to_string()),
+        removed: removed.iter().map(|id| id.0).collect(),
+        in_sync: names(&before, |p| p.isr.contains(&me)),
+        behind: names(&before, |p| p.replicas.contains(&me) && !p.isr.contains(&me)),
+        lost: names(&before, |p| !p.replicas.contains(&me)),
+        secret_file: configured.is_none().then(|| dir.join(notes::SECRET).display().to_string()),
+        save,
+        warnings,
     })
+}
+
+/// The saves of the lake in the configs; `None` if it has none. That is an error if the broker knows of some.
+async fn saves(config: &BrokerConfig, image: &Image) -> Result<Option<Reader>, String> {
+    let namespace = image.shared_lake.as_ref().map_or(&config.lake.namespace, |shared| &shared.namespace);
+    let look = async {
+        let Some(store) = lake::open_store(config)? else { return Ok(None) };
+        let mut reader = Reader::new(Arc::new(store), namespace);
+        let newest = reader.newest().await?;
+        // The saves of another cluster are none of this one's business, unless that was restored from this one.
+        let is_ours = |i: &Image| {
+            i.cluster_id == image.cluster_id
+                || i.saves.former_clusters.contains(&image.cluster_id)
+                || image.saves.former_clusters.contains(&i.cluster_id)
+        };
+        Ok::<_, LakeError>(newest.filter(|newest| is_ours(&newest.image)).map(|_| reader))
+    };
+    let wait = if image.saves.is_on { READ_WAIT } else { LOOK_WAIT };
+    let why = match tokio::time::timeout(wait, look).await {
+        Ok(Ok(Some(reader))) => return Ok(Some(reader)),
+        Ok(Ok(None)) if image.saves.number == 0 => return Ok(None),
+        _ if !image.saves.is_on => return Ok(None),
+        Ok(Ok(None)) => "the lake of these configs has none".into(),
+        Ok(Err(why)) => why.to_string(),
+        Err(_) => "the lake's store does not answer".into(),
+    };
+    Err(format!(
+        "the cluster's tables must go on from its newest save, but {why}. Give this command the broker's lake.url and keys. Only if \
+         the lake is lost for good, add --lake-is-lost"
+    ))
+}
+
+/// Joins the recovered image with the newest save, and stores the takeover. Returns the image and that save's number.
+async fn join(
+    reader: &mut Reader,
+    (before, recovered): (&Image, &Image),
+    me: BrokerId,
+    (old, new): (Option<&Secret>, &Secret),
+    warnings: &mut Vec<String>,
+) -> Result<(Image, u64), LakeError> {
+    let mut newest = reader.newest().await?.ok_or_else(|| LakeError::Damaged("the saves are gone".into()))?;
+    let (is_open, mut image) = (old.is_some_and(|secret| newest.unlock(secret)), recovered.clone());
+    let is_newer = restore::is_newer(&newest.image, &newest.head, before);
+    // Replicas have released records by a later save, which only this folder remembers.
+    let knows_more = newest.image.cluster_id == before.cluster_id && before.saves.number > newest.head.number;
+    let (is_newer, damage) = (is_newer && !knows_more, newest.damage());
+    *warnings = Vec::from_iter(damage.clone().filter(|_| !knows_more));
+    if is_newer && is_open {
+        image.security = newest.image.security.clone();
+        restore::keep_wish(&mut image, me);
+    } else if is_newer && newest.notes.is_secured {
+        warnings.push("The newest save was made with another secret, so users and ACLs are those that this broker knew.".into());
+    }
+    if !knows_more {
+        restore::join(&mut image, &newest.image, me, is_newer);
+    }
+    if damage.is_some() {
+        restore::doubt_tables(&mut image);
+    }
+    let stamp = (identity::random_uuid(), Clock::new().now().wall_ms);
+    reader.take_over(newest.top, &mut image, &newest.notes, new, stamp).await?;
+    if damage.is_some() {
+        move_beyond(reader, &image, newest.top + 1, newest.head.at_ms).await?;
+    }
+    Ok((image, newest.head.number))
 }
 
 fn names(image: &Image, is_meant: impl Fn(&metadata::Partition) -> bool) -> Vec<String> {

@@ -8,8 +8,8 @@
 //! Spawned by `run`. `troubles` turns the findings into sentences.
 
 use super::troubles::{
-    CATALOGS, COORDINATOR, DAMAGE, FILES, FULL, HANGING, KEYS, LOST, OFFLINE, PUBLISH, SCHEDULED, SLOW,
-    SLOW_BROKER, SQL, STORE, SUSPENDED, TABLE, WRITES,
+    CATALOGS, COLD, COORDINATOR, DAMAGE, FILES, FULL, HANGING, KEYS, LOST, OFFLINE, PUBLISH, SAVES,
+    SCHEDULED, SLOW, SLOW_BROKER, SQL, STORE, SUSPENDED, TABLE, WRITES,
 };
 use crate::sql::{self, Sql};
 use lake::Lake;
@@ -94,6 +94,8 @@ impl Symptoms {
             FULL.of(dirs(Trouble::Full)),
             SLOW.of(dirs(Trouble::Slow)),
             SLOW_BROKER.of(broker.slowness.why_aside()),
+            COLD.of(lake::cold::status::unwell(broker, lake)),
+            SAVES.quoting(Vec::from_iter(lake.saves.failure(now_ms, STILL_MS))),
             PUBLISH.quoting(lake::publish::status::troubles(broker, lake)),
             CATALOGS.quoting(lake::publish::status::disagreements(lake)),
             SQL.quoting(if let sql::State::Down(why) = sql.state() { vec![why] } else { Vec::new() }),

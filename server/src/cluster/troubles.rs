@@ -73,6 +73,13 @@ pub const FILES: Kind = kind(
     "tables lack files, as seen by",
     "lipno lake status names one. Mount or restore them; otherwise lipno lake begin-again says what can be saved",
 );
+pub const COLD: Kind =
+    kind("cold", "tables of cold topics cannot be read or proven on", "lipno lake status has the cause");
+pub const SAVES: Kind = kind(
+    "saves",
+    "the metadata is not saved in the lake by",
+    "No record is released meanwhile, so disks fill up",
+);
 pub const PUBLISH: Kind = kind("publish", "tables are not published by", "lipno lake status has all of them");
 /// A note and not a problem, because a rolling restart that changes these configs must be able to go on.
 pub const CATALOGS: Kind = kind(
@@ -108,6 +115,8 @@ pub const KINDS: &[Kind] = &[
     STORE,
     TABLE,
     FILES,
+    COLD,
+    SAVES,
     PUBLISH,
     CATALOGS,
     KEYS,

@@ -40,7 +40,9 @@ struct Case {
 }
 
 pub async fn run(broker: Arc<Broker>) {
-    ["mended", "copied", "lost"].into_iter().for_each(|remedy| LOG_DAMAGE.counter(&[remedy]).increment(0));
+    ["released", "mended", "copied", "lost"]
+        .into_iter()
+        .for_each(|remedy| LOG_DAMAGE.counter(&[remedy]).increment(0));
     let scans = broker.replicas.dirs().iter().map(|dir| scan::slowly(&broker, dir));
     tokio::join!(watch(&broker), join_all(scans));
 }
@@ -133,6 +135,14 @@ fn others(broker: &Broker, p: &Replica) -> Option<Vec<(BrokerId, bool)>> {
 async fn heal(broker: &Broker, p: &Arc<Replica>, d: Damage) -> Step {
     let Some(replicas) = others(broker, p) else { return Step::Wait };
     let what = format!("offsets {} to {} are damaged in {}", d.from, d.to - 1, p.dir().path.display());
+    if p.release_to(d.to) {
+        LOG_DAMAGE.counter(&["released"]).increment(1);
+        tracing::warn!(
+            "{}: {what}, and were released, because the table has them: check that disk",
+            named(p)
+        );
+        return Step::Done;
+    }
     let mut search = Search::new(&replicas);
     let reader = p.reader().clone();
     let cached = spawn_blocking(move || reader.cached_bytes(&d)).await.unwrap_or_default();

@@ -12,6 +12,7 @@
 mod aborted;
 pub mod copy;
 pub mod reset;
+pub mod retention;
 mod roll;
 pub mod truncate;
 pub mod upkeep;
@@ -24,7 +25,6 @@ use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
 use crate::error::LogError;
 use crate::files::FileCache;
 use crate::journal::{Group, RUN_MAX};
-use crate::machine::retention;
 use crate::machine::roll::append_time;
 use crate::segment::Segment;
 use bytes::Bytes;
@@ -381,6 +381,12 @@ impl<D: Disk> Log<D> {
         Epochs { starts: self.epochs.clone(), end: self.end }
     }
 
+    /// The leader epoch of the batch at `offset`, if the log has it.
+    pub fn epoch_at(&self, offset: i64) -> Option<i32> {
+        let later = self.epochs.partition_point(|(_, start)| *start <= offset);
+        self.epochs.get(later.checked_sub(1)?).filter(|_| offset < self.end).map(|(epoch, _)| *epoch)
+    }
+
     pub fn last_epoch(&self) -> Option<i32> {
         self.epochs.last().map(|(e, _)| *e)
     }
@@ -451,45 +457,6 @@ impl<D: Disk> Log<D> {
         if let Some((_, first)) = self.epochs.first_mut() {
             *first = (*first).max(self.log_start);
         }
-    }
-
-    /// What retention would delete now: whole sealed segments, and the active one once it is closed.
-    pub fn plan_retention(
-        &self,
-        now_ms: i64,
-        retention_ms: i64,
-        retention_bytes: i64,
-        below: i64,
-    ) -> retention::Plan {
-        let list = self.list.read();
-        let facts: Vec<retention::SegmentFacts> = list
-            .segments
-            .iter()
-            .map(|s| {
-                let is_active = self.active.as_ref().is_some_and(|a| Arc::ptr_eq(a, s));
-                let busy =
-                    self.unsealed.iter().any(|u| Arc::ptr_eq(u, s)) || self.upkeep_running || self.cleaning;
-                let s = s.state.read();
-                retention::SegmentFacts {
-                    end_offset: s.end_offset,
-                    size: s.size.into(),
-                    // Without its index nothing is known of a segment's age: it is looked at first.
-                    newest_ms: s.is_summary_known().then(|| s.newest_ms()),
-                    is_sealed: !is_active && !busy,
-                    is_active,
-                }
-            })
-            .collect();
-        retention::plan(
-            &facts,
-            &retention::RetentionInput {
-                now_ms,
-                retention_ms,
-                retention_bytes,
-                deletable_below: below,
-                log_start: self.log_start,
-            },
-        )
     }
 
     /// Takes the first `n` sealed segments out; the caller unlinks them once the new log start is on disk.

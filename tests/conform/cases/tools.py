@@ -215,7 +215,7 @@ def configs(context):
         "retention.mss=1": "retention.ms",
         "cleanup.policy=squash": "must be made of compact and delete",
         "message.timestamp.type=SomeTime": "must be one of CreateTime, LogAppendTime",
-        "remote.storage.enable=true": "not supported by this version",
+        "remote.storage.enable=true,retention.bytes=5": "does not go with remote.storage.enable=true",
         "segment.bytes=1": "must be between",
         "retention.ms=soon": "must be a whole number",
     }.items():

@@ -213,7 +213,10 @@ impl Client {
                 Ok(next) => at = next,
                 Err(_) => continue,
             }
-            if topic.has_retention && !topic.has_table && !topic.is_expendable && self.w.chance(400) {
+            if topic.is_cold && self.w.mishap(50) {
+                // Whether it went through shows in the images.
+                _ = self.call("DeleteRecords", To::Leader(id), move |p: Rc<Process>| p.delete_cold(id)).await;
+            } else if topic.has_retention && !topic.has_table && !topic.is_expendable && self.w.chance(400) {
                 let deleted = self
                     .call("DeleteRecords", To::Leader(id), move |p: Rc<Process>| p.delete_records(id))
                     .await;
@@ -252,6 +255,7 @@ async fn create(w: &Rc<World>, t: Topic) {
     if !t.has_usual_min_isr() {
         configs.push((MIN_ISR.into(), t.min_isr.to_string()));
     }
+    configs.extend(t.is_cold.then(|| (metadata::image::COLD_CONFIG.into(), "true".into())));
     let command = || {
         let (name, assignment) = (t.name.into(), (0..t.partitions).map(place).collect());
         let topic = Command::CreateTopic { name, id, assignment, configs: configs.clone() };

@@ -160,6 +160,9 @@ impl Process {
 
     async fn heal(&self, replica: &Replica, d: Damage) {
         let (w, id, m) = (&self.w, replica.id, self.machine);
+        if replica.release_to(d.to) {
+            return;
+        }
         // As for a range that is too large for one answer.
         let (is_unfit, mut is_vouched_rightly) = (w.mishap(400), false);
         let mut search = Search::new(&self.others(id));
@@ -206,6 +209,7 @@ impl Process {
                 }
                 Step::GiveUp
                     if !is_unfit
+                        && !w.ledger(id).borrow().may_be_released(d.from)
                         && self.image().partition(id).is_some_and(|p| p.replicas.contains(&self.id)) =>
                 {
                     return w.judge(&w.ledger(id), |_| {

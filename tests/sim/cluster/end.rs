@@ -35,11 +35,14 @@ impl World {
         }
     }
 
-    fn replica(&self, m: usize, id: TopicPartition) -> Result<Arc<Replica>, String> {
+    pub fn replica(&self, m: usize, id: TopicPartition) -> Result<Arc<Replica>, String> {
         self.process(m).and_then(|p| p.replicas.get(id)).ok_or_else(|| format!("broker {m} has no replica"))
     }
 
-    fn check_all(&self, check: impl Fn(TopicPartition, &Ledger) -> Result<(), String>) -> Result<(), String> {
+    pub fn check_all(
+        &self,
+        check: impl Fn(TopicPartition, &Ledger) -> Result<(), String>,
+    ) -> Result<(), String> {
         let ledgers = self.ledgers.borrow();
         let mut all = ledgers.iter().map(|(id, l)| (*id, l.borrow())).filter(|(_, l)| !l.is_deleted);
         all.try_for_each(|(id, l)| check(id, &l).map_err(|why| format!("{} {why}", l.name)))
@@ -83,7 +86,9 @@ impl World {
                 );
             }
             ensure!(
-                !l.topic.has_table || l.in_lake == l.end() || (l.has_lost && l.in_lake > l.end()),
+                !l.topic.has_table
+                    || l.in_lake.max(l.cold.first) == l.end()
+                    || (l.has_lost && l.in_lake > l.end()),
                 "the table is at {} of {}",
                 l.in_lake,
                 l.end()
@@ -110,8 +115,11 @@ impl World {
                 }
                 // A copy that begins late cannot know producers whose batches have expired, or whose markers were compacted.
                 let mut producers = replica.producers();
-                producers
-                    .retain(|p| !l.topic.has_retention && (!l.topic.is_compacted || p.coordinator_epoch < 0));
+                producers.retain(|p| {
+                    !l.topic.has_retention
+                        && !l.is_cold_and_lost()
+                        && (!l.topic.is_compacted || p.coordinator_epoch < 0)
+                });
                 let has: Vec<_> = producers
                     .iter()
                     .map(|p| (p.producer_id, p.epoch, p.last_sequence, p.coordinator_epoch))

@@ -193,6 +193,7 @@ impl Process {
         let replica = self.replicas.get(id).ok_or(NOT_LEADER)?;
         let leading = replica.leading().ok_or(NOT_LEADER)?;
         let (e, m) = (leading.ends, self.machine);
+        self.check_cold_read(&replica, leading.epoch, from);
         let from = from.min(e.last_stable).max(e.log_start);
         let read = rows(&replica, from, e.last_stable);
         if self.has_failed() {

@@ -63,6 +63,7 @@ impl World {
                         && new.topic_configs(ORDERS).is_some_and(|c| c.contains_key(MIN_ISR));
                     l.lowered_below =
                         if is_lowered { Some(u64::MAX) } else { l.lowered_below.map(|v| v.min(new.version)) };
+                    l.cold.first = new.open_cold(id).map_or(0, |p| p.first);
                     if l.state != *p {
                         elected = p.led_by().filter(|_| p.leader_epoch != l.state.leader_epoch).or(elected);
                         self.check_change(l, command, p, new)?;

@@ -43,6 +43,17 @@ impl File {
 pub struct Store(RefCell<BTreeMap<String, File>>);
 
 impl Store {
+    /// The rows from an offset on and the end of the file that covers it, in the table of this image.
+    pub fn read(&self, image: &Image, id: TopicPartition, offset: i64) -> Option<(Vec<Batch>, i64)> {
+        let all = self.0.borrow();
+        let file =
+            all.values().find(|f| f.partition == id && f.offsets.contains(&offset) && f.is_named(image))?;
+        Some((
+            file.rows.iter().filter(|(_, h)| h.last_offset() >= offset).cloned().collect(),
+            file.offsets.end,
+        ))
+    }
+
     fn names(&self, is_meant: impl Fn(&File) -> bool) -> BTreeSet<String> {
         self.0.borrow().iter().filter(|(_, f)| is_meant(f)).map(|(name, _)| name.clone()).collect()
     }
@@ -97,9 +108,10 @@ impl Process {
 
     /// The sole writer shares the lake as soon as it may, while it has no commit open. Brokers without a term join.
     async fn share(&self, epoch: i64) {
-        let image = self.image();
+        let (image, options) = (self.image(), &self.w.options);
+        let is_shared = !options.seed.is_multiple_of(2) || options.has_cold_topics();
         let change = match (&image.shared_lake, owners::term(&image, self.id)) {
-            _ if self.w.options.seed.is_multiple_of(2) || image.level < MOVES_LEVEL => return,
+            _ if !is_shared || image.level < MOVES_LEVEL => return,
             (None, Some(_)) => LakeSharing::Begin { namespace: "lipno".into(), now_ms: 0 },
             (Some(_), None) => LakeSharing::Join,
             _ => return,
@@ -174,7 +186,9 @@ impl Process {
         w.aim_at_conversion(self, id);
         // A log that stays unreadable shows as a table that does not catch up.
         let rows = rows_by(&|at, to| replica.chunk_to_convert(at, to, 1 << 20), start, to);
-        let (Some(table), Ok(rows)) = (image.lake.get(&id.topic), rows) else { return };
+        let (Some(table), Ok(mut rows)) = (image.lake.get(&id.topic), rows) else { return };
+        let Some(covered) = self.prove(replica, start..to, &mut rows) else { return };
+        let checked = covered.as_ref().map(|_| Default::default());
         let (name, partition) = (format!("file-{}", w.fresh()), id.partition.0);
         let (machine, held_by) = (self.machine, Some(self.incarnation));
         let file = File { partition: id, machine, offsets: start..to, rows, named_in: None, held_by };
@@ -194,11 +208,13 @@ impl Process {
                 to,
                 leader_epoch,
                 append_ms: None,
+                rows: covered,
             }],
             dead_letters: None,
             rebuild: None,
             passed_to: None,
             settled: Vec::new(),
+            checked,
         };
         loop {
             let outcome = self.propose(owners::signed(self.id, epoch, term, command.clone())).await;

@@ -4,6 +4,7 @@
 //! high watermark, and stays so. Only an unclean election takes that back, or a power cut under the only replica of a
 //! topic with `write.caching`.
 
+use super::cold::ColdLedger;
 use super::handlers::Batch;
 use super::options::Topic;
 use super::process::{Process, Replica};
@@ -58,6 +59,7 @@ pub struct Ledger {
     pub has_lost: bool,
     /// The table has the rows below it.
     pub in_lake: i64,
+    pub cold: ColdLedger,
     pub copies: [Copy; BROKERS_MAX],
     /// Images below this version have min ISR 1, and some broker may still use one of them.
     pub lowered_below: Option<u64>,
@@ -85,7 +87,12 @@ pub fn walk(replica: &Replica, from: i64, to: i64, each: impl FnMut(Batch, bool)
     walk_by(&|at, to| replica.reader().chunk_at(at, to, 1 << 20), from, to, each)
 }
 
-fn walk_by(read: Read<'_>, from: i64, to: i64, mut each: impl FnMut(Batch, bool)) -> Result<(), LogError> {
+pub fn walk_by(
+    read: Read<'_>,
+    from: i64,
+    to: i64,
+    mut each: impl FnMut(Batch, bool),
+) -> Result<(), LogError> {
     let mut at = from;
     while at < to {
         let chunk = read(at, to)?;
@@ -185,6 +192,8 @@ impl Ledger {
 
     /// Marks everything from this offset on as no longer committed.
     pub fn give_up(&mut self, from: i64) {
+        let last = self.committed.iter().flatten().next_back();
+        self.cold.lost_epochs.extend(last.map(|i| self.written[*i].header.leader_epoch));
         self.committed.truncate(from as usize);
         self.copies.iter_mut().for_each(|c| c.compared = 0);
         (self.has_lost, self.deleted) = (true, 0);
@@ -227,6 +236,7 @@ impl Ledger {
         }
         let before = std::mem::replace(&mut self.copies[m].ends, e);
         self.check_ends(m, &before, &e)?;
+        self.check_start(p, replica, !is_opened && old.log_start < e.log_start)?;
         self.copies[m].offsets.resize(from as usize, None);
         let role = replica.role();
         for batch in new {
@@ -266,7 +276,10 @@ impl Ledger {
         let is_ordered = [e.log_start, e.last_stable, e.high_watermark, e.log_end].is_sorted();
         ensure!(is_ordered && e.durable_end <= e.log_end, "the ends of broker {m} are out of order: {e:?}");
         let may_go = self.topic.has_retention && (!self.topic.has_table || e.log_start <= self.in_lake);
-        ensure!(e.log_start == 0 || may_go, "broker {m} has dropped records that must stay: {e:?}");
+        ensure!(
+            e.log_start == 0 || may_go || self.topic.is_cold,
+            "broker {m} has dropped records that must stay: {e:?}"
+        );
         Ok(())
     }
 
@@ -344,6 +357,7 @@ impl Ledger {
                 break;
             }
             self.committed.push(place);
+            self.cold.check_committed(offset, place.map(|i| &self.written[i].header))?;
             if let Some(i) = place.filter(|i| self.written[*i].header.last_offset() == offset) {
                 self.commit(w, i).map_err(|why| {
                     format!("broker {m} shows {}, but {why}", brief(&self.written[i].header))
@@ -366,7 +380,11 @@ impl Ledger {
 
     /// The table gets rows that were read on a machine.
     pub fn add_to_table(&mut self, m: usize, offsets: Range<i64>, rows: &[Batch]) -> Result<(), String> {
-        ensure!(offsets.start == self.in_lake, "the table goes on at {offsets:?} after {}", self.in_lake);
+        let is_next = (self.in_lake..=self.in_lake.max(self.cold.first)).contains(&offsets.start);
+        if self.topic.is_cold {
+            self.cold.table.extend(rows.iter().map(|(_, h)| (h.base_offset, *h)));
+        }
+        ensure!(is_next, "the table goes on at {offsets:?} after {}", self.in_lake);
         self.in_lake = offsets.end;
         let (committed, ahead) = rows.split_at(rows.partition_point(|(_, h)| h.last_offset() < self.end()));
         for (_, h) in ahead {
@@ -470,6 +488,11 @@ impl Ledger {
     /// Judges what was read on a machine. Of a compacted topic any batch may be missing.
     pub fn check_rows(&self, m: usize, offsets: Range<i64>, rows: &[Batch]) -> Result<(), String> {
         let due = self.due_rows(offsets.clone());
+        // After an unclean election the ledger begins at the new leader's local start, and other disks may begin earlier.
+        let is_before = |(_, h): &Batch| {
+            self.is_cold_and_lost() && self.committed.get(h.last_offset() as usize) == Some(&None)
+        };
+        let rows = &rows[rows.iter().take_while(|row| is_before(row)).count()..];
         let is_right = match self.topic.is_compacted {
             true => rows
                 .iter()

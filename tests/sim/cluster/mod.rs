@@ -1,10 +1,11 @@
 //! The world of a cluster: three or five brokers, the network between them, and a metadata log that loses answers.
 //!
 //! `tasks` runs everything, `net` and `metadata` carry messages, `faults` breaks things, `moves` moves replicas. A broker is a
-//! `process` with its `copying`, `handlers`, `coordinators`, `lake`, `damage` and `hanging`. `ledger`, `images`, `story`,
+//! `process` with its `copying`, `handlers`, `coordinators`, `lake`, `cold`, `damage` and `hanging`. `ledger`, `images`, `story`,
 //! `lasting` and `end` judge.
 
 mod clients;
+mod cold;
 mod consumers;
 mod coordinators;
 mod copying;
@@ -46,7 +47,19 @@ fn concerns(line: &str, why: &str) -> bool {
 
 /// Runs one seed for so many virtual seconds, then heals everything and judges.
 fn simulate(seed: u64, seconds: u64, keeps_log: bool) -> Ran {
-    let w = World::new(Options::new(seed), keeps_log);
+    simulate_with(Options::new(seed), seconds, keeps_log)
+}
+
+/// The same world with cold topics.
+pub const COLD: Simulation = Simulation {
+    name: "cold",
+    run: |seed, seconds, keeps_log| simulate_with(Options::cold(seed), seconds, keeps_log),
+    wrong_rules: &Rule::COLD,
+    ..CLUSTER
+};
+
+fn simulate_with(options: Options, seconds: u64, keeps_log: bool) -> Ran {
+    let (seed, w) = (options.seed, World::new(options, keeps_log));
     w.log(|| format!("{:?}", w.options));
     let result = w.enter(|| caught(|| run(&w, seconds)));
     assert_eq!(Rc::strong_count(&w), 1, "seed {seed} leaves its world in memory");
@@ -70,6 +83,7 @@ fn run(w: &Rc<World>, seconds: u64) -> Result<Report, String> {
     (0..w.machines.len()).for_each(|m| w.take_down(m, true, SECOND / 10));
     w.settle()?;
     w.compare_replicas()?;
+    w.check_breaks()?;
     w.replay_metadata()?;
     let batches = w.ledgers.borrow().values().map(|l| l.borrow().batches()).sum();
     Ok(Report { trace: w.trace(), events: w.events(), batches, lives: w.lives.get() })

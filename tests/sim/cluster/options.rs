@@ -33,6 +33,8 @@ pub struct Topic {
     pub is_compacted: bool,
     pub has_retention: bool,
     pub has_table: bool,
+    /// Its old records leave the disks.
+    pub is_cold: bool,
     pub has_transactions: bool,
     pub allows_unclean: bool,
     /// A disk may be wiped that has its last copy.
@@ -185,6 +187,31 @@ impl Options {
         options
     }
 
+    /// The same, with cold topics in place of those that are drawn.
+    pub fn cold(seed: u64) -> Options {
+        let (mut options, r) = (Options::new(seed), &mut Rng::new(!seed));
+        let (replicas, min_isr) = of(r, &[(2, 1), (3, 1), (3, 2)]);
+        let cold = Topic { partitions: 1, has_table: true, is_cold: true, ..Topic::default() };
+        let begins_alone = options.move_every_us.is_some() && r.one_in(3);
+        let topics = [
+            Topic {
+                name: "chilled",
+                replicas: 3,
+                min_isr: 2,
+                has_transactions: r.one_in(2),
+                begins_alone,
+                ..cold
+            },
+            Topic { name: "thawed", replicas, min_isr, allows_unclean: true, is_expendable: true, ..cold },
+        ];
+        options.topics.splice(..3, topics);
+        options
+    }
+
+    pub fn has_cold_topics(&self) -> bool {
+        self.topics.iter().any(|t| t.is_cold)
+    }
+
     pub fn loses_disks(&self) -> bool {
         loses_disks(&self.faults)
     }
@@ -207,6 +234,8 @@ impl Options {
             log: LogConfig { segment_bytes, index_interval_bytes: 400, ..LogConfig::default() },
             retention_ms: if t.name == ORDERS { 3_600_000 } else { -1 },
             retention_bytes: if t.has_retention { 500 } else { -1 },
+            local_retention_ms: -1,
+            local_retention_bytes: if t.is_cold { 300 } else { -1 },
             clean: t.is_compacted.then_some(clean),
             flush_messages: 20,
             flush_ms: i64::MAX,

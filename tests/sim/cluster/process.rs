@@ -242,6 +242,9 @@ impl Process {
         self.take_roles();
         self.spawn(self.clone().keep_house());
         self.spawn(self.clone().keep_lake(epoch));
+        if w.options.has_cold_topics() {
+            self.spawn(self.clone().keep_saves());
+        }
         self.spawn(self.clone().heal_logs());
         self.spawn(self.clone().end_hanging());
         loop {
@@ -339,8 +342,9 @@ impl Process {
             w.sleep(w.within(SECOND / 2, 5 * SECOND)).await;
             for replica in self.replicas.all() {
                 let (topic, now_ms) = (w.options.topic(&replica.topic), self.agreed_now().wall_ms);
-                if topic.has_retention || topic.name == ORDERS {
-                    let below = if topic.has_table {
+                if topic.has_retention || topic.name == ORDERS || topic.is_cold {
+                    let is_full = topic.is_cold && w.chance(200);
+                    let below = if topic.has_table && !is_full {
                         super::lake::offset(&self.image(), replica.id)
                     } else {
                         i64::MAX

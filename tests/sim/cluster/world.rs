@@ -2,6 +2,7 @@
 //!
 //! Invariant: nothing reads a clock, an address or a hash order, so a seed gives the same run every time.
 
+use super::cold::Saves;
 use super::damage::Flip;
 use super::lake::Store;
 use super::ledger::Ledger;
@@ -57,6 +58,7 @@ pub struct World {
     pub machines: Vec<Machine>,
     pub metadata: Metadata,
     pub store: Store,
+    pub saves: Saves,
     pub ledgers: RefCell<BTreeMap<TopicPartition, Rc<RefCell<Ledger>>>>,
     pub story: RefCell<Story>,
     /// Clients that have not ended, by name.
@@ -116,6 +118,7 @@ impl World {
             options,
             metadata: Metadata::default(),
             store: Store::default(),
+            saves: Saves::default(),
             ledgers: RefCell::default(),
             story: RefCell::default(),
             clients: RefCell::default(),

@@ -174,6 +174,8 @@ fn config_of(part: usize, o: &Options) -> PartitionConfig {
         },
         retention_ms: -1,
         retention_bytes: if part == TRIMMED { o.segment_bytes as i64 * 3 } else { -1 },
+        local_retention_ms: -1,
+        local_retention_bytes: -1,
         clean: (part >= DATA).then_some(clean),
         flush_messages: o.flush_messages,
         flush_ms: o.flush_ms,

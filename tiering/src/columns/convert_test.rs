@@ -58,6 +58,7 @@ impl Place {
         let range = Range {
             location: "ns/t".into(),
             id,
+            base: 0,
             start: 0,
             to: end,
             append_floor_ms: 0,
@@ -484,7 +485,7 @@ fn dead_letters_of_two_days_tile_their_range() {
     let placed = [one(0), one(1)];
     let id = TopicPartition { topic: TopicId(Uuid([7; 16])), partition: PartitionIndex(0) };
     let random = NEXT.fetch_add(1, Relaxed);
-    let range = Range { location: "ns/t".into(), id, start: 0, to: 6, append_floor_ms: 0, random };
+    let range = Range { location: "ns/t".into(), id, base: 0, start: 0, to: 6, append_floor_ms: 0, random };
     let read = |from: i64| {
         let n = (from / 3) as usize;
         Ok(placed.get(n).map(|b| Chunk::new(b.clone().into(), vec![(0, times[n])])))

@@ -165,6 +165,7 @@ impl Table {
             let range = Range {
                 location: "ns/t".into(),
                 id,
+                base: name.base,
                 start: name.base,
                 to: name.end,
                 append_floor_ms: 0,

@@ -8,6 +8,7 @@
 //!
 //! Called by table maintenance on a thread of the pool.
 
+use crate::cold::rows::{DIFFER, Sums};
 use crate::columns::Columns;
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
@@ -229,12 +230,18 @@ fn copy<T: ChunkReader + 'static>(
     let made_of = Provenance::of(builder.metadata());
     let dropped = pair(DROPPED).and_then(|n| n.parse().ok()).unwrap_or(0);
     let rows = batch_rows(builder.metadata(), BATCH_ROWS);
+    let mut due = Sums::of_footer(builder.metadata());
+    due.iter_mut().for_each(|due| due.join(out.sums()));
     for batch in builder.with_batch_size(rows).build().map_err(broken)? {
         if stop.is_set() {
             return Err(CompactError::Stopped);
         }
         let batch = batch.map_err(|e| CompactError::Arrow(path.to_string(), e))?;
         out.write_again(&batch).map_err(broken)?;
+    }
+    // Otherwise the merged file would have valid checksums for damaged rows.
+    if due.is_some_and(|due| due != *out.sums()) {
+        return Err(broken(ParquetError::General(DIFFER.into())));
     }
     Ok(Says { made_of, dropped })
 }

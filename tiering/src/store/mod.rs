@@ -13,6 +13,7 @@
 mod calls;
 mod group;
 mod leftovers;
+mod parts;
 mod profile;
 mod put;
 mod s3;

@@ -362,6 +362,23 @@ async fn copies_are_replaced_where_every_put_needs_a_condition() {
     }
 }
 
+#[tokio::test]
+async fn a_move_needs_no_copy_and_a_short_object_and_a_denial_are_told_from_an_outage() {
+    let mock = Mock::start();
+    mock.needs_condition();
+    let store = open("x", &config(&mock), &[]);
+    store.put("a", vec!["rows".into()]).await.unwrap();
+    store.rename("a", "b").await.unwrap();
+    assert_eq!(
+        (store.get("a", 10).await.unwrap(), store.get("b", 10).await.unwrap()),
+        (None, Some("rows".into()))
+    );
+    mock.says("GET", 416, "InvalidRange", 1);
+    assert_eq!(store.get_range("b", 100..200).await.unwrap(), Some(Default::default()));
+    mock.says("GET", 403, "AccessDenied", 1);
+    assert!(crate::LakeError::from(store.list("saves").await.err().unwrap()).is_denied());
+}
+
 #[test]
 fn clients_are_told_where_the_store_is_and_only_keys_that_last() {
     let told = |config: &S3Config, variables: &[(&str, &str)]| {

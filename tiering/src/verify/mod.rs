@@ -82,6 +82,8 @@ pub struct Report {
     pub rows: u64,
     /// Of these, rows whose records have left the log. They are checked only for duplicates.
     pub before_log: u64,
+    /// In a cold table, such rows count here instead if their files have their checksums and sums.
+    pub proven: u64,
     /// Rows that stand for a batch that cannot be decoded.
     pub undecodable: u64,
     /// Records that did not parse and are rows of the table of dead letters.

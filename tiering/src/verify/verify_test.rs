@@ -113,7 +113,8 @@ impl World {
 
     fn convert(&self, start: i64, to: i64) -> Converted {
         let random = NEXT.fetch_add(1, Relaxed);
-        let range = Range { location: "ns/t".into(), id: ID, start, to, append_floor_ms: 0, random };
+        let range =
+            Range { location: "ns/t".into(), id: ID, base: start, start, to, append_floor_ms: 0, random };
         let shaper = Shaper::new(Arc::new(self.format.clone()), &self.columns);
         let (attempts, stop) = (Attempts::default(), StopFlag::default());
         let read = |at| self.read(at);
@@ -126,7 +127,8 @@ impl World {
         let name = FileName::parse(&path).unwrap();
         let random = NEXT.fetch_add(1, Relaxed);
         let (start, to) = (name.base, name.end);
-        let range = Range { location: "ns/t".into(), id: ID, start, to, append_floor_ms: 0, random };
+        let range =
+            Range { location: "ns/t".into(), id: ID, base: start, start, to, append_floor_ms: 0, random };
         let shaper = Shaper::new(Arc::new(self.format.clone()), &self.columns);
         let columns = crate::columns::ColumnSource::columns(&&self.columns).0;
         let (attempts, stop) = (Attempts::default(), StopFlag::default());

@@ -63,6 +63,8 @@ pub struct Range {
     /// The table's place below the lake's root.
     pub location: String,
     pub id: TopicPartition,
+    /// Where the first file begins: at `start`, or earlier at the end of the partition's last file, to leave no hole.
+    pub base: i64,
     /// Offsets [start, to).
     pub start: i64,
     pub to: i64,
@@ -78,6 +80,10 @@ pub struct Converted {
     pub start: i64,
     /// Where it ended: `to`, or earlier at a bound.
     pub end: i64,
+    /// The offsets that its files cover; empty, at `Range::base`, without a file.
+    pub covers: std::ops::Range<i64>,
+    /// What `crate::cold::prove` gave, if the caller has proven the files.
+    pub proof: Option<Vec<(i32, i64)>>,
     /// Their paths below the lake's root.
     pub files: Vec<String>,
     /// The same files as a manifest names them.
@@ -95,7 +101,7 @@ pub struct Converted {
 pub type Attempts = Arc<Mutex<Vec<String>>>;
 
 /// The whole batches of a chunk: header, bytes and append time of each. The CRC is not checked.
-pub(super) fn batches(chunk: &Chunk) -> impl Iterator<Item = (BatchHeader, &[u8], i64)> {
+pub(crate) fn batches(chunk: &Chunk) -> impl Iterator<Item = (BatchHeader, &[u8], i64)> {
     let mut position = 0;
     std::iter::from_fn(move || {
         let rest = chunk.bytes.get(position..)?;
@@ -172,7 +178,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
             dropped_as: None,
             dead: None,
             dead_start: range.start,
-            file_start: range.start,
+            file_start: range.base,
             at: range.start,
             log_bytes: 0,
             done: Converted {
@@ -187,7 +193,7 @@ impl<'a, S: ColumnSource> Conversion<'a, S> {
     pub(crate) async fn finish(mut self) -> Result<Converted, ConvertError> {
         self.end_file().await?;
         self.done.dropped += self.file_dropped;
-        self.done.end = self.at;
+        (self.done.end, self.done.covers) = (self.at, self.range.base..self.file_start);
         Ok(self.done)
     }
 

@@ -26,7 +26,7 @@ use storage::read::Chunk;
 
 const ID: TopicPartition = TopicPartition { topic: TopicId(Uuid([7; 16])), partition: PartitionIndex(3) };
 /// 2026-03-09T23:59:59Z.
-const EVENING: i64 = 1_773_100_799_000;
+pub(crate) const EVENING: i64 = 1_773_100_799_000;
 
 type Blob = Option<Vec<u8>>;
 
@@ -47,7 +47,7 @@ struct Row {
 }
 
 #[derive(Clone, Debug)]
-struct Rec {
+pub(crate) struct Rec {
     timestamp: i64,
     key: Blob,
     value: Blob,
@@ -55,7 +55,7 @@ struct Rec {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Kind {
+pub(crate) enum Kind {
     Data,
     Control,
     BadCrc,
@@ -66,23 +66,23 @@ enum Kind {
 }
 
 #[derive(Clone, Debug)]
-struct Batch {
-    kind: Kind,
-    codec: Codec,
-    gap: i64,
-    epoch_step: i32,
-    append_step_ms: i64,
-    producer: Option<(i64, i16, i32)>,
-    records: Vec<Rec>,
+pub(crate) struct Batch {
+    pub kind: Kind,
+    pub codec: Codec,
+    pub gap: i64,
+    pub epoch_step: i32,
+    pub append_step_ms: i64,
+    pub producer: Option<(i64, i16, i32)>,
+    pub records: Vec<Rec>,
 }
 
 /// A log of batches with what its rows must be.
 #[derive(Default)]
-struct Log {
+pub(crate) struct Log {
     /// (base, next, append time, bytes)
-    batches: Vec<(i64, i64, i64, Bytes)>,
+    pub batches: Vec<(i64, i64, i64, Bytes)>,
     rows: Vec<Row>,
-    end: i64,
+    pub end: i64,
     epoch: i32,
     /// What the index says, which may go back, and what the rows must say.
     append_ms: i64,
@@ -111,11 +111,11 @@ fn crc32c_of(b: &[u8]) -> u32 {
 }
 
 impl Log {
-    fn new(append_ms: i64) -> Log {
+    pub fn new(append_ms: i64) -> Log {
         Log { append_ms, append_floor_ms: append_ms, ..Log::default() }
     }
 
-    fn push(&mut self, b: &Batch) {
+    pub fn push(&mut self, b: &Batch) {
         let base = self.end + b.gap;
         self.epoch += b.epoch_step;
         self.append_ms += b.append_step_ms;
@@ -187,7 +187,7 @@ impl Log {
     }
 
     /// Like the log's reader: whole batches from the one that holds `from`, a few at a time.
-    fn read(&self, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
+    pub fn read(&self, from: i64, to: i64) -> Result<Option<Chunk>, LogError> {
         let mut bytes = Vec::new();
         let mut appended = Vec::new();
         for (base, next, ms, b) in &self.batches {
@@ -201,15 +201,15 @@ impl Log {
 }
 
 /// A store in its own folder.
-struct Place {
-    dir: tempfile::TempDir,
-    store: Arc<Store>,
-    columns: OwnColumns,
-    rt: tokio::runtime::Runtime,
+pub(crate) struct Place {
+    pub dir: tempfile::TempDir,
+    pub store: Arc<Store>,
+    pub columns: OwnColumns,
+    pub rt: tokio::runtime::Runtime,
 }
 
 impl Place {
-    fn new() -> Place {
+    pub fn new() -> Place {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(dir.path()).unwrap());
         Place {
@@ -220,10 +220,11 @@ impl Place {
         }
     }
 
-    fn convert(&self, log: &Log, start: i64, floor: i64) -> Result<Converted, ConvertError> {
+    pub fn convert(&self, log: &Log, start: i64, floor: i64) -> Result<Converted, ConvertError> {
         let range = Range {
             location: "ns/t".into(),
             id: ID,
+            base: start,
             start,
             to: log.end,
             append_floor_ms: floor,
@@ -334,7 +335,7 @@ fn records() -> impl Strategy<Value = Vec<Rec>> {
     prop::collection::vec(record, 1..12)
 }
 
-fn batches() -> impl Strategy<Value = Batch> {
+pub(crate) fn batches() -> impl Strategy<Value = Batch> {
     let kind = prop_oneof![
         8 => Just(Kind::Data), 1 => Just(Kind::Control), 1 => Just(Kind::BadCrc), 1 => Just(Kind::NotTheCodec),
         1 => Just(Kind::OneTooFew),
@@ -398,7 +399,7 @@ proptest! {
     }
 }
 
-fn plain(append_step_ms: i64, values: &[&str]) -> Batch {
+pub(crate) fn plain(append_step_ms: i64, values: &[&str]) -> Batch {
     let records = values
         .iter()
         .map(|v| Rec {

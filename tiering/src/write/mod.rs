@@ -13,4 +13,4 @@ pub mod shared;
 mod typed;
 
 #[cfg(test)]
-mod convert_test;
+pub(crate) mod convert_test;

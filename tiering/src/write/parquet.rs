@@ -5,10 +5,13 @@
 //! - Values use plain or dictionary encoding, which every reader knows, and zstd at level 1 or faster.
 //! - A page has at most 2,048 rows, and a row group at most 256k rows or about 32 MB.
 //! - Record keys, values and headers come last and have neither dictionary nor statistics.
-//! - The footer names the topic id, the partition, the offsets [start, end), the leader epochs and the writer.
+//! - The footer names the topic id, the partition, the offsets [start, end), the leader epochs and the writer. It has
+//!   the checksums and the sums of rows that `crate::cold` explains.
 //!
 //! Called by `convert`.
 
+use crate::cold::rows::{ALL, OTHER_COLUMNS, SUMS, Sums};
+use crate::cold::seal;
 use crate::columns::Columns;
 use crate::iceberg::schema::id_of;
 use crate::layout::SHARED;
@@ -164,6 +167,7 @@ pub struct FileBuilder {
     rows: usize,
     epochs: Vec<(i32, i64)>,
     pairs: Vec<(&'static str, String)>,
+    sums: Sums,
 }
 
 /// The library stores a decimal of one digit in 64 bits, but Iceberg's specification asks for 32, and Spark and Trino warn.
@@ -210,6 +214,7 @@ impl FileBuilder {
             rows: 0,
             epochs: Vec::new(),
             pairs: Vec::new(),
+            sums: Sums::default(),
         })
     }
 
@@ -311,12 +316,18 @@ impl FileBuilder {
 
     fn append(&mut self, batch: &RecordBatch) -> Result<(), ParquetError> {
         self.rows += batch.num_rows();
+        self.sums.add(batch, &ALL).ok_or_else(|| ParquetError::General(OTHER_COLUMNS.into()))?;
         self.writer.write(batch)?;
         if self.writer.group_bytes() >= ROW_GROUP_BYTES_MAX {
             self.writer.end_group()?;
         }
         self.encoded_bytes = self.writer.file.bytes_written() + self.writer.group_bytes();
         Ok(())
+    }
+
+    /// The sums of the rows so far.
+    pub(crate) fn sums(&self) -> &Sums {
+        &self.sums
     }
 
     pub fn rows(&self) -> usize {
@@ -333,6 +344,7 @@ impl FileBuilder {
         let epochs: Vec<String> = self.epochs.iter().map(|(e, at)| format!("{e}:{at}")).collect();
         let mut pairs = vec![
             (TOPIC_ID, self.topic.to_string()),
+            (SUMS, self.sums.text()),
             (WRITER_VERSION, concat!("lipno ", env!("CARGO_PKG_VERSION")).to_string()),
         ];
         // A shared file lists its partitions and ranges in `shared::RANGES` instead.
@@ -348,9 +360,9 @@ impl FileBuilder {
             self.writer.file.append_key_value_metadata(KeyValue::new(key.to_string(), value));
         }
         self.writer.end_group()?;
-        let footer = self.writer.file.finish()?;
+        let (footer, parts) = seal::finish(&mut self.writer.file)?;
         Ok(Finished {
-            parts: std::mem::take(self.writer.file.inner_mut()).into_parts(),
+            parts,
             rows: self.rows,
             footer,
             leader_epoch: self.epochs.last().map_or(0, |(e, _)| *e),

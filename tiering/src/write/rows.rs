@@ -36,7 +36,7 @@ use std::sync::Arc;
 const OF_THE_BATCH: i16 = 0x50;
 /// Prefixes of `kafka_error` for an undecodable batch and for a bad timestamp.
 pub(crate) const UNDECODABLE: &str = "batch at offsets ";
-const BAD_TIMESTAMP: &str = "timestamp ";
+pub(crate) const BAD_TIMESTAMP: &str = "timestamp ";
 /// Bits of `kafka_attributes` above a batch's own, in rows without `kafka_value`: value and key were null.
 pub const VALUE_WAS_NULL: i32 = 1 << 16;
 pub const KEY_WAS_NULL: i32 = 1 << 17;

@@ -7,6 +7,7 @@
 
 pub mod broker;
 mod catalogs;
+mod cold;
 mod console;
 mod kinds;
 pub(crate) mod schemas;
@@ -56,8 +57,6 @@ pub enum Allowed {
     CsvQuote,
     /// The earlier schemas of plain values.
     Earlier,
-    /// A config of Kafka's that has no effect here: only this value is accepted.
-    Only(&'static str),
     /// A config of Kafka's whose effect no client can observe: any value that Kafka accepts.
     Hint,
 }
@@ -174,8 +173,6 @@ impl Definition {
             Allowed::Earlier => {
                 unless(columns::Plain::of("", value, "").is_some(), "must be a list of SUBJECT:VERSION@MS")
             }
-            Allowed::Only(only) => (!value.eq_ignore_ascii_case(only))
-                .then(|| format!("not supported by this version, only {only}")),
         }
     }
 
@@ -197,8 +194,6 @@ impl Definition {
             }
             Allowed::Ratio => "0 to 1".into(),
             Allowed::Policy => "compact, delete, both or none".into(),
-            Allowed::Only("") => "only empty".into(),
-            Allowed::Only(only) => format!("only {only}"),
             Allowed::Hint => "any that Kafka accepts".into(),
         }
     }

@@ -36,17 +36,6 @@ const fn own(
     def(name, kind, default, name, allowed, doc)
 }
 
-/// A config without effect, accepted only at the value that says so.
-const fn inert(
-    name: &'static str,
-    kind: Kind,
-    default: &'static str,
-    broker_name: &'static str,
-    doc: &'static str,
-) -> Definition {
-    def(name, kind, default, broker_name, Allowed::Only(default), doc)
-}
-
 /// A config without effect whose value is kept and shown.
 const fn hint(
     name: &'static str,
@@ -423,7 +412,7 @@ static GENERAL: &[Definition] = &[
         "-2",
         "log.local.retention.bytes",
         Allowed::Range(-2, MAX),
-        "No effect, because segments are not moved to remote storage.",
+        "For a cold topic: about the most bytes of a partition that a replica keeps on its disk. -2 and -1: no limit.",
     ),
     def(
         "local.retention.ms",
@@ -431,7 +420,7 @@ static GENERAL: &[Definition] = &[
         "-2",
         "log.local.retention.ms",
         Allowed::Range(-2, MAX),
-        "No effect, because segments are not moved to remote storage.",
+        "For a cold topic: how long a replica keeps a record on its disk, counted from its append. -2: as retention.ms. -1: no limit.",
     ),
     def(
         "max.compaction.lag.ms",
@@ -464,26 +453,27 @@ static GENERAL: &[Definition] = &[
         "log.preallocate",
         "No effect, because disk space is always reserved ahead.",
     ),
-    hint(
+    own(
         "remote.log.copy.disable",
         Kind::Bool,
         "false",
-        "remote.log.copy.disable",
-        "No effect, because segments are not moved to remote storage.",
+        Allowed::Bool,
+        "Refused for a cold topic, and without effect on others.",
     ),
-    hint(
+    own(
         "remote.log.delete.on.disable",
         Kind::Bool,
         "false",
-        "remote.log.delete.on.disable",
-        "No effect, because segments are not moved to remote storage.",
+        Allowed::Bool,
+        "Must be true on the topic to switch remote.storage.enable off. Each log then starts where its leader's disk does.",
     ),
-    inert(
+    own(
         "remote.storage.enable",
         Kind::Bool,
         "false",
-        "remote.storage.enable",
-        "No effect, because segments are not moved to remote storage.",
+        Allowed::Bool,
+        "Make the topic cold: records older than local.retention.ms leave the disks, and consumers get them from the table. \
+         As a broker's config it means lake.cold.default.",
     ),
     hint(
         "segment.index.bytes",

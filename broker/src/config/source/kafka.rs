@@ -35,7 +35,6 @@ enum Fate {
 use Fate::{Cluster, Only, Refused, Security, Tuning, With};
 
 pub(crate) const NO_RULES: &str = "classes cannot be loaded: Lipno has no JVM";
-const NO_TIER: &str = "there is no remote tier of segments: the lake has what was written";
 
 /// The configs of Kafka 4.3 that Lipno lacks, and those of Kafka 3 that are still in use. A name that ends with a dot is a
 /// prefix; the longest match wins.
@@ -116,7 +115,6 @@ static FATES: &[(&str, Fate)] = &[
     ("queued.max.requests", Tuning),
     ("quota.", Tuning),
     ("remote.", Tuning),
-    ("remote.log.storage.system.enable", Only("false", NO_TIER)),
     ("replica.", Tuning),
     ("replication.quota.", Tuning),
     ("request.timeout.ms", Tuning),
@@ -364,7 +362,6 @@ mod tests {
             ("delete.topic.enable", "false"),
             ("zookeeper.connect", "z:2181"),
             ("group.coordinator.rebalance.protocols", "classic"),
-            ("remote.log.storage.system.enable", "true"),
         ];
         let refused = take(&mut values(&pairs), &BTreeSet::new()).refused;
         let message = ConfigError::all(refused).unwrap().to_string();

@@ -21,16 +21,17 @@ const TYPE_MAX: usize = 131_072;
 pub fn read(line: &Line, table: &Value) -> Entry {
     let parameter = |key: &str| text(table, &format!("/Parameters/{key}")).to_string();
     let file = parameter(LOCATION);
-    let origin = match parameter(CLUSTER) == line.cluster_id {
-        // Somebody has pointed it at a table of their own.
-        _ if !line.is_inside(&file) && !line.is_inside(text(table, "/StorageDescriptor/Location")) => {
-            Origin::Other
-        }
-        true if parameter(WRITTEN) == file => Origin::Ours,
-        true => Origin::Changed,
-        false if line.is_inside(&file) => Origin::ByHand,
-        false => Origin::Other,
-    };
+    let origin =
+        match parameter(CLUSTER) == line.cluster_id || line.former_clusters.contains(&parameter(CLUSTER)) {
+            // Somebody has pointed it at a table of their own.
+            _ if !line.is_inside(&file) && !line.is_inside(text(table, "/StorageDescriptor/Location")) => {
+                Origin::Other
+            }
+            true if parameter(WRITTEN) == file => Origin::Ours,
+            true => Origin::Changed,
+            false if line.is_inside(&file) => Origin::ByHand,
+            false => Origin::Other,
+        };
     Entry { file, origin }
 }
 

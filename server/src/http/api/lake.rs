@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - Errors are `{"error": text}` with a matching status.
-//! - Only `seek`, `rebuild` and `begin-again` change anything, and a `verify` that marks a table as verified after a recovery.
+//! - Only `seek`, `rebuild`, `history` and `begin-again` change anything, and a `verify` that marks a table as verified after a recovery.
 //!
 //! Mounted by the listener. Brokers without the lake redirect to one that has it.
 
@@ -71,7 +71,9 @@ const SEEK: &str = "/lake/v1/topics/{topic}/seek";
 const REBUILD: &str = "/lake/v1/topics/{topic}/rebuild";
 const AGAIN: &str = "/lake/v1/topics/{topic}/begin-again";
 
-static ROUTES: [Route<Api>; 10] = [
+const HISTORY: &str = "/lake/v1/topics/{topic}/history";
+
+static ROUTES: [Route<Api>; 11] = [
     route("GET", "/lake/v1/topics", Need::Listing, "", "every table: lag, size, snapshots", || get(all)),
     route(
         "GET",
@@ -144,6 +146,14 @@ static ROUTES: [Route<Api>; 10] = [
         "",
         "begins a lost table again from the log, at a new location; 409 if it is whole",
         || post(begin_again),
+    ),
+    route(
+        "POST",
+        HISTORY,
+        Need::Topic(Op::Alter),
+        "",
+        "begins to open the older records in a cold topic's table to consumers; 409 if the topic is not cold",
+        || post(open_history),
     ),
 ];
 
@@ -378,6 +388,21 @@ async fn begin_again(
         let done = begin_again::begin(&api.broker, &api.lake, &entry, plan).await;
         caller.access(AGAIN).changed(Op::Alter, Kind::Topic, &topic, "begin the table again", outcome(&done));
         done
+    };
+    Ok(answer(StatusCode::OK, &to_the_end(change).await??))
+}
+
+async fn open_history(
+    State(api): State<Api>,
+    Extension(caller): Extension<Caller>,
+    Path(topic): Path<String>,
+) -> Result<Response, Failure> {
+    let entry = api.topic(&topic)?;
+    api.broker.audit.room().await;
+    let change = async move {
+        let done = lake::cold::status::open_history(&api.broker, &entry).await;
+        caller.access(HISTORY).changed(Op::Alter, Kind::Topic, &topic, "open the history", outcome(&done));
+        done.map(|()| json!({ "topic": topic }))
     };
     Ok(answer(StatusCode::OK, &to_the_end(change).await??))
 }

@@ -191,7 +191,7 @@ pub async fn groups(out: &mut String, broker: &Broker) {
             let Some(replica) = broker.replicas.local(&topic, partition) else { continue };
             let ends = replica.ends();
             // Some clients commit what ListOffsets takes: -1 for the end, -2 for the beginning.
-            let next = if o.offset == -1 { ends.high_watermark } else { o.offset.max(ends.log_start) };
+            let next = if o.offset == -1 { ends.high_watermark } else { o.offset.max(replica.first()) };
             let lag = (ends.high_watermark - next).max(0);
             metric.line(out, &[&group, &topic, &partition.to_string()], lag);
         }

@@ -11,7 +11,7 @@
 
 pub(crate) mod json;
 mod schemas;
-mod splice;
+pub(crate) mod splice;
 mod written;
 
 pub(crate) use schemas::records;

@@ -7,6 +7,7 @@
 //!
 //! Called by `fill`.
 
+use crate::cold::seal;
 use crate::columns::Columns;
 use crate::footer::Provenance;
 use crate::schema;
@@ -88,7 +89,7 @@ impl Added {
 }
 
 /// Copies one column of a row group.
-fn copy<T: ChunkReader, W: Write + Send>(
+pub(crate) fn copy<T: ChunkReader, W: Write + Send>(
     to: &mut SerializedRowGroupWriter<'_, W>,
     from: &T,
     file: &ParquetMetaData,
@@ -174,12 +175,11 @@ pub fn join<T: ChunkReader>(
     }
     let had = file.file_metadata().key_value_metadata().into_iter().flatten();
     let pairs = provenance.pairs().into_iter().map(|(key, value)| KeyValue::new(key.to_string(), value));
-    had.filter(|p| !Provenance::has_key(&p.key))
+    had.filter(|p| !Provenance::has_key(&p.key) && p.key != seal::KEY)
         .cloned()
         .chain(pairs)
         .for_each(|p| out.append_key_value_metadata(p));
-    let footer = out.finish()?;
-    let parts = std::mem::take(out.inner_mut()).into_parts();
+    let (footer, parts) = seal::finish(&mut out)?;
     let rows = footer.file_metadata().num_rows() as usize;
     Ok(Finished { parts, rows, footer, leader_epoch: 0 })
 }

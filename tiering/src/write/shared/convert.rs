@@ -64,12 +64,20 @@ pub async fn convert_many<S: ColumnSource>(
             continue;
         }
         let rows = (g.rows.rows() - before) as u64;
-        spans.push(Span { partition, base, end, rows });
+        spans.push(Span { partition, base: range.base, end, rows });
         holder.get_or_insert(n);
-        parts.push(Some(Converted { start: base, end, rows, append_floor_ms, ..Converted::default() }));
+        parts.push(Some(Converted {
+            start: base,
+            end,
+            covers: range.base..end,
+            rows,
+            append_floor_ms,
+            ..Converted::default()
+        }));
     }
     let (Some(holder), Some(first)) = (holder, ranges.first()) else { return Ok(Many { parts }) };
     if g.rows.rows() == 0 {
+        parts.iter_mut().flatten().for_each(|part| part.covers.end = part.covers.start);
         return Ok(Many { parts });
     }
     let day = g.day.unwrap_or(Day(0));

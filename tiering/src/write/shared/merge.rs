@@ -8,6 +8,7 @@
 //! Called by table maintenance and by rebuilds, on a thread of the pool.
 
 use super::{FILE_BYTES_MAX, RANGES, Span, joined, of_footer, rows_of, text};
+use crate::cold::rows::{ALL, DIFFER, Sums};
 use crate::columns::Columns;
 use crate::footer::Provenance;
 use crate::iceberg::manifest::DataFile;
@@ -216,14 +217,20 @@ fn read_from<T: ChunkReader + 'static>(
     let ids = crate::iceberg::schema::ids(builder.schema().fields()).into_iter().collect();
     let rows = batch_rows(builder.metadata(), BATCH_ROWS);
     let selection = rows_of(&spans, &wanted);
-    let (mut all, mut bytes) = (Vec::new(), 0);
+    let due = Sums::of_footer(builder.metadata()).filter(|_| spans.iter().all(&wanted));
+    let (mut all, mut bytes, mut sums) = (Vec::new(), 0, Sums::default());
     for batch in builder.with_row_selection(selection).with_batch_size(rows).build().map_err(broken)? {
         let batch = batch.map_err(|e| CompactError::Arrow(path.to_string(), e))?;
         bytes += batch.get_array_memory_size();
         if bytes > ROWS_BYTES_MAX {
             return Err(CompactError::Large(path.to_string()));
         }
+        sums.add(&batch, &ALL);
         all.push(batch);
+    }
+    // Otherwise the merged file would have valid checksums for damaged rows.
+    if due.is_some_and(|due| due != sums) {
+        return Err(broken(ParquetError::General(DIFFER.into())));
     }
     Ok(Part { rows: all, spans: spans.into_iter().filter(wanted).collect(), provenance, ids })
 }

@@ -114,7 +114,7 @@ pub fn rows_of(spans: &[Span], wanted: impl Fn(&Span) -> bool) -> RowSelection {
 }
 
 /// Sorts ranges and joins adjacent ones.
-fn joined(mut spans: Vec<Span>) -> Vec<Span> {
+pub(crate) fn joined(mut spans: Vec<Span>) -> Vec<Span> {
     spans.order();
     let mut out: Vec<Span> = Vec::with_capacity(spans.len());
     for s in spans {

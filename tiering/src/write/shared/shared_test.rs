@@ -88,6 +88,7 @@ mod together {
         let range = |(p, log): (i32, &Log<'_>)| Range {
             location: "ns/t".into(),
             id: TopicPartition { topic: TopicId(Uuid([7; 16])), partition: PartitionIndex(p) },
+            base: 0,
             start: 0,
             to: 2 * log.len() as i64,
             append_floor_ms: 0,

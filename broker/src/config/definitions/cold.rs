@@ -1,0 +1,38 @@
+//! The table of broker configs for cold topics and saves; part of `broker::BROKER_DEFINITIONS`.
+
+use super::Allowed::Range;
+use super::Definition;
+use super::kinds::{MAX, flag, long};
+
+pub(super) static COLD: &[Definition] = &[
+    flag(
+        "lake.cold.default",
+        "false",
+        "Give new topics remote.storage.enable=true, unless they set it or a config that forbids it.",
+    ),
+    flag(
+        "lake.cold.read.always",
+        "false",
+        "For trying clients out: serve every record of a cold topic from its table, even while a disk has it. A record can then \
+         be read only once it is committed to the table.",
+    ),
+    long(
+        "lake.read.cache.bytes",
+        "",
+        Range(1 << 20, MAX),
+        "Memory for records that were read from tables for consumers. Empty: 5 % of the memory, from 64 MiB to 1 GiB.",
+    ),
+    flag(
+        "lake.saves",
+        "false",
+        "Save the cluster's metadata and group offsets in the lake, for `lipno restore`. The first cold topic switches saves on, \
+         too. Once on, they stay on.",
+    ),
+    long("lake.saves.interval.ms", "2000", Range(1, 60_000), "The least time between two saves."),
+    long(
+        "lake.saves.offsets.interval.ms",
+        "60000",
+        Range(1, 3_600_000),
+        "How often group offsets are saved. A cluster that was replaced finds that out within this time.",
+    ),
+];

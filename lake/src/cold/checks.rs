@@ -1,0 +1,151 @@
+//! Reads a cold table's new files back before they are committed.
+//!
+//! Invariant: the proof comes before the commit, so no proof races a merge or an election.
+
+use super::{data_files, index_of};
+use crate::Lake;
+use lipno_broker::broker::Broker;
+use metadata::{ColdTopic, LakeTable};
+use protocol::ids::TopicPartition;
+use std::collections::BTreeSet;
+use std::ops::Range;
+use tiering::LakeError::{self, Conflict, Damaged, Stopped};
+use tiering::cold::{self, Compared, Files, Index, Piece, ReadLog};
+use tiering::iceberg::manifest::DataFile;
+use tiering::pool::StopFlag;
+use tiering::store::Store;
+use tiering::verify::Report;
+
+const EXAMPLES_MAX: u64 = 10;
+
+/// Files that no table has yet.
+pub(crate) struct Fresh<'a> {
+    store: &'a Store,
+    index: Index,
+    /// Not the consumers' cache, because all must come from the store.
+    files: Files,
+}
+
+impl<'a> Fresh<'a> {
+    pub fn new(store: &'a Store, files: &[DataFile]) -> Fresh<'a> {
+        Fresh { store, index: Index::of(store, files, None, None), files: Files::default() }
+    }
+
+    pub async fn pieces(&self, partition: i32) -> Result<Vec<Piece>, LakeError> {
+        self.index.pieces(self.store, &self.files, partition, &|_| true).await
+    }
+
+    /// Compares a partition's rows with the log's `offsets`. Returns the leader epochs of these, for the commit.
+    pub async fn prove(
+        &self,
+        partition: i32,
+        offsets: Range<i64>,
+        read: ReadLog<'_>,
+        stop: &StopFlag,
+    ) -> Result<Vec<(i32, i64)>, LakeError> {
+        let (pieces, log) = (self.pieces(partition).await?, Compared { offsets, read, has_lost: false });
+        cold::prove(self.store, &self.files, &pieces, log, stop)
+            .await
+            .map_err(|e| LakeError::at("reading its new files back", e))
+    }
+}
+
+/// Checks the files that are to replace those with the URIs `removed`.
+pub(crate) async fn replacement(
+    store: &Store,
+    table: &LakeTable,
+    removed: &BTreeSet<String>,
+    added: &[DataFile],
+    stop: &StopFlag,
+) -> Result<(), LakeError> {
+    let mut before = data_files(store, table).await?;
+    before.retain(|file| removed.contains(&file.path));
+    if before.len() < removed.len() {
+        return Err(Conflict("the files to replace are no longer in the table".into()));
+    }
+    cold::check_replacement(store, &before, added, stop).await
+}
+
+/// Checks the files of `after` that differ from those of `before`, position by position.
+pub(crate) async fn successors(
+    store: &Store,
+    before: &[DataFile],
+    after: &[DataFile],
+) -> Result<(), LakeError> {
+    let (before, after): (Vec<_>, Vec<_>) =
+        before.iter().cloned().zip(after.iter().cloned()).filter(|(a, b)| a.path != b.path).unzip();
+    cold::check_replacement(store, &before, &after, &StopFlag::default()).await
+}
+
+/// Where each partition's last file would end if the table had these files; `None` if they leave a hole in its proven offsets.
+pub(crate) async fn rows_end(
+    store: &Store,
+    table: &LakeTable,
+    cold: &ColdTopic,
+    files: &[DataFile],
+) -> Result<Option<Vec<(i32, i64)>>, LakeError> {
+    let (index, open, mut ends) = (index_of(store, table, files, None), Files::default(), Vec::new());
+    for (partition, p) in (0..).zip(&cold.partitions) {
+        let Some(before) = table.rows_end.get(&partition) else { continue };
+        let from = p.proven_from.max(p.blank_to).max(p.expired_to);
+        let mut end = None;
+        for piece in index
+            .pieces(store, &open, partition, &|_| true)
+            .await?
+            .iter()
+            .filter(|piece| piece.span.end > from)
+        {
+            if end.map_or(piece.span.base > from, |end| piece.span.base != end) {
+                return Ok(None);
+            }
+            end = Some(piece.span.end);
+        }
+        ends.push((partition, end.unwrap_or(from.min(*before))));
+    }
+    Ok(Some(ends))
+}
+
+/// For `verify` of a cold table: reads the files back whose records have left the log, and counts their rows as proven. `sound`
+/// has the paths of those that were read back for other partitions.
+pub(crate) async fn add_proven(
+    broker: &Broker,
+    lake: &Lake,
+    id: TopicPartition,
+    mut report: Report,
+    sound: &mut BTreeSet<String>,
+    is_stopped: &impl Fn() -> bool,
+) -> Result<Report, LakeError> {
+    let (image, store) = (broker.metadata.image(), lake.store()?);
+    let Some(p) = image.open_cold(id).filter(|_| report.before_log > 0 && report.is_ok()) else {
+        return Ok(report);
+    };
+    let known = lake.cold.index(&store, (&image, id.topic), broker.clock.mono_ms(), |_| false).await?;
+    let (mut at, mut unproven) = (p.proven_from.max(p.blank_to).max(p.expired_to), 0);
+    for Piece { entry, span } in
+        known.index.pieces(&store, &lake.cold.files, id.partition.0, &|_| true).await?
+    {
+        if span.end <= at || span.base >= report.start {
+            unproven += if span.end <= at { span.rows } else { 0 };
+            continue;
+        }
+        let checked = match span.base > at {
+            _ if is_stopped() => return Err(Stopped),
+            true => Err(Damaged(format!("no file covers offset {at}"))),
+            false if sound.contains(&entry.path) => Ok(()),
+            false => cold::check_sums(&store, &entry, &StopFlag::default()).await,
+        };
+        match checked {
+            Ok(()) => sound.extend([entry.path.clone()]),
+            Err(Damaged(why)) => {
+                lake.cold.trouble(id.topic, |t| t.suspects.insert(entry.path.clone()));
+                (report.lost_files, unproven) = (report.lost_files + 1, unproven + span.rows);
+                report.examples.extend((report.lost_files <= EXAMPLES_MAX).then_some(why));
+            }
+            Err(e) => return Err(e),
+        }
+        at = span.end;
+    }
+    report.proven = report.before_log.saturating_sub(unproven);
+    report.before_log -= report.proven;
+    Ok(report)
+}

@@ -1,0 +1,122 @@
+//! Cold topics: their tables are the only copy of their old records.
+//!
+//! - `reads` serves consumers from tables, and `checks` proves files before they are committed.
+//! - `task` does the owner's work: `adopt` proves older files, and `mend` looks for damaged ones.
+//! - `status` says how far a topic is.
+//!
+//! `crate::saves` makes the saves without which no record is released.
+
+mod adopt;
+pub(crate) mod checks;
+mod mend;
+pub mod reads;
+pub mod status;
+pub(crate) mod task;
+
+use crate::{columns, record};
+use metadata::{ColdTopic, Image, LakeTable};
+use parking_lot::Mutex;
+use protocol::ids::TopicId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
+use tiering::LakeError;
+use tiering::cold::{Files, Index};
+use tiering::iceberg::manifest::DataFile;
+use tiering::store::Store;
+use tokio::runtime::Runtime;
+
+/// An index that nobody has used for this long is dropped.
+const INDEX_KEPT_MS: i64 = 60_000;
+
+/// The files of one version of a table.
+pub(crate) struct Known {
+    pub table: Arc<LakeTable>,
+    pub cold: Option<Arc<ColdTopic>>,
+    pub index: Index,
+}
+
+/// What goes wrong with a table on this broker.
+#[derive(Default)]
+struct Troubles {
+    /// The last failure of a read, and its monotonic time.
+    read: Option<(String, i64)>,
+    /// Why the owner's work stands still.
+    work: Option<String>,
+    /// By their paths, why files are damaged that could not be written again.
+    damaged: BTreeMap<String, String>,
+    /// Paths that a read has failed on.
+    suspects: BTreeSet<String>,
+}
+
+#[derive(Default)]
+pub struct Cold {
+    /// With the monotonic time of their last use. The inner lock makes readers share one load of the manifests.
+    indexes: Mutex<BTreeMap<TopicId, (i64, Arc<tokio::sync::Mutex<Option<Arc<Known>>>>)>>,
+    pub(crate) files: Files,
+    troubles: Mutex<BTreeMap<TopicId, Troubles>>,
+    /// The threads `lake-read`, started by the first read.
+    readers: OnceLock<std::io::Result<Runtime>>,
+}
+
+impl Drop for Cold {
+    fn drop(&mut self) {
+        // A runtime must not wait for its threads inside another one.
+        self.readers.take().into_iter().flatten().for_each(Runtime::shutdown_background);
+    }
+}
+
+/// The data files of the version that the record names.
+pub async fn data_files(store: &Store, table: &LakeTable) -> Result<Vec<DataFile>, LakeError> {
+    if table.metadata.is_empty() {
+        return Ok(Vec::new());
+    }
+    match record::metadata(store, table).await?.current() {
+        Some(snapshot) => tiering::read::live_files(store, snapshot).await,
+        None => Ok(Vec::new()),
+    }
+}
+
+pub fn index_of(store: &Store, table: &LakeTable, files: &[DataFile], before: Option<&Index>) -> Index {
+    Index::of(store, files, columns::of_table(table).rest().map(|(_, rest)| rest.id), before)
+}
+
+impl Cold {
+    /// The index that was made last, if it is of the image's version or `is_enough`; else a new one.
+    pub(crate) async fn index(
+        &self,
+        store: &Store,
+        (image, topic): (&Image, TopicId),
+        now_ms: i64,
+        is_enough: impl Fn(&Known) -> bool,
+    ) -> Result<Arc<Known>, LakeError> {
+        let table =
+            image.lake.get(&topic).ok_or_else(|| LakeError::Retry("the topic has no table".into()))?;
+        let cell = {
+            let mut all = self.indexes.lock();
+            let (used_ms, cell) = all.entry(topic).or_default();
+            *used_ms = now_ms;
+            cell.clone()
+        };
+        let mut known = cell.lock().await;
+        let fits = |k: &&Arc<Known>| {
+            k.table.generation == table.generation && (k.table.version >= table.version || is_enough(k))
+        };
+        if let Some(known) = known.as_ref().filter(fits) {
+            return Ok(known.clone());
+        }
+        let index =
+            index_of(store, table, &data_files(store, table).await?, known.as_ref().map(|k| &k.index));
+        Ok(known
+            .insert(Arc::new(Known { table: table.clone(), cold: image.cold.get(&topic).cloned(), index }))
+            .clone())
+    }
+
+    fn forget_idle(&self, image: &Image, now_ms: i64) {
+        self.indexes.lock().retain(|_, (used_ms, _)| now_ms - *used_ms < INDEX_KEPT_MS);
+        self.troubles.lock().retain(|topic, _| image.topics.contains_key(topic));
+    }
+
+    fn trouble<T>(&self, topic: TopicId, change: impl FnOnce(&mut Troubles) -> T) -> T {
+        change(self.troubles.lock().entry(topic).or_default())
+    }
+}

@@ -1,0 +1,178 @@
+//! The objects of saves, and their names.
+//!
+//! ```text
+//! <lake.url>/_lipno-saves/<namespace>/<number, 20 digits>    head, notes, changes of the metadata, secrets
+//!                                    /parts/<uuid>           group offsets, or the record batches of one topic
+//!
+//! object: "LIPNOSV1", CRC-32C of the rest (u32), zstd of sections; each section is its length (u32) and its bytes
+//! secrets: nonce (12 bytes), ChaCha20-Poly1305 with a key from the cluster's secret; empty if they have not changed
+//! ```
+
+use bytes::{BufMut, Bytes};
+use lipno_broker::config::Secret;
+use metadata::lake::saved;
+use metadata::{Image, SaveHead};
+use protocol::records::Codec;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hkdf::{HKDF_SHA256, Salt};
+use ring::rand::{SecureRandom, SystemRandom};
+use rules::cold::saves::Mark;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use tiering::LakeError::{self, Damaged, Refused};
+use tiering::layout;
+use tiering::store::Store;
+
+const MAGIC: &[u8; 8] = b"LIPNOSV1";
+/// The limit of an object, packed or not.
+pub const BYTES_MAX: usize = 512 << 20;
+
+/// What a save has besides the image.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Notes {
+    /// The names of the parts with group offsets, oldest first.
+    pub offsets: Vec<String>,
+    /// By topic, the name of the part with its records.
+    pub records: BTreeMap<String, String>,
+    /// The cluster has users or ACLs.
+    pub is_secured: bool,
+}
+
+/// Committed offsets of groups, and the partitions' log starts and high watermarks as they were read after these.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Offsets {
+    pub at_ms: i64,
+    pub groups: Vec<GroupOffset>,
+    pub marks: Vec<Mark>,
+}
+
+/// Group, topic, partition, offset, leader epoch and metadata.
+pub type GroupOffset = (String, String, i32, i64, i32, String);
+
+#[derive(Clone)]
+pub struct Save {
+    pub head: SaveHead,
+    pub notes: Notes,
+    pub changes: Bytes,
+    pub secrets: Bytes,
+}
+
+pub fn path(namespace: &str, number: u64) -> String {
+    format!("{}/{number:020}", layout::saves(namespace))
+}
+
+pub fn parts(namespace: &str) -> String {
+    format!("{}/parts", layout::saves(namespace))
+}
+
+/// The numbers of a namespace's saves, in any order.
+pub async fn numbers(store: &Store, namespace: &str) -> Result<Vec<u64>, LakeError> {
+    let found = store.list(&layout::saves(namespace)).await?.objects;
+    Ok(found
+        .iter()
+        .filter_map(|path| path.rsplit('/').next().filter(|name| name.len() == 20)?.parse().ok())
+        .collect())
+}
+
+fn unfit(e: impl ToString) -> LakeError {
+    Refused(e.to_string())
+}
+
+pub fn pack(sections: &[&[u8]]) -> Result<Bytes, LakeError> {
+    let mut plain = Vec::new();
+    for section in sections {
+        plain.put_u32(section.len() as u32);
+        plain.put_slice(section);
+    }
+    if plain.len() > BYTES_MAX {
+        return Err(Refused(format!("a save has at most {} MiB", BYTES_MAX >> 20)));
+    }
+    let packed = Codec::Zstd.compress(&plain).map_err(unfit)?;
+    Ok([MAGIC.as_slice(), &crc32c::crc32c(&packed).to_be_bytes(), &packed].concat().into())
+}
+
+/// `None` if the object is torn or damaged.
+fn unpack(object: &[u8]) -> Option<Vec<Bytes>> {
+    let (_, packed) = object
+        .strip_prefix(MAGIC)?
+        .split_first_chunk()
+        .filter(|(crc, rest)| u32::from_be_bytes(**crc) == crc32c::crc32c(rest))?;
+    let (mut rest, mut sections) = (Bytes::from(Codec::Zstd.decompress(packed, BYTES_MAX).ok()?), Vec::new());
+    while let Some(len) = rest.first_chunk().map(|len| u32::from_be_bytes(*len) as usize) {
+        sections.push(rest.get(4..4 + len).map(|section| rest.slice_ref(section))?);
+        rest = rest.slice(4 + len..);
+    }
+    Some(sections)
+}
+
+/// The content of a part. `Damaged` if it is missing or damaged.
+pub async fn part(store: &Store, namespace: &str, name: &str) -> Result<Bytes, LakeError> {
+    let path = format!("{}/{name}", parts(namespace));
+    let found = store.get(&path, BYTES_MAX as u64).await?.and_then(|object| unpack(&object)?.pop());
+    found.ok_or_else(|| Damaged(format!("{} is missing or damaged", store.uri(&path))))
+}
+
+fn key(secret: &Secret) -> Option<LessSafeKey> {
+    let key = Salt::new(HKDF_SHA256, MAGIC).extract(secret.reveal());
+    Some(LessSafeKey::new(UnboundKey::from(key.expand(&[b"secrets of a save"], &CHACHA20_POLY1305).ok()?)))
+}
+
+fn encrypt(secret: &Secret, mut plain: Vec<u8>) -> Option<Vec<u8>> {
+    let mut nonce = [0; NONCE_LEN];
+    SystemRandom::new().fill(&mut nonce).ok()?;
+    key(secret)?
+        .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut plain)
+        .ok()?;
+    Some([nonce.as_slice(), &plain].concat())
+}
+
+/// `None` if the secret is not the one that they were encrypted with.
+pub fn decrypt(secret: &Secret, secrets: &[u8]) -> Option<Vec<u8>> {
+    let (nonce, rest) = secrets.split_first_chunk()?;
+    let mut bytes = rest.to_vec();
+    Some(
+        key(secret)?
+            .open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), &mut bytes)
+            .ok()?
+            .to_vec(),
+    )
+}
+
+impl Save {
+    /// The object of a save of `image`. It has only the changes since `before`, if that is given.
+    pub fn encode(
+        head: &SaveHead,
+        notes: &Notes,
+        image: &Image,
+        before: Option<&Image>,
+        secret: &Secret,
+    ) -> Result<Bytes, LakeError> {
+        let changes = saved::public(image, before.unwrap_or(&Image::default())).map_err(unfit)?;
+        let secrets = match before.is_some_and(|before| saved::have_same_secrets(image, before)) {
+            true => Vec::new(),
+            false => encrypt(secret, saved::secret(image).map_err(unfit)?)
+                .ok_or_else(|| unfit("users and ACLs could not be encrypted"))?,
+        };
+        pack(&[&serde_json::to_vec(&(head, notes)).map_err(unfit)?, &changes, &secrets])
+    }
+
+    /// `Ok(None)` if the save is torn or damaged, and `Conflict` if it is gone.
+    pub async fn load(store: &Store, namespace: &str, number: u64) -> Result<Option<Save>, LakeError> {
+        let object = store.get(&path(namespace, number), BYTES_MAX as u64).await?;
+        let object = object
+            .ok_or_else(|| LakeError::Conflict(format!("save {number} was deleted while it was read")))?;
+        // Taking it for torn would let this cluster write over the lake of one that a later release has restored.
+        if object.starts_with(b"LIPNOSV")
+            && object.get(MAGIC.len() - 1).is_some_and(|version| (b'2'..=b'9').contains(version))
+        {
+            return Err(Refused(format!("save {number} is of a later release")));
+        }
+        let Some([head, changes, secrets]) = unpack(&object).and_then(|all| <[Bytes; 3]>::try_from(all).ok())
+        else {
+            return Ok(None);
+        };
+        let (head, notes): (SaveHead, Notes) =
+            serde_json::from_slice(&head).map_err(|e| Refused(format!("save {number}: {e}")))?;
+        Ok((head.number == number).then_some(Save { head, notes, changes, secrets }))
+    }
+}

@@ -1,0 +1,148 @@
+//! Saves: copies of the cluster's metadata in the lake, from which `lipno restore` makes a cluster.
+//!
+//! - `task` stores them as `rules::cold::saves` decides, with what `gather` collects from the brokers.
+//! - `format` has their bytes, and `newest` reads them for a restore.
+//!
+//! Invariant: where there are saves, a file is removed only if it was listed before a save that does not need it (`fence`).
+
+pub mod format;
+pub mod gather;
+pub mod newest;
+pub(crate) mod task;
+
+use crate::Lake;
+use crate::record::accepted;
+use lipno_broker::broker::Broker;
+use lipno_broker::config::Secret;
+use metadata::{Command, Image, SaveChange};
+use parking_lot::Mutex;
+use serde::Serialize;
+use std::sync::OnceLock;
+use std::time::Duration;
+use tiering::LakeError::{self, Refused, Retry};
+use tiering::layout;
+use tiering::store::Store;
+
+const FENCE_WAIT: Duration = Duration::from_secs(30);
+
+pub struct Saves {
+    /// The cluster's secret.
+    secret: Secret,
+    /// Why this broker's saves fail, and since when on the monotonic clock.
+    failure: Mutex<Option<(String, i64)>>,
+    /// When this broker first saw that saves are on, by the wall clock.
+    on_since_ms: OnceLock<i64>,
+}
+
+impl Saves {
+    pub(crate) fn new(secret: Secret) -> Saves {
+        Saves { secret, failure: Mutex::default(), on_since_ms: OnceLock::new() }
+    }
+
+    /// Why this broker's saves have been failing for at least `ms`.
+    pub fn failure(&self, now_ms: i64, ms: i64) -> Option<String> {
+        self.failure.lock().clone().filter(|(_, since_ms)| now_ms - since_ms >= ms).map(|(why, _)| why)
+    }
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Status {
+    /// Of the last save that counts; 0 before the first.
+    pub number: u64,
+    pub age_ms: i64,
+    /// The cluster that has taken the lake over.
+    pub replaced_by: Option<String>,
+    /// Only the broker that saves knows this.
+    pub error: Option<String>,
+}
+
+/// `None` without saves.
+pub fn status(broker: &Broker, lake: &Lake) -> Option<Status> {
+    let saves = Some(broker.metadata.image().saves.clone()).filter(|saves| saves.is_on)?;
+    let error = lake.saves.failure(broker.clock.mono_ms(), 0);
+    Some(Status {
+        number: saves.number,
+        age_ms: age_ms(broker, lake),
+        replaced_by: saves.replaced_by.clone(),
+        error,
+    })
+}
+
+/// The notes of `lipno cluster status` on what a restore could give.
+pub fn notes(broker: &Broker, image: &Image) -> Vec<String> {
+    let (mut all, cluster) = (Vec::new(), &broker.config.cluster);
+    // A lake in the data folder is lost with it.
+    if !image.saves.is_on && !image.lake.is_empty() && broker.config.lake.url.is_some() {
+        all.push(
+            "the lake has no saves, so lipno restore cannot make a cluster from it: set lake.saves=true"
+                .into(),
+        );
+    }
+    if image.saves.is_on && *image.security != Default::default() {
+        let is_configured = cluster.secret.is_some() || cluster.secret_file.is_some();
+        let place = if is_configured { "the configs" } else { "raft/cluster.secret" };
+        all.push(format!("a restore gives users and ACLs back only with the cluster's secret: keep a copy of it from {place} elsewhere"));
+    }
+    if !image.cold.is_empty() && !image.is_lake_a_safe_place() && !image.is_replaced() {
+        all.push(
+            "cold topics release nothing more, because the lake is a folder of one broker: share it".into(),
+        );
+    }
+    all
+}
+
+/// What a cluster says that another one has replaced.
+pub fn replaced(by: &str) -> String {
+    format!(
+        "the lake has a save of cluster {by} that this cluster does not know, so it neither writes the lake nor takes records any \
+         more. Stop it; its disks have what it acknowledged last. If it was started from an old backup, or is to go on, run \
+         `lipno cluster recover`"
+    )
+}
+
+/// The time since the last save, or since the first one was due.
+pub(crate) fn age_ms(broker: &Broker, lake: &Lake) -> i64 {
+    let (saves, now_ms) = (broker.metadata.image().saves.clone(), broker.clock.now().wall_ms);
+    (now_ms - if saves.number > 0 { saves.at_ms } else { *lake.saves.on_since_ms.get_or_init(|| now_ms) })
+        .max(0)
+}
+
+/// Whether the newest save may be of a cluster with this id. If that knows of no saves, its folder is an old backup.
+async fn has_own(store: &Store, namespace: &str, cluster_id: &str) -> Result<bool, LakeError> {
+    let newest = match format::numbers(store, namespace).await {
+        // Keys that reach only the tables cannot have stored a save.
+        Err(why) if why.is_denied() => None,
+        numbers => numbers?.into_iter().max(),
+    };
+    let Some(number) = newest else { return Ok(false) };
+    Ok(format::Save::load(store, namespace, number)
+        .await?
+        .is_none_or(|save| save.head.cluster_id == cluster_id))
+}
+
+/// Returns once a save counts that began after the call, or at once without saves. Call it between listing files and removing
+/// them: the newest save then does not need them, and no other cluster had taken the lake over when they were listed.
+pub(crate) async fn fence(broker: &Broker, store: &Store, location: &str) -> Result<(), LakeError> {
+    let image = broker.metadata.image();
+    if !image.saves.is_on && !has_own(store, layout::namespace(location), &image.cluster_id).await? {
+        return Ok(());
+    }
+    // This switches saves on, and the first of them finds out what has happened.
+    accepted(broker.metadata.propose(Command::Save(SaveChange::Ask)).await)?;
+    if !image.saves.is_on {
+        return Err(Retry(
+            "no file is removed, because the lake has saves that this cluster does not know".into(),
+        ));
+    }
+    let (asked, mut images) = (broker.metadata.image().saves.asked, broker.metadata.images());
+    let answered = async {
+        images.wait_for(|i| i.saves.answered >= asked || i.is_replaced()).await.map(|i| i.saves.clone())
+    };
+    match tokio::time::timeout(FENCE_WAIT, answered).await {
+        Ok(Ok(saves)) => saves
+            .replaced_by
+            .as_ref()
+            .map_or(Ok(()), |by| Err(Refused(format!("cluster {by} has taken the lake over")))),
+        _ => Err(Retry("no file is removed before the next save, which takes long".into())),
+    }
+}

@@ -1,0 +1,168 @@
+//! Any records come back from their files as they were, and a damaged file gives no wrong record.
+
+use super::*;
+use crate::write::convert::Converted;
+use crate::write::convert_test::{Batch, EVENING, Kind, Log, Place, batches, plain};
+use proptest::prelude::*;
+use protocol::records::codec::DECOMPRESSED_MAX;
+use protocol::records::{BatchHeader, Codec, HEADER_LEN, RecordIter};
+use wrong::Rule;
+
+const PARTITION: i32 = 3;
+
+/// What a consumer makes of batches from an offset on: a line for each record, or for a batch that cannot be decoded.
+fn consumed(mut bytes: &[u8], from: i64) -> Vec<String> {
+    let mut all = Vec::new();
+    while let Some(h) = BatchHeader::read(bytes) {
+        let batch = bytes.split_off(..h.total_len().unwrap()).unwrap();
+        let decode = || -> Option<Vec<String>> {
+            let plain = match Codec::from_bits(h.codec_bits()).ok().filter(|_| h.crc_matches(batch))? {
+                Codec::None => batch[HEADER_LEN..].to_vec(),
+                codec => codec.decompress(&batch[HEADER_LEN..], DECOMPRESSED_MAX).ok()?.to_vec(),
+            };
+            let records: Vec<_> = RecordIter::new(&plain, h.records_count).collect::<Result<_, _>>().ok()?;
+            let lines =
+                records.iter().filter(|r| h.base_offset + i64::from(r.offset_delta) >= from).map(|r| {
+                    let (offset, ms) = (
+                        h.base_offset + i64::from(r.offset_delta),
+                        h.base_timestamp.wrapping_add(r.timestamp_delta),
+                    );
+                    let producer = h
+                        .has_producer()
+                        .then(|| (h.producer_id, h.producer_epoch, h.base_sequence + r.offset_delta));
+                    let headers: Vec<_> = r.headers().map(Result::unwrap).collect();
+                    format!(
+                        "{offset} {ms} {} {producer:?} {:?} {:?} {headers:?}",
+                        h.leader_epoch, r.key, r.value
+                    )
+                });
+            Some(lines.collect())
+        };
+        if !h.is_control() && h.next_offset() > from {
+            all.extend(decode().unwrap_or_else(|| vec![format!("{batch:?}")]));
+        }
+    }
+    all
+}
+
+struct Table {
+    log: Log,
+    place: Place,
+    done: Converted,
+}
+
+impl Table {
+    fn of(batches: &[Batch]) -> Table {
+        let (mut log, place) = (Log::new(EVENING), Place::new());
+        batches.iter().for_each(|b| log.push(b));
+        let done = place.convert(&log, 0, EVENING).unwrap();
+        Table { log, place, done }
+    }
+
+    fn index(&self) -> Index {
+        Index::of(&self.place.store, &self.done.data, None, None)
+    }
+
+    /// Windows of about `bytes`, from an offset to the end of the last file.
+    fn read(&self, mut at: i64, bytes: usize) -> Result<Vec<String>, LakeError> {
+        let (store, files, index, mut all) = (&*self.place.store, Files::default(), self.index(), Vec::new());
+        while at < self.done.covers.end {
+            let piece = self.place.rt.block_on(index.find(store, &files, PARTITION, at))?.expect("no hole");
+            let mut out = Batches::new(at, bytes);
+            self.place.rt.block_on(read(store, &files, &piece, bytes, &mut out))?;
+            let (end, window) = (out.end(), out.finish());
+            let last =
+                crate::write::convert::batches(&storage::read::Chunk::new(window.clone(), vec![(0, 0)]))
+                    .last()
+                    .map(|(h, ..)| h.next_offset());
+            assert!(end > at && last == Some(end), "the window from {at} to {end} ends at {last:?}");
+            all.extend(consumed(&window, at));
+            at = end;
+        }
+        Ok(all)
+    }
+
+    fn prove(&self, log: &Log) -> Result<Vec<(i32, i64)>, LakeError> {
+        let (store, files) = (&*self.place.store, Files::default());
+        let pieces = self.place.rt.block_on(self.index().pieces(store, &files, PARTITION, &|_| true))?;
+        let compared = Compared { offsets: 0..log.end, read: &|at| log.read(at, log.end), has_lost: false };
+        self.place.rt.block_on(prove(store, &files, &pieces, compared, &StopFlag::default()))
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
+    #[test]
+    fn any_records_come_back_equal(batches in prop::collection::vec(batches(), 1..14), from in 0i64..40, bytes in 1usize..3_000) {
+        let table = Table::of(&batches);
+        let log: Vec<u8> = table.log.batches.iter().flat_map(|(.., bytes)| bytes.to_vec()).collect();
+        prop_assert_eq!(table.read(0, 1 << 20).unwrap(), consumed(&log, 0));
+        prop_assert_eq!(table.read(from, bytes).unwrap(), consumed(&log, from));
+        table.prove(&table.log).unwrap();
+    }
+}
+
+#[test]
+#[should_panic(expected = "ends at")]
+fn a_window_without_its_last_batch_is_found() {
+    let table = Table::of(&[plain(0, &["a"]), Batch { kind: Kind::Control, ..plain(0, &["b"]) }]);
+    assert_eq!(table.read(0, 1 << 20).unwrap().len(), 1);
+    wrong::set(Some(Rule::LastEmptyBatchMissing), None);
+    drop(table.read(0, 1 << 20));
+}
+
+#[test]
+fn any_flipped_bit_is_refused_or_harmless() {
+    let table = Table::of(&[plain(0, &["a", "bc"]), plain(0, &["def"])]);
+    let (path, due) = (table.place.dir.path().join(&table.done.files[0]), table.read(0, 1 << 20).unwrap());
+    let (sound, file) =
+        (std::fs::read(&path).unwrap(), std::fs::File::options().write(true).open(&path).unwrap());
+    let put =
+        |at: usize, byte: u8| std::os::unix::fs::FileExt::write_all_at(&file, &[byte], at as u64).unwrap();
+    for (at, byte) in sound.iter().enumerate() {
+        for bit in 0..8 {
+            put(at, byte ^ (1 << bit));
+            match table.read(0, 1 << 20) {
+                Ok(found) => assert_eq!(found, due, "bit {bit} of byte {at}"),
+                Err(why) => assert!(matches!(why, LakeError::Damaged(_)), "bit {bit} of byte {at}: {why}"),
+            }
+        }
+        put(at, *byte);
+    }
+}
+
+#[test]
+fn the_proof_finds_a_record_that_differs_is_missing_or_is_too_many() {
+    let table = Table::of(&[plain(0, &["a", "b"]), plain(0, &["c"])]);
+    let marker = Batch { kind: Kind::Control, ..plain(0, &["c"]) };
+    let others = [
+        vec![plain(0, &["a", "x"]), plain(0, &["c"])],
+        vec![plain(0, &["a", "b"]), plain(0, &["c", "d"])],
+        vec![plain(0, &["a", "b"]), marker],
+    ];
+    for other in others {
+        let mut log = Log::new(EVENING);
+        other.iter().for_each(|b| log.push(b));
+        assert!(matches!(table.prove(&log), Err(LakeError::Damaged(_))), "{other:?}");
+    }
+}
+
+#[test]
+fn a_replacement_must_have_the_same_rows() {
+    let table = Table::of(&[plain(0, &["a", "b"])]);
+    let other = |values: &[&str], ms: i64| {
+        let mut log = Log::new(ms);
+        log.push(&plain(0, values));
+        let after = table.place.convert(&log, 0, ms).unwrap().data;
+        table.place.rt.block_on(check_replacement(
+            &table.place.store,
+            &table.done.data,
+            &after,
+            &StopFlag::default(),
+        ))
+    };
+    // Other days give other names.
+    other(&["a", "b"], EVENING + 86_400_000).unwrap();
+    assert!(other(&["a", "x"], EVENING + 2 * 86_400_000).is_err());
+    assert!(other(&["a"], EVENING + 3 * 86_400_000).is_err());
+}
