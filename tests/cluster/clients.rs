@@ -60,7 +60,7 @@ pub fn read(r: &mut Router, topic: &str) -> Stable {
         let end = c.list_offsets(-1, 1, &by_topic([(topic.into(), 0, ())]))?[0].1[0].1;
         let (mut found, mut next) = (Stable::default(), 0);
         while next < end {
-            let (request, from) = (fetch_request(0, 1 << 20, by_topic([(topic.into(), 0, next)])), next);
+            let (request, from) = (fetch_request(5_000, 1 << 20, by_topic([(topic.into(), 0, next)])), next);
             let answer = c.ask(&FetchRequest { isolation_level: 1, ..request })?;
             let p = &answer.responses[0].partitions[0];
             refusal(p.error_code, None)?;

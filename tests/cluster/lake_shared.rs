@@ -22,11 +22,11 @@ const EAGER: [&str; 2] = ["lake.upkeep.interval.ms=50", "lake.orphan.age.ms=1"];
 /// A file is looked for without pauses, so often at most.
 const LOOKS_MAX: usize = 1_000_000;
 
-fn folder(rig: &Rig) -> PathBuf {
+pub fn folder(rig: &Rig) -> PathBuf {
     rig.dir.path().join("lake")
 }
 
-fn planned(brokers: i32, sets: &[&str]) -> Rig {
+pub fn planned(brokers: i32, sets: &[&str]) -> Rig {
     let mut rig = Rig::planned(brokers, sets);
     let url = format!("lake.url={}", folder(&rig).display());
     for id in 1..=brokers {
@@ -43,7 +43,13 @@ fn written_by(rig: &Rig, ids: &[i32]) {
 }
 
 fn shared(brokers: i32, sets: &[&str]) -> Rig {
-    let (mut rig, ids) = (planned(brokers, sets), Vec::from_iter(1..=brokers));
+    started(planned(brokers, sets))
+}
+
+/// Starts all brokers, and waits until each writes the lake.
+pub fn started(mut rig: Rig) -> Rig {
+    let brokers = rig.seeds().len() as i32;
+    let ids = Vec::from_iter(1..=brokers);
     rig.start(&[1]).unwrap();
     rig.start(&ids).unwrap();
     rig.until(1, "all vote", |s| s["voters"] == brokers && s["is_healthy"] == true).unwrap();
@@ -90,7 +96,7 @@ fn type_of(metadata: &Value, column: &str) -> Value {
     found.map_or(Value::Null, |f| f["type"].clone())
 }
 
-fn data_files(folder: &Path) -> Vec<PathBuf> {
+pub fn data_files(folder: &Path) -> Vec<PathBuf> {
     let paths = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|e| e.path());
     let below =
         |p: PathBuf| if p.extension().is_some_and(|e| e == "parquet") { vec![p] } else { data_files(&p) };

@@ -21,9 +21,15 @@ fn program() -> PathBuf {
 
 /// Exit code and output of a command of the program.
 pub fn lipno(args: &[&str]) -> (i32, String) {
-    let out = Command::new(program()).args(args).env_clear().output().unwrap();
+    let (code, text) = lipno_with(args, &[]);
+    (code.unwrap(), text)
+}
+
+/// The same in this environment; there is no code if a signal ended it.
+pub fn lipno_with(args: &[&str], env: &[(&str, &str)]) -> (Option<i32>, String) {
+    let out = Command::new(program()).args(args).env_clear().envs(env.iter().copied()).output().unwrap();
     let text = if out.stdout.is_empty() { out.stderr } else { out.stdout };
-    (out.status.code().unwrap(), String::from_utf8(text).unwrap())
+    (out.status.code(), String::from_utf8(text).unwrap())
 }
 
 /// The same with `--json`.

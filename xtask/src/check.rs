@@ -228,7 +228,16 @@ fn long_parts(gate: &Gate, tools: Tools, seed: u64) {
         gate.step(&format!("simulator of clusters: 5,000 seeds from {from}"), &[], |_| {
             sim::run(&["--seeds", "5000", "--from", &from].map(String::from))
         });
+        gate.step(&format!("simulators of cold topics and saves: 5,000 seeds from {from}"), &[], |_| {
+            let run =
+                |world| sim::run(&["--world", world, "--seeds", "5000", "--from", &from].map(String::from));
+            ["cold", "saves"].into_iter().try_for_each(run)
+        });
     }
+    gate.step("real clients that read from tables", &["python3"], |_| {
+        conform::build()?;
+        conform::run_built(&["--cold".into()], &[])
+    });
     gate.step("real clients, everything", &["python3"], |step| {
         let resume = step.resume("real-clients");
         conform::build()?;

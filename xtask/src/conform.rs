@@ -1,4 +1,4 @@
-//! `xtask conform [--full] [--only TEXT]`: real clients and tools against a broker, `tests/conform`.
+//! `xtask conform [--full] [--cold] [--only TEXT]`: real clients and tools against a broker, `tests/conform`.
 //!
 //! Builds the broker in the dev profile, as the tests do, prepares pinned toolchains in the cache folder (Python
 //! environments, jars through Maven, our Java classes, the drivers in Go and for Node) and runs the client suite, which prints a
@@ -200,7 +200,7 @@ fn missing() -> Vec<(&'static str, String)> {
     out
 }
 
-const KNOWN: &str = "[--full] [--only TEXT] [--clients-table] [--resume FILE]";
+const KNOWN: &str = "[--full] [--cold] [--only TEXT] [--clients-table] [--resume FILE]";
 
 /// The client suite's own arguments.
 fn passed_on(args: &[String]) -> Result<Vec<String>, String> {
@@ -208,7 +208,7 @@ fn passed_on(args: &[String]) -> Result<Vec<String>, String> {
     let mut out = Vec::new();
     while let Some(word) = words.next() {
         match word.as_str() {
-            "--full" => out.push(word.clone()),
+            "--full" | "--cold" => out.push(word.clone()),
             "--clients-table" => {
                 let table = root().join("docs/use/clients.md");
                 out.extend([word.clone(), table.to_string_lossy().into_owned()]);

@@ -4,9 +4,9 @@ use crate::process;
 use std::process::Command;
 
 const USAGE: &str =
-    "sim [--world cluster|single] [--seeds N] [--from S] [--seconds T] [--log] [--wrong RULE|all]";
+    "sim [--world cluster|cold|saves|single] [--seeds N] [--from S] [--seconds T] [--log] [--wrong RULE|all]";
 
-/// Runs the cluster, or the world of one broker.
+/// Runs the cluster, or another world.
 /// `--wrong all` looks how many seeds each wrong rule needs; `--wrong RULE` runs the seeds with that rule.
 pub fn run(args: &[String]) -> Result<(), String> {
     let mut c = Command::new("cargo");
@@ -18,7 +18,7 @@ pub fn run(args: &[String]) -> Result<(), String> {
         let mut value = || rest.next().ok_or_else(|| format!("{a} needs a value; {USAGE}"));
         match a.as_str() {
             "--world" => match value()?.as_str() {
-                name @ ("cluster" | "single") => world = name,
+                name @ ("cluster" | "cold" | "saves" | "single") => world = name,
                 other => return Err(format!("there is no world '{other}'; {USAGE}")),
             },
             "--seeds" => drop(c.env("SIM_SEEDS", number(value()?)?)),

@@ -20,13 +20,15 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from . import case, hosts, private_tmp, table
-from .broker import Broker
+from .broker import COLD, Broker
 from .java import Java, java_command, rest_catalog_command, spark_command, trino_command
 
 HERE = Path(__file__).resolve().parent.parent
 # Cases mostly wait, for sessions to end and programs to start: they use a processor for a quarter of their time. With five
 # at once, members of groups come too late on a busy machine.
 JOBS = 4
+# What --cold runs.
+OF_CLIENTS = ("after_abort", "groups", "matrix", "mirror", "produce_consume", "programs", "transactions", "vs_kafka")
 SETTINGS = [
     "lake.commit.interval.ms=1000",
     "log.cleaner.backoff.ms=500",
@@ -66,6 +68,7 @@ def arguments():
     p.add_argument("--cc", action="store_true", help="cc is installed")
     p.add_argument("--missing", action="append", default=[], help="a toolchain that is not here, and why")
     p.add_argument("--full", action="store_true")
+    p.add_argument("--cold", action="store_true", help="the cases of clients, with every read served from a table")
     p.add_argument("--only", default="", help="only cases whose name has this text")
     p.add_argument("--clients-table", metavar="FILE", help="runs the client libraries' cases alone and writes their table")
     p.add_argument("--resume", metavar="FILE", type=Path, help="leaves out what passed in an earlier run with this file")
@@ -79,6 +82,9 @@ def load_cases():
         audit,
         backup,
         cluster_tools,
+        cold,
+        cold_figures,
+        cold_kills,
         compaction,
         compat,
         compat_cluster,
@@ -244,6 +250,9 @@ def main():
     logs.mkdir(parents=True, exist_ok=True)
     cases = load_cases()
     gaps = load_gaps(cases)
+    if args.cold:
+        os.environ[COLD] = "yes"
+        cases = {name: c for name, c in cases.items() if c.module.removeprefix("cases.") in OF_CLIENTS}
     here = {"java"} if args.java else set()
     here |= {"kcat"} if args.kcat else set()
     here |= {"cc"} if args.cc else set()

@@ -16,6 +16,9 @@ from typing import Self
 READY = re.compile(r"kafka (\S+) http (\S+) data ")
 # Not ours either: how full the disk is on which this runs.
 ANY_DISK = ("lake.retention.hold.free.percent=0", "lake.pause.free.percent=0")
+# Topics are cold if they may be, and consumers get every record from the table. With COLD set, that goes for all brokers.
+FROM_TABLES = ("lake.cold.default=true", "lake.cold.read.always=true", "lake.commit.interval.ms=100")
+COLD = "RING_COLD"
 # A log line that no run may have.
 BAD = re.compile(r"\bERROR\b|panicked at|\bWARN\b")
 
@@ -43,7 +46,8 @@ class Broker:
 
     def command(self) -> list[str]:
         command = [self.binary, "--data-dir", str(self.data)]
-        for s in [f"listeners=PLAINTEXT://{self.address}", "http.listeners=127.0.0.1:0", *ANY_DISK, *self.settings]:
+        cold = FROM_TABLES if COLD in os.environ else ()
+        for s in [f"listeners=PLAINTEXT://{self.address}", "http.listeners=127.0.0.1:0", *ANY_DISK, *self.settings, *cold]:
             command += ["--set", s]
         return command
 

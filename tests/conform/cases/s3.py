@@ -117,7 +117,7 @@ class Proxy:
     """Passes requests on to moto; `trouble` is done to them if it is set. With `signed_by` it refuses others' requests,
     which moto does not."""
 
-    def __init__(self, port, seed=1, signed_by=None):
+    def __init__(self, port, seed=1, signed_by=None, host="127.0.0.1"):
         self.trouble = None
         # Called with the method and the path of each request, which waits until it returns.
         self.before: Callable[[str, str], None] = lambda *_: None
@@ -193,7 +193,7 @@ class Proxy:
                 # A client that was killed in the middle of a request.
                 pass
 
-        self.server = Server(("127.0.0.1", 0), Handler)
+        self.server = Server((host, 0), Handler)
         self.port = self.server.server_address[1]
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 

@@ -36,9 +36,10 @@ def answers(port):
         return False
 
 
-def kafka(context, port, java="java_command", node=1, voters=(), secured=None):
+def kafka(context, port, java="java_command", node=1, voters=(), secured=None, more=None):
     """A Kafka node, broker and controller in one, of the version that this command has. `voters`: the controllers' ports of
-    nodes 1, 2 and so on, if there are several. `secured`: the port of a listener CLIENTS, and its settings."""
+    nodes 1, 2 and so on, if there are several. `secured`: the port of a listener CLIENTS, and its settings. `more`: other
+    settings."""
     folder = context.work / f"kafka-{node}"
     folder.mkdir()
     controller = voters[node - 1] if voters else free_port()
@@ -55,6 +56,7 @@ def kafka(context, port, java="java_command", node=1, voters=(), secured=None):
         "transaction.state.log.replication.factor": 1,
         "transaction.state.log.min.isr": 1,
         "group.initial.rebalance.delay.ms": 0,
+        **(more or {}),
     }
     if voters:
         del settings["controller.quorum.bootstrap.servers"]

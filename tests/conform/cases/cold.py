@@ -1,0 +1,224 @@
+"""Cold topics as users meet them: every client reads from the table, and other features and a restore work on them.
+
+`cargo xtask conform --cold` runs the client libraries' cases and the comparison with Kafka in the same way.
+"""
+
+import json
+import os
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient
+
+from . import compat, compat_cluster, matrix, published, sql
+from .broker import FROM_TABLES, Broker, wait_for
+from .case import Context, case
+from .clients import confluent
+from .cluster import Cluster
+from .drivers import CLIENTS, run
+from .lake_cluster import wait_for_writers
+from .lake_engines import create, send, wait_for_lake
+from .lake_faults import PARTITIONS, TOPIC, Load
+from .lake_glue import stand_ins
+from .lake_live import column
+from .lake_rebuild import alter
+from .latest import apply, state
+from .schemas import Writer, expect, record, select, settled, status
+from .secured import Secured
+
+# Everything that may leave a disk does so at once.
+QUICK = [
+    "lake.commit.interval.ms=200",
+    "lake.upkeep.interval.ms=300",
+    "lake.saves.interval.ms=100",
+    "lake.saves.offsets.interval.ms=500",
+    "log.retention.check.interval.ms=100",
+    "log.roll.ms=500",
+]
+COLD = {"remote_storage_enable": "true", "local_retention_ms": "1", "retention_ms": "-1"}
+
+
+def cold(broker: Broker, topic: str) -> dict[str, Any]:
+    return dict(status(broker, topic).get("cold") or {})
+
+
+def wait_released(broker: Broker, topic: str, offsets: int = 1) -> None:
+    """Returns when a restore would lose nothing, and at least so many offsets are only in the table."""
+
+    def is_done() -> bool:
+        found = cold(broker, topic)
+        return found.get("state") == "cold" and found["unsaved_offsets"] == 0 and found["cold_offsets"] >= offsets
+
+    wait_for(lambda: f"the release: {status(broker, topic)}", is_done)
+
+
+def restore(broker: Broker, *words: str) -> dict[str, Any]:
+    """Deletes a dead broker's data, and makes its folder from the lake in its settings."""
+    for path in broker.data.iterdir():
+        shutil.rmtree(path) if path.is_dir() else path.unlink()
+    command = [*broker.command(), "restore", "--yes", "--json", *words]
+    done = subprocess.run(command, env={**os.environ, **broker.env}, capture_output=True, text=True, timeout=200)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return dict(json.loads(done.stdout))
+
+
+def values(broker: Broker, topic: str) -> list[bytes]:
+    return [r.value for r in confluent.consume(broker.bootstrap, topic, 1)]
+
+
+def between_markers(own: matrix.OwnBroker, name: str) -> None:
+    """Each file ends in offsets without rows, and another file follows."""
+    matrix.create(own.context, "marked")
+    p = Producer({"bootstrap.servers": own.broker.bootstrap, "transactional.id": "marked"})
+    p.init_transactions(30)
+    for n in range(3):
+        for value, end in ((b"%d" % n, p.commit_transaction), (b"aborted", p.abort_transaction)):
+            p.begin_transaction()
+            p.produce("marked", value, b"", 0)
+            p.flush(30)
+            end(30)
+        wait_for_lake(own.broker.lake_command, "marked")
+    got = run(own.context, name, "consume", topic="marked", partitions=PARTITIONS, count=3)
+    expect([r.value for r in matrix.read(got)], [b"0", b"1", b"2"])
+
+
+def from_tables(context: Context, name: str) -> None:
+    with matrix.OwnBroker(context, settings=FROM_TABLES) as own:
+        for scenario in (matrix.consume, matrix.seek):
+            scenario(own.context, name)
+        between_markers(own, name)
+        assert published.metric(own.broker, "lipno_cold_read_bytes_total") > 0
+
+
+for _name, _client in CLIENTS.items():
+    case(f"cold: {_name} reads and seeks in a table", needs=_client.needs)(lambda context, n=_name: from_tables(context, n))
+
+
+@case("cold: Avro and wider columns and live and state tables and Glue go on after a restore", needs=["minio"], limit=240)
+def other_features(context: Context) -> None:
+    context.allow_lost_connections()
+    with stand_ins(context) as (glue, port, own), Broker(context.binary, context.work / "broker", [*QUICK, *own]) as b:
+        create(b.bootstrap, "wide", **COLD)
+        create(b.bootstrap, "people", lake_latest="true", **COLD)
+        person = Writer(b, "people", record(name="string", age="long"))
+        people = [(b"ann", person(name="Ann", age=30)), (b"bob", person(name="Bob", age=5)), (b"ann", person(name="Ann", age=31))]
+        apply(b, "people", *people)
+        send(b.bootstrap, "wide", published.numbers(1, 2))
+        wait_released(b, "wide", 2)
+        send(b.bootstrap, "wide", published.numbers(2.5))
+        expect(column(b, "wide"), [1, 2, 2.5])
+        settled(b, "wide")
+        wait_released(b, "wide", 3)
+        wait_released(b, "people", 3)
+        published.wait_published(b, "wide")
+        b.kill()
+
+        fates = {t["name"]: t["fate"] for t in restore(b)["topics"]}
+        expect(fates, {"_schemas": "saved", "people": "cold", "wide": "cold"})
+        b.start()
+        expect(values(b, "people"), [value for _, value in people])
+        apply(b, "people", (b"bob", person(name="Bob", age=6)))
+        expect(state(b, "people", "name, age"), [("Ann", 31), ("Bob", 6)])
+        send(b.bootstrap, "wide", published.numbers(4))
+        expect(values(b, "wide"), published.numbers(1, 2, 2.5, 4))
+        published.wait_published(b, "wide")
+        expect(published.column(glue.catalog(port), "wide"), [1, 2, 2.5, 4])
+        expect(select(b, "wide", "n"), [(1,), (2,), (2.5,), (4,)])
+        assert b.lake_command("verify", "people")["ok"] and b.lake_command("verify", "wide")["ok"]
+
+
+@case("cold: views and scheduled tables come back from the lake")
+def views(context: Context) -> None:
+    context.allow_lost_connections()
+    with tempfile.TemporaryDirectory(prefix="lipno-conform-") as lake, sql.sql_broker(context, *QUICK, f"lake.url={lake}") as b:
+        create(b.bootstrap, "t", **COLD)
+        send(b.bootstrap, "t", published.numbers(1, 2, 3))
+        wait_released(b, "t", 3)
+        with sql.connect(sql.port_of(b)) as c:
+            c.execute("CREATE VIEW big AS SELECT n FROM t WHERE n > 1")
+            c.execute("CREATE MATERIALIZED VIEW total AS SELECT sum(n) AS n FROM t")
+        # This save begins after both.
+        send(b.bootstrap, "t", published.numbers(4))
+        settled(b, "total")
+        send(b.bootstrap, "t", published.numbers(5))
+        wait_released(b, "t", 5)
+        b.kill()
+        restore(b)
+        b.start()
+        with sql.connect(sql.port_of(b)) as c:
+            expect(sql.rows(c, "SELECT n FROM big ORDER BY 1"), [(2,), (3,), (4,), (5,)])
+            expect(sql.rows(c, "SELECT n FROM total"), [(6,)])
+            c.execute("REFRESH MATERIALIZED VIEW total")
+            expect(sql.rows(c, "SELECT n FROM total"), [(15,)])
+
+
+@case("cold: users and ACLs come back only with the secret", needs=["openssl"])
+def rights(context: Context) -> None:
+    s, lake = Secured(context, "SCRAM-SHA-256"), context.work / "lake"
+    settings = [*s.settings(), *QUICK, f"lake.url={lake}", "lake.saves=true"]
+    with Broker(context.binary, context.work / "broker", settings, {"LIPNO_CLUSTER_SECRET": "the secret of this cluster"}) as b:
+        s.brokers.append(b)
+        s.create("seen", "hidden")
+        s.allow(("READ", "TOPIC", "seen"))
+        s.create("last")
+        look = [b.binary, "restore", "--from", str(lake), "--data-dir", str(context.work / "unused")]
+
+        def preview() -> str:
+            return subprocess.run(look, capture_output=True, text=True, timeout=60).stdout
+
+        assert "users, ACLs and the cluster's default configs are lost" in wait_for(
+            "a save", lambda: "last" in preview() and preview()
+        )
+        b.kill()
+        assert not any(b"alice" in file.read_bytes() for file in lake.rglob("*") if file.is_file())
+        b.settings = [setting for setting in settings if not setting.startswith("bootstrap.user")]
+        assert restore(b)["has_secrets"]
+        b.start()
+        alice = AdminClient({"bootstrap.servers": b.bootstrap, **confluent.secured(s.security("alice"))})
+        expect(set(alice.list_topics(timeout=30).topics), {"seen"})
+
+
+@case("cold: the topics of a cluster of aabb213 become cold", needs=compat.NEEDS, limit=180)
+def older_folders(context: Context) -> None:
+    name = "aabb213-cluster"
+    compat.unpack(context, name)
+    with compat_cluster.Three(context.binary, context.work, Path(f"/tmp/lipno-{name}"), [*compat.SETTINGS, *QUICK]) as cluster:
+        first, second, third = cluster.brokers
+        for topic in ("plain", "Orders.v1"):
+            alter(first.bootstrap, topic, **COLD)
+            wait_released(first, topic, 10)
+        compat.check_logs(second)
+        compat.check_tables(third)
+        compat.go_on(second)
+
+
+@case("cold: a cluster is upgraded under load and its topic becomes cold", full=True, limit=300)
+def upgraded(context: Context) -> None:
+    """`OLDER_LIPNO` names the program of a release. Without it, today's program begins at an older level."""
+    context.allow_lost_connections()
+    older = os.environ.get("OLDER_LIPNO")
+    shared = [f"lake.url={context.work}/lake", "lake.shared=true", "lake.commit.interval.ms=200", "log.roll.ms=500"]
+    with Cluster(older or context.binary, context.work, shared if older else [*shared, "level.max=4"]) as cluster:
+        first = cluster.brokers[0]
+        wait_for_writers(first, [1, 2, 3])
+        matrix.create(Context({**context.values, "bootstrap": cluster.bootstrap}), TOPIC, replicas=3)
+        load = Load(cluster.bootstrap, 2_000)
+        try:
+            wait_for("rows", lambda: status(first, TOPIC)["rows"] > 10_000)
+            for broker in cluster.brokers:
+                assert broker.stop() == 0
+                broker.binary, broker.settings = context.binary, [s for s in broker.settings if "level.max" not in s] + QUICK
+                broker.start()
+                cluster.wait_whole()
+            alter(cluster.bootstrap, TOPIC, **COLD)
+            sent = load.sent
+            wait_for(lambda: f"the release: {status(first, TOPIC)}", lambda: cold(first, TOPIC).get("cold_offsets", 0) > sent)
+        finally:
+            acked = load.stop()
+        found = sorted((r.partition, r.value) for r in confluent.consume(cluster.bootstrap, TOPIC, PARTITIONS))
+        assert found == sorted((partition, value) for partition, _, value in acked)
+        context.note(f"{len(found):,} records, from {'the release' if older else 'level 4'}")
