@@ -184,6 +184,21 @@ groups:
         annotations:
           summary: "The state table of {{ $labels.topic }} is more than an hour behind"
           runbook: docs/operate/troubleshoot.md#the-lake
+      - alert: LipnoColdReadsFail
+        expr: max by (job, instance) (lipno_cold_read_wait_seconds > 30 or lipno_troubles{kind="cold"} > 0)
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read or prove old records in a table"
+          runbook: docs/operate/troubleshoot.md#cold-topics-and-saves
+      - alert: LipnoSavesFail
+        # A quiet cluster saves once a minute.
+        expr: max by (job) (lipno_save_age_seconds > 300 or lipno_troubles{kind="saves"} > 0)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The cluster is not saved in its lake: nothing is released, and a restore would lose more"
+          runbook: docs/operate/troubleshoot.md#cold-topics-and-saves
       - alert: LipnoTableDiffers
         expr: lipno_lake_sampled_faults > 0
         labels: {severity: critical}

@@ -390,3 +390,24 @@ tests:
             exp_annotations:
               summary: "a is much slower than the other brokers, and has stepped aside"
               runbook: docs/operate/troubleshoot.md#a-broker-is-much-slower-than-the-others
+  - interval: 1m
+    input_series:
+      - {series: 'lipno_cold_read_wait_seconds{job="lipno", instance="a"}', values: 0x19 60+60x40}
+      - {series: 'lipno_save_age_seconds{job="lipno", instance="a"}', values: 50x19 60+60x40}
+    alert_rule_test:
+      - {alertname: LipnoColdReadsFail, eval_time: 19m}
+      - {alertname: LipnoSavesFail, eval_time: 19m}
+      - alertname: LipnoColdReadsFail
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, instance: a, severity: critical}
+            exp_annotations:
+              summary: "a cannot read or prove old records in a table"
+              runbook: docs/operate/troubleshoot.md#cold-topics-and-saves
+      - alertname: LipnoSavesFail
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {job: lipno, severity: critical}
+            exp_annotations:
+              summary: "The cluster is not saved in its lake: nothing is released, and a restore would lose more"
+              runbook: docs/operate/troubleshoot.md#cold-topics-and-saves

@@ -137,6 +137,7 @@ type TableStatus = {
   snapshots: number;
   last_commit_ms: number | null;
   dead_letters: number; latest?: { rows: number };
+  cold?: { state: string; cold_offsets: number; disk_offsets: number; disk_bytes: number; unsaved_offsets: number };
   gaps: number;
   error: string | null;
   live_error: string | null;
@@ -155,7 +156,7 @@ type LakeTable = {
   may_read: boolean;
   contents: { columns: Field[]; snapshots: Snapshot[]; error_rows: number | null } | null;
 };
-type Compared = { partition: number; rows: number; before_log: number; missing: number; duplicated: number; different: number; lost_files: number; examples: string[] };
+type Compared = { partition: number; rows: number; before_log: number; proven: number; missing: number; duplicated: number; different: number; lost_files: number; examples: string[] };
 /** A line of a verification: progress, the verdict, or why there is none. */
 type Proof = { progress?: { partition: number; partitions: number; rows: number }; ok?: boolean; partitions?: Compared[]; lag_offsets?: number; error?: string };
 

@@ -10,6 +10,12 @@ import { Snippets } from "./snippets.js";
 /** Each poll reads the metadata of tables from the lake's store. */
 const SLOWLY = { everyMs: 4000 };
 const SNAPSHOTS_SHOWN = 10;
+/** @type {Record<string, string | undefined>} */
+const NOT_RELEASING = {
+  proving: "its older files are being proven",
+  history: "its history is being opened",
+  held: "no record leaves a disk, because the lake is not shared or the cluster was replaced",
+};
 
 /** @param {IcebergType} type @returns {string} */
 export function typeName(type) {
@@ -38,13 +44,16 @@ export const tableFacts = ({ status: s, contents }) => [
   ["Typed columns", count(s.columns)],
   ["Rows with errors", count(contents?.error_rows)],
   s.latest !== undefined && ["Rows in its state table", count(s.latest.rows)],
+  s.cold !== undefined && ["Offsets only in the table", count(s.cold.cold_offsets)],
+  s.cold !== undefined && ["Offsets on disk", `${count(s.cold.disk_offsets)} · ${bytes(s.cold.disk_bytes)}`],
+  s.cold !== undefined && ["A restore would lose", some(s.cold.unsaved_offsets, "offset")],
   s.dead_letters > 0 && ["Dead letters", count(s.dead_letters)],
 ];
 
 /** @param {LakeTable} t */
 export const tableNotices = ({ status: s, store_error }) => html`
   ${notice("bad", [s.error, store_error !== s.error && store_error, s.live_error, ...s.published.map((p) => p.error), s.gaps > 0 && `the table lacks ${some(s.gaps, "range")} of offsets that the log had lost`])}
-  ${notice("warn", [s.warning])}`;
+  ${notice("warn", [s.warning, s.cold && NOT_RELEASING[s.cold.state]])}`;
 
 export function Tables() {
   const { params } = here();
@@ -90,7 +99,7 @@ function verdict({ ok, partitions = [], lag_offsets = 0 }) {
     return notice("bad", [faults, ...partitions.flatMap((p) => p.examples).slice(0, 5)]);
   }
   return html`<div class="notice good" role="status"><p>The table equals the log: ${some(sum("rows"), "row")} compared.
-    ${sum("before_log") > 0 && ` ${count(sum("before_log"))} older rows are no longer in the log.`}${lag_offsets > 0 && ` ${count(lag_offsets)} newer messages wait for the next commit.`}</p></div>`;
+    ${sum("proven") > 0 && ` ${count(sum("proven"))} older rows were compared before they left the disks.`}${sum("before_log") > 0 && ` ${count(sum("before_log"))} older rows are no longer in the log.`}${lag_offsets > 0 && ` ${count(lag_offsets)} newer messages wait for the next commit.`}</p></div>`;
 }
 
 /** @param {{ topic: string }} props */
