@@ -3,7 +3,7 @@
 use crate::clients::{create, leader};
 use crate::lake::lake;
 use crate::lake_shared::{data_files, folder, planned, started};
-use crate::moves::reassign;
+use crate::moves::{configure, reassign};
 use crate::rig::{ALL, Rig, eventually, lipno};
 use lipno_tests::client::{CallError, Client, by_topic, each_record, fetch_request, refusal};
 use lipno_tests::harness::router::{Router, To};
@@ -236,6 +236,18 @@ fn configs_that_lose_bytes_are_refused_in_either_order_and_switching_off_needs_c
     set(&mut r, "t", "remote.storage.enable", "false").unwrap();
     let start = eventually("the log starts on disk", || offset(&mut r, "t", EARLIEST), |start| *start >= 400);
     gives(&mut r, "t", start..600);
+}
+
+/// MirrorMaker and AlterConfigs delete each config that they do not set.
+#[test]
+fn a_topic_stays_cold_if_that_is_the_default_and_its_config_is_deleted() {
+    let rig = started(planned(1, &[&QUICK[..], &["lake.cold.default=true"]].concat()));
+    let mut r = rig.router();
+    create(&mut r, "t", &[], &[("local.retention.ms", "1")]);
+    configure(&mut rig.client(1), (2, "t"), "remote.storage.enable", None);
+    fill(&mut r, "t", 0..300);
+    releases(&mut r, "t", 300);
+    gives(&mut r, "t", 0..300);
 }
 
 #[test]

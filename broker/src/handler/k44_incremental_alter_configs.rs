@@ -73,7 +73,7 @@ async fn alter(
     if is_internal(&r.resource_name) || topic == image.registry.topic {
         return Err((ErrorCode::INVALID_REQUEST, "configs of internal topics cannot be altered".into()));
     }
-    let mut changes = Vec::new();
+    let (is_cold, mut changes) = (topic.is_some_and(|topic| image.cold.contains_key(&topic)), Vec::new());
     for c in &r.configs {
         let bad = |why: &str| (ErrorCode::INVALID_CONFIG, format!("{}: {why}", log_text::logged(&c.name)));
         if changes.iter().any(|(k, _): &(String, Option<String>)| k.as_str() == c.name.as_str()) {
@@ -82,6 +82,10 @@ async fn alter(
         let change = match c.config_operation {
             // Ignore the deletion of an unknown config, because tools that copy the configs of an older Kafka send those.
             DELETE if topic::definition(&c.name).is_none() => continue,
+            // MirrorMaker deletes each config that its source has not set. That asks for the default, which the topic has.
+            DELETE if c.name == metadata::COLD_CONFIG && is_cold && crate::lake::cold::is_default(broker) => {
+                continue;
+            }
             DELETE => None,
             SET | APPEND | SUBTRACT => {
                 let why = || (ErrorCode::INVALID_REQUEST, bad("a value is needed").1);

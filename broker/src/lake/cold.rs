@@ -49,12 +49,17 @@ pub(super) fn refusal(
     })
 }
 
+/// Whether the brokers' configs ask for cold topics.
+pub(crate) fn is_default(broker: &Broker) -> bool {
+    let live = broker.live.load();
+    broker.config.lake.is_cold_default
+        || live.topic_defaults.0.get(COLD_CONFIG).is_some_and(|on| on.eq_ignore_ascii_case("true"))
+}
+
 /// Makes a new topic cold if that is the default and nothing forbids it.
 pub(crate) fn with_default(broker: &Broker, topic: &str, configs: &mut Configs) {
     let defaults = &broker.live.for_topic(topic).topic_defaults;
-    let is_default = broker.config.lake.is_cold_default
-        || defaults.0.get(COLD_CONFIG).is_some_and(|on| on.eq_ignore_ascii_case("true"));
-    if !is_default || configs.contains_key(COLD_CONFIG) || crate::topics::is_internal(topic) {
+    if !is_default(broker) || configs.contains_key(COLD_CONFIG) || crate::topics::is_internal(topic) {
         return;
     }
     let (usual, mut own) = (effective(defaults, Some(configs)), configs.clone());
