@@ -1,12 +1,13 @@
 //! Cold topics: their tables are the only copy of their old records.
 //!
-//! - `reads` serves consumers from tables, and `checks` proves files before they are committed.
+//! - `reads` serves consumers from tables, with the memory of `buffers`. `checks` proves files before they are committed.
 //! - `task` does the owner's work: `adopt` proves older files, and `mend` looks for damaged ones.
 //! - `status` says how far a topic is.
 //!
 //! `crate::saves` makes the saves without which no record is released.
 
 mod adopt;
+mod buffers;
 pub(crate) mod checks;
 mod mend;
 pub mod reads;
@@ -54,6 +55,7 @@ pub struct Cold {
     indexes: Mutex<BTreeMap<TopicId, (i64, Arc<tokio::sync::Mutex<Option<Arc<Known>>>>)>>,
     pub(crate) files: Files,
     troubles: Mutex<BTreeMap<TopicId, Troubles>>,
+    buffers: buffers::Buffers,
     /// The threads `lake-read`, started by the first read.
     readers: OnceLock<std::io::Result<Runtime>>,
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! - A read goes by one version of the table at a time. If a file is gone or damaged, it is tried again with the newest.
-//! - Reads run on threads of their own, on half the cores, so that no produce or hot fetch waits for one.
+//! - Reads run on threads of their own, at a lower priority, so that no produce or hot fetch waits for one.
 //! - A broker that does not reach the lake asks one that does.
 
 use super::Known;
@@ -100,15 +100,7 @@ impl Tables for Hook {
 
 impl super::Cold {
     fn readers(&self) -> Result<&tokio::runtime::Handle, LakeError> {
-        let start = || {
-            let threads = std::thread::available_parallelism().map_or(1, |cores| cores.get() / 2).max(1);
-            tokio::runtime::Builder::new_multi_thread()
-                .worker_threads(threads)
-                .thread_name("lake-read")
-                .enable_all()
-                .build()
-        };
-        let runtime = self.readers.get_or_init(start).as_ref();
+        let runtime = self.readers.get_or_init(tiering::pool::readers).as_ref();
         runtime
             .map(|runtime| runtime.handle())
             .map_err(|e| Retry(format!("no thread to read tables could be started: {e}")))
@@ -245,7 +237,8 @@ impl Reader {
             return self.ask_a_writer(Question::Window(id, offset)).await.map(|(end, bytes)| (bytes, end));
         }
         let image = self.image_with(id, offset).await?;
-        let out = tokio::sync::Mutex::new(Batches::new(offset, bytes + bytes / 4));
+        let out =
+            tokio::sync::Mutex::new(Batches::within(offset, self.lake.cold.buffers.take(bytes + bytes / 4)));
         let (mut at, mut len) = (offset, 0);
         for _ in 0..bytes.div_ceil(BYTES_A_FILE) {
             match place::of(&image, id, at) {
@@ -269,7 +262,7 @@ impl Reader {
             return Err(Damaged("the batch was damaged before it became a row".into()));
         }
         let end = out.end();
-        Ok((out.finish(), end))
+        Ok((self.lake.cold.buffers.lend(out.into_buffer()), end))
     }
 
     async fn add_piece(

@@ -64,6 +64,10 @@ async fn measure(broker: &Arc<Broker>, lake: &Lake) {
     loop {
         let (image, of) = (broker.metadata.image(), broker.clone());
         lake.cold.forget_idle(&image, broker.clock.mono_ms());
+        let unused = lake.cold.buffers.unused();
+        if !unused.is_empty() {
+            drop(tokio::task::spawn_blocking(move || drop(unused)).await);
+        }
         if image.saves.is_on {
             SAVE_AGE.gauge(&[]).set(crate::saves::age_ms(broker, lake) as f64 / 1e3);
             // On a blocking thread, because counting bytes may read an index.

@@ -76,14 +76,12 @@ pub struct Batches {
 impl Batches {
     /// For consumers, from `offset` on, with room for about `bytes`.
     pub fn new(offset: i64, bytes: usize) -> Batches {
-        Batches {
-            bytes: Vec::with_capacity(bytes),
-            open: None,
-            next: offset,
-            end: offset,
-            log_epoch: None,
-            damaged: 0,
-        }
+        Batches::within(offset, Vec::with_capacity(bytes))
+    }
+
+    /// The same in an empty buffer that the caller has.
+    pub fn within(offset: i64, bytes: Vec<u8>) -> Batches {
+        Batches { bytes, open: None, next: offset, end: offset, log_epoch: None, damaged: 0 }
     }
 
     /// For a new log, whose last batch has `epoch`: without gaps, producers or damaged batches.
@@ -245,12 +243,16 @@ impl Batches {
         }
     }
 
-    pub fn finish(mut self) -> Bytes {
+    pub fn finish(self) -> Bytes {
+        self.into_buffer().into()
+    }
+
+    pub fn into_buffer(mut self) -> Vec<u8> {
         self.close();
         if !wrong::is(Rule::LastEmptyBatchMissing) {
             if self.log_epoch.is_some() { self.fill(self.end) } else { self.mark_end() }
         }
         self.bytes.shrink_to_fit();
-        self.bytes.into()
+        self.bytes
     }
 }

@@ -68,6 +68,9 @@ impl Wanted {
     }
 }
 
+/// Rows that are decoded as they are taken, so that each batch is still in the processor's cache when it is used.
+type Decoded = Box<dyn Iterator<Item = Result<RecordBatch, LakeError>> + Send>;
+
 /// The parts of a file that were read, by their positions.
 struct Sparse(Vec<(u64, Bytes)>, u64);
 
@@ -279,7 +282,7 @@ impl File {
         rows: Range<usize>,
         bytes: usize,
         at_once: bool,
-    ) -> Result<Vec<RecordBatch>, LakeError> {
+    ) -> Result<Decoded, LakeError> {
         let (group, own) = self.group_of(rows.start).ok_or_else(|| self.entry.damaged("it lacks rows"))?;
         let (leaves, from) = (self.leaves(wanted), rows.start - own.start);
         let row_bytes = (self.plain_bytes(group, &leaves) / own.len()).max(16);
@@ -312,16 +315,13 @@ impl File {
         .with_row_selection(vec![RowSelector::skip(rows.start), RowSelector::select(rows.len())].into())
         .with_row_selection_policy(RowSelectionPolicy::Selectors)
         .with_batch_size(batch_rows);
-        let (mut all, mut left) = (Vec::new(), bytes.saturating_mul(4));
-        for batch in reader.build().map_err(|e| self.entry.damaged(e))? {
-            let batch = batch.map_err(|e| self.entry.damaged(e))?;
-            left = left.saturating_sub(batch.get_array_memory_size());
-            all.push(batch);
-            if left == 0 {
-                break;
-            }
-        }
-        Ok(all)
+        let mut reader = reader.build().map_err(|e| self.entry.damaged(e))?;
+        let (entry, mut left) = (self.entry.clone(), bytes.saturating_mul(4).max(1));
+        Ok(Box::new(std::iter::from_fn(move || {
+            let batch = (left > 0).then(|| reader.next())??.map_err(|e| entry.damaged(e));
+            left = batch.as_ref().map_or(0, |batch| left.saturating_sub(batch.get_array_memory_size()));
+            Some(batch)
+        })))
     }
 
     /// The bytes of its records, if it is decoded once for all of its partitions.
@@ -342,13 +342,13 @@ impl File {
         wanted: Wanted,
         rows: Range<usize>,
         bytes: usize,
-    ) -> Result<Vec<RecordBatch>, LakeError> {
+    ) -> Result<Decoded, LakeError> {
         if self.decoded.get().is_none() && self.small_bytes().is_some() {
-            let all = self.decode(store, Wanted::Records, 0..usize::MAX, 2 * SMALL_BYTES, true).await?;
-            all.into_iter().take(1).for_each(|all| drop(self.decoded.set(all)));
+            let mut all = self.decode(store, Wanted::Records, 0..usize::MAX, 2 * SMALL_BYTES, true).await?;
+            all.next().transpose()?.into_iter().for_each(|all| drop(self.decoded.set(all)));
         }
         match self.decoded.get().filter(|all| rows.end <= all.num_rows()) {
-            Some(all) => Ok(vec![all.slice(rows.start, rows.len())]),
+            Some(all) => Ok(Box::new(std::iter::once(Ok(all.slice(rows.start, rows.len()))))),
             None => self.decode(store, wanted, rows, bytes, false).await,
         }
     }
@@ -403,38 +403,38 @@ impl Cursor {
                 rows: first + (offset - span.base).clamp(0, span.rows as i64) as usize..rows.end,
             });
         }
-        let mut search = Cursor { rows: file.row_before(&rows, offset)..rows.end, file };
+        let mut search = Cursor { rows: file.row_before(&rows, offset)..rows.end, file: file.clone() };
         let mut above = search.rows.start;
         while !search.is_done() && above == search.rows.start {
             for batch in search.next(store, Wanted::Offsets, 16 * BATCH_ROWS_MAX).await? {
+                let batch = batch?;
                 let offsets =
                     batch.column_by_name(schema::OFFSET).and_then(|a| a.as_primitive_opt::<Int64Type>());
                 above += offsets
-                    .ok_or_else(|| search.file.entry.damaged(OTHER_COLUMNS))?
+                    .ok_or_else(|| file.entry.damaged(OTHER_COLUMNS))?
                     .values()
                     .partition_point(|o| *o <= offset);
             }
         }
-        Ok(Cursor { file: search.file, rows: above.saturating_sub(1).max(rows.start)..rows.end })
+        Ok(Cursor { file, rows: above.saturating_sub(1).max(rows.start)..rows.end })
     }
 
     pub fn is_done(&self) -> bool {
         self.rows.is_empty()
     }
 
-    /// The next rows: at least one, and about `bytes`.
+    /// The next rows: at least one, and about `bytes`. The cursor passes those that are taken.
     pub async fn next(
         &mut self,
         store: &Store,
         wanted: Wanted,
         bytes: usize,
-    ) -> Result<Vec<RecordBatch>, LakeError> {
-        let batches = self.file.read(store, wanted, self.rows.clone(), bytes).await?;
-        match batches.iter().map(RecordBatch::num_rows).sum() {
-            0 => return Err(self.file.entry.damaged("it has fewer rows than its footer says")),
-            n => self.rows.start += n,
-        }
-        Ok(batches)
+    ) -> Result<impl Iterator<Item = Result<RecordBatch, LakeError>> + use<'_>, LakeError> {
+        let mut rest = self.file.read(store, wanted, self.rows.clone(), bytes).await?;
+        let first = rest.next().transpose()?.filter(|first| first.num_rows() > 0);
+        let first = first.ok_or_else(|| self.file.entry.damaged("it has fewer rows than its footer says"))?;
+        let all = std::iter::once(Ok(first)).chain(rest);
+        Ok(all.inspect(|batch| self.rows.start += batch.as_ref().map_or(0, RecordBatch::num_rows)))
     }
 }
 

@@ -50,10 +50,13 @@ pub fn read<'a>(
         let mut cursor = Cursor::at(store, file, &piece.span, out.end()).await?;
         let before = out.end();
         while !cursor.is_done() && (out.end() == before || out.len() < bytes / 2) {
-            let rows = cursor.next(store, Wanted::Records, bytes.saturating_sub(out.len())).await?;
-            rows.iter()
-                .try_for_each(|rows| out.add(rows, &piece.span))
-                .map_err(|why| piece.entry.damaged(why))?;
+            for rows in cursor.next(store, Wanted::Records, bytes.saturating_sub(out.len())).await? {
+                // Decoding and adding take a millisecond each. The thread's low priority counts only within its session or
+                // cgroup, so a producer in another one would wait out a whole time slice.
+                std::thread::yield_now();
+                out.add(&rows?, &piece.span).map_err(|why| piece.entry.damaged(why))?;
+                std::thread::yield_now();
+            }
         }
         out.cover(if cursor.is_done() { piece.span.end } else { 0 });
         Ok(())
@@ -74,6 +77,7 @@ pub fn times<'a>(
         let mut cursor = Cursor::at(store, file, &piece.span, offsets.start).await?;
         while !cursor.is_done() {
             for batch in cursor.next(store, Wanted::Times, file::STEP_BYTES).await? {
+                let batch = batch?;
                 let times =
                     rows::Times::of(&batch).ok_or_else(|| piece.entry.damaged(rows::OTHER_COLUMNS))?;
                 let mut wanted = times.all().skip_while(|(offset, ..)| *offset < offsets.start);

@@ -60,7 +60,7 @@ impl Table<'_> {
             };
             let mut out = Batches::new(self.end, STEP_BYTES);
             for rows in cursor.next(self.store, Wanted::Records, STEP_BYTES).await? {
-                out.add(&rows, span).map_err(|why| entry.damaged(why))?;
+                out.add(&rows?, span).map_err(|why| entry.damaged(why))?;
             }
             (self.end, self.bytes) = (out.end(), out.finish());
         }
@@ -210,7 +210,7 @@ async fn add_sums(
             return Err(Stopped);
         }
         for rows in cursor.next(store, Wanted::Records, STEP_BYTES).await? {
-            sums.add(&rows, offsets).ok_or_else(|| entry.damaged(OTHER_COLUMNS))?;
+            sums.add(&rows?, offsets).ok_or_else(|| entry.damaged(OTHER_COLUMNS))?;
         }
     }
     Ok(())

@@ -114,6 +114,17 @@ impl Drop for Tasks {
     }
 }
 
+/// Starts a thread for each core to read tables for consumers. They give way to the threads that serve clients, but get a quarter
+/// of a busy core, because a consumer waits for them.
+pub fn readers() -> io::Result<Runtime> {
+    let mut threads = tokio::runtime::Builder::new_multi_thread();
+    threads
+        .thread_name("lake-read")
+        .on_thread_start(|| scheduler::take(Priority::Middle))
+        .enable_all()
+        .build()
+}
+
 impl Pool {
     pub fn new(size: u32) -> Pool {
         let size = size.max(1);

@@ -1,0 +1,92 @@
+//! The memory of windows, which is used again or freed by the threads that read tables.
+//!
+//! A network thread often holds the last reference to a window. Freeing its megabytes there would delay that thread's other
+//! clients by milliseconds, and the kernel would have to clear new pages for the next window.
+//!
+//! Invariant: spare buffers add nothing to the most memory that windows take, because a new buffer replaces spare ones of its size.
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use std::sync::Arc;
+
+#[derive(Default)]
+struct Spare {
+    all: Vec<Vec<u8>>,
+    /// A buffer was taken since the last call of `unused`.
+    is_in_use: bool,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Buffers(Arc<Mutex<Spare>>);
+
+struct Lent(Vec<u8>, Buffers);
+
+impl AsRef<[u8]> for Lent {
+    fn as_ref(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl Drop for Lent {
+    fn drop(&mut self) {
+        self.1.0.lock().all.push(std::mem::take(&mut self.0));
+    }
+}
+
+impl Buffers {
+    fn pop(&self) -> Option<Vec<u8>> {
+        let mut spare = self.0.lock();
+        spare.is_in_use = true;
+        spare.all.pop()
+    }
+
+    /// An empty buffer with room for at least `bytes`.
+    pub fn take(&self, bytes: usize) -> Vec<u8> {
+        let (mut largest, mut replaced) = (Vec::new(), 0);
+        // A window seldom fills its buffer, and gives the rest back.
+        while let Some(spare) = (replaced < bytes / 4 * 3).then(|| self.pop()).flatten() {
+            replaced += spare.capacity();
+            largest = std::cmp::max_by_key(largest, spare, Vec::capacity);
+        }
+        largest.clear();
+        largest.reserve_exact(bytes);
+        largest
+    }
+
+    /// The buffer comes back when the last slice of the result is dropped.
+    pub fn lend(&self, buffer: Vec<u8>) -> Bytes {
+        Bytes::from_owner(Lent(buffer, self.clone()))
+    }
+
+    /// Gives up the spare buffers, unless one was asked for since the last call.
+    pub fn unused(&self) -> Vec<Vec<u8>> {
+        let mut spare = self.0.lock();
+        if std::mem::take(&mut spare.is_in_use) { Vec::new() } else { std::mem::take(&mut spare.all) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_buffer_comes_back_after_its_last_slice_and_is_given_up_when_reads_pause() {
+        let buffers = Buffers::default();
+        let slice = buffers.lend(vec![7; 100]).slice(10..20);
+        assert!(buffers.unused().is_empty());
+        drop(slice);
+        let again = buffers.take(80);
+        assert_eq!((again.len(), again.capacity()), (0, 100));
+        drop(buffers.lend(again));
+        assert!(buffers.unused().is_empty());
+        assert_eq!(buffers.unused().len(), 1);
+    }
+
+    #[test]
+    fn a_large_buffer_replaces_small_ones() {
+        let buffers = Buffers::default();
+        (0..10).for_each(|_| drop(buffers.lend(vec![0; 10])));
+        assert_eq!(buffers.take(80).capacity(), 80);
+        assert_eq!(buffers.0.lock().all.len(), 4);
+    }
+}
