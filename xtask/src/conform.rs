@@ -69,8 +69,9 @@ fn jars(name: &str, pom: &Path) -> Result<PathBuf, String> {
 fn java(conform: &Path) -> Result<(PathBuf, PathBuf), String> {
     let pom = conform.join("pom.xml");
     let jars = jars("jars", &pom)?;
-    let sources = ["Host.java", "Clients.java", "Member.java", "Driver.java", "WordCount.java"]
-        .map(|f| conform.join("java").join(f));
+    let sources =
+        ["Host.java", "Clients.java", "Member.java", "Driver.java", "WordCount.java", "FolderStorage.java"]
+            .map(|f| conform.join("java").join(f));
     let log4j = conform.join("java/log4j2.properties");
     let inputs: Vec<PathBuf> = sources.iter().chain([&pom, &log4j]).cloned().collect();
     let classes = prepared("classes", &inputs, |dir| {

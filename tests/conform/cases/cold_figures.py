@@ -14,6 +14,7 @@ import statistics
 import struct
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
@@ -32,7 +33,9 @@ from .lake_engines import create, csv_rows, send, typed, wait_for_lake
 from .ports import free_port
 from .vs_kafka import answers, kafka
 
-PASSES = 3
+PASSES = 5
+# After this time the broker has dropped the windows that were read.
+FORGOTTEN_S = 2.5
 SEGMENTS = {**COLD, "segment_bytes": 16 << 20}
 SETTINGS = ["lake.commit.interval.ms=5000", "log.retention.check.interval.ms=500"]
 BATCHES = {"batch.size": 1_000_000, "linger.ms": 50}
@@ -84,6 +87,7 @@ def timed(work: Callable[[], object]) -> float:
 
 def replays(pool: ProcessPoolExecutor, address: str, topics: list[str], end: int) -> float:
     """MB/s of all together."""
+    time.sleep(FORGOTTEN_S)
     began = time.monotonic()
     total = sum(f.result() for f in [pool.submit(fetch, address, topic, 0, end) for topic in topics])
     return total / 1e6 / (time.monotonic() - began)
@@ -91,7 +95,7 @@ def replays(pool: ProcessPoolExecutor, address: str, topics: list[str], end: int
 
 def p99(address: str, seconds: float) -> float:
     """Of 1,000 produce requests a second, in milliseconds."""
-    p, seen, until = Producer({"bootstrap.servers": address, "linger.ms": 0}), [], time.monotonic() + seconds
+    p, seen, until = Producer({"bootstrap.servers": address, "linger.ms": 0, "socket.nagle.disable": True}), [], time.monotonic() + seconds
     while time.monotonic() < until:
         p.produce("hot", b"x" * 100, on_delivery=lambda _, m: seen.append(m.latency()))
         time.sleep(0.001)
@@ -128,9 +132,13 @@ def tiered(folder: Path) -> dict[str, Any]:
 @case("cold: figures: replays and bytes beside Kafka", needs=["java", "released"], full=True, alone=True, limit=600)
 def beside_kafka(context: Context) -> None:
     values, port, remote, topics = flights(), free_port(), context.work / "remote", ["a", "b", "c", "d"]
+    # Kafka gets its usual compiler and collector.
+    context.values["java_command"] = [word for word in context.values["java_command"] if not word.startswith("-XX:")]
     # The last two segments may stay on disk.
     end, found = len(values) * 7 // 10, {}
-    with ProcessPoolExecutor(4) as pool, released(context) as ours, kafka(context, port, more=tiered(remote)) as peer:
+    # With more room, a replay would get the windows that the one before it has read.
+    cache = f"lake.read.cache.bytes={128 << 20}"
+    with ProcessPoolExecutor(4) as pool, released(context, cache) as ours, kafka(context, port, more=tiered(remote)) as peer:
         list(pool.map(abs, range(4)))
         wait_for("Kafka to answer", lambda: answers(port), 90)
         sides = {"Lipno": ours.bootstrap, "Kafka": f"127.0.0.1:{port}"}
@@ -145,16 +153,21 @@ def beside_kafka(context: Context) -> None:
             wait_released(ours, topic, end)
             logs = context.work / "kafka-1" / "log" / f"{topic}-0"
             wait_for("Kafka's release", lambda logs=logs: min(int(f.stem) for f in logs.glob("*.log")) >= end, 180)
+        os.sync()
         for n in range(PASSES + 1):
             for side, address in sides.items():
+                time.sleep(FORGOTTEN_S)
                 row = {"first record ms": 1_000 * timed(partial(fetch, address, "d", n * 50_000 + 7, n * 50_000 + 8))}
                 row |= {
                     "one replay MB/s": replays(pool, address, topics[:1], end),
                     "four MB/s": replays(pool, address, topics, end),
                 }
-                alone, replay = p99(address, 4), pool.submit(replay_for, address, "b", end, 4)
-                row["p99 beside a replay over without"] = p99(address, 4) / alone
-                replay.result()
+                row["p99 ms alone"] = alone = p99(address, 3)
+                for count in (1, 4):
+                    running = [pool.submit(replay_for, address, topic, end, 3) for topic in topics[:count]]
+                    row[f"p99 beside {count} over alone"] = p99(address, 3) / alone
+                    for replay in running:
+                        replay.result()
                 # The first pass warms both up.
                 for what, value in row.items() if n else ():
                     found.setdefault((what, side), []).append(value)
@@ -168,9 +181,8 @@ def beside_kafka(context: Context) -> None:
 
 
 def cpu(broker: Broker) -> float:
-    return (
-        sum(int((task / "schedstat").read_text().split()[0]) for task in Path(f"/proc/{broker.process.pid}/task").iterdir()) / 1e9
-    )
+    """Seconds on the process's CPU clock, which also counts the threads that have ended."""
+    return time.clock_gettime((~broker.process.pid << 3) | 2)
 
 
 def cost(context: Context, values: list[bytes], program: str | None = None, **configs: Any) -> float:
@@ -178,10 +190,10 @@ def cost(context: Context, values: list[bytes], program: str | None = None, **co
     with released(context, "lake.commit.interval.ms=2000", program=program) as b:
         create(b.bootstrap, "t", **configs)
         before = cpu(b)
-        send(b.bootstrap, "t", values * 3, **BATCHES)
+        send(b.bootstrap, "t", values, **BATCHES)
         if configs.get("lake_mode") != "off":
             wait_for_lake(b.lake_command, "t")
-        total = fetch(b.bootstrap, "t", 0, 3 * len(values))
+        total = fetch(b.bootstrap, "t", 0, len(values))
         return (cpu(b) - before) / total * 1e9
 
 
@@ -190,10 +202,13 @@ def processor(context: Context) -> None:
     values, older = flights(), os.environ.get("OLDER_LIPNO")
     kinds: dict[str, dict[str, Any]] = {"off": {"lake_mode": "off"}, "copy": {}, "cold": {"remote_storage_enable": "true"}}
     kinds |= {"older off": {"program": older, "lake_mode": "off"}, "older copy": {"program": older}} if older else {}
-    passes = [{kind: cost(context, values, **how) for kind, how in kinds.items()} for _ in range(5)]
-    of = {kind: median(p[kind] for p in passes) for kind in kinds}
-    context.note("CPU s/GB: " + ", ".join(f"{kind} {seconds:.2f}" for kind, seconds in of.items()))
-    context.note(f"the proof is {(of['cold'] - of['copy']) / (of['copy'] - of['off']):.0%} of a conversion")
+    kinds = {kind: kinds[kind] for kind in ("older off", "off", "older copy", "copy", "cold") if kind in kinds}
+    # Many short passes in both directions, and ratios within a pass, because a shared machine's speed drifts by more than 5 %.
+    passes = [{kind: cost(context, values, **kinds[kind]) for kind in list(kinds)[:: (-1) ** n]} for n in range(16)]
+    context.note("CPU s/GB: " + ", ".join(f"{kind} {median(p[kind] for p in passes):.2f}" for kind in kinds))
+    context.note(f"the proof is {median((p['cold'] - p['copy']) / (p['copy'] - p['off']) for p in passes):.0%} of a conversion")
+    for kind in ("off", "copy") if older else ():
+        context.note(f"{kind} over older {median(p[kind] / p[f'older {kind}'] for p in passes):.3f}")
 
 
 @case("cold: figures: restore of 1000 topics", needs=["released"], full=True, alone=True, limit=600)
@@ -222,6 +237,16 @@ def many_topics(context: Context) -> None:
         context.note(f"{median(seconds):.1f} s until the first cold record")
 
 
+def wait_for_shares(admin: AdminClient, wanted: dict[int, int]) -> None:
+    """Returns when clients are told that each broker has so many replicas, all of them in sync."""
+
+    def shares() -> Counter[int]:
+        partitions = admin.list_topics("t", 30).topics["t"].partitions.values()
+        return Counter(broker for p in partitions if len(p.replicas) == 3 for broker in p.isrs)
+
+    wait_for(lambda: f"{wanted}: {shares()}", lambda: shares() == wanted)
+
+
 def moves(context: Context, values: list[bytes], gigabytes: float) -> str:
     """A record is 300 flights, so that the history is there in minutes."""
     large = [b"\n".join(values[at : at + 300]) for at in range(0, len(values), 300)]
@@ -232,14 +257,14 @@ def moves(context: Context, values: list[bytes], gigabytes: float) -> str:
             wait_for_writers(c.brokers[0], [1, 2, 3])
             admin, configs = AdminClient({"bootstrap.servers": c.bootstrap}), {"remote.storage.enable": "true"}
             admin.create_topics([NewTopic("t", 48, 3, config=configs)])["t"].result(60)
-            send(c.bootstrap, "t", (large[n % len(large)] for n in range(count)), **{"compression.type": "lz4"})
+            send(c.bootstrap, "t", (large[n % len(large)] for n in range(count)), **{"compression.type": "zstd"})
             wait_for_lake(c.brokers[0].lake_command, "t", 1_500)
             stop = Path(folder) / "stop"
             load = pool.submit(produce_until, c.bootstrap, values[:30_000], stop)
             try:
                 time.sleep(10)
-                add = timed(lambda: (c.add(), c.command("rebalance")))
-                drain = timed(lambda: c.command("drain", "2"))
+                add = timed(lambda: (c.add(), c.command("rebalance"), wait_for_shares(admin, {1: 36, 2: 36, 3: 36, 4: 36})))
+                drain = timed(lambda: (c.command("drain", "2"), wait_for_shares(admin, {1: 48, 3: 48, 4: 48})))
             finally:
                 stop.touch()
             ends = admin.list_offsets({TopicPartition("t", p): OffsetSpec.latest() for p in range(48)})
